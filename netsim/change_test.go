@@ -12,7 +12,7 @@ import (
 // predecessor.
 func TestQueueDelayPredictsSend(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		topo := Regular("t", 2, 2, Path{Delay: 20 * ms, Bandwidth: 8e6}, Path{Bandwidth: 80e6})
+		topo := UniformTopology("t", 2, 2, Path{Delay: 20 * ms, Bandwidth: 8e6}, Path{Bandwidth: 80e6})
 		topo.Zones[1].Down = 8e6
 		m := mustModel(t, topo)
 		var now time.Duration
@@ -42,7 +42,7 @@ func TestQueueDelayPredictsSend(t *testing.T) {
 }
 
 func TestSetLink(t *testing.T) {
-	m := mustModel(t, Regular("t", 2, 2, Path{Delay: 20 * ms}, Path{Delay: ms}))
+	m := mustModel(t, UniformTopology("t", 2, 2, Path{Delay: 20 * ms}, Path{Delay: ms}))
 	send := func(now time.Duration, from, to string) time.Duration {
 		at, ok, err := m.Send(now, from, to, 1000, seeded(1))
 		if err != nil || !ok {
@@ -85,7 +85,7 @@ func TestPathWith(t *testing.T) {
 	for _, s := range [][2]string{{"jitter", "10ms"}, {"loss", "1%"}, {"bandwidth", "2Mbit/s"},
 		{"delay", "20ms"}} {
 		var err error
-		if p, err = p.With(s[0], s[1]); err != nil {
+		if p, err = p.WithSetting(s[0], s[1]); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -93,7 +93,7 @@ func TestPathWith(t *testing.T) {
 		t.Errorf("%+v, want %+v", p, want)
 	}
 	for _, s := range [][2]string{{"delay", "fast"}, {"latency", "1ms"}} {
-		if _, err := p.With(s[0], s[1]); !errors.Is(err, ErrTopology) {
+		if _, err := p.WithSetting(s[0], s[1]); !errors.Is(err, ErrTopology) {
 			t.Errorf("%v: %v", s, err)
 		}
 	}

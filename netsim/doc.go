@@ -8,7 +8,7 @@
 //
 // The main types, from the bottom up:
 //
-//   - A [Topology] describes zones, nodes and paths. [Parse] reads one from TOML, and [Preset] returns a
+//   - A [Topology] describes zones, nodes and paths. [ParseTopology] reads one from TOML, and [Preset] returns a
 //     built-in one.
 //   - A [Model] simulates a topology. [Model.Send] returns a packet's arrival time or reports its loss.
 //     Packets queue on links and stay in order between two nodes. Faults (Cut, Isolate, Degrade and their

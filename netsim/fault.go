@@ -13,20 +13,20 @@ import (
 type Degradation struct {
 	Delay  time.Duration // at most DelayMax
 	Jitter time.Duration // at most Delay
-	Loss   Loss          // added to the path's own loss rate
+	Loss   LossRate      // added to the path's own loss rate
 }
 
-// rule is an active network fault. A ruleIsolate matches packets for which exactly one endpoint matches from.
-type rule struct {
-	kind     ruleKind
+// faultRule is an active network fault. A ruleIsolate matches packets for which exactly one endpoint matches from.
+type faultRule struct {
+	kind     faultRuleKind
 	from, to string
 	extra    Degradation
 }
 
-type ruleKind uint8
+type faultRuleKind uint8
 
 const (
-	ruleCut ruleKind = iota
+	ruleCut faultRuleKind = iota
 	ruleIsolate
 	ruleDegrade
 )
@@ -43,7 +43,7 @@ func (m *Model) Cut(a, b string) error {
 // CutOneWay drops all packets from one node or zone to another, but not in the reverse direction. Errors:
 // ErrUnknownName.
 func (m *Model) CutOneWay(from, to string) error {
-	return m.addRule(rule{kind: ruleCut, from: from, to: to})
+	return m.addRule(faultRule{kind: ruleCut, from: from, to: to})
 }
 
 // Heal undoes Cut and CutOneWay for the same two names, in both directions. Overlapping cuts made with other
@@ -57,18 +57,18 @@ func (m *Model) Heal(a, b string) error {
 
 // HealOneWay undoes CutOneWay. Errors: ErrUnknownName.
 func (m *Model) HealOneWay(from, to string) error {
-	return m.removeRule(rule{kind: ruleCut, from: from, to: to})
+	return m.removeRule(faultRule{kind: ruleCut, from: from, to: to})
 }
 
 // Isolate disconnects a node or a whole zone from all other nodes. Packets within an isolated zone are still
 // delivered. Errors: ErrUnknownName.
 func (m *Model) Isolate(name string) error {
-	return m.addRule(rule{kind: ruleIsolate, from: name, to: name})
+	return m.addRule(faultRule{kind: ruleIsolate, from: name, to: name})
 }
 
-// Rejoin undoes Isolate. Errors: ErrUnknownName.
-func (m *Model) Rejoin(name string) error {
-	return m.removeRule(rule{kind: ruleIsolate, from: name, to: name})
+// EndIsolation undoes Isolate. Errors: ErrUnknownName.
+func (m *Model) EndIsolation(name string) error {
+	return m.removeRule(faultRule{kind: ruleIsolate, from: name, to: name})
 }
 
 // Degrade adds delay, jitter and loss to the path from one node or zone to another, in that direction only.
@@ -77,25 +77,25 @@ func (m *Model) Rejoin(name string) error {
 //
 // Errors: ErrUnknownName, or ErrTopology for values out of range.
 func (m *Model) Degrade(from, to string, e Degradation) error {
-	var c validator
+	var c topologyValidator
 	c.checkPath("extra", Path{Delay: e.Delay, Jitter: e.Jitter, Loss: e.Loss})
 	if err := c.toError(m.topo.Name); err != nil {
 		return err
 	}
-	r := rule{kind: ruleDegrade, from: from, to: to, extra: e}
+	r := faultRule{kind: ruleDegrade, from: from, to: to, extra: e}
 	if e == (Degradation{}) {
 		return m.removeRule(r)
 	}
 	return m.addRule(r)
 }
 
-// HealAll undoes all cuts. The effects of Isolate and Degrade remain.
-func (m *Model) HealAll() {
-	m.rules = slices.DeleteFunc(m.rules, func(r rule) bool { return r.kind == ruleCut })
+// HealAllCuts undoes all cuts. The effects of Isolate and Degrade remain.
+func (m *Model) HealAllCuts() {
+	m.rules = slices.DeleteFunc(m.rules, func(r faultRule) bool { return r.kind == ruleCut })
 }
 
-// Clear undoes every fault.
-func (m *Model) Clear() { m.rules = nil }
+// ClearFaults undoes every fault.
+func (m *Model) ClearFaults() { m.rules = nil }
 
 // Reaches reports whether any packet can get from one node to the other, meaning that the path is not cut and
 // its loss rate is below 100 %. Errors: ErrUnknownName.
@@ -108,7 +108,7 @@ func (m *Model) Reaches(from, to string) (bool, error) {
 	return p.from == p.to || !cut && p.path.Loss+extra.Loss < TotalLoss, nil
 }
 
-func (m *Model) addRule(r rule) error {
+func (m *Model) addRule(r faultRule) error {
 	if err := m.removeRule(r); err != nil {
 		return err
 	}
@@ -116,13 +116,13 @@ func (m *Model) addRule(r rule) error {
 	return nil
 }
 
-func (m *Model) removeRule(r rule) error {
+func (m *Model) removeRule(r faultRule) error {
 	for _, name := range []string{r.from, r.to} {
-		if name != Any && m.nodes[name] == nil && m.zones[name] == nil {
+		if name != AnyNode && m.nodes[name] == nil && m.zones[name] == nil {
 			return fmt.Errorf("fault from %q to %q: %q: %w", r.from, r.to, name, ErrUnknownName)
 		}
 	}
-	m.rules = slices.DeleteFunc(m.rules, func(o rule) bool {
+	m.rules = slices.DeleteFunc(m.rules, func(o faultRule) bool {
 		return o.kind == r.kind && o.from == r.from && o.to == r.to
 	})
 	return nil
@@ -146,4 +146,6 @@ func (m *Model) activeFaults(p *nodePair) (cut bool, extra Path) {
 	return cut, extra
 }
 
-func (h *host) matches(name string) bool { return name == h.name || name == h.zone.name || name == Any }
+func (h *nodeState) matches(name string) bool {
+	return name == h.name || name == h.zone.name || name == AnyNode
+}

@@ -41,7 +41,7 @@ func TestFaultsAffectOnlyNamedNodes(t *testing.T) {
 			[]string{"a1>b1", "a2>b1", "b1>a1", "b1>a2"}},
 		{"node from zone", func(m *Model) error { return m.CutOneWay("a2", "b") },
 			[]string{"a1>a2", "a1>b1", "a2>a1", "b1>a1", "b1>a2"}},
-		{"node from all", func(m *Model) error { return m.CutOneWay(Any, "a1") },
+		{"node from all", func(m *Model) error { return m.CutOneWay(AnyNode, "a1") },
 			[]string{"a1>a2", "a1>b1", "a2>b1", "b1>a2"}},
 		{"isolate a node", func(m *Model) error { return m.Isolate("a1") }, []string{"a2>b1", "b1>a2"}},
 		{"isolate a zone", func(m *Model) error { return m.Isolate("a") }, []string{"a1>a2", "a2>a1"}},
@@ -49,7 +49,7 @@ func TestFaultsAffectOnlyNamedNodes(t *testing.T) {
 			[]string{"a1>a2", "a2>a1", "b1>a1", "b1>a2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			topo := Regular("x", 2, 2, Path{}, Path{})
+			topo := UniformTopology("x", 2, 2, Path{}, Path{})
 			topo.Nodes = topo.Nodes[:3]
 			m := mustModel(t, topo)
 			if err := c.make(m); err != nil {
@@ -64,9 +64,9 @@ func TestFaultsAffectOnlyNamedNodes(t *testing.T) {
 
 // Undoing a fault removes that fault and no other, in any order.
 func TestFaultsAreUndone(t *testing.T) {
-	names := []string{"a1", "b1", "a", "b", "c", Any}
+	names := []string{"a1", "b1", "a", "b", "c", AnyNode}
 	rapid.Check(t, func(t *rapid.T) {
-		m := mustModel(t, Regular("x", 3, 2, Path{}, Path{}))
+		m := mustModel(t, UniformTopology("x", 3, 2, Path{}, Path{}))
 		check := func(err error) {
 			if err != nil {
 				t.Fatal(err)
@@ -87,7 +87,7 @@ func TestFaultsAreUndone(t *testing.T) {
 				undo = append(undo, func() error { return m.HealOneWay(from, to) })
 			case 2:
 				check(m.Isolate(from))
-				undo = append(undo, func() error { return m.Rejoin(from) })
+				undo = append(undo, func() error { return m.EndIsolation(from) })
 			default:
 				check(m.Degrade(from, to, Degradation{Loss: TotalLoss}))
 				undo = append(undo, func() error { return m.Degrade(from, to, Degradation{}) })
@@ -99,7 +99,7 @@ func TestFaultsAreUndone(t *testing.T) {
 		if after := reach(t, m); !slices.Equal(before, after) {
 			t.Fatalf("before %v\nafter  %v", before, after)
 		}
-		m.Clear()
+		m.ClearFaults()
 		if n := len(reach(t, m)); n != 30 {
 			t.Fatalf("after Clear %d of 30 pairs pass", n)
 		}
@@ -107,11 +107,11 @@ func TestFaultsAreUndone(t *testing.T) {
 }
 
 func TestDegradeAddsUp(t *testing.T) {
-	m := mustModel(t, Regular("x", 2, 1, Path{Delay: 10 * ms}, Path{}))
+	m := mustModel(t, UniformTopology("x", 2, 1, Path{Delay: 10 * ms}, Path{}))
 	if err := errors.Join(
 		m.Degrade("a", "b", Degradation{Delay: 100 * ms}),
 		m.Degrade("a", "b", Degradation{Delay: 20 * ms}),
-		m.Degrade("a1", Any, Degradation{Delay: 5 * ms}),
+		m.Degrade("a1", AnyNode, Degradation{Delay: 5 * ms}),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestDegradeAddsUp(t *testing.T) {
 	if at, _, _ := m.Send(0, "b1", "a1", 1, nil); at != 10*ms {
 		t.Errorf("the other direction: %v, want 10ms", at)
 	}
-	m.Clear()
+	m.ClearFaults()
 	if at, _, _ := m.Send(0, "a1", "b1", 1, nil); at != 35*ms {
 		t.Errorf("healed, but behind a slow packet: %v, want 35ms", at)
 	}
@@ -131,8 +131,8 @@ func TestDegradeAddsUp(t *testing.T) {
 }
 
 func TestInvalidFaultsAreRejected(t *testing.T) {
-	m := mustModel(t, Regular("x", 2, 1, Path{}, Path{}))
-	for _, err := range []error{m.Cut("a", "nowhere"), m.Heal("nowhere", "a"), m.Isolate("z"), m.Rejoin("")} {
+	m := mustModel(t, UniformTopology("x", 2, 1, Path{}, Path{}))
+	for _, err := range []error{m.Cut("a", "nowhere"), m.Heal("nowhere", "a"), m.Isolate("z"), m.EndIsolation("")} {
 		if !errors.Is(err, ErrUnknownName) {
 			t.Errorf("got %v, want ErrName", err)
 		}
@@ -147,16 +147,16 @@ func TestInvalidFaultsAreRejected(t *testing.T) {
 	}
 }
 
-// HealAll undoes every cut and no other fault.
+// HealAllCuts undoes every cut and no other fault.
 func TestHealAll(t *testing.T) {
-	m := mustModel(t, Regular("x", 3, 1, Path{}, Path{}))
-	for _, err := range []error{m.Cut("a", "b1"), m.CutOneWay(Any, "b"), m.Cut(Any, Any), m.Isolate("c"),
+	m := mustModel(t, UniformTopology("x", 3, 1, Path{}, Path{}))
+	for _, err := range []error{m.Cut("a", "b1"), m.CutOneWay(AnyNode, "b"), m.Cut(AnyNode, AnyNode), m.Isolate("c"),
 		m.Degrade("a", "b", Degradation{Loss: TotalLoss})} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.HealAll()
+	m.HealAllCuts()
 	if got, want := reach(t, m), []string{"b1>a1"}; !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}

@@ -26,16 +26,16 @@ var ErrUnknownName = errors.New("unknown name in the topology")
 type Model struct {
 	topo      Topology
 	now       time.Duration // time of the most recent send
-	nodes     map[string]*host
+	nodes     map[string]*nodeState
 	zones     map[string]*zoneState
 	links     map[[2]string]Path // as declared in the topology
 	pairs     map[[2]string]*nodePair
-	zoneLinks map[[2]string]*pipe // shared links, by directed pair of zones
-	rules     []rule              // active faults, in order of creation
+	zoneLinks map[[2]string]*sharedLink // shared links, by directed pair of zones
+	rules     []faultRule               // active faults, in order of creation
 }
 
-// host is the model's state for a node.
-type host struct {
+// nodeState is the model's state for a node.
+type nodeState struct {
 	name string
 	zone *zoneState
 }
@@ -43,17 +43,17 @@ type host struct {
 // zoneState holds a zone's uplink and downlink, which are nil if their bandwidth is unlimited.
 type zoneState struct {
 	name     string
-	up, down *pipe
+	up, down *sharedLink
 }
 
 // nodePair is the directed path from one node to another. Invariant: its arrival times never decrease; last
 // is the most recent one.
 type nodePair struct {
 	m        *Model
-	from, to *host
+	from, to *nodeState
 	path     Path
-	out      []*pipe // links on the sending side, in order
-	in       *pipe   // downlink of the receiving zone, or nil
+	out      []*sharedLink // links on the sending side, in order
+	in       *sharedLink   // downlink of the receiving zone, or nil
 	last     time.Duration
 }
 
@@ -63,28 +63,28 @@ func NewModel(t Topology) (*Model, error) {
 		return nil, err
 	}
 	m := &Model{
-		topo: t, nodes: map[string]*host{}, zones: map[string]*zoneState{}, links: map[[2]string]Path{},
-		pairs: map[[2]string]*nodePair{}, zoneLinks: map[[2]string]*pipe{},
+		topo: t, nodes: map[string]*nodeState{}, zones: map[string]*zoneState{}, links: map[[2]string]Path{},
+		pairs: map[[2]string]*nodePair{}, zoneLinks: map[[2]string]*sharedLink{},
 	}
 	m.topo.Nodes = nil
 	for _, z := range t.Zones {
-		m.zones[z.Name] = &zoneState{name: z.Name, up: newPipe(z.Up), down: newPipe(z.Down)}
+		m.zones[z.Name] = &zoneState{name: z.Name, up: newSharedLink(z.Up), down: newSharedLink(z.Down)}
 	}
 	for _, l := range t.Links {
 		m.links[[2]string{l.From, l.To}] = l.Path
 	}
 	for _, n := range t.Nodes {
 		m.topo.Nodes = append(m.topo.Nodes, n)
-		m.nodes[n.Name] = &host{name: n.Name, zone: m.zones[n.Zone]}
+		m.nodes[n.Name] = &nodeState{name: n.Name, zone: m.zones[n.Zone]}
 	}
 	return m, nil
 }
 
-func newPipe(r Rate) *pipe {
+func newSharedLink(r BitRate) *sharedLink {
 	if r == 0 {
 		return nil
 	}
-	return &pipe{rate: r}
+	return &sharedLink{rate: r}
 }
 
 // Topology returns the current topology, including added nodes. The caller must not modify it.
@@ -161,7 +161,7 @@ func (m *Model) SetLink(l Link) error {
 	m.topo = t
 	m.links[ends] = l.Path
 	if m.zones[l.From] != nil {
-		m.zoneLinks[ends] = newPipe(l.Bandwidth)
+		m.zoneLinks[ends] = newSharedLink(l.Bandwidth)
 	}
 	for _, a := range t.Nodes {
 		for _, b := range t.Nodes {
@@ -207,7 +207,7 @@ func (m *Model) buildRoute(p *nodePair) {
 	p.path = between
 	if own, ok := m.links[[2]string{p.from.name, p.to.name}]; ok {
 		p.path = own
-		p.appendLink(newPipe(own.Bandwidth))
+		p.appendLink(newSharedLink(own.Bandwidth))
 	}
 	if crossZone {
 		p.appendLink(p.from.zone.up)
@@ -215,11 +215,11 @@ func (m *Model) buildRoute(p *nodePair) {
 	}
 	if crossZone || linked {
 		if m.zoneLinks[zonePair] == nil {
-			m.zoneLinks[zonePair] = newPipe(between.Bandwidth)
+			m.zoneLinks[zonePair] = newSharedLink(between.Bandwidth)
 		}
 		p.appendLink(m.zoneLinks[zonePair])
 	} else {
-		p.appendLink(newPipe(between.Bandwidth))
+		p.appendLink(newSharedLink(between.Bandwidth))
 	}
 }
 
@@ -229,7 +229,7 @@ func (p *nodePair) isLossy() bool {
 	return p.path.Loss+extra.Loss > 0
 }
 
-func (p *nodePair) appendLink(l *pipe) {
+func (p *nodePair) appendLink(l *sharedLink) {
 	if l != nil {
 		p.out = append(p.out, l)
 	}
@@ -287,7 +287,7 @@ func (p *nodePair) sampleDelayAndLoss(size int, extra Path, draw RandFunc) (dela
 		if jitter > 0 {
 			worst = max(worst, time.Duration(randBelow(draw, uint64(2*jitter)+1))-jitter)
 		}
-		if loss > 0 && Loss(randBelow(draw, uint64(TotalLoss))) < loss {
+		if loss > 0 && LossRate(randBelow(draw, uint64(TotalLoss))) < loss {
 			lost = true
 		}
 	}

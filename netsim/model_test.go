@@ -32,13 +32,13 @@ func drawTopology(t *rapid.T) Topology {
 		return Path{
 			Delay:     time.Duration(delay) * ms,
 			Jitter:    time.Duration(rapid.IntRange(0, delay).Draw(t, name+" jitter")) * ms,
-			Loss:      Loss(rapid.SampledFrom([]int{0, 0, 1000, 200_000}).Draw(t, name+" loss")),
-			Bandwidth: Rate(rapid.SampledFrom([]int64{0, 0, 10e6, 1e9}).Draw(t, name+" bandwidth")),
+			Loss:      LossRate(rapid.SampledFrom([]int{0, 0, 1000, 200_000}).Draw(t, name+" loss")),
+			Bandwidth: BitRate(rapid.SampledFrom([]int64{0, 0, 10e6, 1e9}).Draw(t, name+" bandwidth")),
 		}
 	}
-	topo := Regular("drawn", 3, 2, path("between"), path("inside"))
-	topo.Zones[0].Up = Rate(rapid.SampledFrom([]int64{0, 5e6}).Draw(t, "up"))
-	topo.Zones[1].Down = Rate(rapid.SampledFrom([]int64{0, 5e6}).Draw(t, "down"))
+	topo := UniformTopology("drawn", 3, 2, path("between"), path("inside"))
+	topo.Zones[0].Up = BitRate(rapid.SampledFrom([]int64{0, 5e6}).Draw(t, "up"))
+	topo.Zones[1].Down = BitRate(rapid.SampledFrom([]int64{0, 5e6}).Draw(t, "down"))
 	if rapid.Bool().Draw(t, "zone link") {
 		topo.Links = append(topo.Links, Link{From: "a", To: "b", Path: path("a to b")})
 	}
@@ -124,7 +124,7 @@ func TestSameDrawsSameArrivals(t *testing.T) {
 
 // Jitter reaches both ends of its range and centres on the delay.
 func TestJitterIsUniform(t *testing.T) {
-	topo := Regular("j", 2, 1, Path{Delay: 50 * ms, Jitter: 10 * ms}, Path{})
+	topo := UniformTopology("j", 2, 1, Path{Delay: 50 * ms, Jitter: 10 * ms}, Path{})
 	m, draw := mustModel(t, topo), seeded(3)
 	const n = 20_000
 	low, high, sum := time.Hour, time.Duration(0), time.Duration(0)
@@ -142,7 +142,7 @@ func TestJitterIsUniform(t *testing.T) {
 }
 
 func TestLossRateMatchesConfiguration(t *testing.T) {
-	topo := Regular("l", 2, 1, Path{Loss: 100_000}, Path{})
+	topo := UniformTopology("l", 2, 1, Path{Loss: 100_000}, Path{})
 	m, draw := mustModel(t, topo), seeded(4)
 	count := func(size int) (lost int) {
 		for range 10_000 {
@@ -184,7 +184,7 @@ func TestLinksAreSharedAsDeclared(t *testing.T) {
 			times{ms, ms, 2 * ms}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			topo := Regular("x", 3, 2, limited, Path{Bandwidth: 100e6})
+			topo := UniformTopology("x", 3, 2, limited, Path{Bandwidth: 100e6})
 			if c.zones != nil {
 				c.zones(&topo)
 			}
@@ -201,7 +201,7 @@ func TestLinksAreSharedAsDeclared(t *testing.T) {
 
 // A packet with a long delay does not block a packet with a short delay that reaches the shared link first.
 func TestNearPacketPassesBeforeFarOne(t *testing.T) {
-	topo := Regular("x", 3, 1, Path{Delay: ms}, Path{})
+	topo := UniformTopology("x", 3, 1, Path{Delay: ms}, Path{})
 	topo.Zones[2].Down = 100e6
 	topo.Links = []Link{{From: "a", To: "c", Path: Path{Delay: 100 * ms}}}
 	m := mustModel(t, topo)
@@ -213,7 +213,7 @@ func TestNearPacketPassesBeforeFarOne(t *testing.T) {
 }
 
 func TestNodeReachesItself(t *testing.T) {
-	m := mustModel(t, Regular("x", 1, 2, Path{}, Path{Delay: ms, Loss: TotalLoss}))
+	m := mustModel(t, UniformTopology("x", 1, 2, Path{}, Path{Delay: ms, Loss: TotalLoss}))
 	if err := m.Isolate("a1"); err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +226,7 @@ func TestNodeReachesItself(t *testing.T) {
 }
 
 func TestTimeMustNotGoBack(t *testing.T) {
-	m := mustModel(t, Regular("x", 1, 2, Path{}, Path{}))
+	m := mustModel(t, UniformTopology("x", 1, 2, Path{}, Path{}))
 	m.Send(ms, "a1", "a2", 1, nil)
 	defer func() {
 		if recover() == nil {

@@ -12,7 +12,7 @@ import (
 // These types mirror the TOML file. Quantities are strings with a unit, so that no floats are parsed. A nil
 // pointer means that the key is absent.
 type (
-	file struct {
+	topologyFile struct {
 		Name    string     `toml:"name"`
 		Between filePath   `toml:"between"`
 		Inside  filePath   `toml:"inside"`
@@ -47,7 +47,7 @@ type (
 	}
 )
 
-// Parse parses a topology file.
+// ParseTopology parses a topology file.
 //
 // Format: TOML. [between] and [inside] set delay, jitter, loss and bandwidth, which default to 0 and
 // unlimited. [[zone]] has name, up and down. [[node]] has name, zone and address. [[link]] has from, to, both
@@ -57,12 +57,12 @@ type (
 // ppm; and Gbit/s, Mbit/s, kbit/s and bit/s.
 //
 // Errors: ErrTopology. One error lists all invalid values, and all unknown keys with their line numbers.
-func Parse(data []byte) (Topology, error) {
+func ParseTopology(data []byte) (Topology, error) {
 	if len(data) > FileMax {
 		return Topology{}, fmt.Errorf("topology of %d bytes: %w: at most %d", len(data), ErrTopology, FileMax)
 	}
-	var f file
-	var c validator
+	var f topologyFile
+	var c topologyValidator
 	dec := toml.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	err := dec.Decode(&f)
@@ -86,7 +86,7 @@ func Parse(data []byte) (Topology, error) {
 }
 
 // convertTopology converts a decoded file to a Topology, and records the values that cannot be parsed.
-func (c *validator) convertTopology(f file) Topology {
+func (c *topologyValidator) convertTopology(f topologyFile) Topology {
 	t := Topology{Name: f.Name}
 	t.Between = c.overridePath("between", f.Between, Path{})
 	t.Inside = c.overridePath("inside", f.Inside, Path{})
@@ -108,7 +108,7 @@ func (c *validator) convertTopology(f file) Topology {
 
 // convertLinks adds the file's links to t. It converts zone links first, because node links inherit from
 // them.
-func (c *validator) convertLinks(t *Topology, links []fileLink, zoneOf map[string]string) {
+func (c *topologyValidator) convertLinks(t *Topology, links []fileLink, zoneOf map[string]string) {
 	zones := map[[2]string]Path{}
 	for _, ofNodes := range []bool{false, true} {
 		for _, l := range links {
@@ -154,7 +154,7 @@ func (l fileLink) directions() [][2]string {
 }
 
 // overridePath returns base with the settings present in p applied.
-func (c *validator) overridePath(what string, p filePath, base Path) Path {
+func (c *topologyValidator) overridePath(what string, p filePath, base Path) Path {
 	readQuantity(c, what+": delay", p.Delay, timeUnits, &base.Delay)
 	readQuantity(c, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
 	readQuantity(c, what+": loss", p.Loss, lossUnits, &base.Loss)
@@ -162,10 +162,10 @@ func (c *validator) overridePath(what string, p filePath, base Path) Path {
 	return base
 }
 
-// With returns a copy of p with one setting (delay, jitter, loss or bandwidth) changed. value has the syntax
+// WithSetting returns a copy of p with one setting (delay, jitter, loss or bandwidth) changed. value has the syntax
 // of a topology file. Errors: ErrTopology.
-func (p Path) With(setting, value string) (Path, error) {
-	var c validator
+func (p Path) WithSetting(setting, value string) (Path, error) {
+	var c topologyValidator
 	switch setting {
 	case "delay":
 		readQuantity(&c, setting, &value, timeUnits, &p.Delay)
@@ -182,7 +182,7 @@ func (p Path) With(setting, value string) (Path, error) {
 }
 
 // readQuantity parses s into *to unless s is nil, and records any error in c.
-func readQuantity[T ~int64](c *validator, what string, s *string, units []unit, to *T) {
+func readQuantity[T ~int64](c *topologyValidator, what string, s *string, units []unit, to *T) {
 	if s == nil {
 		return
 	}

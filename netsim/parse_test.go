@@ -55,7 +55,7 @@ bandwidth = "10Gbit/s"
 `
 
 func TestParse(t *testing.T) {
-	got, err := Parse([]byte(whole))
+	got, err := ParseTopology([]byte(whole))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ link = [{from = "a", to = "q"}, {from = "n", to = "a"}, {from = "n", to = "n"},
 		{"size", strings.Repeat("#", FileMax+1), []string{"at most 1048576"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			topo, err := Parse([]byte(c.file))
+			topo, err := ParseTopology([]byte(c.file))
 			if !errors.Is(err, ErrTopology) {
 				t.Fatalf("got %v and %v, want ErrTopology", topo, err)
 			}
@@ -152,11 +152,11 @@ func TestQuantityIsExact(t *testing.T) {
 // A formatted quantity parses back to the same value.
 func TestQuantitiesRoundTrip(t *testing.T) {
 	for _, v := range []int64{1, 999, 1000, 10_000, 123_456, 1e6, 25e8} {
-		if got, err := parseQuantity(Loss(v).String(), lossUnits); got != v || err != nil {
-			t.Errorf("%v: %d, %v", Loss(v), got, err)
+		if got, err := parseQuantity(LossRate(v).String(), lossUnits); got != v || err != nil {
+			t.Errorf("%v: %d, %v", LossRate(v), got, err)
 		}
-		if got, err := parseQuantity(Rate(v).String(), rateUnits); got != v || err != nil {
-			t.Errorf("%v: %d, %v", Rate(v), got, err)
+		if got, err := parseQuantity(BitRate(v).String(), rateUnits); got != v || err != nil {
+			t.Errorf("%v: %d, %v", BitRate(v), got, err)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func TestQuantitiesRoundTrip(t *testing.T) {
 //fuzz:others
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(whole))
-	for _, name := range Presets() {
+	for _, name := range PresetNames() {
 		data, err := os.ReadFile("presets/" + name + ".toml")
 		if err != nil {
 			f.Fatal(err)
@@ -175,7 +175,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Add([]byte("[between]\ndelay = \"1.5ms\"\nloss = \"0.5%\"\n[[link]]\nfrom = \"\"\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		topo, err := Parse(data)
+		topo, err := ParseTopology(data)
 		if err != nil {
 			if !errors.Is(err, ErrTopology) {
 				t.Fatalf("an error of no kind: %v", err)

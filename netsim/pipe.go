@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// pipe is a link with limited bandwidth, shared by all packets that traverse it.
+// sharedLink is a link with limited bandwidth, shared by all packets that traverse it.
 //
 // Invariant: busy holds disjoint, non-adjacent intervals in ascending order. No two packets therefore use the
 // link at the same time, and the bytes carried in any interval are at most rate × duration.
-type pipe struct {
-	rate Rate
-	busy []slot
+type sharedLink struct {
+	rate BitRate
+	busy []busyInterval
 }
 
-// slot is a half-open time interval [start, end) during which a link is busy.
-type slot struct{ start, end time.Duration }
+// busyInterval is a half-open time interval [start, end) during which a link is busy.
+type busyInterval struct{ start, end time.Duration }
 
 // reserveSlot reserves the first free interval at or after at that fits n bytes (n >= 1), and discards
 // intervals that ended before now. now must never decrease, and at must not be before now. at may decrease
 // between calls, because a packet with a long delay can reach a shared link after one that was sent later.
-func (p *pipe) reserveSlot(now, at time.Duration, n int) slot {
+func (p *sharedLink) reserveSlot(now, at time.Duration, n int) busyInterval {
 	p.dropExpired(now)
 	i, taken := p.findSlot(at, n)
 	p.insertSlot(i, taken)
@@ -29,17 +29,17 @@ func (p *pipe) reserveSlot(now, at time.Duration, n int) slot {
 }
 
 // findSlot returns the first free interval for n bytes at or after at, and its insertion index in busy.
-func (p *pipe) findSlot(at time.Duration, n int) (int, slot) {
+func (p *sharedLink) findSlot(at time.Duration, n int) (int, busyInterval) {
 	need := p.rate.transmitTime(n)
 	i := sort.Search(len(p.busy), func(i int) bool { return p.busy[i].end > at })
 	start := at
 	for ; i < len(p.busy) && p.busy[i].start < start+need; i++ {
 		start = max(start, p.busy[i].end)
 	}
-	return i, slot{start, start + need}
+	return i, busyInterval{start, start + need}
 }
 
-func (p *pipe) dropExpired(now time.Duration) {
+func (p *sharedLink) dropExpired(now time.Duration) {
 	i := 0
 	for i < len(p.busy) && p.busy[i].end <= now {
 		i++
@@ -48,7 +48,7 @@ func (p *pipe) dropExpired(now time.Duration) {
 }
 
 // insertSlot inserts s before busy[i] and merges it with adjacent intervals.
-func (p *pipe) insertSlot(i int, s slot) {
+func (p *sharedLink) insertSlot(i int, s busyInterval) {
 	if i > 0 && p.busy[i-1].end == s.start {
 		i--
 		s.start = p.busy[i].start

@@ -10,11 +10,11 @@ import (
 // slowPipe is a simple reference implementation of pipe: it never forgets, and tries every nanosecond at
 // which a free period could begin.
 type slowPipe struct {
-	rate Rate
-	all  []slot
+	rate BitRate
+	all  []busyInterval
 }
 
-func (p *slowPipe) reserve(at time.Duration, n int) slot {
+func (p *slowPipe) reserve(at time.Duration, n int) busyInterval {
 	need := p.rate.transmitTime(n)
 	best := time.Duration(-1)
 	free := func(start time.Duration) bool {
@@ -34,15 +34,15 @@ func (p *slowPipe) reserve(at time.Duration, n int) slot {
 			best = c
 		}
 	}
-	taken := slot{best, best + need}
+	taken := busyInterval{best, best + need}
 	p.all = append(p.all, taken)
 	return taken
 }
 
 func TestPipeMatchesNaiveModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		rate := Rate(rapid.SampledFrom([]int64{1_000_000_000, 8_000_000_000, 7_777}).Draw(t, "rate"))
-		fast, slow := pipe{rate: rate}, slowPipe{rate: rate}
+		rate := BitRate(rapid.SampledFrom([]int64{1_000_000_000, 8_000_000_000, 7_777}).Draw(t, "rate"))
+		fast, slow := sharedLink{rate: rate}, slowPipe{rate: rate}
 		now := time.Duration(0)
 		for range rapid.IntRange(1, 60).Draw(t, "packets") {
 			now += time.Duration(rapid.IntRange(0, 300).Draw(t, "pause"))
@@ -63,8 +63,8 @@ func TestPipeMatchesNaiveModel(t *testing.T) {
 // A link never carries more than its rate in any interval, for any sequence of reservations.
 func TestPipeConservesBandwidth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := pipe{rate: Rate(rapid.Int64Range(int64(RateMin), 1e10).Draw(t, "rate"))}
-		var slots []slot
+		p := sharedLink{rate: BitRate(rapid.Int64Range(int64(RateMin), 1e10).Draw(t, "rate"))}
+		var slots []busyInterval
 		var sizes []int
 		for range rapid.IntRange(1, 30).Draw(t, "packets") {
 			n := rapid.IntRange(1, 3000).Draw(t, "bytes")
@@ -88,7 +88,7 @@ func TestPipeConservesBandwidth(t *testing.T) {
 
 func TestTransmitTimeRoundsUp(t *testing.T) {
 	for _, c := range []struct {
-		rate Rate
+		rate BitRate
 		n    int
 		want time.Duration
 	}{

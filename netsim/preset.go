@@ -9,8 +9,8 @@ import (
 //go:embed presets/*.toml
 var presetFiles embed.FS
 
-// Presets returns the names of the built-in topologies.
-func Presets() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat"} }
+// PresetNames returns the names of the built-in topologies.
+func PresetNames() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat"} }
 
 // Preset returns a built-in topology:
 //
@@ -24,23 +24,23 @@ func Presets() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat"} 
 func Preset(name string) (Topology, error) {
 	data, err := presetFiles.ReadFile("presets/" + name + ".toml")
 	if err != nil {
-		return Topology{}, fmt.Errorf("preset %q: %w: the presets are %v", name, ErrTopology, Presets())
+		return Topology{}, fmt.Errorf("preset %q: %w: the presets are %v", name, ErrTopology, PresetNames())
 	}
-	return Parse(data)
+	return ParseTopology(data)
 }
 
-// Load returns the preset with the given name if there is one. Otherwise it parses the file that read (such
+// LoadTopology returns the preset with the given name if there is one. Otherwise it parses the file that read (such
 // as os.ReadFile) returns for the name.
 //
 // Errors: ErrTopology, or the error from read.
-func Load(name string, read func(name string) ([]byte, error)) (Topology, error) {
-	if slices.Contains(Presets(), name) {
+func LoadTopology(name string, read func(name string) ([]byte, error)) (Topology, error) {
+	if slices.Contains(PresetNames(), name) {
 		return Preset(name)
 	}
 	data, err := read(name)
 	if err != nil {
-		return Topology{}, fmt.Errorf("topology %q is neither a preset %v nor a readable file: %w", name, Presets(),
+		return Topology{}, fmt.Errorf("topology %q is neither a preset %v nor a readable file: %w", name, PresetNames(),
 			err)
 	}
-	return Parse(data)
+	return ParseTopology(data)
 }

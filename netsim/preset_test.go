@@ -17,7 +17,7 @@ var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
 // Each preset's paths, and the arrival times of a few packets, match the reviewed golden file.
 func TestPresetsAreGolden(t *testing.T) {
-	for _, name := range Presets() {
+	for _, name := range PresetNames() {
 		t.Run(name, func(t *testing.T) {
 			topo, err := Preset(name)
 			if err != nil {
@@ -77,11 +77,11 @@ func TestLoad(t *testing.T) {
 		return []byte(`name = "mine"`), nil
 	}
 	for name, want := range map[string]string{"lan": "lan", "my.toml": "mine"} {
-		if got, err := Load(name, read); err != nil || got.Name != want {
+		if got, err := LoadTopology(name, read); err != nil || got.Name != want {
 			t.Errorf("%s: topology %q, %v", name, got.Name, err)
 		}
 	}
-	_, err := Load("lam", read)
+	_, err := LoadTopology("lam", read)
 	if !errors.Is(err, errAbsent) || !strings.Contains(err.Error(), "3dc-100ms") {
 		t.Errorf("an unknown name: %v", err)
 	}

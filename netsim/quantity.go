@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// Rate is a bandwidth in bits per second. Zero means unlimited.
-type Rate int64
+// BitRate is a bandwidth in bits per second. Zero means unlimited.
+type BitRate int64
 
-// Loss is a packet loss probability, in parts per million.
-type Loss int64
+// LossRate is a packet loss probability, in parts per million.
+type LossRate int64
 
 // TotalLoss is the Loss of a path that drops every packet.
-const TotalLoss Loss = 1_000_000
+const TotalLoss LossRate = 1_000_000
 
 // unit is a unit's name and its size as a multiple of the smallest unit of its kind.
 type unit struct {
@@ -35,7 +35,7 @@ var (
 )
 
 // String returns the rate in the largest unit in which it is a whole number, or "unlimited".
-func (r Rate) String() string {
+func (r BitRate) String() string {
 	if r == 0 {
 		return "unlimited"
 	}
@@ -43,11 +43,11 @@ func (r Rate) String() string {
 }
 
 // String formats the loss in percent if that is a whole number, and otherwise in ppm.
-func (l Loss) String() string { return formatQuantity(int64(l), lossUnits) }
+func (l LossRate) String() string { return formatQuantity(int64(l), lossUnits) }
 
 // transmitTime returns how long n bytes occupy a link of rate r, which must not be zero. It rounds up to a
 // nanosecond, so that a link never exceeds its rate.
-func (r Rate) transmitTime(n int) time.Duration {
+func (r BitRate) transmitTime(n int) time.Duration {
 	hi, lo := bits.Mul64(uint64(n), 8*uint64(time.Second))
 	q, rest := bits.Div64(hi, lo, uint64(r))
 	if rest > 0 {

@@ -35,15 +35,15 @@ func (s *Stream) sendPending(now time.Duration) {
 			return
 		}
 		s.sent += n
-		s.trains = append(s.trains, train{end: s.sent, size: n})
+		s.trains = append(s.trains, segmentTrain{end: s.sent, size: n})
 		s.transmitTrain(now, s.base+uint64(len(s.trains))-1)
-		s.validateWindow(now)
+		s.decayUnusedWindow(now)
 	}
 }
 
-// validateWindow halves the unused part of the congestion window after each retransmission timeout during
+// decayUnusedWindow halves the unused part of the congestion window after each retransmission timeout during
 // which it was never half full, so that a low-rate flow does not keep a large window.
-func (s *Stream) validateWindow(now time.Duration) {
+func (s *Stream) decayUnusedWindow(now time.Duration) {
 	if s.tcp.KeepWindow || 2*s.inFlight >= s.cwnd {
 		s.used, s.usedAt = 0, now
 		return
@@ -59,8 +59,9 @@ func (s *Stream) validateWindow(now time.Duration) {
 	s.used, s.usedAt = 0, now
 }
 
-// nextTrainSize returns the size of the next train of new data, or 0 if the sender must wait. Less than a
-// full segment is sent only if it is all the remaining data or no data is in flight.
+// nextTrainSize returns the size in bytes of the next burst of new data that the congestion and receive
+// windows allow, or 0 if the sender must wait. Less than a full segment is sent only if it is all the
+// remaining data or no data is in flight.
 func (s *Stream) nextTrainSize() int64 {
 	segment := int64(s.tcp.Segment)
 	train := segment
@@ -93,12 +94,12 @@ func (s *Stream) transmitTrain(now time.Duration, number uint64) {
 		s.markMissing(t)
 		return
 	}
-	s.arrivals = append(s.arrivals, event{at: at, train: number})
+	s.arrivals = append(s.arrivals, arrivalEvent{at: at, train: number})
 }
 
-// markMissing records that t's latest transmission will never be acknowledged, and arms the retransmission
-// timer.
-func (s *Stream) markMissing(t *train) {
+// markMissing records that the latest transmission of the segment burst t will never be acknowledged, and
+// arms the retransmission timer.
+func (s *Stream) markMissing(t *segmentTrain) {
 	t.state = trainMissing
 	s.lost++
 	if s.rtoDeadline == 0 && !s.halted {
@@ -107,7 +108,7 @@ func (s *Stream) markMissing(t *train) {
 }
 
 // handleAck processes an acknowledgement that arrives at the sender.
-func (s *Stream) handleAck(e event) {
+func (s *Stream) handleAck(e arrivalEvent) {
 	s.windowEnd = max(s.windowEnd, e.windowEnd)
 	before, order, fresh := s.inFlight, uint64(0), int64(0)
 	if !e.windowOnly && e.train >= s.base {
@@ -131,7 +132,8 @@ func (s *Stream) handleAck(e event) {
 	s.sendPending(e.at)
 }
 
-// markAcked marks a train as acknowledged and returns its size, or 0 if it was already acknowledged.
+// markAcked marks the segment burst with the given number as acknowledged and returns its size in bytes, or 0
+// if it was already acknowledged.
 func (s *Stream) markAcked(number uint64) int64 {
 	t := s.trainAt(number)
 	switch t.state {
@@ -149,7 +151,8 @@ func (s *Stream) markAcked(number uint64) int64 {
 	return t.size
 }
 
-// dropAcked discards the leading trains that are both acknowledged and received in order.
+// dropAcked forgets the oldest segment bursts that are both acknowledged and received in order, which frees
+// their send buffer space.
 func (s *Stream) dropAcked() {
 	i := 0
 	for i < len(s.trains) && s.trains[i].state == trainAcked && s.base+uint64(i) < s.nextExpected {

@@ -16,7 +16,7 @@ import (
 // total size of the trains in state trainInFlight or trainMissing; missing trains exist only while the
 // retransmission timer is armed or the sender is halted.
 type Stream struct {
-	tcp        TCP
+	tcp        TCPParams
 	path, back *nodePair
 	draw       RandFunc
 	accepts    func(trainAt time.Duration) bool
@@ -25,16 +25,16 @@ type Stream struct {
 	arrived, consumed        int64 // receiver's byte counts: received in order; read
 	windowEnd, advertisedEnd int64 // end of the receive window: as known to the sender; as last advertised
 
-	trains       []train // ascending, contiguous; trains[0] has number base
+	trains       []segmentTrain // ascending, contiguous; trains[0] has number base
 	base         uint64
 	nextExpected uint64   // all trains with lower numbers have arrived
 	retransmits  []uint64 // numbers of trains to retransmit, ascending
 	lost         int      // number of trains in state trainMissing
 
-	reverse    *Stream // the other direction of the connection, or nil
-	delayedAck event   // acknowledgement waiting for reverse data until delayedAck.at; at is 0 if none
+	reverse    *Stream      // the other direction of the connection, or nil
+	delayedAck arrivalEvent // acknowledgement waiting for reverse data until delayedAck.at; at is 0 if none
 
-	arrivals, acks eventQueue
+	arrivals, acks arrivalQueue
 	rtoDeadline    time.Duration // expiry of the retransmission timer; 0 if not armed
 	windowUpdateAt time.Duration // when the receiver retries a window update; 0 if none is pending
 	watch          bool          // the owner is waiting for acked to grow
@@ -49,8 +49,8 @@ type Stream struct {
 	recover                  uint64        // transmissions before this one belong to the last loss episode
 }
 
-// train is a burst of up to TCP.Train segments that is simulated as one packet.
-type train struct {
+// segmentTrain is a burst of up to TCPParams.Train segments that is simulated as one packet.
+type segmentTrain struct {
 	end, size     int64 // stream offset of its end, and its size in bytes
 	sentAt        time.Duration
 	order         uint64 // sequence number of its latest transmission
@@ -68,8 +68,8 @@ const (
 	trainAcked                      // acknowledged
 )
 
-// event is the arrival of a train at the receiver, or of an acknowledgement at the sender.
-type event struct {
+// arrivalEvent is the arrival of a train at the receiver, or of an acknowledgement at the sender.
+type arrivalEvent struct {
 	at           time.Duration
 	train        uint64
 	nextExpected uint64 // for an acknowledgement: all trains with lower numbers have arrived
@@ -77,17 +77,17 @@ type event struct {
 	windowOnly   bool   // a window update that acknowledges no train
 }
 
-// eventQueue is a FIFO of events. It is sorted by time, because packets between two nodes arrive in order.
-type eventQueue []event
+// arrivalQueue is a FIFO of events. It is sorted by time, because packets between two nodes arrive in order.
+type arrivalQueue []arrivalEvent
 
-func (f eventQueue) nextTime() (time.Duration, bool) {
+func (f arrivalQueue) nextTime() (time.Duration, bool) {
 	if len(f) == 0 {
 		return 0, false
 	}
 	return f[0].at, true
 }
 
-func (f *eventQueue) pop() event {
+func (f *arrivalQueue) pop() arrivalEvent {
 	e := (*f)[0]
 	*f = dropFront(*f, 1)
 	return e
@@ -107,7 +107,7 @@ func dropFront[T any](list []T, n int) []T {
 // receiver accepts data; rejected data counts as lost, and a nil function accepts everything. Errors:
 // ErrUnknownName, ErrTCP.
 func (m *Model) NewStream(
-	from, to string, t TCP, roundTrip time.Duration, draw RandFunc, accepts func(at time.Duration) bool,
+	from, to string, t TCPParams, roundTrip time.Duration, draw RandFunc, accepts func(at time.Duration) bool,
 ) (*Stream, error) {
 	if err := t.Validate(); err != nil {
 		return nil, err
@@ -130,31 +130,31 @@ func (m *Model) NewStream(
 	return s, nil
 }
 
-// Join makes a and b the two directions of one connection, so that each stream's acknowledgements are
+// PairStreams makes a and b the two directions of one connection, so that each stream's acknowledgements are
 // piggybacked on the other's data. Call it before sending. Afterwards, the owner must query Due on both
 // streams after a call on either.
-func Join(a, b *Stream) { a.reverse, b.reverse = b, a }
+func PairStreams(a, b *Stream) { a.reverse, b.reverse = b, a }
 
-// Arrived returns the total number of bytes received in order.
-func (s *Stream) Arrived() int64 { return s.arrived }
+// ArrivedBytes returns the total number of bytes received in order.
+func (s *Stream) ArrivedBytes() int64 { return s.arrived }
 
-// Unacked returns the number of bytes passed to Send and not yet acknowledged, which is the occupancy of the
+// UnackedBytes returns the number of bytes passed to Send and not yet acknowledged, which is the occupancy of the
 // send buffer.
-func (s *Stream) Unacked() int64 { return s.queued - s.acked }
+func (s *Stream) UnackedBytes() int64 { return s.queued - s.acked }
 
-// Window returns the congestion window in bytes, for an owner that sizes its send buffer accordingly.
-func (s *Stream) Window() int64 { return s.cwnd }
+// CongestionWindow returns the congestion window in bytes, for an owner that sizes its send buffer accordingly.
+func (s *Stream) CongestionWindow() int64 { return s.cwnd }
 
-// Watch sets whether the owner is waiting for Unacked to decrease. If so, Due also includes acknowledgements
+// WatchAcks sets whether the owner is waiting for Unacked to decrease. If so, Due also includes acknowledgements
 // that have no other effect.
-func (s *Stream) Watch(on bool) { s.watch = on }
+func (s *Stream) WatchAcks(on bool) { s.watch = on }
 
-// Halt stops the sender. Data in flight still arrives, but no more is sent or retransmitted.
-func (s *Stream) Halt() { s.halted, s.rtoDeadline = true, 0 }
+// HaltSender stops the sender. Data in flight still arrives, but no more is sent or retransmitted.
+func (s *Stream) HaltSender() { s.halted, s.rtoDeadline = true, 0 }
 
 // Send queues n more bytes for transmission.
 func (s *Stream) Send(now time.Duration, n int) {
-	s.Step(now)
+	s.AdvanceTo(now)
 	s.queued += int64(n)
 	s.sendPending(now)
 }
@@ -180,11 +180,12 @@ func (s *Stream) sendWindowUpdate(now time.Duration) {
 		return
 	}
 	s.advertisedEnd = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, event{at: at, nextExpected: s.nextExpected, windowEnd: s.advertisedEnd, windowOnly: true})
+	s.acks = append(s.acks, arrivalEvent{at: at, nextExpected: s.nextExpected, windowEnd: s.advertisedEnd,
+		windowOnly: true})
 }
 
-// Due returns when Step must be called next, or false if no event is pending.
-func (s *Stream) Due() (time.Duration, bool) {
+// NextEventTime returns when Step must be called next, or false if no event is pending.
+func (s *Stream) NextEventTime() (time.Duration, bool) {
 	due, ok := s.arrivals.nextTime()
 	consider := func(at time.Duration, is bool) {
 		if is && (!ok || at < due) {
@@ -200,15 +201,15 @@ func (s *Stream) Due() (time.Duration, bool) {
 	return due, ok
 }
 
-// Step handles all events up to now.
-func (s *Stream) Step(now time.Duration) {
-	for s.stepOnce(now) {
+// AdvanceTo processes, in time order, all packet arrivals, acknowledgements and timeouts that are due by now.
+func (s *Stream) AdvanceTo(now time.Duration) {
+	for s.handleNextEvent(now) {
 	}
 }
 
-// stepOnce handles the earliest event, or returns false if none is due by now. Ties are broken in the order
+// handleNextEvent handles the earliest event, or returns false if none is due by now. Ties are broken in the order
 // arrivals, acknowledgements, retransmission timeouts, window updates.
-func (s *Stream) stepOnce(now time.Duration) bool {
+func (s *Stream) handleNextEvent(now time.Duration) bool {
 	const never = time.Duration(1<<63 - 1)
 	next := func(at time.Duration, ok bool) time.Duration {
 		if !ok {
@@ -237,13 +238,13 @@ func (s *Stream) stepOnce(now time.Duration) bool {
 	return true
 }
 
-// trainAt returns the train with the given number.
-func (s *Stream) trainAt(number uint64) *train { return &s.trains[number-s.base] }
+// trainAt returns the train, a burst of segments simulated as one packet, with the given sequence number.
+func (s *Stream) trainAt(number uint64) *segmentTrain { return &s.trains[number-s.base] }
 
 // handleArrival processes a train at the receiver: it marks the train as arrived, advances over contiguous
 // data, and acknowledges it. A duplicate train, whose earlier acknowledgement was lost, is acknowledged
 // again.
-func (s *Stream) handleArrival(e event) {
+func (s *Stream) handleArrival(e arrivalEvent) {
 	if s.accepts != nil && !s.accepts(e.at) {
 		s.markAckLost(e.train)
 		return
@@ -258,7 +259,7 @@ func (s *Stream) handleArrival(e event) {
 	}
 	if s.reverse != nil && s.tcp.AckDelay > 0 && s.delayedAck.at == 0 && next && s.nextExpected == e.train+1 &&
 		s.trainAt(e.train).size < 2*int64(s.tcp.Segment) {
-		s.delayedAck = event{at: e.at + s.tcp.AckDelay, train: e.train}
+		s.delayedAck = arrivalEvent{at: e.at + s.tcp.AckDelay, train: e.train}
 		return
 	}
 	at, ok := s.back.send(e.at, s.tcp.Header, s.draw)
@@ -269,7 +270,7 @@ func (s *Stream) handleArrival(e event) {
 // covers any pending delayed acknowledgement.
 func (s *Stream) enqueueAck(number uint64, at time.Duration, ok bool) {
 	held := s.delayedAck
-	s.delayedAck = event{}
+	s.delayedAck = arrivalEvent{}
 	if !ok {
 		if held.at != 0 {
 			s.markAckLost(held.train)
@@ -278,7 +279,8 @@ func (s *Stream) enqueueAck(number uint64, at time.Duration, ok bool) {
 		return
 	}
 	s.advertisedEnd = s.consumed + s.tcp.Receive
-	s.acks = append(s.acks, event{at: at, train: number, nextExpected: s.nextExpected, windowEnd: s.advertisedEnd})
+	s.acks = append(s.acks, arrivalEvent{at: at, train: number, nextExpected: s.nextExpected,
+		windowEnd: s.advertisedEnd})
 }
 
 // sendDelayedAck sends the delayed acknowledgement by itself, because no reverse data was sent in time to
@@ -286,7 +288,7 @@ func (s *Stream) enqueueAck(number uint64, at time.Duration, ok bool) {
 func (s *Stream) sendDelayedAck(now time.Duration) {
 	number := s.delayedAck.train
 	if s.accepts != nil && !s.accepts(now) {
-		s.delayedAck = event{}
+		s.delayedAck = arrivalEvent{}
 		s.markAckLost(number)
 		return
 	}
@@ -294,7 +296,8 @@ func (s *Stream) sendDelayedAck(now time.Duration) {
 	s.enqueueAck(number, at, ok)
 }
 
-// markAckLost marks a train as missing if it is still in flight.
+// markAckLost records that no acknowledgement will arrive for a segment burst in flight, so that the sender
+// eventually retransmits it.
 func (s *Stream) markAckLost(number uint64) {
 	if number >= s.base && s.trainAt(number).state == trainInFlight {
 		s.markMissing(s.trainAt(number))

@@ -11,13 +11,13 @@ import (
 // pass drives s until no event is pending, or until limit, and returns the time of the last arrival.
 func pass(s *Stream, limit time.Duration) (last time.Duration) {
 	for {
-		at, ok := s.Due()
+		at, ok := s.NextEventTime()
 		if !ok || at > limit {
 			return last
 		}
-		before := s.Arrived()
-		s.Step(at)
-		if s.Arrived() > before {
+		before := s.ArrivedBytes()
+		s.AdvanceTo(at)
+		if s.ArrivedBytes() > before {
 			last = at
 		}
 	}
@@ -26,7 +26,7 @@ func pass(s *Stream, limit time.Duration) (last time.Duration) {
 func mustStream(t interface {
 	Helper()
 	Fatal(...any)
-}, m *Model, tcp TCP) *Stream {
+}, m *Model, tcp TCPParams) *Stream {
 	t.Helper()
 	s, err := m.NewStream("a1", "b1", tcp, 100*ms, seeded(1), nil)
 	if err != nil {
@@ -35,7 +35,7 @@ func mustStream(t interface {
 	return s
 }
 
-func flat() Topology { return Regular("flat", 2, 1, Path{Delay: 50 * ms}, Path{}) }
+func flat() Topology { return UniformTopology("flat", 2, 1, Path{Delay: 50 * ms}, Path{}) }
 
 // slowStart is a simple reference for a perfect path: the window doubles every round trip. It returns the
 // time of that many rounds, and half a round for the last train.
@@ -53,8 +53,8 @@ func TestSlowStartFromTenSegments(t *testing.T) {
 	for _, bytes := range []int64{1, 14_600, 14_601, 43_800, 43_801, 102_200, 1 << 20, 4 << 20} {
 		s := mustStream(t, mustModel(t, flat()), DefaultTCP())
 		s.Send(0, int(bytes))
-		if got, want := pass(s, time.Hour), slowStart(bytes, 14_600); got != want || s.Arrived() != bytes {
-			t.Errorf("%d bytes: %d there at %v, want all at %v", bytes, s.Arrived(), got, want)
+		if got, want := pass(s, time.Hour), slowStart(bytes, 14_600); got != want || s.ArrivedBytes() != bytes {
+			t.Errorf("%d bytes: %d there at %v, want all at %v", bytes, s.ArrivedBytes(), got, want)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestRestartAfterIdle(t *testing.T) {
 		now := pass(s, time.Hour)
 		s.Consume(now, 4<<20)
 		now += 200 * ms // the last acknowledgements, and the window's update
-		s.Step(now)
+		s.AdvanceTo(now)
 		now += c.rest
 		s.Send(now, 1<<20)
 		if took := pass(s, time.Hour) - now; took != c.want {
@@ -95,8 +95,8 @@ func TestSmallMessagesDoNotOpenTheWindow(t *testing.T) {
 	for range 1000 {
 		s.Send(now, 500)
 		now += 10 * ms
-		for at, ok := s.Due(); ok && at <= now; at, ok = s.Due() {
-			s.Step(at)
+		for at, ok := s.NextEventTime(); ok && at <= now; at, ok = s.NextEventTime() {
+			s.AdvanceTo(at)
 		}
 	}
 	if limit := int64(2 * 14_600); s.cwnd > limit {
@@ -115,15 +115,15 @@ func TestStreamsFillALink(t *testing.T) {
 		s.Send(0, bytes)
 	}
 	now := time.Duration(0)
-	for streams[0].Arrived()+streams[1].Arrived() < 2*bytes {
+	for streams[0].ArrivedBytes()+streams[1].ArrivedBytes() < 2*bytes {
 		at, next := time.Duration(1<<62), (*Stream)(nil)
 		for _, s := range streams {
-			if due, ok := s.Due(); ok && due < at {
+			if due, ok := s.NextEventTime(); ok && due < at {
 				at, next = due, s
 			}
 		}
-		next.Step(at)
-		next.Consume(at, int(next.Arrived()-next.consumed))
+		next.AdvanceTo(at)
+		next.Consume(at, int(next.ArrivedBytes()-next.consumed))
 		now = at
 	}
 	least := time.Duration(2 * bytes / 1460 * 1500 * 8 * 1000 / 200) // at 200 Mbit/s, in ns
@@ -174,8 +174,8 @@ func TestLossIsDelay(t *testing.T) {
 				s.Send(time.Duration(i)*10*ms, n)
 				total += int64(n)
 			}
-			if got := pass(s, time.Hour); got != c.want || s.Arrived() != total {
-				t.Errorf("%d of %d bytes there at %v, want all at %v", s.Arrived(), total, got, c.want)
+			if got := pass(s, time.Hour); got != c.want || s.ArrivedBytes() != total {
+				t.Errorf("%d of %d bytes there at %v, want all at %v", s.ArrivedBytes(), total, got, c.want)
 			}
 		})
 	}
@@ -189,24 +189,24 @@ func TestCutDelaysBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Send(0, 100_000)
-	if pass(s, 10*time.Second); s.Arrived() != 0 {
-		t.Fatalf("%d bytes went through a cut", s.Arrived())
+	if pass(s, 10*time.Second); s.ArrivedBytes() != 0 {
+		t.Fatalf("%d bytes went through a cut", s.ArrivedBytes())
 	}
 	if err := m.Heal("a", "b"); err != nil {
 		t.Fatal(err)
 	}
 	// The time-out is 300 ms and doubles: tries at 0.3, 0.9, 2.1, 4.5, 9.3, 18.9 s.
-	for s.Arrived() == 0 {
-		at, ok := s.Due()
+	for s.ArrivedBytes() == 0 {
+		at, ok := s.NextEventTime()
 		if !ok {
 			t.Fatal("nothing is due")
 		}
-		if s.Step(at); s.Arrived() > 0 && at != 18_950*ms {
+		if s.AdvanceTo(at); s.ArrivedBytes() > 0 && at != 18_950*ms {
 			t.Errorf("first bytes at %v, want 18.95s", at)
 		}
 	}
-	if pass(s, time.Hour); s.Arrived() != 100_000 {
-		t.Errorf("%d bytes arrived, want all", s.Arrived())
+	if pass(s, time.Hour); s.ArrivedBytes() != 100_000 {
+		t.Errorf("%d bytes arrived, want all", s.ArrivedBytes())
 	}
 }
 
@@ -218,12 +218,12 @@ func TestCutOfReturnPath(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Send(0, 100_000)
-	if pass(s, 10*time.Second); s.Arrived() != 14_600 || s.Unacked() != 100_000 {
-		t.Errorf("%d arrived, %d not acknowledged; want 14600, 100000", s.Arrived(), s.Unacked())
+	if pass(s, 10*time.Second); s.ArrivedBytes() != 14_600 || s.UnackedBytes() != 100_000 {
+		t.Errorf("%d arrived, %d not acknowledged; want 14600, 100000", s.ArrivedBytes(), s.UnackedBytes())
 	}
-	m.Clear()
-	if pass(s, time.Hour); s.Arrived() != 100_000 {
-		t.Errorf("%d bytes arrived, want all", s.Arrived())
+	m.ClearFaults()
+	if pass(s, time.Hour); s.ArrivedBytes() != 100_000 {
+		t.Errorf("%d bytes arrived, want all", s.ArrivedBytes())
 	}
 }
 
@@ -234,14 +234,14 @@ func TestReceiveWindow(t *testing.T) {
 	s := mustStream(t, mustModel(t, flat()), tcp)
 	s.Send(0, 200_000)
 	now := pass(s, time.Hour)
-	if s.Arrived() != tcp.Receive {
-		t.Fatalf("%d bytes arrived unread, want %d", s.Arrived(), tcp.Receive)
+	if s.ArrivedBytes() != tcp.Receive {
+		t.Fatalf("%d bytes arrived unread, want %d", s.ArrivedBytes(), tcp.Receive)
 	}
-	for now += time.Second; s.Arrived() < 200_000; now += time.Second {
-		before := s.Arrived()
-		s.Consume(now, int(s.Arrived()-s.consumed))
+	for now += time.Second; s.ArrivedBytes() < 200_000; now += time.Second {
+		before := s.ArrivedBytes()
+		s.Consume(now, int(s.ArrivedBytes()-s.consumed))
 		pass(s, now+time.Second)
-		if s.Arrived() == before {
+		if s.ArrivedBytes() == before {
 			t.Fatalf("stuck at %d bytes", before)
 		}
 	}
@@ -252,17 +252,17 @@ func TestHalt(t *testing.T) {
 	m := mustModel(t, flat())
 	s := mustStream(t, m, DefaultTCP())
 	s.Send(0, 100_000)
-	s.Halt()
-	if pass(s, time.Hour); s.Arrived() != 14_600 {
-		t.Errorf("%d bytes arrived, want the first window", s.Arrived())
+	s.HaltSender()
+	if pass(s, time.Hour); s.ArrivedBytes() != 14_600 {
+		t.Errorf("%d bytes arrived, want the first window", s.ArrivedBytes())
 	}
 	s = mustStream(t, m, DefaultTCP())
 	if err := m.Cut("a", "b"); err != nil {
 		t.Fatal(err)
 	}
 	s.Send(time.Hour, 100)
-	s.Halt()
-	if at, ok := s.Due(); ok {
+	s.HaltSender()
+	if at, ok := s.NextEventTime(); ok {
 		t.Errorf("due at %v after the end", at)
 	}
 }
@@ -271,16 +271,16 @@ func TestHalt(t *testing.T) {
 func TestWatch(t *testing.T) {
 	s := mustStream(t, mustModel(t, flat()), DefaultTCP())
 	s.Send(0, 100)
-	s.Step(50 * ms)
-	if at, ok := s.Due(); ok {
+	s.AdvanceTo(50 * ms)
+	if at, ok := s.NextEventTime(); ok {
 		t.Errorf("due at %v, without Watch", at)
 	}
-	s.Watch(true)
-	if at, ok := s.Due(); at != 100*ms || !ok {
+	s.WatchAcks(true)
+	if at, ok := s.NextEventTime(); at != 100*ms || !ok {
 		t.Errorf("due %v, %v; want 100ms", at, ok)
 	}
-	if s.Step(100 * ms); s.Unacked() != 0 {
-		t.Errorf("%d bytes not acknowledged", s.Unacked())
+	if s.AdvanceTo(100 * ms); s.UnackedBytes() != 0 {
+		t.Errorf("%d bytes not acknowledged", s.UnackedBytes())
 	}
 }
 
@@ -308,13 +308,13 @@ func TestStreamsDeliver(t *testing.T) {
 				d.sent += int64(n)
 				s.Send(d.now, n)
 			case 2:
-				s.Consume(d.now, rapid.IntRange(0, int(s.Arrived()-s.consumed)).Draw(t, "consume"))
+				s.Consume(d.now, rapid.IntRange(0, int(s.ArrivedBytes()-s.consumed)).Draw(t, "consume"))
 			case 3:
 				err = m.CutOneWay("a", "b")
 			case 4:
 				err = m.CutOneWay("b2", "a1")
 			case 5:
-				m.Clear()
+				m.ClearFaults()
 			case 6:
 				deaf = !deaf
 			}
@@ -323,19 +323,19 @@ func TestStreamsDeliver(t *testing.T) {
 			}
 			d.check()
 		}
-		m.Clear()
+		m.ClearFaults()
 		deaf = false
 		for range 100_000 {
-			if s.Consume(d.now, int(s.Arrived()-s.consumed)); s.Arrived() == d.sent {
+			if s.Consume(d.now, int(s.ArrivedBytes()-s.consumed)); s.ArrivedBytes() == d.sent {
 				return
 			}
-			at, ok := s.Due()
+			at, ok := s.NextEventTime()
 			if !ok {
-				t.Fatalf("%d of %d bytes, and nothing is due", s.Arrived(), d.sent)
+				t.Fatalf("%d of %d bytes, and nothing is due", s.ArrivedBytes(), d.sent)
 			}
 			d.until(at)
 		}
-		t.Fatalf("%d of %d bytes at %v", s.Arrived(), d.sent, d.now)
+		t.Fatalf("%d of %d bytes at %v", s.ArrivedBytes(), d.sent, d.now)
 	})
 }
 
@@ -350,7 +350,7 @@ type driver struct {
 
 func (d *driver) until(end time.Duration) {
 	for {
-		at, ok := d.s.Due()
+		at, ok := d.s.NextEventTime()
 		if ok && at < d.now {
 			d.t.Fatalf("due at %v, and it is %v", at, d.now)
 		}
@@ -359,7 +359,7 @@ func (d *driver) until(end time.Duration) {
 			return
 		}
 		d.now = at
-		d.s.Step(at)
+		d.s.AdvanceTo(at)
 		d.check()
 	}
 }
@@ -394,7 +394,7 @@ func (d *driver) check() {
 
 func TestTCPValidate(t *testing.T) {
 	m := mustModel(t, flat())
-	if _, err := m.NewStream("a1", "b1", TCP{}, 0, nil, nil); !errors.Is(err, ErrTCP) {
+	if _, err := m.NewStream("a1", "b1", TCPParams{}, 0, nil, nil); !errors.Is(err, ErrTCP) {
 		t.Errorf("zero numbers: %v", err)
 	}
 	if _, err := m.NewStream("a1", "x", DefaultTCP(), 0, nil, nil); !errors.Is(err, ErrUnknownName) {
@@ -408,23 +408,23 @@ func BenchmarkStream64MiB(b *testing.B) {
 	for range b.N {
 		s := mustStream(b, mustModel(b, topo), DefaultTCP())
 		s.Send(0, 64<<20)
-		for s.Arrived() < 64<<20 {
-			at, _ := s.Due()
-			s.Step(at)
-			s.Consume(at, int(s.Arrived()-s.consumed))
+		for s.ArrivedBytes() < 64<<20 {
+			at, _ := s.NextEventTime()
+			s.AdvanceTo(at)
+			s.Consume(at, int(s.ArrivedBytes()-s.consumed))
 		}
 	}
 }
 
 // joined returns a connection: two streams, whose acknowledgements travel with data.
-func joined(t *testing.T, tcp TCP, topo Topology) (there, back *Stream) {
+func joined(t *testing.T, tcp TCPParams, topo Topology) (there, back *Stream) {
 	m := mustModel(t, topo)
 	there = mustStream(t, m, tcp)
 	back, err := m.NewStream("b1", "a1", tcp, 100*ms, seeded(2), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	Join(there, back)
+	PairStreams(there, back)
 	return there, back
 }
 
@@ -440,21 +440,21 @@ func TestAcksArePiggybacked(t *testing.T) {
 		{2_920, 0, 100 * ms},
 	} {
 		there, back := joined(t, DefaultTCP(), flat())
-		there.Watch(true)
+		there.WatchAcks(true)
 		there.Send(0, c.question)
 		answered := false
-		for there.Unacked() > 0 {
-			at, ok := there.Due()
-			if other, has := back.Due(); has && (!ok || other < at) {
-				back.Step(other)
+		for there.UnackedBytes() > 0 {
+			at, ok := there.NextEventTime()
+			if other, has := back.NextEventTime(); has && (!ok || other < at) {
+				back.AdvanceTo(other)
 				continue
 			}
-			there.Step(at)
-			if there.Arrived() > 0 && !answered && c.answer > 0 {
+			there.AdvanceTo(at)
+			if there.ArrivedBytes() > 0 && !answered && c.answer > 0 {
 				answered = true
 				back.Send(at+3*ms, c.answer)
 			}
-			if there.Unacked() == 0 && at != c.known {
+			if there.UnackedBytes() == 0 && at != c.known {
 				t.Errorf("%d bytes, answer of %d: known to have arrived at %v, want %v", c.question,
 					c.answer, at, c.known)
 			}
@@ -470,16 +470,16 @@ func TestUnusedWindowDecays(t *testing.T) {
 	now := pass(s, time.Hour)
 	s.Consume(now, 4<<20)
 	now += 200 * ms
-	s.Step(now)
-	open := s.Window()
+	s.AdvanceTo(now)
+	open := s.CongestionWindow()
 	for range 100 {
 		now += 100 * ms
 		s.Send(now, 1)
-		s.Step(now + 100*ms)
+		s.AdvanceTo(now + 100*ms)
 		now += 100 * ms
 		s.Consume(now, 1)
 	}
-	if s.Window() > 20_000 || open < 1<<20 {
-		t.Errorf("window of %d bytes, %d after 20 s of a byte in 200 ms; want it to close", open, s.Window())
+	if s.CongestionWindow() > 20_000 || open < 1<<20 {
+		t.Errorf("window of %d bytes, %d after 20 s of a byte in 200 ms; want it to close", open, s.CongestionWindow())
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TCP holds the parameters of the Stream model. Start from DefaultTCP; Validate checks the valid ranges.
-type TCP struct {
+// TCPParams holds the parameters of the Stream model. Start from DefaultTCP; Validate checks the valid ranges.
+type TCPParams struct {
 	// Segment is the payload size of a full packet, and Header the overhead per packet on the wire, in bytes.
 	Segment, Header int
 	// InitialWindow is the congestion window of a new or previously idle connection, in segments.
@@ -38,8 +38,8 @@ type TCP struct {
 //   - initial, minimum and maximum timeouts of 1 s, 200 ms and 120 s (RFC 6298; TCP_RTO_MIN, TCP_RTO_MAX);
 //   - acknowledgements delayed by 40 ms (RFC 1122; TCP_DELACK_MIN);
 //   - slow start after idle (RFC 5681 §4.1; tcp_slow_start_after_idle).
-func DefaultTCP() TCP {
-	return TCP{
+func DefaultTCP() TCPParams {
+	return TCPParams{
 		Segment: 1460, Header: 40, InitialWindow: 10, Train: 10, Window: 4 << 20, Receive: 4 << 20,
 		InitialRTO: time.Second, MinRTO: 200 * time.Millisecond, MaxRTO: 120 * time.Second,
 		AckDelay: 40 * time.Millisecond,
@@ -50,7 +50,7 @@ func DefaultTCP() TCP {
 var ErrTCP = errors.New("invalid TCP parameters")
 
 // Validate reports all invalid parameters at once.
-func (t TCP) Validate() error {
+func (t TCPParams) Validate() error {
 	var faults []string
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -93,7 +93,7 @@ func (c *rtoEstimator) addSample(r time.Duration) {
 }
 
 // baseRTO returns the retransmission timeout without backoff.
-func (c *rtoEstimator) baseRTO(t TCP) time.Duration {
+func (c *rtoEstimator) baseRTO(t TCPParams) time.Duration {
 	if c.srtt == 0 {
 		return t.InitialRTO
 	}
@@ -101,7 +101,7 @@ func (c *rtoEstimator) baseRTO(t TCP) time.Duration {
 }
 
 // currentRTO returns the retransmission timeout with exponential backoff.
-func (c *rtoEstimator) currentRTO(t TCP) time.Duration {
+func (c *rtoEstimator) currentRTO(t TCPParams) time.Duration {
 	d := c.baseRTO(t)
 	for range c.backoff {
 		d = min(2*d, t.MaxRTO)

@@ -14,13 +14,13 @@ const (
 	LinksMax  = 100_000   // directed links
 	NameMax   = 64        // length of a name or address, in bytes
 	DelayMax  = time.Hour // one-way delay of a path
-	RateMin   = Rate(1_000)
-	RateMax   = Rate(1_000_000_000_000)
+	RateMin   = BitRate(1_000)
+	RateMax   = BitRate(1_000_000_000_000)
 	PacketMax = 1 << 20 // bytes per call of Send
 )
 
-// Any is a wildcard that matches every node in a fault. It is not a valid zone or node name.
-const Any = "*"
+// AnyNode is a wildcard that matches every node in a fault. It is not a valid zone or node name.
+const AnyNode = "*"
 
 // Topology describes a network. The zero value is a valid network without nodes.
 type Topology struct {
@@ -38,7 +38,7 @@ type Topology struct {
 type Zone struct {
 	Name string
 	// Up and Down limit the total traffic that leaves and enters the zone. Zero means unlimited.
-	Up, Down Rate
+	Up, Down BitRate
 }
 
 // Node is a machine in a zone.
@@ -53,8 +53,8 @@ type Node struct {
 type Path struct {
 	Delay     time.Duration // one way
 	Jitter    time.Duration // uniform in Delay ± Jitter; at most Delay
-	Loss      Loss          // independent for each packet
-	Bandwidth Rate
+	Loss      LossRate      // independent for each packet
+	Bandwidth BitRate
 }
 
 // Link overrides the directed path from one zone or node to another. If From and To are the same zone, it
@@ -67,10 +67,10 @@ type Link struct {
 	Path
 }
 
-// Regular returns a topology of zones a, b, c … with perZone nodes each, named a1, a2 … b1 ….
+// UniformTopology returns a topology of zones a, b, c … with perZone nodes each, named a1, a2 … b1 ….
 //
 // It panics unless there are 1 to 26 zones.
-func Regular(name string, zones, perZone int, between, inside Path) Topology {
+func UniformTopology(name string, zones, perZone int, between, inside Path) Topology {
 	if zones < 1 || zones > 26 {
 		panic(fmt.Sprintf("netsim: %d zones: Regular makes 1 to 26", zones))
 	}
@@ -90,7 +90,7 @@ var ErrTopology = errors.New("bad topology")
 
 // Validate reports all problems in t at once.
 func (t *Topology) Validate() error {
-	c := validator{kind: map[string]string{}, addr: map[string]string{}}
+	c := topologyValidator{kind: map[string]string{}, addr: map[string]string{}}
 	if len(t.Nodes) > NodesMax || len(t.Zones) > NodesMax {
 		c.addProblem("%d zones, %d nodes: at most %d of each", len(t.Zones), len(t.Nodes), NodesMax)
 	}
@@ -112,31 +112,31 @@ func (t *Topology) Validate() error {
 	return c.toError(t.Name)
 }
 
-// validator accumulates the problems in a topology. kind maps each name to "zone" or "node".
-type validator struct {
+// topologyValidator accumulates the problems in a topology. kind maps each name to "zone" or "node".
+type topologyValidator struct {
 	kind, addr map[string]string
 	problems   []string
 }
 
-func (c *validator) addProblem(format string, args ...any) {
+func (c *topologyValidator) addProblem(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-func (c *validator) toError(name string) error {
+func (c *topologyValidator) toError(name string) error {
 	if len(c.problems) == 0 {
 		return nil
 	}
 	return fmt.Errorf("topology %q: %w:\n  %s", name, ErrTopology, strings.Join(c.problems, "\n  "))
 }
 
-func (c *validator) checkZone(z Zone) {
+func (c *topologyValidator) checkZone(z Zone) {
 	what := fmt.Sprintf("zone %q", z.Name)
 	c.checkName(what, z.Name, "zone")
 	c.checkRate(what+": up", z.Up)
 	c.checkRate(what+": down", z.Down)
 }
 
-func (c *validator) checkNode(n Node) {
+func (c *topologyValidator) checkNode(n Node) {
 	what := fmt.Sprintf("node %q", n.Name)
 	c.checkName(what, n.Name, "node")
 	if c.kind[n.Zone] != "zone" {
@@ -152,10 +152,10 @@ func (c *validator) checkNode(n Node) {
 	c.addr[addr] = n.Name
 }
 
-func (c *validator) checkName(what, name, kind string) {
+func (c *topologyValidator) checkName(what, name, kind string) {
 	switch {
-	case name == "" || name == Any || len(name) > NameMax || strings.ContainsFunc(name, isUnprintable):
-		c.addProblem("%s: a name is 1 to %d printable ASCII bytes without blanks, and not %q", what, NameMax, Any)
+	case name == "" || name == AnyNode || len(name) > NameMax || strings.ContainsFunc(name, isUnprintable):
+		c.addProblem("%s: a name is 1 to %d printable ASCII bytes without blanks, and not %q", what, NameMax, AnyNode)
 	case c.kind[name] != "":
 		c.addProblem("%s: the name is taken by a %s", what, c.kind[name])
 	default:
@@ -165,14 +165,14 @@ func (c *validator) checkName(what, name, kind string) {
 
 func isUnprintable(r rune) bool { return r <= ' ' || r > '~' }
 
-func (c *validator) checkRate(what string, r Rate) {
+func (c *topologyValidator) checkRate(what string, r BitRate) {
 	if r != 0 && (r < RateMin || r > RateMax) {
 		c.addProblem("%s: %d bit/s, want %d to %d or 0 for no limit",
 			what, int64(r), int64(RateMin), int64(RateMax))
 	}
 }
 
-func (c *validator) checkPath(what string, p Path) {
+func (c *topologyValidator) checkPath(what string, p Path) {
 	if p.Delay < 0 || p.Delay > DelayMax {
 		c.addProblem("%s: delay %v, want 0 to %v", what, p.Delay, DelayMax)
 	}
@@ -185,7 +185,7 @@ func (c *validator) checkPath(what string, p Path) {
 	c.checkRate(what+": bandwidth", p.Bandwidth)
 }
 
-func (c *validator) checkLink(l Link, seen map[[2]string]bool) {
+func (c *topologyValidator) checkLink(l Link, seen map[[2]string]bool) {
 	what := fmt.Sprintf("link %q to %q", l.From, l.To)
 	from, to := c.kind[l.From], c.kind[l.To]
 	switch {

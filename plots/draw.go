@@ -14,12 +14,12 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// DrawAll renders the figures of every SpecName file under root, and returns the paths written, in order. It
+// DrawAll renders the figures of every SpecFileName file under root, and returns the paths written, in order. It
 // stops at the first error, and keeps the figures already written.
 func DrawAll(root string) ([]string, error) {
 	var drawn []string
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || d.Name() != SpecName {
+		if err != nil || d.IsDir() || d.Name() != SpecFileName {
 			return err
 		}
 		spec, err := ReadSpec(name)
@@ -28,7 +28,7 @@ func DrawAll(root string) ([]string, error) {
 		}
 		for i := range spec.Figures {
 			f := &spec.Figures[i]
-			svg, err := f.Draw(filepath.Dir(name))
+			svg, err := f.Render(filepath.Dir(name))
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
@@ -43,11 +43,11 @@ func DrawAll(root string) ([]string, error) {
 	return drawn, err
 }
 
-// Draw renders the figure as SVG from its data file in dir. f must be valid, as returned by ReadSpec.
+// Render renders the figure as SVG from its data file in dir. f must be valid, as returned by ReadSpec.
 //
 // Errors: ErrData, or a file system error.
-func (f *Figure) Draw(dir string) ([]byte, error) {
-	t, err := ReadTable(filepath.Join(dir, f.Data))
+func (f *Figure) Render(dir string) ([]byte, error) {
+	t, err := ReadCSV(filepath.Join(dir, f.Data))
 	if err != nil {
 		return nil, fmt.Errorf("figure %q: %w", f.File, err)
 	}
@@ -72,11 +72,11 @@ func (f *Figure) Draw(dir string) ([]byte, error) {
 
 // withoutEmptySeries returns a copy of the figure without the optional series that have no data. The
 // remaining series keep their colors.
-func (f *Figure) withoutEmptySeries(t *Table) (*Figure, error) {
+func (f *Figure) withoutEmptySeries(t *CSVTable) (*Figure, error) {
 	result := *f
 	result.Series = nil
 	for i, s := range f.Series {
-		rows, err := t.filterRows(s.Where)
+		rows, err := t.matchingRows(s.Where)
 		if err != nil {
 			return f, err
 		}
@@ -93,7 +93,7 @@ func (f *Figure) withoutEmptySeries(t *Table) (*Figure, error) {
 func (f *Figure) setAxisRanges(p *plot.Plot) error {
 	p.Y.Min = min(p.Y.Min, 0)
 	low, high := p.Y.Min, p.Y.Max
-	p.Y.Min, p.Y.Max = -roundUp(-high, -low), roundUp(low, high)
+	p.Y.Min, p.Y.Max = -roundUpToTick(-high, -low), roundUpToTick(low, high)
 	for _, axis := range []struct {
 		name string
 		of   *plot.Axis

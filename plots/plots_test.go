@@ -27,7 +27,7 @@ func TestCommittedFiguresAreUpToDate(t *testing.T) {
 	drawn := 0
 	for _, root := range []string{"testdata", "../experiments"} {
 		err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
-			if err == nil && d.Name() == plots.SpecName {
+			if err == nil && d.Name() == plots.SpecFileName {
 				drawn += compare(t, name)
 			}
 			return err
@@ -48,7 +48,7 @@ func compare(t *testing.T, spec string) int {
 		return 0
 	}
 	for i := range s.Figures {
-		got, err := s.Figures[i].Draw(filepath.Dir(spec))
+		got, err := s.Figures[i].Render(filepath.Dir(spec))
 		if err != nil {
 			t.Error(err)
 			continue
@@ -106,7 +106,7 @@ func TestText(t *testing.T) {
 			"ssd, read", "ssd, write", "0", "12"},
 	}
 	for i := range s.Figures {
-		svg, err := s.Figures[i].Draw("testdata/small")
+		svg, err := s.Figures[i].Render("testdata/small")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +124,7 @@ func TestText(t *testing.T) {
 func folder(t *testing.T, spec, data func(string) string) string {
 	t.Helper()
 	dir := t.TempDir()
-	for name, change := range map[string]func(string) string{plots.SpecName: spec, "data.csv": data} {
+	for name, change := range map[string]func(string) string{plots.SpecFileName: spec, "data.csv": data} {
 		b, err := os.ReadFile("testdata/small/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -248,11 +248,11 @@ func TestOmittedSeriesAndCategories(t *testing.T) {
 			Only: []string{"plum", "pear"}},
 		Y:      plots.Axis{Label: "mass"},
 		Series: []plots.Series{series("greenish", "green"), series("none", "grey")}}
-	if _, err := f.Draw(folder); !errors.Is(err, plots.ErrData) {
+	if _, err := f.Render(folder); !errors.Is(err, plots.ErrData) {
 		t.Errorf("a series without data: %v, want ErrData", err)
 	}
 	f.Series[1].Optional = true
-	svg, err := f.Draw(folder)
+	svg, err := f.Render(folder)
 	if err != nil {
 		t.Fatal(err)
 	}

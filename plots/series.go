@@ -20,21 +20,21 @@ type point struct {
 // points holds the values of a series. It implements plotter.XYer and plotter.YErrorer.
 type points []point
 
-// Len implements plotter.XYer.
+// Len returns the number of points in the series.
 func (d points) Len() int { return len(d) }
 
-// XY implements plotter.XYer.
+// XY returns the coordinates of point i.
 func (d points) XY(i int) (x, y float64) { return d[i].x, d[i].y }
 
-// YError implements plotter.YErrorer.
+// YError returns how far the error bar of point i extends below and above its value.
 func (d points) YError(i int) (low, high float64) { return d[i].y - d[i].low, d[i].high - d[i].y }
 
 // errNotShown is returned for a row in a category that the figure omits.
 var errNotShown = errors.New("not shown")
 
 // readPoints reads the series' points from t, sorted by x. xOf returns the x coordinate of a row.
-func (s *Series) readPoints(t *Table, xOf func(Row) (float64, error)) (points, error) {
-	rows, err := t.selectRows(s.Where)
+func (s *Series) readPoints(t *CSVTable, xOf func(Row) (float64, error)) (points, error) {
+	rows, err := t.requireMatchingRows(s.Where)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (s *Series) readPoints(t *Table, xOf func(Row) (float64, error)) (points, e
 }
 
 // drawLines draws a line chart.
-func (f *Figure) drawLines(t *Table, p *plot.Plot, l *legend) error {
+func (f *Figure) drawLines(t *CSVTable, p *plot.Plot, l *legend) error {
 	var strokes, spreads, markers []plot.Plotter // drawn above all bands, in this order
 	for i := range f.Series {
 		s := &f.Series[i]
@@ -94,14 +94,14 @@ func (f *Figure) drawLines(t *Table, p *plot.Plot, l *legend) error {
 		look := styleOf(s, i)
 		var icons []plot.Thumbnailer
 		if s.Spread == Band {
-			band, err := newBand(all, look)
+			band, err := newErrorBand(all, look)
 			if err != nil {
 				return err
 			}
 			p.Add(band)
 			icons = append(icons, band)
 		} else if s.Low != "" {
-			bars, err := errorBars(all, look.lineStyle())
+			bars, err := newErrorBars(all, look.lineStyle())
 			if err != nil {
 				return err
 			}
@@ -129,7 +129,7 @@ func (f *Figure) drawLines(t *Table, p *plot.Plot, l *legend) error {
 	return nil
 }
 
-func errorBars(all points, style draw.LineStyle) (*plotter.YErrorBars, error) {
+func newErrorBars(all points, style draw.LineStyle) (*plotter.YErrorBars, error) {
 	bars, err := plotter.NewYErrorBars(all)
 	if err != nil {
 		return nil, err
@@ -139,8 +139,8 @@ func errorBars(all points, style draw.LineStyle) (*plotter.YErrorBars, error) {
 	return bars, nil
 }
 
-// newBand returns the polygon between the low and high values of a series.
-func newBand(all points, look seriesStyle) (*plotter.Polygon, error) {
+// newErrorBand returns the polygon between the low and high values of a series.
+func newErrorBand(all points, look seriesStyle) (*plotter.Polygon, error) {
 	var edge plotter.XYs
 	for _, d := range all {
 		edge = append(edge, plotter.XY{X: d.x, Y: d.high})
@@ -161,7 +161,7 @@ func newBand(all points, look seriesStyle) (*plotter.Polygon, error) {
 const barFraction = 0.8
 
 // drawBars draws a bar chart.
-func (f *Figure) drawBars(t *Table, p *plot.Plot, l *legend) error {
+func (f *Figure) drawBars(t *CSVTable, p *plot.Plot, l *legend) error {
 	categories := slices.Clone(f.X.Only)
 	xOf := func(row Row) (float64, error) {
 		text, err := t.expandTemplate(f.X.Category, row)
@@ -198,7 +198,7 @@ func (f *Figure) drawBars(t *Table, p *plot.Plot, l *legend) error {
 			}
 		}
 		if s.Low != "" {
-			bars, err := errorBars(all, draw.LineStyle{Color: textColor})
+			bars, err := newErrorBars(all, draw.LineStyle{Color: textColor})
 			if err != nil {
 				return err
 			}

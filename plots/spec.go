@@ -10,8 +10,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// SpecName is the name of the file that describes a directory's figures.
-const SpecName = "figures.toml"
+// SpecFileName is the name of the file that describes a directory's figures.
+const SpecFileName = "figures.toml"
 
 // ErrSpec is wrapped by all errors about an invalid figure description.
 var ErrSpec = errors.New("bad description of figures")

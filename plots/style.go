@@ -106,7 +106,7 @@ func newPlot(f *Figure) *plot.Plot {
 		axis.Label.Padding = vg.Points(4)
 		axis.Tick.Label.Font, axis.Tick.Label.Color = sansFont(textSize-1), textColor
 		axis.Tick.Length = vg.Points(5)
-		axis.Tick.Marker = ticks{}
+		axis.Tick.Marker = roundTicker{}
 	}
 	return p
 }
@@ -119,17 +119,17 @@ func (a Axis) labelWithUnit() string {
 	return a.Label + " (" + a.Unit + ")"
 }
 
-// ticks is a plot.Ticker that labels up to ticksMax multiples of 1, 2 or 5 times a power of ten.
-type ticks struct{}
+// roundTicker is a plot.Ticker that labels up to ticksMax multiples of 1, 2 or 5 times a power of ten.
+type roundTicker struct{}
 
 const ticksMax = 7
 
-// Ticks implements plot.Ticker.
-func (ticks) Ticks(low, high float64) []plot.Tick {
+// Ticks returns labeled tick marks at the multiples of a round step between low and high.
+func (roundTicker) Ticks(low, high float64) []plot.Tick {
 	var all []plot.Tick
 	step := tickStep(low, high)
 	for i := math.Ceil(low/step - tickEpsilon); i <= high/step+tickEpsilon; i++ {
-		all = append(all, plot.Tick{Value: i * step, Label: formatGrouped(i * step)})
+		all = append(all, plot.Tick{Value: i * step, Label: formatWithCommas(i * step)})
 	}
 	return all
 }
@@ -154,14 +154,14 @@ func tickStep(low, high float64) float64 {
 	return step * 10
 }
 
-// roundUp rounds high up to a multiple of the axis's tick step.
-func roundUp(low, high float64) float64 {
+// roundUpToTick rounds high up to a multiple of the axis's tick step.
+func roundUpToTick(low, high float64) float64 {
 	step := tickStep(low, high)
 	return math.Ceil(high/step-tickEpsilon) * step
 }
 
-// formatGrouped formats v with at most 9 significant digits and with commas as thousands separators.
-func formatGrouped(v float64) string {
+// formatWithCommas formats v with at most 9 significant digits and with commas as thousands separators.
+func formatWithCommas(v float64) string {
 	if v != 0 && (math.Abs(v) >= 1e15 || math.Abs(v) < 1e-6) {
 		return strconv.FormatFloat(v, 'g', 6, 64)
 	}

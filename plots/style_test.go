@@ -12,7 +12,7 @@ func TestFormatGrouped(t *testing.T) {
 		0: "0", 5: "5", 999: "999", 1000: "1,000", 12345678: "12,345,678", -1234.5: "-1,234.5",
 		0.1 + 0.2: "0.3", 1e15: "1e+15", 2.5e-7: "2.5e-07", 100 * 1.1: "110",
 	} {
-		if got := formatGrouped(v); got != want {
+		if got := formatWithCommas(v); got != want {
 			t.Errorf("grouped(%v) = %q, want %q", v, got, want)
 		}
 	}
@@ -20,7 +20,7 @@ func TestFormatGrouped(t *testing.T) {
 
 // A range of seven tick steps, minus a rounding error, gets valid ticks.
 func TestTicksOfRoundedRange(t *testing.T) {
-	if all := (ticks{}).Ticks(7.300000000000001, 8); len(all) < 2 || len(all) > ticksMax {
+	if all := (roundTicker{}).Ticks(7.300000000000001, 8); len(all) < 2 || len(all) > ticksMax {
 		t.Errorf("%d ticks from 7.3 to 8: %v", len(all), all)
 	}
 }
@@ -31,7 +31,7 @@ func TestTicks(t *testing.T) {
 		scale := math.Pow(10, float64(rapid.IntRange(-5, 9).Draw(t, "scale")))
 		low := float64(rapid.IntRange(-1000, 1000).Draw(t, "low")) * scale
 		high := low + float64(rapid.IntRange(1, 3000).Draw(t, "length"))*scale
-		all := ticks{}.Ticks(low, high)
+		all := roundTicker{}.Ticks(low, high)
 		if len(all) < 2 || len(all) > ticksMax {
 			t.Fatalf("%d ticks from %g to %g", len(all), low, high)
 		}
@@ -44,7 +44,7 @@ func TestTicks(t *testing.T) {
 				t.Fatalf("ticks %v are not even", all)
 			}
 		}
-		if top := roundUp(low, high); top < high-step/1e6 || top > high+step*(1+1e-6) {
+		if top := roundUpToTick(low, high); top < high-step/1e6 || top > high+step*(1+1e-6) {
 			t.Fatalf("from %g to %g by %g rounds up to %g", low, high, step, top)
 		}
 	})

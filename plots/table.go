@@ -14,8 +14,8 @@ import (
 // ErrData is wrapped by all errors about an invalid data file, or a description that does not match its data.
 var ErrData = errors.New("bad data")
 
-// Table is a parsed CSV file with a header line.
-type Table struct {
+// CSVTable is a parsed CSV file with a header line.
+type CSVTable struct {
 	Name    string
 	Columns []string
 	Rows    []Row
@@ -27,8 +27,8 @@ type Row struct {
 	Texts []string
 }
 
-// ReadTable reads a CSV data file. Errors: ErrData, or a file system error.
-func ReadTable(name string) (*Table, error) {
+// ReadCSV reads a CSV data file. Errors: ErrData, or a file system error.
+func ReadCSV(name string) (*CSVTable, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func ReadTable(name string) (*Table, error) {
 	if len(all) < 2 {
 		return nil, fmt.Errorf("%s: %w: want a line of column names and at least one more", name, ErrData)
 	}
-	t := &Table{Name: name, Columns: all[0]}
+	t := &CSVTable{Name: name, Columns: all[0]}
 	for i, column := range t.Columns {
 		if column == "" || slices.Contains(t.Columns[:i], column) {
 			return nil, fmt.Errorf("%s:%d: %w: column %d is named %q, want a name of its own", name, lines[0],
@@ -68,7 +68,7 @@ func ReadTable(name string) (*Table, error) {
 }
 
 // columnIndex returns the index of the named column.
-func (t *Table) columnIndex(name string) (int, error) {
+func (t *CSVTable) columnIndex(name string) (int, error) {
 	if i := slices.Index(t.Columns, name); i >= 0 {
 		return i, nil
 	}
@@ -77,7 +77,7 @@ func (t *Table) columnIndex(name string) (int, error) {
 }
 
 // parseNumber parses a row's value in the named column, which must be a finite number.
-func (t *Table) parseNumber(row Row, name string) (float64, error) {
+func (t *CSVTable) parseNumber(row Row, name string) (float64, error) {
 	i, err := t.columnIndex(name)
 	if err != nil {
 		return 0, err
@@ -90,17 +90,18 @@ func (t *Table) parseNumber(row Row, name string) (float64, error) {
 	return v, nil
 }
 
-// selectRows returns the rows that match all column values in where. It fails if there are none.
-func (t *Table) selectRows(where map[string]string) ([]Row, error) {
-	rows, err := t.filterRows(where)
+// requireMatchingRows returns the rows that match all column values in where. It fails if there are none.
+func (t *CSVTable) requireMatchingRows(where map[string]string) ([]Row, error) {
+	rows, err := t.matchingRows(where)
 	if err == nil && rows == nil {
 		err = fmt.Errorf("%s: %w: no line with %v", t.Name, ErrData, where)
 	}
 	return rows, err
 }
 
-// filterRows is like selectRows, but an empty result is not an error.
-func (t *Table) filterRows(where map[string]string) ([]Row, error) {
+// matchingRows returns the rows that match all column values in where. An empty result is not an error, but
+// an unknown column is.
+func (t *CSVTable) matchingRows(where map[string]string) ([]Row, error) {
 	columns, faults := map[int]string{}, []string(nil)
 	for name, text := range where {
 		i, err := t.columnIndex(name)
@@ -126,7 +127,7 @@ func (t *Table) filterRows(where map[string]string) ([]Row, error) {
 }
 
 // expandTemplate replaces each {column} in template with the row's value in that column.
-func (t *Table) expandTemplate(template string, row Row) (string, error) {
+func (t *CSVTable) expandTemplate(template string, row Row) (string, error) {
 	var out strings.Builder
 	for {
 		before, rest, found := strings.Cut(template, "{")

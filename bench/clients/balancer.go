@@ -11,9 +11,9 @@ import (
 	"sync"
 )
 
-// balancer is a TCP proxy in front of the cluster. It assigns new connections to the nodes round-robin, and
-// injects a fault in the middle of the traffic.
-type balancer struct {
+// faultProxy is a TCP proxy in front of the cluster. It assigns new connections to the nodes round-robin, and
+// kills or partitions one node after a planned number of proxied writes.
+type faultProxy struct {
 	wanCluster
 
 	mu     sync.Mutex
@@ -33,7 +33,7 @@ type faultPlan struct {
 
 // listen opens a loopback port and forwards its connections to address inside the nodes' network namespaces,
 // until ctx ends.
-func (b *balancer) listen(ctx context.Context, address string) (string, error) {
+func (b *faultProxy) listen(ctx context.Context, address string) (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -51,8 +51,8 @@ func (b *balancer) listen(ctx context.Context, address string) (string, error) {
 	return l.Addr().String(), nil
 }
 
-// forward copies in both directions until one side closes.
-func (b *balancer) forward(ctx context.Context, client net.Conn, address string) {
+// forward connects a client to one of the nodes and copies data in both directions until one side closes.
+func (b *faultProxy) forward(ctx context.Context, client net.Conn, address string) {
 	defer client.Close()
 	server, err := b.Dial(b.chooseNode(), address)
 	if err != nil {
@@ -61,27 +61,28 @@ func (b *balancer) forward(ctx context.Context, client net.Conn, address string)
 	}
 	defer server.Close()
 	go func() {
-		io.Copy(countingWriter{server, b, ctx}, client)
+		io.Copy(faultTriggerWriter{server, b, ctx}, client)
 		server.(*net.TCPConn).CloseWrite()
 	}()
-	io.Copy(countingWriter{client, b, ctx}, server) // errors surface in the client program
+	io.Copy(faultTriggerWriter{client, b, ctx}, server) // errors surface in the client program
 }
 
-// countingWriter reports each write on a connection to the balancer.
-type countingWriter struct {
-	to  io.Writer
-	by  *balancer
-	ctx context.Context
+// faultTriggerWriter counts each Write call on a proxied connection, so that the proxy injects its fault
+// after the planned number of calls.
+type faultTriggerWriter struct {
+	dst   io.Writer
+	proxy *faultProxy
+	ctx   context.Context
 }
 
-// Write implements io.Writer.
-func (c countingWriter) Write(p []byte) (int, error) {
-	c.by.countWrite(c.ctx)
-	return c.to.Write(p)
+// Write counts the call, which may inject the planned fault, and then forwards p.
+func (c faultTriggerWriter) Write(p []byte) (int, error) {
+	c.proxy.countWrite(c.ctx)
+	return c.dst.Write(p)
 }
 
 // chooseNode returns the node for a new connection.
-func (b *balancer) chooseNode() int {
+func (b *faultProxy) chooseNode() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.plan.pinClients && b.writes < b.plan.afterWrites {
@@ -97,7 +98,7 @@ func (b *balancer) chooseNode() int {
 }
 
 // countWrite counts one proxied write and injects the planned fault when it is due.
-func (b *balancer) countWrite(ctx context.Context) {
+func (b *faultProxy) countWrite(ctx context.Context) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.writes++; b.writes == b.plan.afterWrites && b.plan.fault != noFault {
@@ -108,7 +109,7 @@ func (b *balancer) countWrite(ctx context.Context) {
 // runWithFault calls use with fault plan p in effect, and then heals the cluster. The first connection is
 // routed to the node that precedes the victim, which was the previous step's victim and has missed that
 // step's writes.
-func (b *balancer) runWithFault(ctx context.Context, p faultPlan, use func() error) error {
+func (b *faultProxy) runWithFault(ctx context.Context, p faultPlan, use func() error) error {
 	b.mu.Lock()
 	b.plan, b.next, b.writes, b.err = p, p.node+len(b.Nodes)-1, 0, nil
 	b.mu.Unlock()

@@ -2,51 +2,54 @@
 
 package clients
 
-// client is an external S3 client program that runs the file scenario.
-type client struct {
-	name    string
-	kind    string   // argument for the install script
-	command []string // command line, to which the step and its arguments are appended; $CACHE and $SOURCE are expanded
-	setting string   // documentation of the settings that point the client at the store
+// s3Client is an external program or library that is tested by uploading, listing, downloading, moving,
+// copying and deleting files.
+type s3Client struct {
+	name          string
+	installTarget string // argument for the install script
+	// command line, to which the step and its arguments are appended; $CACHE and $SOURCE are expanded
+	command     []string
+	settingsDoc string // documentation of the settings that point the client at the store
 }
 
-const byEnvironment = "`AWS_ENDPOINT_URL`"
+const endpointEnvSetting = "`AWS_ENDPOINT_URL`"
 
-// clients lists the programs that run the file scenario, in execution order.
-var clients = []client{
-	shellClient("aws", "tools", byEnvironment),
+// s3Clients lists the programs that run the file scenario (upload, list, download, move, copy and delete), in
+// execution order.
+var s3Clients = []s3Client{
+	shellClient("aws", "tools", endpointEnvSetting),
 	shellClient("s3cmd", "tools", "`host_base` and `host_bucket`, both the address"),
 	shellClient("rclone", "go", "`provider = Other`, `endpoint`"),
 	shellClient("restic", "go", "`s3:http://ADDRESS/BUCKET`"),
 	shellClient("s3fs-fuse", "debian", "`url`, `use_path_request_style`"),
-	pythonClient("s3fs", byEnvironment),
-	pythonClient("pandas", byEnvironment),
-	pythonClient("obstore", byEnvironment),
-	pythonClient("polars", byEnvironment),
-	pythonClient("zarr", byEnvironment+", with s3fs"),
+	pythonClient("s3fs", endpointEnvSetting),
+	pythonClient("pandas", endpointEnvSetting),
+	pythonClient("obstore", endpointEnvSetting),
+	pythonClient("polars", endpointEnvSetting),
+	pythonClient("zarr", endpointEnvSetting+", with s3fs"),
 	pythonClient("pyarrow", "`endpoint_override`"),
 	pythonClient("pyiceberg", "`s3.endpoint`"),
-	{"sdk-js", "node", []string{"node", "$CACHE/node/main.mjs", "sdk"}, byEnvironment + ", `forcePathStyle`"},
+	{"sdk-js", "node", []string{"node", "$CACHE/node/main.mjs", "sdk"}, endpointEnvSetting + ", `forcePathStyle`"},
 	{"browser", "node", []string{"node", "$CACHE/node/main.mjs", "browser"}, "presigned URLs, CORS rules"},
 	{"form", "node", []string{"node", "$CACHE/node/main.mjs", "form"}, "presigned forms, CORS rules"},
 	{"sdk-java", "java", []string{"java", "-cp", "$CACHE/java/classes:$CACHE/java/dependency/*", "Client"},
-		byEnvironment + ", `forcePathStyle`"},
-	{"sdk-rust", "rust", []string{"$CACHE/rust/debug/client"}, byEnvironment + ", `force_path_style`"},
+		endpointEnvSetting + ", `forcePathStyle`"},
+	{"sdk-rust", "rust", []string{"$CACHE/rust/debug/client"}, endpointEnvSetting + ", `force_path_style`"},
 }
 
-// races lists the libraries whose concurrent writers are tested against each other.
-var races = []race{
-	pythonRace("boto3", byEnvironment),
-	pythonRace("deltalake", byEnvironment+", `AWS_ALLOW_HTTP=true`"),
-	pythonRace("pylance", byEnvironment+", `AWS_ALLOW_HTTP=true`"),
-	pythonRace("pyiceberg", "`s3.endpoint`"),
+// concurrencyTrials lists the libraries that are tested with several competing writers.
+var concurrencyTrials = []concurrencyTrial{
+	pythonConcurrencyTrial("boto3", endpointEnvSetting),
+	pythonConcurrencyTrial("deltalake", endpointEnvSetting+", `AWS_ALLOW_HTTP=true`"),
+	pythonConcurrencyTrial("pylance", endpointEnvSetting+", `AWS_ALLOW_HTTP=true`"),
+	pythonConcurrencyTrial("pyiceberg", "`s3.endpoint`"),
 }
 
-// vaults lists the backup clients that are tested against an attacker with their access key.
-var vaults = []vault{
-	{client: asVault(shellClient("restic", "go", "`s3:http://ADDRESS/BUCKET`"))},
-	{client: asVault(shellClient("rclone", "go", "`provider = Other`, `endpoint`"))},
-	{client: asVault(pythonClient("veeam", byEnvironment)), setsRetention: true},
+// objectLockTrials lists the backup clients that are tested against an attacker with their access key.
+var objectLockTrials = []objectLockTrial{
+	{s3Client: withVaultSuffix(shellClient("restic", "go", "`s3:http://ADDRESS/BUCKET`"))},
+	{s3Client: withVaultSuffix(shellClient("rclone", "go", "`provider = Other`, `endpoint`"))},
+	{s3Client: withVaultSuffix(pythonClient("veeam", endpointEnvSetting)), setsRetention: true},
 }
 
 // mailClients lists the IMAP clients that are compared on granary and Dovecot.
@@ -69,22 +72,22 @@ var mailClients = []mailClient{
 // defaultMailSteps is the step sequence that most mail clients run.
 var defaultMailSteps = []string{"seed", "look", "change", "meddle", "resync", "idle", "state"}
 
-func asVault(c client) client {
+func withVaultSuffix(c s3Client) s3Client {
 	c.name += "-vault"
 	return c
 }
 
-func shellClient(name, kind, setting string) client {
-	return client{name, kind, []string{"$SOURCE/shell/main.sh", name}, setting}
+func shellClient(name, kind, setting string) s3Client {
+	return s3Client{name, kind, []string{"$SOURCE/shell/main.sh", name}, setting}
 }
 
-func pythonClient(name, setting string) client {
+func pythonClient(name, setting string) s3Client {
 	command := []string{"$CACHE/python/bin/python", "-B", "$SOURCE/python/main.py", name}
-	return client{name, "python", command, setting}
+	return s3Client{name, "python", command, setting}
 }
 
-func pythonRace(library, setting string) race {
+func pythonConcurrencyTrial(library, setting string) concurrencyTrial {
 	c := pythonClient(library, setting)
 	c.name += "-race"
-	return race{c}
+	return concurrencyTrial{c}
 }

@@ -51,7 +51,7 @@ test aws::tests::tagging ... FAILED
 // A run fails on a new failure, and on a listed failure that now passes or no longer runs.
 func TestCheckResults(t *testing.T) {
 	known := map[string]string{"tags": "tags", "versions": "versions", "gone": "tags"}
-	err := checkResults(map[string]bool{"tags": false, "versions": true, "put": true, "get": false}, known)
+	err := checkAgainstKnownFailures(map[string]bool{"tags": false, "versions": true, "put": true, "get": false}, known)
 	want := "get fails\ngone did not run, but is listed in known.txt\nversions passes, but is listed in known.txt"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
@@ -74,7 +74,7 @@ func TestDifferences(t *testing.T) {
 		{"order", "> list\nb\na\n> count\n2\n", "", "> mutt: list\n- a\n- b\n+ b\n+ a\n"},
 		{"ends early", "> list\na\nb\n", "", "section 2"},
 	} {
-		err := checkDifferences("mutt", diffOutputs("mutt", dovecot, c.granary), c.named)
+		err := checkKnownDifferences("mutt", diffOutputs("mutt", dovecot, c.granary), c.named)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
 		}

@@ -21,32 +21,33 @@ import (
 	"granary/bench/harness"
 )
 
-// trial is a test that produces one row in the results tables: a client, race, vault, mail client or suite.
+// trial is a test of one client program or external test suite. It produces one row of the results tables in
+// the documentation.
 type trial interface {
 	// label returns the trial's name, as used in the documentation and by -only.
 	label() string
 	// run executes the trial and returns the remaining cells of its row.
-	run(ctx context.Context, s *scene) (cells []string, err error)
+	run(ctx context.Context, s *testEnv) (cells []string, err error)
 }
 
 // Main runs the clients subcommand.
 func Main(ctx context.Context, h *harness.Harness) error {
-	var s scene
+	var s testEnv
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return err
 	}
 	h.GranaryFlag(&s.binary)
 	h.WANFlag(&s.wan)
-	h.Flags.StringVar(&s.cache, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
-	h.Flags.IntVar(&s.count, "files", 1000, "small files that each client stores; messages for mbsync")
+	h.Flags.StringVar(&s.cacheDir, "cache", filepath.Join(cache, "granary-clients"), "where clients are installed")
+	h.Flags.IntVar(&s.fileCount, "files", 1000, "small files that each client stores; messages for mbsync")
 	only := h.Flags.String("only", "", "what to run, separated by commas; mail: all of mail; empty: all of "+
 		strings.Join(trialLabels(), ","))
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	s.folder = h.Dir
-	if err := s.prepare(); err != nil {
+	s.runDir = h.Dir
+	if err := s.prepareTestFiles(); err != nil {
 		return err
 	}
 	var passed, failed int
@@ -56,7 +57,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		}
 		began := time.Now()
 		cells, err := t.run(ctx, &s)
-		fmt.Printf("%s %5.0f s  %s: %s\n", verdict(err), time.Since(began).Seconds(), t.label(),
+		fmt.Printf("%s %5.0f s  %s: %s\n", passOrFail(err), time.Since(began).Seconds(), t.label(),
 			strings.Join(cells, ", "))
 		if err != nil {
 			failed++
@@ -64,7 +65,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 			continue
 		}
 		passed++
-		if err := updateRow(resultsPage, t.label(), cells); err != nil {
+		if err := updateResultsRow(resultsPage, t.label(), cells); err != nil {
 			return err
 		}
 	}
@@ -75,30 +76,32 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return nil
 }
 
-// isSelected reports whether -only names a trial.
+// isSelected reports whether the -only flag selects a trial. An empty flag selects all trials, and "mail"
+// selects all mail clients.
 func isSelected(t trial, only string) bool {
 	_, isMail := t.(*mailClient)
 	names := strings.Split(only, ",")
 	return only == "" || slices.Contains(names, t.label()) || isMail && slices.Contains(names, "mail")
 }
 
-func verdict(err error) string {
+func passOrFail(err error) string {
 	if err != nil {
 		return "FAIL"
 	}
 	return "PASS"
 }
 
-// allTrials returns all clients, races, vaults, mail clients and suites, in that order.
+// allTrials returns every trial in execution order: S3 clients, concurrency trials, object lock trials, mail
+// clients and external suites.
 func allTrials() (all []trial) {
-	for i := range clients {
-		all = append(all, &clients[i])
+	for i := range s3Clients {
+		all = append(all, &s3Clients[i])
 	}
-	for i := range races {
-		all = append(all, &races[i])
+	for i := range concurrencyTrials {
+		all = append(all, &concurrencyTrials[i])
 	}
-	for i := range vaults {
-		all = append(all, &vaults[i])
+	for i := range objectLockTrials {
+		all = append(all, &objectLockTrials[i])
 	}
 	for i := range mailClients {
 		all = append(all, &mailClients[i])

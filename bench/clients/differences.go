@@ -12,22 +12,22 @@ import (
 // differencesFile lists the known differences between granary's and Dovecot's responses, with reasons.
 const differencesFile = "mail/differences.txt"
 
-// section is one observation in a mail client's output: a line "> TITLE" and the lines up to the next title.
-type section struct {
+// outputSection is one observation in a mail client's output: a line "> TITLE" and the lines up to the next title.
+type outputSection struct {
 	title string
 	lines []string
 }
 
-func parseSections(text string) []section {
-	var all []section
+func parseSections(text string) []outputSection {
+	var all []outputSection
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, " \r\n")
 		if title, ok := strings.CutPrefix(line, "> "); ok {
-			all = append(all, section{title: title})
+			all = append(all, outputSection{title: title})
 			continue
 		}
 		if len(all) == 0 {
-			all = append(all, section{})
+			all = append(all, outputSection{})
 		}
 		last := &all[len(all)-1]
 		last.lines = append(last.lines, line)
@@ -72,15 +72,15 @@ func unmatchedLines(mark string, lines, others []string) string {
 	return text.String()
 }
 
-// checkDifferences returns an error for each difference that was found but is not listed, or is listed but
-// was not found.
+// checkKnownDifferences returns an error for each difference from Dovecot that was found but is not listed,
+// or is listed but was not found.
 //
-// named is the content of differencesFile. Each of its paragraphs starts with a reason, followed by the
+// listed is the content of differencesFile. Each of its paragraphs starts with a reason, followed by the
 // entries that the reason explains.
-func checkDifferences(client string, found []string, named string) error {
+func checkKnownDifferences(client string, found []string, listed string) error {
 	var errs []error
 	found = slices.Clone(found)
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(named), "\n\n") {
+	for paragraph := range strings.SplitSeq(strings.TrimSpace(listed), "\n\n") {
 		if strings.HasPrefix(paragraph, "> ") {
 			errs = append(errs, fmt.Errorf("%s gives no reason for\n%s", differencesFile, paragraph))
 		}

@@ -16,9 +16,9 @@ import (
 
 const bigSize = 200_000_000
 
-// makeFiles writes the test files that clients upload: count small files, the first of which is empty, and
+// writeTestFiles writes the test files that clients upload: count small files, the first of which is empty, and
 // one large file. Their names contain characters that clients and servers encode in different ways.
-func makeFiles(folder string, count int) error {
+func writeTestFiles(folder string, count int) error {
 	for i := range count {
 		path := filepath.Join(folder, fmt.Sprintf("folder %d/file %03d ü+&=.bin", i%10, i))
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {

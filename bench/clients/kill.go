@@ -11,10 +11,10 @@ import (
 	"granary/bench/harness"
 )
 
-// The time that a node stays down, and the time until the next one is killed.
+// The time that a killed node stays down, and the pause between its restart and the next kill.
 const (
-	deadFor  = 3 * time.Second
-	aliveFor = 3 * time.Second
+	nodeDowntime = 3 * time.Second
+	killPause    = 3 * time.Second
 )
 
 // startKillLoop kills and restarts the nodes in turn in the background. stop ends the loop with all nodes
@@ -24,7 +24,7 @@ func startKillLoop(ctx context.Context, nodes []*cluster.Node) (stop func() erro
 	done := make(chan error, 1)
 	go func() {
 		for i := 0; ; i++ {
-			if err := killOne(ctx, nodes[i%len(nodes)]); err != nil || ctx.Err() != nil {
+			if err := killAndRestart(ctx, nodes[i%len(nodes)]); err != nil || ctx.Err() != nil {
 				done <- err
 				return
 			}
@@ -33,16 +33,16 @@ func startKillLoop(ctx context.Context, nodes []*cluster.Node) (stop func() erro
 	return func() error { cancel(); return <-done }
 }
 
-// killOne kills and restarts a node. It restarts the node even if the context ends.
-func killOne(ctx context.Context, n *cluster.Node) error {
+// killAndRestart kills and restarts a node. It restarts the node even if the context ends.
+func killAndRestart(ctx context.Context, n *cluster.Node) error {
 	always := context.WithoutCancel(ctx)
 	if err := n.Kill(always); err != nil {
 		return err
 	}
-	harness.Sleep(ctx, deadFor)
+	harness.Sleep(ctx, nodeDowntime)
 	if _, err := n.Restart(always); err != nil {
 		return fmt.Errorf("after a kill: %w", err)
 	}
-	harness.Sleep(ctx, aliveFor)
+	harness.Sleep(ctx, killPause)
 	return nil
 }

@@ -16,10 +16,10 @@ import (
 
 // mailClient is an external IMAP client program. It runs the same steps against Dovecot and against granary.
 type mailClient struct {
-	name    string
-	kind    string   // argument for the install script
-	setting string   // documentation of the settings under test
-	steps   []string // names of functions in mail/main.sh or in the client's script
+	name          string
+	installTarget string   // argument for the install script
+	settingsDoc   string   // documentation of the settings under test
+	steps         []string // names of functions in mail/main.sh or in the client's script
 }
 
 // The account that all mail clients use.
@@ -31,8 +31,8 @@ const (
 // writesUntilLogin is the number of proxied writes after which a STARTTLS session is established.
 const writesUntilLogin = 14
 
-// oracleSettings configures Dovecot with the same mailboxes and quota as a new granary user.
-const oracleSettings = `mail_location = sdbox:~/:NO-NOSELECT
+// dovecotSettings configures Dovecot with the same mailboxes and quota as a new granary user.
+const dovecotSettings = `mail_location = sdbox:~/:NO-NOSELECT
 protocol imap {
   mail_plugins = quota imap_quota imap_zlib
 }
@@ -50,12 +50,12 @@ func (m *mailClient) label() string { return m.name }
 
 // run executes the steps against both servers and compares the client's observations and the final mailbox
 // state.
-func (m *mailClient) run(ctx context.Context, s *scene) (cells []string, err error) {
-	if err := s.installClient(ctx, m.kind); err != nil {
+func (m *mailClient) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+	if err := s.installClient(ctx, m.installTarget); err != nil {
 		return nil, err
 	}
 	oracle, err := dovecot.Start(ctx, dovecot.Options{Users: map[string]string{mailUser: mailPassword},
-		Settings: oracleSettings + specialUseSettings()})
+		Settings: dovecotSettings + specialUseMailboxConfig()})
 	if err != nil {
 		return nil, err
 	}
@@ -76,16 +76,16 @@ func (m *mailClient) run(ctx context.Context, s *scene) (cells []string, err err
 	if err != nil {
 		return nil, err
 	}
-	named, err := os.ReadFile(filepath.Join(s.source, differencesFile))
+	named, err := os.ReadFile(filepath.Join(s.sourceDir, differencesFile))
 	if err != nil {
 		return nil, err
 	}
 	found := diffOutputs(m.name, want, got)
-	return []string{strings.TrimSpace(version), m.setting, strconv.Itoa(len(parseSections(got))),
-		strconv.Itoa(len(found))}, checkDifferences(m.name, found, string(named))
+	return []string{strings.TrimSpace(version), m.settingsDoc, strconv.Itoa(len(parseSections(got))),
+		strconv.Itoa(len(found))}, checkKnownDifferences(m.name, found, string(named))
 }
 
-func specialUseSettings() string {
+func specialUseMailboxConfig() string {
 	var text strings.Builder
 	for _, name := range []string{"Archive", "Drafts", "Junk", "Sent", "Trash"} {
 		fmt.Fprintf(&text, "mailbox %s {\nauto = subscribe\nspecial_use = \\%[1]s\n}\n", name)
@@ -94,18 +94,18 @@ func specialUseSettings() string {
 }
 
 // newSession prepares a session of the client against one server.
-func (m *mailClient) newSession(s *scene, server, imap, lmtp, cert string) (*session, error) {
-	home := filepath.Join(s.folder, m.name, server)
-	c := &client{name: m.name + " at " + server, command: []string{"$SOURCE/mail/main.sh", m.name}}
-	return &session{client: c, scene: s, home: home, env: append(os.Environ(), "HOME="+home, "IMAP="+imap,
+func (m *mailClient) newSession(s *testEnv, server, imap, lmtp, cert string) (*clientSession, error) {
+	home := filepath.Join(s.runDir, m.name, server)
+	c := &s3Client{name: m.name + " at " + server, command: []string{"$SOURCE/mail/main.sh", m.name}}
+	return &clientSession{s3Client: c, testEnv: s, home: home, env: append(os.Environ(), "HOME="+home, "IMAP="+imap,
 		"LMTP="+lmtp, "ADDRESS="+mailUser, "PASSWORD="+mailPassword, "SSL_CERT_FILE="+cert, "TZ=UTC",
-		"COUNT="+strconv.Itoa(s.count), "LC_ALL=C.UTF-8", "CACHE="+s.cache, "SOURCE="+s.source),
+		"COUNT="+strconv.Itoa(s.fileCount), "LC_ALL=C.UTF-8", "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir),
 	}, os.MkdirAll(home, 0o700)
 }
 
 // runSteps runs each step through the wrapper around, and returns the combined output, which it also writes
 // to seen.txt.
-func (m *mailClient) runSteps(ctx context.Context, w *session, around func(int, func() error) error) (string,
+func (m *mailClient) runSteps(ctx context.Context, w *clientSession, around func(int, func() error) error) (string,
 	error) {
 	var seen strings.Builder
 	var err error
@@ -125,16 +125,16 @@ func (m *mailClient) runSteps(ctx context.Context, w *session, around func(int, 
 }
 
 // runOnGranary runs the steps against a three-zone cluster, with a different fault for each step.
-func (m *mailClient) runOnGranary(ctx context.Context, s *scene, oracle *dovecot.Server) (_ string, err error) {
+func (m *mailClient) runOnGranary(ctx context.Context, s *testEnv, oracle *dovecot.Server) (_ string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	store, err := s.startWANCluster(ctx, filepath.Join(s.folder, m.name, "nodes"),
+	store, err := s.startWANCluster(ctx, filepath.Join(s.runDir, m.name, "nodes"),
 		[]string{"GRANARY_MAIL_TLS_CERT=" + oracle.Cert, "GRANARY_MAIL_TLS_KEY=" + oracle.Key})
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	b := &balancer{wanCluster: store}
+	b := &faultProxy{wanCluster: store}
 	imap, errIMAP := b.listen(ctx, imapAddress)
 	lmtp, errLMTP := b.listen(ctx, lmtpAddress)
 	w, errWork := m.newSession(s, "granary", imap, lmtp, oracle.Cert)
@@ -143,7 +143,7 @@ func (m *mailClient) runOnGranary(ctx context.Context, s *scene, oracle *dovecot
 		return "", err
 	}
 	return m.runSteps(ctx, w, func(i int, step func() error) error {
-		p := m.faultForStep(i, s.count)
+		p := m.faultForStep(i, s.fileCount)
 		if p.fault != noFault {
 			fmt.Printf("%16s%s is %s\n", "", store.Nodes[p.node].Name, p.fault)
 		}
@@ -158,9 +158,9 @@ func (m *mailClient) faultForStep(step, messages int) faultPlan {
 	case "seed", "state":
 		return faultPlan{}
 	case "outage":
-		return faultPlan{node: step % 3, fault: cutOff, afterWrites: 1, pinClients: true}
+		return faultPlan{node: step % 3, fault: partitioned, afterWrites: 1, pinClients: true}
 	case "failover":
 		return faultPlan{node: step % 3, fault: killed, afterWrites: messages / 2, pinClients: true}
 	}
-	return faultPlan{node: step % 3, fault: []fault{cutOff, killed}[step%2], afterWrites: writesUntilLogin}
+	return faultPlan{node: step % 3, fault: []fault{partitioned, killed}[step%2], afterWrites: writesUntilLogin}
 }

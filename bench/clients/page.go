@@ -12,8 +12,8 @@ import (
 // resultsPage is the documentation page with the tables of client and suite results.
 const resultsPage = "docs/reference/clients.md"
 
-// updateRow replaces the row of a table whose first cell is label.
-func updateRow(file, label string, cells []string) error {
+// updateResultsRow rewrites a Markdown file, replacing the table row whose first cell is label.
+func updateResultsRow(file, label string, cells []string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err

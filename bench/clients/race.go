@@ -7,15 +7,16 @@ import (
 	"strings"
 )
 
-// race is a client whose concurrent writers coordinate through conditional writes.
-type race struct{ client }
+// concurrencyTrial tests a library whose concurrent writers coordinate through conditional writes.
+type concurrencyTrial struct{ s3Client }
 
-// run starts the competing writers. The client program verifies the result itself.
-func (r *race) run(ctx context.Context, s *scene) (cells []string, err error) {
+// run starts the library's competing writers against a cluster whose nodes are being killed. The client
+// program verifies the result itself.
+func (r *concurrencyTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	var writers string
-	version, err := r.runOnCluster(ctx, s, func(w *session, ctx context.Context) (err error) {
+	version, err := r.runOnCluster(ctx, s, func(w *clientSession, ctx context.Context) (err error) {
 		writers, err = w.runStep(ctx, "compete")
 		return err
 	})
-	return []string{version, r.setting, strings.TrimSpace(writers)}, err
+	return []string{version, r.settingsDoc, strings.TrimSpace(writers)}, err
 }

@@ -23,24 +23,25 @@ import (
 
 const stepTimeout = 10 * time.Minute
 
-func (c *client) label() string { return c.name }
+func (c *s3Client) label() string { return c.name }
 
 // run has the client upload, list, download, move, copy and delete all test files, and verifies the results.
-func (c *client) run(ctx context.Context, s *scene) (cells []string, err error) {
-	version, err := c.runOnCluster(ctx, s, (*session).runScenario)
-	return []string{version, c.setting, strconv.Itoa(s.count)}, err
+func (c *s3Client) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+	version, err := c.runOnCluster(ctx, s, (*clientSession).runScenario)
+	return []string{version, c.settingsDoc, strconv.Itoa(s.fileCount)}, err
 }
 
 // runOnCluster calls use with a session on an empty bucket of a three-node cluster whose nodes are being
 // killed and restarted. The client must leave the bucket empty. runOnCluster returns the client's version.
-func (c *client) runOnCluster(ctx context.Context, s *scene, use func(*session, context.Context) error) (string,
+func (c *s3Client) runOnCluster(ctx context.Context, s *testEnv,
+	use func(*clientSession, context.Context) error) (string,
 	error) {
-	if err := s.installClient(ctx, c.kind); err != nil {
+	if err := s.installClient(ctx, c.installTarget); err != nil {
 		return "", err
 	}
-	w := session{client: c, scene: s, home: filepath.Join(s.folder, c.name)}
+	w := clientSession{s3Client: c, testEnv: s, home: filepath.Join(s.runDir, c.name)}
 	nodes := cluster.Options{Binary: s.binary, Folder: filepath.Join(w.home, "nodes")}
-	store, err := cluster.StartThree(ctx, nodes)
+	store, err := cluster.StartThreeNodes(ctx, nodes)
 	if err != nil {
 		return "", err
 	}
@@ -48,14 +49,15 @@ func (c *client) runOnCluster(ctx context.Context, s *scene, use func(*session, 
 	w.env = append(s.clientEnv(store), "BUCKET=files", "HOME="+w.home)
 	version, err := w.runStep(ctx, "version")
 	if err == nil {
-		err = runDuringKills(ctx, store, func() error { return use(&w, ctx) })
+		err = runWithKillLoop(ctx, store, func() error { return use(&w, ctx) })
 	}
 	return strings.TrimSpace(version), errors.Join(err, store.Close())
 }
 
-// runDuringKills makes the bucket, calls use while nodes are killed, and removes the bucket.
-func runDuringKills(ctx context.Context, store *cluster.Cluster, use func() error) error {
-	admin, err := store.Client(0)
+// runWithKillLoop creates the test bucket, calls use while all nodes but the first are killed and restarted
+// in turn, and removes the bucket.
+func runWithKillLoop(ctx context.Context, store *cluster.Cluster, use func() error) error {
+	admin, err := store.S3Client(0)
 	if err == nil {
 		err = admin.MakeBucket(ctx, "files", minio.MakeBucketOptions{})
 	}
@@ -69,17 +71,17 @@ func runDuringKills(ctx context.Context, store *cluster.Cluster, use func() erro
 	return admin.RemoveBucket(ctx, "files") // fails unless the bucket is empty
 }
 
-// session is one client program configured for one server.
-type session struct {
-	*client
-	*scene
+// clientSession is one client program configured for one server.
+type clientSession struct {
+	*s3Client
+	*testEnv
 	store *cluster.Cluster
 	home  string // directory for the client's configuration and downloads
 	env   []string
 }
 
 // runScenario runs the steps of the file scenario and verifies each listing and download.
-func (w *session) runScenario(ctx context.Context) error {
+func (w *clientSession) runScenario(ctx context.Context) error {
 	fetched := filepath.Join(w.home, "fetched")
 	for _, step := range [][]string{
 		{"put", w.filesDir(), "a"}, {"list", "a"}, {"get", "a", fetched},
@@ -90,9 +92,9 @@ func (w *session) runScenario(ctx context.Context) error {
 		switch {
 		case err != nil:
 		case step[0] == "list":
-			err = w.checkNames(out)
+			err = w.checkListedNames(out)
 		case step[0] == "get":
-			err = w.checkFiles(fetched)
+			err = w.checkDownloadedFiles(fetched)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", strings.Join(step, " "), err)
@@ -102,12 +104,12 @@ func (w *session) runScenario(ctx context.Context) error {
 }
 
 // runStep runs one step of the client's program, and returns its standard output.
-func (w *session) runStep(ctx context.Context, step ...string) (string, error) {
+func (w *clientSession) runStep(ctx context.Context, step ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	line := append(slices.Clone(w.command), step...)
 	for i := range line {
-		line[i] = strings.NewReplacer("$CACHE", w.cache, "$SOURCE", w.source).Replace(line[i])
+		line[i] = strings.NewReplacer("$CACHE", w.cacheDir, "$SOURCE", w.sourceDir).Replace(line[i])
 	}
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	var out, stderr bytes.Buffer
@@ -116,13 +118,13 @@ func (w *session) runStep(ctx context.Context, step ...string) (string, error) {
 	err := cmd.Run()
 	fmt.Printf("     %5.1f s    %s %s\n", time.Since(began).Seconds(), w.name, step[0])
 	if err != nil {
-		err = fmt.Errorf("%w\n%s", err, tail(stderr.String()+out.String()))
+		err = fmt.Errorf("%w\n%s", err, outputTail(stderr.String()+out.String()))
 	}
 	return out.String(), err
 }
 
-// checkNames checks that lines lists exactly the names of the test files.
-func (s *scene) checkNames(lines string) error {
+// checkListedNames checks that lines lists exactly the names of the test files.
+func (s *testEnv) checkListedNames(lines string) error {
 	got := strings.Split(strings.TrimSuffix(lines, "\n"), "\n")
 	slices.Sort(got)
 	want := slices.Sorted(maps.Keys(s.hashes))
@@ -135,8 +137,8 @@ func (s *scene) checkNames(lines string) error {
 	return nil
 }
 
-// checkFiles checks that a directory contains exactly the test files, byte for byte, and then removes it.
-func (s *scene) checkFiles(folder string) error {
+// checkDownloadedFiles checks that a directory contains exactly the test files, byte for byte, and then removes it.
+func (s *testEnv) checkDownloadedFiles(folder string) error {
 	got, err := hashFiles(folder)
 	if err != nil {
 		return err

@@ -14,22 +14,23 @@ import (
 	"granary/bench/cluster"
 )
 
-// scene holds the paths and test files shared by all trials.
-type scene struct {
-	binary string // path of the granary binary
-	wan    string // path of the netsim/cmd/wan binary
-	source string // source directory of this package
-	cache  string // directory of installed programs, kept between runs
-	folder string // directory for this run's data, logs and files
-	count  int    // number of small test files
-	hashes map[string]fileHash
+// testEnv holds the paths and test files shared by all trials.
+type testEnv struct {
+	binary    string // path of the granary binary
+	wan       string // path of the netsim/cmd/wan binary
+	sourceDir string // source directory of this package
+	cacheDir  string // directory of installed programs, kept between runs
+	runDir    string // directory for this run's data, logs and files
+	fileCount int    // number of small test files
+	hashes    map[string]fileHash
 }
 
-// prepare makes the files that clients store.
-func (s *scene) prepare() (err error) {
-	s.source, err = filepath.Abs("bench/clients")
+// prepareTestFiles locates the source directory, writes the files that clients upload, and records their
+// hashes.
+func (s *testEnv) prepareTestFiles() (err error) {
+	s.sourceDir, err = filepath.Abs("bench/clients")
 	if err == nil {
-		err = makeFiles(s.filesDir(), s.count)
+		err = writeTestFiles(s.filesDir(), s.fileCount)
 	}
 	if err == nil {
 		s.hashes, err = hashFiles(s.filesDir())
@@ -38,11 +39,11 @@ func (s *scene) prepare() (err error) {
 }
 
 // filesDir returns the directory of test files that clients upload.
-func (s *scene) filesDir() string { return filepath.Join(s.folder, "files") }
+func (s *testEnv) filesDir() string { return filepath.Join(s.runDir, "files") }
 
 // clientEnv returns the environment that points client programs at the store, the cache and the source
 // directory.
-func (s *scene) clientEnv(store *cluster.Cluster) []string {
+func (s *testEnv) clientEnv(store *cluster.Cluster) []string {
 	n := store.Nodes[0]
 	var all []string
 	for _, n := range store.Nodes {
@@ -51,21 +52,21 @@ func (s *scene) clientEnv(store *cluster.Cluster) []string {
 	return append(n.Env(), "AWS_ENDPOINT_URL=http://"+n.S3, "AWS_ACCESS_KEY_ID="+store.Key.ID,
 		"AWS_SECRET_ACCESS_KEY="+store.Key.Secret, "AWS_REGION="+cluster.Region,
 		"AWS_DEFAULT_REGION="+cluster.Region, "AWS_EC2_METADATA_DISABLED=true", "AWS_ALLOW_HTTP=true",
-		"ENDPOINTS="+strings.Join(all, " "), "LC_ALL=C.UTF-8", "CACHE="+s.cache, "SOURCE="+s.source)
+		"ENDPOINTS="+strings.Join(all, " "), "LC_ALL=C.UTF-8", "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir)
 }
 
 // installClient runs the install script for a kind of client. It takes only seconds if the client is already
 // installed.
-func (s *scene) installClient(ctx context.Context, kind string) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.source, "install"), kind)
+func (s *testEnv) installClient(ctx context.Context, kind string) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(s.sourceDir, "install"), kind)
 	var out bytes.Buffer
-	cmd.Env = append(os.Environ(), "CACHE="+s.cache, "SOURCE="+s.source)
+	cmd.Env = append(os.Environ(), "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("install %s: %w\n%s", kind, err, tail(out.String()))
+		return fmt.Errorf("install %s: %w\n%s", kind, err, outputTail(out.String()))
 	}
 	return nil
 }
 
-// tail returns the end of a program's output, which usually contains the reason for a failure.
-func tail(text string) string { return text[max(0, len(text)-3000):] }
+// outputTail returns the end of a program's output, which usually contains the reason for a failure.
+func outputTail(text string) string { return text[max(0, len(text)-3000):] }

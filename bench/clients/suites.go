@@ -20,13 +20,13 @@ import (
 	"granary/bench/cluster"
 )
 
-// suite is another project's test suite for object stores.
-type suite struct {
+// externalSuite is another project's test suite for object stores.
+type externalSuite struct {
 	name   string // name of the suite's script in the suites directory
 	source string // the package with the tests, and its version
 }
 
-var suites = []suite{
+var suites = []externalSuite{
 	{"gocloud", "gocloud.dev@v0.49.0"},
 	{"distribution", "github.com/distribution/distribution/v3@v3.1.3"},
 	{"rclone-tests", "github.com/rclone/rclone@v1.76.0"},
@@ -40,37 +40,37 @@ var suites = []suite{
 // suiteTimeout includes the compilation of the tests.
 const suiteTimeout = 40 * time.Minute
 
-func (t *suite) label() string { return t.name }
+func (t *externalSuite) label() string { return t.name }
 
 // run runs the suite against a dedicated node and compares its failures with the known ones.
-func (t *suite) run(ctx context.Context, s *scene) (cells []string, err error) {
+func (t *externalSuite) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, suiteTimeout)
 	defer cancel()
-	folder := filepath.Join(s.folder, t.name)
+	folder := filepath.Join(s.runDir, t.name)
 	store, _, err := cluster.StartDev(ctx, cluster.Options{Binary: s.binary, Folder: folder,
 		Env: []string{"GRANARY_S3_SIGNATURE_V2=all"}}) // some tests use Signature Version 2
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	cmd := exec.CommandContext(ctx, filepath.Join(s.source, "suites/main.sh"), t.name, t.source)
+	cmd := exec.CommandContext(ctx, filepath.Join(s.sourceDir, "suites/main.sh"), t.name, t.source)
 	var out bytes.Buffer
 	cmd.Env, cmd.Stdout, cmd.Stderr = s.clientEnv(store), &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // kill the whole process group
 	exit := cmd.Run()
-	if err := os.WriteFile(filepath.Join(s.folder, t.name+".log"), out.Bytes(), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(s.runDir, t.name+".log"), out.Bytes(), 0o600); err != nil {
 		return nil, err
 	}
 	results := parseTestOutput(out.String())
 	if len(results) == 0 {
-		return nil, fmt.Errorf("no test ran: %v\n%s", exit, tail(out.String()))
+		return nil, fmt.Errorf("no test ran: %v\n%s", exit, outputTail(out.String()))
 	}
-	known, err := readKnown(filepath.Join(s.source, "known.txt"), t.name)
+	known, err := readKnownFailures(filepath.Join(s.sourceDir, "known.txt"), t.name)
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{t.source}, summarizeResults(results, known)...), checkResults(results, known)
+	return append([]string{t.source}, summarizeResults(results, known)...), checkAgainstKnownFailures(results, known)
 }
 
 // resultPatterns matches the per-test result lines of go test, pytest and cargo test.
@@ -103,10 +103,10 @@ func parseTestOutput(out string) map[string]bool {
 	return results
 }
 
-// readKnown returns the tests of a suite that are known to fail, each with the feature that it needs.
+// readKnownFailures returns the tests of a suite that are known to fail, each with the feature that it needs.
 //
 // Each line of the file has the suite, the test and the feature, separated by tabs. Other lines are comments.
-func readKnown(file, suite string) (map[string]string, error) {
+func readKnownFailures(file, suite string) (map[string]string, error) {
 	text, err := os.ReadFile(file)
 	known := map[string]string{}
 	for line := range strings.Lines(string(text)) {
@@ -117,8 +117,8 @@ func readKnown(file, suite string) (map[string]string, error) {
 	return known, err
 }
 
-// checkResults returns an error that lists every test whose result differs from known.txt.
-func checkResults(results map[string]bool, known map[string]string) error {
+// checkAgainstKnownFailures returns an error that lists every test whose result differs from known.txt.
+func checkAgainstKnownFailures(results map[string]bool, known map[string]string) error {
 	var wrong []string
 	for name, passed := range results {
 		if _, listed := known[name]; passed && listed {

@@ -16,17 +16,18 @@ import (
 	"granary/bench/harness"
 )
 
-// vault is a backup client that writes to a bucket with object lock. An attacker with the client's access key
-// then destroys everything that the key permits, and the client must still be able to restore every file.
-type vault struct {
-	client
+// objectLockTrial tests a backup client that writes to a bucket with object lock. An attacker with the
+// client's access key then destroys everything that the key permits, and the client must still be able to
+// restore every file.
+type objectLockTrial struct {
+	s3Client
 	setsRetention bool // the client sets each object's retention; otherwise the bucket's default retention applies
 }
 
 // run creates a backup with the client, attacks it, and verifies the restore.
-func (v *vault) run(ctx context.Context, s *scene) (cells []string, err error) {
+func (v *objectLockTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	denied := 0
-	version, err := v.runOnCluster(ctx, s, func(w *session, ctx context.Context) error {
+	version, err := v.runOnCluster(ctx, s, func(w *clientSession, ctx context.Context) error {
 		thief, err := w.createLockedBucket(ctx, v.setsRetention)
 		if err != nil {
 			return err
@@ -47,22 +48,22 @@ func (v *vault) run(ctx context.Context, s *scene) (cells []string, err error) {
 		if _, err := w.runStep(ctx, "recover", at.UTC().Format(time.RFC3339), "a", fetched); err != nil {
 			return err
 		}
-		return w.checkFiles(fetched)
+		return w.checkDownloadedFiles(fetched)
 	})
-	return []string{version, v.setting, strconv.Itoa(denied)}, err
+	return []string{version, v.settingsDoc, strconv.Itoa(denied)}, err
 }
 
-const vaultBucket = "vault"
+const lockedBucket = "vault"
 
 // createLockedBucket creates a bucket with object lock and gives the session an access key with read and
 // write permission on it. It returns a second S3 client with the same key, for the attacker.
-func (w *session) createLockedBucket(ctx context.Context, retains bool) (*minio.Core, error) {
-	owner, err := w.store.Client(0)
+func (w *clientSession) createLockedBucket(ctx context.Context, retains bool) (*minio.Core, error) {
+	owner, err := w.store.S3Client(0)
 	if err == nil {
-		err = owner.MakeBucket(ctx, vaultBucket, minio.MakeBucketOptions{ObjectLocking: true})
+		err = owner.MakeBucket(ctx, lockedBucket, minio.MakeBucketOptions{ObjectLocking: true})
 	}
 	if mode, days, unit := minio.Compliance, uint(1), minio.Days; err == nil && !retains {
-		err = owner.SetObjectLockConfig(ctx, vaultBucket, &mode, &days, &unit)
+		err = owner.SetObjectLockConfig(ctx, lockedBucket, &mode, &days, &unit)
 	}
 	if err != nil {
 		return nil, err
@@ -72,17 +73,17 @@ func (w *session) createLockedBucket(ctx context.Context, retains bool) (*minio.
 	if theirs.Key, err = node.CreateKey(ctx, "backup"); err != nil {
 		return nil, err
 	}
-	_, err = node.Run(ctx, "bucket", "allow", vaultBucket, "--key", theirs.Key.ID, "--read", "--write")
+	_, err = node.RunCommand(ctx, "bucket", "allow", lockedBucket, "--key", theirs.Key.ID, "--read", "--write")
 	if err != nil {
 		return nil, err
 	}
-	w.env = append(w.scene.clientEnv(&theirs), "BUCKET="+vaultBucket, "HOME="+w.home, "GRANARY="+w.binary)
-	return theirs.Client(0)
+	w.env = append(w.testEnv.clientEnv(&theirs), "BUCKET="+lockedBucket, "HOME="+w.home, "GRANARY="+w.binary)
+	return theirs.S3Client(0)
 }
 
-// listVersions lists all versions and delete markers.
+// listVersions lists all object versions and delete markers in the locked bucket.
 func listVersions(ctx context.Context, c *minio.Core) (all []minio.ObjectInfo, err error) {
-	for o := range c.Client.ListObjects(ctx, vaultBucket, minio.ListObjectsOptions{Recursive: true,
+	for o := range c.Client.ListObjects(ctx, lockedBucket, minio.ListObjectsOptions{Recursive: true,
 		WithVersions: true}) {
 		if o.Err != nil {
 			return nil, o.Err
@@ -110,14 +111,14 @@ func attackBucket(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (d
 		if o.IsDeleteMarker {
 			continue
 		}
-		err := c.RemoveObject(ctx, vaultBucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID,
+		err := c.RemoveObject(ctx, lockedBucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID,
 			GovernanceBypass: true})
 		if minio.ToErrorResponse(err).Code != minio.AccessDenied {
 			return 0, fmt.Errorf("deletion of version %s of %q: %w, want AccessDenied", o.VersionID, o.Key,
 				err)
 		}
-		_, overwritten := c.PutObject(ctx, vaultBucket, o.Key, nil, 0, "", "", minio.PutObjectOptions{})
-		gone := c.RemoveObject(ctx, vaultBucket, o.Key, minio.RemoveObjectOptions{})
+		_, overwritten := c.PutObject(ctx, lockedBucket, o.Key, nil, 0, "", "", minio.PutObjectOptions{})
+		gone := c.RemoveObject(ctx, lockedBucket, o.Key, minio.RemoveObjectOptions{})
 		if err := errors.Join(overwritten, gone); err != nil {
 			return 0, err
 		}
@@ -126,16 +127,17 @@ func attackBucket(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (d
 	return denied, checkSettingsProtected(ctx, c)
 }
 
-// checkSettingsProtected checks that a key cannot change the settings that protect the bucket.
+// checkSettingsProtected checks that the client's access key can neither delete the locked bucket nor change
+// its default retention, versioning or lifecycle rules.
 func checkSettingsProtected(ctx context.Context, c *minio.Core) error {
 	rules := lifecycle.NewConfiguration()
 	rules.Rules = []lifecycle.Rule{{ID: "all", Status: "Enabled",
 		NoncurrentVersionExpiration: lifecycle.NoncurrentVersionExpiration{NoncurrentDays: 1}}}
 	for what, err := range map[string]error{
-		"the default retention": c.SetObjectLockConfig(ctx, vaultBucket, nil, nil, nil),
-		"the versioning":        c.SuspendVersioning(ctx, vaultBucket),
-		"the lifecycle rules":   c.SetBucketLifecycle(ctx, vaultBucket, rules),
-		"the bucket":            c.RemoveBucket(ctx, vaultBucket),
+		"the default retention": c.SetObjectLockConfig(ctx, lockedBucket, nil, nil, nil),
+		"the versioning":        c.SuspendVersioning(ctx, lockedBucket),
+		"the lifecycle rules":   c.SetBucketLifecycle(ctx, lockedBucket, rules),
+		"the bucket":            c.RemoveBucket(ctx, lockedBucket),
 	} {
 		if err == nil {
 			return fmt.Errorf("a key that may only read and write has changed %s", what)

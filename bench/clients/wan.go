@@ -21,8 +21,8 @@ const (
 type wanCluster struct{ *cluster.WANCluster }
 
 // startWANCluster starts the network and the nodes. env is added to the environment of the nodes.
-func (s *scene) startWANCluster(ctx context.Context, folder string, env []string) (wanCluster, error) {
-	topology := netsim.Regular("mail", 3, 1, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{})
+func (s *testEnv) startWANCluster(ctx context.Context, folder string, env []string) (wanCluster, error) {
+	topology := netsim.UniformTopology("mail", 3, 1, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{})
 	env = append(env, "GRANARY_MAIL_IMAP_LISTEN="+imapAddress, "GRANARY_MAIL_LMTP_LISTEN="+lmtpAddress)
 	nodes := cluster.Options{Binary: s.binary, Folder: folder, Env: env}
 	c, err := cluster.StartOnWAN(ctx, nodes, s.wan, topology)
@@ -33,9 +33,9 @@ func (s *scene) startWANCluster(ctx context.Context, folder string, env []string
 type fault string
 
 const (
-	noFault fault = ""
-	killed  fault = "killed"  // by SIGKILL
-	cutOff  fault = "cut off" // all packets to and from other zones are dropped
+	noFault     fault = ""
+	killed      fault = "killed"  // by SIGKILL
+	partitioned fault = "cut off" // all packets to and from other zones are dropped
 )
 
 // injectFault kills a node or partitions its zone.
@@ -43,14 +43,14 @@ func (t wanCluster) injectFault(ctx context.Context, node int, f fault) error {
 	if f == killed {
 		return t.Nodes[node].Kill(ctx)
 	}
-	return t.Network.Cut(t.Nodes[node].Zone, netsim.Any)
+	return t.Network.Cut(t.Nodes[node].Zone, netsim.AnyNode)
 }
 
 // healFaults restores the network, restarts killed nodes, and waits until all nodes are ready and connected.
 func (t wanCluster) healFaults(ctx context.Context) error {
-	err := t.Network.Heal(netsim.Any, netsim.Any)
+	err := t.Network.Heal(netsim.AnyNode, netsim.AnyNode)
 	for _, n := range t.Nodes {
-		if !n.Up() {
+		if !n.Running() {
 			err = errors.Join(err, n.Start())
 		}
 	}

@@ -14,9 +14,9 @@ import (
 // connectTimeout bounds the time to connect to a node.
 const connectTimeout = 10 * time.Second
 
-// Client returns an S3 client for one node, with its own connection pool. The client never retries, so the
+// S3Client returns an S3 client for one node, with its own connection pool. The client never retries, so the
 // caller observes every request. A request fails if the server sends no response headers within a minute.
-func (c *Cluster) Client(node int) (*minio.Core, error) {
+func (c *Cluster) S3Client(node int) (*minio.Core, error) {
 	dialer := net.Dialer{Timeout: connectTimeout}
 	if c.SourceIP != nil {
 		dialer.LocalAddr = &net.TCPAddr{IP: c.SourceIP}

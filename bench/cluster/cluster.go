@@ -25,13 +25,13 @@ type Options struct {
 	Env    []string // added to the environment of every process, as KEY=value
 }
 
-// Key is an access key that may create buckets.
-type Key struct{ ID, Secret string }
+// AccessKey is an access key that may create buckets.
+type AccessKey struct{ ID, Secret string }
 
 // Cluster is a set of running node processes. It is not safe for concurrent use.
 type Cluster struct {
 	Nodes    []*Node
-	Key      Key
+	Key      AccessKey
 	SourceIP net.IP // local address for new clients; nil means any
 
 	// dial connects to an address from a node's network namespace. It is nil if all nodes share this
@@ -57,22 +57,22 @@ func StartDev(ctx context.Context, o Options) (*Cluster, time.Duration, error) {
 }
 
 // devKey reads the access key that a --dev node stores in its data directory.
-func (n *Node) devKey() (Key, error) {
+func (n *Node) devKey() (AccessKey, error) {
 	var k struct {
 		ID     string `json:"key_id"`
 		Secret string `json:"secret"`
 	}
-	raw, err := os.ReadFile(n.Data + "/dev.json")
+	raw, err := os.ReadFile(n.DataDir + "/dev.json")
 	if err == nil {
 		err = json.Unmarshal(raw, &k)
 	}
-	return Key(k), err
+	return AccessKey(k), err
 }
 
-// StartThree creates a cluster of three nodes in three zones as an operator would: it runs init on one node
+// StartThreeNodes creates a cluster of three nodes in three zones as an operator would: it runs init on one node
 // and join on the other two, and creates an access key.
-func StartThree(ctx context.Context, o Options) (*Cluster, error) {
-	c, err := Init(ctx, o, 3)
+func StartThreeNodes(ctx context.Context, o Options) (*Cluster, error) {
+	c, err := StartFirstNode(ctx, o, 3)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func StartThree(ctx context.Context, o Options) (*Cluster, error) {
 		err = c.AddNode(ctx, o)
 	}
 	if err == nil {
-		err = c.MakeKey(ctx)
+		err = c.CreateDefaultKey(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -89,9 +89,9 @@ func StartThree(ctx context.Context, o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Init starts the first node of a new cluster. Unless replicas is 1, the node waits for others to join before
+// StartFirstNode starts the first node of a new cluster. Unless replicas is 1, the node waits for others to join before
 // it serves requests.
-func Init(ctx context.Context, o Options, replicas int) (*Cluster, error) {
+func StartFirstNode(ctx context.Context, o Options, replicas int) (*Cluster, error) {
 	n, err := newNode(o, "node1", "zone1")
 	if err != nil {
 		return nil, err
@@ -108,14 +108,14 @@ func (n *Node) Init(ctx context.Context, replicas int) error {
 	if err := n.startProcess("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
 		return err
 	}
-	return n.awaitCondition(ctx, "create a cluster", func() error { _, err := n.joinTokens(); return err })
+	return n.awaitCondition(ctx, "create a cluster", func() error { _, err := n.printedJoinTokens(); return err })
 }
 
 var tokenPattern = regexp.MustCompile(`granary-join-[A-Za-z0-9_-]+`)
 
-// joinTokens returns the join tokens that the node has printed.
-func (n *Node) joinTokens() ([]string, error) {
-	raw, err := os.ReadFile(n.Log)
+// printedJoinTokens returns the join tokens that the node has printed.
+func (n *Node) printedJoinTokens() ([]string, error) {
+	raw, err := os.ReadFile(n.LogFile)
 	if err != nil {
 		return nil, err
 	}
@@ -135,16 +135,16 @@ type NodeSpec struct {
 	Prefix     []string // prepended to every command line of the node, for example to enter its network namespace
 }
 
-// StartAt creates a cluster with three replicas from the given node specs, and an access key. The first node
+// StartFromSpecs creates a cluster with three replicas from the given node specs, and an access key. The first node
 // initializes the cluster. The storage nodes must span at least three zones.
-func StartAt(ctx context.Context, o Options, specs []NodeSpec) (*Cluster, error) {
+func StartFromSpecs(ctx context.Context, o Options, specs []NodeSpec) (*Cluster, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, err
 	}
 	c := &Cluster{}
 	err := c.startNodes(ctx, o, specs)
 	if err == nil {
-		err = c.MakeKey(ctx)
+		err = c.CreateDefaultKey(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -157,7 +157,7 @@ func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) e
 	for i, p := range specs {
 		n := o.prepareNode(p)
 		args := []string{"init", "--replicas", "3", "--min-zones", "3", "--zone", p.Zone}
-		member := func() error { _, err := n.joinTokens(); return err }
+		member := func() error { _, err := n.printedJoinTokens(); return err }
 		if i > 0 {
 			token, err := c.JoinToken(ctx, i-1)
 			if err != nil {
@@ -185,7 +185,7 @@ func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) e
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	return c.Nodes[0].awaitCondition(ctx, "apply the layout", func() error {
-		_, err := c.Nodes[0].Run(ctx, "layout", "apply")
+		_, err := c.Nodes[0].RunCommand(ctx, "layout", "apply")
 		return err
 	})
 }
@@ -208,18 +208,18 @@ func (c *Cluster) AddNode(ctx context.Context, o Options) error {
 	return n.awaitCondition(ctx, "join", func() error { return n.checkMember(ctx) })
 }
 
-// Rejoin wipes a node's data directory except for its node key, and joins the node again with a token from
+// WipeAndRejoin wipes a node's data directory except for its node key, and joins the node again with a token from
 // the first node.
-func (c *Cluster) Rejoin(ctx context.Context, n *Node) error {
+func (c *Cluster) WipeAndRejoin(ctx context.Context, n *Node) error {
 	if err := n.Kill(ctx); err != nil {
 		return err
 	}
-	file := filepath.Join(n.Data, "node.key")
+	file := filepath.Join(n.DataDir, "node.key")
 	key, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(os.RemoveAll(n.Data), os.Mkdir(n.Data, 0o700), os.WriteFile(file, key, 0o600))
+	err = errors.Join(os.RemoveAll(n.DataDir), os.Mkdir(n.DataDir, 0o700), os.WriteFile(file, key, 0o600))
 	if err != nil {
 		return err
 	}
@@ -237,14 +237,14 @@ func (c *Cluster) Rejoin(ctx context.Context, n *Node) error {
 // if the node printed fewer.
 func (c *Cluster) JoinToken(ctx context.Context, index int) (string, error) {
 	first := c.Nodes[0]
-	found, err := first.joinTokens()
+	found, err := first.printedJoinTokens()
 	if err != nil {
 		return "", err
 	}
 	if index < len(found) {
 		return found[index], nil
 	}
-	out, err := first.Run(ctx, "node", "invite")
+	out, err := first.RunCommand(ctx, "node", "invite")
 	if err != nil {
 		return "", err
 	}
@@ -264,12 +264,12 @@ func RunStandalone(ctx context.Context, o Options, args ...string) (string, erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	return n.Run(ctx, args...)
+	return n.RunCommand(ctx, args...)
 }
 
 // checkMember returns nil if the node belongs to a cluster, even one that is still waiting for more nodes.
 func (n *Node) checkMember(ctx context.Context) error {
-	err := n.Ready(ctx)
+	err := n.CheckReady(ctx)
 	if errors.Is(err, errNotReady) && !strings.Contains(err.Error(), "no cluster") {
 		return nil
 	}
@@ -299,20 +299,20 @@ func (c *Cluster) WaitConnected(ctx context.Context) error {
 	return nil
 }
 
-// WaitStable waits until every node has completed the migration to the latest layout.
-func (c *Cluster) WaitStable(ctx context.Context) error {
+// WaitLayoutStable waits until every node has completed the migration to the latest layout.
+func (c *Cluster) WaitLayoutStable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
 	defer cancel()
 	for _, n := range c.Nodes {
-		if err := Poll(ctx, time.Second, func() error { return n.checkStable(ctx) }); err != nil {
+		if err := Poll(ctx, time.Second, func() error { return n.checkLayoutStable(ctx) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// MakeKey waits until the cluster is ready and creates a key that may create buckets and enable object lock.
-func (c *Cluster) MakeKey(ctx context.Context) error {
+// CreateDefaultKey waits until the cluster is ready and creates a key that may create buckets and enable object lock.
+func (c *Cluster) CreateDefaultKey(ctx context.Context) error {
 	if err := c.WaitReady(ctx); err != nil {
 		return err
 	}
@@ -321,29 +321,29 @@ func (c *Cluster) MakeKey(ctx context.Context) error {
 	return err
 }
 
-// CreateKey creates an access key.
-func (n *Node) CreateKey(ctx context.Context, name string, flags ...string) (Key, error) {
-	out, err := n.Run(ctx, append([]string{"key", "create", name, "--show-secret", "--json"}, flags...)...)
+// CreateKey creates an access key by running "granary key create" with the given flags.
+func (n *Node) CreateKey(ctx context.Context, name string, flags ...string) (AccessKey, error) {
+	out, err := n.RunCommand(ctx, append([]string{"key", "create", name, "--show-secret", "--json"}, flags...)...)
 	if err != nil {
-		return Key{}, err
+		return AccessKey{}, err
 	}
 	var key struct{ ID, Secret string }
 	if err := json.Unmarshal([]byte(out), &key); err != nil || key.ID == "" || key.Secret == "" {
-		return Key{}, fmt.Errorf("granary key create printed %q: %w", out, err)
+		return AccessKey{}, fmt.Errorf("granary key create printed %q: %w", out, err)
 	}
-	return Key(key), nil
+	return AccessKey(key), nil
 }
 
-// Usage sums the CPU time and memory of all processes.
-func (c *Cluster) Usage() (Usage, error) {
-	var sum Usage
+// Usage returns the total CPU time and memory of all node processes, which must be running.
+func (c *Cluster) Usage() (ResourceUsage, error) {
+	var sum ResourceUsage
 	for _, n := range c.Nodes {
 		u, err := n.Usage()
 		if err != nil {
 			return sum, err
 		}
 		sum.CPU += u.CPU
-		sum.Peak += u.Peak
+		sum.PeakRSS += u.PeakRSS
 		sum.RSS += u.RSS
 		sum.Anon += u.Anon
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestJoinTokenReportsUnreadableLog(t *testing.T) {
-	c := &Cluster{Nodes: []*Node{{Log: filepath.Join(t.TempDir(), "missing.log")}}}
+	c := &Cluster{Nodes: []*Node{{LogFile: filepath.Join(t.TempDir(), "missing.log")}}}
 	if _, err := c.JoinToken(t.Context(), 0); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want %v", err, os.ErrNotExist)
 	}

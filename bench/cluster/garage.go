@@ -31,7 +31,7 @@ admin_token = %[4]q
 `
 
 // GarageCluster is a cluster of Garage 2 nodes, used for comparison with granary. Clients, resource usage and
-// signals work as for a granary Cluster, and Node.Run runs Garage commands.
+// signals work as for a granary Cluster, and Node.RunCommand runs Garage commands.
 type GarageCluster struct {
 	Cluster
 	Admin string // URL of the admin API of one node
@@ -44,7 +44,7 @@ func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, err
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	g := &GarageCluster{Token: randomHex(32)}
-	g.Key = Key{ID: "GK" + randomHex(12), Secret: randomHex(32)}
+	g.Key = AccessKey{ID: "GK" + randomHex(12), Secret: randomHex(32)}
 	err := os.MkdirAll(o.Folder, 0o700)
 	for len(g.Nodes) < nodes && err == nil {
 		err = g.addNode(ctx, o, nodes)
@@ -64,37 +64,38 @@ func randomHex(bytes int) string {
 	return fmt.Sprintf("%x", b)
 }
 
-// addNode starts a node, connects the others to it, and stages its role.
+// addNode starts a Garage node, connects the other nodes to it, and assigns it a zone and capacity in the
+// staged layout.
 func (g *GarageCluster) addNode(ctx context.Context, o Options, replicas int) error {
-	ports, err := FreePorts(3)
+	ports, err := FreeLoopbackAddrs(3)
 	if err != nil {
 		return err
 	}
 	name := fmt.Sprint("garage", len(g.Nodes)+1)
 	n := o.prepareNode(NodeSpec{Name: name, Zone: name, S3: ports[0], Peers: ports[1]})
 	g.Admin = "http://" + ports[2]
-	config := fmt.Appendf(nil, garageConfig, n.Data, replicas, n.Peers, g.Token, Region, n.S3, ports[2])
-	if err := os.WriteFile(n.Data+".toml", config, 0o600); err != nil {
+	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[2])
+	if err := os.WriteFile(n.DataDir+".toml", config, 0o600); err != nil {
 		return err
 	}
-	n.Setenv("GARAGE_CONFIG_FILE=" + n.Data + ".toml")
+	n.Setenv("GARAGE_CONFIG_FILE=" + n.DataDir + ".toml")
 	n.Setenv("RUST_LOG=warn") // by default Garage logs every request
 	others := g.Nodes
 	g.Nodes = append(g.Nodes, n)
-	if err := errors.Join(n.startProcess("server"), n.runWhenReady(ctx, "status")); err != nil {
+	if err := errors.Join(n.startProcess("server"), n.retryCommand(ctx, "status")); err != nil {
 		return err
 	}
-	address, err := n.Run(ctx, "node", "id", "-q")
+	address, err := n.RunCommand(ctx, "node", "id", "-q")
 	if err != nil {
 		return err
 	}
 	for _, other := range others {
-		if err := other.runWhenReady(ctx, "node", "connect", strings.TrimSpace(address)); err != nil {
+		if err := other.retryCommand(ctx, "node", "connect", strings.TrimSpace(address)); err != nil {
 			return err
 		}
 	}
 	id, _, _ := strings.Cut(address, "@")
-	return g.Nodes[0].runWhenReady(ctx, "layout", "assign", "-z", n.Zone, "-c", "100G", id)
+	return g.Nodes[0].retryCommand(ctx, "layout", "assign", "-z", n.Zone, "-c", "100G", id)
 }
 
 // finishSetup applies the layout, imports the access key, and waits until all nodes accept it.
@@ -104,12 +105,12 @@ func (g *GarageCluster) finishSetup(ctx context.Context) error {
 		{"key", "import", "--yes", "-n", "bench", g.Key.ID, g.Key.Secret},
 		{"key", "allow", "--create-bucket", g.Key.ID},
 	} {
-		if err := g.Nodes[0].runWhenReady(ctx, args...); err != nil {
+		if err := g.Nodes[0].retryCommand(ctx, args...); err != nil {
 			return err
 		}
 	}
 	for i, n := range g.Nodes {
-		client, err := g.Client(i)
+		client, err := g.S3Client(i)
 		if err == nil {
 			err = n.awaitCondition(ctx, "serve", func() error { return listBuckets(ctx, client) })
 		}
@@ -125,7 +126,7 @@ func listBuckets(ctx context.Context, client *minio.Core) error {
 	return err
 }
 
-// runWhenReady repeats a command until it succeeds.
-func (n *Node) runWhenReady(ctx context.Context, args ...string) error {
-	return n.awaitCondition(ctx, "accept a command", func() error { _, err := n.Run(ctx, args...); return err })
+// retryCommand repeats a CLI command on the node until it succeeds, the context ends or the node exits.
+func (n *Node) retryCommand(ctx context.Context, args ...string) error {
+	return n.awaitCondition(ctx, "accept a command", func() error { _, err := n.RunCommand(ctx, args...); return err })
 }

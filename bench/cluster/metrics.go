@@ -31,7 +31,7 @@ func (n *Node) SumCounters(ctx context.Context, counters ...string) (sum int64, 
 // are counted twice.
 func (c *Cluster) RowsCopiedTo(ctx context.Context, late *Node) (sum int64, err error) {
 	for _, n := range c.Nodes {
-		if !n.Up() {
+		if !n.Running() {
 			continue
 		}
 		counters := []string{`granary_table_entropy_rows_total{to="others"}`}

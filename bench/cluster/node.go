@@ -28,12 +28,12 @@ const (
 
 // Node is a granary process and its data directory. It is not safe for concurrent use.
 type Node struct {
-	Name string
-	Zone string // empty for a --dev store
-	Data string // path of the data directory
-	Log  string // path of the file that receives the process's output
-	S3   string // host:port
-	K2V  string // host:port
+	Name    string
+	Zone    string // empty for a --dev store
+	DataDir string // path of the data directory
+	LogFile string // path of the file that receives the process's output
+	S3      string // host:port
+	K2V     string // host:port
 	// Peers is the host:port on which the node accepts connections from other nodes.
 	Peers string
 
@@ -48,7 +48,7 @@ func newNode(o Options, name, zone string) (*Node, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, err
 	}
-	ports, err := FreePorts(3)
+	ports, err := FreeLoopbackAddrs(3)
 	if err != nil {
 		return nil, err
 	}
@@ -57,15 +57,15 @@ func newNode(o Options, name, zone string) (*Node, error) {
 
 // prepareNode creates a Node from a spec, without starting it.
 func (o Options) prepareNode(p NodeSpec) *Node {
-	n := &Node{Name: p.Name, Zone: p.Zone, Data: filepath.Join(o.Folder, p.Name),
-		Log: filepath.Join(o.Folder, p.Name+".log"),
-		S3:  p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix}
+	n := &Node{Name: p.Name, Zone: p.Zone, DataDir: filepath.Join(o.Folder, p.Name),
+		LogFile: filepath.Join(o.Folder, p.Name+".log"),
+		S3:      p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix}
 	for _, e := range os.Environ() {
 		if !strings.HasPrefix(e, "GRANARY_") && !strings.HasPrefix(e, "AWS_") {
 			n.env = append(n.env, e)
 		}
 	}
-	n.env = append(n.env, "GRANARY_DATA_FOLDER="+n.Data, "GRANARY_S3_LISTEN="+n.S3,
+	n.env = append(n.env, "GRANARY_DATA_FOLDER="+n.DataDir, "GRANARY_S3_LISTEN="+n.S3,
 		"GRANARY_PEERS_LISTEN="+p.Peers, "GRANARY_K2V_LISTEN="+p.K2V,
 		"GRANARY_NODE_NAME="+p.Name)
 	n.env = append(n.env, o.Env...)
@@ -82,8 +82,8 @@ var (
 	portsTried atomic.Int64
 )
 
-// FreePorts returns addresses on loopback that were free a moment ago.
-func FreePorts(count int) (addrs []string, err error) {
+// FreeLoopbackAddrs returns addresses on loopback that were free a moment ago.
+func FreeLoopbackAddrs(count int) (addrs []string, err error) {
 	for failed := 0; len(addrs) < count; {
 		addr := fmt.Sprint("127.0.0.1:", portFirst+(portOffset+portsTried.Add(1))%portCount)
 		if l, err := net.Listen("tcp", addr); err == nil {
@@ -111,13 +111,13 @@ func (n *Node) Env() []string { return slices.Clone(n.env) }
 func (n *Node) newCommand(args ...string) *exec.Cmd {
 	line := append(append(slices.Clone(n.prefix), n.binary), args...)
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Env, cmd.Dir = n.env, filepath.Dir(n.Data)
+	cmd.Env, cmd.Dir = n.env, filepath.Dir(n.DataDir)
 	return cmd
 }
 
-// Run runs the binary with the given arguments in the node's environment, waits for it to exit, and returns
+// RunCommand runs the binary with the given arguments in the node's environment, waits for it to exit, and returns
 // its standard output. On failure, the error includes its standard error.
-func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
+func (n *Node) RunCommand(ctx context.Context, args ...string) (string, error) {
 	plain := n.newCommand(args...)
 	cmd := exec.CommandContext(ctx, plain.Path, plain.Args[1:]...)
 	cmd.Env, cmd.Dir, cmd.SysProcAttr = plain.Env, plain.Dir, DieWithParent()
@@ -133,19 +133,19 @@ func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
 
 // startProcess starts the node with a command that serves in the foreground, such as init, join or server.
 func (n *Node) startProcess(args ...string) error {
-	if n.Up() {
+	if n.Running() {
 		return fmt.Errorf("node %s is already running", n.Name)
 	}
 	var err error
-	n.proc, err = startLogged(n.newCommand(args...), n.Log)
+	n.proc, err = startLogged(n.newCommand(args...), n.LogFile)
 	if err != nil {
 		return fmt.Errorf("start of %s: %w", n.Name, err)
 	}
 	return nil
 }
 
-// Up reports whether the node's process is running.
-func (n *Node) Up() bool { return n.proc != nil && !n.proc.hasExited() }
+// Running reports whether the node's process is running.
+func (n *Node) Running() bool { return n.proc != nil && !n.proc.hasExited() }
 
 // Restart starts a stopped node, waits until it is ready, and returns the startup time.
 func (n *Node) Restart(ctx context.Context) (time.Duration, error) {
@@ -163,7 +163,7 @@ func (n *Node) ReplaceDisk(ctx context.Context, disk string) error {
 	if err := n.Stop(ctx); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(filepath.Join(n.Data, "blocks")); err != nil {
+	if err := os.RemoveAll(filepath.Join(n.DataDir, "blocks")); err != nil {
 		return err
 	}
 	n.Setenv("GRANARY_DATA_DISKS=" + disk)
@@ -184,7 +184,7 @@ func (n *Node) Start() error {
 func (n *Node) WaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	return n.awaitCondition(ctx, "be ready", func() error { return n.Ready(ctx) })
+	return n.awaitCondition(ctx, "be ready", func() error { return n.CheckReady(ctx) })
 }
 
 // pollInterval is the interval between checks of a node's state.
@@ -196,7 +196,7 @@ func (n *Node) awaitCondition(ctx context.Context, what string, f func() error) 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	err := Poll(ctx, pollInterval, func() error {
-		if !n.Up() {
+		if !n.Running() {
 			cancel(errors.New("process exited"))
 		}
 		return f()
@@ -213,9 +213,9 @@ var errNotReady = errors.New("not ready")
 // Setenv adds a KEY=value pair to the environment of subsequent commands and starts.
 func (n *Node) Setenv(keyValue string) { n.env = append(n.env, keyValue) }
 
-// Ready requests /readyz once over the admin socket in the data directory, and returns nil if the node is
+// CheckReady requests /readyz once over the admin socket in the data directory, and returns nil if the node is
 // ready.
-func (n *Node) Ready(ctx context.Context) error {
+func (n *Node) CheckReady(ctx context.Context) error {
 	code, text, err := n.adminGet(ctx, "/readyz", 1<<10)
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("%w: %d %s: %s", errNotReady, code, http.StatusText(code), strings.TrimSpace(text))
@@ -246,8 +246,8 @@ func (n *Node) checkConnected(ctx context.Context) error {
 	return nil
 }
 
-// checkStable returns nil if the node reports no layout migration in progress.
-func (n *Node) checkStable(ctx context.Context) error {
+// checkLayoutStable returns nil if the node reports no layout migration in progress.
+func (n *Node) checkLayoutStable(ctx context.Context) error {
 	code, text, err := n.adminGet(ctx, "/v1/status", 1<<20)
 	if err == nil && (code != http.StatusOK || strings.Contains(text, `"layout_change"`)) {
 		err = fmt.Errorf("the layout is not stable at %s: status %d: %s", n.Name, code, text)
@@ -269,7 +269,7 @@ func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64) (code 
 	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
-			return d.DialContext(ctx, "unix", filepath.Join(n.Data, "admin.sock"))
+			return d.DialContext(ctx, "unix", filepath.Join(n.DataDir, "admin.sock"))
 		}}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://admin"+path, nil)
 	if err != nil {
@@ -289,7 +289,7 @@ func (n *Node) Kill(ctx context.Context) error { return n.signalAndWait(ctx, sys
 
 // Signal sends a signal to the process without waiting for it to exit.
 func (n *Node) Signal(s syscall.Signal) error {
-	if !n.Up() {
+	if !n.Running() {
 		return fmt.Errorf("node %s is not running", n.Name)
 	}
 	return n.proc.cmd.Process.Signal(s)
@@ -321,7 +321,7 @@ func (n *Node) Stop(ctx context.Context) error {
 }
 
 func (n *Node) signalAndWait(ctx context.Context, s syscall.Signal) error {
-	if !n.Up() {
+	if !n.Running() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
@@ -333,16 +333,16 @@ func (n *Node) signalAndWait(ctx context.Context, s syscall.Signal) error {
 }
 
 // Usage returns the CPU time and memory used by the running process.
-func (n *Node) Usage() (Usage, error) {
-	if !n.Up() {
-		return Usage{}, fmt.Errorf("node %s is not running", n.Name)
+func (n *Node) Usage() (ResourceUsage, error) {
+	if !n.Running() {
+		return ResourceUsage{}, fmt.Errorf("node %s is not running", n.Name)
 	}
-	return usageOf(n.proc.cmd.Process.Pid)
+	return processUsage(n.proc.cmd.Process.Pid)
 }
 
 // LogTail returns the last lines of the log, each indented.
 func (n *Node) LogTail(lines int) string {
-	raw, err := os.ReadFile(n.Log)
+	raw, err := os.ReadFile(n.LogFile)
 	if err != nil {
 		return err.Error()
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// process is one run of the binary.
+// process is a running or exited child process of a node.
 type process struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has exited
@@ -60,7 +60,8 @@ func (p *process) signalAndWait(ctx context.Context, s syscall.Signal) error {
 	}
 }
 
-// Poll calls f until it returns nil or the context ends, and returns the last error of f.
+// Poll calls f every interval until it returns nil. If the context ends first, Poll returns the context's
+// cause together with the last error of f.
 func Poll(ctx context.Context, interval time.Duration, f func() error) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()

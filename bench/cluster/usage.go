@@ -10,40 +10,40 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Usage is the CPU time and memory of processes.
-type Usage struct {
-	CPU  time.Duration // user and system time
-	Peak int64         // the largest resident size (VmHWM), in bytes
-	RSS  int64         // the resident size now (VmRSS), in bytes
-	Anon int64         // resident size excluding mapped files such as the database (RssAnon), in bytes
+// ResourceUsage is the CPU time and memory of processes.
+type ResourceUsage struct {
+	CPU     time.Duration // user and system time
+	PeakRSS int64         // the largest resident size (VmHWM), in bytes
+	RSS     int64         // the resident size now (VmRSS), in bytes
+	Anon    int64         // resident size excluding mapped files such as the database (RssAnon), in bytes
 }
 
-// usageOf reads the usage of a process on Linux.
-func usageOf(pid int) (Usage, error) {
+// processUsage reads the usage of a process on Linux.
+func processUsage(pid int) (ResourceUsage, error) {
 	dir := "/proc/" + strconv.Itoa(pid)
 	status, err := os.ReadFile(dir + "/status")
 	if err != nil {
-		return Usage{}, err
+		return ResourceUsage{}, err
 	}
 	var cpu unix.Timespec
-	if err := unix.ClockGettime(cpuClock(pid), &cpu); err != nil {
-		return Usage{}, fmt.Errorf("CPU time of process %d: %w", pid, err)
+	if err := unix.ClockGettime(cpuClockID(pid), &cpu); err != nil {
+		return ResourceUsage{}, fmt.Errorf("CPU time of process %d: %w", pid, err)
 	}
-	u := Usage{CPU: time.Duration(cpu.Nano())}
-	for name, to := range map[string]*int64{"VmHWM": &u.Peak, "VmRSS": &u.RSS, "RssAnon": &u.Anon} {
-		if *to, err = parseStatus(status, name); err != nil {
+	u := ResourceUsage{CPU: time.Duration(cpu.Nano())}
+	for name, to := range map[string]*int64{"VmHWM": &u.PeakRSS, "VmRSS": &u.RSS, "RssAnon": &u.Anon} {
+		if *to, err = procStatusBytes(status, name); err != nil {
 			return u, fmt.Errorf("%s/status: %w", dir, err)
 		}
 	}
 	return u, nil
 }
 
-// cpuClock returns the ID of a process's CPU-time clock, like clock_getcpuclockid(3). The times in /proc have
+// cpuClockID returns the ID of a process's CPU-time clock, like clock_getcpuclockid(3). The times in /proc have
 // a resolution of only 10 ms.
-func cpuClock(pid int) int32 { return ^int32(pid)<<3 | 2 }
+func cpuClockID(pid int) int32 { return ^int32(pid)<<3 | 2 }
 
-// parseStatus returns the named field of a /proc/PID/status file, in bytes.
-func parseStatus(status []byte, name string) (int64, error) {
+// procStatusBytes returns the named field of a /proc/PID/status file, in bytes.
+func procStatusBytes(status []byte, name string) (int64, error) {
 	for line := range strings.Lines(string(status)) {
 		if rest, ok := strings.CutPrefix(line, name+":"); ok {
 			n, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
@@ -54,16 +54,16 @@ func parseStatus(status []byte, name string) (int64, error) {
 }
 
 // UsageWithChildren sums the CPU time and memory of a process and its running children.
-func UsageWithChildren(pid int) (Usage, error) {
+func UsageWithChildren(pid int) (ResourceUsage, error) {
 	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
 	if err != nil {
-		return Usage{}, err
+		return ResourceUsage{}, err
 	}
-	sum, err := usageOf(pid)
+	sum, err := processUsage(pid)
 	for word := range strings.FieldsSeq(string(children)) {
 		child, _ := strconv.Atoi(word)
-		if u, err := usageOf(child); err == nil { // on error, the child has exited in the meantime
-			sum = Usage{sum.CPU + u.CPU, sum.Peak + u.Peak, sum.RSS + u.RSS, sum.Anon + u.Anon}
+		if u, err := processUsage(child); err == nil { // on error, the child has exited in the meantime
+			sum = ResourceUsage{sum.CPU + u.CPU, sum.PeakRSS + u.PeakRSS, sum.RSS + u.RSS, sum.Anon + u.Anon}
 		}
 	}
 	return sum, err

@@ -29,13 +29,13 @@ var networkCount atomic.Int64
 // StartOnWAN starts an emulated network and a granary node for each node of the topology. wanBinary is the
 // path of the netsim/cmd/wan binary. It requires root.
 func StartOnWAN(ctx context.Context, o Options, wanBinary string, t netsim.Topology) (*WANCluster, error) {
-	network, err := wan.Up(t, wan.Options{})
+	network, err := wan.StartNetwork(t, wan.Options{})
 	if err != nil {
 		return nil, err
 	}
 	name := fmt.Sprint("sites-", os.Getpid(), "-", networkCount.Add(1))
 	serving, stop := context.WithCancelCause(ctx)
-	go func() { stop(wan.Serve(serving, name, network)) }()
+	go func() { stop(wan.ServeControl(serving, name, network)) }()
 	var places []NodeSpec
 	for _, p := range network.Nodes() {
 		places = append(places, NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:3900",
@@ -45,7 +45,7 @@ func StartOnWAN(ctx context.Context, o Options, wanBinary string, t netsim.Topol
 	var c *Cluster
 	err = Poll(serving, pollInterval, func() error { _, err := wan.Connect(name); return err })
 	if err == nil {
-		c, err = StartAt(ctx, o, places)
+		c, err = StartFromSpecs(ctx, o, places)
 	}
 	if err != nil {
 		stop(nil)
@@ -56,10 +56,10 @@ func StartOnWAN(ctx context.Context, o Options, wanBinary string, t netsim.Topol
 	return s, nil
 }
 
-// Dial connects to an address from inside a node's network namespace, so it works while the node's zone is
-// partitioned.
+// Dial connects to an address from inside a node's network namespace, so it reaches the node even while its
+// zone is partitioned.
 func (s *WANCluster) Dial(node int, address string) (conn net.Conn, err error) {
-	err = s.Network.Enter(s.Nodes[node].Name, func() (err error) {
+	err = s.Network.RunInNamespace(s.Nodes[node].Name, func() (err error) {
 		conn, err = net.Dial("tcp", address)
 		return err
 	})

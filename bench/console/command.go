@@ -28,25 +28,25 @@ import (
 
 // Main runs the console subcommand until ctx is cancelled.
 func Main(ctx context.Context, h *harness.Harness) error {
-	names := strings.Join(slices.Sorted(maps.Keys(scenes)), ", ")
+	names := strings.Join(slices.Sorted(maps.Keys(scenarios)), ", ")
 	scene := h.Flags.String("scene", "healthy", "one of "+names)
-	if err := h.Parse(); err != nil {
+	if err := h.ParseFlags(); err != nil {
 		return err
 	}
-	if scenes[*scene] == nil {
+	if scenarios[*scene] == nil {
 		return fmt.Errorf("-scene %s: want one of %s", *scene, names)
 	}
-	c := scenes[*scene]()
+	c := scenarios[*scene]()
 	pages, s3 := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
-	at := admin.Console{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
+	at := admin.ConsoleOrigins{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
 	api, link := c.adminHandler(at), httptest.NewRecorder()
-	c.bridgeHandler(api.Trusted()).ServeHTTP(link,
+	c.bridgeHandler(api.WithoutAuth()).ServeHTTP(link,
 		httptest.NewRequest("POST", "/v1/sessions", strings.NewReader(`{"scope":"admin"}`)))
 	fmt.Print(link.Body)
 	go func() {
 		fatalOnError(http.Serve(s3, console.AllowOrigin(at.URL, c.bridgeHandler(c.Machines[0].Node.S3()))))
 	}()
-	http.Handle("/", console.NewHandler(at.S3, c.bridgeHandler(api.Guarded())))
+	http.Handle("/", console.NewHandler(at.S3, c.bridgeHandler(api.WithTokenAuth())))
 	http.HandleFunc("POST /tick", func(http.ResponseWriter, *http.Request) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -57,14 +57,14 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	return nil
 }
 
-// cluster is a simulated cluster whose first node serves real HTTP requests, one at a time.
-type cluster struct {
+// simCluster is a simulated cluster whose first node serves real HTTP requests, one at a time.
+type simCluster struct {
 	*world.World
 	mu sync.Mutex
 }
 
-// runOn runs f as a task of a machine and advances the simulation until f returns.
-func (c *cluster) runOn(m *world.Machine, f func(context.Context)) {
+// runOnMachine runs f as a task of a machine and advances the simulation until f returns.
+func (c *simCluster) runOnMachine(m *world.Machine, f func(context.Context)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	done := false
@@ -76,20 +76,20 @@ func (c *cluster) runOn(m *world.Machine, f func(context.Context)) {
 }
 
 // adminHandler returns the admin API of the first node.
-func (c *cluster) adminHandler(at admin.Console) (api *admin.Handler) {
+func (c *simCluster) adminHandler(at admin.ConsoleOrigins) (api *admin.Handler) {
 	m := c.Machines[0]
 	facts := func(context.Context) admin.ProcessInfo {
 		return admin.ProcessInfo{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
 			MetadataFsync: true, BlocksFsync: true}
 	}
-	c.runOn(m, func(context.Context) {
-		api = m.Node.Admin(admin.Config{ProcessInfo: facts, Ready: m.Node.Serving, Console: at})
+	c.runOnMachine(m, func(context.Context) {
+		api = m.Node.Admin(admin.Config{ProcessInfo: facts, Ready: m.Node.CheckServing, Console: at})
 	})
 	return api
 }
 
 // bridgeHandler runs each real HTTP request through a handler inside the simulation of the first node.
-func (c *cluster) bridgeHandler(h http.Handler) http.Handler {
+func (c *simCluster) bridgeHandler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -98,7 +98,7 @@ func (c *cluster) bridgeHandler(h http.Handler) http.Handler {
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		answer := httptest.NewRecorder()
-		c.runOn(c.Machines[0], func(ctx context.Context) { h.ServeHTTP(answer, r.WithContext(ctx)) })
+		c.runOnMachine(c.Machines[0], func(ctx context.Context) { h.ServeHTTP(answer, r.WithContext(ctx)) })
 		maps.Copy(w.Header(), answer.Header())
 		w.WriteHeader(answer.Code)
 		answer.Body.WriteTo(w)

@@ -16,18 +16,18 @@ import (
 	"granary/sim/world"
 )
 
-// scenes maps each scene name to a function that builds a cluster in that state.
-var scenes = map[string]func() *cluster{
+// scenarios maps each value of the -scene flag to a function that builds a simulated cluster in that state.
+var scenarios = map[string]func() *simCluster{
 	"healthy":         smallCluster,
-	"site-down":       func() *cluster { return zonesDown("lyon") },
-	"two-sites-down":  func() *cluster { return zonesDown("lyon", "lille") },
-	"disk-lost":       diskLost,
-	"layout-changing": layoutChanging,
+	"site-down":       func() *simCluster { return clusterWithZonesDown("lyon") },
+	"two-sites-down":  func() *simCluster { return clusterWithZonesDown("lyon", "lille") },
+	"disk-lost":       clusterWithLostDisk,
+	"layout-changing": clusterInMigration,
 	"large":           largeCluster,
 }
 
 // formCluster creates a cluster with perZone nodes in each of the given zones.
-func formCluster(perZone int, capacity uint64, zones ...string) *cluster {
+func formCluster(perZone int, capacity uint64, zones ...string) *simCluster {
 	t := netsim.Topology{Name: "console"}
 	for _, zone := range zones {
 		t.Zones = append(t.Zones, netsim.Zone{Name: zone})
@@ -37,32 +37,32 @@ func formCluster(perZone int, capacity uint64, zones ...string) *cluster {
 			t.Nodes = append(t.Nodes, netsim.Node{Name: fmt.Sprint(zone, "-", i+1), Zone: zone})
 		}
 	}
-	o := world.Default(1, t)
+	o := world.DefaultOptions(1, t)
 	o.Capacity, o.Replicas = capacity, min(3, len(zones))
-	c := &cluster{World: must(world.New(o))}
+	c := &simCluster{World: must(world.New(o))}
 	fatalOnError(c.FormCluster())
 	return c
 }
 
 // populateBucket creates a bucket with the given number of objects.
-func (c *cluster) populateBucket(name string, objects int, size int64) {
+func (c *simCluster) populateBucket(name string, objects int, size int64) {
 	client := stopwatch.NewClient(c.World, 0, must(c.MakeBucket(name)))
 	fatalOnError(c.Do(time.Hour, func(context.Context) error {
 		for i := range objects {
-			must(client.Do("PUT", fmt.Sprintf("/%s/%03d.jpg", name, i), size))
+			must(client.TimeRequest("PUT", fmt.Sprintf("/%s/%03d.jpg", name, i), size))
 		}
 		return nil
 	}))
 }
 
-func smallCluster() *cluster {
+func smallCluster() *simCluster {
 	c := formCluster(2, 100e6, "paris", "lyon", "lille")
 	c.populateBucket("photos", 60, 500e3)
 	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
-func zonesDown(zones ...string) *cluster {
+func clusterWithZonesDown(zones ...string) *simCluster {
 	c := smallCluster()
 	for _, m := range c.Machines {
 		if slices.Contains(zones, m.Zone) {
@@ -73,42 +73,42 @@ func zonesDown(zones ...string) *cluster {
 	return c
 }
 
-// diskLost returns a cluster in which one node has an empty disk, paused while the node resyncs its blocks.
-func diskLost() *cluster {
+// clusterWithLostDisk returns a cluster in which one node has an empty disk, paused while the node resyncs its blocks.
+func clusterWithLostDisk() *simCluster {
 	c := smallCluster()
 	m := c.Machines[1]
 	c.Crash(m)
 	c.LoseBlocks(m)
-	c.Start(m)
+	c.BootIfDown(m)
 	fatalOnError(c.Sched.RunUntil(time.Minute, func() bool { return !m.Down() }))
 	c.throttleJobs()
 	// A real node starts this scrub automatically, because a new physical disk has a different ID.
-	c.runOn(m, func(context.Context) { m.Node.Blocks().StartScrub() })
+	c.runOnMachine(m, func(context.Context) { m.Node.Blocks().StartScrub() })
 	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
-// layoutChanging returns a cluster whose first node has been enlarged, paused in the middle of the layout
+// clusterInMigration returns a cluster whose first node has been enlarged, paused in the middle of the layout
 // migration.
-func layoutChanging() *cluster {
+func clusterInMigration() *simCluster {
 	c := smallCluster()
 	m := c.Machines[0]
 	c.throttleJobs()
-	c.runOn(m, func(ctx context.Context) {
-		fatalOnError(m.Node.Cluster().Stage(ctx, layout.Role{Node: m.ID, Zone: "paris", Capacity: 200e6}))
-		fatalOnError(m.Node.Cluster().Retire(ctx, c.Machines[3].ID))
-		must(m.Node.Cluster().Apply(ctx))
+	c.runOnMachine(m, func(ctx context.Context) {
+		fatalOnError(m.Node.Cluster().StageRole(ctx, layout.Role{Node: m.ID, Zone: "paris", Capacity: 200e6}))
+		fatalOnError(m.Node.Cluster().StageRoleRemoval(ctx, c.Machines[3].ID))
+		must(m.Node.Cluster().ApplyStaged(ctx))
 	})
 	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }
 
 // throttleJobs limits the speed of all background jobs, so that copying data takes minutes.
-func (c *cluster) throttleJobs() {
+func (c *simCluster) throttleJobs() {
 	for _, m := range c.Machines {
-		c.runOn(m, func(context.Context) {
-			for _, j := range m.Node.Jobs().All() {
-				m.Node.Jobs().Find(j.Name).SetSpeed(50e3)
+		c.runOnMachine(m, func(context.Context) {
+			for _, j := range m.Node.Jobs().States() {
+				m.Node.Jobs().Find(j.Name).SetSpeedLimit(50e3)
 			}
 		})
 	}
@@ -116,14 +116,14 @@ func (c *cluster) throttleJobs() {
 
 // largeCluster returns a cluster with 100 nodes and 10,000 buckets. Creating each bucket by consensus would
 // be slow, so a single-node cluster creates them and all nodes merge its rows.
-func largeCluster() *cluster {
+func largeCluster() *simCluster {
 	log.Print("forming a cluster of 100 nodes")
 	c := formCluster(20, 4e12, "paris", "lyon", "lille", "nantes", "nice")
 	c.populateBucket("photos", 60, 1e3)
 	log.Print("creating 10,000 buckets")
 	rows := bucketRows(10_000)
 	for _, m := range c.Machines {
-		c.runOn(m, func(ctx context.Context) {
+		c.runOnMachine(m, func(ctx context.Context) {
 			for some := range slices.Chunk(rows, 500) {
 				fatalOnError(m.Node.Tables().Apply(ctx, replica.GlobalPK(), some))
 			}
@@ -138,7 +138,7 @@ func largeCluster() *cluster {
 func bucketRows(n int) (rows []replica.Row) {
 	c := formCluster(1, 1e12, "source")
 	defer c.Close()
-	c.runOn(c.Machines[0], func(ctx context.Context) {
+	c.runOnMachine(c.Machines[0], func(ctx context.Context) {
 		store, key := c.Machines[0].Node.Buckets(), bucket.Key{}
 		for i := range n {
 			if i%100 == 0 {
@@ -146,7 +146,7 @@ func bucketRows(n int) (rows []replica.Row) {
 			}
 			must(store.Create(ctx, fmt.Sprintf("project-%04d", i), key.ID))
 		}
-		for _, saved := range must(store.Backup(ctx)) {
+		for _, saved := range must(store.BackupConfig(ctx)) {
 			value := saved.Row[2 : len(saved.Row)-4] // without the kind, version and checksum of codec.Seal
 			row := replica.Row{Table: replica.Bucket, Sort: []byte(saved.Bucket), Value: value}
 			if saved.Bucket == "" {

@@ -63,7 +63,7 @@ func (c Content) Reader() io.ReadSeeker {
 // readerAt adapts a Content to io.ReaderAt.
 type readerAt Content
 
-// ReadAt implements io.ReaderAt.
+// ReadAt generates the bytes of the body at any offset. It implements io.ReaderAt.
 func (a readerAt) ReadAt(p []byte, off int64) (n int, err error) {
 	if off >= a.Size {
 		return 0, io.EOF
@@ -90,7 +90,7 @@ var ErrTruncated = errors.New("stream truncated")
 // can be distinguished from one that ended normally.
 type truncationReader struct{ io.Reader }
 
-// Read implements io.Reader.
+// Read reads from the underlying stream and wraps io.ErrUnexpectedEOF in ErrTruncated.
 func (s truncationReader) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
@@ -99,10 +99,11 @@ func (s truncationReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Read reads a complete content from r and verifies every byte.
+// ReadAndVerify reads a generated body from r, checks every byte, and returns the ID and size from its
+// header.
 //
 // Errors: ErrCorrupt, returned together with the ID and size from the header; ErrTruncated; the errors of r.
-func Read(r io.Reader) (Content, error) {
+func ReadAndVerify(r io.Reader) (Content, error) {
 	r = truncationReader{r}
 	var head [HeaderSize]byte
 	if n, err := io.ReadFull(r, head[:]); err != nil {
@@ -142,7 +143,8 @@ func (c Content) verifyBody(r io.Reader) error {
 	}
 }
 
-// isCleanEOF reports whether io.ReadFull reached the end of the stream.
+// isCleanEOF reports whether an error of io.ReadFull means that the stream ended normally, as opposed to
+// being interrupted.
 func isCleanEOF(err error) bool {
 	return !errors.Is(err, ErrTruncated) && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF))
 }

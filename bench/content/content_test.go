@@ -19,7 +19,7 @@ func draw(t *rapid.T) Content {
 func TestReadAcceptsContent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := draw(t)
-		got, err := Read(iotest.HalfReader(c.Reader()))
+		got, err := ReadAndVerify(iotest.HalfReader(c.Reader()))
 		if err != nil || got != c {
 			t.Fatalf("Read: %v, %v, want %v", got, err, c)
 		}
@@ -48,7 +48,7 @@ func TestReadDetectsCorruption(t *testing.T) {
 		case 2:
 			p = append(p, 0)
 		}
-		if got, err := Read(bytes.NewReader(p)); !errors.Is(err, ErrCorrupt) {
+		if got, err := ReadAndVerify(bytes.NewReader(p)); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("Read: %v, %v, want ErrWrong", got, err)
 		}
 	})
@@ -60,7 +60,7 @@ func TestTruncationIsNotCorruption(t *testing.T) {
 		c := draw(t)
 		n := rapid.Int64Range(0, c.Size).Draw(t, "cut after")
 		broken := io.MultiReader(io.LimitReader(c.Reader(), n), iotest.ErrReader(io.ErrUnexpectedEOF))
-		if got, err := Read(broken); !errors.Is(err, ErrTruncated) || errors.Is(err, ErrCorrupt) {
+		if got, err := ReadAndVerify(broken); !errors.Is(err, ErrTruncated) || errors.Is(err, ErrCorrupt) {
 			t.Fatalf("Read: %v, %v, want ErrCut", got, err)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 // Main runs the crash subcommand. It fails if "granary check" finds a fault after a kill, or if an
 // acknowledged object is missing at the end.
 func Main(ctx context.Context, h *harness.Harness) error {
-	o := Options{Note: func(format string, args ...any) { fmt.Printf(format+"\n", args...) }}
+	o := Options{Logf: func(format string, args ...any) { fmt.Printf(format+"\n", args...) }}
 	h.ProgramFlag(&o.Binary, "granary", "bin/granary-failpoints", "`path` of the granary binary")
 	h.WANFlag(&o.Wan)
 	h.Flags.IntVar(&o.Kills, "kills", 50, "number of kills")
@@ -31,44 +31,45 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		return fmt.Errorf("-only %s: want kills, frozen, full, network or leaks", *only)
 	}
 	o.Folder, h.KeepOnFailure = h.Dir, true
-	o.Note("binary %s, seed %d, folder %s", o.Binary, o.Seed, o.Folder)
+	o.Logf("binary %s, seed %d, folder %s", o.Binary, o.Seed, o.Folder)
 	for _, part := range []struct {
 		name string
 		run  func(context.Context, Options) error
 	}{
-		{"kills", runKills},
-		{"frozen", FreezeNodes},
-		{"full", FullDisk},
+		{"kills", runAndReportKills},
+		{"frozen", CheckFrozenNodes},
+		{"full", CheckFullDisk},
 		{"network", NetworkFaults},
-		{"leaks", Leaks},
+		{"leaks", CheckBlockLeaks},
 	} {
 		if *only != part.name && (*only != "" || part.name == "leaks") {
 			continue
 		}
 		if err := part.run(ctx, o); errors.Is(err, errors.ErrUnsupported) && *only == "" {
-			o.Note("skipping %s: %v", part.name, err)
+			o.Logf("skipping %s: %v", part.name, err)
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", part.name, err)
 		}
 	}
-	o.Note("all passed")
+	o.Logf("all passed")
 	return nil
 }
 
-// passSuffix matches the part of a kill's cause that counts how often the failpoint had been reached.
+// passSuffix matches the suffix ", pass N" of a kill's cause, which is how often the failpoint had been
+// reached.
 var passSuffix = regexp.MustCompile(`, pass \d+`)
 
-// runKills calls Run, and prints the totals and the number of kills at each failpoint, even after a failure.
-func runKills(ctx context.Context, o Options) error {
-	s, err := Run(ctx, o)
-	o.Note("%d kills in %.0f s, %.1f a minute; longest start %.2f s, longest time without a success %.2f s",
-		s.Kills, s.Took.Seconds(), float64(s.Kills)/s.Took.Minutes(), s.Ready.Seconds(), s.Stall.Seconds())
+// runAndReportKills calls Run, and prints the totals and the number of kills at each failpoint, even after a failure.
+func runAndReportKills(ctx context.Context, o Options) error {
+	s, err := RunKillRounds(ctx, o)
+	o.Logf("%d kills in %.0f s, %.1f a minute; longest start %.2f s, longest time without a success %.2f s",
+		s.Kills, s.Took.Seconds(), float64(s.Kills)/s.Took.Minutes(), s.MaxStartup.Seconds(), s.MaxStall.Seconds())
 	kills := map[string]int{}
-	for cause, n := range s.Points {
+	for cause, n := range s.KillsByCause {
 		kills[passSuffix.ReplaceAllString(cause, "")] += n
 	}
 	for _, cause := range slices.Sorted(maps.Keys(kills)) {
-		o.Note("%6d  %s", kills[cause], cause)
+		o.Logf("%6d  %s", kills[cause], cause)
 	}
 	return err
 }

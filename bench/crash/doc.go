@@ -3,7 +3,7 @@
 // may be stale.
 //
 // Nodes are killed with SIGKILL at random times. A binary built with failpoints can also kill itself between
-// two durable steps; see [Points]. Before a node restarts, granary check reads all of its data and must
+// two durable steps; see [Failpoints]. Before a node restarts, granary check reads all of its data and must
 // report no errors.
 //
 // Other tests freeze a node, fill a disk and drop packets ([NetworkFaults]). Killing a process does not

@@ -9,32 +9,33 @@ import (
 	"granary/bench/harness"
 )
 
-// Latency summarizes the latency of successful operations through nodes that stayed up.
-type Latency struct {
+// LatencySummary summarizes the latency of successful operations through nodes that stayed up.
+type LatencySummary struct {
 	Median, P99, Max time.Duration
 	Slowest          string // the operation that took Max
 }
 
 // String formats the latencies in milliseconds.
-func (l Latency) String() string {
+func (l LatencySummary) String() string {
 	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 	return fmt.Sprintf("median %.1f ms, 99%% within %.0f ms, all within %.0f ms (%s)", ms(l.Median),
 		ms(l.P99), ms(l.Max), l.Slowest)
 }
 
-// Freeze suspends a node with SIGSTOP while clients use the others. A frozen node accepts connections but
+// FreezeNode suspends a node with SIGSTOP while clients use the others. A frozen node accepts connections but
 // never responds. Freeze resumes it after d and waits until it is ready. It returns the latency through the
 // other nodes during a period of length d before the freeze, and during the freeze.
-func (l *Load) Freeze(ctx context.Context, node int, d time.Duration) (before, meanwhile Latency, err error) {
+func (l *Load) FreezeNode(ctx context.Context, node int, d time.Duration) (before, meanwhile LatencySummary,
+	err error) {
 	n := l.cluster.Nodes[node]
 	l.avoidDown.Store(true)
 	defer l.avoidDown.Store(false)
-	calm := newProgress()
+	calm := newSuccessTracker()
 	l.progress.Store(calm)
 	if err := harness.Sleep(ctx, d); err != nil {
 		return before, meanwhile, err
 	}
-	frozen := newProgress()
+	frozen := newSuccessTracker()
 	l.outages.markDown(node)
 	defer l.outages.markUp()
 	l.progress.Store(frozen)
@@ -59,9 +60,9 @@ const (
 	frozenLatencyMax = 5 * time.Second
 )
 
-// FreezeNodes freezes each node of a cluster in turn. All operations through the other nodes must succeed
+// CheckFrozenNodes freezes each node of a cluster in turn. All operations through the other nodes must succeed
 // without waiting for a timeout.
-func FreezeNodes(ctx context.Context, o Options) error {
+func CheckFrozenNodes(ctx context.Context, o Options) error {
 	c, l, err := o.startLoadedCluster(ctx, "frozen")
 	if err != nil {
 		return err
@@ -70,11 +71,11 @@ func FreezeNodes(ctx context.Context, o Options) error {
 	stop := l.Start(ctx)
 	defer stop()
 	for i, n := range c.Nodes {
-		before, meanwhile, err := l.Freeze(ctx, i, freezeDuration)
+		before, meanwhile, err := l.FreezeNode(ctx, i, freezeDuration)
 		if err != nil {
 			return err
 		}
-		o.Note("%s is frozen for %v: before, %v; meanwhile, %v", n.Name, freezeDuration, before, meanwhile)
+		o.Logf("%s is frozen for %v: before, %v; meanwhile, %v", n.Name, freezeDuration, before, meanwhile)
 		if meanwhile.Max > frozenLatencyMax {
 			return fmt.Errorf("an operation through another node took %v, want at most %v", meanwhile.Max,
 				frozenLatencyMax)

@@ -18,25 +18,25 @@ import (
 
 // The size of the disk under test, and its reserve for metadata and deletions.
 const (
-	diskSize    = "192m"
-	diskLarger  = "384m"
-	diskReserve = "64Mi"
-	fillSize    = 1 << 20  // size of large objects
-	smallSize   = 20 << 10 // size of small objects, which are stored inline in the metadata
-	fillMax     = 400      // more objects than the disk holds
+	diskSize       = "192m"
+	diskLarger     = "384m"
+	diskReserve    = "64Mi"
+	fillSize       = 1 << 20  // size of large objects
+	smallSize      = 20 << 10 // size of small objects, which are stored inline in the metadata
+	maxFillObjects = 400      // more objects than the disk holds
 	// reclaimTimeout is the time allowed for freeing the space of deleted objects after granary reclaim.
 	reclaimTimeout = 10 * time.Minute
 )
 
-// FullDisk fills the disk of a node, which is a tmpfs. Large and small writes must then be rejected with an
+// CheckFullDisk fills the disk of a node, which is a tmpfs. Large and small writes must then be rejected with an
 // error that names the cause, while reads, listings and deletions keep working, also after a kill. Writes
 // must succeed again once the disk is enlarged, and once the space of deleted objects has been reclaimed.
 //
 // It requires root; otherwise it prints a note and returns nil.
-func FullDisk(ctx context.Context, o Options) (err error) {
+func CheckFullDisk(ctx context.Context, o Options) (err error) {
 	folder := filepath.Join(o.Folder, "full")
 	if os.Getuid() != 0 {
-		o.Note("skipping the full-disk test: mounting a tmpfs requires root")
+		o.Logf("skipping the full-disk test: mounting a tmpfs requires root")
 		return nil
 	}
 	if err := os.Mkdir(folder, 0o700); err != nil {
@@ -55,7 +55,7 @@ func FullDisk(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	err = o.checkFullDisk(ctx, c, folder)
+	err = o.exerciseFullDisk(ctx, c, folder)
 	return errors.Join(err, c.Close())
 }
 
@@ -69,8 +69,8 @@ func runMount(args ...string) error {
 // fullBucket is the first bucket of a --dev store.
 const fullBucket = "demo"
 
-func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder string) error {
-	client, err := c.Client(0)
+func (o Options) exerciseFullDisk(ctx context.Context, c *cluster.Cluster, folder string) error {
+	client, err := c.S3Client(0)
 	if err != nil {
 		return err
 	}
@@ -82,9 +82,9 @@ func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder s
 	if err != nil {
 		return err
 	}
-	o.Note("a disk of %s with a reserve of %s is full after %d objects of 1 MiB and %d of 20 KiB", diskSize,
+	o.Logf("a disk of %s with a reserve of %s is full after %d objects of 1 MiB and %d of 20 KiB", diskSize,
 		diskReserve, large, small)
-	status, err := c.Nodes[0].Run(ctx, "status")
+	status, err := c.Nodes[0].RunCommand(ctx, "status")
 	if err == nil && !strings.Contains(status, "disk is full") {
 		err = fmt.Errorf("granary status does not report the full disk:\n%s", status)
 	}
@@ -97,7 +97,7 @@ func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder s
 	if err := c.Nodes[0].Kill(ctx); err != nil {
 		return err
 	}
-	if out, err := c.Nodes[0].Run(ctx, "check", "--blocks"); err != nil {
+	if out, err := c.Nodes[0].RunCommand(ctx, "check", "--blocks"); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	if _, err := c.Nodes[0].Restart(ctx); err != nil {
@@ -110,7 +110,7 @@ func (o Options) checkFullDisk(ctx context.Context, c *cluster.Cluster, folder s
 		return err
 	}
 	for _, size := range []int64{fillSize, smallSize} {
-		what := content.Content{ID: fillMax + 1, Size: size}
+		what := content.Content{ID: maxFillObjects + 1, Size: size}
 		if err := put(ctx, client, "with more room", what); err != nil {
 			return fmt.Errorf("after enlarging the disk: %w", err)
 		}
@@ -130,17 +130,17 @@ func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *mini
 			return wrapError("DELETE", key, err)
 		}
 	}
-	if out, err := n.Run(ctx, "reclaim", "--now", "--yes"); err != nil {
+	if out, err := n.RunCommand(ctx, "reclaim", "--now", "--yes"); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
-	began, what := time.Now(), content.Content{ID: fillMax + 2, Size: fillSize}
+	began, what := time.Now(), content.Content{ID: maxFillObjects + 2, Size: fillSize}
 	for {
 		err := put(ctx, client, "room again", what)
 		if err == nil {
-			o.Note("writes succeed again %.0f s after granary reclaim --now", time.Since(began).Seconds())
+			o.Logf("writes succeed again %.0f s after granary reclaim --now", time.Since(began).Seconds())
 			return nil
 		}
-		if !isFull(err) || time.Since(began) > reclaimTimeout {
+		if !isDiskFull(err) || time.Since(began) > reclaimTimeout {
 			return fmt.Errorf("%v after all large objects were deleted: %w", time.Since(began), err)
 		}
 		select {
@@ -151,8 +151,8 @@ func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *mini
 	}
 }
 
-// isFull reports whether a write was refused because the disk is full.
-func isFull(err error) bool {
+// isDiskFull reports whether a write was refused because the disk is full.
+func isDiskFull(err error) bool {
 	var refused minio.ErrorResponse
 	return errors.As(err, &refused) && refused.Code == "InsufficientStorage" &&
 		strings.Contains(refused.Message, "disk full")
@@ -167,10 +167,10 @@ func put(ctx context.Context, client *minio.Core, key string, what content.Conte
 // fillDisk writes objects of one size until a write is rejected because the disk is full, and returns the
 // number of objects written.
 func fillDisk(ctx context.Context, client *minio.Core, prefix string, size int64) (n int, err error) {
-	for ; n < fillMax; n++ {
+	for ; n < maxFillObjects; n++ {
 		what := content.Content{ID: uint64(n + 1), Size: size}
 		err := put(ctx, client, fmt.Sprintf("%s/%d", prefix, n), what)
-		if isFull(err) {
+		if isDiskFull(err) {
 			return n, nil
 		}
 		if err != nil {
@@ -189,7 +189,7 @@ func checkReadsAndDeletes(ctx context.Context, client *minio.Core, large int) er
 		if err != nil {
 			return err
 		}
-		got, err := content.Read(body)
+		got, err := content.ReadAndVerify(body)
 		if err = errors.Join(err, body.Close()); err != nil || got.ID != uint64(i+1) {
 			return fmt.Errorf("%s is content %d: %w", key, got.ID, err)
 		}

@@ -8,14 +8,14 @@ import (
 	"granary/bench/harness"
 )
 
-// Kill describes how to kill a node.
-type Kill struct {
+// KillPlan describes how to kill a node.
+type KillPlan struct {
 	Node int
 	// Point is the failpoint at which the node kills itself. The zero Point means an immediate SIGKILL.
-	Point Point
+	Point Failpoint
 	// AtStart kills the node with SIGKILL and arms Point for its next startup.
 	AtStart bool
-	// DownFor is how long the node stays down. UpFor is how long Load.Kill waits after the restart.
+	// DownFor is how long the node stays down. UpFor is how long Load.KillAndRestart waits after the restart.
 	DownFor, UpFor time.Duration
 }
 
@@ -30,29 +30,29 @@ type KillResult struct {
 	ReadStall, WriteStall time.Duration
 }
 
-// pointTimeout is how long a node may take to reach a failpoint before it is killed with SIGKILL instead.
-const pointTimeout = 5 * time.Second
+// failpointTimeout is how long a node may take to reach a failpoint before it is killed with SIGKILL instead.
+const failpointTimeout = 5 * time.Second
 
-// Kill kills a node, checks its data with granary check, and starts it again.
-func (l *Load) Kill(ctx context.Context, k Kill) (KillResult, error) {
+// KillAndRestart kills a node as planned, checks its data with granary check, and starts it again.
+func (l *Load) KillAndRestart(ctx context.Context, k KillPlan) (KillResult, error) {
 	n := l.cluster.Nodes[k.Node]
 	d := KillResult{Node: n.Name, Cause: "SIGKILL"}
-	p := newProgress()
+	p := newSuccessTracker()
 	l.progress.Store(p)
 	l.outages.markDown(k.Node)
 	defer l.outages.markUp()
-	if k.Point != (Point{}) && !k.AtStart {
+	if k.Point != (Failpoint{}) && !k.AtStart {
 		if err := k.Point.arm(n, true); err != nil {
 			return d, err
 		}
-		if n.WaitExit(ctx, pointTimeout) {
+		if n.WaitExit(ctx, failpointTimeout) {
 			d.Cause = k.Point.String()
 		}
 	}
 	if err := n.Kill(ctx); err != nil {
 		return d, err
 	}
-	if k.Point != (Point{}) && k.AtStart {
+	if k.Point != (Failpoint{}) && k.AtStart {
 		died, err := l.killDuringStartup(ctx, k)
 		if err != nil {
 			return d, err
@@ -65,7 +65,7 @@ func (l *Load) Kill(ctx context.Context, k Kill) (KillResult, error) {
 		return d, err
 	}
 	began := time.Now()
-	if out, err := n.Run(ctx, "check", "--blocks"); err != nil {
+	if out, err := n.RunCommand(ctx, "check", "--blocks"); err != nil {
 		return d, fmt.Errorf("after %s of %s: %w\n%s", d.Cause, n.Name, err, out)
 	}
 	d.Check = time.Since(began)
@@ -81,13 +81,13 @@ func (l *Load) Kill(ctx context.Context, k Kill) (KillResult, error) {
 
 // killDuringStartup starts a node with a failpoint armed. It reports false if the node became ready without
 // reaching the failpoint.
-func (l *Load) killDuringStartup(ctx context.Context, k Kill) (died bool, err error) {
+func (l *Load) killDuringStartup(ctx context.Context, k KillPlan) (died bool, err error) {
 	n := l.cluster.Nodes[k.Node]
 	if err := k.Point.arm(n, false); err != nil {
 		return false, err
 	}
 	if _, err := n.Restart(ctx); err != nil {
-		if n.Up() {
+		if n.Running() {
 			return false, err
 		}
 		return true, nil

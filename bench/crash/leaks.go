@@ -17,9 +17,9 @@ const (
 	leakWait = 15 * time.Minute
 )
 
-// Leaks kills nodes under load and then waits long enough for all unreferenced data to be reclaimed. granary
+// CheckBlockLeaks kills nodes under load and then waits long enough for all unreferenced data to be reclaimed. granary
 // check must then find no block that belongs to no object.
-func Leaks(ctx context.Context, o Options) error {
+func CheckBlockLeaks(ctx context.Context, o Options) error {
 	c, l, err := o.startLoadedCluster(ctx, "leaks", "GRANARY_RECLAIM_REQUEST_MAX=1m")
 	if err != nil {
 		return err
@@ -29,7 +29,7 @@ func Leaks(ctx context.Context, o Options) error {
 	stop := l.Start(ctx)
 	defer stop()
 	for range leakKills {
-		if _, err := l.Kill(ctx, drawKill(r, points)); err != nil {
+		if _, err := l.KillAndRestart(ctx, randomKill(r, points)); err != nil {
 			return err
 		}
 	}
@@ -37,7 +37,7 @@ func Leaks(ctx context.Context, o Options) error {
 	if err := l.Verify(ctx); err != nil {
 		return err
 	}
-	o.Note("%d kills; waiting %v for the nodes to reclaim unreferenced data", leakKills, leakWait)
+	o.Logf("%d kills; waiting %v for the nodes to reclaim unreferenced data", leakKills, leakWait)
 	if err := harness.Sleep(ctx, leakWait); err != nil {
 		return err
 	}
@@ -45,11 +45,11 @@ func Leaks(ctx context.Context, o Options) error {
 		return err
 	}
 	for _, n := range c.Nodes {
-		out, err := n.Run(ctx, "check", "--blocks", "--leaks")
+		out, err := n.RunCommand(ctx, "check", "--blocks", "--leaks")
 		if err != nil {
 			return fmt.Errorf("%s: %w\n%s", n.Name, err, out)
 		}
-		o.Note("%s: %s", n.Name, out)
+		o.Logf("%s: %s", n.Name, out)
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"granary/sim/check"
 )
 
-// recorder records the requests and responses of clients for the checkers. It is safe for concurrent use.
-type recorder struct {
+// historyRecorder records the requests and responses of clients for the checkers. It is safe for concurrent use.
+type historyRecorder struct {
 	began time.Time
 
 	mu        sync.Mutex
@@ -18,23 +18,23 @@ type recorder struct {
 	lastValue uint64
 }
 
-// newValue returns a unique content ID for a write.
-func (l *recorder) newValue() uint64 {
+// newContentID returns a unique content ID for a write.
+func (l *historyRecorder) newContentID() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastValue++
 	return l.lastValue
 }
 
-// begin records the call of an operation.
-func (l *recorder) begin(op check.Op) int {
+// beginOp records the start of an operation and returns its index in the history.
+func (l *historyRecorder) beginOp(op check.Op) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.history.Begin(time.Since(l.began), op)
 }
 
-// end records the completion of operation i. If change is not nil, it is called first to fill in the result.
-func (l *recorder) end(i int, o check.Outcome, change func(*check.Op)) {
+// endOp records the completion of operation i. If change is not nil, it is called first to fill in the result.
+func (l *historyRecorder) endOp(i int, o check.Outcome, change func(*check.Op)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if change != nil {
@@ -44,7 +44,7 @@ func (l *recorder) end(i int, o check.Outcome, change func(*check.Op)) {
 }
 
 // nextEvent returns a new event number in the history's logical order.
-func (l *recorder) nextEvent() int64 {
+func (l *historyRecorder) nextEvent() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.history.Tick()
@@ -52,7 +52,7 @@ func (l *recorder) nextEvent() int64 {
 
 // checkHistory runs all checkers on the history. Every key must have been read at or after event number
 // since.
-func (l *recorder) checkHistory(since int64) error {
+func (l *historyRecorder) checkHistory(since int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	verdict, err := check.CrossCheck(&l.history, 0)
@@ -63,7 +63,7 @@ func (l *recorder) checkHistory(since int64) error {
 	if n := len(verdict.Report.Unknown); n > 0 {
 		return fmt.Errorf("porcupine gave up on %d of %d keys", n, verdict.Report.Keys)
 	}
-	return describeViolations(all, l.history.Lines)
+	return describeViolations(all, l.history.FormatKeyOps)
 }
 
 // describeViolations returns an error with the first violations, or nil if there are none. lines, unless nil,
@@ -86,11 +86,11 @@ func describeViolations(all []check.Violation, lines func(key string) []string) 
 // opCounts holds the number of recorded operations by outcome and by kind.
 type opCounts struct{ ok, failed, unknown, puts, deletes, gets, lists int }
 
-func (l *recorder) countOps() opCounts {
+func (l *historyRecorder) countOps() opCounts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := opCounts{ok: l.history.Count(check.OK), failed: l.history.Count(check.Failed),
-		unknown: l.history.Count(check.Unknown)}
+	s := opCounts{ok: l.history.CountOutcome(check.OK), failed: l.history.CountOutcome(check.Failed),
+		unknown: l.history.CountOutcome(check.Unknown)}
 	for i := range l.history.Ops {
 		switch l.history.Ops[i].Kind {
 		case check.Put:

@@ -9,15 +9,15 @@ import (
 )
 
 // write records an acknowledged put.
-func (l *recorder) write(key string) check.ValueID {
-	v := check.ValueID(l.newValue())
-	l.end(l.begin(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
+func (l *historyRecorder) write(key string) check.ValueID {
+	v := check.ValueID(l.newContentID())
+	l.endOp(l.beginOp(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
 	return v
 }
 
 // read records a read of a value, of nothing if it is 0.
-func (l *recorder) read(key string, v check.ValueID) {
-	l.end(l.begin(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
+func (l *historyRecorder) read(key string, v check.ValueID) {
+	l.endOp(l.beginOp(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
 		op.Value, op.Absent = v, v == 0
 	})
 }
@@ -26,43 +26,43 @@ func (l *recorder) read(key string, v check.ValueID) {
 func TestRecorderDetectsViolations(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		play func(l *recorder) (since int64)
+		play func(l *historyRecorder) (since int64)
 		want string // empty: passes
 	}{
-		{"honest", func(l *recorder) int64 {
+		{"honest", func(l *historyRecorder) int64 {
 			v, since := l.write("k"), l.nextEvent()
 			l.read("k", v)
 			return since
 		}, ""},
-		{"unknown outcomes may have happened or not", func(l *recorder) int64 {
+		{"unknown outcomes may have happened or not", func(l *historyRecorder) int64 {
 			v := l.write("k")
-			w := check.ValueID(l.newValue())
-			l.end(l.begin(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
+			w := check.ValueID(l.newContentID())
+			l.endOp(l.beginOp(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
 			since := l.nextEvent()
 			l.read("k", v)
 			l.read("k", w)
 			return since
 		}, ""},
-		{"lost", func(l *recorder) int64 {
+		{"lost", func(l *historyRecorder) int64 {
 			l.write("k")
 			since := l.nextEvent()
 			l.read("k", 0)
 			return since
 		}, "lost"},
-		{"stale", func(l *recorder) int64 {
+		{"stale", func(l *historyRecorder) int64 {
 			v := l.write("k")
 			w, since := l.write("k"), l.nextEvent()
 			l.read("k", w)
 			l.read("k", v)
 			return since
 		}, "stale"},
-		{"never read again", func(l *recorder) int64 {
+		{"never read again", func(l *historyRecorder) int64 {
 			l.read("k", l.write("k"))
 			return l.nextEvent()
 		}, "unreadable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l := &recorder{began: time.Now()}
+			l := &historyRecorder{began: time.Now()}
 			err := l.checkHistory(c.play(l))
 			if c.want == "" && err != nil {
 				t.Error(err)

@@ -21,10 +21,10 @@ import (
 type Load struct {
 	cluster   *cluster.Cluster
 	clients   []*minio.Core
-	recorder  *recorder
+	recorder  *historyRecorder
 	seed      uint64
 	pace      time.Duration
-	progress  atomic.Pointer[progress]
+	progress  atomic.Pointer[successTracker]
 	outages   outageLog
 	avoidDown atomic.Bool  // the down node is frozen and would hang connections, so clients must not use it
 	failures  atomic.Int64 // failures through nodes that were up
@@ -38,27 +38,27 @@ const loadBucket = "under-load"
 // NewLoad creates a bucket and the clients for a load. Each client pauses for pace between operations, to
 // leave CPU time for the servers.
 func NewLoad(ctx context.Context, c *cluster.Cluster, seed uint64, pace time.Duration) (*Load, error) {
-	l := &Load{cluster: c, recorder: &recorder{began: time.Now()}, seed: seed, pace: pace,
+	l := &Load{cluster: c, recorder: &historyRecorder{began: time.Now()}, seed: seed, pace: pace,
 		outages: outageLog{current: -1}}
 	for i := range c.Nodes {
-		client, err := c.Client(i)
+		client, err := c.S3Client(i)
 		if err != nil {
 			return nil, err
 		}
 		l.clients = append(l.clients, client)
 	}
-	l.progress.Store(newProgress())
+	l.progress.Store(newSuccessTracker())
 	return l, l.clients[0].MakeBucket(ctx, loadBucket, minio.MakeBucketOptions{})
 }
 
 // startLoadedCluster starts three nodes in the named subdirectory and creates a Load for them.
 func (o Options) startLoadedCluster(ctx context.Context, name string, env ...string) (*cluster.Cluster, *Load, error) {
-	c, err := cluster.StartThree(ctx, cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, name),
+	c, err := cluster.StartThreeNodes(ctx, cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, name),
 		Env: env})
 	if err != nil {
 		return nil, nil, err
 	}
-	l, err := NewLoad(ctx, c, o.Seed, pace)
+	l, err := NewLoad(ctx, c, o.Seed, operationPause)
 	if err != nil {
 		return nil, nil, errors.Join(err, c.Close())
 	}
@@ -69,7 +69,7 @@ func (o Options) startLoadedCluster(ctx context.Context, name string, env ...str
 func (l *Load) Start(ctx context.Context) (stop func()) {
 	return runWorkers(ctx, workers, func(id int) func() {
 		k := l.newWorker(id)
-		return func() { k.step(ctx) }
+		return func() { k.runRandomOp(ctx) }
 	})
 }
 
@@ -135,20 +135,20 @@ func (l *Load) Summary() string {
 // Errors: unreadable keys; incorrect usage; violations found by the checkers.
 func (l *Load) Verify(ctx context.Context) error {
 	since := l.recorder.nextEvent()
-	if err := l.readAll(ctx); err != nil {
+	if err := l.readAllKeys(ctx); err != nil {
 		return err
 	}
-	if err := l.checkUsage(ctx); err != nil {
+	if err := l.checkBucketUsage(ctx); err != nil {
 		return err
 	}
 	return l.recorder.checkHistory(since)
 }
 
-// readAll reads every key through every node and records the results in the history.
-func (l *Load) readAll(ctx context.Context) error {
+// readAllKeys reads every key through every node and records the results in the history.
+func (l *Load) readAllKeys(ctx context.Context) error {
 	return parallel.All(len(l.clients), func(i int) (failed error) {
 		k := &worker{Load: l, id: workers + i}
-		for key := range keys {
+		for key := range keyCount {
 			if err := k.get(ctx, i, keyName(key)); err != nil {
 				failed = errors.Join(failed,
 					fmt.Errorf("%s through %s: %w", keyName(key), l.cluster.Nodes[i].Name, err))

@@ -25,8 +25,8 @@ const (
 type fault struct {
 	name string
 	// set enables or disables the fault.
-	set func(ctx context.Context, r *networkRun, victim int, on bool) error
-	// bounded means that the p99 latency of conditional writes must stay within stallLimit.
+	set func(ctx context.Context, r *networkFaultTest, victim int, on bool) error
+	// bounded means that the p99 latency of conditional writes must stay within p99Limit.
 	bounded bool
 	// throughVictim means that the victim still reaches a quorum, and coordinates one write of each race.
 	throughVictim bool
@@ -35,19 +35,19 @@ type fault struct {
 // victimLinks lists all links to and from the victim, in the form that dropPackets expects.
 var victimLinks = [][2]int{{0, 1}, {0, 2}, {1, 0}, {2, 0}}
 
-// faults lists the faults in execution order. The first provides the reference latency for stallLimit, and
+// faults lists the faults in execution order. The first provides the reference latency for p99Limit, and
 // the last gives the replicas time to converge before they are checked.
 var faults = []fault{
 	{name: "killed", set: setKilled},
 	{name: "silent", set: dropPackets(netsim.TotalLoss, victimLinks), bounded: true},
 	{name: "one-way loss", set: dropPackets(netsim.TotalLoss, [][2]int{{1, 0}, {2, 0}}), bounded: true},
-	{name: "slow syncs", set: setSlow, bounded: true},
+	{name: "slow syncs", set: setSlowSyncs, bounded: true},
 	{name: "bridge", set: dropPackets(netsim.TotalLoss, [][2]int{{0, 1}, {1, 0}}), throughVictim: true},
 	{name: "20 % loss", set: dropPackets(netsim.TotalLoss/5, victimLinks)},
 	{name: "none", set: dropPackets(0, nil), throughVictim: true},
 }
 
-func setKilled(ctx context.Context, r *networkRun, victim int, on bool) error {
+func setKilled(ctx context.Context, r *networkFaultTest, victim int, on bool) error {
 	if on {
 		return r.cluster.Nodes[victim].Kill(ctx)
 	}
@@ -55,7 +55,7 @@ func setKilled(ctx context.Context, r *networkRun, victim int, on bool) error {
 	return err
 }
 
-func setSlow(ctx context.Context, r *networkRun, victim int, on bool) error {
+func setSlowSyncs(ctx context.Context, r *networkFaultTest, victim int, on bool) error {
 	if on {
 		return delaySyncs(ctx, r.cluster.Nodes[victim], slowSync)
 	}
@@ -67,8 +67,8 @@ func setSlow(ctx context.Context, r *networkRun, victim int, on bool) error {
 
 // dropPackets returns a fault that loses packets on links. Each link is a sender and a receiver, as indexes
 // of nodes counted from the victim.
-func dropPackets(loss netsim.Loss, links [][2]int) func(context.Context, *networkRun, int, bool) error {
-	return func(_ context.Context, r *networkRun, victim int, on bool) error {
+func dropPackets(loss netsim.LossRate, links [][2]int) func(context.Context, *networkFaultTest, int, bool) error {
+	return func(_ context.Context, r *networkFaultTest, victim int, on bool) error {
 		path := healthyPath
 		if on {
 			path.Loss = loss
@@ -88,14 +88,14 @@ func dropPackets(loss netsim.Loss, links [][2]int) func(context.Context, *networ
 // be enabled later on a network that started without any.
 var healthyPath = netsim.Path{Delay: 250 * time.Microsecond, Loss: 1}
 
-// networkRun is a cluster on an emulated network, with its clients.
-type networkRun struct {
+// networkFaultTest is a cluster on an emulated network, with its clients.
+type networkFaultTest struct {
 	Options
 	cluster    *cluster.WANCluster
 	load       *Load
 	versions   *versionLoad
-	conditions *conditionLoad
-	webhook    *webhook
+	conditions *conditionalWriteLoad
+	webhook    *webhookReceiver
 }
 
 // NetworkFaults runs three nodes in network namespaces and applies each entry of faults to one node in turn.
@@ -103,7 +103,7 @@ type networkRun struct {
 // receives event notifications. Requests through the other two nodes must succeed, and all histories must
 // pass the checkers. It prints the latency of competing conditional writes under each fault.
 //
-// Errors: errors.ErrUnsupported without root or /dev/net/tun; checker violations; a latency above stallLimit.
+// Errors: errors.ErrUnsupported without root or /dev/net/tun; checker violations; a latency above p99Limit.
 func NetworkFaults(ctx context.Context, o Options) (err error) {
 	if err := wan.CheckPrivileges(); err != nil {
 		return fmt.Errorf("%w: network faults need root and /dev/net/tun: %w", errors.ErrUnsupported, err)
@@ -111,12 +111,12 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 	// Tombstones are collected during the run, so that conditional writes encounter purge marks.
 	nodes := cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "network"),
 		Env: []string{"GRANARY_RECLAIM_REQUEST_MAX=1m"}}
-	topology := netsim.Regular("crash", 3, 1, healthyPath, netsim.Path{})
+	topology := netsim.UniformTopology("crash", 3, 1, healthyPath, netsim.Path{})
 	wanCluster, err := cluster.StartOnWAN(ctx, nodes, o.Wan, topology)
 	if err != nil {
 		return err
 	}
-	r := &networkRun{Options: o, cluster: wanCluster, webhook: newWebhook()}
+	r := &networkFaultTest{Options: o, cluster: wanCluster, webhook: newWebhookReceiver()}
 	defer func() { err = errors.Join(err, r.webhook.server.Close(), wanCluster.Close()) }()
 	if err := r.prepareLoads(ctx); err != nil {
 		return err
@@ -125,19 +125,19 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.verify(ctx), checkStalls(stalls)); err != nil {
+	if err := errors.Join(r.verify(ctx), checkFaultLatencies(stalls)); err != nil {
 		return err
 	}
 	return wanCluster.Stop(ctx)
 }
 
 // prepareLoads creates the buckets, and a webhook at the loopback address of every node.
-func (r *networkRun) prepareLoads(ctx context.Context) (err error) {
+func (r *networkFaultTest) prepareLoads(ctx context.Context) (err error) {
 	if !HasFailpoints(r.cluster.Nodes[0]) {
 		return fmt.Errorf("%s cannot delay its syncs: build it with -tags failpoints", r.Binary)
 	}
 	for _, n := range r.cluster.Nodes {
-		err := r.cluster.Network.Enter(n.Name, func() error {
+		err := r.cluster.Network.RunInNamespace(n.Name, func() error {
 			listener, err := net.Listen("tcp", webhookAddress)
 			if err == nil {
 				go r.webhook.server.Serve(listener)
@@ -154,7 +154,7 @@ func (r *networkRun) prepareLoads(ctx context.Context) (err error) {
 	if r.versions, err = newVersionLoad(ctx, r.load); err != nil {
 		return err
 	}
-	if r.conditions, err = newConditionLoad(ctx, r.load); err != nil {
+	if r.conditions, err = newConditionalWriteLoad(ctx, r.load); err != nil {
 		return err
 	}
 	return r.webhook.subscribe(ctx, r.cluster.Nodes[0], loadBucket, versionBucket)
@@ -164,25 +164,25 @@ func (r *networkRun) prepareLoads(ctx context.Context) (err error) {
 // for latencies to reflect the protocol.
 const networkPace = 50 * time.Millisecond
 
-// runFaults runs all faults under load, and returns the stall under each.
-func (r *networkRun) runFaults(ctx context.Context) (stalls []stall, err error) {
+// runFaults injects each fault in turn under load, and returns the latency of conditional writes under each.
+func (r *networkFaultTest) runFaults(ctx context.Context) (stalls []faultLatency, err error) {
 	defer r.load.Start(ctx)()
 	defer r.versions.start(ctx)()
 	defer r.conditions.start(ctx)()
-	r.Note("competing conditional writes, from %v after each fault begins:", detectionTime)
+	r.Logf("competing conditional writes, from %v after each fault begins:", detectionTime)
 	for i, f := range faults {
 		s, err := r.runFault(ctx, f, (i+int(r.Seed%3))%3)
 		if err != nil {
 			return nil, fmt.Errorf("fault %q: %w", f.name, err)
 		}
 		stalls = append(stalls, s)
-		r.Note("  %s", s.formatLine(stalls[0]))
+		r.Logf("  %s", s.formatLine(stalls[0]))
 	}
 	return stalls, nil
 }
 
 // runFault starts a fault, measures conditional writes, ends the fault, and waits for the victim to recover.
-func (r *networkRun) runFault(ctx context.Context, f fault, victim int) (s stall, err error) {
+func (r *networkFaultTest) runFault(ctx context.Context, f fault, victim int) (s faultLatency, err error) {
 	r.load.outages.markDown(victim)
 	defer r.load.outages.markUp()
 	if err := f.set(ctx, r, victim, true); err != nil {
@@ -192,7 +192,7 @@ func (r *networkRun) runFault(ctx context.Context, f fault, victim int) (s stall
 	if f.throughVictim {
 		through[1] = victim
 	}
-	s = stall{fault: f.name, bounded: f.bounded}
+	s = faultLatency{fault: f.name, bounded: f.bounded}
 	if s.latency, s.writes, err = r.conditions.measureRaces(ctx, through, detectionTime, r.Window); err != nil {
 		return s, err
 	}
@@ -206,16 +206,16 @@ func (r *networkRun) runFault(ctx context.Context, f fault, victim int) (s stall
 }
 
 // verify checks all histories. The clients must have stopped.
-func (r *networkRun) verify(ctx context.Context) error {
+func (r *networkFaultTest) verify(ctx context.Context) error {
 	errs := []error{
-		r.webhook.awaitMirror(ctx, r.load.clients[0], loadBucket, false),
-		r.webhook.awaitMirror(ctx, r.load.clients[0], versionBucket, true),
+		r.webhook.awaitAllEvents(ctx, r.load.clients[0], loadBucket, false),
+		r.webhook.awaitAllEvents(ctx, r.load.clients[0], versionBucket, true),
 		r.load.Verify(ctx), r.versions.verify(ctx), r.conditions.verify(),
 	}
-	r.Note("objects: %s", r.load.Summary())
-	r.Note("versions: %s", r.versions.summary())
-	r.Note("conditions: %s", r.conditions.summary())
-	r.Note("webhook: %d events of objects, %d of versions", len(r.webhook.eventsOf(loadBucket)),
+	r.Logf("objects: %s", r.load.Summary())
+	r.Logf("versions: %s", r.versions.summary())
+	r.Logf("conditions: %s", r.conditions.summary())
+	r.Logf("webhook: %d events of objects, %d of versions", len(r.webhook.eventsOf(loadBucket)),
 		len(r.webhook.eventsOf(versionBucket)))
 	if n, first := r.load.Failures(); n > 0 {
 		errs = append(errs, fmt.Errorf("%d operations through healthy nodes failed, the first %w", n, first))

@@ -13,17 +13,17 @@ import (
 	"granary/bench/cluster"
 )
 
-// Point is a failpoint between two durable steps in granary. A binary built with failpoints can kill itself
+// Failpoint is a failpoint between two durable steps in granary. A binary built with failpoints can kill itself
 // there.
-type Point struct {
+type Failpoint struct {
 	Package string // package name, relative to granary/prod
 	Name    string
-	Pass    int // the node dies when it reaches the failpoint for this many times, counting from 1
+	Pass    int // the node dies the Pass-th time it reaches the failpoint, counting from 1
 }
 
-// Points lists the failpoints. Each Pass is roughly the number of times a node under load reaches the
+// Failpoints lists the failpoints. Each Pass is roughly the number of times a node under load reaches the
 // failpoint in one second.
-var Points = []Point{
+var Failpoints = []Failpoint{
 	{"wal", "append-before", 60}, {"wal", "written", 60}, {"wal", "synced", 60}, {"bolt", "published", 60},
 	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"bolt", "checkpoint-after", 1},
 	{"diskfs", "create-before", 20}, {"diskfs", "create-after", 20},
@@ -35,18 +35,19 @@ var Points = []Point{
 	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
 }
 
-// StartPoints lists the failpoints that a node reaches during startup.
-var StartPoints = []Point{
+// StartupFailpoints lists the failpoints that a node reaches during startup.
+var StartupFailpoints = []Failpoint{
 	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"wal", "written", 4}, {"wal", "synced", 4},
 	{"diskfs", "folder-before", 200}, {"diskfs", "folder-after", 200},
 	{"tcp", "write", 3}, {"tcp", "read", 3},
 }
 
-// String returns the failpoint's package, name and pass.
-func (p Point) String() string { return fmt.Sprintf("%s %s, pass %d", p.Package, p.Name, p.Pass) }
+// String returns the failpoint's package and name, and the number of times it must be reached.
+func (p Failpoint) String() string { return fmt.Sprintf("%s %s, pass %d", p.Package, p.Name, p.Pass) }
 
-// drawPoint picks a random failpoint, with a random pass between 1 and its Pass.
-func drawPoint(r *rand.Rand, points []Point) Point {
+// randomFailpoint picks one of the failpoints, and chooses at random how often the node must reach it before
+// dying, from 1 to its Pass.
+func randomFailpoint(r *rand.Rand, points []Failpoint) Failpoint {
 	p := points[r.IntN(len(points))]
 	p.Pass = 1 + r.IntN(p.Pass)
 	return p
@@ -57,9 +58,9 @@ func drawPoint(r *rand.Rand, points []Point) Point {
 const armSuffix = ".die-at"
 
 // arm enables the failpoint in the node's running process or, if running is false, in its next process.
-func (p Point) arm(n *cluster.Node, running bool) error {
+func (p Failpoint) arm(n *cluster.Node, running bool) error {
 	line := fmt.Sprintf("%s/%s %d\n", p.Package, p.Name, p.Pass)
-	if err := os.WriteFile(n.Data+armSuffix, []byte(line), 0o600); err != nil || !running {
+	if err := os.WriteFile(n.DataDir+armSuffix, []byte(line), 0o600); err != nil || !running {
 		return err
 	}
 	return n.Signal(syscall.SIGUSR1)
@@ -68,7 +69,7 @@ func (p Point) arm(n *cluster.Node, running bool) error {
 // delaySyncs adds a delay to every fsync of a running node, and waits until the node has applied the setting.
 // The binary must be built with failpoints.
 func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error {
-	path := n.Data + ".slow-syncs"
+	path := n.DataDir + ".slow-syncs"
 	if err := os.WriteFile(path, []byte(delay.String()), 0o600); err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return cluster.Poll(ctx, pace, func() error {
+	return cluster.Poll(ctx, operationPause, func() error {
 		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%s has not read %s", n.Name, path)
 		}
@@ -87,6 +88,6 @@ func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error
 
 // HasFailpoints reports whether a node's binary was built with failpoints. The node must be running.
 func HasFailpoints(n *cluster.Node) bool {
-	raw, err := os.ReadFile(n.Log)
+	raw, err := os.ReadFile(n.LogFile)
 	return err == nil && strings.Contains(string(raw), "failpoints are built in")
 }

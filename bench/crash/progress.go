@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// progress tracks successful operations: their latencies, and the longest periods without a successful read
+// successTracker tracks successful operations: their latencies, and the longest periods without a successful read
 // or write.
-type progress struct {
+type successTracker struct {
 	mu         sync.Mutex
 	last       map[bool]time.Time // time of the last success; the key is true for writes
 	stall      map[bool]time.Duration
@@ -17,14 +17,14 @@ type progress struct {
 	slowestOp  string          // description of the operation that took maxLatency
 }
 
-func newProgress() *progress {
+func newSuccessTracker() *successTracker {
 	now := time.Now()
-	return &progress{last: map[bool]time.Time{true: now, false: now},
+	return &successTracker{last: map[bool]time.Time{true: now, false: now},
 		stall: map[bool]time.Duration{}}
 }
 
 // recordSuccess records a successful operation, and its duration.
-func (p *progress) recordSuccess(writes bool, took time.Duration, what string) {
+func (p *successTracker) recordSuccess(writes bool, took time.Duration, what string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -37,23 +37,23 @@ func (p *progress) recordSuccess(writes bool, took time.Duration, what string) {
 }
 
 // longestStalls returns the longest periods so far without a successful read and without a successful write.
-func (p *progress) longestStalls() (reads, writes time.Duration) {
+func (p *successTracker) longestStalls() (reads, writes time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	return max(p.stall[false], now.Sub(p.last[false])), max(p.stall[true], now.Sub(p.last[true]))
 }
 
-// latency summarizes the durations of successes.
-func (p *progress) latency() Latency {
+// latency returns the median, p99 and maximum latency of the successful operations so far.
+func (p *successTracker) latency() LatencySummary {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.latencies)
 	if n == 0 {
-		return Latency{}
+		return LatencySummary{}
 	}
 	slices.Sort(p.latencies)
-	return Latency{Median: p.latencies[n/2], P99: p.latencies[n*99/100], Max: p.maxLatency, Slowest: p.slowestOp}
+	return LatencySummary{Median: p.latencies[n/2], P99: p.latencies[n*99/100], Max: p.maxLatency, Slowest: p.slowestOp}
 }
 
 // outageLog records the node that is currently down and the sequence of nodes that have been down.
@@ -75,8 +75,8 @@ func (d *outageLog) markUp() {
 	d.current = -1
 }
 
-// currentlyDown returns the node that is down, -1 for none.
-func (d *outageLog) currentlyDown() int {
+// downNode returns the node that is down, -1 for none.
+func (d *outageLog) downNode() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.current

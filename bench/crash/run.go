@@ -21,47 +21,47 @@ type Options struct {
 	Seed      uint64
 	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults
 	Window    time.Duration                    // how long NetworkFaults measures under each fault
-	Note      func(format string, args ...any) // prints a progress line
+	Logf      func(format string, args ...any) // prints a progress line
 }
 
-// Totals summarizes a run.
-type Totals struct {
-	Kills  int
-	Points map[string]int // number of kills by cause, as in KillResult.Cause
-	Took   time.Duration  // total time for the kills and checks
-	Ready  time.Duration  // longest startup time
-	Stall  time.Duration  // the longest time without a read, or without a write, through any node
+// KillStats summarizes the kills performed by RunKillRounds.
+type KillStats struct {
+	Kills        int
+	KillsByCause map[string]int // number of kills by cause, as in KillResult.Cause
+	Took         time.Duration  // total time for the kills and checks
+	MaxStartup   time.Duration  // longest startup time
+	MaxStall     time.Duration  // the longest time without a read, or without a write, through any node
 }
 
-// roundKills is the number of kills per cluster. The cluster is then verified and replaced, which bounds its
+// killsPerRound is the number of kills per cluster. The cluster is then verified and replaced, which bounds its
 // disk usage and the size of the history.
-const roundKills = 25
+const killsPerRound = 25
 
 // The timing of client operations, kills and restarts.
 const (
-	pace     = 20 * time.Millisecond
-	deadMax  = 400 * time.Millisecond
-	aliveMin = 300 * time.Millisecond
-	aliveMax = 1200 * time.Millisecond
+	operationPause = 20 * time.Millisecond
+	maxDowntime    = 400 * time.Millisecond
+	minUptime      = 300 * time.Millisecond
+	maxUptime      = 1200 * time.Millisecond
 )
 
-// Run repeatedly kills nodes of three-node clusters, either at a random time or at a random failpoint, and
+// RunKillRounds repeatedly kills nodes of three-node clusters, either at a random time or at a random failpoint, and
 // verifies each cluster at the end of its round.
 //
 // Errors: lost or corrupt data, nodes that fail to restart, and failed operations through a node that was up.
 // The directory of the failing cluster is kept.
-func Run(ctx context.Context, o Options) (Totals, error) {
-	sums := Totals{Points: map[string]int{}}
+func RunKillRounds(ctx context.Context, o Options) (KillStats, error) {
+	sums := KillStats{KillsByCause: map[string]int{}}
 	began := time.Now()
 	for round := 0; sums.Kills < o.Kills && (o.TimeLimit == 0 || sums.Took < o.TimeLimit); round++ {
 		folder := filepath.Join(o.Folder, fmt.Sprint("round", round))
 		r := rand.New(rand.NewPCG(o.Seed, uint64(round)))
-		c, err := cluster.StartThree(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
+		c, err := cluster.StartThreeNodes(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
 			Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s"}})
 		if err != nil {
 			return sums, fmt.Errorf("round %d: %w", round, err)
 		}
-		err = o.runRound(ctx, c, r, &sums, min(roundKills, o.Kills-sums.Kills))
+		err = o.runRound(ctx, c, r, &sums, min(killsPerRound, o.Kills-sums.Kills))
 		sums.Took = time.Since(began)
 		if err = errors.Join(err, c.Close()); err != nil {
 			return sums, fmt.Errorf("round %d, folder %s: %w", round, folder, err)
@@ -69,15 +69,15 @@ func Run(ctx context.Context, o Options) (Totals, error) {
 		if err := os.RemoveAll(folder); err != nil {
 			return sums, err
 		}
-		o.Note("%d of %d kills in %.0f s, %.1f a minute", sums.Kills, o.Kills, sums.Took.Seconds(),
+		o.Logf("%d of %d kills in %.0f s, %.1f a minute", sums.Kills, o.Kills, sums.Took.Seconds(),
 			float64(sums.Kills)/sums.Took.Minutes())
 	}
 	return sums, nil
 }
 
 // runRound kills nodes of one cluster under load and then verifies the cluster.
-func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand, sums *Totals, kills int) error {
-	l, err := NewLoad(ctx, c, r.Uint64(), pace)
+func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand, sums *KillStats, kills int) error {
+	l, err := NewLoad(ctx, c, r.Uint64(), operationPause)
 	if err != nil {
 		return err
 	}
@@ -85,19 +85,19 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	stop := l.Start(ctx)
 	defer stop()
 	for range kills {
-		d, err := l.Kill(ctx, drawKill(r, points))
+		d, err := l.KillAndRestart(ctx, randomKill(r, points))
 		if err != nil {
 			return err
 		}
 		sums.Kills++
-		sums.Points[d.Cause]++
-		sums.Ready, sums.Stall = max(sums.Ready, d.Ready), max(sums.Stall, d.ReadStall, d.WriteStall)
+		sums.KillsByCause[d.Cause]++
+		sums.MaxStartup, sums.MaxStall = max(sums.MaxStartup, d.Ready), max(sums.MaxStall, d.ReadStall, d.WriteStall)
 	}
 	stop()
 	if err := l.Verify(ctx); err != nil {
 		return err
 	}
-	o.Note("verified: %s", l.Summary())
+	o.Logf("verified: %s", l.Summary())
 	if n, first := l.Failures(); n > 0 {
 		return fmt.Errorf("no data was lost, but %d operations through live nodes failed, the first %w", n,
 			first)
@@ -105,16 +105,16 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	return c.Stop(ctx)
 }
 
-// drawKill chooses a random kill. A third use SIGKILL; the rest use a failpoint, some of them during startup.
-func drawKill(r *rand.Rand, points bool) Kill {
-	k := Kill{Node: r.IntN(3), DownFor: time.Duration(r.Int64N(int64(deadMax))),
-		UpFor: aliveMin + time.Duration(r.Int64N(int64(aliveMax-aliveMin)))}
+// randomKill chooses a random kill. A third use SIGKILL; the rest use a failpoint, some of them during startup.
+func randomKill(r *rand.Rand, points bool) KillPlan {
+	k := KillPlan{Node: r.IntN(3), DownFor: time.Duration(r.Int64N(int64(maxDowntime))),
+		UpFor: minUptime + time.Duration(r.Int64N(int64(maxUptime-minUptime)))}
 	switch p := r.IntN(6); {
 	case !points || p < 2:
 	case p < 5:
-		k.Point = drawPoint(r, Points)
+		k.Point = randomFailpoint(r, Failpoints)
 	default:
-		k.Point, k.AtStart = drawPoint(r, StartPoints), true
+		k.Point, k.AtStart = randomFailpoint(r, StartupFailpoints), true
 	}
 	return k
 }

@@ -6,33 +6,33 @@ import (
 	"time"
 )
 
-// stall is the latency of competing conditional writes under one fault.
-type stall struct {
+// faultLatency is the latency of competing conditional writes, measured while one node is subject to a fault.
+type faultLatency struct {
 	fault   string
-	bounded bool // the p99 latency must be within stallLimit
+	bounded bool // the p99 latency must be within p99Limit
 	writes  int
-	latency Latency
+	latency LatencySummary
 }
 
-// stallLimit returns the highest acceptable p99 with a silent or slow replica, given the stall with a killed
-// one.
-func stallLimit(killed stall) time.Duration { return 2*killed.latency.P99 + 200*time.Millisecond }
+// p99Limit returns the highest acceptable p99 latency of conditional writes with an unresponsive or slow
+// replica: twice the p99 measured with a killed replica, plus 200 ms.
+func p99Limit(killed faultLatency) time.Duration { return 2*killed.latency.P99 + 200*time.Millisecond }
 
-// formatLine formats the stall as one line of the report.
-func (s stall) formatLine(killed stall) string {
+// formatLine formats the fault's latencies, and their limit if there is one, as a line of the report.
+func (s faultLatency) formatLine(killed faultLatency) string {
 	line := fmt.Sprintf("%-12s  p99 %6.3f s  median %6.3f s  max %6.3f s  %5d writes", s.fault,
 		s.latency.P99.Seconds(), s.latency.Median.Seconds(), s.latency.Max.Seconds(), s.writes)
 	if s.bounded {
-		line += fmt.Sprintf("  (limit of p99: %.3f s)", stallLimit(killed).Seconds())
+		line += fmt.Sprintf("  (limit of p99: %.3f s)", p99Limit(killed).Seconds())
 	}
 	return line
 }
 
-// checkStalls returns an error for each stall that has no samples or exceeds its limit. stalls[0] must be the
-// measurement with a killed replica.
-func checkStalls(stalls []stall) error {
+// checkFaultLatencies returns an error for each fault under which no write was measured or the p99 latency
+// exceeded its limit. stalls[0] must be the measurement with a killed replica.
+func checkFaultLatencies(stalls []faultLatency) error {
 	var errs []error
-	limit := stallLimit(stalls[0])
+	limit := p99Limit(stalls[0])
 	for _, s := range stalls {
 		switch {
 		case s.writes == 0:

@@ -6,17 +6,17 @@ import (
 )
 
 func TestCheckStalls(t *testing.T) {
-	killed := stall{fault: "killed", writes: 100, latency: Latency{P99: 50 * time.Millisecond}}
+	killed := faultLatency{fault: "killed", writes: 100, latency: LatencySummary{P99: 50 * time.Millisecond}}
 	for _, tc := range []struct {
-		stall
+		faultLatency
 		ok bool
 	}{
-		{stall{"at the limit", true, 100, Latency{P99: 300 * time.Millisecond}}, true},
-		{stall{"beyond the limit", true, 100, Latency{P99: 301 * time.Millisecond}}, false},
-		{stall{"without a limit", false, 100, Latency{P99: time.Second}}, true},
-		{stall{"not measured", true, 0, Latency{}}, false},
+		{faultLatency{"at the limit", true, 100, LatencySummary{P99: 300 * time.Millisecond}}, true},
+		{faultLatency{"beyond the limit", true, 100, LatencySummary{P99: 301 * time.Millisecond}}, false},
+		{faultLatency{"without a limit", false, 100, LatencySummary{P99: time.Second}}, true},
+		{faultLatency{"not measured", true, 0, LatencySummary{}}, false},
 	} {
-		if err := checkStalls([]stall{killed, tc.stall}); (err == nil) != tc.ok {
+		if err := checkFaultLatencies([]faultLatency{killed, tc.faultLatency}); (err == nil) != tc.ok {
 			t.Errorf("%s: %v", tc.fault, err)
 		}
 	}

@@ -14,8 +14,8 @@ import (
 // usage for ten seconds.
 const usageTimeout = 2 * time.Minute
 
-// checkUsage verifies that the object count and size reported by every node match a listing of the bucket.
-func (l *Load) checkUsage(ctx context.Context) error {
+// checkBucketUsage verifies that the object count and size reported by every node match a listing of the bucket.
+func (l *Load) checkBucketUsage(ctx context.Context) error {
 	var objects, bytes int64
 	for token, more := "", true; more; {
 		page, err := l.clients[0].ListObjectsV2(loadBucket, "", "", token, "", 1000)
@@ -31,7 +31,7 @@ func (l *Load) checkUsage(ctx context.Context) error {
 	defer cancel()
 	for _, n := range l.cluster.Nodes {
 		err := cluster.Poll(bounded, time.Second, func() error {
-			u, err := usageAt(ctx, n) // uses ctx, so that a timeout is reported with the last real result
+			u, err := bucketUsageAt(ctx, n) // uses ctx, so that a timeout is reported with the last real result
 			if err == nil && (u.Objects != objects || u.Bytes != bytes) {
 				err = fmt.Errorf("%+v, a listing shows %d objects of %d bytes", u, objects, bytes)
 			}
@@ -44,8 +44,8 @@ func (l *Load) checkUsage(ctx context.Context) error {
 	return nil
 }
 
-func usageAt(ctx context.Context, n *cluster.Node) (u admin.Usage, err error) {
-	out, err := n.Run(ctx, "bucket", "info", loadBucket, "--json")
+func bucketUsageAt(ctx context.Context, n *cluster.Node) (u admin.Usage, err error) {
+	out, err := n.RunCommand(ctx, "bucket", "info", loadBucket, "--json")
 	if err != nil {
 		return u, err
 	}

@@ -21,7 +21,8 @@ const (
 	versionBucket  = "versions"
 	versionWorkers = 3
 	versionKeys    = 12
-	// recentVersions is how many of the newest versions clients choose from, so that operations collide.
+	// recentVersions is the number of most recently created object versions from which clients pick one to
+	// read, lock or delete. It is small so that operations collide.
 	recentVersions = 20
 	// lockSlack is how long before its date a retention may appear to end, because clients and nodes read the
 	// clock at different times.
@@ -54,7 +55,7 @@ func (v *versionLoad) start(ctx context.Context) (stop func()) {
 		w := v.load.newWorker(100 + id)
 		return func() {
 			node, before := w.chooseNode(), w.outages.completedCount()
-			if err := v.step(ctx, w, node); err != nil && ctx.Err() == nil && w.outages.stayedUp(node, before) {
+			if err := v.runRandomOp(ctx, w, node); err != nil && ctx.Err() == nil && w.outages.stayedUp(node, before) {
 				w.recordFailure(fmt.Errorf("through %s: %w", w.cluster.Nodes[node].Name, err))
 			}
 			time.Sleep(2 * w.pace)
@@ -62,26 +63,27 @@ func (v *versionLoad) start(ctx context.Context) (stop func()) {
 	})
 }
 
-// step does one random operation through a node.
-func (v *versionLoad) step(ctx context.Context, w *worker, node int) error {
+// runRandomOp performs one random write, read, deletion or lock operation on the versioned bucket through a
+// node.
+func (v *versionLoad) runRandomOp(ctx context.Context, w *worker, node int) error {
 	key := fmt.Sprint("key ", w.rand.IntN(versionKeys))
 	retention := time.Duration(2+w.rand.IntN(60)) * time.Second
 	v.mu.Lock()
 	recent := v.created[max(0, len(v.created)-recentVersions):]
 	v.mu.Unlock()
 	if len(recent) == 0 {
-		return v.put(ctx, node, key, w.drawSize(), 0)
+		return v.put(ctx, node, key, w.randomObjectSize(), 0)
 	}
 	ref := recent[w.rand.IntN(len(recent))]
 	switch p := w.rand.IntN(100); {
 	case p < 20:
-		return v.put(ctx, node, key, w.drawSize(), 0)
+		return v.put(ctx, node, key, w.randomObjectSize(), 0)
 	case p < 30:
-		return v.put(ctx, node, key, w.drawSize(), retention)
+		return v.put(ctx, node, key, w.randomObjectSize(), retention)
 	case p < 35:
-		return v.putMarker(ctx, node, key)
+		return v.putDeleteMarker(ctx, node, key)
 	case p < 60:
-		return v.remove(ctx, node, ref)
+		return v.deleteVersion(ctx, node, ref)
 	case p < 66 && !ref.marker:
 		return v.putRetention(ctx, node, ref, retention)
 	case p < 68 && !ref.marker:
@@ -94,7 +96,8 @@ func (v *versionLoad) step(ctx context.Context, w *worker, node int) error {
 	return v.list(ctx, node)
 }
 
-// recordRequest runs a request and records it. request fills in the result.
+// recordRequest runs a request and records it in the version history. request stores its result in the
+// operation that it is given.
 func (v *versionLoad) recordRequest(node int, op check.VersionOp, request func(*check.VersionOp) error) error {
 	v.mu.Lock()
 	i := v.history.Begin(op)
@@ -122,7 +125,7 @@ func (v *versionLoad) retentionEnd(retention time.Duration) (time.Time, time.Dur
 // put creates a version, with a COMPLIANCE retention period unless retention is 0.
 func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
 	retention time.Duration) error {
-	value := content.Content{ID: v.load.recorder.newValue(), Size: size}
+	value := content.Content{ID: v.load.recorder.newContentID(), Size: size}
 	op := check.VersionOp{Kind: check.Put, Key: key, Value: check.ValueID(value.ID)}
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
 	if retention > 0 {
@@ -137,8 +140,8 @@ func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
 	})
 }
 
-// putMarker deletes a key. It uses DeleteObjects, for which the client library returns the marker's id.
-func (v *versionLoad) putMarker(ctx context.Context, node int, key string) error {
+// putDeleteMarker deletes a key. It uses DeleteObjects, for which the client library returns the marker's id.
+func (v *versionLoad) putDeleteMarker(ctx context.Context, node int, key string) error {
 	op := check.VersionOp{Kind: check.Delete, Key: key, Marker: true}
 	return v.recordRequest(node, op, func(op *check.VersionOp) error {
 		results, err := v.load.clients[node].RemoveObjectsWithIter(ctx, versionBucket,
@@ -154,8 +157,8 @@ func (v *versionLoad) putMarker(ctx context.Context, node int, key string) error
 	})
 }
 
-// remove deletes a version by its id, unless it is locked.
-func (v *versionLoad) remove(ctx context.Context, node int, ref versionRef) error {
+// deleteVersion deletes a version by its id, unless it is locked.
+func (v *versionLoad) deleteVersion(ctx context.Context, node int, ref versionRef) error {
 	op := check.VersionOp{Kind: check.Delete, Key: ref.key, Version: ref.id, ByID: true}
 	return ignoreCodes(v.recordRequest(node, op, func(*check.VersionOp) error {
 		return v.load.clients[node].RemoveObject(ctx, versionBucket, ref.key,
@@ -206,7 +209,7 @@ func (v *versionLoad) get(ctx context.Context, node int, ref versionRef) error {
 			return err
 		}
 		defer body.Close()
-		got, err := content.Read(body)
+		got, err := content.ReadAndVerify(body)
 		if op.Value = check.ValueID(got.ID); errors.Is(err, content.ErrCorrupt) {
 			op.Mismatch, err = err.Error(), nil
 		}
@@ -260,7 +263,7 @@ func (v *versionLoad) verify(ctx context.Context) error {
 			_ = v.head(ctx, node, fmt.Sprint("key ", key))
 		}
 	}
-	violations := append(check.Versions(&v.history, since), check.Locked(&v.history, lockSlack)...)
+	violations := append(check.VersionLifetimes(&v.history, since), check.ObjectLocksHold(&v.history, lockSlack)...)
 	return describeViolations(violations, v.describeKey)
 }
 

@@ -23,23 +23,23 @@ const (
 	subscriptionDelay = 10 * time.Second
 )
 
-// webhook records event notifications. It is safe for concurrent use.
-type webhook struct {
+// webhookReceiver records event notifications. It is safe for concurrent use.
+type webhookReceiver struct {
 	server *http.Server
 
 	mu     sync.Mutex
 	events check.EventLog // by bucket, in the order of arrival
 }
 
-func newWebhook() *webhook {
-	h := &webhook{events: check.EventLog{}}
+func newWebhookReceiver() *webhookReceiver {
+	h := &webhookReceiver{events: check.EventLog{}}
 	h.server = &http.Server{Handler: h}
 	return h
 }
 
 // ServeHTTP implements http.Handler. It rejects malformed messages, whose events are then reported as
 // missing.
-func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *webhookReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := h.events.Record(r.Body); err != nil {
@@ -48,24 +48,24 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // eventsOf returns the events of a bucket so far.
-func (h *webhook) eventsOf(bucket string) []check.Event {
+func (h *webhookReceiver) eventsOf(bucket string) []check.NotificationEvent {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.events[bucket]
 }
 
 // subscribe enables event notifications for the buckets and waits until the setting has reached every node.
-func (h *webhook) subscribe(ctx context.Context, via *cluster.Node, buckets ...string) error {
+func (h *webhookReceiver) subscribe(ctx context.Context, via *cluster.Node, buckets ...string) error {
 	for _, bucket := range buckets {
-		if _, err := via.Run(ctx, "bucket", "notify", bucket, "http://"+webhookAddress); err != nil {
+		if _, err := via.RunCommand(ctx, "bucket", "notify", bucket, "http://"+webhookAddress); err != nil {
 			return err
 		}
 	}
 	return harness.Sleep(ctx, subscriptionDelay)
 }
 
-// awaitMirror waits until replaying the received events in sequencer order reproduces the bucket's contents.
-func (h *webhook) awaitMirror(ctx context.Context, client *minio.Core, bucket string, versioned bool) error {
+// awaitAllEvents waits until replaying the received events in sequencer order reproduces the bucket's contents.
+func (h *webhookReceiver) awaitAllEvents(ctx context.Context, client *minio.Core, bucket string, versioned bool) error {
 	bounded, cancel := context.WithTimeout(ctx, deliveryTimeout)
 	defer cancel()
 	err := cluster.Poll(bounded, time.Second, func() error {
@@ -73,8 +73,8 @@ func (h *webhook) awaitMirror(ctx context.Context, client *minio.Core, bucket st
 		if err != nil {
 			return err
 		}
-		contents := &check.Contents{Bucket: bucket, Versioned: versioned, Versions: versions}
-		return describeViolations(check.Mirror(contents, h.eventsOf(bucket)), nil)
+		contents := &check.BucketContents{Bucket: bucket, Versioned: versioned, Versions: versions}
+		return describeViolations(check.EventsReproduceBucket(contents, h.eventsOf(bucket)), nil)
 	})
 	if err != nil {
 		return fmt.Errorf("event notifications: %w", err)

@@ -19,10 +19,10 @@ import (
 
 // The parameters of the load.
 const (
-	workers  = 6
-	keys     = 120
-	listKeys = 25 // page size of listings
-	partSize = 5 << 20
+	workers      = 6
+	keyCount     = 120
+	listPageSize = 25 // page size of listings
+	partSize     = 5 << 20
 )
 
 // keyName returns the name of key i, in one of ten folders.
@@ -35,17 +35,18 @@ type worker struct {
 	rand *rand.Rand
 }
 
-// step does one operation, and records whether it succeeded.
-func (w *worker) step(ctx context.Context) {
+// runRandomOp performs one random S3 operation through a random node. If that node stayed up, it records the
+// latency or the failure.
+func (w *worker) runRandomOp(ctx context.Context) {
 	node := w.chooseNode()
 	began, before := time.Now(), w.outages.completedCount()
-	key := keyName(w.rand.IntN(keys))
+	key := keyName(w.rand.IntN(keyCount))
 	var err error
 	var what string
 	writes := true
 	switch p := w.rand.IntN(100); {
 	case p < 40:
-		size := w.drawSize()
+		size := w.randomObjectSize()
 		what, err = fmt.Sprintf("PUT of %d bytes", size), w.put(ctx, node, key, size)
 	case p < 41:
 		what, err = "multipart upload", w.putMultipart(ctx, node, key)
@@ -69,14 +70,14 @@ func (w *worker) step(ctx context.Context) {
 // chooseNode picks a random node. It usually avoids a killed node, and always avoids a frozen one.
 func (w *worker) chooseNode() int {
 	node := w.rand.IntN(len(w.clients))
-	if node == w.outages.currentlyDown() && (w.avoidDown.Load() || w.rand.IntN(10) > 0) {
+	if node == w.outages.downNode() && (w.avoidDown.Load() || w.rand.IntN(10) > 0) {
 		node = (node + 1 + w.rand.IntN(len(w.clients)-1)) % len(w.clients)
 	}
 	return node
 }
 
-// drawSize returns a random object size that is stored inline, in one block or in several blocks.
-func (w *worker) drawSize() int64 {
+// randomObjectSize returns a random object size that is stored inline, in one block or in several blocks.
+func (w *worker) randomObjectSize() int64 {
 	switch p := w.rand.IntN(100); {
 	case p < 70:
 		return content.HeaderSize + w.rand.Int64N(3000)
@@ -86,7 +87,8 @@ func (w *worker) drawSize() int64 {
 	return 1<<20 + w.rand.Int64N(3<<20)
 }
 
-// classifyOutcome classifies the error of a write.
+// classifyOutcome maps the error of a write to its outcome in the history: OK, Failed if the write certainly
+// had no effect, or Unknown.
 func classifyOutcome(err error) check.Outcome {
 	e := minio.ToErrorResponse(err)
 	switch {
@@ -99,10 +101,10 @@ func classifyOutcome(err error) check.Outcome {
 }
 
 func (w *worker) put(ctx context.Context, node int, key string, size int64) error {
-	c := content.Content{ID: w.recorder.newValue(), Size: size}
+	c := content.Content{ID: w.recorder.newContentID(), Size: size}
 	body := c.Bytes()
 	sum := md5.Sum(body)
-	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Put, Key: key,
+	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Put, Key: key,
 		Value: check.ValueID(c.ID), Size: size, ETag: hex.EncodeToString(sum[:]),
 		Note: w.cluster.Nodes[node].Name})
 	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), size, "", "",
@@ -110,14 +112,14 @@ func (w *worker) put(ctx context.Context, node int, key string, size int64) erro
 	if err == nil && info.ETag != hex.EncodeToString(sum[:]) {
 		err = fmt.Errorf("PUT %s: ETag %q, want %x", key, info.ETag, sum)
 	}
-	w.recorder.end(i, classifyOutcome(err), nil)
+	w.recorder.endOp(i, classifyOutcome(err), nil)
 	return wrapError("PUT", key, err)
 }
 
 // putMultipart stores an object of two parts.
 func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 	client := w.clients[node]
-	c := content.Content{ID: w.recorder.newValue(), Size: partSize + 1 + w.rand.Int64N(1<<20)}
+	c := content.Content{ID: w.recorder.newContentID(), Size: partSize + 1 + w.rand.Int64N(1<<20)}
 	body := c.Bytes()
 	id, err := client.NewMultipartUpload(ctx, loadBucket, key, minio.PutObjectOptions{})
 	if err != nil {
@@ -137,45 +139,45 @@ func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 		parts = append(parts, minio.CompletePart{PartNumber: i + 1, ETag: p.ETag})
 	}
 	whole := md5.Sum(sums)
-	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
+	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Put, Key: key, Value: check.ValueID(c.ID),
 		Size: c.Size,
 		ETag: hex.EncodeToString(whole[:]) + "-2", Note: "multipart, " + w.cluster.Nodes[node].Name})
 	_, err = client.CompleteMultipartUpload(ctx, loadBucket, key, id, parts, minio.PutObjectOptions{})
-	w.recorder.end(i, classifyOutcome(err), nil)
+	w.recorder.endOp(i, classifyOutcome(err), nil)
 	return wrapError("complete an upload of", key, err)
 }
 
 func (w *worker) remove(ctx context.Context, node int, key string) error {
-	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Delete, Key: key,
+	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Delete, Key: key,
 		Note: w.cluster.Nodes[node].Name})
 	err := w.clients[node].RemoveObject(ctx, loadBucket, key, minio.RemoveObjectOptions{})
-	w.recorder.end(i, classifyOutcome(err), nil)
+	w.recorder.endOp(i, classifyOutcome(err), nil)
 	return wrapError("DELETE", key, err)
 }
 
 func (w *worker) get(ctx context.Context, node int, key string) error {
-	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
+	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Get, Key: key, Size: -1,
 		Note: w.cluster.Nodes[node].Name})
 	body, info, _, err := w.clients[node].GetObject(ctx, loadBucket, key, minio.GetObjectOptions{})
 	if httpStatus(err) == http.StatusNotFound && minio.ToErrorResponse(err).Code == "NoSuchKey" {
-		w.recorder.end(i, check.OK, func(op *check.Op) { op.Absent = true })
+		w.recorder.endOp(i, check.OK, func(op *check.Op) { op.Absent = true })
 		return nil
 	}
 	if err != nil {
-		w.recorder.end(i, check.Failed, nil)
+		w.recorder.endOp(i, check.Failed, nil)
 		return wrapError("GET", key, err)
 	}
 	defer body.Close()
-	got, err := content.Read(body)
+	got, err := content.ReadAndVerify(body)
 	switch {
 	case errors.Is(err, content.ErrCorrupt):
-		w.recorder.end(i, check.OK, func(op *check.Op) {
+		w.recorder.endOp(i, check.OK, func(op *check.Op) {
 			op.Value, op.Mismatch = check.ValueID(got.ID), err.Error()
 		})
 	case err != nil: // an interrupted read does not constrain the history
-		w.recorder.end(i, check.Failed, nil)
+		w.recorder.endOp(i, check.Failed, nil)
 	default:
-		w.recorder.end(i, check.OK, func(op *check.Op) {
+		w.recorder.endOp(i, check.OK, func(op *check.Op) {
 			op.Value, op.Size, op.ETag = check.ValueID(got.ID), info.Size, info.ETag
 		})
 	}
@@ -184,24 +186,24 @@ func (w *worker) get(ctx context.Context, node int, key string) error {
 
 // list reads all pages of a folder, or of the whole bucket with a delimiter.
 func (w *worker) list(ctx context.Context, node int) error {
-	l := &check.Listing{Max: listKeys}
+	l := &check.Listing{Max: listPageSize}
 	if w.rand.IntN(2) == 0 {
 		l.Prefix = fmt.Sprintf("folder %d/", w.rand.IntN(10))
 	} else {
 		l.Delimiter = "/"
 	}
-	i := w.recorder.begin(check.Op{Client: w.id, Kind: check.List, Key: l.Prefix, Listing: l})
+	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.List, Key: l.Prefix, Listing: l})
 	token := ""
 	for {
-		p := check.Page{Call: w.recorder.nextEvent()}
-		r, err := w.clients[node].ListObjectsV2(loadBucket, l.Prefix, "", token, l.Delimiter, listKeys)
+		p := check.ListPage{Call: w.recorder.nextEvent()}
+		r, err := w.clients[node].ListObjectsV2(loadBucket, l.Prefix, "", token, l.Delimiter, listPageSize)
 		if err != nil {
-			w.recorder.end(i, check.Failed, nil)
+			w.recorder.endOp(i, check.Failed, nil)
 			return wrapError("list", l.Prefix, err)
 		}
 		p.Return, p.Truncated = w.recorder.nextEvent(), r.IsTruncated
 		for _, o := range r.Contents {
-			p.Entries = append(p.Entries, check.Entry{Key: o.Key, ETag: strings.Trim(o.ETag, `"`),
+			p.Entries = append(p.Entries, check.ListEntry{Key: o.Key, ETag: strings.Trim(o.ETag, `"`),
 				Size: o.Size})
 		}
 		for _, c := range r.CommonPrefixes {
@@ -209,7 +211,7 @@ func (w *worker) list(ctx context.Context, node int) error {
 		}
 		l.Pages = append(l.Pages, p)
 		if !r.IsTruncated || ctx.Err() != nil {
-			w.recorder.end(i, check.OK, nil)
+			w.recorder.endOp(i, check.OK, nil)
 			return nil
 		}
 		token = r.NextContinuationToken

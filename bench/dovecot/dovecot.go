@@ -49,7 +49,7 @@ type Server struct {
 
 // Start starts Dovecot in a new temporary directory and waits for its IMAP greeting.
 func Start(ctx context.Context, o Options) (*Server, error) {
-	ports, err := cluster.FreePorts(3)
+	ports, err := cluster.FreeLoopbackAddrs(3)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (s *Server) checkGreeting() error {
 	return nil
 }
 
-// PID returns the id of the master process. All other processes of the server are its children.
+// PID returns the process ID of Dovecot's master process, which is the parent of all its other processes.
 func (s *Server) PID() int { return s.master.Process.Pid }
 
 // Close kills all processes of the server, and removes its folder.

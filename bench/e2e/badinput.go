@@ -21,44 +21,44 @@ import (
 
 const badBucket = "bad-input"
 
-// victim is the content of an object that no invalid request may modify.
-var victim = content.Content{ID: 50, Size: 20_000}
+// victimContent is the content of an object that no invalid request may modify.
+var victimContent = content.Content{ID: 50, Size: 20_000}
 
 const victimKey = "victim"
 
-// badCase is an invalid request and the error that it must produce.
-type badCase struct {
+// invalidRequestCase is an invalid request and the error that it must produce.
+type invalidRequestCase struct {
 	name       string
-	beforeSign func(r *request) // modifies a five-byte PUT to the victim object before it is signed
-	afterSign  func(r *request) // modifies the request after it is signed
-	wantCode   string           // expected S3 error code; empty if the response has none
-	wantStatus int              // expected HTTP status
+	beforeSign func(r *rawRequest) // modifies a five-byte PUT to the victim object before it is signed
+	afterSign  func(r *rawRequest) // modifies the request after it is signed
+	wantCode   string              // expected S3 error code; empty if the response has none
+	wantStatus int                 // expected HTTP status
 }
 
-// checkBadInput sends invalid requests over a raw connection, checks the error responses, and verifies that
+// checkInvalidRequests sends invalid requests over a raw connection, checks the error responses, and verifies that
 // the victim object is unchanged.
-func checkBadInput(ctx context.Context, s *scene, c *cluster.Cluster) {
-	client, err := c.Client(0)
+func checkInvalidRequests(ctx context.Context, s *testEnv, c *cluster.Cluster) {
+	client, err := c.S3Client(0)
 	if err == nil {
 		err = client.MakeBucket(ctx, badBucket, minio.MakeBucketOptions{})
 	}
 	if err == nil {
-		_, err = client.PutObject(ctx, badBucket, victimKey, victim.Reader(), victim.Size, "", "",
+		_, err = client.PutObject(ctx, badBucket, victimKey, victimContent.Reader(), victimContent.Size, "", "",
 			minio.PutObjectOptions{})
 	}
 	if err != nil {
-		s.step("bad input: make a bucket", func() error { return err })
+		s.runStep("bad input: make a bucket", func() error { return err })
 		return
 	}
-	s.step("bad input: a well-signed request passes", func() error {
-		r := newRequest(c)
+	s.runStep("bad input: a well-signed request passes", func() error {
+		r := newVictimPut(c)
 		r.path += "2"
 		r.sign()
 		return expectResponse(ctx, r, "", http.StatusOK)
 	})
-	for _, bad := range badCases {
-		s.step("bad input: "+bad.name, func() error {
-			r := newRequest(c)
+	for _, bad := range invalidRequestCases {
+		s.runStep("bad input: "+bad.name, func() error {
+			r := newVictimPut(c)
 			if bad.beforeSign != nil {
 				bad.beforeSign(r)
 			}
@@ -71,27 +71,28 @@ func checkBadInput(ctx context.Context, s *scene, c *cluster.Cluster) {
 			return expectResponse(ctx, r, bad.wantCode, bad.wantStatus)
 		})
 	}
-	s.step("bad input: a missing, reordered or small part", func() error { return checkBadParts(ctx, client) })
-	s.step("bad input: nothing was lost or changed", func() error {
-		return expectObject(ctx, client, badBucket, victimKey, victim)
+	s.runStep("bad input: a missing, reordered or small part",
+		func() error { return checkInvalidPartLists(ctx, client) })
+	s.runStep("bad input: nothing was lost or changed", func() error {
+		return expectObject(ctx, client, badBucket, victimKey, victimContent)
 	})
 }
 
-func newRequest(c *cluster.Cluster) *request {
-	return &request{method: http.MethodPut, path: "/" + badBucket + "/" + victimKey, query: url.Values{},
+func newVictimPut(c *cluster.Cluster) *rawRequest {
+	return &rawRequest{method: http.MethodPut, path: "/" + badBucket + "/" + victimKey, query: url.Values{},
 		header: map[string]string{}, body: "hello", at: time.Now(), key: c.Key, host: c.Nodes[0].S3}
 }
 
-// presignedGet turns a request into a presigned GET.
-func presignedGet(r *request, valid time.Duration) {
+// makePresignedGet turns a request into a presigned GET.
+func makePresignedGet(r *rawRequest, valid time.Duration) {
 	r.method, r.body = http.MethodGet, ""
 	r.presign(valid)
 }
 
-var badCases = []badCase{
-	{name: "wrong secret", beforeSign: func(r *request) { r.key.Secret += "x" }, wantCode: "SignatureDoesNotMatch",
+var invalidRequestCases = []invalidRequestCase{
+	{name: "wrong secret", beforeSign: func(r *rawRequest) { r.key.Secret += "x" }, wantCode: "SignatureDoesNotMatch",
 		wantStatus: 403},
-	{name: "changed signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403, afterSign: func(r *request) {
+	{name: "changed signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403, afterSign: func(r *rawRequest) {
 		a := r.header["authorization"]
 		last := "0"
 		if strings.HasSuffix(a, "0") {
@@ -99,91 +100,94 @@ var badCases = []badCase{
 		}
 		r.header["authorization"] = a[:len(a)-1] + last
 	}},
-	{name: "unknown key id", beforeSign: func(r *request) { r.key.ID = "GKnobody" }, wantCode: "InvalidAccessKeyId",
+	{name: "unknown key id", beforeSign: func(r *rawRequest) { r.key.ID = "GKnobody" }, wantCode: "InvalidAccessKeyId",
 		wantStatus: 403},
-	{name: "no signature", afterSign: func(r *request) { delete(r.header, "authorization") },
+	{name: "no signature", afterSign: func(r *rawRequest) { delete(r.header, "authorization") },
 		wantCode: "AccessDenied", wantStatus: 403},
 	{name: "malformed authorization", wantCode: "AuthorizationHeaderMalformed", wantStatus: 400,
-		afterSign: func(r *request) { r.header["authorization"] = "AWS4-HMAC-SHA256 Credential=x" }},
+		afterSign: func(r *rawRequest) { r.header["authorization"] = "AWS4-HMAC-SHA256 Credential=x" }},
 	{name: "clock 20 minutes behind", wantCode: "RequestTimeTooSkewed", wantStatus: 403,
-		beforeSign: func(r *request) { r.at = r.at.Add(-20 * time.Minute) }},
+		beforeSign: func(r *rawRequest) { r.at = r.at.Add(-20 * time.Minute) }},
 	{name: "clock 20 minutes ahead", wantCode: "RequestTimeTooSkewed", wantStatus: 403,
-		beforeSign: func(r *request) { r.at = r.at.Add(20 * time.Minute) }},
-	{name: "presigned URL that has expired", wantCode: "AccessDenied", wantStatus: 403, beforeSign: func(r *request) {
-		r.at = r.at.Add(-2 * time.Minute)
-		presignedGet(r, time.Minute)
-	}},
+		beforeSign: func(r *rawRequest) { r.at = r.at.Add(20 * time.Minute) }},
+	{name: "presigned URL that has expired", wantCode: "AccessDenied", wantStatus: 403,
+		beforeSign: func(r *rawRequest) {
+			r.at = r.at.Add(-2 * time.Minute)
+			makePresignedGet(r, time.Minute)
+		}},
 	{name: "presigned URL that was changed", wantCode: "SignatureDoesNotMatch", wantStatus: 403,
-		beforeSign: func(r *request) {
-			presignedGet(r, time.Minute)
+		beforeSign: func(r *rawRequest) {
+			makePresignedGet(r, time.Minute)
 			r.query.Set("X-Amz-Expires", "600")
 		}},
 	{name: "body other than its hash", wantCode: "XAmzContentSHA256Mismatch", wantStatus: 400,
-		afterSign: func(r *request) { r.body = "jello" }},
+		afterSign: func(r *rawRequest) { r.body = "jello" }},
 	{name: "wrong Content-MD5", wantCode: "BadDigest", wantStatus: 400,
-		beforeSign: func(r *request) { r.header["content-md5"] = "1B2M2Y8AsgTpgAmY7PhCfg==" }},
+		beforeSign: func(r *rawRequest) { r.header["content-md5"] = "1B2M2Y8AsgTpgAmY7PhCfg==" }},
 	{name: "malformed Content-MD5", wantCode: "InvalidDigest", wantStatus: 400,
-		beforeSign: func(r *request) { r.header["content-md5"] = "nonsense" }},
+		beforeSign: func(r *rawRequest) { r.header["content-md5"] = "nonsense" }},
 	{name: "wrong CRC32", wantCode: "BadDigest", wantStatus: 400,
-		beforeSign: func(r *request) { r.header["x-amz-checksum-crc32"] = "AAAAAA==" }},
-	{name: "wrong chunk signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403, beforeSign: func(r *request) {
-		r.payload, r.header["x-amz-decoded-content-length"] = signedChunks, "5"
-		no := strings.Repeat("0", 64)
-		r.body = "5;chunk-signature=" + no + "\r\nhello\r\n0;chunk-signature=" + no + "\r\n\r\n"
+		beforeSign: func(r *rawRequest) { r.header["x-amz-checksum-crc32"] = "AAAAAA==" }},
+	{name: "wrong chunk signature", wantCode: "SignatureDoesNotMatch", wantStatus: 403,
+		beforeSign: func(r *rawRequest) {
+			r.payloadHash, r.header["x-amz-decoded-content-length"] = signedChunks, "5"
+			no := strings.Repeat("0", 64)
+			r.body = "5;chunk-signature=" + no + "\r\nhello\r\n0;chunk-signature=" + no + "\r\n\r\n"
+		}},
+	{name: "truncated body", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *rawRequest) {
+		r.payloadHash, r.length, r.closeEarly = unsignedPayload, 1000, true
 	}},
-	{name: "truncated body", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *request) {
-		r.payload, r.length, r.closeEarly = unsignedPayload, 1000, true
-	}},
-	{name: "truncated chunks", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *request) {
-		r.payload, r.header["x-amz-decoded-content-length"] = "STREAMING-UNSIGNED-PAYLOAD-TRAILER", "5"
+	{name: "truncated chunks", wantCode: "IncompleteBody", wantStatus: 400, beforeSign: func(r *rawRequest) {
+		r.payloadHash, r.header["x-amz-decoded-content-length"] = "STREAMING-UNSIGNED-PAYLOAD-TRAILER", "5"
 		r.body, r.length, r.closeEarly = "5\r\nhel", 100, true
 	}},
-	{name: "malformed XML", wantCode: "MalformedXML", wantStatus: 400, beforeSign: func(r *request) {
+	{name: "malformed XML", wantCode: "MalformedXML", wantStatus: 400, beforeSign: func(r *rawRequest) {
 		r.method, r.path, r.body = http.MethodPost, "/"+badBucket, "<Delete><Object>"
 		r.query.Set("delete", "")
 		r.header["content-md5"] = md5Base64(r.body)
 	}},
 	{name: "oversized metadata", wantCode: "MetadataTooLarge", wantStatus: 400,
-		beforeSign: func(r *request) { r.header["x-amz-meta-long"] = strings.Repeat("m", 3000) }},
+		beforeSign: func(r *rawRequest) { r.header["x-amz-meta-long"] = strings.Repeat("m", 3000) }},
 	{name: "headers over the bound of S3", wantCode: "RequestHeaderSectionTooLarge", wantStatus: 400,
-		beforeSign: func(r *request) { r.header["cookie"] = strings.Repeat("c", 34_000) }},
+		beforeSign: func(r *rawRequest) { r.header["cookie"] = strings.Repeat("c", 34_000) }},
 	{name: "headers over the bound of the socket", wantStatus: 431,
-		beforeSign: func(r *request) { r.header["cookie"] = strings.Repeat("c", 200_000) }},
+		beforeSign: func(r *rawRequest) { r.header["cookie"] = strings.Repeat("c", 200_000) }},
 	{name: "header that is not implemented", wantCode: "NotImplemented", wantStatus: 501,
-		beforeSign: func(r *request) { r.header["x-amz-server-side-encryption"] = "AES256" }},
+		beforeSign: func(r *rawRequest) { r.header["x-amz-server-side-encryption"] = "AES256" }},
 	{name: "sub-resource that is not implemented", wantCode: "NotImplemented", wantStatus: 501,
-		beforeSign: func(r *request) { r.query.Set("renameObject", "") }},
+		beforeSign: func(r *rawRequest) { r.query.Set("renameObject", "") }},
 	{name: "key of 1,025 bytes", wantCode: "KeyTooLongError", wantStatus: 400,
-		beforeSign: func(r *request) { r.path = "/" + badBucket + "/" + strings.Repeat("k", 1025) }},
+		beforeSign: func(r *rawRequest) { r.path = "/" + badBucket + "/" + strings.Repeat("k", 1025) }},
 	{name: "key of invalid UTF-8", wantCode: "InvalidURI", wantStatus: 400,
-		beforeSign: func(r *request) { r.path += "%FF%FE" }},
+		beforeSign: func(r *rawRequest) { r.path += "%FF%FE" }},
 	{name: "part number 0", wantCode: "InvalidArgument", wantStatus: 400,
-		beforeSign: func(r *request) { setPartNumber(r, "0") }},
+		beforeSign: func(r *rawRequest) { setPartNumber(r, "0") }},
 	{name: "part number 10,001", wantCode: "InvalidArgument", wantStatus: 400,
-		beforeSign: func(r *request) { setPartNumber(r, "10001") }},
+		beforeSign: func(r *rawRequest) { setPartNumber(r, "10001") }},
 	{name: "unknown upload", wantCode: "NoSuchUpload", wantStatus: 404,
-		beforeSign: func(r *request) { setPartNumber(r, "1") }},
+		beforeSign: func(r *rawRequest) { setPartNumber(r, "1") }},
 	{name: "bucket that does not exist", wantCode: "NoSuchBucket", wantStatus: 404,
-		beforeSign: func(r *request) { r.path = "/no-such-bucket/key" }},
+		beforeSign: func(r *rawRequest) { r.path = "/no-such-bucket/key" }},
 	{name: "bucket name with capitals", wantCode: "InvalidBucketName", wantStatus: 400,
-		beforeSign: makeBucket("Capitals")},
-	{name: "bucket name of two letters", wantCode: "InvalidBucketName", wantStatus: 400, beforeSign: makeBucket("ab")},
+		beforeSign: asCreateBucket("Capitals")},
+	{name: "bucket name of two letters", wantCode: "InvalidBucketName", wantStatus: 400,
+		beforeSign: asCreateBucket("ab")},
 	{name: "bucket name like an address", wantCode: "InvalidBucketName", wantStatus: 400,
-		beforeSign: makeBucket("192.168.0.1")},
+		beforeSign: asCreateBucket("192.168.0.1")},
 }
 
-func makeBucket(name string) func(*request) {
-	return func(r *request) { r.path, r.body = "/"+name, "" }
+func asCreateBucket(name string) func(*rawRequest) {
+	return func(r *rawRequest) { r.path, r.body = "/"+name, "" }
 }
 
-func setPartNumber(r *request, number string) {
+func setPartNumber(r *rawRequest, number string) {
 	r.query.Set("partNumber", number)
 	r.query.Set("uploadId", "AAAAAAAAAAAAAAAAAAAAAA")
 }
 
 // expectResponse sends a request over a new connection and checks the response's error code and status. For a
 // truncated request, it closes the write side of the connection after sending.
-func expectResponse(ctx context.Context, r *request, code string, status int) error {
+func expectResponse(ctx context.Context, r *rawRequest, code string, status int) error {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", r.host)
 	if err != nil {
@@ -222,8 +226,8 @@ func expectResponse(ctx context.Context, r *request, code string, status int) er
 	return nil
 }
 
-// checkBadParts tries to complete a multipart upload with invalid part lists, and then with the valid one.
-func checkBadParts(ctx context.Context, client *minio.Core) error {
+// checkInvalidPartLists tries to complete a multipart upload with invalid part lists, and then with the valid one.
+func checkInvalidPartLists(ctx context.Context, client *minio.Core) error {
 	const key = "parts"
 	id, err := client.NewMultipartUpload(ctx, badBucket, key, minio.PutObjectOptions{})
 	if err != nil {

@@ -15,57 +15,57 @@ import (
 	"granary/bench/harness"
 )
 
-// scene holds the configuration and report shared by all stories.
-type scene struct {
-	binary string
-	folder string // directory for data, logs and client files
-	before string // commit to upgrade from; empty means the previous commit
-	seed   uint64
-	kills  int
-	*report
+// testEnv holds the configuration and report shared by all end-to-end scenarios.
+type testEnv struct {
+	binary      string
+	folder      string // directory for data, logs and client files
+	upgradeFrom string // commit to upgrade from; empty means the previous commit
+	seed        uint64
+	kills       int
+	*stepReport
 }
 
 // Main runs the e2e subcommand.
 func Main(ctx context.Context, h *harness.Harness) error {
-	var s scene
-	only := h.Flags.String("only", "", "run one story: "+storyNames())
+	var s testEnv
+	only := h.Flags.String("only", "", "run one story: "+scenarioNames())
 	budget := h.Flags.Duration("timeout", 10*time.Minute, "stop everything after this time")
 	h.GranaryFlag(&s.binary)
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	h.Flags.IntVar(&s.kills, "kills", 20, "how often a node is killed")
-	h.Flags.StringVar(&s.before, "before", "", "commit from which to upgrade (the last one)")
+	h.Flags.StringVar(&s.upgradeFrom, "before", "", "commit from which to upgrade (the last one)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, *budget)
 	defer cancel()
-	s.folder, s.report = h.Dir, newReport(os.Stdout)
+	s.folder, s.stepReport = h.Dir, newStepReport(os.Stdout)
 	fmt.Printf("binary %s, seed %d, folder %s\n", s.binary, s.seed, s.folder)
-	for _, story := range stories {
+	for _, story := range scenarios {
 		if *only == "" || *only == story.name {
 			story.run(ctx, &s)
 		}
 	}
-	return s.close()
+	return s.printSummary()
 }
 
-// stories lists the end-to-end scenarios in execution order. Each starts and stops its own processes.
-var stories = []struct {
+// scenarios lists the end-to-end scenarios in execution order. Each starts and stops its own processes.
+var scenarios = []struct {
 	name string
-	run  func(context.Context, *scene)
+	run  func(context.Context, *testEnv)
 }{
-	{"dev", devStory},
-	{"expiry", expiryStory},
-	{"join", joinStory},
-	{"grow", growStory},
-	{"upgrade", upgradeStory},
-	{"mail", mailStory},
-	{"kill", killStory},
+	{"dev", runDevScenario},
+	{"expiry", runExpiryScenario},
+	{"join", runJoinScenario},
+	{"grow", runGrowthScenario},
+	{"upgrade", runUpgradeScenario},
+	{"mail", runMailScenario},
+	{"kill", runKillScenario},
 }
 
-func storyNames() string {
+func scenarioNames() string {
 	names := ""
-	for _, s := range stories {
+	for _, s := range scenarios {
 		names += s.name + " "
 	}
 	return names

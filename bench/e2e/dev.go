@@ -15,18 +15,18 @@ import (
 // startupTimeMax is the time within which a --dev node must become ready, even on a busy machine.
 const startupTimeMax = 2 * time.Second
 
-// devStory tests a --dev node with every installed client.
-func devStory(ctx context.Context, s *scene) {
+// runDevScenario tests a --dev node with every installed client.
+func runDevScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("One machine: granary server --dev")
 	var c *cluster.Cluster
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "single")}
-	began := s.step("a --dev store starts", func() error {
+	began := s.runStep("a --dev store starts", func() error {
 		store, took, err := cluster.StartDev(ctx, opts)
 		if err != nil {
 			return err
 		}
 		c = store
-		s.note("ready after %.0f ms", 1000*took.Seconds())
+		s.printNote("ready after %.0f ms", 1000*took.Seconds())
 		if took > startupTimeMax {
 			return fmt.Errorf("ready after %v, want less than %v", took, startupTimeMax)
 		}
@@ -36,17 +36,17 @@ func devStory(ctx context.Context, s *scene) {
 		return
 	}
 	defer c.Close()
-	s.step(`eval "$(granary env)" exports what clients need`, func() error { return checkEnvCommand(ctx, c) })
+	s.runStep(`eval "$(granary env)" exports what clients need`, func() error { return checkEnvCommand(ctx, c) })
 	runMinioSteps(ctx, s, c)
 	for _, tool := range tools {
 		tool.runSteps(ctx, s, c)
 	}
-	checkBadInput(ctx, s, c)
-	s.step("200 stalled clients that exceed the memory budget do not block other clients",
+	checkInvalidRequests(ctx, s, c)
+	s.runStep("200 stalled clients that exceed the memory budget do not block other clients",
 		func() error { return checkStalledClients(ctx, c) })
-	s.step("SIGTERM stops it cleanly, and objects and key survive the restart",
+	s.runStep("SIGTERM stops it cleanly, and objects and key survive the restart",
 		func() error { return checkRestart(ctx, c) })
-	s.step("granary env fails with a reason when no server answers",
+	s.runStep("granary env fails with a reason when no server answers",
 		func() error { return checkEnvWithoutServer(ctx, c) })
 }
 
@@ -76,7 +76,7 @@ func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''
 
 // checkRestart restarts the node and checks that its data is intact.
 func checkRestart(ctx context.Context, c *cluster.Cluster) error {
-	client, err := c.Client(0)
+	client, err := c.S3Client(0)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func checkRestart(ctx context.Context, c *cluster.Cluster) error {
 	if fmt.Sprint(before) != fmt.Sprint(after) {
 		return fmt.Errorf("buckets were %v, are %v", before, after)
 	}
-	return expectKeptObject(ctx, client)
+	return expectObjectAfterRestart(ctx, client)
 }
 
 // checkEnvWithoutServer stops the node and checks that granary env fails with an explanation.
@@ -105,7 +105,7 @@ func checkEnvWithoutServer(ctx context.Context, c *cluster.Cluster) error {
 	if err := c.Nodes[0].Stop(ctx); err != nil {
 		return err
 	}
-	out, err := c.Nodes[0].Run(ctx, "env")
+	out, err := c.Nodes[0].RunCommand(ctx, "env")
 	var exit *exec.ExitError
 	switch {
 	case !errors.As(err, &exit):

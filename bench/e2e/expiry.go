@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	// shortDay is the length of a day for lifecycle rules in this story.
-	shortDay = 2 * time.Second
-	// lateMax is the maximum delay between the due date and the end of a retention period or the deletion of
+	// lifecycleDay is the shortened length of a day for lifecycle rules in the expiry scenario.
+	lifecycleDay = 2 * time.Second
+	// maxExpiryDelay is the maximum delay between the due date and the end of a retention period or the deletion of
 	// an expired object.
-	lateMax = 30 * time.Second
+	maxExpiryDelay = 30 * time.Second
 )
 
-// expiryStory checks that a retention period ends and that an object expires on time. The node is new and is
+// runExpiryScenario checks that a retention period ends and that an object expires on time. The node is new and is
 // never restarted, like the node that receives a user's first locked backup.
-func expiryStory(ctx context.Context, s *scene) {
+func runExpiryScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Retention and lifecycle expiration")
 	var c *cluster.Cluster
 	var core *minio.Core
-	started := s.step("a --dev store starts with a short lifecycle day", func() (err error) {
+	started := s.runStep("a --dev store starts with a short lifecycle day", func() (err error) {
 		c, _, err = cluster.StartDev(ctx, cluster.Options{Binary: s.binary,
 			Folder: filepath.Join(s.folder, "expiry"),
-			Env:    []string{"GRANARY_DEV_LIFECYCLE_DAY=" + shortDay.String()}})
+			Env:    []string{"GRANARY_DEV_LIFECYCLE_DAY=" + lifecycleDay.String()}})
 		if err == nil {
-			core, err = c.Client(0)
+			core, err = c.S3Client(0)
 		}
 		return err
 	})
@@ -43,13 +43,13 @@ func expiryStory(ctx context.Context, s *scene) {
 	if !started {
 		return
 	}
-	s.step("a COMPLIANCE retention protects a version until its date, and then ends",
-		func() error { return watchRetention(ctx, core.Client) })
-	s.step("a lifecycle rule deletes an object at the announced time, and keeps others",
-		func() error { return watchExpiration(ctx, core.Client) })
+	s.runStep("a COMPLIANCE retention protects a version until its date, and then ends",
+		func() error { return checkRetentionEnds(ctx, core.Client) })
+	s.runStep("a lifecycle rule deletes an object at the announced time, and keeps others",
+		func() error { return checkObjectExpires(ctx, core.Client) })
 }
 
-func watchRetention(ctx context.Context, client *minio.Client) error {
+func checkRetentionEnds(ctx context.Context, client *minio.Client) error {
 	const bucket, key = "locked", "backup"
 	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{ObjectLocking: true}); err != nil {
 		return err
@@ -69,7 +69,7 @@ func watchRetention(ctx context.Context, client *minio.Client) error {
 	})
 }
 
-func watchExpiration(ctx context.Context, client *minio.Client) error {
+func checkObjectExpires(ctx context.Context, client *minio.Client) error {
 	const bucket, expiring, kept = "expiring", "log/today", "photo"
 	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
@@ -88,7 +88,7 @@ func watchExpiration(ctx context.Context, client *minio.Client) error {
 			return err
 		}
 	}
-	if at := put.Expiration; at.Before(began.Add(shortDay)) || time.Until(at) > 2*shortDay {
+	if at := put.Expiration; at.Before(began.Add(lifecycleDay)) || time.Until(at) > 2*lifecycleDay {
 		return fmt.Errorf("x-amz-expiration of an object written at %v is %v", began, at)
 	}
 	err = awaitDeletion(ctx, put.Expiration, func() (bool, error) {
@@ -104,7 +104,8 @@ func watchExpiration(ctx context.Context, client *minio.Client) error {
 	return err
 }
 
-// awaitDeletion polls until deleted reports true, which must happen between date and lateMax after it.
+// awaitDeletion polls until deleted reports true. It returns an error if that happens before date, or more
+// than maxExpiryDelay after it.
 func awaitDeletion(ctx context.Context, date time.Time, deleted func() (bool, error)) error {
 	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 		gone, err := deleted()
@@ -115,8 +116,8 @@ func awaitDeletion(ctx context.Context, date time.Time, deleted func() (bool, er
 			return fmt.Errorf("deleted %v before its date", -late)
 		case gone:
 			return nil
-		case late > lateMax:
-			return errors.New("not deleted " + lateMax.String() + " after its date")
+		case late > maxExpiryDelay:
+			return errors.New("not deleted " + maxExpiryDelay.String() + " after its date")
 		}
 	}
 	return ctx.Err()

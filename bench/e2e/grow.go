@@ -14,12 +14,12 @@ import (
 	"granary/bench/content"
 )
 
-// growStory expands a --dev node into a three-node cluster.
-func growStory(ctx context.Context, s *scene) {
+// runGrowthScenario expands a --dev node into a three-node cluster.
+func runGrowthScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("One machine becomes three: granary server --dev, granary init, granary join, granary join")
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "grow")}
 	var c populatedCluster
-	if !s.step("a --dev store starts", func() (err error) {
+	if !s.runStep("a --dev store starts", func() (err error) {
 		c.Cluster, _, err = cluster.StartDev(ctx, opts)
 		return err
 	}) {
@@ -27,19 +27,19 @@ func growStory(ctx context.Context, s *scene) {
 	}
 	defer c.Close()
 	first := c.Nodes[0]
-	_ = s.step("it stores objects", func() error { return c.writeAndVerify(ctx) }) &&
-		s.step("granary init makes it the first node, and status asks for two more", func() error {
+	_ = s.runStep("it stores objects", func() error { return c.writeAndVerify(ctx) }) &&
+		s.runStep("granary init makes it the first node, and status asks for two more", func() error {
 			first.Zone = "zone1"
 			return errors.Join(first.Stop(ctx), first.Init(ctx, 3), awaitStatusText(ctx, first, "two more nodes"))
 		}) &&
-		s.step("one joins, serves the objects, and status asks for one more", func() error {
+		s.runStep("one joins, serves the objects, and status asks for one more", func() error {
 			return errors.Join(c.AddNode(ctx, opts), c.WaitReady(ctx), awaitStatusText(ctx, first, "one more node"),
 				c.writeAndVerify(ctx))
 		}) &&
-		s.step("another joins, and the cluster survives the loss of any zone", func() error {
+		s.runStep("another joins, and the cluster survives the loss of any zone", func() error {
 			return errors.Join(c.AddNode(ctx, opts), awaitStatusText(ctx, c.Nodes[1], "loss of: any zone"))
 		}) &&
-		s.step("the first node is killed, and all objects remain readable", func() error {
+		s.runStep("the first node is killed, and all objects remain readable", func() error {
 			return errors.Join(c.WaitReady(ctx), first.Kill(ctx), c.writeAndVerify(ctx))
 		})
 }
@@ -54,7 +54,7 @@ func awaitOutput(ctx context.Context, n *cluster.Node, text string, args ...stri
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	return cluster.Poll(ctx, 250*time.Millisecond, func() error {
-		out, err := n.Run(ctx, args...)
+		out, err := n.RunCommand(ctx, args...)
 		if err == nil && !strings.Contains(out, text) {
 			err = fmt.Errorf("output of %s does not contain %q:\n%s", n.Name, text, out)
 		}
@@ -75,7 +75,7 @@ func (c *populatedCluster) writeAndVerify(ctx context.Context) error {
 	clients, err := allClients(c.Cluster)
 	var up []*minio.Core
 	for i, client := range clients {
-		if c.Nodes[i].Up() {
+		if c.Nodes[i].Running() {
 			up = append(up, client)
 		}
 	}

@@ -12,42 +12,42 @@ import (
 	"granary/bench/content"
 )
 
-// joinStory creates a three-zone cluster with three commands and checks the messages along the way.
-func joinStory(ctx context.Context, s *scene) {
+// runJoinScenario creates a three-zone cluster with three commands and checks the messages along the way.
+func runJoinScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Three machines: granary init, granary join, granary join")
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "join")}
 	var c *cluster.Cluster
-	if !s.step("granary init prints join tokens and waits", func() (err error) {
-		c, err = cluster.Init(ctx, opts, 3)
+	if !s.runStep("granary init prints join tokens and waits", func() (err error) {
+		c, err = cluster.StartFirstNode(ctx, opts, 3)
 		return err
 	}) {
 		return
 	}
 	defer c.Close()
-	ok := s.step("S3 answers 503 and says: 2 more nodes needed",
+	ok := s.runStep("S3 answers 503 and says: 2 more nodes needed",
 		func() error { return expectWaitingForNodes(ctx, c, "2 more nodes needed") }) &&
-		s.step("one machine joins, and 1 more node is needed", func() error {
+		s.runStep("one machine joins, and 1 more node is needed", func() error {
 			if err := c.AddNode(ctx, opts); err != nil {
 				return err
 			}
 			return expectWaitingForNodes(ctx, c, "1 more node needed")
 		}) &&
-		s.step("another joins, and all three become ready automatically", func() error {
+		s.runStep("another joins, and all three become ready automatically", func() error {
 			if err := c.AddNode(ctx, opts); err != nil {
 				return err
 			}
-			return c.MakeKey(ctx)
+			return c.CreateDefaultKey(ctx)
 		}) &&
-		s.step("a token cannot be used twice", func() error { return checkTokenReuse(ctx, c, opts) })
+		s.runStep("a token cannot be used twice", func() error { return checkTokenReuse(ctx, c, opts) })
 	if ok {
-		s.step("objects written through one node can be read through the others",
+		s.runStep("objects written through one node can be read through the others",
 			func() error { return checkCrossNodeReads(ctx, c) })
 	}
-	s.step("SIGTERM ends all three cleanly", func() error { return c.Stop(ctx) })
+	s.runStep("SIGTERM ends all three cleanly", func() error { return c.Stop(ctx) })
 	if ok {
-		s.step("granary server starts them again, with their data",
+		s.runStep("granary server starts them again, with their data",
 			func() error { return checkFullRestart(ctx, c) })
-		s.step("a node that lost everything but its key joins again by one command",
+		s.runStep("a node that lost everything but its key joins again by one command",
 			func() error { return checkRejoin(ctx, c) })
 	}
 }
@@ -56,7 +56,7 @@ func joinStory(ctx context.Context, s *scene) {
 // what.
 func expectWaitingForNodes(ctx context.Context, c *cluster.Cluster, what string) error {
 	for i, n := range c.Nodes {
-		client, err := c.Client(i)
+		client, err := c.S3Client(i)
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func checkTokenReuse(ctx context.Context, c *cluster.Cluster, o cluster.Options)
 	return nil
 }
 
-const acrossBucket = "across"
+const crossNodeBucket = "across"
 
 // checkCrossNodeReads writes objects through each node and reads them through all nodes.
 func checkCrossNodeReads(ctx context.Context, c *cluster.Cluster) error {
@@ -92,19 +92,19 @@ func checkCrossNodeReads(ctx context.Context, c *cluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := clients[0].MakeBucket(ctx, acrossBucket, minio.MakeBucketOptions{}); err != nil {
+	if err := clients[0].MakeBucket(ctx, crossNodeBucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
 	for i, client := range clients {
 		for j, size := range []int64{100, 5000, 3 << 20} {
 			v := content.Content{ID: uint64(10*i + j), Size: size}
 			key := fmt.Sprint(v.ID)
-			if _, err := client.PutObject(ctx, acrossBucket, key, v.Reader(), size, "", "",
+			if _, err := client.PutObject(ctx, crossNodeBucket, key, v.Reader(), size, "", "",
 				minio.PutObjectOptions{}); err != nil {
 				return fmt.Errorf("PUT through %s: %w", c.Nodes[i].Name, err)
 			}
 			for k, reader := range clients {
-				if err := expectObject(ctx, reader, acrossBucket, key, v); err != nil {
+				if err := expectObject(ctx, reader, crossNodeBucket, key, v); err != nil {
 					return fmt.Errorf("through %s, after a PUT through %s: %w", c.Nodes[k].Name,
 						c.Nodes[i].Name, err)
 				}
@@ -117,7 +117,7 @@ func checkCrossNodeReads(ctx context.Context, c *cluster.Cluster) error {
 func allClients(c *cluster.Cluster) ([]*minio.Core, error) {
 	var clients []*minio.Core
 	for i := range c.Nodes {
-		client, err := c.Client(i)
+		client, err := c.S3Client(i)
 		if err != nil {
 			return nil, err
 		}
@@ -140,18 +140,18 @@ func checkFullRestart(ctx context.Context, c *cluster.Cluster) error {
 	if err != nil {
 		return err
 	}
-	return expectObject(ctx, clients[1], acrossBucket, "2", content.Content{ID: 2, Size: 3 << 20})
+	return expectObject(ctx, clients[1], crossNodeBucket, "2", content.Content{ID: 2, Size: 3 << 20})
 }
 
 // checkRejoin wipes the last node except for its key, joins it again, and reads an object through it.
 func checkRejoin(ctx context.Context, c *cluster.Cluster) error {
 	last := len(c.Nodes) - 1
-	if err := c.Rejoin(ctx, c.Nodes[last]); err != nil {
+	if err := c.WipeAndRejoin(ctx, c.Nodes[last]); err != nil {
 		return err
 	}
-	client, err := c.Client(last)
+	client, err := c.S3Client(last)
 	if err != nil {
 		return err
 	}
-	return expectObject(ctx, client, acrossBucket, "2", content.Content{ID: 2, Size: 3 << 20})
+	return expectObject(ctx, client, crossNodeBucket, "2", content.Content{ID: 2, Size: 3 << 20})
 }

@@ -10,25 +10,25 @@ import (
 	"granary/bench/crash"
 )
 
-// The timing of the kill story.
+// The timing of the kill scenario.
 const (
-	deadFor  = time.Second
-	aliveFor = 2 * time.Second
+	nodeDowntime = time.Second
+	killPause    = 2 * time.Second
 	// stallMax bounds the time without a successful read or write while one of three nodes is down or starts.
 	stallMax       = 5 * time.Second
 	freezeDuration = 5 * time.Second
-	pace           = 5 * time.Millisecond
+	operationPause = 5 * time.Millisecond
 )
 
-// killStory kills the nodes of a cluster one after the other under load, and then freezes one.
-func killStory(ctx context.Context, s *scene) {
+// runKillScenario kills the nodes of a cluster one after the other under load, and then freezes one.
+func runKillScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Three nodes in three zones, of which one is killed, %d times", s.kills)
 	opts := cluster.Options{Binary: s.binary, Folder: filepath.Join(s.folder, "kill")}
 	var c *cluster.Cluster
 	var l *crash.Load
-	if !s.step("three nodes serve", func() (err error) {
-		if c, err = cluster.StartThree(ctx, opts); err == nil {
-			l, err = crash.NewLoad(ctx, c, s.seed, pace)
+	if !s.runStep("three nodes serve", func() (err error) {
+		if c, err = cluster.StartThreeNodes(ctx, opts); err == nil {
+			l, err = crash.NewLoad(ctx, c, s.seed, operationPause)
 		}
 		return err
 	}) {
@@ -37,37 +37,38 @@ func killStory(ctx context.Context, s *scene) {
 	defer c.Close()
 	stop := l.Start(ctx)
 	defer stop()
-	s.step(fmt.Sprintf("%d kills under load: the other nodes keep serving, and granary check finds no errors", s.kills),
+	s.runStep(fmt.Sprintf("%d kills under load: the other nodes keep serving, and granary check finds no errors",
+		s.kills),
 		func() error {
 			for i := range s.kills {
-				if err := killOne(ctx, s, l, i%len(c.Nodes)); err != nil {
+				if err := killAndCheckStall(ctx, s, l, i%len(c.Nodes)); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
-	s.step(fmt.Sprintf("a node is frozen for %v: the others keep serving", freezeDuration), func() error {
-		return freezeOne(ctx, s, l)
+	s.runStep(fmt.Sprintf("a node is frozen for %v: the others keep serving", freezeDuration), func() error {
+		return freezeAndCheckLatency(ctx, s, l)
 	})
 	stop()
-	s.note("%s", l.Summary())
-	s.step("no operation through a live node failed", func() error {
+	s.printNote("%s", l.Summary())
+	s.runStep("no operation through a live node failed", func() error {
 		if n, first := l.Failures(); n > 0 {
 			return fmt.Errorf("%d failed, the first: %w", n, first)
 		}
 		return nil
 	})
-	s.step("every object can be read through every node: nothing is lost, changed or stale",
+	s.runStep("every object can be read through every node: nothing is lost, changed or stale",
 		func() error { return l.Verify(ctx) })
-	s.step("SIGTERM ends all three cleanly", func() error { return c.Stop(ctx) })
+	s.runStep("SIGTERM ends all three cleanly", func() error { return c.Stop(ctx) })
 }
 
-func killOne(ctx context.Context, s *scene, l *crash.Load, node int) error {
-	d, err := l.Kill(ctx, crash.Kill{Node: node, DownFor: deadFor, UpFor: aliveFor})
+func killAndCheckStall(ctx context.Context, s *testEnv, l *crash.Load, node int) error {
+	d, err := l.KillAndRestart(ctx, crash.KillPlan{Node: node, DownFor: nodeDowntime, UpFor: killPause})
 	if err != nil {
 		return err
 	}
-	s.note("%s killed: checked in %.2f s, ready again %.2f s after its start; longest time without a read"+
+	s.printNote("%s killed: checked in %.2f s, ready again %.2f s after its start; longest time without a read"+
 		" %.2f s, without a write %.2f s", d.Node, d.Check.Seconds(), d.Ready.Seconds(), d.ReadStall.Seconds(),
 		d.WriteStall.Seconds())
 	if max(d.ReadStall, d.WriteStall) > stallMax {
@@ -76,14 +77,15 @@ func killOne(ctx context.Context, s *scene, l *crash.Load, node int) error {
 	return nil
 }
 
-// freezeOne checks that no operation through another node takes as long as a timeout.
-func freezeOne(ctx context.Context, s *scene, l *crash.Load) error {
-	before, meanwhile, err := l.Freeze(ctx, 1, freezeDuration)
+// freezeAndCheckLatency suspends one node with SIGSTOP and checks that no operation through another node
+// takes longer than stallMax.
+func freezeAndCheckLatency(ctx context.Context, s *testEnv, l *crash.Load) error {
+	before, meanwhile, err := l.FreezeNode(ctx, 1, freezeDuration)
 	if err != nil {
 		return err
 	}
-	s.note("before: %v", before)
-	s.note("meanwhile: %v", meanwhile)
+	s.printNote("before: %v", before)
+	s.printNote("meanwhile: %v", meanwhile)
 	if meanwhile.Max > stallMax {
 		return fmt.Errorf("an operation through another node took %v, want less than %v", meanwhile.Max,
 			stallMax)

@@ -48,8 +48,8 @@ type mailCluster struct {
 	imap, lmtp []string // host:port of each node
 }
 
-// mailStory syncs one mailbox through changing nodes, of which one is killed.
-func mailStory(ctx context.Context, s *scene) {
+// runMailScenario syncs one mailbox through changing nodes, of which one is killed.
+func runMailScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Mail on three nodes, of which one is killed")
 	absent := false
 	for _, program := range []string{"mbsync", "swaks"} {
@@ -62,28 +62,28 @@ func mailStory(ctx context.Context, s *scene) {
 		return
 	}
 	p := &mailCluster{folder: filepath.Join(s.folder, "mail")}
-	s.runClient("mbsync with swaks", func() {
-		_ = s.step("three nodes serve mail for a user", func() error { return p.start(ctx, s.binary) }) &&
-			s.step("each node accepts a message by LMTP, and mbsync fetches all from the first", func() error {
+	s.runClientSteps("mbsync with swaks", func() {
+		_ = s.runStep("three nodes serve mail for a user", func() error { return p.start(ctx, s.binary) }) &&
+			s.runStep("each node accepts a message by LMTP, and mbsync fetches all from the first", func() error {
 				return errors.Join(p.deliverMessage(ctx, 0, "one"), p.deliverMessage(ctx, 1, "two"),
 					p.deliverMessage(ctx, 2, "three"), p.syncMaildir(ctx, 0, "laptop", "one:", "three:", "two:"))
 			}) &&
-			s.step("that node is killed: mbsync continues on another, in both directions", func() error {
+			s.runStep("that node is killed: mbsync continues on another, in both directions", func() error {
 				return errors.Join(p.Nodes[0].Kill(ctx), p.deliverMessage(ctx, 1, "four"), p.editMaildir("laptop"),
-					p.syncMaildir(ctx, 2, "laptop", afterEdits...))
+					p.syncMaildir(ctx, 2, "laptop", messagesAfterEdits...))
 			}) &&
-			s.step("the node restarts and has all changes", func() error {
+			s.runStep("the node restarts and has all changes", func() error {
 				_, err := p.Nodes[0].Restart(ctx)
-				return errors.Join(err, p.syncMaildir(ctx, 0, "desktop", afterEdits...))
+				return errors.Join(err, p.syncMaildir(ctx, 0, "desktop", messagesAfterEdits...))
 			})
 	})
 	if p.Cluster != nil {
-		s.step("SIGTERM ends all three cleanly", func() error { return errors.Join(p.Stop(ctx), p.Close()) })
+		s.runStep("SIGTERM ends all three cleanly", func() error { return errors.Join(p.Stop(ctx), p.Close()) })
 	}
 }
 
 func (p *mailCluster) start(ctx context.Context, binary string) error {
-	ports, err := cluster.FreePorts(6)
+	ports, err := cluster.FreeLoopbackAddrs(6)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (p *mailCluster) start(ctx context.Context, binary string) error {
 		return cluster.Options{Binary: binary, Folder: p.folder,
 			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + p.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + p.lmtp[i]}}
 	}
-	if p.Cluster, err = cluster.Init(ctx, node(0), 3); err != nil {
+	if p.Cluster, err = cluster.StartFirstNode(ctx, node(0), 3); err != nil {
 		return err
 	}
 	if err := errors.Join(p.AddNode(ctx, node(1)), p.AddNode(ctx, node(2)), p.WaitReady(ctx)); err != nil {
@@ -153,7 +153,7 @@ func (p *mailCluster) readSubjects(maildir string) (map[string]string, error) {
 	return subjects, err
 }
 
-var afterEdits = []string{"draft:D", "four:", "one:FS", "three:"}
+var messagesAfterEdits = []string{"draft:D", "four:", "one:FS", "three:"}
 
 // editMaildir changes a maildir as a mail reader would: it flags one message, deletes one, and adds one.
 func (p *mailCluster) editMaildir(maildir string) error {

@@ -27,51 +27,52 @@ const (
 )
 
 const (
-	minioBucket = "minio-go"
-	keptKey     = "kept until the next start"
+	minioBucket    = "minio-go"
+	restartTestKey = "kept until the next start"
 )
 
-var keptContent = content.Content{ID: 1, Size: 3<<20 + 17}
+var restartTestContent = content.Content{ID: 1, Size: 3<<20 + 17}
 
 // runMinioSteps runs the steps of minio-go on one node.
-func runMinioSteps(ctx context.Context, s *scene, c *cluster.Cluster) {
-	s.runClient("minio-go", func() {
-		client, err := c.Client(0)
+func runMinioSteps(ctx context.Context, s *testEnv, c *cluster.Cluster) {
+	s.runClientSteps("minio-go", func() {
+		client, err := c.S3Client(0)
 		if err != nil {
-			s.step("minio-go: client", func() error { return err })
+			s.runStep("minio-go: client", func() error { return err })
 			return
 		}
-		s.step("minio-go: make a bucket", func() error {
+		s.runStep("minio-go: make a bucket", func() error {
 			return client.MakeBucket(ctx, minioBucket, minio.MakeBucketOptions{Region: cluster.Region})
 		})
-		s.step("minio-go: 64 MiB both ways, in one request", func() error {
-			return roundTrip(ctx, client, "big", content.Content{ID: 2, Size: bigSize}, true)
+		s.runStep("minio-go: 64 MiB both ways, in one request", func() error {
+			return putAndVerify(ctx, client, "big", content.Content{ID: 2, Size: bigSize}, true)
 		})
-		s.step("minio-go: 64 MiB both ways, in parts", func() error {
-			return roundTrip(ctx, client, "parts", content.Content{ID: 3, Size: bigSize + 1}, false)
+		s.runStep("minio-go: 64 MiB both ways, in parts", func() error {
+			return putAndVerify(ctx, client, "parts", content.Content{ID: 3, Size: bigSize + 1}, false)
 		})
-		s.step("minio-go: ranges, conditions, metadata, copy, and checksums in trailers", func() error {
+		s.runStep("minio-go: ranges, conditions, metadata, copy, and checksums in trailers", func() error {
 			return checkObjectFeatures(ctx, client)
 		})
-		s.step("minio-go: list 1,500 keys by pages, delimiters and both versions", func() error {
+		s.runStep("minio-go: list 1,500 keys by pages, delimiters and both versions", func() error {
 			if err := putKeys(ctx, client, minioBucket, "list/", listedKeys); err != nil {
 				return err
 			}
 			return checkListings(client)
 		})
-		s.step("minio-go: presigned PUT and GET", func() error { return checkPresignedURLs(ctx, client) })
-		s.step("minio-go: CORS rules, a preflight, and an answer that a page may read",
+		s.runStep("minio-go: presigned PUT and GET", func() error { return checkPresignedURLs(ctx, client) })
+		s.runStep("minio-go: CORS rules, a preflight, and an answer that a page may read",
 			func() error { return checkCORS(ctx, client) })
-		s.step("minio-go: delete 1,500 keys in batches",
+		s.runStep("minio-go: delete 1,500 keys in batches",
 			func() error { return deleteAll(ctx, client, minioBucket, "list/") })
-		s.step("minio-go: put an object for the next start", func() error {
-			return roundTrip(ctx, client, keptKey, keptContent, true)
+		s.runStep("minio-go: put an object for the next start", func() error {
+			return putAndVerify(ctx, client, restartTestKey, restartTestContent, true)
 		})
 	})
 }
 
-// roundTrip stores a content and reads it back, byte for byte.
-func roundTrip(ctx context.Context, client *minio.Core, key string, c content.Content, single bool) error {
+// putAndVerify uploads a generated object, in one request if single is set, and checks that it reads back
+// byte for byte.
+func putAndVerify(ctx context.Context, client *minio.Core, key string, c content.Content, single bool) error {
 	opts := minio.PutObjectOptions{DisableMultipart: single, PartSize: 16 << 20, NumThreads: 4}
 	info, err := client.Client.PutObject(ctx, minioBucket, key, c.Reader(), c.Size, opts)
 	if err != nil {
@@ -96,7 +97,7 @@ func expectObject(ctx context.Context, client *minio.Core, bucket, key string, w
 		return fmt.Errorf("GET %s: %w", key, err)
 	}
 	defer body.Close()
-	got, err := content.Read(body)
+	got, err := content.ReadAndVerify(body)
 	if err != nil {
 		return fmt.Errorf("GET %s: %w", key, err)
 	}
@@ -106,8 +107,8 @@ func expectObject(ctx context.Context, client *minio.Core, bucket, key string, w
 	return nil
 }
 
-func expectKeptObject(ctx context.Context, client *minio.Core) error {
-	return expectObject(ctx, client, minioBucket, keptKey, keptContent)
+func expectObjectAfterRestart(ctx context.Context, client *minio.Core) error {
+	return expectObject(ctx, client, minioBucket, restartTestKey, restartTestContent)
 }
 
 // checkObjectFeatures checks range reads, metadata, conditional GET, copy, deletion and checksums.
@@ -209,7 +210,7 @@ func corruptChecksum(sum string) string {
 // httpStatus returns the HTTP status of an error of minio-go, 0 if it has none.
 func httpStatus(err error) int { return minio.ToErrorResponse(err).StatusCode }
 
-// keyName returns the name of key i under a prefix, in one of 30 folders of different sizes.
+// keyName returns the name of key i under a prefix. The keys are spread over 30 folders.
 func keyName(prefix string, i int) string { return fmt.Sprintf("%sf%02d/key %04d", prefix, i%30, i) }
 
 // putKeys stores count small objects.
@@ -232,7 +233,7 @@ func checkListings(client *minio.Core) error {
 		keys, prefixes int
 		pages          int
 	}{{"", listPage, listedKeys, 0, 2}, {"", 77, listedKeys, 0, 20}, {"/", 7, 0, 30, 5}, {"/", 0, 0, 30, 1}} {
-		for _, list := range []func(*minio.Core, string, int) (listing, error){listV2, listV1} {
+		for _, list := range []func(*minio.Core, string, int) (listResult, error){listV2, listV1} {
 			got, err := list(client, c.delimiter, c.page)
 			if err != nil {
 				return err
@@ -252,18 +253,18 @@ func checkListings(client *minio.Core) error {
 	return nil
 }
 
-type listing struct {
+type listResult struct {
 	keys, prefixes []string
 	pages          int
 }
 
-func listV2(client *minio.Core, delimiter string, page int) (l listing, err error) {
+func listV2(client *minio.Core, delimiter string, page int) (l listResult, err error) {
 	for token := ""; ; {
 		r, err := client.ListObjectsV2(minioBucket, "list/", "", token, delimiter, page)
 		if err != nil {
 			return l, err
 		}
-		l.add(r.Contents, r.CommonPrefixes)
+		l.addPage(r.Contents, r.CommonPrefixes)
 		if !r.IsTruncated {
 			return l, nil
 		}
@@ -271,13 +272,13 @@ func listV2(client *minio.Core, delimiter string, page int) (l listing, err erro
 	}
 }
 
-func listV1(client *minio.Core, delimiter string, page int) (l listing, err error) {
+func listV1(client *minio.Core, delimiter string, page int) (l listResult, err error) {
 	for marker := ""; ; {
 		r, err := client.ListObjects(minioBucket, "list/", marker, delimiter, page)
 		if err != nil {
 			return l, err
 		}
-		l.add(r.Contents, r.CommonPrefixes)
+		l.addPage(r.Contents, r.CommonPrefixes)
 		if !r.IsTruncated {
 			return l, nil
 		}
@@ -287,7 +288,7 @@ func listV1(client *minio.Core, delimiter string, page int) (l listing, err erro
 	}
 }
 
-func (l *listing) add(contents []minio.ObjectInfo, prefixes []minio.CommonPrefix) {
+func (l *listResult) addPage(contents []minio.ObjectInfo, prefixes []minio.CommonPrefix) {
 	l.pages++
 	for _, o := range contents {
 		l.keys = append(l.keys, o.Key)
@@ -309,7 +310,7 @@ func checkPresignedURLs(ctx context.Context, client *minio.Core) error {
 		return err
 	}
 	req.ContentLength = c.Size
-	if err := fetchOK(req, func(io.Reader) error { return nil }); err != nil {
+	if err := doExpectingOK(req, func(io.Reader) error { return nil }); err != nil {
 		return err
 	}
 	get, err := client.PresignedGetObject(ctx, minioBucket, "presigned", time.Minute, nil)
@@ -319,8 +320,8 @@ func checkPresignedURLs(ctx context.Context, client *minio.Core) error {
 	if req, err = http.NewRequestWithContext(ctx, http.MethodGet, get.String(), nil); err != nil {
 		return err
 	}
-	return fetchOK(req, func(r io.Reader) error {
-		got, err := content.Read(r)
+	return doExpectingOK(req, func(r io.Reader) error {
+		got, err := content.ReadAndVerify(r)
 		if err == nil && got != c {
 			err = fmt.Errorf("got %+v, want %+v", got, c)
 		}
@@ -328,8 +329,8 @@ func checkPresignedURLs(ctx context.Context, client *minio.Core) error {
 	})
 }
 
-// fetchOK sends a request, requires status 200, and passes the response body to read.
-func fetchOK(req *http.Request, read func(io.Reader) error) error {
+// doExpectingOK sends a request, requires status 200, and passes the response body to read.
+func doExpectingOK(req *http.Request, read func(io.Reader) error) error {
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ func runGit(ctx context.Context, args ...string) (string, error) {
 	return string(out), err
 }
 
-// sourcePaths are the paths that the program is built from.
+// sourcePaths lists the files and directories from which the granary binary is built.
 var sourcePaths = []string{"core", "prod", "go.mod", "go.sum"}
 
 // previousCommit returns the commit that precedes the working tree: HEAD if the program's sources have

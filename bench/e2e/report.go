@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// report prints the result of each step and keeps the totals. It is not safe for concurrent use.
-type report struct {
+// stepReport prints the result of each step and keeps the totals. It is not safe for concurrent use.
+type stepReport struct {
 	out                     io.Writer
 	began                   time.Time
 	passed, failed, skipped int
@@ -17,15 +17,15 @@ type report struct {
 	clients                 []string // one entry per client: its name and result
 }
 
-func newReport(out io.Writer) *report { return &report{out: out, began: time.Now()} }
+func newStepReport(out io.Writer) *stepReport { return &stepReport{out: out, began: time.Now()} }
 
 // printHeading prints a heading.
-func (r *report) printHeading(format string, args ...any) {
+func (r *stepReport) printHeading(format string, args ...any) {
 	fmt.Fprintf(r.out, "\n"+format+"\n", args...)
 }
 
-// step runs one step and reports whether it passed.
-func (r *report) step(name string, f func() error) bool {
+// runStep calls f, prints PASS or FAIL with the step's name and duration, and reports whether it passed.
+func (r *stepReport) runStep(name string, f func() error) bool {
 	began := time.Now()
 	err := f()
 	took := time.Since(began).Seconds()
@@ -42,19 +42,20 @@ func (r *report) step(name string, f func() error) bool {
 	return true
 }
 
-// skip records a step that cannot run here.
-func (r *report) skip(name, why string) {
+// skipStep prints and counts a step that cannot run on this machine.
+func (r *stepReport) skipStep(name, why string) {
 	r.skipped++
 	fmt.Fprintf(r.out, "SKIP              %s: %s\n", name, why)
 }
 
-// note prints an informational line.
-func (r *report) note(format string, args ...any) {
+// printNote prints an informational line.
+func (r *stepReport) printNote(format string, args ...any) {
 	fmt.Fprintf(r.out, "                  "+format+"\n", args...)
 }
 
-// runClient runs the steps of one client, and records its verdict.
-func (r *report) runClient(name string, f func()) {
+// runClientSteps calls f, which runs the steps of one client, and records for the summary whether all of them
+// passed.
+func (r *stepReport) runClientSteps(name string, f func()) {
 	before := r.failed
 	f()
 	verdict := "passed"
@@ -65,14 +66,14 @@ func (r *report) runClient(name string, f func()) {
 }
 
 // skipClient records a client that is not installed.
-func (r *report) skipClient(name string) {
-	r.skip(name, "absent, not on the PATH")
+func (r *stepReport) skipClient(name string) {
+	r.skipStep(name, "absent, not on the PATH")
 	r.clients = append(r.clients, name+" absent")
 }
 
-// close prints the summary, with the totals alone on its last line. It returns an error if a step failed or
+// printSummary prints the summary, with the totals alone on its last line. It returns an error if a step failed or
 // none ran.
-func (r *report) close() error {
+func (r *stepReport) printSummary() error {
 	fmt.Fprintf(r.out, "\nclients: %s\ntook %.0f s\n", strings.Join(r.clients, ", "),
 		time.Since(r.began).Seconds())
 	for _, name := range r.failedSteps {

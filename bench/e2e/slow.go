@@ -13,8 +13,8 @@ import (
 // checkStalledClients checks that fast clients make progress while others are stalled in the middle of
 // uploads and downloads.
 func checkStalledClients(ctx context.Context, c *cluster.Cluster) error {
-	for _, kind := range []slow.Kind{slow.Uploads, slow.Downloads} {
-		crowd, err := slow.StartCrowd(ctx, c, kind, 100, 0)
+	for _, kind := range []slow.TrafficPattern{slow.Uploads, slow.Downloads} {
+		crowd, err := slow.StartClients(ctx, c, kind, 100, 0)
 		if err != nil {
 			return err
 		}

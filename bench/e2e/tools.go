@@ -19,8 +19,8 @@ import (
 	"granary/bench/content"
 )
 
-// tool is an external S3 client, which is tested if it is installed.
-type tool struct {
+// externalTool is an external S3 client, which is tested if it is installed.
+type externalTool struct {
 	name    string
 	program string
 	steps   []toolStep
@@ -28,11 +28,11 @@ type tool struct {
 
 type toolStep struct {
 	name string
-	run  func(ctx context.Context, t *session) error
+	run  func(ctx context.Context, t *toolSession) error
 }
 
 // tools lists the external clients in the order in which they are tested.
-var tools = []tool{
+var tools = []externalTool{
 	{"aws CLI", "aws", awsSteps},
 	{"boto3", "python3", boto3Steps},
 	{"rclone", "rclone", rcloneSteps},
@@ -40,10 +40,10 @@ var tools = []tool{
 	{"restic", "restic", resticSteps},
 }
 
-// session holds the configuration for running one external client against one node.
-type session struct {
+// toolSession holds the configuration for running one external client against one node.
+type toolSession struct {
 	endpoint   string // host:port
-	key        cluster.Key
+	key        cluster.AccessKey
 	store      *cluster.Cluster
 	bucket     string
 	folder     string // directory for the session's files
@@ -53,7 +53,7 @@ type session struct {
 }
 
 // runSteps runs all steps of a tool, if it is installed and works. It stops at the first failed step.
-func (t *tool) runSteps(ctx context.Context, s *scene, c *cluster.Cluster) {
+func (t *externalTool) runSteps(ctx context.Context, s *testEnv, c *cluster.Cluster) {
 	path, err := exec.LookPath(t.program)
 	if err == nil {
 		err = exec.CommandContext(ctx, path, versionArgs(t.program)...).Run()
@@ -62,14 +62,14 @@ func (t *tool) runSteps(ctx context.Context, s *scene, c *cluster.Cluster) {
 		s.skipClient(t.name)
 		return
 	}
-	s.runClient(t.name, func() {
-		var w *session
-		ok := s.step(t.name+": prepare files", func() (err error) {
-			w, err = newSession(s, c, t.program, path)
+	s.runClientSteps(t.name, func() {
+		var w *toolSession
+		ok := s.runStep(t.name+": prepare files", func() (err error) {
+			w, err = newToolSession(s, c, t.program, path)
 			return err
 		})
 		for _, step := range t.steps {
-			ok = ok && s.step(t.name+": "+step.name, func() error { return step.run(ctx, w) })
+			ok = ok && s.runStep(t.name+": "+step.name, func() error { return step.run(ctx, w) })
 		}
 	})
 }
@@ -85,8 +85,8 @@ func versionArgs(program string) []string {
 	return []string{"--version"}
 }
 
-func newSession(s *scene, c *cluster.Cluster, program, path string) (*session, error) {
-	w := &session{endpoint: c.Nodes[0].S3, key: c.Key, store: c, bucket: program + "-bucket", program: path,
+func newToolSession(s *testEnv, c *cluster.Cluster, program, path string) (*toolSession, error) {
+	w := &toolSession{endpoint: c.Nodes[0].S3, key: c.Key, store: c, bucket: program + "-bucket", program: path,
 		folder: filepath.Join(s.folder, program)}
 	w.env = append(c.Nodes[0].Env(), "HOME="+w.folder, "LC_ALL=C.UTF-8",
 		"AWS_ENDPOINT_URL=http://"+w.endpoint, "AWS_EC2_METADATA_DISABLED=true",
@@ -96,7 +96,7 @@ func newSession(s *scene, c *cluster.Cluster, program, path string) (*session, e
 }
 
 // createFiles creates the test data: a 64 MiB file and a directory tree to synchronize.
-func (w *session) createFiles() error {
+func (w *toolSession) createFiles() error {
 	if err := os.MkdirAll(w.folder, 0o700); err != nil {
 		return err
 	}
@@ -121,28 +121,28 @@ func (w *session) createFiles() error {
 	return nil
 }
 
-func (w *session) path(name string) string { return filepath.Join(w.folder, name) }
+func (w *toolSession) path(name string) string { return filepath.Join(w.folder, name) }
 
 // runTool runs the tool and returns its standard output.
-func (w *session) runTool(ctx context.Context, args ...string) (string, error) {
-	return w.run(ctx, w.program, append(slices.Clone(w.commonArgs), args...)...)
+func (w *toolSession) runTool(ctx context.Context, args ...string) (string, error) {
+	return w.runProgram(ctx, w.program, append(slices.Clone(w.commonArgs), args...)...)
 }
 
-func (w *session) run(ctx context.Context, program string, args ...string) (string, error) {
+func (w *toolSession) runProgram(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	var out, stderr bytes.Buffer
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.folder, &out, &stderr
 	if err := cmd.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err,
-			tail(stderr.String()+out.String(), 2000))
+			lastBytes(stderr.String()+out.String(), 2000))
 	}
 	return out.String(), nil
 }
 
-func tail(s string, most int) string { return s[max(0, len(s)-most):] }
+func lastBytes(s string, most int) string { return s[max(0, len(s)-most):] }
 
 // runToolEach runs the tool once per argument list, stopping at the first failure.
-func (w *session) runToolEach(ctx context.Context, list ...[]string) error {
+func (w *toolSession) runToolEach(ctx context.Context, list ...[]string) error {
 	for _, args := range list {
 		if _, err := w.runTool(ctx, args...); err != nil {
 			return err
@@ -152,7 +152,7 @@ func (w *session) runToolEach(ctx context.Context, list ...[]string) error {
 }
 
 // compareFiles compares two files by their SHA-256.
-func (w *session) compareFiles(a, b string) error {
+func (w *toolSession) compareFiles(a, b string) error {
 	x, err := hashFile(w.path(a))
 	if err != nil {
 		return err
@@ -178,7 +178,7 @@ func hashFile(path string) (out [32]byte, err error) {
 }
 
 // compareTrees compares two folders: names and contents of all files.
-func (w *session) compareTrees(a, b string) error {
+func (w *toolSession) compareTrees(a, b string) error {
 	x, err := hashTree(w.path(a))
 	if err != nil {
 		return err
@@ -207,8 +207,8 @@ func hashTree(root string) (lines []string, err error) {
 }
 
 // putManyKeys stores 1,500 keys with minio-go, for the tool to list.
-func (w *session) putManyKeys(ctx context.Context) error {
-	client, err := w.store.Client(0)
+func (w *toolSession) putManyKeys(ctx context.Context) error {
+	client, err := w.store.S3Client(0)
 	if err != nil {
 		return err
 	}
@@ -230,9 +230,9 @@ func expectLineCount(out, containing string, want int) error {
 	return nil
 }
 
-// presignedGet fetches a presigned URL with net/http, and compares the answer with a file.
-func (w *session) presignedGet(ctx context.Context, url, want string) error {
-	req, err := newGet(ctx, strings.TrimSpace(url))
+// checkPresignedGet fetches a presigned URL with net/http, and compares the answer with a file.
+func (w *toolSession) checkPresignedGet(ctx context.Context, url, want string) error {
+	req, err := newGetRequest(ctx, strings.TrimSpace(url))
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (w *session) presignedGet(ctx context.Context, url, want string) error {
 	if err != nil {
 		return err
 	}
-	return fetchOK(req, func(r io.Reader) error {
+	return doExpectingOK(req, func(r io.Reader) error {
 		got, err := io.ReadAll(r)
 		if err == nil && !bytes.Equal(got, expected) {
 			err = errors.New("the presigned URL gave " + strconv.Itoa(len(got)) + " other bytes")

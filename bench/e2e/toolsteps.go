@@ -9,30 +9,30 @@ import (
 	"strings"
 )
 
-func newGet(ctx context.Context, url string) (*http.Request, error) {
+func newGetRequest(ctx context.Context, url string) (*http.Request, error) {
 	return http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 }
 
 var awsSteps = []toolStep{
-	{"make a bucket", func(ctx context.Context, w *session) error {
+	{"make a bucket", func(ctx context.Context, w *toolSession) error {
 		_, err := w.runTool(ctx, "s3", "mb", "s3://"+w.bucket)
 		return err
 	}},
-	{"64 MiB both ways", func(ctx context.Context, w *session) error {
+	{"64 MiB both ways", func(ctx context.Context, w *toolSession) error {
 		return w.checkRoundTrip(ctx, "big.back",
 			[]string{"s3", "cp", "--no-progress", "big", "s3://" + w.bucket + "/big"},
 			[]string{"s3", "cp", "--no-progress", "s3://" + w.bucket + "/big", "big.back"})
 	}},
-	{"64 MiB both ways, in one request", func(ctx context.Context, w *session) error {
+	{"64 MiB both ways, in one request", func(ctx context.Context, w *toolSession) error {
 		return w.checkRoundTrip(ctx, "one.back",
 			[]string{"s3api", "put-object", "--bucket", w.bucket, "--key", "one", "--body", "big"},
 			[]string{"s3api", "get-object", "--bucket", w.bucket, "--key", "one", "one.back"})
 	}},
-	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
+	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *toolSession) error {
 		return w.checkListings(ctx, []string{"s3", "ls", "--recursive", "s3://" + w.bucket + "/list/"},
 			[]string{"s3", "ls", "s3://" + w.bucket + "/list/"}, "PRE f")
 	}},
-	{"CORS rules", func(ctx context.Context, w *session) error {
+	{"CORS rules", func(ctx context.Context, w *toolSession) error {
 		const rules = `{"CORSRules": [{"AllowedOrigins": ["https://app.example"],
 			"AllowedMethods": ["GET"]}]}`
 		about := []string{"--bucket", w.bucket}
@@ -57,7 +57,7 @@ var awsSteps = []toolStep{
 		}
 		return nil
 	}},
-	{"presigned GET", func(ctx context.Context, w *session) error {
+	{"presigned GET", func(ctx context.Context, w *toolSession) error {
 		// By default this client presigns with Signature Version 2.
 		_, err := w.runTool(ctx, "configure", "set", "default.s3.signature_version", "s3v4")
 		if err != nil {
@@ -67,9 +67,9 @@ var awsSteps = []toolStep{
 		if err != nil {
 			return err
 		}
-		return w.presignedGet(ctx, out, "big")
+		return w.checkPresignedGet(ctx, out, "big")
 	}},
-	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *session) error {
+	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *toolSession) error {
 		remote := "s3://" + w.bucket + "/tree"
 		if err := w.runToolEach(ctx, []string{"s3", "sync", "--no-progress", "tree", remote}); err != nil {
 			return err
@@ -89,7 +89,7 @@ var awsSteps = []toolStep{
 		}
 		return w.compareTrees("tree", "tree.back")
 	}},
-	{"remove everything and the bucket", func(ctx context.Context, w *session) error {
+	{"remove everything and the bucket", func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"s3", "rb", "--force", "s3://" + w.bucket})
 	}},
 }
@@ -97,25 +97,25 @@ var awsSteps = []toolStep{
 //go:embed boto3.py
 var boto3Program string
 
-// boto3Call runs a function of boto3.py.
-func boto3Call(function string) func(context.Context, *session) error {
-	return func(ctx context.Context, w *session) error {
+// boto3Step returns a step that runs the named function of the embedded boto3.py.
+func boto3Step(function string) func(context.Context, *toolSession) error {
+	return func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"-c", boto3Program, function})
 	}
 }
 
 var boto3Steps = []toolStep{
-	{"make a bucket", boto3Call("make")},
-	{"64 MiB both ways", boto3Call("big")},
-	{"the same bytes", func(_ context.Context, w *session) error { return w.compareFiles("big", "big.back") }},
-	{"small and empty objects, and copies", boto3Call("small")},
-	{"presigned PUT and GET", boto3Call("links")},
-	{"1,500 keys for it to list", func(ctx context.Context, w *session) error { return w.putManyKeys(ctx) }},
-	{"list them, remove everything and the bucket", boto3Call("empty")},
+	{"make a bucket", boto3Step("make")},
+	{"64 MiB both ways", boto3Step("big")},
+	{"the same bytes", func(_ context.Context, w *toolSession) error { return w.compareFiles("big", "big.back") }},
+	{"small and empty objects, and copies", boto3Step("small")},
+	{"presigned PUT and GET", boto3Step("links")},
+	{"1,500 keys for it to list", func(ctx context.Context, w *toolSession) error { return w.putManyKeys(ctx) }},
+	{"list them, remove everything and the bucket", boto3Step("empty")},
 }
 
 var rcloneSteps = []toolStep{
-	{"make a bucket", func(ctx context.Context, w *session) error {
+	{"make a bucket", func(ctx context.Context, w *toolSession) error {
 		conf := "[g]\ntype = s3\nprovider = Other\nenv_auth = true\nregion = us-east-1\nendpoint = http://" +
 			w.endpoint + "\n"
 		if err := os.WriteFile(w.path("rclone.conf"), []byte(conf), 0o600); err != nil {
@@ -124,23 +124,23 @@ var rcloneSteps = []toolStep{
 		w.commonArgs = []string{"--config", w.path("rclone.conf"), "--retries", "1"}
 		return w.runToolEach(ctx, []string{"mkdir", "g:" + w.bucket})
 	}},
-	{"64 MiB both ways", func(ctx context.Context, w *session) error {
+	{"64 MiB both ways", func(ctx context.Context, w *toolSession) error {
 		return w.checkRoundTrip(ctx, "big.back",
 			[]string{"copyto", "--s3-upload-cutoff", "8M", "big", "g:" + w.bucket + "/big"},
 			[]string{"copyto", "g:" + w.bucket + "/big", "big.back"})
 	}},
-	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
+	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *toolSession) error {
 		return w.checkListings(ctx, []string{"lsf", "-R", "--files-only", "g:" + w.bucket + "/list"},
 			[]string{"lsf", "g:" + w.bucket + "/list"}, "/")
 	}},
-	{"presigned GET", func(ctx context.Context, w *session) error {
+	{"presigned GET", func(ctx context.Context, w *toolSession) error {
 		out, err := w.runTool(ctx, "link", "--expire", "10m", "g:"+w.bucket+"/big")
 		if err != nil {
 			return err
 		}
-		return w.presignedGet(ctx, out, "big")
+		return w.checkPresignedGet(ctx, out, "big")
 	}},
-	{"sync a folder both ways, with a deletion, and check it", func(ctx context.Context, w *session) error {
+	{"sync a folder both ways, with a deletion, and check it", func(ctx context.Context, w *toolSession) error {
 		remote := "g:" + w.bucket + "/tree"
 		if err := w.runToolEach(ctx, []string{"sync", "tree", remote}); err != nil {
 			return err
@@ -155,13 +155,13 @@ var rcloneSteps = []toolStep{
 		}
 		return w.compareTrees("tree", "tree.back")
 	}},
-	{"remove everything and the bucket", func(ctx context.Context, w *session) error {
+	{"remove everything and the bucket", func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"purge", "g:" + w.bucket})
 	}},
 }
 
 var s3cmdSteps = []toolStep{
-	{"make a bucket", func(ctx context.Context, w *session) error {
+	{"make a bucket", func(ctx context.Context, w *toolSession) error {
 		w.commonArgs = []string{"--no-ssl", "--host", w.endpoint, "--host-bucket", w.endpoint,
 			"--access_key", w.key.ID, "--secret_key", w.key.Secret, "--region", "us-east-1",
 			"--no-progress", "--config", w.path("s3cfg")}
@@ -170,16 +170,16 @@ var s3cmdSteps = []toolStep{
 		}
 		return w.runToolEach(ctx, []string{"mb", "s3://" + w.bucket})
 	}},
-	{"64 MiB both ways", func(ctx context.Context, w *session) error {
+	{"64 MiB both ways", func(ctx context.Context, w *toolSession) error {
 		return w.checkRoundTrip(ctx, "big.back",
 			[]string{"put", "big", "s3://" + w.bucket + "/big"},
 			[]string{"get", "s3://" + w.bucket + "/big", "big.back"})
 	}},
-	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *session) error {
+	{"list 1,500 keys by pages and delimiters", func(ctx context.Context, w *toolSession) error {
 		return w.checkListings(ctx, []string{"ls", "--recursive", "s3://" + w.bucket + "/list/"},
 			[]string{"ls", "s3://" + w.bucket + "/list/"}, "DIR")
 	}},
-	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *session) error {
+	{"sync a folder both ways, with a deletion", func(ctx context.Context, w *toolSession) error {
 		remote := "s3://" + w.bucket + "/tree/"
 		if err := w.runToolEach(ctx, []string{"sync", "tree/", remote}); err != nil {
 			return err
@@ -197,25 +197,25 @@ var s3cmdSteps = []toolStep{
 		}
 		return w.compareTrees("tree", "tree.back")
 	}},
-	{"remove everything and the bucket", func(ctx context.Context, w *session) error {
+	{"remove everything and the bucket", func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"del", "--recursive", "--force", "s3://" + w.bucket},
 			[]string{"rb", "s3://" + w.bucket})
 	}},
 }
 
 var resticSteps = []toolStep{
-	{"make a repository", func(ctx context.Context, w *session) error {
+	{"make a repository", func(ctx context.Context, w *toolSession) error {
 		w.env = append(w.env, "RESTIC_REPOSITORY=s3:http://"+w.endpoint+"/"+w.bucket+"/repo",
 			"RESTIC_PASSWORD=correct horse", "RESTIC_CACHE_DIR="+w.path("cache"))
 		return w.runToolEach(ctx, []string{"init"})
 	}},
-	{"back up 64 MiB and a folder, twice", func(ctx context.Context, w *session) error {
+	{"back up 64 MiB and a folder, twice", func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"backup", "big", "tree"}, []string{"backup", "big", "tree"})
 	}},
-	{"check, reading all data", func(ctx context.Context, w *session) error {
+	{"check, reading all data", func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"check", "--read-data"})
 	}},
-	{"restore", func(ctx context.Context, w *session) error {
+	{"restore", func(ctx context.Context, w *toolSession) error {
 		if err := w.runToolEach(ctx, []string{"restore", "latest", "--target", "back"}); err != nil {
 			return err
 		}
@@ -224,14 +224,14 @@ var resticSteps = []toolStep{
 		}
 		return w.compareTrees("tree", "back/tree")
 	}},
-	{"forget and prune", func(ctx context.Context, w *session) error {
+	{"forget and prune", func(ctx context.Context, w *toolSession) error {
 		return w.runToolEach(ctx, []string{"forget", "--keep-last", "1", "--prune"}, []string{"check"})
 	}},
 }
 
 // checkListings stores many keys and lists them with the tool. The recursive listing must show every key, and
 // the delimited one must show each folder on a line that contains folderMark.
-func (w *session) checkListings(ctx context.Context, recursive, delimited []string, folderMark string) error {
+func (w *toolSession) checkListings(ctx context.Context, recursive, delimited []string, folderMark string) error {
 	if err := w.putManyKeys(ctx); err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (w *session) checkListings(ctx context.Context, recursive, delimited []stri
 }
 
 // checkRoundTrip uploads the file "big" and downloads it to the file named back, which must then be identical.
-func (w *session) checkRoundTrip(ctx context.Context, back string, upload, download []string) error {
+func (w *toolSession) checkRoundTrip(ctx context.Context, back string, upload, download []string) error {
 	if err := w.runToolEach(ctx, upload, download); err != nil {
 		return err
 	}

@@ -11,24 +11,24 @@ import (
 	"granary/bench/cluster"
 )
 
-// upgradeStory performs a rolling upgrade from the previous commit's binary to the current one.
-func upgradeStory(ctx context.Context, s *scene) {
+// runUpgradeScenario performs a rolling upgrade from the previous commit's binary to the current one.
+func runUpgradeScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Rolling upgrade from the previous commit")
 	var err error
-	if s.before == "" {
-		if s.before, err = previousCommit(ctx); err != nil {
-			s.skip("the upgrade", fmt.Sprintf("there is no history to build the last commit from (%v); in "+
+	if s.upgradeFrom == "" {
+		if s.upgradeFrom, err = previousCommit(ctx); err != nil {
+			s.skipStep("the upgrade", fmt.Sprintf("there is no history to build the last commit from (%v); in "+
 				"a shallow clone, run git fetch --deepen=1", err))
 			return
 		}
 	}
 	opts := cluster.Options{Folder: filepath.Join(s.folder, "upgrade")}
 	var c populatedCluster
-	if !s.step("commit "+s.before+" is built", func() error {
-		opts.Binary, err = buildCommit(ctx, s.before, filepath.Join(s.folder, "before"))
+	if !s.runStep("commit "+s.upgradeFrom+" is built", func() error {
+		opts.Binary, err = buildCommit(ctx, s.upgradeFrom, filepath.Join(s.folder, "before"))
 		return err
-	}) || !s.step("it runs on three nodes", func() error {
-		c.Cluster, err = cluster.StartThree(ctx, opts)
+	}) || !s.runStep("it runs on three nodes", func() error {
+		c.Cluster, err = cluster.StartThreeNodes(ctx, opts)
 		return err
 	}) {
 		return
@@ -37,10 +37,10 @@ func upgradeStory(ctx context.Context, s *scene) {
 	first := c.Nodes[0]
 	first.SetBinary(s.binary)
 	// granary check verifies the data format before it notices that the directory is in use.
-	if _, err := first.Run(ctx, "check"); err != nil && strings.Contains(err.Error(),
+	if _, err := first.RunCommand(ctx, "check"); err != nil && strings.Contains(err.Error(),
 		"unsupported data directory format") {
-		s.skip("the upgrade", fmt.Sprintf("the data formats differ, so there is none from %s: %v",
-			s.before, err))
+		s.skipStep("the upgrade", fmt.Sprintf("the data formats differ, so there is none from %s: %v",
+			s.upgradeFrom, err))
 		return
 	}
 	for _, step := range []struct {
@@ -51,7 +51,7 @@ func upgradeStory(ctx context.Context, s *scene) {
 		{"it is upgraded again", s.binary, 0}, {"the second follows", s.binary, 1},
 		{"the third follows", s.binary, 2},
 	} {
-		if !s.step(step.name+", and no request fails", func() error {
+		if !s.runStep(step.name+", and no request fails", func() error {
 			err := c.restartWithBinary(ctx, c.Nodes[step.node], step.binary)
 			if err == nil && step.node == 1 {
 				err = awaitStatusText(ctx, first, "different versions")
@@ -61,9 +61,9 @@ func upgradeStory(ctx context.Context, s *scene) {
 			return
 		}
 	}
-	s.step("each node took a snapshot before, and status has its version",
+	s.runStep("each node took a snapshot before, and status has its version",
 		func() error { return checkUpgraded(ctx, c.Cluster) })
-	s.step("granary upgrade finish; the old program starts only if the feature level stays",
+	s.runStep("granary upgrade finish; the old program starts only if the feature level stays",
 		func() error { return c.finishUpgrade(ctx, opts.Binary) })
 }
 
@@ -87,7 +87,7 @@ func (c *populatedCluster) restartWithBinary(ctx context.Context, n *cluster.Nod
 // version for all nodes.
 func checkUpgraded(ctx context.Context, c *cluster.Cluster) error {
 	for _, n := range c.Nodes {
-		if out, err := n.Run(ctx, "restore"); err != nil || !strings.Contains(out, "upgrade-") {
+		if out, err := n.RunCommand(ctx, "restore"); err != nil || !strings.Contains(out, "upgrade-") {
 			return errors.Join(err, fmt.Errorf("the snapshots of %s: %s", n.Name, out))
 		}
 	}
@@ -95,7 +95,7 @@ func checkUpgraded(ctx context.Context, c *cluster.Cluster) error {
 		Version string
 		Nodes   []struct{ Name, Version string }
 	}
-	err := runJSON(ctx, c.Nodes[0], &status, "status")
+	err := runJSONCommand(ctx, c.Nodes[0], &status, "status")
 	for _, n := range status.Nodes {
 		if n.Version != status.Version {
 			return fmt.Errorf("%s runs %q, want %q", n.Name, n.Version, status.Version)
@@ -108,7 +108,7 @@ func checkUpgraded(ctx context.Context, c *cluster.Cluster) error {
 // the feature level is unchanged.
 func (c *populatedCluster) finishUpgrade(ctx context.Context, old string) error {
 	var level struct{ From, To int }
-	if err := runJSON(ctx, c.Nodes[0], &level, "upgrade", "finish"); err != nil {
+	if err := runJSONCommand(ctx, c.Nodes[0], &level, "upgrade", "finish"); err != nil {
 		return err
 	}
 	n := c.Nodes[1]
@@ -116,7 +116,7 @@ func (c *populatedCluster) finishUpgrade(ctx context.Context, old string) error 
 	if level.From == level.To {
 		return err
 	}
-	if n.Up() || !strings.Contains(n.LogTail(1), "version") {
+	if n.Running() || !strings.Contains(n.LogTail(1), "version") {
 		return errors.Join(err, fmt.Errorf("feature level %d was not refused:\n%s", level.To, n.LogTail(5)))
 	}
 	n.SetBinary(c.Nodes[0].Binary())
@@ -124,8 +124,8 @@ func (c *populatedCluster) finishUpgrade(ctx context.Context, old string) error 
 	return errors.Join(err, c.writeAndVerify(ctx))
 }
 
-func runJSON(ctx context.Context, n *cluster.Node, out any, args ...string) error {
-	text, err := n.Run(ctx, append(args, "--json")...)
+func runJSONCommand(ctx context.Context, n *cluster.Node, out any, args ...string) error {
+	text, err := n.RunCommand(ctx, append(args, "--json")...)
 	if err != nil {
 		return err
 	}

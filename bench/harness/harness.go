@@ -44,7 +44,7 @@ func (c Command) Run(args []string) error {
 		return err
 	}
 	h.keep = h.keep || err != nil && h.KeepOnFailure
-	return errors.Join(err, h.Remove(h.Dir))
+	return errors.Join(err, h.RemoveUnlessKept(h.Dir))
 }
 
 // Harness is the environment of one run of a subcommand.
@@ -53,8 +53,8 @@ type Harness struct {
 	Flags *flag.FlagSet
 	// Dir is the temporary directory for data and logs. Setup creates it.
 	Dir string
-	// Machine describes the hardware, load and commit at the time of Setup.
-	Machine string
+	// MachineInfo describes the hardware, load and commit at the time of Setup.
+	MachineInfo string
 	// ResultsDir is the value of the flag declared by ResultsFlag. If it is empty, reports are only printed.
 	ResultsDir string
 	// KeepOnFailure preserves Dir if the subcommand fails.
@@ -87,9 +87,9 @@ func (h *Harness) ResultsFlag() {
 	h.Flags.StringVar(&h.ResultsDir, "out", "bench/results", "`directory` for the results; empty: only print them")
 }
 
-// Parse parses the command line, and exits if it is invalid or asks for help. Only subcommands that need no
+// ParseFlags parses the command line, and exits if it is invalid or asks for help. Only subcommands that need no
 // temporary directory call it directly; the others call Setup.
-func (h *Harness) Parse() error {
+func (h *Harness) ParseFlags() error {
 	err := h.Flags.Parse(h.args)
 	for _, path := range h.programs {
 		if err == nil && *path != "" {
@@ -114,7 +114,7 @@ func resolveProgram(path string) (string, error) {
 func (h *Harness) Setup(ctx context.Context) (err error) {
 	parent := h.Flags.String("folder", os.TempDir(), "parent `directory` for data and logs, on the disk to measure")
 	h.Flags.BoolVar(&h.keep, "keep", false, "keep the data directories and logs")
-	if err := h.Parse(); err != nil {
+	if err := h.ParseFlags(); err != nil {
 		return err
 	}
 	if h.Flags.NArg() > 0 {
@@ -126,14 +126,14 @@ func (h *Harness) Setup(ctx context.Context) (err error) {
 	if h.Dir, err = os.MkdirTemp(*parent, "granary-"+h.Flags.Name()+"-"); err != nil {
 		return err
 	}
-	if h.Machine, err = report.Machine(ctx, h.Dir); err == nil {
-		fmt.Println(h.Machine)
+	if h.MachineInfo, err = report.DescribeMachine(ctx, h.Dir); err == nil {
+		fmt.Println(h.MachineInfo)
 	}
 	return err
 }
 
-// Remove deletes a directory, unless the run keeps its data.
-func (h *Harness) Remove(dir string) error {
+// RemoveUnlessKept deletes a directory, unless the run keeps its data.
+func (h *Harness) RemoveUnlessKept(dir string) error {
 	if h.keep {
 		fmt.Println("data and logs are kept in", dir)
 		return nil
@@ -141,8 +141,8 @@ func (h *Harness) Remove(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// Report prints a Markdown report, and writes it to the named file in ResultsDir if that is set.
-func (h *Harness) Report(file, text string) error {
+// WriteReport prints a Markdown report, and writes it to the named file in ResultsDir if that is set.
+func (h *Harness) WriteReport(file, text string) error {
 	fmt.Print("\n", text)
 	if h.ResultsDir == "" {
 		return nil

@@ -41,30 +41,30 @@ const (
 	memoryMax = 1 << 30
 )
 
-// bench holds the options and results of one run.
-type bench struct {
-	harness           *harness.Harness
-	binary            string
-	hostile, honest   int // number of clients of each kind
-	connections       int // the node's connection limit; 0 means its default
-	restarts          int
-	span, settle      time.Duration
-	interval          time.Duration // between the uploads of each honest client; 0: no pause
-	contents          uint64        // first content ID of the most recent measurement
-	requests, members [][]string    // rows of the two result tables
-	violations        []error       // bounds that were exceeded
+// benchmark holds the options and results of one run.
+type benchmark struct {
+	harness                  *harness.Harness
+	binary                   string
+	hostile, honest          int // number of clients of each kind
+	connections              int // the node's connection limit; 0 means its default
+	restarts                 int
+	duration, settle         time.Duration
+	interval                 time.Duration // between the uploads of each honest client; 0: no pause
+	firstContentID           uint64        // first content ID of the most recent measurement
+	requestRows, restartRows [][]string    // rows of the two result tables
+	violations               []error       // bounds that were exceeded
 }
 
 // Main runs the hostile subcommand.
 func Main(ctx context.Context, h *harness.Harness) error {
-	b := &bench{harness: h, interval: honestEvery}
+	b := &benchmark{harness: h, interval: honestInterval}
 	h.GranaryFlag(&b.binary)
 	h.ResultsFlag()
 	h.Flags.IntVar(&b.hostile, "clients", 10_000, "number of hostile clients")
 	h.Flags.IntVar(&b.honest, "honest", 10, "number of honest clients")
 	h.Flags.IntVar(&b.connections, "connections", 0, "connections that the node accepts; 0: its default")
 	h.Flags.IntVar(&b.restarts, "restarts", 3, "how often a member restarts")
-	h.Flags.DurationVar(&b.span, "span", time.Minute, "how long honest clients work")
+	h.Flags.DurationVar(&b.duration, "span", time.Minute, "how long honest clients work")
 	h.Flags.DurationVar(&b.settle, "settle", 95*time.Second, "how long hostile clients arrive before that")
 	if err := h.Setup(ctx); err != nil {
 		return err
@@ -82,7 +82,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 }
 
 // clusterOptions returns the options for a cluster in the given subdirectory.
-func (b *bench) clusterOptions(folder string) cluster.Options {
+func (b *benchmark) clusterOptions(folder string) cluster.Options {
 	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, folder),
 		Env: []string{fmt.Sprint("GOMEMLIMIT=", memoryMax*9/10)}}
 	if b.connections > 0 {
@@ -91,31 +91,32 @@ func (b *bench) clusterOptions(folder string) cluster.Options {
 	return o
 }
 
-// checkBound records a violation unless holds is true.
-func (b *bench) checkBound(holds bool, format string, args ...any) {
+// recordViolationUnless records an error with the given message, which fails the benchmark at its end, unless
+// holds is true.
+func (b *benchmark) recordViolationUnless(holds bool, format string, args ...any) {
 	if !holds {
 		b.violations = append(b.violations, fmt.Errorf(format, args...))
 	}
 }
 
 // writeReport writes the results as Markdown.
-func (b *bench) writeReport() error {
+func (b *benchmark) writeReport() error {
 	text := fmt.Sprintf("# Hostile clients\n\nWritten by `go run ./bench hostile`. %s.\n\n"+
 		"%d honest clients put an object of 1 MiB and read it again every %v, for %v. Beside\n"+
 		"them, %d connections come from one other address. They are all idle; or half are idle, a\n"+
 		"quarter uploads and a quarter downloads %d KiB a second each. All run on the same machine.\n"+
 		"The first %v, in which those arrive, are measured apart.\n\n",
-		b.harness.Machine, b.honest, b.interval, b.span, b.hostile, trickleBytes>>10, b.settle) +
-		report.Table(slices.Concat(requestColumns, []string{"connections at the end"}), b.requests) +
+		b.harness.MachineInfo, b.honest, b.interval, b.duration, b.hostile, trickleBytes>>10, b.settle) +
+		report.MarkdownTable(slices.Concat(requestColumns, []string{"connections at the end"}), b.requestRows) +
 		fmt.Sprintf("\nA member of a cluster of three restarts %d times, until it serves and all nodes\n"+
 			"are connected. Strangers hold connections to the ports of peers, and send nothing.\n\n",
 			b.restarts) +
-		report.Table([]string{"strangers", "fastest s", "slowest s", "connections at the end"}, b.members) +
+		report.MarkdownTable([]string{"strangers", "fastest s", "slowest s", "connections at the end"}, b.restartRows) +
 		"\nBounds: "
 	if err := errors.Join(b.violations...); err != nil {
 		text += "broken.\n\n```\n" + err.Error() + "\n```\n"
 	} else {
 		text += "all hold.\n"
 	}
-	return b.harness.Report("hostile.md", text)
+	return b.harness.WriteReport("hostile.md", text)
 }

@@ -24,23 +24,24 @@ const (
 const (
 	// ticksPerSecond is the number of time slots in a second. Each client acts in one slot.
 	ticksPerSecond = 10
-	// connectsPerTick is the maximum number of connections that a crowd opens in one tick.
+	// connectsPerTick is the maximum number of connections that the hostile clients open in one tick.
 	connectsPerTick = 100
 	// reconnectDelay is how long a client waits after losing its connection. If thousands reconnected
 	// immediately, the benchmark would measure only the node's accept rate.
 	reconnectDelay = 30 * time.Second
 	// trickleBytes is the number of bytes that a slow client sends or reads per second.
 	trickleBytes = 1 << 10
-	// uploadBytes is the size of a slow upload's initial burst. Its first block then stays incomplete for a
+	// uploadBurstBytes is the size of a slow upload's initial burst. Its first block then stays incomplete for a
 	// quarter of an hour.
-	uploadBytes = 64 << 10
-	// windowBytes is the size of a client's receive buffer. With a larger buffer, the kernel would absorb the
+	uploadBurstBytes = 64 << 10
+	// receiveBufferBytes is the size of a client's receive buffer. With a larger buffer, the kernel would absorb the
 	// whole download.
-	windowBytes = 64 << 10
+	receiveBufferBytes = 64 << 10
 )
 
-// client is one hostile client.
-type client struct {
+// hostileClient is a connection that ties up a node's resources by staying idle or transferring data very
+// slowly.
+type hostileClient struct {
 	behavior
 	to             syscall.SockaddrInet4
 	head           []byte // request line and headers
@@ -50,11 +51,11 @@ type client struct {
 	gotResponse    bool // at least one byte has been received
 }
 
-// crowd is a set of hostile clients that share a source address. A single goroutine drives them all with
+// hostileGroup is a set of hostile clients that share a source address. A single goroutine drives them all with
 // non-blocking system calls, so that they use little CPU time.
-type crowd struct {
+type hostileGroup struct {
 	from      [4]byte
-	clients   []*client
+	clients   []*hostileClient
 	body      []byte // request body for uploads
 	buf       [trickleBytes]byte
 	stop      context.CancelFunc
@@ -62,23 +63,24 @@ type crowd struct {
 	openConns int // connections that were open at the end, valid after done
 }
 
-// startCrowd starts driving the clients from the given source address.
-func startCrowd(ctx context.Context, from [4]byte, clients []*client) *crowd {
+// startHostileGroup starts a goroutine that connects the clients from the given source address and generates
+// their traffic.
+func startHostileGroup(ctx context.Context, from [4]byte, clients []*hostileClient) *hostileGroup {
 	ctx, stop := context.WithCancel(ctx)
-	c := &crowd{from: from, clients: clients, body: content.Content{ID: 2, Size: 1 << 20}.Bytes(), stop: stop,
+	c := &hostileGroup{from: from, clients: clients, body: content.Content{ID: 2, Size: 1 << 20}.Bytes(), stop: stop,
 		done: make(chan struct{})}
 	go c.run(ctx)
 	return c
 }
 
 // disconnect stops the clients and returns the number of connections that the node had left open.
-func (c *crowd) disconnect() int {
+func (c *hostileGroup) disconnect() int {
 	c.stop()
 	<-c.done
 	return c.openConns
 }
 
-func (c *crowd) run(ctx context.Context) {
+func (c *hostileGroup) run(ctx context.Context) {
 	defer close(c.done)
 	every := time.NewTicker(time.Second / ticksPerSecond)
 	defer every.Stop()
@@ -111,13 +113,13 @@ func (c *crowd) run(ctx context.Context) {
 
 // connect starts a non-blocking connection attempt. A failure is detected by serviceClient or retried on a
 // later tick.
-func (c *client) connect(from [4]byte) {
+func (c *hostileClient) connect(from [4]byte) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return
 	}
 	err = errors.Join(syscall.SetNonblock(fd, true),
-		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_RCVBUF, windowBytes),
+		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_RCVBUF, receiveBufferBytes),
 		syscall.SetsockoptLinger(fd, syscall.SOL_SOCKET, syscall.SO_LINGER, &syscall.Linger{Onoff: 1}),
 		syscall.Bind(fd, &syscall.SockaddrInet4{Addr: from}))
 	if err == nil {
@@ -132,7 +134,7 @@ func (c *client) connect(from [4]byte) {
 
 // serviceClient performs one round of non-blocking reads and writes for client i, and reports whether its
 // connection should stay open.
-func (c *crowd) serviceClient(i int) bool {
+func (c *hostileGroup) serviceClient(i int) bool {
 	one := c.clients[i]
 	n, err := syscall.Read(one.fd, c.buf[:])
 	if err != nil && !errors.Is(err, syscall.EAGAIN) || err == nil && n == 0 {
@@ -151,8 +153,8 @@ func (c *crowd) serviceClient(i int) bool {
 	if one.behavior != upload {
 		return true
 	}
-	for one.sent < uploadBytes {
-		if !one.send(c.body[one.sent:uploadBytes]) {
+	for one.sent < uploadBurstBytes {
+		if !one.send(c.body[one.sent:uploadBurstBytes]) {
 			return true
 		}
 	}
@@ -161,7 +163,7 @@ func (c *crowd) serviceClient(i int) bool {
 }
 
 // send writes as much of p as fits into the socket buffer, and reports whether the write succeeded.
-func (c *client) send(p []byte) bool {
+func (c *hostileClient) send(p []byte) bool {
 	n, err := syscall.Write(c.fd, p)
 	if err != nil {
 		return false // the buffer is full or the connection is lost; the next Read distinguishes them

@@ -13,8 +13,8 @@ import (
 
 // measurePeerPort compares a member's restart time with and without unauthenticated connections to the peer
 // ports.
-func (b *bench) measurePeerPort(ctx context.Context) (err error) {
-	c, err := cluster.StartThree(ctx, b.clusterOptions("peers"))
+func (b *benchmark) measurePeerPort(ctx context.Context) (err error) {
+	c, err := cluster.StartThreeNodes(ctx, b.clusterOptions("peers"))
 	if err != nil {
 		return err
 	}
@@ -27,24 +27,24 @@ func (b *bench) measurePeerPort(ctx context.Context) (err error) {
 		return err
 	}
 	b.addRestartRow(0, usual, 0)
-	strangers := make([]*client, b.hostile/2)
+	strangers := make([]*hostileClient, b.hostile/2)
 	for i := range strangers {
-		strangers[i] = &client{behavior: silent, fd: -1}
+		strangers[i] = &hostileClient{behavior: silent, fd: -1}
 		if err := strangers[i].setTarget(c.Nodes[i%len(c.Nodes)].Peers); err != nil {
 			return err
 		}
 	}
-	crowd := startCrowd(ctx, hostileAddress, strangers)
+	crowd := startHostileGroup(ctx, hostileAddress, strangers)
 	defer crowd.disconnect()
 	if err := harness.Sleep(ctx, b.settle); err != nil {
 		return err
 	}
 	beside, err := b.timeRestarts(ctx, c)
 	b.addRestartRow(len(strangers), beside, crowd.disconnect())
-	b.checkBound(err == nil, "among strangers: %w", err)
+	b.recordViolationUnless(err == nil, "among strangers: %w", err)
 	if err == nil {
 		was, is := slices.Max(usual), slices.Max(beside)
-		b.checkBound(is <= slowdownMax*was, "a member is back after %v among strangers, %v without them",
+		b.recordViolationUnless(is <= slowdownMax*was, "a member is back after %v among strangers, %v without them",
 			is.Round(time.Millisecond), was.Round(time.Millisecond))
 	}
 	return ctx.Err()
@@ -52,7 +52,7 @@ func (b *bench) measurePeerPort(ctx context.Context) (err error) {
 
 // timeRestarts restarts the last node repeatedly, and returns the time until all nodes were connected after
 // each restart.
-func (b *bench) timeRestarts(ctx context.Context, c *cluster.Cluster) (took []time.Duration, err error) {
+func (b *benchmark) timeRestarts(ctx context.Context, c *cluster.Cluster) (took []time.Duration, err error) {
 	last := c.Nodes[len(c.Nodes)-1]
 	for range b.restarts {
 		if err := last.Stop(ctx); err != nil {
@@ -71,12 +71,12 @@ func (b *bench) timeRestarts(ctx context.Context, c *cluster.Cluster) (took []ti
 }
 
 // addRestartRow adds a row to the table of restart times.
-func (b *bench) addRestartRow(strangers int, took []time.Duration, held int) {
+func (b *benchmark) addRestartRow(strangers int, took []time.Duration, held int) {
 	line := []string{fmt.Sprint(strangers), "never", "never", fmt.Sprint(held)}
 	if len(took) == b.restarts {
 		line[1] = fmt.Sprintf("%.1f", slices.Min(took).Seconds())
 		line[2] = fmt.Sprintf("%.1f", slices.Max(took).Seconds())
 	}
-	b.members = append(b.members, line)
+	b.restartRows = append(b.restartRows, line)
 	fmt.Println(line)
 }

@@ -27,16 +27,16 @@ import (
 const bucket = "photos"
 
 // readOnlyKey is a Garage access key with read permission only.
-var readOnlyKey = cluster.Key{ID: "GK" + strings.Repeat("1", 24), Secret: strings.Repeat("2", 64)}
+var readOnlyKey = cluster.AccessKey{ID: "GK" + strings.Repeat("1", 24), Secret: strings.Repeat("2", 64)}
 
 // importRun holds the source and destination clusters of one run.
 type importRun struct {
-	objects     int
-	garage      *cluster.GarageCluster // nil if the source is granary
-	from        *cluster.Cluster
-	to          *cluster.Cluster
-	source      *minio.Core
-	destination *minio.Core
+	objects            int
+	garage             *cluster.GarageCluster // nil if the source is granary
+	sourceCluster      *cluster.Cluster
+	destinationCluster *cluster.Cluster
+	source             *minio.Core
+	destination        *minio.Core
 }
 
 // Main runs the import subcommand.
@@ -51,25 +51,26 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	}
 	source := cluster.Options{Binary: cmp.Or(garage, granary), Folder: filepath.Join(h.Dir, "source")}
 	if garage == "" {
-		m.from, _, err = cluster.StartDev(ctx, source)
+		m.sourceCluster, _, err = cluster.StartDev(ctx, source)
 	} else if m.garage, err = cluster.StartGarage(ctx, source, 1); err == nil {
-		m.from = &m.garage.Cluster
+		m.sourceCluster = &m.garage.Cluster
 	}
 	if err != nil {
 		return err
 	}
-	defer m.from.Close()
-	if m.to, _, err = cluster.StartDev(ctx, cluster.Options{Binary: granary, Folder: h.Dir}); err != nil {
+	defer m.sourceCluster.Close()
+	if m.destinationCluster, _, err = cluster.StartDev(ctx, cluster.Options{Binary: granary,
+		Folder: h.Dir}); err != nil {
 		return err
 	}
-	defer m.to.Close()
-	if m.source, err = m.from.Client(0); err != nil {
+	defer m.destinationCluster.Close()
+	if m.source, err = m.sourceCluster.S3Client(0); err != nil {
 		return err
 	}
 	if m.garage != nil {
-		m.to.Key = readOnlyKey
+		m.destinationCluster.Key = readOnlyKey
 	}
-	if m.destination, err = m.to.Client(0); err != nil {
+	if m.destination, err = m.destinationCluster.S3Client(0); err != nil {
 		return err
 	}
 	return m.runSteps(ctx)
@@ -81,13 +82,13 @@ func (m *importRun) runSteps(ctx context.Context) error {
 		do   func() error
 	}{
 		{fmt.Sprint("the source has ", m.objects, " objects"), func() error { return m.fillSource(ctx) }},
-		{"the import is killed", func() error { return m.killAt(ctx, m.objects/3) }},
+		{"the import is killed", func() error { return m.killImportAt(ctx, m.objects/3) }},
 		{"read-through shows all objects", func() error { return m.checkReadThrough(ctx) }},
-		{"the import is killed again", func() error { return m.killAt(ctx, m.objects*2/3) }},
+		{"the import is killed again", func() error { return m.killImportAt(ctx, m.objects*2/3) }},
 		{"read-through shows all objects", func() error { return m.checkReadThrough(ctx) }},
 		{"the import ends", func() error { return m.importCommand(ctx).Run() }},
 		{"without the source, each object has its SHA-256, type and metadata", func() error {
-			return errors.Join(m.from.Close(), m.forEachObject(ctx, m.verifyObject))
+			return errors.Join(m.sourceCluster.Close(), m.forEachObject(ctx, m.verifyObject))
 		}},
 		{"all are listed", func() error { return m.checkListing(ctx) }},
 	} {
@@ -102,19 +103,19 @@ func (m *importRun) runSteps(ctx context.Context) error {
 
 // importCommand returns the granary import command, which is killed with SIGKILL when ctx ends.
 func (m *importRun) importCommand(ctx context.Context) *exec.Cmd {
-	n := m.to.Nodes[0]
-	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+m.from.Nodes[0].S3, "--key",
-		m.from.Key.ID, "--read-through", bucket)
+	n := m.destinationCluster.Nodes[0]
+	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+m.sourceCluster.Nodes[0].S3, "--key",
+		m.sourceCluster.Key.ID, "--read-through", bucket)
 	if cmd.Env = n.Env(); m.garage != nil {
 		cmd.Args = append(cmd.Args, "--garage-admin", m.garage.Admin)
 		cmd.Env = append(cmd.Env, "GARAGE_ADMIN_TOKEN="+m.garage.Token)
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(m.from.Key.Secret+"\n"), os.Stdout, os.Stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(m.sourceCluster.Key.Secret+"\n"), os.Stdout, os.Stderr
 	return cmd
 }
 
-// killAt runs the import and kills it once the destination has the given number of objects.
-func (m *importRun) killAt(ctx context.Context, objects int) error {
+// killImportAt runs the import and kills it once the destination has the given number of objects.
+func (m *importRun) killImportAt(ctx context.Context, objects int) error {
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
 	ended := make(chan error, 1)
@@ -124,7 +125,7 @@ func (m *importRun) killAt(ctx context.Context, objects int) error {
 	}()
 	var info struct{ Usage struct{ Objects int } }
 	err := cluster.Poll(ctx, time.Duration(m.objects)*20*time.Microsecond, func() error {
-		out, err := m.to.Nodes[0].Run(ctx, "bucket", "info", bucket, "--json")
+		out, err := m.destinationCluster.Nodes[0].RunCommand(ctx, "bucket", "info", bucket, "--json")
 		if err = errors.Join(err, json.Unmarshal([]byte(out), &info)); info.Usage.Objects < objects {
 			return errors.Join(err, errors.New("too few objects have been imported"))
 		}

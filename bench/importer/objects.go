@@ -48,7 +48,7 @@ func (m *importRun) fillSource(ctx context.Context) error {
 	if err := m.createBucket(ctx); err != nil {
 		return err
 	}
-	return m.forEachObject(ctx, func(ctx context.Context, i int) error { return m.put(ctx, m.source, i) })
+	return m.forEachObject(ctx, func(ctx context.Context, i int) error { return m.putObject(ctx, m.source, i) })
 }
 
 // createBucket creates the source bucket. On Garage it also adds readOnlyKey and a key without permissions.
@@ -61,16 +61,16 @@ func (m *importRun) createBucket(ctx context.Context) error {
 		{"key", "create", "unused"},
 		{"key", "import", "--yes", "-n", "reader", readOnlyKey.ID, readOnlyKey.Secret},
 		{"bucket", "allow", bucket, "--read", "--key", readOnlyKey.ID},
-		{"bucket", "allow", bucket, "--read", "--write", "--key", m.from.Key.ID},
+		{"bucket", "allow", bucket, "--read", "--write", "--key", m.sourceCluster.Key.ID},
 	} {
-		if _, err := m.from.Nodes[0].Run(ctx, args...); err != nil {
+		if _, err := m.sourceCluster.Nodes[0].RunCommand(ctx, args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (m *importRun) put(ctx context.Context, c *minio.Core, i int) error {
+func (m *importRun) putObject(ctx context.Context, c *minio.Core, i int) error {
 	key, v := m.objectAt(i)
 	_, err := c.Client.PutObject(ctx, bucket, key, v.Reader(), v.Size, minio.PutObjectOptions{
 		ContentType: "text/x", UserMetadata: map[string]string{"Number": fmt.Sprint(i)}, PartSize: 5 << 20,
@@ -130,7 +130,7 @@ func (m *importRun) checkListing(ctx context.Context) error {
 	if m.garage == nil {
 		return nil
 	}
-	if err := m.put(ctx, m.destination, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
+	if err := m.putObject(ctx, m.destination, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
 		return errors.Join(err, errors.New("a write was not denied"))
 	}
 	return nil

@@ -17,16 +17,16 @@ import (
 	"granary/core/s3/auth"
 )
 
-// plan sets the duration and size of the measurements.
-type plan struct {
-	perCell    time.Duration // duration of a measurement
+// config sets the duration and size of the measurements.
+type config struct {
+	duration   time.Duration // duration of a measurement
 	partitions int
 	polls      int
 }
 
-// bench holds the state for measuring one cluster.
-type bench struct {
-	plan
+// benchmark holds the state for measuring one cluster.
+type benchmark struct {
+	config
 	name    string
 	cluster *cluster.Cluster
 	clients []*client.Client // one for each node
@@ -35,11 +35,11 @@ type bench struct {
 
 // Main runs the k2v subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	p := plan{perCell: 5 * time.Second, partitions: 100_000, polls: 1000}
+	p := config{duration: 5 * time.Second, partitions: 100_000, polls: 1000}
 	var binary string
 	h.GranaryFlag(&binary)
 	h.ResultsFlag()
-	h.Flags.DurationVar(&p.perCell, "time", p.perCell, "of each measurement of inserts, reads and batches")
+	h.Flags.DurationVar(&p.duration, "time", p.duration, "of each measurement of inserts, reads and batches")
 	h.Flags.IntVar(&p.partitions, "partitions", p.partitions, "partition keys that are listed")
 	h.Flags.IntVar(&p.polls, "polls", p.polls, "polls at a time")
 	if err := h.Setup(ctx); err != nil {
@@ -52,13 +52,13 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		if nodes == "one" {
 			c, _, err = cluster.StartDev(ctx, o)
 		} else {
-			c, err = cluster.StartThree(ctx, o)
+			c, err = cluster.StartThreeNodes(ctx, o)
 		}
 		if err != nil {
 			return err
 		}
-		b := &bench{plan: p, name: nodes, cluster: c, results: &r}
-		if err := errors.Join(b.measure(ctx), c.Close()); err != nil {
+		b := &benchmark{config: p, name: nodes, cluster: c, results: &r}
+		if err := errors.Join(b.measureAll(ctx), c.Close()); err != nil {
 			return err
 		}
 	}
@@ -70,9 +70,9 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 
 const bucket = "load"
 
-// measure runs all measurements on the cluster.
-func (b *bench) measure(ctx context.Context) error {
-	if _, err := b.cluster.Nodes[0].Run(ctx, "bucket", "create", bucket, "--owner",
+// measureAll runs all measurements on the cluster.
+func (b *benchmark) measureAll(ctx context.Context) error {
+	if _, err := b.cluster.Nodes[0].RunCommand(ctx, "bucket", "create", bucket, "--owner",
 		b.cluster.Key.ID); err != nil {
 		return err
 	}

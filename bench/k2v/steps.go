@@ -13,9 +13,9 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// measureCell runs op with the given number of concurrent clients, and records its latency and the servers'
-// CPU time. It stops after maxOps operations, or after perCell if maxOps is 0.
-func (b *bench) measureCell(what string, clients, maxOps int, op func(k *client.Client, i int) error) error {
+// measureOperation runs op with the given number of concurrent clients, and records its latency and the
+// servers' CPU time. It stops after maxOps operations, or after the configured duration if maxOps is 0.
+func (b *benchmark) measureOperation(what string, clients, maxOps int, op func(k *client.Client, i int) error) error {
 	before, err := b.cluster.Usage()
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func (b *bench) measureCell(what string, clients, maxOps int, op func(k *client.
 		wg.Go(func() {
 			for {
 				i := int(next.Add(1)) - 1
-				if maxOps > 0 && i >= maxOps || maxOps == 0 && time.Since(start) > b.perCell {
+				if maxOps > 0 && i >= maxOps || maxOps == 0 && time.Since(start) > b.duration {
 					return
 				}
 				from := time.Now()
@@ -56,8 +56,8 @@ func (b *bench) measureCell(what string, clients, maxOps int, op func(k *client.
 		return fmt.Sprintf("%.2f", report.Millis(took[min(len(took)*percent/100, len(took)-1)]))
 	}
 	b.addRow(b.name, what, fmt.Sprint(clients), fmt.Sprint(len(took)),
-		report.Short(report.Millis(after.CPU-before.CPU)/float64(len(took))),
-		report.Short(float64(len(took))/all.Seconds()), at(50), at(99))
+		report.FormatNumber(report.Millis(after.CPU-before.CPU)/float64(len(took))),
+		report.FormatNumber(float64(len(took))/all.Seconds()), at(50), at(99))
 	return nil
 }
 
@@ -67,10 +67,10 @@ var itemValue = client.Value(fmt.Sprintf("%0100d", 1))
 func itemKeys(i int) (pk, sk string) { return fmt.Sprintf("items/%d", i%100), fmt.Sprintf("%08d", i) }
 
 // measureItems measures inserts and reads of single items.
-func (b *bench) measureItems(ctx context.Context) error {
+func (b *benchmark) measureItems(ctx context.Context) error {
 	var written atomic.Int64
 	for _, clients := range []int{1, 16} {
-		err := b.measureCell("insert", clients, 0, func(k *client.Client, _ int) error {
+		err := b.measureOperation("insert", clients, 0, func(k *client.Client, _ int) error {
 			pk, sk := itemKeys(int(written.Add(1)) - 1)
 			_, err := k.Insert(ctx, pk, sk, "", itemValue)
 			return err
@@ -80,7 +80,7 @@ func (b *bench) measureItems(ctx context.Context) error {
 		}
 	}
 	for _, clients := range []int{1, 16} {
-		err := b.measureCell("read", clients, 0, func(k *client.Client, i int) error {
+		err := b.measureOperation("read", clients, 0, func(k *client.Client, i int) error {
 			pk, sk := itemKeys(i % int(written.Load()))
 			_, err := k.Read(ctx, pk, sk)
 			return err
@@ -93,12 +93,12 @@ func (b *bench) measureItems(ctx context.Context) error {
 }
 
 // measureBatches measures batch inserts of 100 items, into one partition and spread over 100.
-func (b *bench) measureBatches(ctx context.Context) error {
+func (b *benchmark) measureBatches(ctx context.Context) error {
 	for _, kind := range []string{"one partition", "100 partitions"} {
-		err := b.measureCell("insert batch of 100, "+kind, 4, 0, func(k *client.Client, i int) error {
-			list := make([]client.Insertion, 100)
+		err := b.measureOperation("insert batch of 100, "+kind, 4, 0, func(k *client.Client, i int) error {
+			list := make([]client.BatchWrite, 100)
 			for n := range list {
-				list[n] = client.Insertion{PK: fmt.Sprint("batch/", i), SK: fmt.Sprint(n), Value: itemValue}
+				list[n] = client.BatchWrite{PK: fmt.Sprint("batch/", i), SK: fmt.Sprint(n), Value: itemValue}
 				if kind != "one partition" {
 					list[n].PK = fmt.Sprint("spread/", n)
 					list[n].SK = fmt.Sprint(i)
@@ -114,13 +114,13 @@ func (b *bench) measureBatches(ctx context.Context) error {
 }
 
 // measureIndex inserts many partition keys and measures listing them with ReadIndex.
-func (b *bench) measureIndex(ctx context.Context) error {
+func (b *benchmark) measureIndex(ctx context.Context) error {
 	const batch = 500
-	err := b.measureCell(fmt.Sprintf("insert batch of %d partition keys", batch), 4, b.partitions/batch,
+	err := b.measureOperation(fmt.Sprintf("insert batch of %d partition keys", batch), 4, b.partitions/batch,
 		func(k *client.Client, i int) error {
-			list := make([]client.Insertion, batch)
+			list := make([]client.BatchWrite, batch)
 			for n := range list {
-				list[n] = client.Insertion{PK: fmt.Sprintf("index/%07d", i*batch+n), SK: "x", Value: itemValue}
+				list[n] = client.BatchWrite{PK: fmt.Sprintf("index/%07d", i*batch+n), SK: "x", Value: itemValue}
 			}
 			return k.InsertBatch(ctx, list)
 		})
@@ -142,9 +142,9 @@ func (b *bench) measureIndex(ctx context.Context) error {
 			start = page.NextStart
 		}
 		if found == b.partitions/batch*batch {
-			b.addFact(fmt.Sprintf("%d partition keys (%s): listed by one client", found, b.name),
+			b.addMetric(fmt.Sprintf("%d partition keys (%s): listed by one client", found, b.name),
 				"%.2f s, in %d pages", time.Since(began).Seconds(), pages+1)
-			b.addFact(fmt.Sprintf("%d partition keys (%s): in the index after the last insert", found,
+			b.addMetric(fmt.Sprintf("%d partition keys (%s): in the index after the last insert", found,
 				b.name), "%.1f s", began.Sub(from).Seconds())
 			return nil
 		}
@@ -157,7 +157,7 @@ func (b *bench) measureIndex(ctx context.Context) error {
 
 // measurePolls starts many polls on one partition through one node, wakes them with one batch, and records
 // their memory use and wake-up latency.
-func (b *bench) measurePolls(ctx context.Context) error {
+func (b *benchmark) measurePolls(ctx context.Context) error {
 	k := b.clients[0]
 	before, err := b.cluster.Usage()
 	if err != nil {
@@ -177,9 +177,9 @@ func (b *bench) measurePolls(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	list := make([]client.Insertion, b.polls)
+	list := make([]client.BatchWrite, b.polls)
 	for i := range list {
-		list[i] = client.Insertion{PK: "polled", SK: fmt.Sprint(i), Value: itemValue}
+		list[i] = client.BatchWrite{PK: "polled", SK: fmt.Sprint(i), Value: itemValue}
 	}
 	from := time.Now()
 	if err := k.InsertBatch(ctx, list); err != nil {
@@ -191,9 +191,9 @@ func (b *bench) measurePolls(ctx context.Context) error {
 	}
 	slices.SortFunc(woken, time.Time.Compare)
 	name := fmt.Sprintf("%d polls on one partition (%s)", b.polls, b.name)
-	b.addFact(name+": memory of each, in all processes together", "%.0f KB",
+	b.addMetric(name+": memory of each, in all processes together", "%.0f KB",
 		float64(after.Anon-before.Anon)/float64(b.polls)/1e3)
-	b.addFact(name+": woken by one batch", "the first after %.0f ms, the last after %.0f ms",
+	b.addMetric(name+": woken by one batch", "the first after %.0f ms, the last after %.0f ms",
 		report.Millis(woken[0].Sub(from)), report.Millis(woken[len(woken)-1].Sub(from)))
 	return nil
 }

@@ -18,9 +18,9 @@ import (
 	"granary/bench/report"
 )
 
-// plan sets the duration and size of the measurements.
-type plan struct {
-	perCell    time.Duration // minimum duration of one measurement
+// config sets the duration and size of the measurements.
+type config struct {
+	duration   time.Duration // minimum duration of one measurement
 	bigOps     int           // maximum number of operations on 64 MiB objects
 	deletes    int           // minimum number of deletions
 	listedKeys int
@@ -30,15 +30,15 @@ type plan struct {
 }
 
 var (
-	fullPlan = plan{perCell: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 2000, batches: 1000,
+	fullConfig = config{duration: 5 * time.Second, bigOps: 32, deletes: 200, listedKeys: 2000, batches: 1000,
 		idle: 30 * time.Second, settle: 500 * time.Millisecond}
-	quickPlan = plan{perCell: 400 * time.Millisecond, bigOps: 2, deletes: 30, listedKeys: 1100, batches: 10,
+	quickConfig = config{duration: 400 * time.Millisecond, bigOps: 2, deletes: 30, listedKeys: 1100, batches: 10,
 		idle: 2 * time.Second, settle: 100 * time.Millisecond}
 )
 
-// bench holds the options and results of one run.
-type bench struct {
-	plan
+// benchmark holds the options and results of one run.
+type benchmark struct {
+	config
 	harness  *harness.Harness
 	binary   string
 	unsigned bool // bodies are not covered by the signature
@@ -47,13 +47,13 @@ type bench struct {
 
 	concurrency []int // the numbers of concurrent clients
 
-	cellsOnly bool // skip the memory and startup measurements
-	garage    bool // the binary is Garage
+	workloadsOnly bool // skip the memory and startup measurements
+	garage        bool // the binary is Garage
 }
 
 // Main runs the load subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	b := &bench{plan: fullPlan, harness: h, concurrency: []int{1, 16}}
+	b := &benchmark{config: fullConfig, harness: h, concurrency: []int{1, 16}}
 	quick := h.Flags.Bool("quick", false, "measure for about a minute only, with rough results")
 	h.GranaryFlag(&b.binary)
 	h.ResultsFlag()
@@ -69,13 +69,13 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		return err
 	}
 	if *quick {
-		b.plan = quickPlan
+		b.config = quickConfig
 	}
-	b.perCell = cmp.Or(*perCell, b.perCell)
+	b.duration = cmp.Or(*perCell, b.duration)
 	if *clients > 0 {
 		b.concurrency = []int{*clients}
 	}
-	b.results.quick, b.results.machine = *quick, h.Machine
+	b.results.quick, b.results.machine = *quick, h.MachineInfo
 	if before != "" || garage != "" {
 		return b.compareBinaries(ctx, before, garage, *rounds)
 	}
@@ -95,26 +95,26 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 }
 
 // measureOneNode measures a single node.
-func (b *bench) measureOneNode(ctx context.Context) error {
+func (b *benchmark) measureOneNode(ctx context.Context) error {
 	return b.measureCluster(ctx, "one", func(o cluster.Options) (*cluster.Cluster, error) {
 		if b.garage {
 			return startGarage(ctx, o, 1)
 		}
 		c, took, err := cluster.StartDev(ctx, o)
 		if err == nil {
-			b.results.addFact("start-up of one node, new folder", "%.0f ms", report.Millis(took))
+			b.results.addMetric("start-up of one node, new folder", "%.0f ms", report.Millis(took))
 		}
 		return c, err
 	})
 }
 
 // measureThreeNodes measures three nodes in three zones of this machine.
-func (b *bench) measureThreeNodes(ctx context.Context) error {
+func (b *benchmark) measureThreeNodes(ctx context.Context) error {
 	return b.measureCluster(ctx, "three", func(o cluster.Options) (*cluster.Cluster, error) {
 		if b.garage {
 			return startGarage(ctx, o, 3)
 		}
-		return cluster.StartThree(ctx, o)
+		return cluster.StartThreeNodes(ctx, o)
 	})
 }
 
@@ -126,11 +126,11 @@ func startGarage(ctx context.Context, o cluster.Options, nodes int) (*cluster.Cl
 	return &g.Cluster, nil
 }
 
-// starter starts a cluster to be measured.
-type starter func(cluster.Options) (*cluster.Cluster, error)
+// startClusterFunc starts a cluster to be measured.
+type startClusterFunc func(cluster.Options) (*cluster.Cluster, error)
 
 // measureCluster starts a cluster, runs all measurements on it, and removes it.
-func (b *bench) measureCluster(ctx context.Context, name string, start starter) error {
+func (b *benchmark) measureCluster(ctx context.Context, name string, start startClusterFunc) error {
 	if !b.isSelected(name) {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (b *bench) measureCluster(ctx context.Context, name string, start starter) 
 	if err != nil {
 		return err
 	}
-	s := &store{bench: b, name: name, cluster: c}
+	s := &clusterBenchmark{benchmark: b, name: name, cluster: c}
 	err = s.measureAll(ctx)
-	return errors.Join(err, c.Close(), b.harness.Remove(o.Folder))
+	return errors.Join(err, c.Close(), b.harness.RemoveUnlessKept(o.Folder))
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // compareBinaries measures this build, an older build and Garage in alternating rounds; an empty path omits
-// that binary. It prints the median of each cell and the ratios. Absolute times on one machine drift by more
-// than the effect of most changes, whereas ratios within a run are stable.
-func (b *bench) compareBinaries(ctx context.Context, before, garage string, rounds int) (err error) {
-	b.cellsOnly = true
-	all := []*bench{b}
+// that binary. It prints the median results of each workload and their ratios. Absolute times on one machine
+// drift by more than the effect of most changes, whereas ratios within a run are stable.
+func (b *benchmark) compareBinaries(ctx context.Context, before, garage string, rounds int) (err error) {
+	b.workloadsOnly = true
+	all := []*benchmark{b}
 	for _, path := range []string{before, garage} {
 		if path == "" {
 			continue
@@ -43,7 +43,7 @@ func (b *bench) compareBinaries(ctx context.Context, before, garage string, roun
 }
 
 // reportRatios reports the comparison with another binary as before.md or garage.md.
-func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int) error {
+func (b *benchmark) reportRatios(ctx context.Context, other *benchmark, rounds int) error {
 	name, title := "before", "an older one"
 	if other.garage {
 		name, title = "garage", "Garage"
@@ -55,12 +55,12 @@ func (b *bench) reportRatios(ctx context.Context, other *bench, rounds int) erro
 	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE -time %v`. %s.\n\n"+
 		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the "+
 		"numbers are medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name,
-		b.perCell, b.results.machine, version, rounds, ratioTable(other.results.rows, b.results.rows))
-	return b.harness.Report(name+".md", text)
+		b.duration, b.results.machine, version, rounds, ratioTable(other.results.rows, b.results.rows))
+	return b.harness.WriteReport(name+".md", text)
 }
 
 // binaryVersion returns the version string that the binary prints.
-func (b *bench) binaryVersion(ctx context.Context) (string, error) {
+func (b *benchmark) binaryVersion(ctx context.Context) (string, error) {
 	ask := "version"
 	if b.garage {
 		ask = "--version"
@@ -69,37 +69,38 @@ func (b *bench) binaryVersion(ctx context.Context) (string, error) {
 	return strings.Join(strings.Fields(string(out)), " "), err
 }
 
-// ratioTable returns a Markdown table that compares the medians of each cell.
-func ratioTable(before, now []row) string {
+// ratioTable returns a Markdown table that compares the median CPU time and latency of two binaries for each
+// workload.
+func ratioTable(before, now []workloadResult) string {
 	columns := []string{"nodes", "operation", "size", "clients", "CPU ms/op, other", "this", "ratio",
 		"p50 ms, other", "this", "ratio"}
 	var lines [][]string
 	seen := map[string]bool{}
 	for _, r := range now {
-		name := r.fields()[:4]
+		name := r.formatFields()[:4]
 		if id := strings.Join(name, " "); !seen[id] {
 			seen[id] = true
 		} else {
 			continue
 		}
 		line := slices.Clone(name)
-		for _, value := range []func(row) float64{
-			func(r row) float64 { return report.Millis(r.cpu) / float64(r.ops) },
-			func(r row) float64 { return report.Millis(r.p50) },
+		for _, value := range []func(workloadResult) float64{
+			func(r workloadResult) float64 { return report.Millis(r.cpu) / float64(r.ops) },
+			func(r workloadResult) float64 { return report.Millis(r.p50) },
 		} {
-			was, is := median(before, name, value), median(now, name, value)
-			line = append(line, report.Short(was), report.Short(is), fmt.Sprintf("%.2f", is/was))
+			was, is := medianOverRounds(before, name, value), medianOverRounds(now, name, value)
+			line = append(line, report.FormatNumber(was), report.FormatNumber(is), fmt.Sprintf("%.2f", is/was))
 		}
 		lines = append(lines, line)
 	}
-	return report.Table(columns, lines)
+	return report.MarkdownTable(columns, lines)
 }
 
-// median returns the median of a value over the rounds of a cell.
-func median(rows []row, name []string, value func(row) float64) float64 {
+// medianOverRounds returns the median of value over all results of the named workload.
+func medianOverRounds(rows []workloadResult, name []string, value func(workloadResult) float64) float64 {
 	var all []float64
 	for _, r := range rows {
-		if slices.Equal(r.fields()[:4], name) {
+		if slices.Equal(r.formatFields()[:4], name) {
 			all = append(all, value(r))
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // measureIdleMemory leaves the cluster idle for a while and then records the memory of each process.
-func (s *store) measureIdleMemory(ctx context.Context, when string) error {
+func (s *clusterBenchmark) measureIdleMemory(ctx context.Context, when string) error {
 	fmt.Printf("%s: idle for %v\n", s.name, s.idle)
 	select {
 	case <-time.After(s.idle):
@@ -28,18 +28,18 @@ func (s *store) measureIdleMemory(ctx context.Context, when string) error {
 		if err != nil {
 			return err
 		}
-		s.results.addFact(fmt.Sprintf("memory of %s (%s), %s and %v idle", n.Name, s.name, when, s.idle),
-			"%s resident (%s without mapped files), %s at most", megabytes(u.RSS), megabytes(u.Anon),
-			megabytes(u.Peak))
+		s.results.addMetric(fmt.Sprintf("memory of %s (%s), %s and %v idle", n.Name, s.name, when, s.idle),
+			"%s resident (%s without mapped files), %s at most", formatMegabytes(u.RSS), formatMegabytes(u.Anon),
+			formatMegabytes(u.PeakRSS))
 	}
 	return nil
 }
 
-func megabytes(n int64) string { return fmt.Sprintf("%.0f MB", float64(n)/1e6) }
+func formatMegabytes(n int64) string { return fmt.Sprintf("%.0f MB", float64(n)/1e6) }
 
 // measureUploadMemory records the peak memory while 16 clients each upload 64 MiB concurrently. The processes
 // must have been idle until then.
-func (s *store) measureUploadMemory(ctx context.Context) error {
+func (s *clusterBenchmark) measureUploadMemory(ctx context.Context) error {
 	err := s.runParallel(16, func(w int, client *minio.Core) error {
 		return s.put(ctx, client, fmt.Sprintf("uploads/%d", w), bigSize)
 	})
@@ -51,14 +51,14 @@ func (s *store) measureUploadMemory(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.results.addFact(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, s.name),
-			"%s at most (aim: 128 MB)", megabytes(u.Peak))
+		s.results.addMetric(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, s.name),
+			"%s at most (aim: 128 MB)", formatMegabytes(u.PeakRSS))
 	}
 	return nil
 }
 
 // measureStartup measures the startup time of an empty node, and of a node with many rows after SIGKILL.
-func (b *bench) measureStartup(ctx context.Context) (err error) {
+func (b *benchmark) measureStartup(ctx context.Context) (err error) {
 	if !b.isSelected("start-up") {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (b *bench) measureStartup(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.Close(), b.harness.Remove(o.Folder)) }()
+	defer func() { err = errors.Join(err, c.Close(), b.harness.RemoveUnlessKept(o.Folder)) }()
 	if err := c.Stop(ctx); err != nil {
 		return err
 	}
@@ -75,9 +75,9 @@ func (b *bench) measureStartup(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.results.addFact("start-up on an empty store", "%.0f ms", report.Millis(took))
-	s := &store{bench: b, name: "start-up", cluster: c}
-	if err := s.fillTombstones(ctx); err != nil {
+	b.results.addMetric("start-up on an empty store", "%.0f ms", report.Millis(took))
+	s := &clusterBenchmark{benchmark: b, name: "start-up", cluster: c}
+	if err := s.writeTombstones(ctx); err != nil {
 		return err
 	}
 	if err := c.Nodes[0].Kill(ctx); err != nil {
@@ -86,23 +86,23 @@ func (b *bench) measureStartup(ctx context.Context) (err error) {
 	if took, err = c.Nodes[0].Restart(ctx); err != nil {
 		return err
 	}
-	info, err := os.Stat(filepath.Join(c.Nodes[0].Data, "metadata.db"))
+	info, err := os.Stat(filepath.Join(c.Nodes[0].DataDir, "metadata.db"))
 	if err != nil {
 		return err
 	}
-	b.results.addFact(fmt.Sprintf("start-up on %d rows after SIGKILL", b.batches*listPage),
+	b.results.addMetric(fmt.Sprintf("start-up on %d rows after SIGKILL", b.batches*listPageSize),
 		"%.0f ms (%s of metadata)",
-		report.Millis(took), megabytes(info.Size()))
+		report.Millis(took), formatMegabytes(info.Size()))
 	u, err := c.Nodes[0].Usage()
-	b.results.addFact("memory after that start", "%s resident (%s without mapped files)", megabytes(u.RSS),
-		megabytes(u.Anon))
+	b.results.addMetric("memory after that start", "%s resident (%s without mapped files)", formatMegabytes(u.RSS),
+		formatMegabytes(u.Anon))
 	return err
 }
 
-// fillTombstones creates rows quickly: deleting an absent key leaves a tombstone, and one request deletes
+// writeTombstones creates rows quickly: deleting an absent key leaves a tombstone, and one request deletes
 // 1,000 keys.
-func (s *store) fillTombstones(ctx context.Context) error {
-	client, err := s.cluster.Client(0)
+func (s *clusterBenchmark) writeTombstones(ctx context.Context) error {
+	client, err := s.cluster.S3Client(0)
 	if err != nil {
 		return err
 	}
@@ -120,15 +120,15 @@ func (s *store) fillTombstones(ctx context.Context) error {
 		}
 		return ctx.Err()
 	})
-	rows := float64(s.batches * listPage)
-	s.results.addFact("tombstones written by DeleteObjects", "%.0f a second",
+	rows := float64(s.batches * listPageSize)
+	s.results.addMetric("tombstones written by DeleteObjects", "%.0f a second",
 		rows/time.Since(began).Seconds())
 	return err
 }
 
 func deleteBatch(ctx context.Context, client *minio.Core, batch int64) error {
-	objects := make(chan minio.ObjectInfo, listPage)
-	for i := range listPage {
+	objects := make(chan minio.ObjectInfo, listPageSize)
+	for i := range listPageSize {
 		objects <- minio.ObjectInfo{Key: fmt.Sprintf("row/%03d/%06d", i, batch)}
 	}
 	close(objects)

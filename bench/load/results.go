@@ -10,27 +10,28 @@ import (
 	"granary/bench/report"
 )
 
-// row is the result of one cell.
-type row struct {
+// workloadResult holds the operation count, CPU time and latency measured for one workload.
+type workloadResult struct {
 	store string
-	cell
+	workload
 	ops      int // successful operations
-	failures failures
+	failures failureCounter
 	cpu      time.Duration // total CPU time of all servers
 	elapsed  time.Duration
 	p50, p99 time.Duration
 }
 
-// fact is a named result that is not a cell, such as a memory size or startup time.
-type fact struct{ name, value string }
+// metric is a single named result, such as a memory size or startup time, that is not part of the workload
+// table.
+type metric struct{ name, value string }
 
 // results collects the measurements and prints each as it is added.
 type results struct {
 	machine string
 	quick   bool
 	failed  int // number of failed operations
-	rows    []row
-	facts   []fact
+	rows    []workloadResult
+	metrics []metric
 }
 
 // cpuTargets holds the target CPU time per operation on three nodes, in ms: half of what the best comparable
@@ -40,26 +41,26 @@ var cpuTargets = map[string]float64{
 	"PUT 1 MiB": 9.5, "GET 1 MiB": 0.5, "PUT 64 MiB": 410, "GET 64 MiB": 52,
 }
 
-func (r *results) addRow(one row) {
+func (r *results) addRow(one workloadResult) {
 	r.rows = append(r.rows, one)
-	fmt.Println(strings.Join(one.fields(), "  "))
+	fmt.Println(strings.Join(one.formatFields(), "  "))
 	if one.failures.count > 0 {
 		r.failed += one.failures.count
 		fmt.Println("  the first failure:", one.failures.first)
 	}
 }
 
-func (r *results) addFact(name, format string, args ...any) {
-	f := fact{name, fmt.Sprintf(format, args...)}
-	r.facts = append(r.facts, f)
+func (r *results) addMetric(name, format string, args ...any) {
+	f := metric{name, fmt.Sprintf(format, args...)}
+	r.metrics = append(r.metrics, f)
 	fmt.Println(f.name + ": " + f.value)
 }
 
 var columns = []string{"nodes", "operation", "size", "clients", "operations", "CPU ms/op", "aim", "op/s",
 	"MB/s", "p50 ms", "p99 ms", "failed"}
 
-// fields returns the columns of a row.
-func (r row) fields() []string {
+// formatFields returns the result as strings, one for each column of the results table.
+func (r workloadResult) formatFields() []string {
 	seconds := r.elapsed.Seconds()
 	moved, aim := "", ""
 	if r.bytes > 0 {
@@ -68,7 +69,7 @@ func (r row) fields() []string {
 	if a, ok := cpuTargets[r.op+" "+r.size]; ok && r.store == "three" {
 		aim = fmt.Sprint(a)
 	}
-	perOp := report.Short(report.Millis(r.cpu) / float64(r.ops))
+	perOp := report.FormatNumber(report.Millis(r.cpu) / float64(r.ops))
 	return []string{r.store, r.op, r.size, fmt.Sprint(r.clients), fmt.Sprint(r.ops), perOp, aim,
 		fmt.Sprintf("%.1f", float64(r.ops)/seconds), moved, fmt.Sprintf("%.2f", report.Millis(r.p50)),
 		fmt.Sprintf("%.2f", report.Millis(r.p99)), fmt.Sprint(r.failures.count)}
@@ -81,9 +82,9 @@ func (r *results) write(folder string) error {
 	}
 	var cells, facts [][]string
 	for _, one := range r.rows {
-		cells = append(cells, one.fields())
+		cells = append(cells, one.formatFields())
 	}
-	for _, f := range r.facts {
+	for _, f := range r.metrics {
 		facts = append(facts, []string{f.name, f.value})
 	}
 	if err := report.WriteCSV(filepath.Join(folder, "load.csv"), columns, cells); err != nil {
@@ -101,7 +102,7 @@ func (r *results) write(folder string) error {
 		"CPU is that of all server processes; the clients (minio-go) run on the same machine. Writes are\n" +
 		"durable: synced before they are acknowledged. Aim: half of what the best comparable store needs\n" +
 		"on three nodes.\n\n" +
-		report.Table(columns, cells) + "\n" + report.Table(factColumns, facts)
+		report.MarkdownTable(columns, cells) + "\n" + report.MarkdownTable(factColumns, facts)
 	path := filepath.Join(folder, "load.md")
 	fmt.Println("written:", path)
 	return os.WriteFile(path, []byte(text), 0o644)

@@ -28,9 +28,9 @@ func TestBenchLine(t *testing.T) {
 // TestWriteResults checks the written files, and that failed operations are counted.
 func TestWriteResults(t *testing.T) {
 	r := results{machine: "a machine"}
-	r.addFact("memory", "%d MB", 17)
-	r.addRow(row{store: "three", cell: cell{"GET", "1 MiB", 1 << 20, 16, 0}, ops: 100,
-		failures: failures{mu: new(sync.Mutex), count: 1, first: errors.New("no")},
+	r.addMetric("memory", "%d MB", 17)
+	r.addRow(workloadResult{store: "three", workload: workload{"GET", "1 MiB", 1 << 20, 16, 0}, ops: 100,
+		failures: failureCounter{mu: new(sync.Mutex), count: 1, first: errors.New("no")},
 		cpu:      70 * time.Millisecond, elapsed: 2 * time.Second,
 		p50: time.Millisecond, p99: 2 * time.Millisecond})
 	if r.failed != 1 {
@@ -52,13 +52,14 @@ func TestWriteResults(t *testing.T) {
 	}
 }
 
-// The ratio of a cell is the ratio of its medians.
+// The ratio for a workload is the ratio of its medians.
 func TestRatios(t *testing.T) {
-	rows := func(millis ...int) (all []row) {
+	rows := func(millis ...int) (all []workloadResult) {
 		for _, n := range millis {
 			d := time.Duration(n) * time.Millisecond
-			all = append(all, row{store: "one", cell: cell{op: "GET", size: "4 KiB", clients: 1}, ops: 1,
-				failures: failures{mu: new(sync.Mutex)}, cpu: d, elapsed: d, p50: 2 * d})
+			all = append(all, workloadResult{store: "one", workload: workload{op: "GET", size: "4 KiB", clients: 1},
+				ops:      1,
+				failures: failureCounter{mu: new(sync.Mutex)}, cpu: d, elapsed: d, p50: 2 * d})
 		}
 		return all
 	}

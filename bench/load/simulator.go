@@ -9,12 +9,12 @@ import (
 )
 
 // measureSimulator runs the benchmarks of the simulator, and records their metrics.
-func (b *bench) measureSimulator(ctx context.Context) error {
+func (b *benchmark) measureSimulator(ctx context.Context) error {
 	if !b.isSelected("simulator") {
 		return nil
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", ".", "-benchtime",
-		b.perCell.String(), "./sim/world")
+		b.duration.String(), "./sim/world")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -23,7 +23,7 @@ func (b *bench) measureSimulator(ctx context.Context) error {
 	}
 	for line := range strings.Lines(string(out)) {
 		if name, metrics, ok := parseBenchLine(line); ok {
-			b.results.addFact("simulator, "+name, "%s", metrics)
+			b.results.addMetric("simulator, "+name, "%s", metrics)
 		}
 	}
 	return nil

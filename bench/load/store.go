@@ -23,16 +23,16 @@ import (
 
 const bucket = "load"
 
-// store is a running cluster under measurement, with its clients.
-type store struct {
-	*bench
+// clusterBenchmark is a running cluster under measurement, with its clients.
+type clusterBenchmark struct {
+	*benchmark
 	name          string
 	cluster       *cluster.Cluster
 	clients       []*minio.Core // one for each node
 	lastContentID atomic.Uint64
 }
 
-// sizes are the sizes of the objects.
+// sizes lists the object sizes at which PUT, GET and DELETE are measured.
 var sizes = []struct {
 	name  string
 	bytes int64
@@ -40,8 +40,8 @@ var sizes = []struct {
 
 const bigSize = 64 << 20
 
-// cell describes one measurement: an operation, an object size and a number of clients.
-type cell struct {
+// workload describes one measurement: an operation, an object size and a number of clients.
+type workload struct {
 	op      string
 	size    string
 	bytes   int64 // bytes transferred per operation
@@ -51,15 +51,15 @@ type cell struct {
 
 // isSelected reports whether -only selects the named measurement, or a measurement whose name starts with
 // text.
-func (b *bench) isSelected(text string) bool {
+func (b *benchmark) isSelected(text string) bool {
 	return slices.ContainsFunc(strings.Split(b.only, ","), func(only string) bool {
 		return strings.Contains(text, only) || strings.HasPrefix(only, text)
 	})
 }
 
-func (s *store) measureAll(ctx context.Context) error {
+func (s *clusterBenchmark) measureAll(ctx context.Context) error {
 	for i := range s.cluster.Nodes {
-		client, err := s.cluster.Client(i)
+		client, err := s.cluster.S3Client(i)
 		if err != nil {
 			return err
 		}
@@ -68,27 +68,27 @@ func (s *store) measureAll(ctx context.Context) error {
 	if err := s.clients[0].MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
-	if s.isSelected(s.name+" memory") && !s.cellsOnly {
+	if s.isSelected(s.name+" memory") && !s.workloadsOnly {
 		if err := errors.Join(s.measureIdleMemory(ctx, "after start"), s.measureUploadMemory(ctx)); err != nil {
 			return err
 		}
 	}
 	for _, size := range sizes {
-		if err := s.measureSize(ctx, size.name, size.bytes); err != nil {
+		if err := s.measureObjectSize(ctx, size.name, size.bytes); err != nil {
 			return err
 		}
 	}
 	if err := s.measureList(ctx); err != nil {
 		return err
 	}
-	if !s.isSelected(s.name+" memory") || s.cellsOnly {
+	if !s.isSelected(s.name+" memory") || s.workloadsOnly {
 		return nil
 	}
 	return s.measureIdleMemory(ctx, "after all load")
 }
 
-// measureSize measures PUT, GET and DELETE for one object size.
-func (s *store) measureSize(ctx context.Context, name string, bytes int64) error {
+// measureObjectSize measures PUT, GET and DELETE for one object size.
+func (s *clusterBenchmark) measureObjectSize(ctx context.Context, name string, bytes int64) error {
 	var keys []string
 	most := 0
 	if bytes == bigSize {
@@ -96,7 +96,7 @@ func (s *store) measureSize(ctx context.Context, name string, bytes int64) error
 	}
 	for _, n := range s.concurrency {
 		var mu sync.Mutex
-		err := s.measureCell(ctx, cell{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
+		err := s.measureWorkload(ctx, workload{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			key := fmt.Sprintf("%s/%d/%07d", name, n, i)
 			err := s.put(ctx, client, key, bytes)
 			if err == nil {
@@ -122,17 +122,17 @@ func (s *store) measureSize(ctx context.Context, name string, bytes int64) error
 		}
 	}
 	for _, n := range s.concurrency {
-		err := s.measureCell(ctx, cell{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
+		err := s.measureWorkload(ctx, workload{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			return s.get(ctx, client, keys[rand.IntN(len(keys))], bytes)
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return s.deleteAll(ctx, name, keys)
+	return s.measureDeletes(ctx, name, keys)
 }
 
-func (s *store) put(ctx context.Context, client *minio.Core, key string, size int64) error {
+func (s *clusterBenchmark) put(ctx context.Context, client *minio.Core, key string, size int64) error {
 	c := content.Content{ID: s.lastContentID.Add(1), Size: size}
 	var body io.Reader = c.Reader()
 	if size < bigSize {
@@ -143,7 +143,7 @@ func (s *store) put(ctx context.Context, client *minio.Core, key string, size in
 	return err
 }
 
-func (s *store) get(ctx context.Context, client *minio.Core, key string, size int64) error {
+func (s *clusterBenchmark) get(ctx context.Context, client *minio.Core, key string, size int64) error {
 	body, _, _, err := client.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return err
@@ -155,8 +155,8 @@ func (s *store) get(ctx context.Context, client *minio.Core, key string, size in
 	return err
 }
 
-// deleteAll measures deleting the objects of one size, first creating copies if there are too few.
-func (s *store) deleteAll(ctx context.Context, name string, keys []string) error {
+// measureDeletes measures deleting the objects of one size, first creating copies if there are too few.
+func (s *clusterBenchmark) measureDeletes(ctx context.Context, name string, keys []string) error {
 	if !s.isSelected(s.name + " DELETE " + name) {
 		return nil
 	}
@@ -170,7 +170,7 @@ func (s *store) deleteAll(ctx context.Context, name string, keys []string) error
 	}
 	for i, n := range s.concurrency {
 		mine := keys[i*len(keys)/len(s.concurrency) : (i+1)*len(keys)/len(s.concurrency)]
-		err := s.measureCell(ctx, cell{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
+		err := s.measureWorkload(ctx, workload{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
 			return client.RemoveObject(ctx, bucket, mine[i], minio.RemoveObjectOptions{})
 		})
 		if err != nil {
@@ -180,10 +180,10 @@ func (s *store) deleteAll(ctx context.Context, name string, keys []string) error
 	return nil
 }
 
-const listPage = 1000
+const listPageSize = 1000
 
 // measureList measures listing one page, starting from a random key.
-func (s *store) measureList(ctx context.Context) error {
+func (s *clusterBenchmark) measureList(ctx context.Context) error {
 	if !s.isSelected(s.name + " LIST") {
 		return nil
 	}
@@ -200,11 +200,11 @@ func (s *store) measureList(ctx context.Context) error {
 		return err
 	}
 	for _, n := range s.concurrency {
-		err := s.measureCell(ctx, cell{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
-			after := listKey(rand.IntN(s.listedKeys - listPage))
-			page, err := client.ListObjectsV2(bucket, "list/", after, "", "", listPage)
-			if err == nil && len(page.Contents) != listPage {
-				err = fmt.Errorf("a page has %d keys, want %d", len(page.Contents), listPage)
+		err := s.measureWorkload(ctx, workload{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
+			after := listKey(rand.IntN(s.listedKeys - listPageSize))
+			page, err := client.ListObjectsV2(bucket, "list/", after, "", "", listPageSize)
+			if err == nil && len(page.Contents) != listPageSize {
+				err = fmt.Errorf("a page has %d keys, want %d", len(page.Contents), listPageSize)
 			}
 			return err
 		})
@@ -218,13 +218,14 @@ func (s *store) measureList(ctx context.Context) error {
 func listKey(i int) string { return fmt.Sprintf("list/folder %02d/object %06d", i/500, i) }
 
 // runParallel runs f in n goroutines, each with the client of one node.
-func (s *store) runParallel(n int, f func(worker int, client *minio.Core) error) error {
+func (s *clusterBenchmark) runParallel(n int, f func(worker int, client *minio.Core) error) error {
 	return parallel.All(n, func(w int) error { return f(w, s.clients[w%len(s.clients)]) })
 }
 
-// measureCell has the cell's clients call f repeatedly for the duration of a measurement, with i counting
-// from 0, and records the result. Failures are counted and do not stop the measurement.
-func (s *store) measureCell(ctx context.Context, c cell, f func(i int, client *minio.Core) error) error {
+// measureWorkload has the workload's clients call f repeatedly for the duration of a measurement, with i
+// counting from 0, and records the result. Failures are counted and do not stop the measurement.
+func (s *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
+	f func(i int, client *minio.Core) error) error {
 	if !s.isSelected(s.name + " " + c.op + " " + c.size) {
 		return nil
 	}
@@ -233,11 +234,11 @@ func (s *store) measureCell(ctx context.Context, c cell, f func(i int, client *m
 		return err
 	}
 	var next atomic.Int64
-	failed := failures{mu: new(sync.Mutex)}
+	failed := failureCounter{mu: new(sync.Mutex)}
 	took := make([][]time.Duration, c.clients)
 	began := time.Now()
 	err = s.runParallel(c.clients, func(w int, client *minio.Core) error {
-		for ctx.Err() == nil && (c.op == "DELETE" || time.Since(began) < s.perCell) {
+		for ctx.Err() == nil && (c.op == "DELETE" || time.Since(began) < s.duration) {
 			i := int(next.Add(1)) - 1
 			if c.maxOps > 0 && i >= c.maxOps {
 				return nil
@@ -264,19 +265,20 @@ func (s *store) measureCell(ctx context.Context, c cell, f func(i int, client *m
 		return fmt.Errorf("%s %s with %d clients: nothing succeeded: %w", c.op, c.size, c.clients,
 			failed.first)
 	}
-	s.results.addRow(row{store: s.name, cell: c, ops: len(all), failures: failed, cpu: after.CPU - before.CPU,
+	s.results.addRow(workloadResult{store: s.name, workload: c, ops: len(all), failures: failed,
+		cpu:     after.CPU - before.CPU,
 		elapsed: elapsed, p50: all[len(all)/2], p99: all[len(all)*99/100]})
 	return nil
 }
 
-// failures counts failed operations and keeps the first error. It is safe for concurrent use.
-type failures struct {
+// failureCounter counts failed operations and keeps the first error. It is safe for concurrent use.
+type failureCounter struct {
 	mu    *sync.Mutex
 	count int
 	first error
 }
 
-func (f *failures) record(err error) {
+func (f *failureCounter) record(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.count++; f.first == nil {
@@ -285,9 +287,9 @@ func (f *failures) record(err error) {
 }
 
 // settledUsage pauses for the servers' background work to finish, and returns their resource usage.
-func (s *store) settledUsage(ctx context.Context) (cluster.Usage, error) {
+func (s *clusterBenchmark) settledUsage(ctx context.Context) (cluster.ResourceUsage, error) {
 	if err := harness.Sleep(ctx, s.settle); err != nil {
-		return cluster.Usage{}, err
+		return cluster.ResourceUsage{}, err
 	}
 	return s.cluster.Usage()
 }

@@ -21,18 +21,18 @@ const (
 	connectionsPerUser = 40 // idle connections per user; granary's limit is 50
 )
 
-// bench holds the state for measuring one server setup.
-type bench struct {
-	plan
-	server
+// benchmark holds the state for measuring one server setup.
+type benchmark struct {
+	config
+	mailServer
 	*results
 	setup string
 }
 
 func userAddress(i int) string { return fmt.Sprintf("user%d@example.org", i) }
 
-// users returns the passwords of the benchmark users, keyed by address.
-func (p plan) users() map[string]string {
+// userPasswords returns the passwords of the benchmark users, keyed by address.
+func (p config) userPasswords() map[string]string {
 	users := map[string]string{}
 	for i := range p.connections/connectionsPerUser + 1 {
 		users[userAddress(i)] = password
@@ -40,13 +40,14 @@ func (p plan) users() map[string]string {
 	return users
 }
 
-// measure runs the selected measurements. The memory measurement comes last because it leaves the node slow.
-func (b *bench) measure(ctx context.Context) error {
+// measureSetup runs the selected measurements. The memory measurement comes last because it leaves the node slow.
+func (b *benchmark) measureSetup(ctx context.Context) error {
 	for _, step := range []struct {
 		name string
 		run  func(context.Context) error
 	}{
-		{"append and fetch", b.appendAndFetch}, {"select and store", b.selectAndStore}, {"list", b.measureList},
+		{"append and fetch", b.measureAppendAndFetch}, {"select and store", b.measureSelectAndStore},
+		{"list", b.measureList},
 		{"lmtp and idle", b.measureDeliveryLatency}, {"deliveries", b.measureDeliveryRate},
 		{"memory", b.measureIdleMemory},
 	} {
@@ -62,8 +63,9 @@ func (b *bench) measure(ctx context.Context) error {
 	return nil
 }
 
-// login opens a session with TLS, and runs some commands in it.
-func (b *bench) login(last bool, user string, commands ...string) (*client.IMAP, error) {
+// login opens an IMAP session over TLS and runs the given commands in it. It connects to the first node, or
+// to the last node if last is set.
+func (b *benchmark) login(last bool, user string, commands ...string) (*client.IMAP, error) {
 	conn, err := b.dial(last, imaps)
 	if err != nil {
 		return nil, err
@@ -89,22 +91,22 @@ func timeCommand(c *client.IMAP, command, text string, n int) (time.Duration, er
 	return took, err
 }
 
-// measureLatency takes n samples and records their median and maximum in row r.
-func (b *bench) measureLatency(r row, n int, sample func(i int) (time.Duration, error)) (err error) {
+// measureLatency takes n latency samples and records their median and maximum as the result for r.
+func (b *benchmark) measureLatency(r metric, n int, sample func(i int) (time.Duration, error)) (err error) {
 	times := make([]time.Duration, n)
 	for i := range times {
 		if times[i], err = sample(i); err != nil {
 			return err
 		}
 	}
-	b.addTimes(r, times)
+	b.addLatencies(r, times)
 	return nil
 }
 
-func (b *bench) addTimes(r row, times []time.Duration) {
+func (b *benchmark) addLatencies(r metric, times []time.Duration) {
 	slices.Sort(times)
-	b.add(r, b.setup, fmt.Sprintf("%s (%s)", report.Short(report.Millis(times[len(times)/2])),
-		report.Short(report.Millis(times[len(times)-1]))))
+	b.add(r, b.setup, fmt.Sprintf("%s (%s)", report.FormatNumber(report.Millis(times[len(times)/2])),
+		report.FormatNumber(report.Millis(times[len(times)-1]))))
 }
 
 // generateMessage returns a message of about 16 KiB, which differs for each number. It compresses to about a half.

@@ -18,8 +18,8 @@ import (
 	"granary/bench/harness"
 )
 
-// plan holds the benchmark's binaries, sizes and selection of measurements.
-type plan struct {
+// config holds the benchmark's binaries, sizes and selection of measurements.
+type config struct {
 	granary, wan string // paths of the binaries
 	folder       string // parent of the data directories
 	messages     int    // size of the large mailbox; STORE changes a tenth of its messages
@@ -32,7 +32,7 @@ type plan struct {
 
 // Main runs the mail subcommand.
 func Main(ctx context.Context, h *harness.Harness) error {
-	var p plan
+	var p config
 	h.GranaryFlag(&p.granary)
 	h.WANFlag(&p.wan)
 	h.ResultsFlag()
@@ -50,21 +50,21 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		return errors.New("-messages must be at least 10, and the other counts at least 1")
 	}
 	p.folder = h.Dir
-	page, err := p.measureAll(ctx, h.Machine, strings.Split(*setups, ","))
+	page, err := p.measureAll(ctx, h.MachineInfo, strings.Split(*setups, ","))
 	if err != nil {
 		return err
 	}
-	return h.Report("mail.md", page)
+	return h.WriteReport("mail.md", page)
 }
 
 // measureAll measures the setups in sequence and returns the results as Markdown.
-func (p plan) measureAll(ctx context.Context, machine string, setups []string) (page string, err error) {
+func (p config) measureAll(ctx context.Context, machine string, setups []string) (page string, err error) {
 	version, err := dovecot.Version()
 	if err != nil {
 		return "", err
 	}
 	// Dovecot runs throughout, because granary uses its certificate.
-	other, err := dovecot.Start(ctx, dovecot.Options{Users: p.users()})
+	other, err := dovecot.Start(ctx, dovecot.Options{Users: p.userPasswords()})
 	if err != nil {
 		return "", err
 	}
@@ -75,8 +75,8 @@ func (p plan) measureAll(ctx context.Context, machine string, setups []string) (
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
-		b := &bench{plan: p, server: s, results: r, setup: name}
-		if err := errors.Join(b.measure(ctx), s.close()); err != nil {
+		b := &benchmark{config: p, mailServer: s, results: r, setup: name}
+		if err := errors.Join(b.measureSetup(ctx), s.close()); err != nil {
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
 	}

@@ -14,20 +14,21 @@ import (
 	"granary/bench/report"
 )
 
-// senders is the number of LMTP connections of the load. Postfix opens up to 20.
-const senders = 20
+// lmtpConnections is the number of concurrent connections used to measure the delivery rate. Postfix opens up
+// to 20.
+const lmtpConnections = 20
 
-func (b *bench) dialLMTP() (*client.LMTP, error) {
+func (b *benchmark) dialLMTP() (*client.LMTP, error) {
 	conn, err := b.dial(false, lmtp)
 	if err != nil {
 		return nil, err
 	}
-	return client.Hello(conn)
+	return client.NewLMTP(conn)
 }
 
 // measureDeliveryLatency delivers messages one at a time through the first node, while a session waits in
 // IDLE on the last node.
-func (b *bench) measureDeliveryLatency(context.Context) error {
+func (b *benchmark) measureDeliveryLatency(context.Context) error {
 	sender, err := b.dialLMTP()
 	if err != nil {
 		return err
@@ -39,8 +40,8 @@ func (b *bench) measureDeliveryLatency(context.Context) error {
 	}
 	defer reader.Close()
 	var told []time.Duration
-	err = b.measureLatency(row{"LMTP, ms", "10", "330"}, b.samples, func(i int) (time.Duration, error) {
-		if err := reader.Idle(); err != nil {
+	err = b.measureLatency(metric{"LMTP, ms", "10", "330"}, b.samples, func(i int) (time.Duration, error) {
+		if err := reader.StartIdle(); err != nil {
 			return 0, err
 		}
 		text, began := generateMessage(i), time.Now()
@@ -51,19 +52,19 @@ func (b *bench) measureDeliveryLatency(context.Context) error {
 		exists := fmt.Sprintf("* %d EXISTS\r\n", i+1)
 		_, _, err := reader.ReadUntil(func(answer string) bool { return answer == exists })
 		if told = append(told, time.Since(accepted)); err == nil {
-			err = reader.Done()
+			err = reader.EndIdle()
 		}
 		return accepted.Sub(began), err
 	})
 	if err == nil {
-		b.addTimes(row{"new mail told by IDLE, ms after LMTP's answer", "20", "200"}, told)
+		b.addLatencies(metric{"new mail told by IDLE, ms after LMTP's answer", "20", "200"}, told)
 	}
 	return err
 }
 
 // measureDeliveryRate delivers to all users through the first node, as fast as it accepts messages.
-func (b *bench) measureDeliveryRate(context.Context) error {
-	connections := make([]*client.LMTP, senders)
+func (b *benchmark) measureDeliveryRate(context.Context) error {
+	connections := make([]*client.LMTP, lmtpConnections)
 	for i := range connections {
 		c, err := b.dialLMTP()
 		if err != nil {
@@ -74,8 +75,8 @@ func (b *bench) measureDeliveryRate(context.Context) error {
 	}
 	before, errBefore := b.usage()
 	var count atomic.Int64
-	users, began := len(b.users()), time.Now()
-	err := parallel.All(senders, func(i int) (err error) {
+	users, began := len(b.userPasswords()), time.Now()
+	err := parallel.All(lmtpConnections, func(i int) (err error) {
 		for err == nil && time.Since(began) < b.load {
 			err = connections[i].Deliver(userAddress(i%users), generateMessage(1000+int(count.Add(1))))
 		}
@@ -86,14 +87,14 @@ func (b *bench) measureDeliveryRate(context.Context) error {
 	if err := errors.Join(err, errBefore, errAfter); err != nil {
 		return err
 	}
-	b.add(row{"deliveries a second", "400; three nodes: 150", ""}, b.setup, report.Short(n/took.Seconds()))
-	b.add(row{"CPU of a delivery, ms", "", ""}, b.setup, report.Short(report.Millis(after.CPU-before.CPU)/n))
+	b.add(metric{"deliveries a second", "400; three nodes: 150", ""}, b.setup, report.FormatNumber(n/took.Seconds()))
+	b.add(metric{"CPU of a delivery, ms", "", ""}, b.setup, report.FormatNumber(report.Millis(after.CPU-before.CPU)/n))
 	return nil
 }
 
 // measureIdleMemory measures the memory used by a TLS connection that is in IDLE on INBOX, with and without
 // COMPRESS.
-func (b *bench) measureIdleMemory(ctx context.Context) error {
+func (b *benchmark) measureIdleMemory(ctx context.Context) error {
 	if b.setup == "three" || b.setup == "sites" { // the result would be the same as for a single node
 		return nil
 	}
@@ -105,24 +106,24 @@ func (b *bench) measureIdleMemory(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r := row{"idle connection with TLS, KiB", "64", ""}
+		r := metric{"idle connection with TLS, KiB", "64", ""}
 		if compress {
-			r = row{"idle connection with TLS and COMPRESS, KiB", "110", ""}
+			r = metric{"idle connection with TLS and COMPRESS, KiB", "110", ""}
 		}
-		b.add(r, b.setup, report.Short(each/1024))
+		b.add(r, b.setup, report.FormatNumber(each/1024))
 	}
 	return nil
 }
 
 // bytesPerIdleConn returns the memory used per idle connection. One connection per user is opened beforehand,
 // so that the cost of loading the account is excluded.
-func (b *bench) bytesPerIdleConn(ctx context.Context, compress bool) (float64, error) {
-	users := len(b.users())
+func (b *benchmark) bytesPerIdleConn(ctx context.Context, compress bool) (float64, error) {
+	users := len(b.userPasswords())
 	var before int64
 	for i := range users + b.connections {
 		var err error
 		if i == users {
-			if before, err = b.memory(ctx); err != nil {
+			if before, err = b.memoryUsage(ctx); err != nil {
 				return 0, err
 			}
 		}
@@ -132,15 +133,15 @@ func (b *bench) bytesPerIdleConn(ctx context.Context, compress bool) (float64, e
 		}
 		defer c.Close()
 		if compress {
-			err = c.Compress()
+			err = c.EnableCompression()
 		}
 		if err == nil {
 			_, err = c.Do("SELECT INBOX")
 		}
-		if err := errors.Join(err, c.Idle()); err != nil {
+		if err := errors.Join(err, c.StartIdle()); err != nil {
 			return 0, err
 		}
 	}
-	after, err := b.memory(ctx)
+	after, err := b.memoryUsage(ctx)
 	return float64(after-before) / float64(b.connections), err
 }

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	envelopes   = 50 // envelopes per FETCH
-	coldSamples = 3  // few, because each requires a restart
+	envelopesPerFetch = 50 // envelopes per FETCH
+	coldSamples       = 3  // few, because each requires a restart
 )
 
-// appendAll adds n messages to a mailbox, by several sessions at a time.
-func (b *bench) appendAll(mailbox string, n int) error {
-	return b.inSessions(n, func(c *client.IMAP, i int) error { return c.Append(mailbox, generateMessage(i)) })
+// appendMessages adds n messages to a mailbox, by several sessions at a time.
+func (b *benchmark) appendMessages(mailbox string, n int) error {
+	return b.runInSessions(n, func(c *client.IMAP, i int) error { return c.Append(mailbox, generateMessage(i)) })
 }
 
-// inSessions runs n jobs in up to ten concurrent sessions of the first user, to set up a measurement.
-func (b *bench) inSessions(n int, job func(c *client.IMAP, i int) error) error {
+// runInSessions runs n jobs in up to ten concurrent sessions of the first user, to set up a measurement.
+func (b *benchmark) runInSessions(n int, job func(c *client.IMAP, i int) error) error {
 	sessions := min(n, 10)
 	return parallel.All(sessions, func(first int) error {
 		c, err := b.login(false, userAddress(0))
@@ -38,13 +38,13 @@ func (b *bench) inSessions(n int, job func(c *client.IMAP, i int) error) error {
 	})
 }
 
-func (b *bench) appendAndFetch(context.Context) error {
+func (b *benchmark) measureAppendAndFetch(context.Context) error {
 	c, err := b.login(false, userAddress(0), "CREATE small", "CREATE other", "SELECT small")
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := b.appendAll("small", coldSamples*envelopes); err != nil {
+	if err := b.appendMessages("small", coldSamples*envelopesPerFetch); err != nil {
 		return err
 	}
 	// In a multi-node setup, the last node has not yet seen these messages.
@@ -54,9 +54,9 @@ func (b *bench) appendAndFetch(context.Context) error {
 	}
 	defer reader.Close()
 	fetch := func(i int) (time.Duration, error) {
-		first := i%coldSamples*envelopes + 1
-		command := fmt.Sprintf("FETCH %d:%d (UID FLAGS ENVELOPE)", first, first+envelopes-1)
-		return timeCommand(reader, command, "Message number", envelopes)
+		first := i%coldSamples*envelopesPerFetch + 1
+		command := fmt.Sprintf("FETCH %d:%d (UID FLAGS ENVELOPE)", first, first+envelopesPerFetch-1)
+		return timeCommand(reader, command, "Message number", envelopesPerFetch)
 	}
 	appendTo := func(mailbox string) func(int) (time.Duration, error) {
 		return func(i int) (time.Duration, error) {
@@ -66,21 +66,21 @@ func (b *bench) appendAndFetch(context.Context) error {
 		}
 	}
 	return errors.Join(
-		b.measureLatency(row{"FETCH of 50 envelopes, first time, ms", "5", "110"}, coldSamples, fetch),
-		b.measureLatency(row{"FETCH of 50 envelopes, again, ms", "", ""}, b.samples, fetch),
-		b.measureLatency(row{"APPEND to the selected mailbox, ms", "10", "330"}, b.samples, appendTo("small")),
-		b.measureLatency(row{"APPEND to another mailbox, ms", "10", "330"}, b.samples, appendTo("other")))
+		b.measureLatency(metric{"FETCH of 50 envelopes, first time, ms", "5", "110"}, coldSamples, fetch),
+		b.measureLatency(metric{"FETCH of 50 envelopes, again, ms", "", ""}, b.samples, fetch),
+		b.measureLatency(metric{"APPEND to the selected mailbox, ms", "10", "330"}, b.samples, appendTo("small")),
+		b.measureLatency(metric{"APPEND to another mailbox, ms", "10", "330"}, b.samples, appendTo("other")))
 }
 
 // fillLargeMailbox builds the large mailbox from copies of 100 messages, copying at most 10,000 at a time.
-func (b *bench) fillLargeMailbox() error {
+func (b *benchmark) fillLargeMailbox() error {
 	c, err := b.login(false, userAddress(0), "CREATE large")
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	have := min(b.messages, 100)
-	if err = b.appendAll("large", have); err == nil {
+	if err = b.appendMessages("large", have); err == nil {
 		_, err = c.Do("SELECT large")
 	}
 	for err == nil && have < b.messages {
@@ -96,13 +96,13 @@ func (b *bench) fillLargeMailbox() error {
 	return err
 }
 
-func (b *bench) selectAndStore(ctx context.Context) error {
+func (b *benchmark) measureSelectAndStore(ctx context.Context) error {
 	if err := b.fillLargeMailbox(); err != nil {
 		return err
 	}
 	name, exists := fmt.Sprintf("SELECT of %d messages", b.messages), fmt.Sprintf("* %d EXISTS", b.messages)
 	selectLarge := func(c *client.IMAP) (time.Duration, error) { return timeCommand(c, "SELECT large", exists, 1) }
-	if err := b.measureCold(ctx, row{name + ", cold, ms", "50", "500"}, selectLarge); err != nil {
+	if err := b.measureAfterRestart(ctx, metric{name + ", cold, ms", "50", "500"}, selectLarge); err != nil {
 		return err
 	}
 	c, err := b.login(false, userAddress(0), "SELECT large")
@@ -110,16 +110,16 @@ func (b *bench) selectAndStore(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	warm := func(int) (time.Duration, error) { return b.inNewSession(selectLarge) }
-	if err := b.measureLatency(row{name + ", warm, ms", "2", "110"}, b.samples, warm); err != nil {
+	warm := func(int) (time.Duration, error) { return b.timeInNewSession(selectLarge) }
+	if err := b.measureLatency(metric{name + ", warm, ms", "2", "110"}, b.samples, warm); err != nil {
 		return err
 	}
 	return b.measureStore(c, b.messages/10)
 }
 
 // measureStore alternately sets and clears a flag on n messages, and finally checks that the flag is set.
-func (b *bench) measureStore(c *client.IMAP, n int) error {
-	r := row{fmt.Sprintf("STORE on %d messages, ms", n), "5", "110"}
+func (b *benchmark) measureStore(c *client.IMAP, n int) error {
+	r := metric{fmt.Sprintf("STORE on %d messages, ms", n), "5", "110"}
 	err := b.measureLatency(r, b.samples|1, func(i int) (time.Duration, error) {
 		began := time.Now()
 		_, err := c.Do(`STORE 1:%d %cFLAGS.SILENT (\Flagged)`, n, "+-"[i%2])
@@ -131,7 +131,7 @@ func (b *bench) measureStore(c *client.IMAP, n int) error {
 	return err
 }
 
-func (b *bench) measureList(ctx context.Context) error {
+func (b *benchmark) measureList(ctx context.Context) error {
 	creates := make([]string, b.mailboxes)
 	for i := range creates {
 		creates[i] = fmt.Sprint("CREATE list/", i)
@@ -140,7 +140,7 @@ func (b *bench) measureList(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = b.inSessions(b.mailboxes, func(c *client.IMAP, i int) error {
+	err = b.runInSessions(b.mailboxes, func(c *client.IMAP, i int) error {
 		return c.Append(fmt.Sprint("list/", i), generateMessage(i))
 	})
 	if err := errors.Join(err, c.Close()); err != nil {
@@ -151,19 +151,19 @@ func (b *bench) measureList(ctx context.Context) error {
 		const command = `LIST "" "list/*" RETURN (STATUS (MESSAGES UNSEEN UIDNEXT))`
 		return timeCommand(c, command, "MESSAGES 1", b.mailboxes)
 	}
-	if err := b.measureCold(ctx, row{name + ", cold, ms", "20", "250"}, list); err != nil {
+	if err := b.measureAfterRestart(ctx, metric{name + ", cold, ms", "20", "250"}, list); err != nil {
 		return err
 	}
 	if c, err = b.login(false, userAddress(0)); err != nil {
 		return err
 	}
 	defer c.Close()
-	return b.measureLatency(row{name + ", warm, ms", "20", "250"}, b.samples,
+	return b.measureLatency(metric{name + ", warm, ms", "20", "250"}, b.samples,
 		func(int) (time.Duration, error) { return list(c) })
 }
 
-// inNewSession measures the first command after a login.
-func (b *bench) inNewSession(command func(*client.IMAP) (time.Duration, error)) (time.Duration, error) {
+// timeInNewSession measures the first command after a login.
+func (b *benchmark) timeInNewSession(command func(*client.IMAP) (time.Duration, error)) (time.Duration, error) {
 	c, err := b.login(false, userAddress(0))
 	if err != nil {
 		return 0, err
@@ -172,12 +172,13 @@ func (b *bench) inNewSession(command func(*client.IMAP) (time.Duration, error)) 
 	return command(c)
 }
 
-// measureCold records the latency of a command on a freshly restarted node.
-func (b *bench) measureCold(ctx context.Context, r row, command func(*client.IMAP) (time.Duration, error)) error {
+// measureAfterRestart records the latency of a command on a freshly restarted node.
+func (b *benchmark) measureAfterRestart(ctx context.Context, r metric, command func(*client.IMAP) (time.Duration,
+	error)) error {
 	return b.measureLatency(r, coldSamples, func(int) (time.Duration, error) {
 		if err := b.dropCaches(ctx); err != nil {
 			return 0, err
 		}
-		return b.inNewSession(command)
+		return b.timeInNewSession(command)
 	})
 }

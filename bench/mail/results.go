@@ -9,16 +9,16 @@ import (
 	"granary/bench/report"
 )
 
-// row names a measurement and its design targets for one node and for three zones.
-type row struct{ name, targetOne, targetSites string }
+// metric names a measurement and its design targets for one node and for three zones.
+type metric struct{ name, targetOne, targetSites string }
 
 // results collects the measurements and prints each as it is added.
 type results struct {
-	rows  []row
+	rows  []metric
 	cells map[[2]string]string // keyed by row name and setup
 }
 
-func (r *results) add(what row, setup, value string) {
+func (r *results) add(what metric, setup, value string) {
 	if !slices.Contains(r.rows, what) {
 		r.rows = append(r.rows, what)
 	}
@@ -26,7 +26,7 @@ func (r *results) add(what row, setup, value string) {
 	fmt.Printf("%s: %s: %s\n", setup, what.name, value)
 }
 
-const explanation = `# Mail
+const reportIntro = `# Mail
 
 Written by ` + "`go run ./bench mail`" + `. %s.
 
@@ -49,7 +49,7 @@ greatest, of %d samples.
 `
 
 // formatMarkdown returns the results as Markdown.
-func (r *results) formatMarkdown(machine, version string, p plan, setups []string) string {
+func (r *results) formatMarkdown(machine, version string, p config, setups []string) string {
 	var lines [][]string
 	for _, what := range r.rows {
 		line := []string{what.name}
@@ -59,6 +59,7 @@ func (r *results) formatMarkdown(machine, version string, p plan, setups []strin
 		lines = append(lines, append(line, what.targetOne, what.targetSites))
 	}
 	head := slices.Concat([]string{"what"}, setups, []string{"target, one", "target, sites"})
-	return fmt.Sprintf(explanation, machine, version, p.samples, coldSamples, senders, len(p.users()), p.load,
-		p.connections) + report.Table(head, lines)
+	return fmt.Sprintf(reportIntro, machine, version, p.samples, coldSamples, lmtpConnections,
+		len(p.userPasswords()), p.load,
+		p.connections) + report.MarkdownTable(head, lines)
 }

@@ -16,29 +16,29 @@ import (
 	"granary/netsim"
 )
 
-// listener identifies a mail protocol port of a node.
-type listener int
+// protocol identifies a mail protocol port of a node.
+type protocol int
 
 const (
-	imaps listener = iota
+	imaps protocol = iota
 	lmtp
 )
 
-// server is a mail server under test, with one or more nodes.
-type server interface {
-	// dial connects to the first node, or to the last one.
-	dial(last bool, l listener) (net.Conn, error)
+// mailServer is a mail server under test, with one or more nodes.
+type mailServer interface {
+	// dial connects to a mail port of the first node, or of the last node if last is set.
+	dial(last bool, l protocol) (net.Conn, error)
 	// dropCaches discards the in-memory state of the first node. Its sessions must have ended.
 	dropCaches(ctx context.Context, env ...string) error
 	// usage returns the CPU time of all nodes.
-	usage() (cluster.Usage, error)
-	// memory returns the bytes that the first node uses.
-	memory(ctx context.Context) (int64, error)
+	usage() (cluster.ResourceUsage, error)
+	// memoryUsage returns the memory used by the first node, in bytes.
+	memoryUsage(ctx context.Context) (int64, error)
 	close() error
 }
 
 // startSetup starts the server for the named setup.
-func (p plan) startSetup(ctx context.Context, setup string, d *dovecot.Server) (server, error) {
+func (p config) startSetup(ctx context.Context, setup string, d *dovecot.Server) (mailServer, error) {
 	o := cluster.Options{Binary: p.granary, Folder: filepath.Join(p.folder, setup),
 		Env: []string{"GRANARY_MAIL_TLS_CERT=" + d.Cert, "GRANARY_MAIL_TLS_KEY=" + d.Key}}
 	g := &granaryServer{}
@@ -51,7 +51,7 @@ func (p plan) startSetup(ctx context.Context, setup string, d *dovecot.Server) (
 			return nil, err
 		}
 	case "three":
-		if g.Cluster, err = cluster.StartThree(ctx, o); err != nil {
+		if g.Cluster, err = cluster.StartThreeNodes(ctx, o); err != nil {
 			return nil, err
 		}
 	case "sites":
@@ -66,7 +66,7 @@ func (p plan) startSetup(ctx context.Context, setup string, d *dovecot.Server) (
 	default:
 		return nil, errors.New("unknown setup: want dovecot, one, three or sites")
 	}
-	if err := g.serveMail(ctx, p.users()); err != nil {
+	if err := g.enableMail(ctx, p.userPasswords()); err != nil {
 		return nil, errors.Join(err, g.close())
 	}
 	return g, nil
@@ -74,16 +74,18 @@ func (p plan) startSetup(ctx context.Context, setup string, d *dovecot.Server) (
 
 type dovecotServer struct{ *dovecot.Server }
 
-func (d dovecotServer) dial(_ bool, l listener) (net.Conn, error) {
+func (d dovecotServer) dial(_ bool, l protocol) (net.Conn, error) {
 	return net.Dial("tcp", []string{imaps: d.IMAPS, lmtp: d.LMTP}[l])
 }
 
 // dropCaches is a no-op, because Dovecot starts a new process for each session.
 func (d dovecotServer) dropCaches(context.Context, ...string) error { return nil }
 
-func (d dovecotServer) usage() (cluster.Usage, error) { return cluster.UsageWithChildren(d.PID()) }
+func (d dovecotServer) usage() (cluster.ResourceUsage, error) {
+	return cluster.UsageWithChildren(d.PID())
+}
 
-func (d dovecotServer) memory(context.Context) (int64, error) {
+func (d dovecotServer) memoryUsage(context.Context) (int64, error) {
 	u, err := d.usage()
 	return u.Anon, err
 }
@@ -97,13 +99,13 @@ type granaryServer struct {
 	addresses [][]string          // by node and listener
 }
 
-// serveMail restarts each node with listeners for mail, and adds users.
-func (g *granaryServer) serveMail(ctx context.Context, users map[string]string) error {
-	if err := g.WaitStable(ctx); err != nil {
+// enableMail restarts each node with listeners for mail, and adds users.
+func (g *granaryServer) enableMail(ctx context.Context, users map[string]string) error {
+	if err := g.WaitLayoutStable(ctx); err != nil {
 		return err
 	}
 	for _, n := range g.Nodes {
-		ports, err := cluster.FreePorts(2)
+		ports, err := cluster.FreeLoopbackAddrs(2)
 		if err != nil {
 			return err
 		}
@@ -134,7 +136,7 @@ func (g *granaryServer) restart(ctx context.Context, n *cluster.Node, env ...str
 	return g.WaitConnected(ctx)
 }
 
-func (g *granaryServer) dial(last bool, l listener) (net.Conn, error) {
+func (g *granaryServer) dial(last bool, l protocol) (net.Conn, error) {
 	node := 0
 	if last {
 		node = len(g.Nodes) - 1
@@ -149,15 +151,15 @@ func (g *granaryServer) dropCaches(ctx context.Context, env ...string) error {
 	return g.restart(ctx, g.Nodes[0], env...)
 }
 
-func (g *granaryServer) usage() (cluster.Usage, error) { return g.Usage() }
+func (g *granaryServer) usage() (cluster.ResourceUsage, error) { return g.Usage() }
 
 // eagerGC makes a node collect garbage continuously. Otherwise new connections would reuse the memory freed
 // after logins and appear to cost nothing.
 const eagerGC = "GOGC=1"
 
-// memory returns the heap and stack size after a few more garbage collections, which the metrics requests
+// memoryUsage returns the heap and stack size after a few more garbage collections, which the metrics requests
 // themselves trigger.
-func (g *granaryServer) memory(ctx context.Context) (used int64, err error) {
+func (g *granaryServer) memoryUsage(ctx context.Context) (used int64, err error) {
 	const collections = "go_gc_duration_seconds_count"
 	n := g.Nodes[0]
 	before, err := n.SumCounters(ctx, collections)

@@ -42,7 +42,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	options := cluster.Options{Binary: binary, Folder: h.Dir,
 		Env: []string{"GORACE=atexit_sleep_ms=0 log_path=" + reports}}
 	err := exerciseCluster(ctx, options, *duration)
-	if err = errors.Join(err, printReports(reports)); err != nil {
+	if err = errors.Join(err, printRaceReports(reports)); err != nil {
 		return err
 	}
 	fmt.Println("no data race was reported")
@@ -61,8 +61,8 @@ func checkRaceBuild(path string) error {
 	return nil
 }
 
-// printReports prints the race detector's files, and returns an error if there are any.
-func printReports(prefix string) error {
+// printRaceReports prints the race detector's files, and returns an error if there are any.
+func printRaceReports(prefix string) error {
 	files, err := filepath.Glob(prefix + ".*")
 	if err != nil || len(files) == 0 {
 		return err
@@ -79,7 +79,7 @@ func printReports(prefix string) error {
 
 // exerciseCluster creates a cluster, runs the load and the restarts, and stops the nodes.
 func exerciseCluster(ctx context.Context, options cluster.Options, duration time.Duration) (err error) {
-	c, err := cluster.StartThree(ctx, options)
+	c, err := cluster.StartThreeNodes(ctx, options)
 	if err != nil {
 		return err
 	}
@@ -95,8 +95,8 @@ func exerciseCluster(ctx context.Context, options cluster.Options, duration time
 	if err != nil {
 		return err
 	}
-	err = operateNodes(ctx, c, duration/5)
-	return errors.Join(err, l.finish(os.Stdout), c.Stop(ctx))
+	err = restartNodesUnderLoad(ctx, c, duration/5)
+	return errors.Join(err, l.stopAndReport(os.Stdout), c.Stop(ctx))
 }
 
 // createBuckets creates the buckets of the load, each with settings that exercise different code paths.
@@ -108,23 +108,23 @@ func createBuckets(ctx context.Context, c *cluster.Cluster, webhook string) erro
 	commands = append(commands, []string{"bucket", "consistency", monotonicBucket, "monotonic"},
 		[]string{"bucket", "notify", versionedBucket, webhook})
 	for _, args := range commands {
-		if _, err := c.Nodes[0].Run(ctx, args...); err != nil {
+		if _, err := c.Nodes[0].RunCommand(ctx, args...); err != nil {
 			return err
 		}
 	}
-	client, err := c.Client(0)
+	client, err := c.S3Client(0)
 	if err != nil {
 		return err
 	}
 	return client.EnableVersioning(ctx, versionedBucket)
 }
 
-// operateNodes kills one node and stops another one, restarts each, and starts background jobs. It lets the
+// restartNodesUnderLoad kills one node and stops another one, restarts each, and starts background jobs. It lets the
 // load run for pause before each step.
-func operateNodes(ctx context.Context, c *cluster.Cluster, pause time.Duration) error {
+func restartNodesUnderLoad(ctx context.Context, c *cluster.Cluster, pause time.Duration) error {
 	first, stopped, killed := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	restart := func(n *cluster.Node) error { _, err := n.Restart(ctx); return err }
-	command := func(args ...string) error { _, err := first.Run(ctx, args...); return err }
+	command := func(args ...string) error { _, err := first.RunCommand(ctx, args...); return err }
 	steps := []func() error{
 		func() error { return killed.Kill(ctx) },
 		func() error { return restart(killed) },

@@ -21,8 +21,8 @@ import (
 const (
 	// workers is the number of concurrent clients.
 	workers = 12
-	// keys is the number of keys per bucket. It is small so that requests contend for the same rows.
-	keys = 8
+	// keysPerBucket is the number of keys per bucket. It is small so that requests contend for the same rows.
+	keysPerBucket = 8
 	// cancelOneIn sets the fraction of operations, one in this many, that their client cancels at a random
 	// time.
 	cancelOneIn = 3
@@ -39,29 +39,29 @@ const (
 
 var buckets = []string{plainBucket, monotonicBucket, versionedBucket}
 
-// outcomes counts the results of one kind of operation.
-type outcomes struct {
+// outcomeCounts counts the results of one kind of operation.
+type outcomeCounts struct {
 	succeeded, cancelled, failed int
 	lastError                    error
 	latency                      time.Duration // latency of the most recent success
 }
 
-// load is a set of running clients.
-type load struct {
+// clientLoad is a set of running clients.
+type clientLoad struct {
 	s3      []*minio.Core   // by node
 	k2v     []client.Client // by node
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
 	mu       sync.Mutex
-	outcomes []outcomes // by index in operations
+	outcomes []outcomeCounts // by index in operations
 }
 
 // startLoad starts the clients. They run until finish is called.
-func startLoad(ctx context.Context, c *cluster.Cluster) (*load, error) {
-	l := &load{outcomes: make([]outcomes, len(operations))}
+func startLoad(ctx context.Context, c *cluster.Cluster) (*clientLoad, error) {
+	l := &clientLoad{outcomes: make([]outcomeCounts, len(operations))}
 	for i, n := range c.Nodes {
-		s3, err := c.Client(i)
+		s3, err := c.S3Client(i)
 		if err != nil {
 			return nil, err
 		}
@@ -83,7 +83,7 @@ func startLoad(ctx context.Context, c *cluster.Cluster) (*load, error) {
 
 // runOperation runs one operation through a random node, and counts its outcome. A cancellation comes within
 // the operation's recent latency, so that it hits every phase of a request however fast the machine is.
-func (l *load) runOperation(ctx context.Context, index int) {
+func (l *clientLoad) runOperation(ctx context.Context, index int) {
 	l.mu.Lock()
 	latency := l.outcomes[index].latency
 	l.mu.Unlock()
@@ -93,8 +93,8 @@ func (l *load) runOperation(ctx context.Context, index int) {
 		defer cancel()
 	}
 	node, began := rand.IntN(len(l.s3)), time.Now()
-	err := operations[index].run(ctx, target{s3: l.s3[node], k2v: &l.k2v[node],
-		bucket: buckets[rand.IntN(len(buckets))], key: fmt.Sprint("key", rand.IntN(keys))})
+	err := operations[index].run(ctx, requestTarget{s3: l.s3[node], k2v: &l.k2v[node],
+		bucket: buckets[rand.IntN(len(buckets))], key: fmt.Sprint("key", rand.IntN(keysPerBucket))})
 	l.mu.Lock()
 	switch o := &l.outcomes[index]; {
 	case err == nil:
@@ -108,9 +108,9 @@ func (l *load) runOperation(ctx context.Context, index int) {
 	l.mu.Unlock()
 }
 
-// finish stops the clients and prints the outcomes. Failures are expected, since nodes are down and clients
+// stopAndReport stops the clients and prints the outcomes. Failures are expected, since nodes are down and clients
 // conflict. It returns an error if an operation never succeeded, because its code was not exercised then.
-func (l *load) finish(out io.Writer) error {
+func (l *clientLoad) stopAndReport(out io.Writer) error {
 	l.stop()
 	l.running.Wait()
 	var errs []error

@@ -13,8 +13,8 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// target is the node, bucket and key of one operation.
-type target struct {
+// requestTarget is the node, bucket and key of one operation.
+type requestTarget struct {
 	s3          *minio.Core
 	k2v         *client.Client
 	bucket, key string
@@ -23,10 +23,10 @@ type target struct {
 // operations are the kinds of requests in the load. All are equally frequent.
 var operations = []struct {
 	name string
-	run  func(context.Context, target) error
+	run  func(context.Context, requestTarget) error
 }{
-	{"put inline", putInline},
-	{"put blocks", putBlocks},
+	{"put inline", putInlineObject},
+	{"put blocks", putBlockObject},
 	{"put conditionally", putConditionally},
 	{"multipart upload", uploadParts},
 	{"copy", copyObject},
@@ -48,23 +48,23 @@ func randomContent(size int64) content.Content {
 	return content.Content{ID: rand.Uint64N(4), Size: size}
 }
 
-func (t target) put(ctx context.Context, size int64, o minio.PutObjectOptions) (minio.UploadInfo, error) {
+func (t requestTarget) put(ctx context.Context, size int64, o minio.PutObjectOptions) (minio.UploadInfo, error) {
 	return t.s3.PutObject(ctx, t.bucket, t.key, randomContent(size).Reader(), size, "", "", o)
 }
 
-func putInline(ctx context.Context, t target) error {
+func putInlineObject(ctx context.Context, t requestTarget) error {
 	_, err := t.put(ctx, 1000, minio.PutObjectOptions{})
 	return err
 }
 
-func putBlocks(ctx context.Context, t target) error {
+func putBlockObject(ctx context.Context, t requestTarget) error {
 	_, err := t.put(ctx, 40_000+rand.Int64N(4)*400_000, minio.PutObjectOptions{})
 	return err
 }
 
-// putConditionally replaces the current object or creates one, and reads the key while the replicas are still
-// learning the decision.
-func putConditionally(ctx context.Context, t target) error {
+// putConditionally replaces or creates an object with a conditional PUT, and reads it back immediately, while
+// the replicas may still be applying the outcome of the consensus round.
+func putConditionally(ctx context.Context, t requestTarget) error {
 	var options minio.PutObjectOptions
 	if info, err := t.s3.StatObject(ctx, t.bucket, t.key, minio.StatObjectOptions{}); err == nil {
 		options.SetMatchETag(info.ETag)
@@ -77,7 +77,7 @@ func putConditionally(ctx context.Context, t target) error {
 	return getObject(ctx, t)
 }
 
-func uploadParts(ctx context.Context, t target) error {
+func uploadParts(ctx context.Context, t requestTarget) error {
 	id, err := t.s3.NewMultipartUpload(ctx, t.bucket, t.key, minio.PutObjectOptions{})
 	if err != nil {
 		return err
@@ -96,13 +96,13 @@ func uploadParts(ctx context.Context, t target) error {
 	return err
 }
 
-func copyObject(ctx context.Context, t target) error {
+func copyObject(ctx context.Context, t requestTarget) error {
 	_, err := t.s3.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: t.bucket, Object: t.key + "-copy"},
 		minio.CopySrcOptions{Bucket: t.bucket, Object: t.key})
 	return err
 }
 
-func getObject(ctx context.Context, t target) error {
+func getObject(ctx context.Context, t requestTarget) error {
 	body, _, _, err := t.s3.GetObject(ctx, t.bucket, t.key, minio.GetObjectOptions{})
 	if err != nil {
 		return err
@@ -112,11 +112,11 @@ func getObject(ctx context.Context, t target) error {
 	return err
 }
 
-func deleteObject(ctx context.Context, t target) error {
+func deleteObject(ctx context.Context, t requestTarget) error {
 	return t.s3.RemoveObject(ctx, t.bucket, t.key, minio.RemoveObjectOptions{})
 }
 
-func listObjects(ctx context.Context, t target) error {
+func listObjects(ctx context.Context, t requestTarget) error {
 	options := minio.ListObjectsOptions{Prefix: t.key, WithVersions: t.bucket == versionedBucket}
 	for entry := range t.s3.ListObjectsIter(ctx, t.bucket, options) {
 		if entry.Err != nil {
@@ -126,7 +126,7 @@ func listObjects(ctx context.Context, t target) error {
 	return ctx.Err()
 }
 
-func deleteVersion(ctx context.Context, t target) error {
+func deleteVersion(ctx context.Context, t requestTarget) error {
 	t.bucket = versionedBucket
 	info, err := t.put(ctx, 1000, minio.PutObjectOptions{})
 	if err != nil {
@@ -135,14 +135,14 @@ func deleteVersion(ctx context.Context, t target) error {
 	return t.s3.RemoveObject(ctx, t.bucket, t.key, minio.RemoveObjectOptions{VersionID: info.VersionID})
 }
 
-func updateItem(ctx context.Context, t target) error {
+func updateItem(ctx context.Context, t requestTarget) error {
 	_, err := t.k2v.Update(ctx, partitionKey, t.key, func([]client.Value) client.Value {
 		return client.Value("updated")
 	})
 	return err
 }
 
-func insertItemConditionally(ctx context.Context, t target) error {
+func insertItemConditionally(ctx context.Context, t requestTarget) error {
 	item, err := t.k2v.Read(ctx, partitionKey, t.key)
 	if err != nil {
 		return err
@@ -153,10 +153,10 @@ func insertItemConditionally(ctx context.Context, t target) error {
 }
 
 // insertBatch writes items of several partitions, and reads the index that counts them.
-func insertBatch(ctx context.Context, t target) error {
-	var batch []client.Insertion
+func insertBatch(ctx context.Context, t requestTarget) error {
+	var batch []client.BatchWrite
 	for _, pk := range []string{"a", "b", "c"} {
-		batch = append(batch, client.Insertion{PK: pk, SK: time.Now().String(), Value: client.Value("batch")})
+		batch = append(batch, client.BatchWrite{PK: pk, SK: time.Now().String(), Value: client.Value("batch")})
 	}
 	if err := t.k2v.InsertBatch(ctx, batch); err != nil {
 		return err
@@ -165,7 +165,7 @@ func insertBatch(ctx context.Context, t target) error {
 	return err
 }
 
-func pollItem(ctx context.Context, t target) error {
+func pollItem(ctx context.Context, t requestTarget) error {
 	item, err := t.k2v.Read(ctx, partitionKey, t.key)
 	if err != nil {
 		return err

@@ -34,8 +34,8 @@ const clients = 8
 // rebuildTimeout is the time limit for one rebuild.
 const rebuildTimeout = 20 * time.Minute
 
-// bench holds the cluster and options of one run.
-type bench struct {
+// benchmark holds the cluster and options of one run.
+type benchmark struct {
 	c            *cluster.Cluster
 	out          io.Writer
 	large, small int // number of objects of each size
@@ -43,7 +43,7 @@ type bench struct {
 
 // Main runs the rebuild subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	b := &bench{out: os.Stdout}
+	b := &benchmark{out: os.Stdout}
 	var binary string
 	h.GranaryFlag(&binary)
 	h.Flags.IntVar(&b.large, "large", 64, "objects of 8 MiB")
@@ -51,11 +51,11 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if b.c, err = cluster.StartThree(ctx, cluster.Options{Binary: binary, Folder: h.Dir}); err != nil {
+	if b.c, err = cluster.StartThreeNodes(ctx, cluster.Options{Binary: binary, Folder: h.Dir}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.c.Close()) }()
-	if _, err := b.c.Nodes[0].Run(ctx, "bucket", "create", "load", "--owner", b.c.Key.ID); err != nil {
+	if _, err := b.c.Nodes[0].RunCommand(ctx, "bucket", "create", "load", "--owner", b.c.Key.ID); err != nil {
 		return err
 	}
 	fmt.Fprintln(b.out, "| rebuild | rows | rows/s | blocks | MiB | s | MiB/s |")
@@ -65,7 +65,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 }
 
 // measureCatchUp writes objects while the third node is down, and measures how fast it catches up.
-func (b *bench) measureCatchUp(ctx context.Context) error {
+func (b *benchmark) measureCatchUp(ctx context.Context) error {
 	late := b.c.Nodes[2]
 	if err := late.Kill(ctx); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (b *bench) measureCatchUp(ctx context.Context) error {
 }
 
 // measureLostDisk replaces the third node's block directory with an empty one, and measures the resync.
-func (b *bench) measureLostDisk(ctx context.Context, disk string) error {
+func (b *benchmark) measureLostDisk(ctx context.Context, disk string) error {
 	late := b.c.Nodes[2]
 	if err := late.ReplaceDisk(ctx, disk); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (b *bench) measureLostDisk(ctx context.Context, disk string) error {
 }
 
 // measureLostNode wipes the third node except for its key, joins it again, and measures the rebuild.
-func (b *bench) measureLostNode(ctx context.Context, disk string) error {
+func (b *benchmark) measureLostNode(ctx context.Context, disk string) error {
 	late := b.c.Nodes[2]
 	if err := errors.Join(late.Kill(ctx), os.RemoveAll(disk)); err != nil {
 		return err
@@ -98,18 +98,19 @@ func (b *bench) measureLostNode(ctx context.Context, disk string) error {
 	if err != nil {
 		return err
 	}
-	if err := b.c.Rejoin(ctx, late); err != nil {
+	if err := b.c.WipeAndRejoin(ctx, late); err != nil {
 		return err
 	}
 	return b.awaitRebuild(ctx, "after the loss of everything but its key", late, before.rows, b.rowCount())
 }
 
-// rowCount returns the number of rows that fill writes.
-func (b *bench) rowCount() int { return b.small + b.large + b.blockCount() } // each block has a reference
+// rowCount returns the number of table rows that writeObjects creates.
+// each block adds a block reference row
+func (b *benchmark) rowCount() int { return b.small + b.large + b.blockCount() }
 
 // writeObjects writes all objects through the first node.
-func (b *bench) writeObjects(ctx context.Context) error {
-	client, err := b.c.Client(0)
+func (b *benchmark) writeObjects(ctx context.Context) error {
+	client, err := b.c.S3Client(0)
 	if err != nil {
 		return err
 	}
@@ -130,21 +131,21 @@ func (b *bench) writeObjects(ctx context.Context) error {
 	})
 }
 
-// blockCount returns the number of blocks that fill writes.
-func (b *bench) blockCount() int { return b.large * largeSize / blockSize }
+// blockCount returns the number of blocks that writeObjects creates.
+func (b *benchmark) blockCount() int { return b.large * largeSize / blockSize }
 
-// progress counts the rows and blocks copied to a node.
-type progress struct {
+// rebuildProgress counts the rows and blocks copied to a node.
+type rebuildProgress struct {
 	rows, blocks int64
 }
 
 // awaitRebuild waits until a node has received the given number of rows and all blocks, and prints the
 // elapsed time. before is the value of the row counter at the start.
-func (b *bench) awaitRebuild(ctx context.Context, what string, n *cluster.Node, before int64, rows int) error {
+func (b *benchmark) awaitRebuild(ctx context.Context, what string, n *cluster.Node, before int64, rows int) error {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, rebuildTimeout)
 	defer cancel()
-	if _, err := n.Run(ctx, "job", "speed", "resync", "0"); err != nil {
+	if _, err := n.RunCommand(ctx, "job", "speed", "resync", "0"); err != nil {
 		return err
 	}
 	blocks := int64(b.blockCount())
@@ -179,8 +180,8 @@ func (b *bench) awaitRebuild(ctx context.Context, what string, n *cluster.Node, 
 
 // readProgress reads a node's rebuild progress from the metrics. The row count includes rows that it fetched
 // and rows that other nodes sent.
-func (b *bench) readProgress(ctx context.Context, late *cluster.Node) (p progress, err error) {
-	if p.rows, err = b.c.RowsCopiedTo(ctx, late); err == nil && late.Up() {
+func (b *benchmark) readProgress(ctx context.Context, late *cluster.Node) (p rebuildProgress, err error) {
+	if p.rows, err = b.c.RowsCopiedTo(ctx, late); err == nil && late.Running() {
 		p.blocks, err = late.BlocksResynced(ctx)
 	}
 	return p, err

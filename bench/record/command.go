@@ -27,15 +27,15 @@ import (
 	"granary/bench/harness"
 )
 
-// bodyMax is the maximum body size of a recorded request, in bytes. It keeps the recordings readable.
-const bodyMax = 1 << 20
+// maxBodySize is the maximum body size of a recorded request, in bytes. It keeps the recordings readable.
+const maxBodySize = 1 << 20
 
 // Main runs the record subcommand until ctx is cancelled.
 func Main(ctx context.Context, h *harness.Harness) error {
 	to := h.Flags.String("to", "http://127.0.0.1:3900", "`URL` of the server")
 	listen := h.Flags.String("listen", "127.0.0.1:3910", "`address` for clients")
 	ca := h.Flags.String("ca", "", "use TLS, and write the certificate to this `file`")
-	if err := h.Parse(); err != nil {
+	if err := h.ParseFlags(); err != nil {
 		return err
 	}
 	target, err := url.Parse(*to)
@@ -46,7 +46,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if err != nil {
 		return err
 	}
-	s := httptest.NewUnstartedServer(&recorder{proxy: newProxy(target), out: os.Stdout})
+	s := httptest.NewUnstartedServer(&recordingProxy{proxy: newProxy(target), out: os.Stdout})
 	s.Listener.Close()
 	s.Listener = l
 	defer s.Close()
@@ -73,16 +73,16 @@ func newProxy(to *url.URL) http.Handler {
 	}}
 }
 
-// recorder prints each request, and forwards it.
-type recorder struct {
+// recordingProxy prints each request, and forwards it.
+type recordingProxy struct {
 	proxy http.Handler
 	mu    sync.Mutex
 	out   io.Writer
 }
 
-func (rec *recorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(io.LimitReader(r.Body, bodyMax+1))
-	if err != nil || len(body) > bodyMax {
+func (rec *recordingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodySize+1))
+	if err != nil || len(body) > maxBodySize {
 		http.Error(w, "record: the body cannot be read, or is larger than 1 MiB", http.StatusBadRequest)
 		return
 	}

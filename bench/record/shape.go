@@ -10,34 +10,34 @@ import (
 	"strings"
 )
 
-// derivedHeaders lists headers that are omitted because they follow from the body, the connection or the
+// omittedHeaders lists headers that are omitted because they follow from the body, the connection or the
 // signature.
-var derivedHeaders = map[string]bool{
+var omittedHeaders = map[string]bool{
 	"Accept": true, "Accept-Encoding": true, "Accept-Language": true, "Authorization": true,
 	"Connection": true, "Content-Length": true, "Date": true, "User-Agent": true, "X-Amz-Date": true,
 }
 
-// privateHeaders lists headers whose values are redacted because they identify the machine or the call.
-var privateHeaders = map[string]bool{
+// redactedHeaders lists headers whose values are redacted because they identify the machine or the call.
+var redactedHeaders = map[string]bool{
 	"Amz-Sdk-Invocation-Id": true, "X-Amz-Security-Token": true, "X-Amz-User-Agent": true,
 	"X-Amzn-Trace-Id": true,
 }
 
-// secretParams matches the query parameters that identify the time, the access key or an upload.
-var secretParams = regexp.MustCompile(`((?:X-Amz-(?:Credential|Date|Signature)|uploadId)=)[^&]*`)
+// redactedParams matches the query parameters that identify the time, the access key or an upload.
+var redactedParams = regexp.MustCompile(`((?:X-Amz-(?:Credential|Date|Signature)|uploadId)=)[^&]*`)
 
 // formatRequest writes a request as text: the request line, the headers by name, and the body with "| " before each
 // line. A body in the aws-chunked encoding is shown decoded, with "~ " before the fields of its trailer.
 func formatRequest(r *http.Request, body []byte) string {
 	var b strings.Builder
-	b.WriteString(r.Method + " " + secretParams.ReplaceAllString(r.RequestURI, "${1}-") + "\n")
+	b.WriteString(r.Method + " " + redactedParams.ReplaceAllString(r.RequestURI, "${1}-") + "\n")
 	mode := r.Header.Get("X-Amz-Content-Sha256")
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		value := strings.Join(r.Header[name], ",")
-		if derivedHeaders[name] || name == "X-Amz-Content-Sha256" && len(mode) == 64 {
+		if omittedHeaders[name] || name == "X-Amz-Content-Sha256" && len(mode) == 64 {
 			continue
 		}
-		if privateHeaders[name] {
+		if redactedHeaders[name] {
 			value = "-"
 		}
 		b.WriteString(name + ": " + value + "\n")

@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// Machine returns a one-line description of the test environment: CPU, memory, kernel, fsync latency in the
+// DescribeMachine returns a one-line description of the test environment: CPU, memory, kernel, fsync latency in the
 // given directory, and the git commit.
-func Machine(ctx context.Context, folder string) (string, error) {
-	sync, err := medianSyncTime(folder)
+func DescribeMachine(ctx context.Context, folder string) (string, error) {
+	sync, err := medianFsyncLatency(folder)
 	if err != nil {
 		return "", err
 	}
@@ -58,11 +58,11 @@ func kernelVersion() string {
 	return "Linux " + strings.TrimSpace(string(raw))
 }
 
-// syncSamples is the number of writes that medianSyncTime measures.
+// syncSamples is the number of writes that medianFsyncLatency measures.
 const syncSamples = 41
 
-// medianSyncTime returns the median time of appending 4 KiB to a file and syncing it.
-func medianSyncTime(folder string) (time.Duration, error) {
+// medianFsyncLatency returns the median time of appending 4 KiB to a file and syncing it.
+func medianFsyncLatency(folder string) (time.Duration, error) {
 	f, err := os.Create(filepath.Join(folder, "sync"))
 	if err != nil {
 		return 0, err

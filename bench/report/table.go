@@ -11,8 +11,8 @@ import (
 // Millis converts a duration to milliseconds.
 func Millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// Short formats a number with three significant digits, or as an integer if it is at least 100.
-func Short(x float64) string {
+// FormatNumber formats a number with three significant digits, or as an integer if it is at least 100.
+func FormatNumber(x float64) string {
 	if x >= 100 {
 		return fmt.Sprintf("%.0f", x)
 	}
@@ -36,8 +36,8 @@ func WriteCSV(path string, head []string, lines [][]string) error {
 	return f.Close()
 }
 
-// Table returns lines as a Markdown table.
-func Table(head []string, lines [][]string) string {
+// MarkdownTable returns lines as a Markdown table.
+func MarkdownTable(head []string, lines [][]string) string {
 	var b strings.Builder
 	b.WriteString("| " + strings.Join(head, " | ") + " |\n|" + strings.Repeat(" --- |", len(head)) + "\n")
 	for _, line := range lines {

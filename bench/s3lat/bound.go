@@ -24,7 +24,7 @@ func NearestZoneRTT(t netsim.Topology, node string) (time.Duration, error) {
 	return time.Duration(math.Round(least)), nil
 }
 
-// QuorumBound returns the mean time until need zones have replied to one message each from a node, on an idle
+// QuorumLatencyBound returns the mean time until need zones have replied to one message each from a node, on an idle
 // network. The node's own zone counts as one and replies immediately, so the result is the mean of the
 // (need-1)-th fastest jittered round trip to the other zones. Loss and bandwidth are ignored, which makes it
 // a lower bound.
@@ -34,7 +34,7 @@ func NearestZoneRTT(t netsim.Topology, node string) (time.Duration, error) {
 //
 // Errors: netsim.ErrTopology, netsim.ErrUnknownName, or an error if need is below 1 or exceeds the number of
 // zones.
-func QuorumBound(t netsim.Topology, node string, need int) (time.Duration, error) {
+func QuorumLatencyBound(t netsim.Topology, node string, need int) (time.Duration, error) {
 	trips, err := remoteRoundTrips(t, node)
 	if err != nil {
 		return 0, err
@@ -58,16 +58,18 @@ func QuorumBound(t netsim.Topology, node string, need int) (time.Duration, error
 	return time.Duration(math.Round(mean)), nil
 }
 
-// roundTrip is the distribution of a round trip, in ns: mean ± wide ± narrow, both uniform.
-type roundTrip struct{ mean, wide, narrow float64 }
+// rttDistribution is the distribution of a round-trip time, in ns: the mean plus two independent uniform
+// jitters, of ± wide and ± narrow.
+type rttDistribution struct{ mean, wide, narrow float64 }
 
-// remoteRoundTrips returns the best round trip from a node to each other zone that has nodes.
-func remoteRoundTrips(t netsim.Topology, node string) ([]roundTrip, error) {
+// remoteRoundTrips returns, for each other zone, the distribution of the round-trip time from node to the
+// nearest node in that zone.
+func remoteRoundTrips(t netsim.Topology, node string) ([]rttDistribution, error) {
 	m, err := netsim.NewModel(t)
 	if err != nil {
 		return nil, err
 	}
-	best := map[string]roundTrip{}
+	best := map[string]rttDistribution{}
 	var order []string
 	own := ""
 	for _, n := range t.Nodes {
@@ -87,7 +89,7 @@ func remoteRoundTrips(t netsim.Topology, node string) ([]roundTrip, error) {
 		if err != nil {
 			return nil, err
 		}
-		r := roundTrip{mean: float64(out.Delay + back.Delay), wide: float64(max(out.Jitter, back.Jitter)),
+		r := rttDistribution{mean: float64(out.Delay + back.Delay), wide: float64(max(out.Jitter, back.Jitter)),
 			narrow: float64(min(out.Jitter, back.Jitter))}
 		old, seen := best[n.Zone]
 		if !seen {
@@ -97,7 +99,7 @@ func remoteRoundTrips(t netsim.Topology, node string) ([]roundTrip, error) {
 			best[n.Zone] = r
 		}
 	}
-	var trips []roundTrip
+	var trips []rttDistribution
 	for _, zone := range order {
 		trips = append(trips, best[zone])
 	}
@@ -105,7 +107,7 @@ func remoteRoundTrips(t netsim.Topology, node string) ([]roundTrip, error) {
 }
 
 // cdf returns the probability that the round trip takes at most x.
-func (r roundTrip) cdf(x float64) float64 {
+func (r rttDistribution) cdf(x float64) float64 {
 	x -= r.mean
 	// area is the integral of the distribution function of the wide jitter, from -infinity to y.
 	area := func(y float64) float64 {
@@ -129,7 +131,7 @@ func (r roundTrip) cdf(x float64) float64 {
 }
 
 // probAtLeast returns the probability that k or more of the round trips take at most x.
-func probAtLeast(k int, trips []roundTrip, x float64) float64 {
+func probAtLeast(k int, trips []rttDistribution, x float64) float64 {
 	exactly := make([]float64, len(trips)+1) // exactly[n] is the probability that exactly n round trips take at most x
 	exactly[0] = 1
 	for i, s := range trips {

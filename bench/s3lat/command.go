@@ -19,7 +19,7 @@ type options struct {
 	endpoint  Endpoint
 	plan      Plan
 	sizes     string
-	bar       RowKey
+	rowKey    RowKey
 	node, csv string
 	topology  netsim.Topology
 }
@@ -28,7 +28,7 @@ type options struct {
 // It reads AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from the environment;
 // "granary env" prints them.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
-	o := &options{bar: RowKey{World: Real}}
+	o := &options{rowKey: RowKey{Source: Real}}
 	h.Flags.StringVar(&o.endpoint.URL, "endpoint", cmp.Or(os.Getenv("AWS_ENDPOINT_URL"), "http://127.0.0.1:3900"),
 		"`URL` of the server")
 	h.Flags.StringVar(&o.endpoint.Region, "region", cmp.Or(os.Getenv("AWS_REGION"), "us-east-1"),
@@ -39,16 +39,16 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	h.Flags.StringVar(&o.sizes, "sizes", "256,1048576", "sizes of objects in bytes")
 	h.Flags.DurationVar(&o.plan.Idle, "idle", 0, "pause before each request")
 	ops := h.Flags.String("operations", "", "operations to measure, separated by commas; empty: all")
-	h.Flags.StringVar(&o.bar.System, "system", "s3", "name of the server, for the table")
+	h.Flags.StringVar(&o.rowKey.System, "system", "s3", "name of the server, for the table")
 	topology := h.Flags.String("topology", "",
 		"netsim preset or file that describes the servers' network, for round trips and bounds")
 	h.Flags.StringVar(&o.node, "node", "a1", "node of the topology that has the endpoint")
 	h.Flags.StringVar(&o.csv, "csv", "", "CSV `file` to add the results to")
-	if err := h.Parse(); err != nil {
+	if err := h.ParseFlags(); err != nil {
 		return err
 	}
 	o.endpoint.Key, o.endpoint.Secret = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	o.plan.Operations = WholeRequests
+	o.plan.Operations = BaseOperations
 	if *ops != "" {
 		o.plan.Operations = nil
 		for name := range strings.SplitSeq(*ops, ",") {
@@ -56,10 +56,10 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		}
 	}
 	if *topology != "" {
-		if o.topology, err = netsim.Load(*topology, os.ReadFile); err != nil {
+		if o.topology, err = netsim.LoadTopology(*topology, os.ReadFile); err != nil {
 			return err
 		}
-		o.bar.Topology = o.topology.Name
+		o.rowKey.Topology = o.topology.Name
 	}
 	return o.run(ctx)
 }
@@ -71,7 +71,7 @@ func (o *options) latencyBounds() (round, quorum time.Duration, err error) {
 		return 0, 0, nil
 	}
 	if round, err = NearestZoneRTT(o.topology, o.node); err == nil {
-		quorum, err = QuorumBound(o.topology, o.node, len(o.topology.Zones)/2+1)
+		quorum, err = QuorumLatencyBound(o.topology, o.node, len(o.topology.Zones)/2+1)
 	}
 	return round, quorum, err
 }
@@ -81,7 +81,7 @@ func (o *options) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	store, err := DialS3(o.endpoint)
+	store, err := NewS3Store(o.endpoint)
 	if err != nil {
 		return err
 	}
@@ -102,9 +102,9 @@ func (o *options) run(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		rows = append(rows, times.Rows(o.bar, p, round, quorum)...)
+		rows = append(rows, times.SummaryRows(o.rowKey, p, round, quorum)...)
 	}
-	fmt.Print(Table(rows))
+	fmt.Print(FormatTable(rows))
 	if o.csv != "" {
 		err = UpdateCSV(o.csv, rows, nil)
 	}

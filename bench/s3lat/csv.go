@@ -28,10 +28,10 @@ func WriteCSV(w io.Writer, rows []Row) error {
 	for _, r := range rows {
 		over := ""
 		if r.Bound > 0 {
-			over = fmt.Sprintf("%.3f", r.OverBound())
+			over = fmt.Sprintf("%.3f", r.RatioToBound())
 		}
 		idle := strconv.FormatFloat(r.Idle.Seconds(), 'f', -1, 64)
-		out.Write([]string{r.World, r.System, r.Topology, string(r.Operation), fmt.Sprint(r.Size), idle,
+		out.Write([]string{r.Source, r.System, r.Topology, string(r.Operation), fmt.Sprint(r.Size), idle,
 			fmt.Sprint(r.Count), formatMillis(r.Mean), formatMillis(r.Min), formatMillis(r.Max),
 			formatMillis(r.P50), formatMillis(r.P99),
 			fmt.Sprintf("%.3f", r.RoundTrips()), formatMillis(r.Bound), over})
@@ -87,7 +87,7 @@ func parseRow(texts []string) (Row, error) {
 	span := func(column int) time.Duration {
 		return time.Duration(number(column) * float64(time.Millisecond)).Round(time.Microsecond)
 	}
-	r := Row{RowKey: RowKey{World: texts[0], System: texts[1], Topology: texts[2], Operation: Operation(texts[3]),
+	r := Row{RowKey: RowKey{Source: texts[0], System: texts[1], Topology: texts[2], Operation: Operation(texts[3]),
 		Size: int64(number(4)), Idle: time.Duration(number(5) * float64(time.Second))},
 		Count: int(number(6)), Mean: span(7), Min: span(8), Max: span(9), P50: span(10), P99: span(11),
 		Bound: span(13)}
@@ -120,14 +120,14 @@ func UpdateCSV(name string, fresh []Row, drop func(RowKey) bool) error {
 		old = slices.DeleteFunc(old, func(r Row) bool { return drop(r.RowKey) })
 	}
 	var text strings.Builder
-	if err := WriteCSV(&text, Merge(old, fresh)); err != nil {
+	if err := WriteCSV(&text, MergeRows(old, fresh)); err != nil {
 		return err
 	}
 	return os.WriteFile(name, []byte(text.String()), 0o644)
 }
 
-// Table returns rows as an aligned table.
-func Table(rows []Row) string {
+// FormatTable returns rows as an aligned table.
+func FormatTable(rows []Row) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "world\tsystem\toperation\tsize\tidle\tcount\tmean\tmin\tmax\tp50\tp99\trounds\tbound\t"+
@@ -135,10 +135,10 @@ func Table(rows []Row) string {
 	for _, r := range rows {
 		over := "-"
 		if r.Bound > 0 {
-			over = fmt.Sprintf("%.3f", r.OverBound())
+			over = fmt.Sprintf("%.3f", r.RatioToBound())
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%v\t%d\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t%.1f\t%s\t\n",
-			r.World, r.System, r.Operation, sizeText(r.Size), r.Idle, r.Count, report.Millis(r.Mean),
+			r.Source, r.System, r.Operation, formatSize(r.Size), r.Idle, r.Count, report.Millis(r.Mean),
 			report.Millis(r.Min), report.Millis(r.Max), report.Millis(r.P50), report.Millis(r.P99), r.RoundTrips(),
 			report.Millis(r.Bound), over)
 	}
@@ -146,7 +146,7 @@ func Table(rows []Row) string {
 	return text.String()
 }
 
-func sizeText(n int64) string {
+func formatSize(n int64) string {
 	switch {
 	case n == 0:
 		return "-"

@@ -1,12 +1,12 @@
 // Package s3lat measures the latency of individual S3 requests, sent one at a time. It measures real
 // endpoints through an S3 client and simulated endpoints in virtual time; the two differ only in their
-// [Store] and [Sleep]. They share the plan, the statistics, the lower bound and the file format, so one file
+// [Store] and [SleepFunc]. They share the plan, the statistics, the lower bound and the file format, so one file
 // can hold and compare results from both.
 //
 //   - [Measure] sends the requests of a [Plan] and returns their latencies.
 //   - [Summarize] reduces them to a [Row]: count, mean, minimum, maximum, median and 99th percentile.
-//   - [QuorumBound] is a lower bound on the mean for any store that waits for a majority of zones.
-//   - [WriteCSV], [ReadCSV] and [Table] write and read the results.
+//   - [QuorumLatencyBound] is a lower bound on the mean for any store that waits for a majority of zones.
+//   - [WriteCSV], [ReadCSV] and [FormatTable] write and read the results.
 //
 // The file has one line per (world, system, topology, operation, size_bytes, idle_s), with these columns:
 //

@@ -19,13 +19,13 @@ type Store interface {
 
 // Timing holds the latency of one request.
 type Timing struct {
-	Whole time.Duration
+	Total time.Duration
 	// Part is the time to first byte for GetObject, and the time after the last byte for PutObject.
 	Part time.Duration
 }
 
-// Sleep waits, in real or in virtual time.
-type Sleep func(ctx context.Context, d time.Duration) error
+// SleepFunc waits, in real or in virtual time.
+type SleepFunc func(ctx context.Context, d time.Duration) error
 
 // RealSleep waits in real time.
 func RealSleep(ctx context.Context, d time.Duration) error {
@@ -43,21 +43,21 @@ type Plan struct {
 	WarmUp int   // number of objects that are written, listed, read and removed before measuring
 	Size   int64 // object size in bytes
 	Idle   time.Duration
-	// Operations selects the operations to measure, from WholeRequests and ReplaceObject. Operations in
-	// WholeRequests that are not selected still run, but without idle periods and unmeasured.
+	// Operations selects the operations to measure, from BaseOperations and ReplaceObject. Operations in
+	// BaseOperations that are not selected still run, but without idle periods and unmeasured.
 	Operations []Operation
 }
 
 // operationOrder returns the operations that the plan runs, in order.
 func (p Plan) operationOrder() []Operation {
 	if !slices.Contains(p.Operations, ReplaceObject) {
-		return WholeRequests
+		return BaseOperations
 	}
-	return slices.Insert(slices.Clone(WholeRequests), 1, ReplaceObject) // after PutObject
+	return slices.Insert(slices.Clone(BaseOperations), 1, ReplaceObject) // after PutObject
 }
 
-// WholeRequests lists the operations that every plan runs, each of which is a complete request.
-var WholeRequests = []Operation{PutObject, GetObject, ListObjects, ListBuckets, RemoveObject}
+// BaseOperations lists the operations that every plan runs, each of which is a complete request.
+var BaseOperations = []Operation{PutObject, GetObject, ListObjects, ListBuckets, RemoveObject}
 
 // Validate checks the plan and reports all problems at once.
 func (p Plan) Validate() error {
@@ -67,40 +67,40 @@ func (p Plan) Validate() error {
 			"want 1, 0, 1, 0 or more", p.Count, p.WarmUp, p.Size, p.Idle))
 	}
 	for _, op := range p.Operations {
-		if !slices.Contains(WholeRequests, op) && op != ReplaceObject {
-			errs = append(errs, fmt.Errorf("operation %q: want some of %q", op, WholeRequests))
+		if !slices.Contains(BaseOperations, op) && op != ReplaceObject {
+			errs = append(errs, fmt.Errorf("operation %q: want some of %q", op, BaseOperations))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// Times holds the latencies of each operation, in request order.
-type Times map[Operation][]time.Duration
+// Latencies holds the latencies of each operation, in request order.
+type Latencies map[Operation][]time.Duration
 
 // Measure executes a plan, one request at a time. It writes all objects, reads them, lists the bucket, lists
 // the buckets and removes the objects, performing each operation Count times. It stops at the first failed
 // request.
-func Measure(ctx context.Context, s Store, sleep Sleep, p Plan) (Times, error) {
+func Measure(ctx context.Context, s Store, sleep SleepFunc, p Plan) (Latencies, error) {
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
-	warm := run{store: s, plan: Plan{Count: p.WarmUp, Size: p.Size}, prefix: "warm"}
+	warm := planRun{store: s, plan: Plan{Count: p.WarmUp, Size: p.Size}, prefix: "warm"}
 	if err := warm.runAll(ctx); err != nil {
 		return nil, fmt.Errorf("warming up: %w", err)
 	}
-	r := run{store: s, plan: p, sleep: sleep, prefix: "key", times: Times{}}
+	r := planRun{store: s, plan: p, sleep: sleep, prefix: "key", times: Latencies{}}
 	return r.times, r.runAll(ctx)
 }
 
-type run struct {
+type planRun struct {
 	store  Store
 	plan   Plan
-	sleep  Sleep
+	sleep  SleepFunc
 	prefix string
-	times  Times
+	times  Latencies
 }
 
-func (r *run) runAll(ctx context.Context) error {
+func (r *planRun) runAll(ctx context.Context) error {
 	for _, op := range r.plan.operationOrder() {
 		for i := range r.plan.Count {
 			if err := r.runRequest(ctx, op, fmt.Sprintf("%s-%04d", r.prefix, i)); err != nil {
@@ -111,7 +111,7 @@ func (r *run) runAll(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) runRequest(ctx context.Context, op Operation, key string) error {
+func (r *planRun) runRequest(ctx context.Context, op Operation, key string) error {
 	measured := slices.Contains(r.plan.Operations, op)
 	if measured && r.plan.Idle > 0 {
 		if err := r.sleep(ctx, r.plan.Idle); err != nil {
@@ -122,7 +122,7 @@ func (r *run) runRequest(ctx context.Context, op Operation, key string) error {
 	if err != nil || !measured {
 		return err
 	}
-	r.times[op] = append(r.times[op], took.Whole)
+	r.times[op] = append(r.times[op], took.Total)
 	switch op {
 	case GetObject:
 		r.times[GetFirstByte] = append(r.times[GetFirstByte], took.Part)
@@ -132,10 +132,10 @@ func (r *run) runRequest(ctx context.Context, op Operation, key string) error {
 	return nil
 }
 
-// Rows summarizes the latencies measured with plan p. template supplies the world, system and topology. rtt
+// SummaryRows summarizes the latencies measured with plan p. template supplies the world, system and topology. rtt
 // is the inter-zone round-trip time from NearestZoneRTT, and quorum is the lower bound for a reply from a
-// majority of zones, from QuorumBound.
-func (t Times) Rows(template RowKey, p Plan, rtt, quorum time.Duration) []Row {
+// majority of zones, from QuorumLatencyBound.
+func (t Latencies) SummaryRows(template RowKey, p Plan, rtt, quorum time.Duration) []Row {
 	var rows []Row
 	for _, op := range Operations {
 		if len(t[op]) == 0 {

@@ -27,17 +27,17 @@ type Endpoint struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// S3 is a Store for a real endpoint, using minio-go over persistent connections. It never retries a request,
+// S3Store is a Store for a real endpoint, using minio-go over persistent connections. It never retries a request,
 // and keeps minio-go's default for signing bodies over plain HTTP.
-type S3 struct {
+type S3Store struct {
 	client *minio.Core
 	bucket string
 	body   []byte
 	buf    []byte
 }
 
-// DialS3 returns a Store for an endpoint without sending a request.
-func DialS3(e Endpoint) (*S3, error) {
+// NewS3Store returns a Store for an endpoint without sending a request.
+func NewS3Store(e Endpoint) (*S3Store, error) {
 	scheme, host, found := strings.Cut(e.URL, "://")
 	if !found || scheme != "http" && scheme != "https" {
 		return nil, fmt.Errorf("endpoint %q: want http://host:port or https://host:port", e.URL)
@@ -51,11 +51,11 @@ func DialS3(e Endpoint) (*S3, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client of %s: %w", e.URL, err)
 	}
-	return &S3{client: client, bucket: e.Bucket, buf: make([]byte, 256<<10)}, nil
+	return &S3Store{client: client, bucket: e.Bucket, buf: make([]byte, 256<<10)}, nil
 }
 
 // MakeBucket creates the bucket unless the access key already owns it, and reports whether it was created.
-func (s *S3) MakeBucket(ctx context.Context) (made bool, err error) {
+func (s *S3Store) MakeBucket(ctx context.Context) (made bool, err error) {
 	err = s.client.MakeBucket(ctx, s.bucket, minio.MakeBucketOptions{})
 	if code := minio.ToErrorResponse(err).Code; code == "BucketAlreadyOwnedByYou" {
 		return false, nil
@@ -64,10 +64,12 @@ func (s *S3) MakeBucket(ctx context.Context) (made bool, err error) {
 }
 
 // RemoveBucket removes the bucket, which must be empty.
-func (s *S3) RemoveBucket(ctx context.Context) error { return s.client.RemoveBucket(ctx, s.bucket) }
+func (s *S3Store) RemoveBucket(ctx context.Context) error {
+	return s.client.RemoveBucket(ctx, s.bucket)
+}
 
-// Do implements Store.
-func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Timing, error) {
+// Do sends one S3 request and times it. It generates the random body of a PUT before starting the timer.
+func (s *S3Store) Do(ctx context.Context, op Operation, key string, size int64) (Timing, error) {
 	if op == PutObject || op == ReplaceObject {
 		s.body = randomBody(s.body, size) // generated before the timer starts
 	}
@@ -91,7 +93,7 @@ func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Timi
 		err = s.client.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{})
 	}
 	end := time.Now()
-	took := Timing{Whole: end.Sub(start)}
+	took := Timing{Total: end.Sub(start)}
 	switch op {
 	case GetObject:
 		took.Part = part.Sub(start)
@@ -102,7 +104,7 @@ func (s *S3) Do(ctx context.Context, op Operation, key string, size int64) (Timi
 }
 
 // get reads an object and returns the time at which its first byte arrived.
-func (s *S3) get(ctx context.Context, key string, size int64) (first time.Time, err error) {
+func (s *S3Store) get(ctx context.Context, key string, size int64) (first time.Time, err error) {
 	r, _, _, err := s.client.GetObject(ctx, s.bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return first, err
@@ -123,20 +125,20 @@ func (s *S3) get(ctx context.Context, key string, size int64) (first time.Time, 
 type onlyWriter struct{ io.Writer }
 
 // put writes an object and returns the time at which the client consumed the last byte of the body.
-func (s *S3) put(ctx context.Context, key string, o minio.PutObjectOptions) (last time.Time, err error) {
-	body := &timedReader{remaining: s.body}
+func (s *S3Store) put(ctx context.Context, key string, o minio.PutObjectOptions) (last time.Time, err error) {
+	body := &lastByteTimer{remaining: s.body}
 	_, err = s.client.PutObject(ctx, s.bucket, key, body, int64(len(s.body)), "", "", o)
 	return body.last, err
 }
 
-// timedReader records when its last byte was read.
-type timedReader struct {
+// lastByteTimer records when its last byte was read.
+type lastByteTimer struct {
 	remaining []byte
 	last      time.Time
 }
 
-// Read implements io.Reader.
-func (r *timedReader) Read(p []byte) (int, error) {
+// Read copies the next bytes of the body and records the time when it returns the last one.
+func (r *lastByteTimer) Read(p []byte) (int, error) {
 	if len(r.remaining) == 0 {
 		return 0, io.EOF
 	}

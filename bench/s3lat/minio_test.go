@@ -79,7 +79,7 @@ func TestS3(t *testing.T) {
 	s := &server{objects: map[string][]byte{}, conns: map[string]bool{}}
 	web := httptest.NewServer(s)
 	defer web.Close()
-	store, err := DialS3(Endpoint{URL: web.URL, Region: "r", Key: "k", Secret: "secret", Bucket: "bucket"})
+	store, err := NewS3Store(Endpoint{URL: web.URL, Region: "r", Key: "k", Secret: "secret", Bucket: "bucket"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,12 +92,12 @@ func TestS3(t *testing.T) {
 		return store.Do(context.Background(), op, "key", size)
 	}
 	const size = 300 << 10
-	for _, op := range WholeRequests {
+	for _, op := range BaseOperations {
 		took, err := do(op, size)
 		if err != nil {
 			t.Fatalf("%s: %v", op, err)
 		}
-		if took.Whole <= 0 || took.Part < 0 || took.Part > took.Whole {
+		if took.Total <= 0 || took.Part < 0 || took.Part > took.Total {
 			t.Errorf("%s took %+v", op, took)
 		}
 	}
@@ -120,7 +120,7 @@ func TestS3(t *testing.T) {
 	if _, err := do(PutLastByte, size); err == nil {
 		t.Error("a part of a request was made as if it were one")
 	}
-	if _, err := DialS3(Endpoint{URL: "localhost:1"}); err == nil {
+	if _, err := NewS3Store(Endpoint{URL: "localhost:1"}); err == nil {
 		t.Error("an endpoint without scheme was accepted")
 	}
 }

@@ -4,7 +4,7 @@ package s3lat
 // measured together with the whole request.
 type Operation string
 
-// The operations.
+// The S3 requests, and phases of requests, whose latency can be measured.
 const (
 	ListBuckets  Operation = "ListBuckets"
 	ListObjects  Operation = "ListObjects"

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The values of RowKey.World, which identifies the source of a measurement.
+// The values of RowKey.Source, which identifies the source of a measurement.
 const (
 	Real      = "real"
 	Simulated = "sim"
@@ -15,10 +15,10 @@ const (
 
 // RowKey identifies a measurement, and is the unique key of a Row.
 type RowKey struct {
-	World, System, Topology string
-	Operation               Operation
-	Size                    int64 // size of the objects of the run, also for operations without one
-	Idle                    time.Duration
+	Source, System, Topology string
+	Operation                Operation
+	Size                     int64 // size of the objects of the run, also for operations without one
+	Idle                     time.Duration
 }
 
 // Row holds the latency statistics of one measurement.
@@ -35,8 +35,8 @@ type Row struct {
 // RoundTrips returns the mean as a multiple of RTT, or 0 if RTT is unknown.
 func (r Row) RoundTrips() float64 { return ratio(r.Mean, r.RTT) }
 
-// OverBound returns the ratio of the mean to its lower bound, or 0 if there is no bound.
-func (r Row) OverBound() float64 { return ratio(r.Mean, r.Bound) }
+// RatioToBound returns the ratio of the mean to its lower bound, or 0 if there is no bound.
+func (r Row) RatioToBound() float64 { return ratio(r.Mean, r.Bound) }
 
 func ratio(a, b time.Duration) float64 {
 	if b == 0 {
@@ -60,9 +60,9 @@ func Summarize(b RowKey, times []time.Duration, rtt, bound time.Duration) Row {
 		P50: rank(50), P99: rank(99), RTT: rtt, Bound: bound}
 }
 
-// Merge combines two sets of rows; a row in fresh replaces the row in old with the same key. The result is
+// MergeRows combines two sets of rows; a row in fresh replaces the row in old with the same key. The result is
 // sorted by key, so that a file does not depend on the order of updates.
-func Merge(old, fresh []Row) []Row {
+func MergeRows(old, fresh []Row) []Row {
 	rows := slices.Clone(fresh)
 	for _, r := range old {
 		if !slices.ContainsFunc(fresh, func(f Row) bool { return f.RowKey == r.RowKey }) {
@@ -78,5 +78,5 @@ func (b RowKey) compare(c RowKey) int {
 	return cmp.Or(cmp.Compare(b.Topology, c.Topology), cmp.Compare(b.Size, c.Size),
 		cmp.Compare(b.Idle, c.Idle),
 		cmp.Compare(slices.Index(Operations, b.Operation), slices.Index(Operations, c.Operation)),
-		cmp.Compare(b.World, c.World), cmp.Compare(b.System, c.System))
+		cmp.Compare(b.Source, c.Source), cmp.Compare(b.System, c.System))
 }

@@ -23,14 +23,14 @@ func TestBoundIsTheMeanOfDraws(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	uneven := netsim.Regular("uneven", 4, 1, netsim.Path{Delay: 20e6, Jitter: 20e6}, netsim.Path{})
+	uneven := netsim.UniformTopology("uneven", 4, 1, netsim.Path{Delay: 20e6, Jitter: 20e6}, netsim.Path{})
 	uneven.Links = []netsim.Link{{From: "a", To: "c", Path: netsim.Path{Delay: 30e6, Jitter: 5e6}},
 		{From: "d", To: "a", Path: netsim.Path{Delay: 25e6}}}
 	for _, tt := range []struct {
 		topo netsim.Topology
 		need int
 	}{{three, 2}, {three, 3}, {uneven, 2}, {uneven, 3}, {uneven, 4}} {
-		got, err := QuorumBound(tt.topo, "a1", tt.need)
+		got, err := QuorumLatencyBound(tt.topo, "a1", tt.need)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +73,7 @@ func TestBoundWithoutJitter(t *testing.T) {
 		t.Fatal(err)
 	}
 	for need, want := range map[int]time.Duration{1: 0, 2: 100e6, 3: 100e6} {
-		if got, err := QuorumBound(flat, "b2", need); err != nil || got != want {
+		if got, err := QuorumLatencyBound(flat, "b2", need); err != nil || got != want {
 			t.Errorf("%d zones: %v, %v, want %v", need, got, err, want)
 		}
 	}
@@ -81,11 +81,11 @@ func TestBoundWithoutJitter(t *testing.T) {
 		t.Errorf("a round trip is %v, %v", round, err)
 	}
 	for _, need := range []int{0, 4} {
-		if _, err := QuorumBound(flat, "b2", need); err == nil {
+		if _, err := QuorumLatencyBound(flat, "b2", need); err == nil {
 			t.Errorf("%d zones of 3 have a bound", need)
 		}
 	}
-	if _, err := QuorumBound(flat, "x", 2); !errors.Is(err, netsim.ErrUnknownName) {
+	if _, err := QuorumLatencyBound(flat, "x", 2); !errors.Is(err, netsim.ErrUnknownName) {
 		t.Errorf("an unknown node: %v", err)
 	}
 }
@@ -100,18 +100,18 @@ func TestSummary(t *testing.T) {
 	if want := []time.Duration{1e6, 100e6, 198e6, 200e6, 100_500_000}; !slices.Equal(got, want) {
 		t.Errorf("min, p50, p99, max, mean: %v, want %v", got, want)
 	}
-	if r.RoundTrips() != 2.01 || r.OverBound() != 1.5 {
-		t.Errorf("%v rounds, %v over the bound; want 2.01, 1.5", r.RoundTrips(), r.OverBound())
+	if r.RoundTrips() != 2.01 || r.RatioToBound() != 1.5 {
+		t.Errorf("%v rounds, %v over the bound; want 2.01, 1.5", r.RoundTrips(), r.RatioToBound())
 	}
 	one := Summarize(RowKey{}, times[:1], 0, 0)
-	if one.P50 != 200e6 || one.P99 != 200e6 || one.RoundTrips() != 0 || one.OverBound() != 0 {
+	if one.P50 != 200e6 || one.P99 != 200e6 || one.RoundTrips() != 0 || one.RatioToBound() != 0 {
 		t.Errorf("of one time: %+v", one)
 	}
 }
 
 func exampleRows() []Row {
-	quick := RowKey{World: Real, System: "granary", Topology: "t", Operation: ListBuckets}
-	slow := RowKey{World: Simulated, System: "raftlog, leader's site", Topology: "t", Operation: PutLastByte,
+	quick := RowKey{Source: Real, System: "granary", Topology: "t", Operation: ListBuckets}
+	slow := RowKey{Source: Simulated, System: "raftlog, leader's site", Topology: "t", Operation: PutLastByte,
 		Size: 1 << 20, Idle: 10 * time.Second}
 	return []Row{
 		Summarize(quick, []time.Duration{1_234_000, 2_345_000}, 100e6, 0),
@@ -130,7 +130,7 @@ func TestCSVRoundTrip(t *testing.T) {
 	}
 	again := exampleRows()[1]
 	again.Count = 7
-	if err := UpdateCSV(name, []Row{again}, func(b RowKey) bool { return b.World == Real }); err != nil {
+	if err := UpdateCSV(name, []Row{again}, func(b RowKey) bool { return b.Source == Real }); err != nil {
 		t.Fatal(err)
 	}
 	raw, err := os.ReadFile(name)
@@ -178,7 +178,7 @@ sim,"raftlog, leader's site",t,PutObject after last byte,1048576,10,1,222.000,22
 }
 
 func TestTable(t *testing.T) {
-	got := Table(exampleRows())
+	got := FormatTable(exampleRows())
 	for _, want := range []string{"granary", "1.8", "1 MiB", "10s", "222.0", "1.165"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is not in\n%s", want, got)
@@ -207,7 +207,7 @@ func (f *fake) Do(_ context.Context, op Operation, key string, size int64) (Timi
 	case op == RemoveObject:
 		delete(f.keys, key)
 	}
-	return Timing{Whole: time.Duration(len(f.log)), Part: 1}, nil
+	return Timing{Total: time.Duration(len(f.log)), Part: 1}, nil
 }
 
 func TestMeasure(t *testing.T) {
@@ -229,13 +229,13 @@ func TestMeasure(t *testing.T) {
 	if diff := cmp.Diff(want, strings.Join(f.log, " ")); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
-	if diff := cmp.Diff(Times{GetObject: {9, 11}, GetFirstByte: {1, 1}}, times); diff != "" {
+	if diff := cmp.Diff(Latencies{GetObject: {9, 11}, GetFirstByte: {1, 1}}, times); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
 	if len(f.keys) != 0 {
 		t.Errorf("left behind: %v", f.keys)
 	}
-	rows := times.Rows(RowKey{World: Real, System: "s", Topology: "t"}, p, 100, 95)
+	rows := times.SummaryRows(RowKey{Source: Real, System: "s", Topology: "t"}, p, 100, 95)
 	if len(rows) != 2 || rows[0].Operation != GetObject || rows[0].Count != 2 || rows[0].Bound != 95 {
 		t.Errorf("rows %+v", rows)
 	}
@@ -255,7 +255,7 @@ func TestMeasureReplace(t *testing.T) {
 func TestMeasureStopsAtFirstError(t *testing.T) {
 	for failAt := 1; failAt <= 15; failAt++ {
 		f := &fake{keys: map[string]int64{}, failAt: failAt}
-		_, err := Measure(t.Context(), f, nil, Plan{Count: 2, WarmUp: 1, Size: 9, Operations: WholeRequests})
+		_, err := Measure(t.Context(), f, nil, Plan{Count: 2, WarmUp: 1, Size: 9, Operations: BaseOperations})
 		if !errors.Is(err, errFake) || len(f.log) != failAt {
 			t.Errorf("fault at request %d: %v after %d", failAt, err, len(f.log))
 		}

@@ -26,8 +26,8 @@ import (
 // memoryMax is the limit on a node's memory excluding mapped files, in bytes.
 const memoryMax = 64e6
 
-// bench holds the cluster and results of one run.
-type bench struct {
+// benchmark holds the cluster and results of one run.
+type benchmark struct {
 	c          *cluster.Cluster
 	client     *minio.Core              // client of the first node
 	templates  map[string][]templateRow // by bucket
@@ -45,26 +45,26 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	sizes, err := parseSizes(*objects)
+	sizes, err := parseObjectCounts(*objects)
 	if err != nil {
 		return err
 	}
 	o.Folder = h.Dir
-	b := &bench{}
-	if b.c, err = cluster.StartThree(ctx, o); err != nil {
+	b := &benchmark{}
+	if b.c, err = cluster.StartThreeNodes(ctx, o); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.c.Close()) }()
 	return b.measureAll(ctx, sizes, *parts)
 }
 
-// parseSizes reads ascending numbers of objects.
-func parseSizes(text string) (sizes []int, err error) {
+// parseObjectCounts parses a comma-separated list of ascending object counts.
+func parseObjectCounts(text string) (sizes []int, err error) {
 	last := 0
 	for word := range strings.SplitSeq(text, ",") {
 		n, err := strconv.Atoi(word)
-		if err != nil || n <= last || n%objectsStep != 0 {
-			return nil, fmt.Errorf("-objects %s: want ascending multiples of %d", text, objectsStep)
+		if err != nil || n <= last || n%objectCountUnit != 0 {
+			return nil, fmt.Errorf("-objects %s: want ascending multiples of %d", text, objectCountUnit)
 		}
 		sizes, last = append(sizes, n), n
 	}
@@ -72,11 +72,11 @@ func parseSizes(text string) (sizes []int, err error) {
 }
 
 // measureAll measures the cluster at each object count and prints the tables.
-func (b *bench) measureAll(ctx context.Context, sizes []int, parts bool) (err error) {
-	if b.client, err = b.c.Client(0); err != nil {
+func (b *benchmark) measureAll(ctx context.Context, sizes []int, parts bool) (err error) {
+	if b.client, err = b.c.S3Client(0); err != nil {
 		return err
 	}
-	if err := b.putTemplates(ctx); err != nil {
+	if err := b.createTemplateObjects(ctx); err != nil {
 		return err
 	}
 	head, most := []string{"objects"}, int64(0)
@@ -84,18 +84,18 @@ func (b *bench) measureAll(ctx context.Context, sizes []int, parts bool) (err er
 		if err := b.fillNodes(ctx, n); err != nil {
 			return fmt.Errorf("fill with %d objects: %w", n, err)
 		}
-		if err := b.measureSize(ctx); err != nil {
+		if err := b.measureAtObjectCount(ctx); err != nil {
 			return fmt.Errorf("with %d objects: %w", n, err)
 		}
 		head, most = append(head, strconv.Itoa(n)), max(most, b.peakMemory)
 	}
-	fmt.Println(report.Table(head, b.lines))
+	fmt.Println(report.MarkdownTable(head, b.lines))
 	if parts {
 		b.lines = nil
 		if err := b.measureMultipart(ctx); err != nil {
 			return err
 		}
-		fmt.Println(report.Table([]string{"an upload of 10,000 parts", ""}, b.lines))
+		fmt.Println(report.MarkdownTable([]string{"an upload of 10,000 parts", ""}, b.lines))
 	}
 	if most > memoryMax {
 		return fmt.Errorf("a node had %d bytes beside mapped files, want at most %.0f", most, memoryMax)
@@ -104,8 +104,8 @@ func (b *bench) measureAll(ctx context.Context, sizes []int, parts bool) (err er
 }
 
 // recordValue appends a value to the named table row and prints it as progress.
-func (b *bench) recordValue(name string, value float64) {
-	text := report.Short(value)
+func (b *benchmark) recordValue(name string, value float64) {
+	text := report.FormatNumber(value)
 	fmt.Fprintf(os.Stderr, "%d objects: %s: %s\n", b.objects, name, text)
 	for i, line := range b.lines {
 		if line[0] == name {

@@ -31,14 +31,15 @@ const (
 	batchRows = 10_000
 )
 
-// templateRow is a stored row of a template object. Its local key is before, the object key and after,
-// concatenated.
-type templateRow struct{ before, after, value []byte }
+// templateRow is a stored row of a template object, which is copied to create more objects. Its database key
+// is the concatenation of keyPrefix, the object key and keySuffix.
+type templateRow struct{ keyPrefix, keySuffix, value []byte }
 
 func templateKey(bucket string) string { return "template of " + bucket + "." }
 
-// putTemplates creates the buckets with their templates, stops the nodes, and reads the templates' rows.
-func (b *bench) putTemplates(ctx context.Context) error {
+// createTemplateObjects writes one object into each new bucket, stops the nodes, and reads the objects'
+// stored rows so that they can be copied.
+func (b *benchmark) createTemplateObjects(ctx context.Context) error {
 	b.templates = map[string][]templateRow{}
 	for _, s := range allSeries {
 		b.templates[s.bucket] = nil
@@ -54,10 +55,10 @@ func (b *bench) putTemplates(ctx context.Context) error {
 	if err := b.c.Stop(ctx); err != nil {
 		return err
 	}
-	return withStore(b.c.Nodes[0], func(s kv.Store) error { return s.View(b.readTemplates) })
+	return withMetadataStore(b.c.Nodes[0], func(s kv.Store) error { return s.View(b.readTemplateRows) })
 }
 
-func (b *bench) readTemplates(r kv.Reader) error {
+func (b *benchmark) readTemplateRows(r kv.Reader) error {
 	for bucket := range b.templates {
 		var rows []templateRow
 		r.Ascend([]byte{rowkey.First}, nil, func(key, value []byte) bool {
@@ -74,15 +75,15 @@ func (b *bench) readTemplates(r kv.Reader) error {
 	return nil
 }
 
-func storePath(n *cluster.Node) string { return filepath.Join(n.Data, "metadata.db") }
+func metadataPath(n *cluster.Node) string { return filepath.Join(n.DataDir, "metadata.db") }
 
-// withStore opens the store of a stopped node for f.
-func withStore(n *cluster.Node, f func(kv.Store) error) error {
+// withMetadataStore opens the store of a stopped node for f.
+func withMetadataStore(n *cluster.Node, f func(kv.Store) error) error {
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(time.Minute)
 	opts := bolt.DefaultOptions()
 	opts.Fsync = false // the node syncs the file when it starts
-	store, err := bolt.Open(env, storePath(n), opts)
+	store, err := bolt.Open(env, metadataPath(n), opts)
 	if err != nil {
 		return err
 	}
@@ -90,21 +91,21 @@ func withStore(n *cluster.Node, f func(kv.Store) error) error {
 }
 
 // fillNodes writes rows directly into every node's store until it holds the given number of objects.
-func (b *bench) fillNodes(ctx context.Context, objects int) error {
+func (b *benchmark) fillNodes(ctx context.Context, objects int) error {
 	if err := b.c.Stop(ctx); err != nil {
 		return err
 	}
 	began := time.Now()
 	err := parallel.Workers(clients, len(b.c.Nodes), func(i int) error {
-		return withStore(b.c.Nodes[i], func(s kv.Store) error { return b.fillStore(ctx, s, objects) })
+		return withMetadataStore(b.c.Nodes[i], func(s kv.Store) error { return b.fillStore(ctx, s, objects) })
 	})
 	if err != nil {
 		return err
 	}
-	if err := b.startAll(ctx); err != nil {
+	if err := b.startNodes(ctx); err != nil {
 		return err
 	}
-	file, err := os.Stat(storePath(b.c.Nodes[0]))
+	file, err := os.Stat(metadataPath(b.c.Nodes[0]))
 	if err != nil {
 		return err
 	}
@@ -115,11 +116,12 @@ func (b *bench) fillNodes(ctx context.Context, objects int) error {
 	return nil
 }
 
-// fillStore adds the rows of objects. It drops the Merkle tree, so the node builds it at its next start.
-func (b *bench) fillStore(ctx context.Context, store kv.Store, objects int) error {
+// fillStore adds copies of the template rows to a node's metadata store until it holds the given number of
+// objects. It drops the Merkle tree, so the node rebuilds it at its next start.
+func (b *benchmark) fillStore(ctx context.Context, store kv.Store, objects int) error {
 	for _, s := range allSeries {
 		for _, r := range b.templates[s.bucket] {
-			if err := r.copyTo(ctx, store, s, b.objects/s.oneIn, objects/s.oneIn); err != nil {
+			if err := r.writeCopies(ctx, store, s, b.objects/s.oneIn, objects/s.oneIn); err != nil {
 				return err
 			}
 		}
@@ -127,13 +129,13 @@ func (b *bench) fillStore(ctx context.Context, store kv.Store, objects int) erro
 	return merkle.Drop(ctx, store)
 }
 
-// copyTo writes the row for the keys [first, end) of a series.
-func (r templateRow) copyTo(ctx context.Context, store kv.Store, s series, first, end int) (err error) {
+// writeCopies stores a copy of the template row for each key of series s with an index in [first, end).
+func (r templateRow) writeCopies(ctx context.Context, store kv.Store, s keySeries, first, end int) (err error) {
 	for from := first; from < end && err == nil; from += batchRows {
 		err = store.Update(ctx, func(w kv.Writer) error {
-			key := bytes.Clone(r.before)
+			key := bytes.Clone(r.keyPrefix)
 			for i := from; i < min(from+batchRows, end); i++ {
-				key = append(append(key[:len(r.before)], s.key(i)...), r.after...)
+				key = append(append(key[:len(r.keyPrefix)], s.key(i)...), r.keySuffix...)
 				w.Put(key, r.value)
 			}
 			return nil
@@ -142,8 +144,8 @@ func (r templateRow) copyTo(ctx context.Context, store kv.Store, s series, first
 	return err
 }
 
-// startAll starts the nodes and waits until they have rebuilt their Merkle trees and are ready.
-func (b *bench) startAll(ctx context.Context) error {
+// startNodes starts the nodes and waits until they have rebuilt their Merkle trees and are ready.
+func (b *benchmark) startNodes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	err := parallel.Workers(clients, len(b.c.Nodes), func(i int) error {
@@ -152,11 +154,11 @@ func (b *bench) startAll(ctx context.Context) error {
 			return err
 		}
 		return cluster.Poll(ctx, time.Second, func() error {
-			if !n.Up() {
+			if !n.Running() {
 				cancel()
 				return fmt.Errorf("%s has exited:\n%s", n.Name, n.LogTail(10))
 			}
-			return n.Ready(ctx)
+			return n.CheckReady(ctx)
 		})
 	})
 	if err != nil {

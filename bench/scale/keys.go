@@ -6,16 +6,16 @@ import (
 )
 
 const (
-	// objectsStep must divide every object count, so that each series has complete folders and at least one
-	// full page.
-	objectsStep = 50_000
+	// objectCountUnit must divide every object count, so that each key series has complete folders and fills
+	// at least one page of a listing.
+	objectCountUnit = 50_000
 	// largeBucket holds half of the objects, and smallBuckets other buckets share the rest.
 	largeBucket  = "large"
 	smallBuckets = 10
 )
 
-// series is a sequence of ascending keys in a bucket.
-type series struct {
+// keySeries is a sequence of ascending keys in a bucket.
+type keySeries struct {
 	bucket string
 	oneIn  int // the series holds 1/oneIn of all objects
 	key    func(i int) string
@@ -23,9 +23,9 @@ type series struct {
 
 var (
 	// wideSeries has many sibling folders of ten objects each.
-	wideSeries = series{largeBucket, 4, func(i int) string { return fmt.Sprintf("wide/%08d/%d", i/10, i%10) }}
+	wideSeries = keySeries{largeBucket, 4, func(i int) string { return fmt.Sprintf("wide/%08d/%d", i/10, i%10) }}
 	// deepSeries has one folder level per digit of the index.
-	deepSeries = series{largeBucket, 4, func(i int) string {
+	deepSeries = keySeries{largeBucket, 4, func(i int) string {
 		key := []byte("deep/0/0/0/0/0/0/0/0/0")
 		for at := len(key) - 1; i > 0; at, i = at-2, i/10 {
 			key[at] += byte(i % 10)
@@ -35,10 +35,10 @@ var (
 	allSeries = append(flatSeries(), deepSeries, wideSeries)
 )
 
-// flatSeries returns the series of the small buckets, which have no folders.
-func flatSeries() (all []series) {
+// flatSeries returns one key series for each small bucket. Their keys contain no slashes.
+func flatSeries() (all []keySeries) {
 	for n := range smallBuckets {
-		all = append(all, series{fmt.Sprint("small-", n), 2 * smallBuckets,
+		all = append(all, keySeries{fmt.Sprint("small-", n), 2 * smallBuckets,
 			func(i int) string { return fmt.Sprintf("object-%09d", i) }})
 	}
 	return all

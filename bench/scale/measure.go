@@ -25,28 +25,28 @@ const (
 	sampleInterval = 50 * time.Millisecond
 )
 
-// load is a named batch of requests of one kind.
-type load struct {
+// requestBatch is a named batch of requests of one kind.
+type requestBatch struct {
 	name    string
 	count   int
 	request func(ctx context.Context, i int) error
 }
 
-// measureSize runs all measurements at the current object count, adding a column to the table.
-func (b *bench) measureSize(ctx context.Context) error {
+// measureAtObjectCount runs all measurements at the current object count, adding a column to the table.
+func (b *benchmark) measureAtObjectCount(ctx context.Context) error {
 	cpu, err := b.measureCPU(func() error { time.Sleep(idleSeconds * time.Second); return ctx.Err() })
 	if err != nil {
 		return err
 	}
 	b.recordValue("a second at rest, CPU ms", report.Millis(cpu)/idleSeconds)
 	b.recordValue("memory of a node at rest, MB", float64(b.peakMemory)/1e6)
-	err = b.measureLoads(ctx,
-		load{"GET", 3000, b.getRandom},
-		load{"LIST of 1,000 keys", 200, b.listKeys},
-		load{"LIST of 1,000 folders", 100, b.listFolders},
-		load{"LIST of a folder at depth 9", 1000, b.listDeep},
-		load{"LIST of the top folders", 1000, b.listTop},
-		load{"PUT of 4 KiB", 5000, b.putRandom}) // enough to trigger several checkpoints
+	err = b.measureBatches(ctx,
+		requestBatch{"GET", 3000, b.getRandom},
+		requestBatch{"LIST of 1,000 keys", 200, b.listKeys},
+		requestBatch{"LIST of 1,000 folders", 100, b.listFolders},
+		requestBatch{"LIST of a folder at depth 9", 1000, b.listDeepFolder},
+		requestBatch{"LIST of the top folders", 1000, b.listTopLevel},
+		requestBatch{"PUT of 4 KiB", 5000, b.putRandom}) // enough to trigger several checkpoints
 	if err != nil {
 		return err
 	}
@@ -57,8 +57,8 @@ func (b *bench) measureSize(ctx context.Context) error {
 	return nil
 }
 
-// measureLoads runs each load and records the CPU time of all nodes per request.
-func (b *bench) measureLoads(ctx context.Context, loads ...load) error {
+// measureBatches runs each batch of requests and records the CPU time of all nodes per request.
+func (b *benchmark) measureBatches(ctx context.Context, loads ...requestBatch) error {
 	for _, l := range loads {
 		cpu, err := b.measureCPU(func() error {
 			return parallel.Workers(clients, l.count, func(i int) error { return l.request(ctx, i) })
@@ -73,7 +73,7 @@ func (b *bench) measureLoads(ctx context.Context, loads ...load) error {
 }
 
 // measureCPU returns the CPU time of all nodes while f runs, and samples their memory.
-func (b *bench) measureCPU(f func() error) (time.Duration, error) {
+func (b *benchmark) measureCPU(f func() error) (time.Duration, error) {
 	before, err := b.sampleUsage()
 	done := make(chan error, 1)
 	go func() { done <- f() }()
@@ -89,8 +89,8 @@ func (b *bench) measureCPU(f func() error) (time.Duration, error) {
 	return 0, errors.Join(err, <-done)
 }
 
-// sampleUsage updates b.memory, and returns the CPU time of all nodes since their start.
-func (b *bench) sampleUsage() (cpu time.Duration, err error) {
+// sampleUsage updates b.peakMemory, and returns the CPU time of all nodes since their start.
+func (b *benchmark) sampleUsage() (cpu time.Duration, err error) {
 	for _, n := range b.c.Nodes {
 		u, err := n.Usage()
 		if err != nil {
@@ -103,7 +103,7 @@ func (b *bench) sampleUsage() (cpu time.Duration, err error) {
 
 // killAndResync kills a node that has entries in its write-ahead log, writes objects while it is down, and
 // measures its restart and resync.
-func (b *bench) killAndResync(ctx context.Context) error {
+func (b *benchmark) killAndResync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	late := b.c.Nodes[2]

@@ -18,14 +18,14 @@ import (
 	"granary/bench/content"
 )
 
-// Kind is the traffic pattern of slow clients.
-type Kind string
+// TrafficPattern is the traffic pattern of slow clients.
+type TrafficPattern string
 
 // The kinds of slow client.
 const (
-	Idle      Kind = "idle connections"
-	Downloads Kind = "downloads"
-	Uploads   Kind = "uploads"
+	Idle      TrafficPattern = "idle connections"
+	Downloads TrafficPattern = "downloads"
+	Uploads   TrafficPattern = "uploads"
 )
 
 const (
@@ -38,21 +38,21 @@ const (
 	stepsPerSecond = 4
 	// Client sockets use a small receive buffer and Ethernet-sized segments. With loopback's large segments,
 	// the kernel would use megabytes per connection.
-	windowBytes, segmentBytes = 64 << 10, 1448
+	receiveBufferBytes, segmentBytes = 64 << 10, 1448
 )
 
-// Crowd is a set of slow clients of one node, each with its own connection.
-type Crowd struct {
+// ClientGroup is a set of slow clients of one node, each with its own connection.
+type ClientGroup struct {
 	conns []net.Conn
 	group sync.WaitGroup
 	stop  context.CancelFunc
 }
 
-// StartCrowd connects n slow clients of one kind to the first node of a cluster. Each transfers rate bytes
+// StartClients connects n slow clients of one kind to the first node of a cluster. Each transfers rate bytes
 // per second, or stalls after its request headers if rate is 0. The Crowd is not safe for concurrent use, and
 // the caller must close it.
-func StartCrowd(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int) (*Crowd, error) {
-	client, err := c.Client(0)
+func StartClients(ctx context.Context, c *cluster.Cluster, kind TrafficPattern, n, rate int) (*ClientGroup, error) {
+	client, err := c.S3Client(0)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func StartCrowd(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int)
 		}
 	}
 	ctx, stop := context.WithCancel(ctx)
-	crowd := &Crowd{stop: stop}
+	crowd := &ClientGroup{stop: stop}
 	for i := range n {
 		if err := crowd.addClient(ctx, client, kind, i, rate); err != nil {
 			crowd.Close()
@@ -74,19 +74,19 @@ func StartCrowd(ctx context.Context, c *cluster.Cluster, kind Kind, n, rate int)
 	return crowd, nil
 }
 
-// limitSocket is a net.Dialer Control function that gives a socket the buffer and segment size of a remote
+// limitSocketBuffers is a net.Dialer Control function that gives a socket the buffer and segment size of a remote
 // client.
-func limitSocket(_, _ string, socket syscall.RawConn) error {
+func limitSocketBuffers(_, _ string, socket syscall.RawConn) error {
 	var errs [2]error
 	err := socket.Control(func(fd uintptr) {
-		errs[0] = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, windowBytes)
+		errs[0] = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, receiveBufferBytes)
 		errs[1] = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, segmentBytes)
 	})
 	return errors.Join(err, errs[0], errs[1])
 }
 
-func (c *Crowd) addClient(ctx context.Context, client *minio.Core, kind Kind, i, rate int) error {
-	dialer := net.Dialer{Control: limitSocket}
+func (c *ClientGroup) addClient(ctx context.Context, client *minio.Core, kind TrafficPattern, i, rate int) error {
+	dialer := net.Dialer{Control: limitSocketBuffers}
 	conn, err := dialer.DialContext(ctx, "tcp", client.EndpointURL().Host)
 	if err != nil {
 		return err
@@ -111,12 +111,12 @@ func (c *Crowd) addClient(ctx context.Context, client *minio.Core, kind Kind, i,
 		u.RequestURI(), u.Host, length); err != nil || rate == 0 {
 		return err
 	}
-	c.group.Go(func() { trickle(ctx, conn, kind, i, rate/stepsPerSecond) })
+	c.group.Go(func() { transferSlowly(ctx, conn, kind, i, rate/stepsPerSecond) })
 	return nil
 }
 
-// trickle transfers the given number of bytes in each step, until the connection or ctx ends.
-func trickle(ctx context.Context, conn net.Conn, kind Kind, i, bytes int) {
+// transferSlowly transfers the given number of bytes in each step, until the connection or ctx ends.
+func transferSlowly(ctx context.Context, conn net.Conn, kind TrafficPattern, i, bytes int) {
 	own := content.Content{ID: uint64(i + 2), Size: objectSize}.Reader()
 	every := time.NewTicker(time.Second / stepsPerSecond)
 	defer every.Stop()
@@ -139,7 +139,7 @@ func trickle(ctx context.Context, conn net.Conn, kind Kind, i, bytes int) {
 }
 
 // Close disconnects the clients.
-func (c *Crowd) Close() {
+func (c *ClientGroup) Close() {
 	c.stop()
 	for _, conn := range c.conns {
 		conn.Close()

@@ -17,21 +17,21 @@ import (
 // fastObjectSize is the size of the objects of fast clients, in bytes.
 const fastObjectSize = 1 << 20
 
-// Times holds the latencies of the successful requests of one method, and the errors of the failed requests.
-type Times struct {
+// RequestStats holds the latencies of the successful requests of one method, and the errors of the failed requests.
+type RequestStats struct {
 	Latencies []time.Duration // in ascending order
 	Failed    []error
 }
 
 // Quantile returns the latency at the given quantile, for example 0.99 for p99, or 0 if there are no samples.
-func (t *Times) Quantile(share float64) time.Duration {
+func (t *RequestStats) Quantile(share float64) time.Duration {
 	if len(t.Latencies) == 0 {
 		return 0
 	}
 	return t.Latencies[min(len(t.Latencies)-1, int(share*float64(len(t.Latencies))))]
 }
 
-func (t *Times) timeRequest(f func() error) {
+func (t *RequestStats) timeRequest(f func() error) {
 	began := time.Now()
 	if err := f(); err != nil {
 		t.Failed = append(t.Failed, err)
@@ -44,24 +44,24 @@ func (t *Times) timeRequest(f func() error) {
 // Each client starts an iteration every interval, or without pause if interval is 0. firstID is the first
 // content ID; runs on the same cluster must use disjoint IDs.
 func RunFastClients(ctx context.Context, c *cluster.Cluster, clients int, span, interval time.Duration,
-	firstID uint64) (puts, gets Times, err error) {
+	firstID uint64) (puts, gets RequestStats, err error) {
 	var lock sync.Mutex
 	var group sync.WaitGroup
 	end := time.Now().Add(span)
 	for i := range clients {
-		client, err := c.Client(0)
+		client, err := c.S3Client(0)
 		if err != nil {
 			return puts, gets, err
 		}
 		group.Go(func() {
-			var put, get Times
+			var put, get RequestStats
 			next := time.Now().Add(interval * time.Duration(i) / time.Duration(clients))
 			for n := firstID + uint64(i); time.Now().Before(end) && ctx.Err() == nil; n += uint64(clients) {
 				time.Sleep(time.Until(next))
 				next = next.Add(interval)
 				key := fmt.Sprint("quick/", i)
 				put.timeRequest(func() error { return upload(ctx, client, key, n) })
-				get.timeRequest(func() error { return download(ctx, client, key, n) })
+				get.timeRequest(func() error { return downloadAndVerify(ctx, client, key, n) })
 			}
 			lock.Lock()
 			defer lock.Unlock()
@@ -81,13 +81,13 @@ func upload(ctx context.Context, client *minio.Core, key string, id uint64) erro
 	return err
 }
 
-func download(ctx context.Context, client *minio.Core, key string, id uint64) error {
+func downloadAndVerify(ctx context.Context, client *minio.Core, key string, id uint64) error {
 	body, _, _, err := client.GetObject(ctx, Bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	got, err := content.Read(body)
+	got, err := content.ReadAndVerify(body)
 	if err == nil && (got.ID != id || got.Size != fastObjectSize) {
 		err = fmt.Errorf("%s is content %d, want %d", key, got.ID, id)
 	}

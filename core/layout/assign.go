@@ -34,11 +34,11 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	if err != nil {
 		return nil, fmt.Errorf("layout: %w", err)
 	}
-	c, err := newCluster(roles, params)
+	c, err := newPlacementProblem(roles, params)
 	if err != nil {
 		return nil, err
 	}
-	if doublings, ok := onlyDoubled(prev, roles, params); ok && prev.Validate() == nil {
+	if doublings, ok := onlyPartitionsDoubled(prev, roles, params); ok && prev.Validate() == nil {
 		return splitPartitions(prev, roles, doublings), nil
 	}
 	best := c.optimalSize()
@@ -52,7 +52,7 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	var rows [][]int
 	switch {
 	case prev == nil && c.minRegions == 1:
-		rows = c.dealRows(c.targetLoads(best))
+		rows = c.buildRowsRoundRobin(c.targetLoads(best))
 	case prev == nil:
 		rows = c.reassignRows(previous, best)
 	default:
@@ -73,9 +73,9 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	return v, nil
 }
 
-// onlyDoubled reports whether roles and params equal those of prev except for a doubled partition count, and
+// onlyPartitionsDoubled reports whether roles and params equal those of prev except for a doubled partition count, and
 // returns the number of doublings, which may be 0. Tags are ignored.
-func onlyDoubled(prev *Version, roles []Role, params Params) (doublings int, ok bool) {
+func onlyPartitionsDoubled(prev *Version, roles []Role, params Params) (doublings int, ok bool) {
 	if prev == nil || params.Partitions < prev.Params.Partitions {
 		return 0, false
 	}
@@ -95,7 +95,7 @@ func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
 	v.Params.Partitions <<= doublings
 	for p := range Partition(prev.Params.Partitions) {
 		for range 1 << doublings {
-			v.Table = append(v.Table, prev.Row(p)...)
+			v.Table = append(v.Table, prev.ReplicaIndices(p)...)
 		}
 	}
 	if err := v.Validate(); err != nil {
@@ -106,7 +106,7 @@ func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
 
 // previousRows returns, for each partition, the sorted indices of the storage nodes that hold its data in
 // prev.
-func (c *cluster) previousRows(prev *Version, roles []Role) [][]int {
+func (c *placementProblem) previousRows(prev *Version, roles []Role) [][]int {
 	rows := make([][]int, c.partitions)
 	for p := range rows {
 		for _, node := range previousNodes(prev, p, c.partitions) {
@@ -136,7 +136,7 @@ func countMoves(rows, previous [][]int) int {
 
 // buildTable converts rows of storage node indices into a Table of role indices, and returns it with its
 // partition size.
-func (c *cluster) buildTable(rows [][]int) (Table, uint64) {
+func (c *placementProblem) buildTable(rows [][]int) (Table, uint64) {
 	table := make(Table, 0, c.partitions*c.replicas)
 	loads := make([]int, len(c.capacity))
 	for p, row := range rows {

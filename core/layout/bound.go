@@ -9,27 +9,27 @@ import (
 	"granary/core/rt"
 )
 
-// Optimum returns s*, the largest partition size in bytes that any table can achieve with these roles. Assign
-// achieves it when the tolerance is zero. The result is zero if the capacities cannot hold one byte per
-// partition.
+// OptimalPartitionSize returns the largest partition size in bytes that any table can achieve with these
+// roles. Assign achieves it when the tolerance is zero. The result is zero if the capacities cannot hold one
+// byte per partition.
 //
 // Errors: as for Assign, except ErrCapacity.
 // Cost: 60 passes over the nodes.
-func Optimum(roles []Role, params Params) (uint64, error) {
-	c, _, err := validatedCluster(roles, params)
+func OptimalPartitionSize(roles []Role, params Params) (uint64, error) {
+	c, _, err := validatedProblem(roles, params)
 	if err != nil {
 		return 0, err
 	}
 	return c.optimalSize(), nil
 }
 
-// Bound is the exact upper bound on a cluster's usable capacity, which tables approach as the number of
+// CapacityBound is the exact upper bound on a cluster's usable capacity, which tables approach as the number of
 // partitions grows. It also identifies the failure domains that limit the capacity.
 //
 // Source: DESIGN.md, Theorem 2.
-type Bound struct {
-	// Usable is S*, the upper bound on usable capacity in bytes, not counting replication. No table holds
-	// more.
+type CapacityBound struct {
+	// Usable is the upper bound on usable capacity in bytes, not counting replication (S* in DESIGN.md). No
+	// table holds more.
 	Usable *big.Rat
 	// Levels holds the bound of each failure level: nodes, zones, and regions if MinRegions > 1.
 	Levels []LevelBound
@@ -44,7 +44,7 @@ type Bound struct {
 type LevelBound struct {
 	Name   string   // "node", "zone", "region"
 	Spread int      // minimum number of distinct domains per partition
-	Usable *big.Rat // minimum over all k; equals S* if Tight
+	Usable *big.Rat // this level's bound on usable capacity, in bytes
 	Tight  bool     // whether this level limits the cluster's capacity
 
 	limit          fraction  // Usable as an exact fraction
@@ -54,28 +54,28 @@ type LevelBound struct {
 	exactDomains   int       // number of domains with capacity equal to Usable
 }
 
-// Price is the marginal value of a node's capacity. One byte of capacity is worth 1/Price usable bytes; a
-// Price of zero means that it has no value.
-type Price int
+// MarginalValue is the worth of a node's capacity, as a divisor: with a value of n, one byte of capacity
+// yields 1/n usable bytes. Zero means that it yields none.
+type MarginalValue int
 
 // Rat returns the usable bytes per byte of capacity: 1/p, or 0 if p is zero.
-func (p Price) Rat() *big.Rat {
+func (p MarginalValue) Rat() *big.Rat {
 	if p == 0 {
 		return new(big.Rat)
 	}
 	return big.NewRat(1, int64(p))
 }
 
-// NewBound computes the capacity bound of a cluster. The bound depends on neither the tolerance nor the
+// NewCapacityBound computes the capacity bound of a cluster. The bound depends on neither the tolerance nor the
 // number of partitions.
 //
 // Errors: as for Assign, except ErrCapacity.
-func NewBound(roles []Role, params Params) (*Bound, error) {
-	c, roles, err := validatedCluster(roles, params)
+func NewCapacityBound(roles []Role, params Params) (*CapacityBound, error) {
+	c, roles, err := validatedProblem(roles, params)
 	if err != nil {
 		return nil, err
 	}
-	b := &Bound{}
+	b := &CapacityBound{}
 	for _, i := range c.index {
 		b.nodes = append(b.nodes, roles[i].Node)
 	}
@@ -93,7 +93,7 @@ func NewBound(roles []Role, params Params) (*Bound, error) {
 }
 
 // levelBounds returns an unsolved LevelBound for each failure level, starting with the node level.
-func (c *cluster) levelBounds() []LevelBound {
+func (c *placementProblem) levelBounds() []LevelBound {
 	node := LevelBound{Name: "node", Spread: c.replicas}
 	for v, capacity := range c.capacity {
 		node.domainOf = append(node.domainOf, v)
@@ -150,15 +150,15 @@ func largestAmounts(all []uint128, n int) []uint128 {
 	return top
 }
 
-// HasSurplus reports whether the domain of a storage node at level l has more capacity than S*. Such a domain
-// can hold every partition, and its capacity beyond S* is unusable. At a tight level, the domains without a
-// surplus limit the cluster.
-func (b *Bound) HasSurplus(l *LevelBound, node rt.NodeID) bool {
+// HasSurplus reports whether the node, zone or region that contains a storage node at level l has more
+// capacity than the cluster's usable capacity bound. Such a domain can hold every partition, and its capacity
+// beyond the bound is unusable. At a tight level, the domains without a surplus limit the cluster.
+func (b *CapacityBound) HasSurplus(l *LevelBound, node rt.NodeID) bool {
 	return (fraction{l.domains[l.domainOf[b.nodeIndex(node)]], 1}).compare(b.limit) > 0
 }
 
 // nodeIndex returns the index of a storage node. It panics if the node is unknown.
-func (b *Bound) nodeIndex(node rt.NodeID) int {
+func (b *CapacityBound) nodeIndex(node rt.NodeID) int {
 	v, ok := slices.BinarySearchFunc(b.nodes, node, rt.NodeID.Compare)
 	if !ok {
 		rt.Break("layout: a bound over %d nodes does not include node %s", len(b.nodes), node.Short())
@@ -166,10 +166,10 @@ func (b *Bound) nodeIndex(node rt.NodeID) int {
 	return v
 }
 
-// Gain returns the rate at which S* grows when capacity is added to a storage node. It is zero if several
-// domains must grow together.
-func (b *Bound) Gain(node rt.NodeID) Price {
-	v, least := b.nodeIndex(node), Price(1)
+// MarginalGain returns the rate at which the usable capacity bound grows when capacity is added to a storage
+// node. It is zero if several domains must grow together.
+func (b *CapacityBound) MarginalGain(node rt.NodeID) MarginalValue {
+	v, least := b.nodeIndex(node), MarginalValue(1)
 	for i := range b.Levels {
 		if l := &b.Levels[i]; l.Tight {
 			gain, _ := l.marginalPrices(v)
@@ -182,9 +182,10 @@ func (b *Bound) Gain(node rt.NodeID) Price {
 	return least
 }
 
-// Loss returns the rate at which S* falls when capacity is removed from a storage node.
-func (b *Bound) Loss(node rt.NodeID) Price {
-	v, most := b.nodeIndex(node), Price(0)
+// MarginalLoss returns the rate at which the usable capacity bound falls when capacity is removed from a
+// storage node.
+func (b *CapacityBound) MarginalLoss(node rt.NodeID) MarginalValue {
+	v, most := b.nodeIndex(node), MarginalValue(0)
 	for i := range b.Levels {
 		if l := &b.Levels[i]; l.Tight {
 			if _, loss := l.marginalPrices(v); loss > 0 && (most == 0 || loss < most) {
@@ -198,25 +199,26 @@ func (b *Bound) Loss(node rt.NodeID) Price {
 // marginalPrices returns the effect on this level's bound of adding and of removing one byte on node v. A set
 // K of at most Spread−1 domains attains the bound if it contains every domain with a surplus, and otherwise
 // only domains with capacity equal to the bound. Its price is 1/(Spread−|K|) for the nodes outside K.
-func (l *LevelBound) marginalPrices(v int) (gain, loss Price) {
+func (l *LevelBound) marginalPrices(v int) (gain, loss MarginalValue) {
 	most := l.Spread - 1
 	switch (fraction{l.domains[l.domainOf[v]], 1}).compare(l.limit) {
 	case -1:
-		return Price(l.Spread - l.surplusDomains), Price(l.Spread - min(most, l.surplusDomains+l.exactDomains))
+		return MarginalValue(l.Spread - l.surplusDomains), MarginalValue(l.Spread - min(most, l.surplusDomains+
+			l.exactDomains))
 	case 0:
-		loss = Price(l.Spread - min(most, l.surplusDomains+l.exactDomains-1))
+		loss = MarginalValue(l.Spread - min(most, l.surplusDomains+l.exactDomains-1))
 		if l.surplusDomains < most {
 			return 0, loss
 		}
-		return Price(l.Spread - l.surplusDomains), loss
+		return MarginalValue(l.Spread - l.surplusDomains), loss
 	}
 	return 0, 0
 }
 
 // Headroom returns how many bytes can be added to a storage node before its Gain falls. It returns nil if
 // Gain is already zero or never falls.
-func (b *Bound) Headroom(node rt.NodeID) *big.Rat {
-	gain := b.Gain(node)
+func (b *CapacityBound) Headroom(node rt.NodeID) *big.Rat {
+	gain := b.MarginalGain(node)
 	if gain == 0 {
 		return nil
 	}
@@ -237,11 +239,11 @@ func (b *Bound) Headroom(node rt.NodeID) *big.Rat {
 	return until
 }
 
-// linearBound is an upper bound on S* as a node grows by x bytes: at + slope·x.
+// linearBound is an upper bound on the usable capacity as a node grows by x bytes: at + slope·x.
 type linearBound struct{ at, slope *big.Rat }
 
-// linearBounds returns this level's tightest bounds on S* as node v grows. For each set size k there are two:
-// one for the sets of domains that exclude v's domain, and one for the sets that include it.
+// linearBounds returns this level's tightest bounds on the usable capacity as node v grows. For each set size
+// k there are two: one for the sets of domains that exclude v's domain, and one for the sets that include it.
 func (l *LevelBound) linearBounds(v int) []linearBound {
 	d := l.domainOf[v]
 	others := slices.Delete(slices.Clone(l.domains), d, d+1)
@@ -310,8 +312,8 @@ func (s fraction) rat() *big.Rat {
 	return new(big.Rat).SetFrac(n, new(big.Int).SetUint64(s.denominator))
 }
 
-// validatedCluster validates the arguments of Assign and returns the cluster and the sorted roles.
-func validatedCluster(roles []Role, params Params) (*cluster, []Role, error) {
+// validatedProblem validates the arguments of Assign and returns the cluster and the sorted roles.
+func validatedProblem(roles []Role, params Params) (*placementProblem, []Role, error) {
 	if err := params.Validate(); err != nil {
 		return nil, nil, fmt.Errorf("layout: %w", err)
 	}
@@ -319,6 +321,6 @@ func validatedCluster(roles []Role, params Params) (*cluster, []Role, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("layout: %w", err)
 	}
-	c, err := newCluster(roles, params)
+	c, err := newPlacementProblem(roles, params)
 	return c, roles, err
 }

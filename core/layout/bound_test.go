@@ -51,7 +51,7 @@ func domainsOf(roles []Role) (capacities [][]uint64, members [][]int) {
 		var bytes []uint64
 		var nodes []int
 		for _, r := range roles {
-			if !r.Stores() {
+			if !r.IsStorageNode() {
 				continue
 			}
 			if _, ok := index[domain(r)]; !ok {
@@ -68,12 +68,12 @@ func domainsOf(roles []Role) (capacities [][]uint64, members [][]int) {
 
 func genBounded() *rapid.Generator[Version] {
 	return genCluster().Filter(func(v Version) bool {
-		_, err := NewBound(v.Roles, v.Params)
+		_, err := NewCapacityBound(v.Roles, v.Params)
 		return err == nil
 	})
 }
 
-func spreadOf(b *Bound) (spread []int) {
+func spreadOf(b *CapacityBound) (spread []int) {
 	for _, l := range b.Levels {
 		spread = append(spread, l.Spread)
 	}
@@ -85,7 +85,7 @@ func spreadOf(b *Bound) (spread []int) {
 func TestBoundMatchesEnumeration(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genBounded().Draw(t, "cluster")
-		b, err := NewBound(c.Roles, c.Params)
+		b, err := NewCapacityBound(c.Roles, c.Params)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,7 +100,7 @@ func TestBoundMatchesEnumeration(t *testing.T) {
 					own[i], least)
 			}
 		}
-		size, err := Optimum(c.Roles, c.Params)
+		size, err := OptimalPartitionSize(c.Roles, c.Params)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestPrices(t *testing.T) {
 		for i := range c.Roles {
 			c.Roles[i].Capacity = c.Roles[i].Capacity % 1000 * coarse
 		}
-		b, err := NewBound(c.Roles, c.Params)
+		b, err := NewCapacityBound(c.Roles, c.Params)
 		if err != nil {
 			return // a capacity became none
 		}
@@ -163,23 +163,23 @@ func TestPrices(t *testing.T) {
 			least, _ := subsetBound(levels, spreadOf(b))
 			return least.Sub(least, b.Usable)
 		}
-		if got := with(1); got.Cmp(b.Gain(node).Rat()) != 0 {
-			t.Fatalf("a byte more adds %v, the price is %v", got, b.Gain(node).Rat())
+		if got := with(1); got.Cmp(b.MarginalGain(node).Rat()) != 0 {
+			t.Fatalf("a byte more adds %v, the price is %v", got, b.MarginalGain(node).Rat())
 		}
 		loss := with(-1)
-		if loss.Neg(loss).Cmp(b.Loss(node).Rat()) != 0 {
-			t.Fatalf("a byte less takes %v, the price is %v", loss, b.Loss(node).Rat())
+		if loss.Neg(loss).Cmp(b.MarginalLoss(node).Rat()) != 0 {
+			t.Fatalf("a byte less takes %v, the price is %v", loss, b.MarginalLoss(node).Rat())
 		}
 		until := b.Headroom(node)
 		if until == nil {
 			return
 		}
 		at := new(big.Int).Quo(until.Num(), until.Denom()).Int64() // rounded down: the price holds so far
-		want := new(big.Rat).Mul(b.Gain(node).Rat(), big.NewRat(at, 1))
+		want := new(big.Rat).Mul(b.MarginalGain(node).Rat(), big.NewRat(at, 1))
 		if got := with(at); got.Cmp(want) != 0 {
 			t.Fatalf("%d bytes more add %v, the price says %v", at, got, want)
 		}
-		beyond := new(big.Rat).Mul(b.Gain(node).Rat(), big.NewRat(at+2, 1))
+		beyond := new(big.Rat).Mul(b.MarginalGain(node).Rat(), big.NewRat(at+2, 1))
 		if got := with(at + 2); got.Cmp(beyond) >= 0 {
 			t.Fatalf("the price should fall after %v bytes, yet %d add %v", until, at+2, got)
 		}
@@ -199,7 +199,7 @@ func resized(roles []Role, node [32]byte, delta int64) []Role {
 // TestBoundOfReferenceCluster checks that zone neptune limits the reference cluster, and that each byte added
 // there adds one usable byte.
 func TestBoundOfReferenceCluster(t *testing.T) {
-	b, err := NewBound(talk(), DefaultParams())
+	b, err := NewCapacityBound(talk(), DefaultParams())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,11 +211,11 @@ func TestBoundOfReferenceCluster(t *testing.T) {
 		t.Errorf("nodes tight %v, zones %v; want zones alone", b.Levels[0].Tight, zone.Tight)
 	}
 	for i, r := range talk() {
-		limits := Price(0)
+		limits := MarginalValue(0)
 		if r.Zone == "neptune" {
 			limits = 1
 		}
-		if gain, loss := b.Gain(r.Node), b.Loss(r.Node); gain != limits || loss != limits {
+		if gain, loss := b.MarginalGain(r.Node), b.MarginalLoss(r.Node); gain != limits || loss != limits {
 			t.Errorf("node %d: prices %d and %d, want %d", i+1, gain, loss, limits)
 		}
 		if full := b.HasSurplus(zone, r.Node); full != (limits == 0) {
@@ -227,7 +227,7 @@ func TestBoundOfReferenceCluster(t *testing.T) {
 	}
 	two := DefaultParams()
 	two.MinZones = 2
-	if b, err = NewBound(talk(), two); err != nil || b.Usable.Cmp(big.NewRat(25*terabyte, 1)) != 0 {
+	if b, err = NewCapacityBound(talk(), two); err != nil || b.Usable.Cmp(big.NewRat(25*terabyte, 1)) != 0 {
 		t.Errorf("in two zones: bound %v, %v; want 25 TB", b, err)
 	}
 }
@@ -238,7 +238,7 @@ func TestBoundExceeds64Bits(t *testing.T) {
 	for i := range 300 {
 		roles = append(roles, role(i, fmt.Sprintf("z%d", i%3), CapacityMax))
 	}
-	b, err := NewBound(roles, DefaultParams())
+	b, err := NewCapacityBound(roles, DefaultParams())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -253,14 +253,14 @@ func BenchmarkBound(b *testing.B) {
 	params := Params{Replicas: 3, Partitions: 1024}
 	b.Run("size", func(b *testing.B) {
 		for b.Loop() {
-			if _, err := Optimum(roles, params); err != nil {
+			if _, err := OptimalPartitionSize(roles, params); err != nil {
 				b.Fatal(err)
 			}
 		}
 	})
 	b.Run("bound", func(b *testing.B) {
 		for b.Loop() {
-			if _, err := NewBound(roles, params); err != nil {
+			if _, err := NewCapacityBound(roles, params); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -269,7 +269,7 @@ func BenchmarkBound(b *testing.B) {
 		params := params
 		params.MinZones, params.Replicas = 11, 11
 		for b.Loop() {
-			if _, err := NewBound(roles, params); err == nil {
+			if _, err := NewCapacityBound(roles, params); err == nil {
 				b.Fatal("11 zones found in 10")
 			}
 		}

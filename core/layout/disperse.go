@@ -2,7 +2,8 @@ package layout
 
 import "slices"
 
-// Limits on the number of swaps that the dispersion search tries.
+// Limits on the number of replica swaps tried to make nodes share partitions evenly: per new replica, and in
+// total.
 const (
 	trialsPerSlot = 40
 	trialsMax     = 2_000_000
@@ -13,9 +14,9 @@ const (
 // neither the loads nor the number of new replicas. DESIGN.md defines the objective function.
 //
 // Determinism: the seed depends only on the sizes of the arguments.
-// Cost: trialsPerSlot trials per new replica, at most trialsMax, each O(ρ).
-func (c *cluster) disperseReplicas(rows, previous [][]int) {
-	d := newDispersion(c, rows, previous)
+// Cost: trialsPerSlot trials per new replica, at most trialsMax, each linear in the replicas per partition.
+func (c *placementProblem) disperseReplicas(rows, previous [][]int) {
+	d := newDispersionSearch(c, rows, previous)
 	if len(d.newReplicas) == 0 {
 		return
 	}
@@ -24,13 +25,14 @@ func (c *cluster) disperseReplicas(rows, previous [][]int) {
 	}
 }
 
-// dispersion is the state of the dispersion search: the table being modified and its indexes.
-type dispersion struct {
-	*cluster
+// dispersionSearch is a local search that swaps replicas until pairs of nodes share partitions evenly. It
+// holds the table being modified and its indexes.
+type dispersionSearch struct {
+	*placementProblem
 	rows         [][]int
 	previous     [][]int
 	partitionsOf [][]int          // partitions held, indexed by node
-	shared       map[uint32]int64 // number of partitions shared by two nodes, keyed by pairOf
+	shared       map[uint32]int64 // number of partitions shared by two nodes, keyed by nodePairKey
 	newReplicas  []replicaSlot    // replicas that are not in the previous table
 	random       splitmix
 	steps        int // replicas examined so far by balanceLoads
@@ -39,8 +41,9 @@ type dispersion struct {
 // replicaSlot identifies one replica: a node's entry in the row of a partition.
 type replicaSlot struct{ partition, node int }
 
-func newDispersion(c *cluster, rows, previous [][]int) *dispersion {
-	d := &dispersion{cluster: c, rows: rows, previous: previous, partitionsOf: make([][]int, len(c.capacity)),
+func newDispersionSearch(c *placementProblem, rows, previous [][]int) *dispersionSearch {
+	d := &dispersionSearch{placementProblem: c, rows: rows, previous: previous, partitionsOf: make([][]int,
+		len(c.capacity)),
 		shared: make(map[uint32]int64)}
 	for p, row := range rows {
 		for i, v := range row {
@@ -49,25 +52,26 @@ func newDispersion(c *cluster, rows, previous [][]int) *dispersion {
 				d.newReplicas = append(d.newReplicas, replicaSlot{p, v})
 			}
 			for _, w := range row[:i] {
-				d.shared[pairOf(v, w)]++
+				d.shared[nodePairKey(v, w)]++
 			}
 		}
 	}
 	return d
 }
 
-func pairOf(v, w int) uint32 { return uint32(min(v, w))<<16 | uint32(max(v, w)) }
+func nodePairKey(v, w int) uint32 { return uint32(min(v, w))<<16 | uint32(max(v, w)) }
 
-func (d *dispersion) heldBefore(p, v int) bool { return slices.Contains(d.previous[p], v) }
+func (d *dispersionSearch) heldBefore(p, v int) bool { return slices.Contains(d.previous[p], v) }
 
-// trySwap picks a random swap that involves a new replica, and applies it if it improves dispersion without
-// increasing the number of new replicas.
-func (d *dispersion) trySwap() {
+// trySwap picks a random swap that involves a new replica, and applies it if nodes then share partitions more
+// evenly and no additional replica must move.
+func (d *dispersionSearch) trySwap() {
 	i := d.random.intN(len(d.newReplicas))
 	a := d.newReplicas[i]
 	b, j := d.pickSwapPartner(a)
-	if j == i || !d.canSwap(a, b) || d.countNew(replicaSlot{a.partition, b.node}, replicaSlot{b.partition, a.node}) >
-		d.countNew(a, b) || d.swapGain(a, b) <= 0 {
+	if j == i || !d.canSwap(a, b) || d.countNewReplicas(replicaSlot{a.partition, b.node},
+		replicaSlot{b.partition, a.node}) >
+		d.countNewReplicas(a, b) || d.swapGain(a, b) <= 0 {
 		return
 	}
 	d.swap(a, b)
@@ -80,7 +84,7 @@ func (d *dispersion) trySwap() {
 // pickSwapPartner picks a random replica to swap with a. The partner is either another new replica, returned
 // with its index in newReplicas, or a replica that a former owner of a's partition has kept and could give up
 // instead, returned with the index none.
-func (d *dispersion) pickSwapPartner(a replicaSlot) (replicaSlot, int) {
+func (d *dispersionSearch) pickSwapPartner(a replicaSlot) (replicaSlot, int) {
 	if before := d.previous[a.partition]; len(before) > 0 && d.random.intN(2) == 0 {
 		v := before[d.random.intN(len(before))]
 		if held := d.partitionsOf[v]; len(held) > 0 {
@@ -95,17 +99,17 @@ func (d *dispersion) pickSwapPartner(a replicaSlot) (replicaSlot, int) {
 }
 
 // canSwap reports whether both rows would still have distinct nodes in enough zones after swapping a and b.
-func (d *dispersion) canSwap(a, b replicaSlot) bool {
+func (d *dispersionSearch) canSwap(a, b replicaSlot) bool {
 	if a.node == b.node || slices.Contains(d.rows[a.partition], b.node) ||
 		slices.Contains(d.rows[b.partition], a.node) {
 		return false
 	}
 	return d.zone[a.node] == d.zone[b.node] ||
-		d.keepsSpread(d.rows[a.partition], a.node, b.node) && d.keepsSpread(d.rows[b.partition], b.node, a.node)
+		d.keepsZoneSpread(d.rows[a.partition], a.node, b.node) && d.keepsZoneSpread(d.rows[b.partition], b.node, a.node)
 }
 
-// countNew returns how many of the replicas a and b are absent from the previous table.
-func (d *dispersion) countNew(a, b replicaSlot) int {
+// countNewReplicas returns how many of the replicas a and b are absent from the previous table.
+func (d *dispersionSearch) countNewReplicas(a, b replicaSlot) int {
 	n := 0
 	for _, s := range []replicaSlot{a, b} {
 		if !d.heldBefore(s.partition, s.node) {
@@ -118,7 +122,7 @@ func (d *dispersion) countNew(a, b replicaSlot) int {
 // swapGain returns how much swapping a and b lowers the dispersion objective, the sum over node pairs of
 // shared² ÷ (product of loads), in units of 2⁻⁴⁰. Nodes present in both rows are skipped because their terms
 // do not change.
-func (d *dispersion) swapGain(a, b replicaSlot) int64 {
+func (d *dispersionSearch) swapGain(a, b replicaSlot) int64 {
 	gain := int64(0)
 	rowA, rowB := d.rows[a.partition], d.rows[b.partition]
 	for _, w := range rowA {
@@ -136,30 +140,30 @@ func (d *dispersion) swapGain(a, b replicaSlot) int64 {
 
 // unshareGain returns how much the dispersion objective falls if v and w share one partition fewer. shareCost
 // returns how much it rises if they share one more.
-func (d *dispersion) unshareGain(v, w int) int64 {
-	return (2*d.shared[pairOf(v, w)] - 1) * d.pairWeight(v, w)
+func (d *dispersionSearch) unshareGain(v, w int) int64 {
+	return (2*d.shared[nodePairKey(v, w)] - 1) * d.pairWeight(v, w)
 }
-func (d *dispersion) shareCost(v, w int) int64 {
-	return (2*d.shared[pairOf(v, w)] + 1) * d.pairWeight(v, w)
+func (d *dispersionSearch) shareCost(v, w int) int64 {
+	return (2*d.shared[nodePairKey(v, w)] + 1) * d.pairWeight(v, w)
 }
 
-func (d *dispersion) pairWeight(v, w int) int64 {
+func (d *dispersionSearch) pairWeight(v, w int) int64 {
 	return 1 << 40 / (int64(max(1, len(d.partitionsOf[v]))) * int64(max(1, len(d.partitionsOf[w]))))
 }
 
-func (d *dispersion) swap(a, b replicaSlot) {
+func (d *dispersionSearch) swap(a, b replicaSlot) {
 	d.replaceNode(a, b.node)
 	d.replaceNode(b, a.node)
 }
 
 // replaceNode moves the replica s to another node and updates the indexes.
-func (d *dispersion) replaceNode(s replicaSlot, node int) {
+func (d *dispersionSearch) replaceNode(s replicaSlot, node int) {
 	row := d.rows[s.partition]
 	at := slices.Index(row, s.node)
 	for i, w := range row {
 		if i != at {
-			d.shared[pairOf(s.node, w)]--
-			d.shared[pairOf(node, w)]++
+			d.shared[nodePairKey(s.node, w)]--
+			d.shared[nodePairKey(node, w)]++
 		}
 	}
 	row[at] = node
@@ -170,8 +174,8 @@ func (d *dispersion) replaceNode(s replicaSlot, node int) {
 	d.partitionsOf[node] = append(d.partitionsOf[node], s.partition)
 }
 
-// keepsSpread reports whether a row still spans enough zones and regions after node in replaces node out.
-func (c *cluster) keepsSpread(row []int, out, in int) bool {
+// keepsZoneSpread reports whether a row still spans enough zones and regions after node in replaces node out.
+func (c *placementProblem) keepsZoneSpread(row []int, out, in int) bool {
 	for _, l := range c.levels {
 		domains := 1 // the domain of the incoming node
 		for i, v := range row {

@@ -14,10 +14,10 @@ import (
 // least share of its possible partners that a node has. Pairs that are expected to share less than one
 // partition count as sharing one.
 func overlap(v *Version) (worst, partners int) {
-	shared, loads := map[[2]uint16]int{}, v.Loads()
+	shared, loads := map[[2]uint16]int{}, v.PartitionCounts()
 	for p := range Partition(v.Params.Partitions) {
-		for i, a := range v.Row(p) {
-			for _, b := range v.Row(p)[i+1:] {
+		for i, a := range v.ReplicaIndices(p) {
+			for _, b := range v.ReplicaIndices(p)[i+1:] {
 				shared[[2]uint16{a, b}]++
 			}
 		}
@@ -87,30 +87,30 @@ func TestDispersion(t *testing.T) {
 func TestSwapGain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := genCluster().Draw(t, "cluster")
-		c, err := newCluster(in.Roles, in.Params)
+		c, err := newPlacementProblem(in.Roles, in.Params)
 		if err != nil || c.optimalSize() == 0 {
 			return
 		}
-		rows, nothing := c.dealRows(c.targetLoads(c.optimalSize())), make([][]int, c.partitions)
-		d := newDispersion(c, rows, nothing)
+		rows, nothing := c.buildRowsRoundRobin(c.targetLoads(c.optimalSize())), make([][]int, c.partitions)
+		d := newDispersionSearch(c, rows, nothing)
 		a, b := d.newReplicas[d.random.intN(len(d.newReplicas))], d.newReplicas[d.random.intN(len(d.newReplicas))]
 		if !d.canSwap(a, b) {
 			return
 		}
 		before, gain := d.sum(), d.swapGain(a, b)
 		d.swap(a, b)
-		if again := newDispersion(c, d.rows, nothing); again.sum() != before-gain || d.sum() != again.sum() {
+		if again := newDispersionSearch(c, d.rows, nothing); again.sum() != before-gain || d.sum() != again.sum() {
 			t.Fatalf("sum %d, gain %d, then %d; counted again %d", before, gain, d.sum(), again.sum())
 		}
 	})
 }
 
 // sum is what swaps lower.
-func (d *dispersion) sum() int64 {
+func (d *dispersionSearch) sum() int64 {
 	sum := int64(0)
 	for v := range d.partitionsOf {
 		for w := range v {
-			if n := d.shared[pairOf(v, w)]; n > 0 {
+			if n := d.shared[nodePairKey(v, w)]; n > 0 {
 				sum += n * n * d.pairWeight(v, w)
 			}
 		}

@@ -7,10 +7,15 @@
 // a rack.
 //
 // Operators give each node a [Role] (its zone and capacity) and choose cluster-wide [Params]. Their edits
-// collect in [Staged] until [Assign] computes the next version from them. The cluster then agrees on that
-// version by consensus; it is immutable and identified by its [Hash]. While data migrates, the old and the
-// new version are both live, and a write needs a quorum in each. [QuorumSet] describes these quorums, and
+// collect in [StagedChanges] until [Assign] computes the next version from them. The cluster then agrees on
+// that version by consensus; it is immutable and identified by its [Hash]. While data migrates, the old and
+// the new version are both live, and a write needs a quorum in each. [QuorumSet] describes these quorums, and
 // [TransferRounds] orders the data transfers.
+//
+// A node's load is the number of partitions that it stores. The partition size is the number of bytes that
+// every partition can grow to before some node is full, so the usable capacity is that size times the number
+// of partitions. The tolerance is the fraction of the best possible usable capacity that an operator is
+// willing to give up in order to move less data.
 //
 // The package guarantees:
 //
@@ -26,7 +31,4 @@
 //     it, so a node can distinguish a newer algorithm from a bug.
 //  5. Dispersion: within these constraints, each node shares partitions with as many other nodes as possible,
 //     and as evenly as a bounded search can achieve, which speeds up rebuilding a lost node.
-//
-// The documentation uses P for the number of partitions, ρ or n for the number of replicas, α for the minimum
-// number of zones, N for the number of nodes and Z for the number of zones.
 package layout

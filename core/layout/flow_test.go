@@ -91,7 +91,7 @@ func TestFlowMatchesReference(t *testing.T) {
 
 // leastMoves returns the fewest moves of any table with partitions of size bytes: a flow of the twin on the
 // graph with every pair of partition and node.
-func leastMoves(c *cluster, previous [][]int, size uint64) int {
+func leastMoves(c *placementProblem, previous [][]int, size uint64) int {
 	const source, sink = 0, 1
 	extra, zonal, nodes := c.replicas-c.minZones, c.minZones-c.minRegions, len(c.capacity)
 	atPartition := func(p int) int { return 2 + nodes + p*(3+len(c.regions)+len(c.zones)) }
@@ -133,7 +133,7 @@ func TestMovesAreMinimal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := genCluster().Draw(t, "cluster")
 		in.Params.Partitions = min(in.Params.Partitions, 8)
-		c, err := newCluster(in.Roles, in.Params)
+		c, err := newPlacementProblem(in.Roles, in.Params)
 		if err != nil || c.optimalSize() == 0 {
 			return
 		}

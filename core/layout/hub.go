@@ -6,14 +6,14 @@ import (
 	"granary/core/rt"
 )
 
-// reassignRows returns rows for the given partition size that keep as many previous replicas as possible.
-// Among such tables, it picks one whose loads are closest to the target loads. DESIGN.md describes the
-// method.
-func (c *cluster) reassignRows(previous [][]int, size uint64) [][]int {
+// reassignRows returns the nodes of each partition for the given partition size, keeping as many previous
+// replicas as possible. Among such tables, it picks one whose loads are closest to the target loads.
+// DESIGN.md describes the method.
+func (c *placementProblem) reassignRows(previous [][]int, size uint64) [][]int {
 	targets := c.targetLoads(size)
 	explicit := make([]bool, len(c.zones))
 	for {
-		g := newHubGraph(c, previous, size, targets, explicit)
+		g := newPlacementFlowGraph(c, previous, size, targets, explicit)
 		g.solve()
 		if rows := g.extractRows(explicit); rows != nil {
 			return rows
@@ -21,7 +21,8 @@ func (c *cluster) reassignRows(previous [][]int, size uint64) [][]int {
 	}
 }
 
-// hubGraph models the choice of a table as a flow of ρP units, one per replica:
+// placementFlowGraph models the choice of a table as a minimum-cost flow with one unit per replica. With ρ
+// replicas per partition p in at least α zones z, and nodes v:
 //
 //	source ─α→ spread(p) ─1─┐                    ┌─1─→ v ─target→ sink
 //	source ─ρ−α→ free(p) ─ρ−α→ pair(p, z) ──────┤ (previous owners, cost 0)
@@ -32,8 +33,8 @@ func (c *cluster) reassignRows(previous [][]int, size uint64) [][]int {
 // therefore needs one arc per partition and one per node, instead of one per (partition, node) pair. If a
 // partition has no previous owner in a zone, the pair vertex is the hub itself. An explicit zone has no hub;
 // its pair vertices have arcs to all of its nodes.
-type hubGraph struct {
-	*cluster
+type placementFlowGraph struct {
+	*placementProblem
 	flowNetwork
 	previous [][]int
 	nodeArcs []replicaArc // arcs from partitions to nodes
@@ -45,7 +46,7 @@ type hubGraph struct {
 // replicaArc is an arc that carries replicas of a partition to a domain, which is a node or a zone.
 type replicaArc struct{ partition, domain, arc int32 }
 
-// The fixed vertices of a hubGraph. Node vertices come next, followed by hub vertices.
+// The fixed vertices of a placementFlowGraph. Node vertices come next, followed by hub vertices.
 const (
 	source = iota
 	sink
@@ -53,9 +54,10 @@ const (
 	fixedVertices
 )
 
-func newHubGraph(c *cluster, previous [][]int, size uint64, targets []int, explicit []bool) *hubGraph {
+func newPlacementFlowGraph(c *placementProblem, previous [][]int, size uint64, targets []int,
+	explicit []bool) *placementFlowGraph {
 	nodes, zones := len(c.capacity), len(c.zones)
-	g := &hubGraph{cluster: c, previous: previous, quota: make([]int32, nodes),
+	g := &placementFlowGraph{placementProblem: c, previous: previous, quota: make([]int32, nodes),
 		vertices: fixedVertices + nodes + zones}
 	for p := range previous {
 		g.addPartition(p, explicit)
@@ -74,16 +76,16 @@ func newHubGraph(c *cluster, previous [][]int, size uint64, targets []int, expli
 	return g
 }
 
-func (g *hubGraph) nodeVertex(v int) int { return fixedVertices + v }
-func (g *hubGraph) hubVertex(z int) int  { return fixedVertices + len(g.capacity) + z }
+func (g *placementFlowGraph) nodeVertex(v int) int { return fixedVertices + v }
+func (g *placementFlowGraph) hubVertex(z int) int  { return fixedVertices + len(g.capacity) + z }
 
-func (g *hubGraph) addVertex() int {
+func (g *placementFlowGraph) addVertex() int {
 	g.vertices++
 	return g.vertices - 1
 }
 
 // addPartition adds the arcs of partition p, starting with the arcs to its previous owners.
-func (g *hubGraph) addPartition(p int, explicit []bool) {
+func (g *placementFlowGraph) addPartition(p int, explicit []bool) {
 	spreads := g.addSpreadVertices()
 	more, free := g.replicas-g.minZones, none
 	if more > 0 {
@@ -124,7 +126,7 @@ func (g *hubGraph) addPartition(p int, explicit []bool) {
 // addSpreadVertices adds the vertices that enforce a partition's zone spread, and returns for each zone the
 // vertex that sends it one unit. With MinRegions > 1 there is one such vertex per region: MinRegions units
 // must reach distinct regions, and the remaining units that need distinct zones may reach any region.
-func (g *hubGraph) addSpreadVertices() []int {
+func (g *placementFlowGraph) addSpreadVertices() []int {
 	vertices := make([]int, len(g.zones))
 	if g.minRegions == 1 {
 		spread := g.addVertex()
@@ -150,7 +152,7 @@ func (g *hubGraph) addSpreadVertices() []int {
 }
 
 // ownersIn returns the previous owners of p in zone z.
-func (g *hubGraph) ownersIn(p, z int) []int {
+func (g *placementFlowGraph) ownersIn(p, z int) []int {
 	var in []int
 	for _, v := range g.previous[p] {
 		if g.zone[v] == z {
@@ -162,7 +164,7 @@ func (g *hubGraph) ownersIn(p, z int) []int {
 
 // solve minimizes the number of new replicas. Among the optimal solutions it then minimizes the load above
 // the targets, by pushing flow back from overflow along arcs of zero reduced cost.
-func (g *hubGraph) solve() {
+func (g *placementFlowGraph) solve() {
 	if got, want := g.flowNetwork.solve(source, sink), g.replicas*g.partitions; got != want {
 		rt.Break("layout: the size is feasible, but only %d of %d replicas have a node", got, want)
 	}
@@ -175,7 +177,7 @@ func (g *hubGraph) solve() {
 // nodes according to the flow on each node's arc. If a zone cannot give each partition distinct nodes,
 // extractRows marks the zone explicit and returns nil. A successful distribution is optimal, because the hub
 // is a relaxation.
-func (g *hubGraph) extractRows(explicit []bool) [][]int {
+func (g *placementFlowGraph) extractRows(explicit []bool) [][]int {
 	rows := make([][]int, g.partitions)
 	for _, u := range g.nodeArcs {
 		if g.flowOn(u.arc) > 0 {
@@ -188,7 +190,7 @@ func (g *hubGraph) extractRows(explicit []bool) [][]int {
 			wanted[u.domain] = append(wanted[u.domain], int(u.partition))
 		}
 	}
-	d := zoneDealer{rows: rows, quota: make([]int, len(g.quota)), assigned: make([][]int, len(g.quota))}
+	d := zoneAssigner{rows: rows, quota: make([]int, len(g.quota)), assigned: make([][]int, len(g.quota))}
 	for v, arc := range g.quota {
 		if arc != none {
 			d.quota[v] = g.flowOn(arc)
@@ -198,7 +200,7 @@ func (g *hubGraph) extractRows(explicit []bool) [][]int {
 	for z, partitions := range wanted {
 		seed := splitmix(z)
 		seed.shuffle(partitions)
-		if d.members = g.zones[z]; !d.dealReplicas(partitions) {
+		if d.members = g.zones[z]; !d.assignReplicas(partitions) {
 			explicit[z], complete = true, false
 		}
 	}
@@ -208,17 +210,17 @@ func (g *hubGraph) extractRows(explicit []bool) [][]int {
 	return rows
 }
 
-// zoneDealer distributes a zone's new replicas over the zone's nodes.
-type zoneDealer struct {
+// zoneAssigner distributes a zone's new replicas over the zone's nodes.
+type zoneAssigner struct {
 	rows     [][]int
 	members  []int   // the zone's nodes
 	quota    []int   // per node: number of replicas still to receive
 	assigned [][]int // per node: newly assigned partitions
 }
 
-// dealReplicas assigns one replica for each entry of partitions, which may contain duplicates, and reports
+// assignReplicas assigns one replica for each entry of partitions, which may contain duplicates, and reports
 // whether it succeeded.
-func (d *zoneDealer) dealReplicas(partitions []int) bool {
+func (d *zoneAssigner) assignReplicas(partitions []int) bool {
 	for _, p := range partitions {
 		if v := d.nodeWithMostQuota(p); v != none {
 			d.assignReplica(p, v)
@@ -230,7 +232,7 @@ func (d *zoneDealer) dealReplicas(partitions []int) bool {
 }
 
 // nodeWithMostQuota returns the node with the largest remaining quota that does not yet hold p, or none.
-func (d *zoneDealer) nodeWithMostQuota(p int) int {
+func (d *zoneAssigner) nodeWithMostQuota(p int) int {
 	best, most := none, 0
 	for _, v := range d.members {
 		if d.quota[v] > most && !slices.Contains(d.rows[p], v) {
@@ -240,7 +242,7 @@ func (d *zoneDealer) nodeWithMostQuota(p int) int {
 	return best
 }
 
-func (d *zoneDealer) assignReplica(p, v int) {
+func (d *zoneAssigner) assignReplica(p, v int) {
 	d.rows[p] = append(d.rows[p], v)
 	d.assigned[v] = append(d.assigned[v], p)
 	d.quota[v]--
@@ -248,7 +250,7 @@ func (d *zoneDealer) assignReplica(p, v int) {
 
 // assignByExchange makes room for p through a shortest chain of partitions that each move to another node. It
 // searches breadth-first over the nodes whose quota is exhausted.
-func (d *zoneDealer) assignByExchange(p int) bool {
+func (d *zoneAssigner) assignByExchange(p int) bool {
 	type hop struct{ partition, leaves int }
 	from := make(map[int]hop)
 	var queue []int

@@ -70,17 +70,17 @@ func genCluster() *rapid.Generator[Version] {
 // TestReferenceCluster checks the partition sizes and move counts measured for the reference cluster.
 func TestReferenceCluster(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
-	if got := first.Usable() / 1e9; got != 14883 {
+	if got := first.UsableCapacity() / 1e9; got != 14883 {
 		t.Errorf("usable %d GB, want 14883", got)
 	}
 	two := DefaultParams()
 	two.MinZones = 2
-	if got := assign(t, talk(), two, nil).Usable() / 1e9; got != 24854 {
+	if got := assign(t, talk(), two, nil).UsableCapacity() / 1e9; got != 24854 {
 		t.Errorf("usable in two zones %d GB, want 24854", got)
 	}
 	celeri := talk()
 	celeri[6].Capacity = 0
-	held := first.Loads()[6]
+	held := first.PartitionCounts()[6]
 	giant := append(talk(), role(8, "atuin", 10_000*terabyte))
 	doubled := talk()
 	doubled[0].Capacity *= 2
@@ -99,12 +99,12 @@ func TestReferenceCluster(t *testing.T) {
 		{"node added to the bottleneck", append(talk(), role(8, "neptune", 10*terabyte)), 64, 20000},
 		{"a fourth zone", append(talk(), role(8, "mars", 10*terabyte)), 113, 22456},
 	}
-	if got, want := first.Moves(nil), 3*256; got != want {
+	if got, want := first.CountMovesFrom(nil), 3*256; got != want {
 		t.Errorf("a first table moves %d replicas, want %d", got, want)
 	}
 	for _, tt := range tests {
 		v := assign(t, tt.roles, DefaultParams(), first)
-		if got, gb := v.Moves(first), v.Usable()/1e9; got != tt.moves || gb != tt.gb {
+		if got, gb := v.CountMovesFrom(first), v.UsableCapacity()/1e9; got != tt.moves || gb != tt.gb {
 			t.Errorf("%s: %d moves, %d GB; want %d, %d", tt.name, got, gb, tt.moves, tt.gb)
 		}
 	}
@@ -116,28 +116,30 @@ func TestDoubling(t *testing.T) {
 	params := DefaultParams()
 	params.Partitions = 1024
 	doubled := assign(t, talk(), params, first)
-	if doubled.Moves(first) != 0 || doubled.Split != 2 || doubled.Usable()>>20 != first.Usable()>>20 {
-		t.Errorf("%d moves, split %d, usable %d of %d", doubled.Moves(first), doubled.Split, doubled.Usable(),
-			first.Usable())
+	if doubled.CountMovesFrom(first) != 0 || doubled.Split != 2 ||
+		doubled.UsableCapacity()>>20 != first.UsableCapacity()>>20 {
+		t.Errorf("%d moves, split %d, usable %d of %d", doubled.CountMovesFrom(first), doubled.Split,
+			doubled.UsableCapacity(),
+			first.UsableCapacity())
 	}
 	again := assign(t, talk(), params, doubled)
-	if again.Moves(doubled) != 0 || again.Split != 2 {
-		t.Errorf("unchanged: %d moves, split %d", again.Moves(doubled), again.Split)
+	if again.CountMovesFrom(doubled) != 0 || again.Split != 2 {
+		t.Errorf("unchanged: %d moves, split %d", again.CountMovesFrom(doubled), again.Split)
 	}
-	if err := again.Verify(doubled); err != nil {
+	if err := again.VerifyByRecomputing(doubled); err != nil {
 		t.Error(err)
 	}
 	wider := append(talk(), role(8, "pluto", 0))
 	finer := assign(t, wider, params, again)
-	if finer.Split != 0 || finer.Usable() <= doubled.Usable() || finer.Moves(again) == 0 {
-		t.Errorf("after a change: split %d, usable %d of %d, %d moves", finer.Split, finer.Usable(),
-			doubled.Usable(), finer.Moves(again))
+	if finer.Split != 0 || finer.UsableCapacity() <= doubled.UsableCapacity() || finer.CountMovesFrom(again) == 0 {
+		t.Errorf("after a change: split %d, usable %d of %d, %d moves", finer.Split, finer.UsableCapacity(),
+			doubled.UsableCapacity(), finer.CountMovesFrom(again))
 	}
-	due := finer.Moves(again)
+	due := finer.CountMovesFrom(again)
 	if _, err := Rebalance(again, due-1); !errors.Is(err, ErrParams) {
 		t.Errorf("a rebalance with too few moves: %v", err)
 	}
-	if v, err := Rebalance(again, due); err != nil || v.Split != 0 || v.Usable() != finer.Usable() {
+	if v, err := Rebalance(again, due); err != nil || v.Split != 0 || v.UsableCapacity() != finer.UsableCapacity() {
 		t.Errorf("a rebalance: %v", err)
 	}
 	broken := *again
@@ -158,11 +160,11 @@ func TestPartitionSplit(t *testing.T) {
 	first := assign(t, roles, params, nil)
 	params.Partitions *= 2
 	second := assign(t, roles, params, first)
-	if got := second.Moves(first); got != 0 {
+	if got := second.CountMovesFrom(first); got != 0 {
 		t.Errorf("%d moves, want 0", got)
 	}
 	params.Partitions /= 4
-	if got := assign(t, roles, params, second).Moves(second); got != 0 {
+	if got := assign(t, roles, params, second).CountMovesFrom(second); got != 0 {
 		t.Errorf("%d moves when joined, want 0", got)
 	}
 }
@@ -177,7 +179,7 @@ func TestNodesSharePartitionsAcrossZones(t *testing.T) {
 	v := assign(t, roles, DefaultParams(), nil)
 	pairs := map[[2]uint16]int{}
 	for p := range Partition(v.Params.Partitions) {
-		row := v.Row(p)
+		row := v.ReplicaIndices(p)
 		for i, a := range row {
 			for _, b := range row[i+1:] {
 				pairs[[2]uint16{a, b}]++
@@ -396,7 +398,7 @@ func BenchmarkAssign(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				moves = v.Moves(first)
+				moves = v.CountMovesFrom(first)
 			}
 			b.ReportMetric(float64(moves), "moves")
 		})

@@ -18,11 +18,11 @@ func TestRegions(t *testing.T) {
 	params := DefaultParams()
 	params.MinRegions = 2
 	v := assign(t, roles, params, nil)
-	if got, want := v.Usable()/1e9, uint64(5000); got > want || got < want-50 {
+	if got, want := v.UsableCapacity()/1e9, uint64(5000); got > want || got < want-50 {
 		t.Errorf("usable %d GB, want a little less than %d: one replica of each partition in us", got, want)
 	}
-	if anywhere.Usable() < 2*v.Usable() {
-		t.Errorf("usable %d bytes without regions, %d with", anywhere.Usable(), v.Usable())
+	if anywhere.UsableCapacity() < 2*v.UsableCapacity() {
+		t.Errorf("usable %d bytes without regions, %d with", anywhere.UsableCapacity(), v.UsableCapacity())
 	}
 	for p := range Partition(params.Partitions) {
 		regions := map[string]bool{}
@@ -34,7 +34,7 @@ func TestRegions(t *testing.T) {
 			t.Fatalf("partition %d is in regions %v", p, regions)
 		}
 	}
-	if moves := assign(t, roles, params, v).Moves(v); moves != 0 {
+	if moves := assign(t, roles, params, v).CountMovesFrom(v); moves != 0 {
 		t.Errorf("an unchanged cluster moves %d replicas", moves)
 	}
 	params.MinRegions = 3

@@ -8,14 +8,15 @@ import (
 	"granary/core/rt"
 )
 
-// targetLoads returns the number of partitions for each storage node, ρP in total, such that a table with
+// targetLoads returns the number of partitions that each storage node should hold, such that a table with
 // these loads exists for the given partition size. Where the constraints leave a choice, loads are
-// proportional to capacity. A node's capacity is capped at P·size, since it holds each partition at most
-// once.
-func (c *cluster) targetLoads(size uint64) []int {
+// proportional to capacity. A node's capacity is capped at the size of all partitions together, since it
+// holds each partition at most once.
+func (c *placementProblem) targetLoads(size uint64) []int {
 	loads := make([]int, len(c.capacity))
 	inDomain := make([][]int, len(c.levels))
-	repeats := make([]int, len(c.levels)) // per level: replicas that domains may still take beyond P each
+	// per level: replicas that domains may still take beyond one of every partition
+	repeats := make([]int, len(c.levels))
 	for i, l := range c.levels {
 		inDomain[i], repeats[i] = make([]int, l.count), (c.replicas-l.minDomains)*c.partitions
 	}
@@ -90,10 +91,10 @@ func (q *loadQueue) Less(i, j int) bool {
 	return a < b
 }
 
-// dealRows builds rows with the given loads using the construction of Theorem 1. It lists one token per
-// replica, zone by zone, starting with the zones that have at least P tokens, and assigns token j to
-// partition j mod P. It ignores regions.
-func (c *cluster) dealRows(loads []int) [][]int {
+// buildRowsRoundRobin assigns nodes to partitions so that each node gets its given load, by the construction
+// of Theorem 1 in DESIGN.md. It lists each node once per replica, zone by zone, starting with the zones that
+// can hold every partition, and distributes the list over the partitions in turn. It ignores regions.
+func (c *placementProblem) buildRowsRoundRobin(loads []int) [][]int {
 	rows := make([][]int, c.partitions)
 	next := 0
 	for _, big := range []bool{true, false} {

@@ -44,7 +44,7 @@ func movement(b *testing.B, alpha, nodes, zones int, change string) (moves, boun
 			changed[which].Capacity *= 2
 		}
 		second := assign(b, changed, params, first)
-		moves += second.Moves(first)
+		moves += second.CountMovesFrom(first)
 		bound += lossBound(first, second)
 	}
 	return moves, bound

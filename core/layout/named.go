@@ -9,9 +9,9 @@ import (
 // namedPrefix is the number of leading bytes of a planned node's ID that are copied from its name.
 const namedPrefix = 16
 
-// NamedNode returns an ID for a planned node, which has a name but no key yet. The ID begins with the name,
+// NodeIDFromName returns an ID for a planned node, which has a name but no key yet. The ID begins with the name,
 // so ties between planned nodes break by name. The remaining bytes come from the name's BLAKE3 hash.
-func NamedNode(name string) rt.NodeID {
+func NodeIDFromName(name string) rt.NodeID {
 	id := rt.NodeID(blake3.Sum256(append([]byte("granary node of this name\x00"), name...)))
 	var begin [namedPrefix]byte
 	copy(begin[:], name)

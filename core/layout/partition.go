@@ -19,8 +19,8 @@ func PrefixOf(partitionKey []byte) Prefix {
 	return Prefix(binary.BigEndian.Uint16(sum[:]))
 }
 
-// Partition is one of the P equal ranges of the hash space, identified by the first log2(P) bits of a Prefix.
-// Doubling P splits partition p into 2p and 2p+1.
+// Partition is one of the equal ranges into which the hash space is divided, identified by the leading bits
+// of a Prefix. Doubling the number of partitions splits partition p into 2p and 2p+1.
 type Partition uint32
 
 // PartitionOf returns the partition that contains prefix x. The partition count must be a power of two no

@@ -15,22 +15,23 @@ const balanceStepsMax = 20_000_000
 
 // Rebalance returns a successor of prev with the same roles and parameters in which at most budget replicas
 // have moved. It repairs tables that have become uneven after many minimum-movement changes. It first brings
-// node loads closer to their share of the capacity, and then improves dispersion, preferring the largest gain
-// per move. The zone and partition size guarantees of prev still hold. If no improvement is possible, no
-// replica moves and Version.Moves returns 0.
+// node loads closer to their share of the capacity, and then makes nodes share partitions more evenly,
+// preferring the largest gain per move. The zone and partition size guarantees of prev still hold. If no
+// improvement is possible, no replica moves and Version.CountMovesFrom returns 0.
 //
 // Shape: budget is a number of replicas; each move copies one partition's data.
 // Determinism: as for Assign.
 // Errors: ErrParams if budget is below 1, or too small for the moves that an earlier doubling of the
 // partitions deferred.
-// Cost: O(ρ²) for each of budget · drawsPerSwap candidates (at most trialsMax) and for each replica examined
-// while balancing loads (at most about balanceStepsMax). A large budget may therefore not be used up.
+// Cost: quadratic in the replicas per partition for each of budget · drawsPerSwap candidates (at most
+// trialsMax) and for each replica examined while balancing loads (at most about balanceStepsMax). A large
+// budget may therefore not be used up.
 func Rebalance(prev *Version, budget int) (*Version, error) {
 	if budget < 1 || budget > PartitionsMax*ReplicasMax {
 		return nil, fmt.Errorf("layout: rebalance with a budget of %d moves: want 1 to %d: %w", budget,
 			PartitionsMax*ReplicasMax, ErrParams)
 	}
-	c, err := newCluster(prev.Roles, prev.Params)
+	c, err := newPlacementProblem(prev.Roles, prev.Params)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +48,7 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 				"the doubled partitions: %w", budget, budget-left, ErrParams)
 		}
 	}
-	d := newDispersion(c, rows, previous)
+	d := newDispersionSearch(c, rows, previous)
 	left -= d.balanceLoads(c.targetLoads(c.optimalSize()), left)
 	d.swapWithinBudget(left)
 	v := &Version{Number: prev.Number + 1, Parent: prev.Hash(), Params: prev.Params, Roles: prev.Roles,
@@ -61,7 +62,7 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 
 // balanceLoads moves replicas one at a time from nodes above their target load to nodes below it, and returns
 // the number of moves.
-func (d *dispersion) balanceLoads(targets []int, budget int) int {
+func (d *dispersionSearch) balanceLoads(targets []int, budget int) int {
 	for moved := range budget {
 		s, to := d.nextBalancingMove(targets)
 		if to == none || d.steps > balanceStepsMax {
@@ -75,7 +76,7 @@ func (d *dispersion) balanceLoads(targets []int, budget int) int {
 // nextBalancingMove picks a replica to move from a node above its target load to a node below it. It prefers
 // the nodes farthest from their targets, and among their replicas the one that is best for dispersion. to is
 // none if no such move exists.
-func (d *dispersion) nextBalancingMove(targets []int) (best replicaSlot, to int) {
+func (d *dispersionSearch) nextBalancingMove(targets []int) (best replicaSlot, to int) {
 	var above, below []int
 	for v, target := range targets {
 		switch load := len(d.partitionsOf[v]); {
@@ -101,11 +102,11 @@ func (d *dispersion) nextBalancingMove(targets []int) (best replicaSlot, to int)
 
 // bestReplicaToMove returns the replica of v whose move to w improves dispersion most. ok is false if w can
 // take none of v's replicas.
-func (d *dispersion) bestReplicaToMove(v, w int) (best replicaSlot, ok bool) {
+func (d *dispersionSearch) bestReplicaToMove(v, w int) (best replicaSlot, ok bool) {
 	most := int64(0)
 	d.steps += len(d.partitionsOf[v])
 	for _, p := range d.partitionsOf[v] {
-		if slices.Contains(d.rows[p], w) || !d.keepsSpread(d.rows[p], v, w) {
+		if slices.Contains(d.rows[p], w) || !d.keepsZoneSpread(d.rows[p], v, w) {
 			continue
 		}
 		gain := int64(0)
@@ -123,7 +124,7 @@ func (d *dispersion) bestReplicaToMove(v, w int) (best replicaSlot, ok bool) {
 
 // swapWithinBudget repeatedly applies the best of drawsPerSwap random swaps, until none improves dispersion
 // within the remaining budget.
-func (d *dispersion) swapWithinBudget(budget int) {
+func (d *dispersionSearch) swapWithinBudget(budget int) {
 	for range trialsMax / drawsPerSwap {
 		var best swapCandidate
 		for range drawsPerSwap {
@@ -147,8 +148,9 @@ type swapCandidate struct {
 	moves int
 }
 
-// randomSwap returns a random swap candidate.
-func (d *dispersion) randomSwap() swapCandidate {
+// randomSwap picks two random replicas and evaluates exchanging their nodes. It returns the zero value if the
+// swap is not allowed.
+func (d *dispersionSearch) randomSwap() swapCandidate {
 	var pair [2]replicaSlot
 	for i := range pair {
 		p := d.random.intN(len(d.rows))
@@ -159,7 +161,8 @@ func (d *dispersion) randomSwap() swapCandidate {
 		return swapCandidate{}
 	}
 	return swapCandidate{a, b, d.swapGain(a, b),
-		d.countNew(replicaSlot{a.partition, b.node}, replicaSlot{b.partition, a.node}) - d.countNew(a, b)}
+		d.countNewReplicas(replicaSlot{a.partition, b.node},
+			replicaSlot{b.partition, a.node}) - d.countNewReplicas(a, b)}
 }
 
 // betterThan reports whether x gains more per move than y. A swap that adds no moves counts as half a move.

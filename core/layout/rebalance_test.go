@@ -31,29 +31,29 @@ func TestRebalance(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if moves := v.Moves(prev); moves > budget {
+		if moves := v.CountMovesFrom(prev); moves > budget {
 			t.Fatalf("%d moves, the budget is %d", moves, budget)
 		}
 		if before, after := unlevel(t, prev), unlevel(t, v); after > before {
 			t.Fatalf("%d replicas above their targets, %d before", after, before)
 		}
-		if err := v.Verify(prev); err != nil {
+		if err := v.VerifyByRecomputing(prev); err != nil {
 			t.Fatal(err)
 		}
-		if again := assign(t, c.Roles, c.Params, v); again.Moves(v) != 0 {
-			t.Fatalf("the next table moves %d replicas back", again.Moves(v))
+		if again := assign(t, c.Roles, c.Params, v); again.CountMovesFrom(v) != 0 {
+			t.Fatalf("the next table moves %d replicas back", again.CountMovesFrom(v))
 		}
 	})
 }
 
 // unlevel counts the replicas by which nodes are above their targets.
 func unlevel(t *rapid.T, v *Version) int {
-	c, err := newCluster(v.Roles, v.Params)
+	c, err := newPlacementProblem(v.Roles, v.Params)
 	if err != nil {
 		t.Fatal(err)
 	}
 	targets, n := c.targetLoads(c.optimalSize()), 0
-	for i, load := range v.Loads() {
+	for i, load := range v.PartitionCounts() {
 		if at := slices.Index(c.index, uint16(i)); at >= 0 {
 			n += max(0, load-targets[at])
 		}
@@ -66,14 +66,14 @@ func unlevel(t *rapid.T, v *Version) int {
 func TestRebalanceGains(t *testing.T) {
 	idle := append(talk(), role(8, "atuin", 10*terabyte))
 	v := assign(t, idle, DefaultParams(), assign(t, talk(), DefaultParams(), nil))
-	if got := v.Loads()[7]; got != 0 {
+	if got := v.PartitionCounts()[7]; got != 0 {
 		t.Fatalf("the new node got %d partitions", got)
 	}
 	level, err := Rebalance(v, 1000)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := level.Loads()[7]; got < 45 {
+	if got := level.PartitionCounts()[7]; got < 45 {
 		t.Errorf("after the rebalance the new node has %d partitions, want about 51", got)
 	}
 
@@ -83,11 +83,11 @@ func TestRebalanceGains(t *testing.T) {
 		roles = append(roles, role(i, fmt.Sprintf("z%d", i%5), uint64(2+rng.IntN(10))*terabyte))
 	}
 	striped := assign(t, roles, DefaultParams(), nil)
-	c, err := newCluster(striped.Roles, striped.Params)
+	c, err := newPlacementProblem(striped.Roles, striped.Params)
 	if err != nil {
 		t.Fatal(err)
 	}
-	striped.Table, striped.Size = c.buildTable(c.dealRows(c.targetLoads(c.optimalSize())))
+	striped.Table, striped.Size = c.buildTable(c.buildRowsRoundRobin(c.targetLoads(c.optimalSize())))
 	before, _ := overlap(striped)
 	worst := before
 	for _, budget := range []int{20, 100, 400} {
@@ -96,7 +96,7 @@ func TestRebalanceGains(t *testing.T) {
 			t.Fatal(err)
 		}
 		after, _ := overlap(v)
-		if moves := v.Moves(striped); after > worst || moves > budget || moves == 0 {
+		if moves := v.CountMovesFrom(striped); after > worst || moves > budget || moves == 0 {
 			t.Errorf("budget %d: worst pair %d %%, %d before, %d moves", budget, after, worst, moves)
 		}
 		worst = after
@@ -120,7 +120,7 @@ func TestRebalanceRefuses(t *testing.T) {
 func TestVerify(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
 	second := assign(t, append(talk(), role(8, "mars", 10*terabyte)), DefaultParams(), first)
-	if err := errors.Join(first.Verify(nil), second.Verify(first)); err != nil {
+	if err := errors.Join(first.VerifyByRecomputing(nil), second.VerifyByRecomputing(first)); err != nil {
 		t.Error(err)
 	}
 	foreign := *first
@@ -131,11 +131,11 @@ func TestVerify(t *testing.T) {
 	if err := foreign.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	if err := foreign.Verify(nil); !errors.Is(err, ErrInvalid) {
+	if err := foreign.VerifyByRecomputing(nil); !errors.Is(err, ErrInvalid) {
 		t.Errorf("another table: %v, want ErrInvalid", err)
 	}
 	foreign.Algorithm++
-	if err := foreign.Verify(nil); err != nil {
+	if err := foreign.VerifyByRecomputing(nil); err != nil {
 		t.Errorf("a table of another algorithm: %v", err)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"granary/core/rt"
 )
 
-// Move describes one replica that a layout migration copies.
-type Move struct {
+// ReplicaMove describes one replica that a layout migration copies.
+type ReplicaMove struct {
 	Partition Partition
 	To        rt.NodeID // receiving node
 	From      rt.NodeID // sending node; zero if all previous holders are down
@@ -24,9 +24,9 @@ type Move struct {
 // Determinism: a pure function of its arguments.
 // Cost: O(moves · rounds) in the worst case; use a larger perNode for tens of thousands of moves.
 // Source: DESIGN.md, "Transfer rounds".
-func TransferRounds(prev, next *Version, perNode int, down []rt.NodeID) [][]Move {
+func TransferRounds(prev, next *Version, perNode int, down []rt.NodeID) [][]ReplicaMove {
 	s := newSchedule(prev, next, perNode, down)
-	var rounds [][]Move
+	var rounds [][]ReplicaMove
 	for s.remaining > 0 {
 		round := s.nextRound()
 		if len(round) == 0 {
@@ -45,8 +45,8 @@ type transferSchedule struct {
 	perPartition int // maximum moves of one partition per round
 	down         map[rt.NodeID]bool
 
-	receivers []*receiver
-	order     [][]Move          // per partition: its moves, in an order that preserves zone spread
+	receivers []*receivingNode
+	order     [][]ReplicaMove   // per partition: its moves, in an order that preserves zone spread
 	done      []int             // per partition: number of moves already scheduled
 	sent      map[rt.NodeID]int // replicas sent by each node in all rounds so far
 	remaining int
@@ -54,9 +54,9 @@ type transferSchedule struct {
 	sending map[rt.NodeID]int // replicas sent by each node in the current round
 }
 
-// receiver is a node that receives replicas. queue lists the partitions it has yet to receive, in ascending
+// receivingNode is a node that receives replicas. queue lists the partitions it has yet to receive, in ascending
 // order.
-type receiver struct {
+type receivingNode struct {
 	node  rt.NodeID
 	queue []Partition
 }
@@ -79,18 +79,18 @@ func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *transferSc
 	}
 	for _, r := range next.Roles {
 		if queue := queues[r.Node]; len(queue) > 0 {
-			s.receivers = append(s.receivers, &receiver{r.Node, queue})
+			s.receivers = append(s.receivers, &receivingNode{r.Node, queue})
 		}
 	}
 	return s
 }
 
 // nextRound returns the moves of the next round, serving the receivers with the longest queues first.
-func (s *transferSchedule) nextRound() []Move {
-	var round []Move
+func (s *transferSchedule) nextRound() []ReplicaMove {
+	var round []ReplicaMove
 	s.sending = map[rt.NodeID]int{}
 	inRound := map[Partition]int{}
-	slices.SortStableFunc(s.receivers, func(a, b *receiver) int {
+	slices.SortStableFunc(s.receivers, func(a, b *receivingNode) int {
 		return cmp.Compare(len(b.queue), len(a.queue))
 	})
 	for _, r := range s.receivers {
@@ -119,7 +119,7 @@ func (s *transferSchedule) nextRound() []Move {
 
 // chooseSender sets m.From to the previous holder that has sent the fewest replicas and can still send in
 // this round. It returns false if m must wait for a later round.
-func (s *transferSchedule) chooseSender(m *Move) bool {
+func (s *transferSchedule) chooseSender(m *ReplicaMove) bool {
 	possible := false
 	for _, node := range previousNodes(s.prev, int(m.Partition), s.next.Params.Partitions) {
 		if s.down[node] {
@@ -139,15 +139,15 @@ func (s *transferSchedule) chooseSender(m *Move) bool {
 }
 
 // orderedMoves returns the moves of one partition, paired and ordered so that the partition spans enough
-// zones and regions after each move. Such an order always exists, because the sets of ρ nodes with that
-// spread are the bases of a matroid.
-func (s *transferSchedule) orderedMoves(p Partition) []Move {
+// zones and regions after each move. Such an order always exists, because the replica sets with that spread
+// are the bases of a matroid.
+func (s *transferSchedule) orderedMoves(p Partition) []ReplicaMove {
 	row := slices.Clone(previousNodes(s.prev, int(p), s.next.Params.Partitions))
 	final := s.next.Replicas(p)
 	incoming := slices.DeleteFunc(slices.Clone(final), func(n rt.NodeID) bool {
 		return slices.Contains(row, n)
 	})
-	var moves []Move
+	var moves []ReplicaMove
 	for len(incoming) > 0 {
 		m := s.nextMove(row, incoming, final)
 		m.Partition = p
@@ -160,9 +160,9 @@ func (s *transferSchedule) orderedMoves(p Partition) []Move {
 
 // nextMove returns a move that adds one of the incoming nodes to row. If row is already full, the move also
 // drops a node that is not in final.
-func (s *transferSchedule) nextMove(row, incoming, final []rt.NodeID) Move {
+func (s *transferSchedule) nextMove(row, incoming, final []rt.NodeID) ReplicaMove {
 	if len(row) < len(final) {
-		return Move{To: incoming[0]}
+		return ReplicaMove{To: incoming[0]}
 	}
 	zones, regions := s.countDomains(row, rt.NodeID{})
 	finalZones, finalRegions := s.countDomains(final, rt.NodeID{})
@@ -173,12 +173,12 @@ func (s *transferSchedule) nextMove(row, incoming, final []rt.NodeID) Move {
 				continue
 			}
 			if z, r := s.countDomains(append(slices.Clip(row), to), drop); z >= zones && r >= regions {
-				return Move{To: to, Drop: drop}
+				return ReplicaMove{To: to, Drop: drop}
 			}
 		}
 	}
 	// Reached only if next has fewer replicas than prev. The surplus nodes are dropped at the end.
-	return Move{To: incoming[0]}
+	return ReplicaMove{To: incoming[0]}
 }
 
 // countDomains counts the zones and regions of row, ignoring the node without. A node that has no role in

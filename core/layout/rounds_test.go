@@ -88,7 +88,7 @@ func replay(t *rapid.T, prev, next *Version, perNode int, down []rt.NodeID) {
 			}
 		}
 	}
-	if want := next.Moves(prev); moves != want {
+	if want := next.CountMovesFrom(prev); moves != want {
 		t.Fatalf("%d moves, want %d", moves, want)
 	}
 	for p, row := range rows {
@@ -114,7 +114,7 @@ func TestRoundCount(t *testing.T) {
 		next := assign(t, roles, DefaultParams(), first)
 		gained, busiest := map[uint16]int{}, 0
 		for p := range Partition(256) {
-			for _, i := range next.Row(p) {
+			for _, i := range next.ReplicaIndices(p) {
 				if !slices.Contains(first.Replicas(p), next.Roles[i].Node) {
 					gained[i]++
 					busiest = max(busiest, gained[i])

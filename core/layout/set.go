@@ -49,7 +49,7 @@ func Voters(version uint64, roles []Role) QuorumSet {
 		}
 		nodes, zones[r.Zone] = append(nodes, r.Node), append(zones[r.Zone], r.Node)
 	}
-	s := Majority(version, nodes)
+	s := MajorityQuorumSet(version, nodes)
 	if len(names) < zonesMin {
 		return s
 	}
@@ -62,8 +62,8 @@ func Voters(version uint64, roles []Role) QuorumSet {
 	return s
 }
 
-// Majority returns a QuorumSet whose quorums are majorities of the nodes, regardless of zones.
-func Majority(version uint64, nodes []rt.NodeID) QuorumSet {
+// MajorityQuorumSet returns a QuorumSet whose quorums are majorities of the nodes, regardless of zones.
+func MajorityQuorumSet(version uint64, nodes []rt.NodeID) QuorumSet {
 	w, r := majorityQuorums(len(nodes))
 	return QuorumSet{Version: version, Nodes: nodes, Write: w, Read: r}
 }
@@ -74,7 +74,7 @@ func majorityQuorums(n int) (write, read int) { return n/2 + 1, n + 1 - (n/2 + 1
 
 // Voters returns the QuorumSet of the version's storage nodes, which makes cluster-wide decisions.
 func (v *Version) Voters() QuorumSet {
-	gateway := func(r Role) bool { return !r.Stores() }
+	gateway := func(r Role) bool { return !r.IsStorageNode() }
 	return Voters(v.Number, slices.DeleteFunc(slices.Clone(v.Roles), gateway))
 }
 
@@ -131,12 +131,12 @@ func CountNodes(nodes []rt.NodeID, has func(rt.NodeID) bool) (n int) {
 	return n
 }
 
-// Without returns s with permanently lost nodes removed. A quorum needs as many nodes as before, or all
+// WithoutLostNodes returns s with permanently lost nodes removed. A quorum needs as many nodes as before, or all
 // remaining nodes if there are fewer. A zone left with less than a read quorum cannot recall its own votes,
 // so it loses its vote, unless that is true of every zone. Every quorum of the result intersects every quorum
 // of s, provided that the remaining nodes form a read quorum of s. If no node would remain, s is returned
 // unchanged.
-func (s QuorumSet) Without(lost func(rt.NodeID) bool) QuorumSet {
+func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 	remaining := slices.DeleteFunc(slices.Clone(s.Nodes), lost)
 	if len(remaining) == 0 || len(remaining) == len(s.Nodes) {
 		return s

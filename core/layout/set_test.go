@@ -105,7 +105,7 @@ func TestVotersWithout(t *testing.T) {
 		s, zoneOf := votersOf(list)
 		all := 1<<len(zoneOf) - 1
 		for gone := 1; gone < all; gone++ {
-			after := s.Without(these(gone))
+			after := s.WithoutLostNodes(these(gone))
 			if !after.HasWriteQuorum(these(all &^ gone)) {
 				t.Fatalf("zones %v without %b: the others do not decide", list, gone)
 			}

@@ -10,12 +10,12 @@ import (
 	"granary/core/rt"
 )
 
-// cluster is the placement algorithm's view of the roles and parameters. Storage nodes are sorted by NodeID,
+// placementProblem is the placement algorithm's view of the roles and parameters. Storage nodes are sorted by NodeID,
 // zones and regions by name, and all are referred to by zero-based index.
-type cluster struct {
-	partitions int // P
-	replicas   int // ρ
-	minZones   int // α, with the default resolved
+type placementProblem struct {
+	partitions int // number of partitions
+	replicas   int // replicas per partition
+	minZones   int // minimum zones per partition, with the default resolved
 	minRegions int // 1 if unconstrained
 
 	capacity []uint64       // per storage node, in bytes
@@ -36,11 +36,11 @@ type failureLevel struct {
 	domainOf          []int
 }
 
-// newCluster indexes the storage nodes, zones and regions. The roles must be sorted and the parameters valid.
+// newPlacementProblem indexes the storage nodes, zones and regions. The roles must be sorted and the parameters valid.
 //
 // Errors: ErrTooFewNodes, ErrTooFewZones.
-func newCluster(roles []Role, params Params) (*cluster, error) {
-	c := &cluster{partitions: params.Partitions, replicas: params.Replicas, minZones: params.MinZones,
+func newPlacementProblem(roles []Role, params Params) (*placementProblem, error) {
+	c := &placementProblem{partitions: params.Partitions, replicas: params.Replicas, minZones: params.MinZones,
 		minRegions: max(1, params.MinRegions)}
 	names, regions := domainNames(roles)
 	c.zones, c.regions = make([][]int, len(names)), make([][]int, len(regions))
@@ -50,7 +50,7 @@ func newCluster(roles []Role, params Params) (*cluster, error) {
 		c.regions[regionOf[z]] = append(c.regions[regionOf[z]], z)
 	}
 	for i, r := range roles {
-		if !r.Stores() {
+		if !r.IsStorageNode() {
 			continue
 		}
 		z, _ := slices.BinarySearch(names, r.Zone)
@@ -91,7 +91,7 @@ func newCluster(roles []Role, params Params) (*cluster, error) {
 func domainNames(roles []Role) (zones []ZoneName, regions []string) {
 	zones, regions = make([]ZoneName, 0, len(roles)), make([]string, 0, len(roles))
 	for _, r := range roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			zones = append(zones, r.Zone)
 			regions = append(regions, r.Zone.Region())
 		}
@@ -102,13 +102,13 @@ func domainNames(roles []Role) (zones []ZoneName, regions []string) {
 }
 
 // maxPartitions returns how many partitions of the given size node v can hold.
-func (c *cluster) maxPartitions(v int, size uint64) int {
+func (c *placementProblem) maxPartitions(v int, size uint64) int {
 	return int(min(uint64(c.partitions), c.capacity[v]/size))
 }
 
-// isFeasible reports whether a valid table exists for the given partition size, using Theorem 1. Size zero is
-// always feasible.
-func (c *cluster) isFeasible(size uint64) bool {
+// isFeasible reports whether the nodes can hold all replicas of partitions of the given size in enough zones
+// and regions (Theorem 1 of DESIGN.md). Size zero is always feasible.
+func (c *placementProblem) isFeasible(size uint64) bool {
 	if size == 0 {
 		return true
 	}
@@ -134,11 +134,11 @@ func (c *cluster) isFeasible(size uint64) bool {
 	return true
 }
 
-// optimalSize returns s*, the largest feasible partition size in bytes, or zero if not even one byte per
+// optimalSize returns the largest feasible partition size in bytes, or zero if not even one byte per
 // partition fits.
 //
 // Cost: 60 passes over the nodes.
-func (c *cluster) optimalSize() uint64 {
+func (c *placementProblem) optimalSize() uint64 {
 	low, high := uint64(0), uint64(CapacityMax) // low is feasible, high+1 is not
 	for low < high {
 		middle := low + (high-low+1)/2
@@ -160,7 +160,7 @@ func minToleratedSize(best uint64, tolerance int) uint64 {
 }
 
 // sizeForLoads returns the largest partition size at which every storage node can hold its load.
-func (c *cluster) sizeForLoads(loads []int) uint64 {
+func (c *placementProblem) sizeForLoads(loads []int) uint64 {
 	size := uint64(math.MaxUint64)
 	for v, load := range loads {
 		if load > 0 {

@@ -9,11 +9,11 @@ import (
 	"granary/core/rt"
 )
 
-// Staged holds the layout changes that operators have requested: the most recently staged role of each node
+// StagedChanges holds the layout changes that operators have requested: the most recently staged role of each node
 // and the most recently staged parameters. It is a CRDT that nodes gossip and merge, and it is never cleared.
 // A change stops being pending once the current version contains it, so the changes of a lost apply remain
 // pending. The zero value stages no changes.
-type Staged struct {
+type StagedChanges struct {
 	Roles  crdt.Map[rt.NodeID, crdt.LWW[StagedRole]] `cbor:"1,keyasint,omitzero"`
 	Params crdt.LWW[Params]                          `cbor:"2,keyasint,omitzero"`
 }
@@ -41,33 +41,33 @@ func (w StagedRole) Validate(node rt.NodeID) error {
 }
 
 // Join implements crdt.Lattice. For each node's role, and for the parameters, the later timestamp wins.
-func (s Staged) Join(o Staged) Staged {
-	return Staged{Roles: s.Roles.Join(o.Roles), Params: s.Params.Join(o.Params)}
+func (s StagedChanges) Join(o StagedChanges) StagedChanges {
+	return StagedChanges{Roles: s.Roles.Join(o.Roles), Params: s.Params.Join(o.Params)}
 }
 
 // WithRole returns s with the role r staged. The caller must validate r and take stamp from its clock.
-func (s Staged) WithRole(stamp hlc.Stamp, r Role) Staged {
-	s.Roles = s.Roles.With(r.Node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{
+func (s StagedChanges) WithRole(stamp hlc.Stamp, r Role) StagedChanges {
+	s.Roles = s.Roles.JoinKey(r.Node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{
 		Zone: r.Zone, Capacity: r.Capacity, Tags: slices.Sorted(slices.Values(r.Tags)),
 	}})
 	return s
 }
 
 // WithoutRole returns s with the removal of node staged.
-func (s Staged) WithoutRole(stamp hlc.Stamp, node rt.NodeID) Staged {
-	s.Roles = s.Roles.With(node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{Remove: true}})
+func (s StagedChanges) WithoutRole(stamp hlc.Stamp, node rt.NodeID) StagedChanges {
+	s.Roles = s.Roles.JoinKey(node, crdt.LWW[StagedRole]{Stamp: stamp, Value: StagedRole{Remove: true}})
 	return s
 }
 
 // WithParams returns s with the parameters p staged. The caller must validate p.
-func (s Staged) WithParams(stamp hlc.Stamp, p Params) Staged {
+func (s StagedChanges) WithParams(stamp hlc.Stamp, p Params) StagedChanges {
 	s.Params = s.Params.Join(crdt.LWW[Params]{Stamp: stamp, Value: p})
 	return s
 }
 
-// Desired returns the roles, sorted by node, and the parameters that result from applying the staged changes
+// DesiredRoles returns the roles, sorted by node, and the parameters that result from applying the staged changes
 // to current. A nil current has no roles and DefaultParams.
-func (s Staged) Desired(current *Version) ([]Role, Params) {
+func (s StagedChanges) DesiredRoles(current *Version) ([]Role, Params) {
 	params := DefaultParams()
 	var roles []Role
 	if current != nil {
@@ -90,17 +90,17 @@ func (s Staged) Desired(current *Version) ([]Role, Params) {
 	return roles, params
 }
 
-// Next computes the version that results from applying the staged changes to current, which is nil before the
+// NextVersion computes the version that results from applying the staged changes to current, which is nil before the
 // first layout.
 //
 // Errors: as for Assign.
-func (s Staged) Next(current *Version) (*Version, error) {
-	roles, params := s.Desired(current)
+func (s StagedChanges) NextVersion(current *Version) (*Version, error) {
+	roles, params := s.DesiredRoles(current)
 	return Assign(roles, params, current)
 }
 
-// Change is the difference in one node's role between two lists of roles.
-type Change struct {
+// RoleChange is the difference in one node's role between two lists of roles.
+type RoleChange struct {
 	Node rt.NodeID `cbor:"1,keyasint"`
 	From *Role     `cbor:"2,keyasint,omitempty"` // nil if the node has no role
 	To   *Role     `cbor:"3,keyasint,omitempty"` // nil if the node has no role
@@ -108,26 +108,26 @@ type Change struct {
 
 // Pending returns the staged role changes that current does not yet contain, sorted by node, and reports
 // whether the parameters would change. current is nil before the first layout.
-func (s Staged) Pending(current *Version) (roles []Change, params bool) {
-	wanted, wantedParams := s.Desired(current)
+func (s StagedChanges) Pending(current *Version) (roles []RoleChange, params bool) {
+	wanted, wantedParams := s.DesiredRoles(current)
 	if current == nil {
-		return Changes(nil, wanted), true
+		return DiffRoles(nil, wanted), true
 	}
-	return Changes(current.Roles, wanted), wantedParams != current.Params
+	return DiffRoles(current.Roles, wanted), wantedParams != current.Params
 }
 
-// Changes returns the differences between two lists of roles. Both lists must be sorted by node, as is the
+// DiffRoles returns the differences between two lists of roles. Both lists must be sorted by node, as is the
 // result. The returned changes point into the arguments.
-func Changes(from, to []Role) (list []Change) {
+func DiffRoles(from, to []Role) (list []RoleChange) {
 	for len(from) > 0 || len(to) > 0 {
-		switch order := compareHeads(from, to); {
+		switch order := compareFirstRoles(from, to); {
 		case order < 0:
-			list, from = append(list, Change{Node: from[0].Node, From: &from[0]}), from[1:]
+			list, from = append(list, RoleChange{Node: from[0].Node, From: &from[0]}), from[1:]
 		case order > 0:
-			list, to = append(list, Change{Node: to[0].Node, To: &to[0]}), to[1:]
+			list, to = append(list, RoleChange{Node: to[0].Node, To: &to[0]}), to[1:]
 		default:
 			if !equalRoles(from[0], to[0]) {
-				list = append(list, Change{Node: from[0].Node, From: &from[0], To: &to[0]})
+				list = append(list, RoleChange{Node: from[0].Node, From: &from[0], To: &to[0]})
 			}
 			from, to = from[1:], to[1:]
 		}
@@ -135,9 +135,9 @@ func Changes(from, to []Role) (list []Change) {
 	return list
 }
 
-// compareHeads compares the first nodes of two role lists, at least one of which must be non-empty. An empty
+// compareFirstRoles compares the first nodes of two role lists, at least one of which must be non-empty. An empty
 // list sorts last.
-func compareHeads(a, b []Role) int {
+func compareFirstRoles(a, b []Role) int {
 	switch {
 	case len(a) == 0:
 		return 1

@@ -12,8 +12,8 @@ import (
 	"granary/core/lib/hlc"
 )
 
-func genStaged() *rapid.Generator[Staged] {
-	return rapid.Custom(func(t *rapid.T) (s Staged) {
+func genStaged() *rapid.Generator[StagedChanges] {
+	return rapid.Custom(func(t *rapid.T) (s StagedChanges) {
 		for range rapid.IntRange(0, 4).Draw(t, "n") {
 			stamp := hlc.Stamp(rapid.Uint64Range(1, 4).Draw(t, "stamp"))
 			id := rapid.IntRange(1, 3).Draw(t, "node")
@@ -33,15 +33,15 @@ func genStaged() *rapid.Generator[Staged] {
 	})
 }
 
-func TestStagedLaws(t *testing.T) { crdttest.Laws(t, genStaged()) }
+func TestStagedLaws(t *testing.T) { crdttest.CheckLaws(t, genStaged()) }
 
 // TestConcurrentStagingMerges checks that changes staged separately by two operators both reach the next
 // version, and that a later change replaces an earlier one.
 func TestConcurrentStagingMerges(t *testing.T) {
 	first := assign(t, talk(), DefaultParams(), nil)
-	ann := Staged{}.WithRole(10, role(8, "mars", 5*terabyte)).WithoutRole(11, node(7))
+	ann := StagedChanges{}.WithRole(10, role(8, "mars", 5*terabyte)).WithoutRole(11, node(7))
 	twoZones := Params{Replicas: 3, MinZones: 2, Partitions: 256}
-	bob := Staged{}.WithRole(12, role(8, "mars", 9*terabyte)).WithParams(12, twoZones)
+	bob := StagedChanges{}.WithRole(12, role(8, "mars", 9*terabyte)).WithParams(12, twoZones)
 	both := ann.Join(bob)
 	changes, params := both.Pending(first)
 	var got []string
@@ -52,7 +52,7 @@ func TestConcurrentStagingMerges(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" || !params {
 		t.Fatalf("pending, parameters %v (-want +got):\n%s", params, diff)
 	}
-	second, err := both.Next(first)
+	second, err := both.NextVersion(first)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,14 +70,14 @@ func TestConcurrentStagingMerges(t *testing.T) {
 	if len(changes) != 1 || changes[0].From == nil || changes[0].To == nil {
 		t.Errorf("pending %v, want one change", changes)
 	}
-	if changes, params := (Staged{}).Pending(nil); len(changes) > 0 || !params {
+	if changes, params := (StagedChanges{}).Pending(nil); len(changes) > 0 || !params {
 		t.Errorf("nothing staged and no layout: %v, %v", changes, params)
 	}
 }
 
 //fuzz:others
 func FuzzStaged(f *testing.F) {
-	s := Staged{}.WithRole(1, role(1, "a", 5)).WithoutRole(2, node(2)).WithParams(3, DefaultParams())
+	s := StagedChanges{}.WithRole(1, role(1, "a", 5)).WithoutRole(2, node(2)).WithParams(3, DefaultParams())
 	payload, err := codec.Marshal(s)
 	if err != nil {
 		f.Fatal(err)
@@ -85,11 +85,11 @@ func FuzzStaged(f *testing.F) {
 	f.Add(payload)
 	f.Add([]byte{0xa0})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var s Staged
+		var s StagedChanges
 		if codec.Unmarshal(data, &s) != nil {
 			return
 		}
-		if v, err := s.Next(nil); err == nil && v.Validate() != nil {
+		if v, err := s.NextVersion(nil); err == nil && v.Validate() != nil {
 			t.Fatalf("invalid version from %+v", s)
 		}
 	})

@@ -26,8 +26,8 @@ const (
 // Determinism and cost: as for TransferRounds.
 func MigrationSteps(prev, next *Version) []int {
 	steps := make([]int, next.Params.Partitions)
-	var rounds [][]Move
-	if next.Moves(prev) <= ScheduledMax {
+	var rounds [][]ReplicaMove
+	if next.CountMovesFrom(prev) <= ScheduledMax {
 		rounds = TransferRounds(prev, next, TransfersPerNode, nil)
 	}
 	const most = LastStep - GlobalStep
@@ -49,14 +49,14 @@ type Transfer struct {
 	From  rt.NodeID // zero if any source will do
 }
 
-// Transfers returns the transfer of each replica that node to receives, as scheduled by TransferRounds with
+// IncomingTransfers returns the transfer of each replica that node to receives, as scheduled by TransferRounds with
 // TransfersPerNode and no node down. If more than ScheduledMax replicas move, the result is empty and each
 // node copies its partitions in ascending order.
 //
 // Determinism and cost: as for TransferRounds.
-func Transfers(prev, next *Version, to rt.NodeID) map[Partition]Transfer {
+func IncomingTransfers(prev, next *Version, to rt.NodeID) map[Partition]Transfer {
 	transfers := map[Partition]Transfer{}
-	if next.Moves(prev) > ScheduledMax {
+	if next.CountMovesFrom(prev) > ScheduledMax {
 		return transfers
 	}
 	for i, round := range TransferRounds(prev, next, TransfersPerNode, nil) {

@@ -58,7 +58,7 @@ func tableExists(roles []Role, params Params, size uint64) bool {
 	var zones []ZoneName
 	var regions []string
 	for _, r := range roles {
-		if r.Stores() && !slices.Contains(zones, r.Zone) {
+		if r.IsStorageNode() && !slices.Contains(zones, r.Zone) {
 			zones = append(zones, r.Zone)
 			if !slices.Contains(regions, r.Zone.Region()) {
 				regions = append(regions, r.Zone.Region())
@@ -90,7 +90,7 @@ func tableExists(roles []Role, params Params, size uint64) bool {
 			pair := inRegion + len(regions) + z
 			f.left[inRegion+slices.Index(regions, zone.Region())][pair], f.left[free][pair] = 1, extra
 			for v, r := range roles {
-				if r.Zone == zone && r.Stores() {
+				if r.Zone == zone && r.IsStorageNode() {
 					f.left[pair][atNode(v)] = 1
 				}
 			}
@@ -143,8 +143,8 @@ func TestTransitions(t *testing.T) {
 				return
 			}
 			if next.Split > 0 {
-				if next.Moves(prev) > 0 || next.Size != prev.Size>>(next.Split-prev.Split) {
-					t.Fatalf("a split moves %d replicas, size %d to %d", next.Moves(prev), prev.Size,
+				if next.CountMovesFrom(prev) > 0 || next.Size != prev.Size>>(next.Split-prev.Split) {
+					t.Fatalf("a split moves %d replicas, size %d to %d", next.CountMovesFrom(prev), prev.Size,
 						next.Size)
 				}
 				prev = next
@@ -154,7 +154,7 @@ func TestTransitions(t *testing.T) {
 				next.Size > fresh.Size {
 				t.Fatalf("size %d, want %d to %d", next.Size, least, fresh.Size)
 			}
-			got, bound := next.Moves(prev), lossBound(prev, next)
+			got, bound := next.CountMovesFrom(prev), lossBound(prev, next)
 			if got < bound {
 				t.Fatalf("%d moves are fewer than the loads need: %d", got, bound)
 			}
@@ -162,7 +162,7 @@ func TestTransitions(t *testing.T) {
 				t.Fatalf("%d moves, a table with partitions of %d bytes needs %d", got, fresh.Size, least)
 			}
 			again := assign(t, c.Roles, c.Params, next)
-			if moves := again.Moves(next); moves != 0 {
+			if moves := again.CountMovesFrom(next); moves != 0 {
 				t.Fatalf("an unchanged cluster moved %d replicas", moves)
 			}
 			prev = next
@@ -176,7 +176,7 @@ func leastMovesOf(t *rapid.T, c Version, prev *Version, best uint64) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl, err := newCluster(roles, c.Params)
+	cl, err := newPlacementProblem(roles, c.Params)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +225,7 @@ func lossBound(prev, next *Version) int {
 		}
 	}
 	bound := 0
-	for i, load := range next.Loads() {
+	for i, load := range next.PartitionCounts() {
 		bound += max(0, load-had[i])
 	}
 	return bound

@@ -38,8 +38,8 @@ const (
 // may occasionally fail as a whole.
 type ZoneName string
 
-// ZoneOf converts user input to a ZoneName. Zone names are case-insensitive: "Lyon" becomes "lyon".
-func ZoneOf(text string) ZoneName { return ZoneName(strings.ToLower(text)) }
+// NormalizeZoneName converts user input to a ZoneName. Zone names are case-insensitive: "Lyon" becomes "lyon".
+func NormalizeZoneName(text string) ZoneName { return ZoneName(strings.ToLower(text)) }
 
 // Region returns the zone's region: the part of the name before the first slash, or the whole name if there
 // is no slash.
@@ -65,8 +65,8 @@ type Role struct {
 	Tags []string `cbor:"4,keyasint,omitempty"`
 }
 
-// Stores reports whether the node is a storage node, as opposed to a gateway.
-func (r Role) Stores() bool { return r.Capacity > 0 }
+// IsStorageNode reports whether the node is a storage node, as opposed to a gateway.
+func (r Role) IsStorageNode() bool { return r.Capacity > 0 }
 
 // Validate checks r and reports all problems at once.
 //
@@ -103,14 +103,14 @@ func compareRoles(a, b Role) int { return a.Node.Compare(b.Node) }
 
 // Params are the cluster-wide placement parameters.
 type Params struct {
-	// Replicas is n, the number of copies of each partition, each on a different node. It ranges from 1 to
+	// Replicas is the number of copies of each partition, each on a different node. It ranges from 1 to
 	// ReplicasMax.
 	Replicas int `cbor:"1,keyasint"`
-	// MinZones is α, the minimum number of zones that a partition's replicas must span; it cannot exceed
+	// MinZones is the minimum number of zones that a partition's replicas must span; it cannot exceed
 	// Replicas. Zero means as many as possible: the smaller of Replicas and the number of zones with storage
 	// nodes.
 	MinZones int `cbor:"2,keyasint,omitempty"`
-	// Partitions is P, the number of partitions: a power of two no larger than PartitionsMax.
+	// Partitions is the number of partitions: a power of two no larger than PartitionsMax.
 	Partitions int `cbor:"3,keyasint"`
 	// Tolerance is the usable capacity that a new table may sacrifice in order to move less data, in
 	// ten-thousandths of the optimum, up to ToleranceMax. Zero requires the optimum.

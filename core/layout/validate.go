@@ -31,14 +31,14 @@ func (v *Version) Validate() error {
 		faults.add("table of %d entries: want %d", len(v.Table), want)
 	}
 	for i, index := range v.Table {
-		if int(index) >= len(v.Roles) || !v.Roles[index].Stores() {
+		if int(index) >= len(v.Roles) || !v.Roles[index].IsStorageNode() {
 			faults.add("table entry %d is role %d: want a storage node among the %d roles", i, index, len(v.Roles))
 		}
 	}
 	if faults.nonEmpty() {
 		return faults.err()
 	}
-	c, err := newCluster(v.Roles, v.Params)
+	c, err := newPlacementProblem(v.Roles, v.Params)
 	if err != nil {
 		faults.add("%v", err)
 		return faults.err()
@@ -62,10 +62,10 @@ func (v *Version) validateRoles(faults *violationList) {
 	}
 }
 
-func (v *Version) validateRows(c *cluster, faults *violationList) {
+func (v *Version) validateRows(c *placementProblem, faults *violationList) {
 	roles := make([]Role, c.replicas)
 	for p := range Partition(c.partitions) {
-		row := v.Row(p)
+		row := v.ReplicaIndices(p)
 		for i, index := range row {
 			if i > 0 && row[i-1] >= index {
 				faults.add("partition %d: replicas %v do not ascend", p, row)
@@ -82,8 +82,8 @@ func (v *Version) validateRows(c *cluster, faults *violationList) {
 	}
 }
 
-func (v *Version) validateSize(c *cluster, faults *violationList) {
-	byRole := v.Loads()
+func (v *Version) validateSize(c *placementProblem, faults *violationList) {
+	byRole := v.PartitionCounts()
 	loads := make([]int, len(c.index))
 	for i, index := range c.index {
 		loads[i] = byRole[index]
@@ -107,9 +107,10 @@ func (v *Version) validateSize(c *cluster, faults *violationList) {
 // validateSplit checks that the halves of a split partition are on the same nodes.
 func (v *Version) validateSplit(faults *violationList) {
 	for p := range Partition(v.Params.Partitions) {
-		if first := p >> v.Split << v.Split; !slices.Equal(v.Row(p), v.Row(first)) {
-			faults.add("partition %d is on %v, but was split from the same partition as %d on %v", p, v.Row(p),
-				first, v.Row(first))
+		if first := p >> v.Split << v.Split; !slices.Equal(v.ReplicaIndices(p), v.ReplicaIndices(first)) {
+			faults.add("partition %d is on %v, but was split from the same partition as %d on %v", p,
+				v.ReplicaIndices(p),
+				first, v.ReplicaIndices(first))
 		}
 	}
 }

@@ -78,15 +78,15 @@ func (v *Version) Hash() Hash {
 	return blake3.Sum256(raw)
 }
 
-// Row returns the partition's replicas as ascending indices into Roles. The result aliases Table.
-func (v *Version) Row(p Partition) []uint16 {
+// ReplicaIndices returns the partition's replicas as ascending indices into Roles. The result aliases Table.
+func (v *Version) ReplicaIndices(p Partition) []uint16 {
 	n := v.Params.Replicas
 	return v.Table[int(p)*n : (int(p)+1)*n : (int(p)+1)*n]
 }
 
 // Replicas returns the nodes that store the partition, sorted by ID.
 func (v *Version) Replicas(p Partition) []rt.NodeID {
-	row := v.Row(p)
+	row := v.ReplicaIndices(p)
 	nodes := make([]rt.NodeID, len(row))
 	for i, index := range row {
 		nodes[i] = v.Roles[index].Node
@@ -114,10 +114,10 @@ func (v *Version) Role(node rt.NodeID) (r Role, ok bool) {
 	return v.Roles[i], true
 }
 
-// Stores reports whether node is a storage node in this version.
-func (v *Version) Stores(node rt.NodeID) bool {
+// IsStorageNode reports whether node is a storage node in this version.
+func (v *Version) IsStorageNode(node rt.NodeID) bool {
 	r, _ := v.Role(node)
-	return r.Stores()
+	return r.IsStorageNode()
 }
 
 // StorageNodes returns the nodes with non-zero capacity, sorted by ID. They are the voters for the global
@@ -125,7 +125,7 @@ func (v *Version) Stores(node rt.NodeID) bool {
 func (v *Version) StorageNodes() []rt.NodeID {
 	var nodes []rt.NodeID
 	for _, r := range v.Roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			nodes = append(nodes, r.Node)
 		}
 	}
@@ -136,7 +136,7 @@ func (v *Version) StorageNodes() []rt.NodeID {
 func (v *Version) Partitions(node rt.NodeID) []Partition {
 	var out []Partition
 	for p := range Partition(v.Params.Partitions) {
-		for _, index := range v.Row(p) {
+		for _, index := range v.ReplicaIndices(p) {
 			if v.Roles[index].Node == node {
 				out = append(out, p)
 			}
@@ -145,8 +145,8 @@ func (v *Version) Partitions(node rt.NodeID) []Partition {
 	return out
 }
 
-// Loads returns the number of partitions that each node stores, in the order of Roles.
-func (v *Version) Loads() []int {
+// PartitionCounts returns the number of partitions that each node stores, in the order of Roles.
+func (v *Version) PartitionCounts() []int {
 	loads := make([]int, len(v.Roles))
 	for _, index := range v.Table {
 		loads[index]++
@@ -154,12 +154,12 @@ func (v *Version) Loads() []int {
 	return loads
 }
 
-// Usable returns the layout's usable capacity in bytes, not counting replication.
-func (v *Version) Usable() uint64 { return SaturatingMul(v.Size, uint64(v.Params.Partitions)) }
+// UsableCapacity returns the layout's usable capacity in bytes, not counting replication.
+func (v *Version) UsableCapacity() uint64 { return SaturatingMul(v.Size, uint64(v.Params.Partitions)) }
 
-// Moves returns the number of partition replicas that a migration from prev to v must copy, counted in
+// CountMovesFrom returns the number of partition replicas that a migration from prev to v must copy, counted in
 // partitions of v. If prev is nil, every replica counts.
-func (v *Version) Moves(prev *Version) int {
+func (v *Version) CountMovesFrom(prev *Version) int {
 	moves := 0
 	for p := range v.Params.Partitions {
 		had := previousNodes(prev, p, v.Params.Partitions)
@@ -182,13 +182,14 @@ func previousNodes(prev *Version, p, partitions int) []rt.NodeID {
 	return prev.Replicas(prev.PartitionOf(first))
 }
 
-// Verify recomputes v from prev (nil for the first version) and compares the result. A mismatch indicates a
+// VerifyByRecomputing recomputes v from prev (nil for the first version) and compares the result. A mismatch
+// indicates a
 // bug in the program that produced v or in this one. It need not stop the node, because data safety depends
 // only on the properties that Validate checks.
 //
 // Errors: ErrInvalid on a mismatch. Verify returns nil if v was produced by a different Algorithm, since it
 // cannot be recomputed.
-func (v *Version) Verify(prev *Version) error {
+func (v *Version) VerifyByRecomputing(prev *Version) error {
 	if v.Algorithm != Algorithm {
 		return nil
 	}

@@ -36,8 +36,8 @@ func TestVersionLookups(t *testing.T) {
 	total := 0
 	for i, r := range v.Roles {
 		partitions := v.Partitions(r.Node)
-		if len(partitions) != v.Loads()[i] {
-			t.Errorf("node %d stores %d partitions, its load is %d", i, len(partitions), v.Loads()[i])
+		if len(partitions) != v.PartitionCounts()[i] {
+			t.Errorf("node %d stores %d partitions, its load is %d", i, len(partitions), v.PartitionCounts()[i])
 		}
 		total += len(partitions)
 		if got, ok := v.Role(r.Node); !ok || got.Zone != r.Zone {

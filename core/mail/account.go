@@ -60,7 +60,7 @@ func (a *Account) Address() string { return a.address }
 
 // OwnsAddress reports whether address is the user's primary address or one of its aliases.
 func (a *Account) OwnsAddress(ctx context.Context, address string) (bool, error) {
-	u, err := a.findSubaddress(ctx, address)
+	u, err := a.findUserBySubaddress(ctx, address)
 	if errors.Is(err, ErrNoUser) {
 		return false, nil
 	}
@@ -124,11 +124,11 @@ func (a *Account) loadedMailboxes() (boxes []*Mailbox) {
 	return boxes
 }
 
-// Open opens the named mailbox. Its View includes every write acknowledged before the call, and tracks the
+// OpenMailbox opens the named mailbox. Its View includes every write acknowledged before the call, and tracks the
 // changes made by all servers until Close.
 //
 // Errors: ErrNoMailbox. Cost: one round trip, or two if the mailbox is not in memory.
-func (a *Account) Open(ctx context.Context, name string) (m *Mailbox, info MailboxInfo, err error) {
+func (a *Account) OpenMailbox(ctx context.Context, name string) (m *Mailbox, info MailboxInfo, err error) {
 	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
 		m = a.mailboxByID(id)
 		waitConfirm := a.runAsync(ctx, confirm)
@@ -145,9 +145,9 @@ func (a *Account) Open(ctx context.Context, name string) (m *Mailbox, info Mailb
 	return m, info, nil
 }
 
-// Status returns an up-to-date view of each of the given mailboxes, as returned by Mailboxes. It reads them
+// SyncMailboxes returns an up-to-date view of each of the given mailboxes, as returned by Mailboxes. It reads them
 // concurrently.
-func (a *Account) Status(ctx context.Context, boxes []MailboxInfo) ([]*View, error) {
+func (a *Account) SyncMailboxes(ctx context.Context, boxes []MailboxInfo) ([]*View, error) {
 	views := make([]*View, len(boxes))
 	return views, rt.Each(ctx, a.env, "mail status", requestConcurrency, len(boxes), func(ctx context.Context, i int) (
 		err error) {
@@ -156,18 +156,18 @@ func (a *Account) Status(ctx context.Context, boxes []MailboxInfo) ([]*View, err
 	})
 }
 
-// List combines Mailboxes and Status: it returns all mailbox names, and the views of the mailboxes that pick
-// selects. While it reads the tree, it prefetches the mailboxes that pick selects from the cached tree.
+// ListWithViews returns all mailbox names, and up-to-date views of the mailboxes that pick selects. While it
+// reads the tree, it prefetches the mailboxes that pick selects from the cached tree.
 //
-// Cost: the same as Status, plus one round trip if the current tree adds to the selection.
-func (a *Account) List(ctx context.Context, pick func([]MailboxInfo) []MailboxInfo) ([]MailboxInfo,
+// Cost: the same as SyncMailboxes, plus one round trip if the current tree adds to the selection.
+func (a *Account) ListWithViews(ctx context.Context, pick func([]MailboxInfo) []MailboxInfo) ([]MailboxInfo,
 	map[MailboxID]*View, error) {
 	views := map[MailboxID]*View{}
 	read := func(ctx context.Context, names []MailboxInfo) error {
 		boxes := slices.DeleteFunc(pick(slices.Clone(names)), func(i MailboxInfo) bool {
 			return i.ID == 0 || views[i.ID] != nil
 		})
-		fresh, err := a.Status(ctx, boxes)
+		fresh, err := a.SyncMailboxes(ctx, boxes)
 		for i, box := range boxes {
 			views[box.ID] = fresh[i]
 		}
@@ -184,8 +184,8 @@ func (a *Account) List(ctx context.Context, pick func([]MailboxInfo) []MailboxIn
 	return names, views, err
 }
 
-// NewMessage is a message to be appended to a mailbox.
-type NewMessage struct {
+// MessageToAppend is a message to be appended to a mailbox.
+type MessageToAppend struct {
 	Bytes []byte
 	Flags Flags
 	Date  time.Time // internal date, with its time zone; zero means now
@@ -196,7 +196,7 @@ type NewMessage struct {
 //
 // Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips, or four if a different server
 // appended the previous message.
-func (a *Account) Append(ctx context.Context, name string, list ...NewMessage) (info MailboxInfo, uids []UID,
+func (a *Account) Append(ctx context.Context, name string, list ...MessageToAppend) (info MailboxInfo, uids []UID,
 	err error) {
 	var flags []string
 	for _, m := range list {
@@ -339,7 +339,7 @@ func (a *Account) runMaintenance(ctx context.Context) error {
 	}
 	_, err := a.readTree(ctx)
 	for _, m := range a.loadedMailboxes() {
-		err = errors.Join(err, m.dropIfIdle(ctx))
+		err = errors.Join(err, m.evictIfIdle(ctx))
 	}
 	a.lock.Lock()
 	count, sweep := a.usageStale && a.profile.Quota > 0, a.env.Now() >= a.nextGC

@@ -54,7 +54,7 @@ func TestUserAndAliasLifecycle(t *testing.T) {
 		s.want("aliases", must(there.Users(s.ctx))[0].Aliases, []string{"al@example.org"})
 		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress), mail.ErrInvalid)
 
-		home := s.RunMail(s.Env, s.bucket())
+		home := s.StartMailServer(s.Env, s.bucket())
 		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"),
 			"1 hello")
 
@@ -85,7 +85,7 @@ func TestPasswordChangesAndRekey(t *testing.T) {
 		s.want("its session", phone.PasswordValid("drawn"), false)
 
 		stays := s.login(1)
-		recovery := must(a.Rekey(s.ctx, world.MailPassword))
+		recovery := must(a.RotateRootKey(s.ctx, world.MailPassword))
 		check(s.deliver(s.Stores[2], "to the old key"))
 		s.add(a, mail.Inbox, "to the new key")
 		const all = "1 before, 2 to the old key, 3 to the new key"
@@ -129,8 +129,8 @@ func TestDeliveryAfterRekey(t *testing.T) {
 		check(s.Stores[0].SetQuota(s.ctx, world.MailAddress, 1000))
 		s.login(1) // the thief
 		a := s.login(0)
-		must(a.Rekey(s.ctx, "new"))
-		must(a.Create(s.ctx, "under the new key", ""))
+		must(a.RotateRootKey(s.ctx, "new"))
+		must(a.CreateMailbox(s.ctx, "under the new key", ""))
 		check(s.deliver(s.Stores[1], "x"))
 	})
 }
@@ -154,33 +154,33 @@ func TestMailboxHierarchy(t *testing.T) {
 		a, b := accounts[0], accounts[1]
 		errs := make([]error, 3)
 		check(rt.Each(s.ctx, s.Env, "create", 3, 3, func(ctx context.Context, i int) error {
-			_, errs[i] = accounts[i].Create(ctx, "Work/2026/", "")
+			_, errs[i] = accounts[i].CreateMailbox(ctx, "Work/2026/", "")
 			return nil
 		}))
 		s.want("creations", strings.Count(fmt.Sprint(errs), "<nil>"), 1)
 		s.add(b, "Work/2026", "plan")
-		open, first, err := b.Open(s.ctx, "Work/2026")
+		open, first, err := b.OpenMailbox(s.ctx, "Work/2026")
 		check(err)
 		check(a.Subscribe(s.ctx, "Work", true))
-		s.refused("into itself", a.Rename(s.ctx, "Work", "Work/old"), mail.ErrInvalid)
-		s.refused("onto another", a.Rename(s.ctx, "Work", "Sent"), mail.ErrExists)
-		check(a.Rename(s.ctx, "Work", "Old/Job"))
+		s.refused("into itself", a.RenameMailbox(s.ctx, "Work", "Work/old"), mail.ErrInvalid)
+		s.refused("onto another", a.RenameMailbox(s.ctx, "Work", "Sent"), mail.ErrExists)
+		check(a.RenameMailbox(s.ctx, "Work", "Old/Job"))
 		s.want("names", s.names(a), "Archive Drafts INBOX Junk Old Old/Job Old/Job/2026 Sent Trash (Work)")
 
-		again := must(a.Create(s.ctx, "Work/2026", ""))
+		again := must(a.CreateMailbox(s.ctx, "Work/2026", ""))
 		s.want("a greater UIDVALIDITY", again.UIDValidity > first.UIDValidity, true)
 		s.add(b, "Work/2026", "new") // b still believes in the old mailbox
 		s.want("both", s.show(a, "Old/Job/2026")+"; "+s.show(a, "Work/2026"), "1 plan; 1 new")
 
-		check(a.Delete(s.ctx, "Old/Job/2026"))
-		_, err = open.Wait(s.ctx, open.View())
+		check(a.DeleteMailbox(s.ctx, "Old/Job/2026"))
+		_, err = open.WaitForChange(s.ctx, open.View())
 		s.refused("an open mailbox that was deleted", err, mail.ErrNoMailbox)
 		s.add(a, mail.Inbox, "old mail")
-		check(b.Rename(s.ctx, "inbox", "2025"))
+		check(b.RenameMailbox(s.ctx, "inbox", "2025"))
 		s.want("INBOX renamed", s.show(a, mail.Inbox)+"; "+s.show(a, "2025"), "; 1 old mail")
 
 		check(a.ResetUIDValidity(s.ctx))
-		_, now, err := b.Open(s.ctx, "Work/2026")
+		_, now, err := b.OpenMailbox(s.ctx, "Work/2026")
 		s.want("invalidated", must(now, err).UIDValidity > again.UIDValidity, true)
 	})
 }
@@ -190,7 +190,7 @@ func TestConcurrentCreatesOnOneServer(t *testing.T) {
 	play(t, func(s *scene) {
 		a := s.login(0)
 		check(rt.Each(s.ctx, s.Env, "create", 50, 50, func(ctx context.Context, i int) error {
-			_, err := a.Create(ctx, fmt.Sprint(i), "")
+			_, err := a.CreateMailbox(ctx, fmt.Sprint(i), "")
 			return err
 		}))
 	})
@@ -221,8 +221,8 @@ func TestLimits(t *testing.T) {
 			names = append(names, fmt.Sprint("k", i))
 		}
 		must(inbox.Sync(s.ctx))
-		must(inbox.Store(s.ctx, uids(1, 9), mail.AddFlags, mail.FlagsOf(names...)))
-		_, err = inbox.Store(s.ctx, uids(1, 9), mail.AddFlags, "more")
+		must(inbox.StoreFlags(s.ctx, uids(1, 9), mail.AddFlags, mail.FlagsOf(names...)))
+		_, err = inbox.StoreFlags(s.ctx, uids(1, 9), mail.AddFlags, "more")
 		s.refused("keywords", err, mail.ErrLimit)
 	})
 }
@@ -237,16 +237,17 @@ func TestRestoreAndGarbageCollection(t *testing.T) {
 		inbox := s.open(a, mail.Inbox)
 		list := inbox.View().Messages.Slice()
 		second(a.Move(s.ctx, inbox, "Archive", list[1:2]))
-		must(inbox.Store(s.ctx, uids(3, 3), mail.AddFlags, mail.FlagsOf(mail.Deleted, mail.Seen)))
+		must(inbox.StoreFlags(s.ctx, uids(3, 3), mail.AddFlags, mail.FlagsOf(mail.Deleted, mail.Seen)))
 		must(inbox.Expunge(s.ctx, uids(3, 3)))
-		check(a.Delete(s.ctx, "Junk"))
-		must(a.Create(s.ctx, "Junk", ""))
-		s.want("restored", []int{must(a.Restore(s.ctx, began)), must(a.Restore(s.ctx, began))}, []int{2, 0})
+		check(a.DeleteMailbox(s.ctx, "Junk"))
+		must(a.CreateMailbox(s.ctx, "Junk", ""))
+		s.want("restored", []int{must(a.RestoreDeleted(s.ctx, began)), must(a.RestoreDeleted(s.ctx, began))},
+			[]int{2, 0})
 		s.want("INBOX", s.show(a, mail.Inbox), `1 stays, 4 returns \Seen`)
 		s.want("Junk", s.show(a, "Junk (restored 1)"), "1 spam")
 
 		must(inbox.Expunge(s.ctx, uids(4, 4)))
-		check(a.Delete(s.ctx, "Junk (restored 1)"))
+		check(a.DeleteMailbox(s.ctx, "Junk (restored 1)"))
 		s.Env.SetWallOffset(8 * 24 * time.Hour)
 		for _, m := range s.Machines {
 			m.SetWallOffset(8 * 24 * time.Hour)
@@ -257,7 +258,7 @@ func TestRestoreAndGarbageCollection(t *testing.T) {
 		s.want("objects", len(must(raw.S3.List(s.ctx, "raw/", "")).Versions), 2)
 		s.want("the summary", s.read(s.login(1), list[2], 0, 9), "(gone)")
 		s.want("vanished", must(inbox.Sync(s.ctx)).Vanished(1).String(), "2:4")
-		n, faults, err := a.Check(s.ctx)
+		n, faults, err := a.VerifyMessages(s.ctx)
 		s.want("check", []int{n, len(must(faults, err))}, []int{2, 0})
 	})
 }
@@ -275,7 +276,7 @@ func TestSwappedBlobsAreDetected(t *testing.T) {
 		yes := must(raw.K2V.Read(s.ctx, pk, sk)).Values[0]
 		pk, sk = place(list[1])
 		must(raw.K2V.Update(s.ctx, pk, sk, func([]client.Value) client.Value { return yes }))
-		_, faults, err := a.Check(s.ctx)
+		_, faults, err := a.VerifyMessages(s.ctx)
 		s.want("faults", len(must(faults, err)), 1)
 		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"),
 			true)

@@ -15,8 +15,8 @@ import (
 const (
 	// claimBatchMax is the maximum number of messages in one UID claim.
 	claimBatchMax = 10_000
-	// claimWait is how long a reader waits for a pending claim that precedes a visible message. blobWait is
-	// how long a writer keeps a claim pending while it waits for blob uploads.
+	// claimWait is how long a reader waits for the messages of a pending UID claim that precedes a visible
+	// message. blobWait is how long a writer keeps its UIDs reserved while it waits for message uploads.
 	claimWait = 2 * time.Second
 	blobWait  = claimWait / 2
 	// overlapMax is the largest append, in bytes, that is uploaded concurrently with its UID claim. Larger
@@ -58,7 +58,7 @@ func (u *user) appenderFor(id MailboxID) *appender {
 }
 
 // appendMessages uploads messages and adds them to a mailbox. If confirm fails, no message is added.
-func (u *user) appendMessages(ctx context.Context, id MailboxID, list []NewMessage,
+func (u *user) appendMessages(ctx context.Context, id MailboxID, list []MessageToAppend,
 	confirm func(context.Context) error) ([]UID, error) {
 	entries, size := make([]messageEntry, len(list)), int64(0)
 	for i, m := range list {
@@ -67,7 +67,7 @@ func (u *user) appendMessages(ctx context.Context, id MailboxID, list []NewMessa
 		} else if m.Date.IsZero() {
 			m.Date = u.env.Wall()
 		}
-		entries[i] = messageEntry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: dateOf(m.Date), Flags: m.Flags}
+		entries[i] = messageEntry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: packDate(m.Date), Flags: m.Flags}
 		size += int64(len(m.Bytes))
 	}
 	if err := u.checkQuota(ctx, size); err != nil {
@@ -122,7 +122,7 @@ func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepa
 		return nil, prepareErr
 	}
 	a.lock.Lock()
-	m := a.openMailbox()
+	m := a.mailboxIfOpen()
 	a.lock.Unlock()
 	if m != nil && err == nil {
 		m.publishOwnAppend(ctx)
@@ -200,7 +200,7 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 		return err
 	}
 	a.lock.Lock()
-	if m := a.openMailbox(); m != nil && r.Stamp != 0 {
+	if m := a.mailboxIfOpen(); m != nil && r.Stamp != 0 {
 		m.lastAppend = r
 	}
 	a.lock.Unlock()
@@ -210,17 +210,17 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 	return nil
 }
 
-// openMailbox returns the appender's mailbox if a session has it open, and nil otherwise. The caller must
+// mailboxIfOpen returns the appender's mailbox if a session has it open, and nil otherwise. The caller must
 // hold server.lock.
-func (a *appender) openMailbox() *Mailbox {
+func (a *appender) mailboxIfOpen() *Mailbox {
 	if a.account == nil || a.account.mailboxes[a.id] == nil || a.account.mailboxes[a.id].openCount == 0 {
 		return nil
 	}
 	return a.account.mailboxes[a.id]
 }
 
-// finishClaim rewrites a pending claim in its final state: committed with its record's entries, or abandoned
-// if it has no entries.
+// finishClaim rewrites the log row of a pending UID reservation in its final state: committed with its
+// messages, or abandoned if it has none.
 func (a *appender) finishClaim(ctx context.Context, r *logRow, prev uint64) error {
 	if r.Since = 0; len(r.record.Entries) > 0 {
 		a.assignStamp(r, prev)
@@ -269,7 +269,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 	waitEarlyCheck := func() error { return nil }
 	if !fresh {
 		waitEarlyCheck = a.runAsync(ctx, func(ctx context.Context) error {
-			if _, err := a.checkClaim(ctx, r); errors.Is(err, errConflict) {
+			if _, err := a.checkClaimConflict(ctx, r); errors.Is(err, errConflict) {
 				return errStaleHighestUID
 			}
 			return nil // the check after the write is authoritative
@@ -279,7 +279,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 	if err = waitEarlyCheck(); writeErr != nil {
 		return nil, 0, writeErr
 	} else if err == nil {
-		prev, err = a.checkClaim(ctx, r)
+		prev, err = a.checkClaimConflict(ctx, r)
 		a.env.Sometimes("mail claims collided", errors.Is(err, errConflict))
 	}
 	if err != nil {
@@ -291,18 +291,18 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 // lastRowsSearch returns a K2V search for the n rows with the highest keys under prefix. It includes
 // tombstones, because a deleted row may have been incorporated into a checkpoint.
 func (a *appender) lastRowsSearch(prefix string, n int) client.Search {
-	return client.Search{PK: partitionOf(a.id), Prefix: prefix, Reverse: true, Limit: n, Tombstones: true}
+	return client.Search{PK: mailboxPartition(a.id), Prefix: prefix, Reverse: true, Limit: n, Tombstones: true}
 }
 
-// checkClaim reads the end of the log and returns the highest timestamp found. It returns errConflict if
+// checkClaimConflict reads the end of the log and returns the highest timestamp found. It returns errConflict if
 // another claim includes a UID at or above claim.First.
-func (a *appender) checkClaim(ctx context.Context, claim *logRow) (prev uint64, err error) {
+func (a *appender) checkClaimConflict(ctx context.Context, claim *logRow) (prev uint64, err error) {
 	found, err := a.readBatch(ctx, a.lastRowsSearch(claimPrefix, 3), a.lastRowsSearch(changePrefix, 1),
-		a.lastRowsSearch(conditionalPrefix, 1), itemSearch(partitionOf(a.id), pointerKey))
+		a.lastRowsSearch(conditionalPrefix, 1), itemSearch(mailboxPartition(a.id), pointerKey))
 	if err != nil {
 		return 0, err
 	}
-	p, err := decodePlain[checkpointPointer](valueOf(found[3]...), kindPointer)
+	p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(found[3]...), kindPointer)
 	if err != nil {
 		return 0, err
 	}
@@ -327,7 +327,7 @@ func (a *appender) loadHighestUID(ctx context.Context) (err error) {
 	known := a.highestUIDExpiry != 0
 	a.lock.Unlock()
 	if !known {
-		_, err = a.checkClaim(ctx, &logRow{First: math.MaxUint32})
+		_, err = a.checkClaimConflict(ctx, &logRow{First: math.MaxUint32})
 	}
 	return err
 }

@@ -40,11 +40,11 @@ func summaryPartition(blob string) string { return "summary/" + blob[len(blob)-2
 // Summary is the immutable metadata of a message's content: its size, header, MIME structure and preview.
 type Summary struct {
 	Size    int64      `cbor:"1,keyasint"`
-	Header  []byte     `cbor:"2,keyasint"` // includes the blank line; nil if over 32 KiB (use Read)
+	Header  []byte     `cbor:"2,keyasint"` // includes the blank line; nil if over 32 KiB (use ReadMessage)
 	Root    *mime.Part `cbor:"3,keyasint"` // MIME structure; shared, so it must not be modified
 	Preview string     `cbor:"4,keyasint,omitempty"`
 	// Key is the encryption key of the message's chunks, and ChunkEnds holds the end offset of each chunk in
-	// the S3 object. Only Account.Read uses them.
+	// the S3 object. Only Account.ReadMessage uses them.
 	Key       []byte  `cbor:"5,keyasint"`
 	ChunkEnds []int64 `cbor:"6,keyasint"`
 
@@ -71,7 +71,7 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 		s.ChunkEnds = append(s.ChunkEnds, int64(len(raw)))
 	}
 	waitPut := u.runAsync(ctx, func(ctx context.Context) error { return u.putObject(ctx, rawPrefix+name, raw) })
-	sealed, err := u.sealValue(ctx, "summary/"+name, s)
+	sealed, err := u.encryptValue(ctx, "summary/"+name, s)
 	if putErr := waitPut(); putErr != nil {
 		return putErr
 	} else if err == nil {
@@ -112,7 +112,7 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 	if err != nil {
 		return err
 	}
-	if err := a.fetchKeys(ctx, values...); err != nil {
+	if err := a.fetchContentKeys(ctx, values...); err != nil {
 		return err
 	}
 	for n, i := range indexes {
@@ -120,7 +120,7 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 			continue
 		}
 		s, location := &Summary{blob: blobs[i]}, "summary/"+blobs[i].String()
-		plain, err := a.openBytes(ctx, location, values[n])
+		plain, err := a.decryptBytes(ctx, location, values[n])
 		if err == nil {
 			err = decodeValue(location, plain, s)
 		}
@@ -164,11 +164,11 @@ func (a *Account) dropSummaries() {
 	a.summaries, a.summaryBytes = map[BlobID]*Summary{}, 0
 }
 
-// Read writes n bytes of a message to w, starting at offset, in writes of up to 256 KiB. The range is
+// ReadMessage writes n bytes of a message to w, starting at offset, in writes of up to 256 KiB. The range is
 // truncated at the end of the message.
 //
 // Errors: ErrNoMessage, ErrDamaged, and any error from w.
-func (a *Account) Read(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
+func (a *Account) ReadMessage(ctx context.Context, s *Summary, offset, n int64, w io.Writer) error {
 	end := offset + min(n, s.Size-offset)
 	name, c := rawPrefix+s.blob.String(), a.config.Vault.Cipher(s.Key)
 	starts := append([]int64{0}, s.ChunkEnds...)

@@ -26,16 +26,16 @@ var (
 	kindPointer = codec.Register(0x95, 1, "checkpoint of a mailbox")
 )
 
-// bucket provides K2V and S3 access to one bucket: either the address directory or a user's bucket.
-type bucket struct {
+// bucketClient provides K2V and S3 access to one bucket: either the address directory or a user's bucket.
+type bucketClient struct {
 	*server
 	name string
 	k2v  client.Client
 	s3   s3client.Bucket
 }
 
-func (s *server) newBucket(name string) *bucket {
-	b := &bucket{server: s, name: name, k2v: s.config.K2V, s3: s.config.S3}
+func (s *server) newBucket(name string) *bucketClient {
+	b := &bucketClient{server: s, name: name, k2v: s.config.K2V, s3: s.config.S3}
 	b.k2v.Bucket, b.s3.Name = name, name
 	return b
 }
@@ -48,7 +48,7 @@ func itemSearch(pk, sk string) client.Search {
 
 // readBatch runs K2V searches against a read quorum and returns the items of each. It follows pagination when
 // a response is truncated.
-func (b *bucket) readBatch(ctx context.Context, searches ...client.Search) ([][]client.Item, error) {
+func (b *bucketClient) readBatch(ctx context.Context, searches ...client.Search) ([][]client.Item, error) {
 	request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	found, err := b.k2v.ReadBatch(request, searches)
@@ -76,7 +76,7 @@ func (b *bucket) readBatch(ctx context.Context, searches ...client.Search) ([][]
 // readImmutable returns the values of write-once items, or nil for an item without a value. Any replica that
 // has such a value is authoritative, so it reads from the nearest replica first and uses a quorum read only
 // for the items missing there.
-func (b *bucket) readImmutable(ctx context.Context, searches []client.Search) ([][]byte, error) {
+func (b *bucketClient) readImmutable(ctx context.Context, searches []client.Search) ([][]byte, error) {
 	values := make([][]byte, len(searches))
 	for _, nearest := range []bool{true, false} {
 		var missing []client.Search
@@ -94,14 +94,14 @@ func (b *bucket) readImmutable(ctx context.Context, searches []client.Search) ([
 			return nil, err
 		}
 		for n, i := range indexes {
-			values[i] = valueOf(found[n]...)
+			values[i] = firstLiveValue(found[n]...)
 		}
 	}
 	return values, nil
 }
 
-// valueOf returns the first value in items that is not a tombstone, or nil if there is none.
-func valueOf(items ...client.Item) []byte {
+// firstLiveValue returns the first value in items that is not a tombstone, or nil if there is none.
+func firstLiveValue(items ...client.Item) []byte {
 	for _, item := range items {
 		for _, v := range item.Values {
 			if v != nil {
@@ -112,16 +112,16 @@ func valueOf(items ...client.Item) []byte {
 	return nil
 }
 
-// tokenOf returns the causality token from the result of an itemSearch. It is empty if no item was found.
-func tokenOf(items []client.Item) client.Token {
+// causalityTokenOf returns the causality token from the result of an itemSearch. It is empty if no item was found.
+func causalityTokenOf(items []client.Item) client.CausalityToken {
 	if len(items) == 0 {
 		return ""
 	}
 	return items[0].Token
 }
 
-// decodePlain decodes an unencrypted stored value. A nil value decodes to the zero T.
-func decodePlain[T any](value []byte, kind codec.Kind) (v T, err error) {
+// decodeUnencrypted decodes an unencrypted stored value. A nil value decodes to the zero T.
+func decodeUnencrypted[T any](value []byte, kind codec.Kind) (v T, err error) {
 	if value != nil {
 		if v, err = codec.Load[T](value, kind); err != nil {
 			err = fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -131,7 +131,8 @@ func decodePlain[T any](value []byte, kind codec.Kind) (v T, err error) {
 }
 
 // insertItem writes a K2V value that supersedes the values covered by the causality token.
-func (b *bucket) insertItem(ctx context.Context, pk, sk string, token client.Token, v []byte) (client.Token,
+func (b *bucketClient) insertItem(ctx context.Context, pk, sk string, token client.CausalityToken,
+	v []byte) (client.CausalityToken,
 	error) {
 	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -145,13 +146,14 @@ var errConflict = errors.New("write conflict with another server")
 // requires that the item have no value.
 //
 // Errors: errConflict.
-func (b *bucket) compareAndSwap(ctx context.Context, pk, sk string, token client.Token, v []byte) (client.Token,
+func (b *bucketClient) compareAndSwap(ctx context.Context, pk, sk string, token client.CausalityToken,
+	v []byte) (client.CausalityToken,
 	error) {
 	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	token, err := b.k2v.InsertIf(ctx, pk, sk, client.Condition{Absent: token == "", Token: token,
 		Request: hex.EncodeToString(b.env.Secret(16))}, v)
-	if errors.Is(err, client.ErrPrecondition) || hasCode(err, "ConditionalRequestConflict") {
+	if errors.Is(err, client.ErrPrecondition) || hasErrorCode(err, "ConditionalRequestConflict") {
 		return "", errConflict
 	}
 	return token, err
@@ -173,13 +175,13 @@ func (s *server) retryOnConflict(ctx context.Context, f func(attempt int) error)
 
 // updateItem performs an atomic read-modify-write of a K2V item. change receives the current value and may be
 // called more than once. As its argument or result, nil means that the item has no value.
-func (b *bucket) updateItem(ctx context.Context, pk, sk string, change func([]byte) ([]byte, error)) error {
+func (b *bucketClient) updateItem(ctx context.Context, pk, sk string, change func([]byte) ([]byte, error)) error {
 	return b.retryOnConflict(ctx, func(int) error {
 		found, err := b.readBatch(ctx, itemSearch(pk, sk))
 		if err != nil {
 			return err
 		}
-		old, token := valueOf(found[0]...), tokenOf(found[0])
+		old, token := firstLiveValue(found[0]...), causalityTokenOf(found[0])
 		value, err := change(old)
 		if err != nil || bytes.Equal(value, old) {
 			return err
@@ -193,7 +195,7 @@ func (b *bucket) updateItem(ctx context.Context, pk, sk string, change func([]by
 }
 
 // insertAll writes K2V items in batches. It is not atomic.
-func (b *bucket) insertAll(ctx context.Context, list []client.Insertion) error {
+func (b *bucketClient) insertAll(ctx context.Context, list []client.BatchWrite) error {
 	for part := range slices.Chunk(list, 1000) {
 		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 		err := b.k2v.InsertBatch(request, part)
@@ -204,30 +206,30 @@ func (b *bucket) insertAll(ctx context.Context, list []client.Insertion) error {
 	return nil
 }
 
-// hasCode reports whether err is a K2V or S3 error response with the given error code.
-func hasCode(err error, code string) bool {
+// hasErrorCode reports whether err is a K2V or S3 error response with the given error code.
+func hasErrorCode(err error, code string) bool {
 	k2v, s3 := new(client.Error), new(s3client.Error)
 	return errors.As(err, &k2v) && k2v.Code == code || errors.As(err, &s3) && s3.Code == code
 }
 
-func isNoSuchBucket(err error) bool { return hasCode(err, "NoSuchBucket") }
+func isNoSuchBucket(err error) bool { return hasErrorCode(err, "NoSuchBucket") }
 
-func (b *bucket) putObject(ctx context.Context, key string, content []byte) error {
+func (b *bucketClient) putObject(ctx context.Context, key string, content []byte) error {
 	_, err := b.s3.Put(ctx, key, nil, bytes.NewReader(content), int64(len(content)))
 	return err
 }
 
 // getObjectRange returns n bytes of an S3 object, starting at offset.
-func (b *bucket) getObjectRange(ctx context.Context, key string, offset, n int64) ([]byte, error) {
+func (b *bucketClient) getObjectRange(ctx context.Context, key string, offset, n int64) ([]byte, error) {
 	content := make([]byte, n)
-	return content, b.s3.Get(ctx, &s3client.Version{Key: key}, offset, n, func(r io.Reader) error {
+	return content, b.s3.GetRange(ctx, &s3client.Version{Key: key}, offset, n, func(r io.Reader) error {
 		_, err := io.ReadFull(r, content)
 		return err
 	})
 }
 
-// eachObject calls f concurrently for each object under prefix that was last modified before the given time.
-func (b *bucket) eachObject(ctx context.Context, prefix string, before time.Time,
+// eachObjectOlderThan calls f concurrently for each object under prefix that was last modified before the given time.
+func (b *bucketClient) eachObjectOlderThan(ctx context.Context, prefix string, before time.Time,
 	f func(ctx context.Context, key string) error) error {
 	for marker := ""; ; {
 		page, err := b.s3.List(ctx, prefix, marker)
@@ -247,6 +249,6 @@ func (b *bucket) eachObject(ctx context.Context, prefix string, before time.Time
 	}
 }
 
-func (b *bucket) deleteObject(ctx context.Context, key string) error {
+func (b *bucketClient) deleteObject(ctx context.Context, key string) error {
 	return b.s3.Delete(ctx, key, "")
 }

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// A log tail that reaches checkpointWeight is checkpointed immediately. A tail that reaches
-	// idleCheckpointWeight is checkpointed when its mailbox is evicted from memory.
+	// Thresholds for the replay cost of the log rows since the last checkpoint; see logTail.replayWeight. At
+	// checkpointWeight, a new checkpoint is written immediately. At idleCheckpointWeight, it is written when
+	// the mailbox is evicted from memory.
 	checkpointWeight     = 1000
 	idleCheckpointWeight = 100
 	// claimMaxAge is the age at which a checkpoint deletes a UID claim that is still pending.
@@ -41,24 +42,24 @@ type checkpoint struct {
 }
 
 type checkpointHeader struct {
-	Folded      []foldedRow `cbor:"1,keyasint"` // incorporated rows that may still exist in K2V
-	Flags       []Flags     `cbor:"2,keyasint"`
-	Messages    int         `cbor:"3,keyasint"`
-	Expunged    int         `cbor:"4,keyasint"`
-	UIDNext     UID         `cbor:"5,keyasint"`
-	Stamp       uint64      `cbor:"6,keyasint"`
-	Forgotten   uint64      `cbor:"7,keyasint"`
-	Conditional uint64      `cbor:"8,keyasint"`
+	Folded      []checkpointedRow `cbor:"1,keyasint"` // incorporated rows that may still exist in K2V
+	Flags       []Flags           `cbor:"2,keyasint"`
+	Messages    int               `cbor:"3,keyasint"`
+	Expunged    int               `cbor:"4,keyasint"`
+	UIDNext     UID               `cbor:"5,keyasint"`
+	Stamp       uint64            `cbor:"6,keyasint"`
+	Forgotten   uint64            `cbor:"7,keyasint"`
+	Conditional uint64            `cbor:"8,keyasint"`
 }
 
-type foldedRow struct {
+type checkpointedRow struct {
 	_     struct{} `cbor:",toarray"`
 	Key   string
-	Token client.Token // empty if the row must be kept; see canDeleteRow
+	Token client.CausalityToken // empty if the row must be kept; see canDeleteRow
 	Stamp uint64
 }
 
-func newCheckpoint(id uint64, v *View, rows []foldedRow) *checkpoint {
+func newCheckpoint(id uint64, v *View, rows []checkpointedRow) *checkpoint {
 	c := &checkpoint{id: id, view: v, folded: map[string]uint64{}}
 	for _, f := range rows {
 		c.folded[f.Key] = f.Stamp
@@ -67,7 +68,7 @@ func newCheckpoint(id uint64, v *View, rows []foldedRow) *checkpoint {
 	return c
 }
 
-func stateKey(box MailboxID, id uint64) string {
+func checkpointObjectKey(box MailboxID, id uint64) string {
 	return fmt.Sprintf("%s%d/%016x", statePrefix, box, id)
 }
 
@@ -142,9 +143,9 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 	} else if p.Size < 0 || p.Size > plaintextMax {
 		return nil, errBadCheckpoint
 	}
-	data, err := m.getObjectRange(ctx, stateKey(m.id, p.ID), 0, p.Size)
+	data, err := m.getObjectRange(ctx, checkpointObjectKey(m.id, p.ID), 0, p.Size)
 	if err == nil {
-		data, err = m.owner.openBytes(ctx, stateKey(m.id, p.ID), data)
+		data, err = m.owner.decryptBytes(ctx, checkpointObjectKey(m.id, p.ID), data)
 	}
 	if err != nil {
 		return nil, err
@@ -152,8 +153,8 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 	return decodeCheckpoint(p.ID, data)
 }
 
-// isExpired reports whether an expunged message is too old for any server to restore or copy it.
-func (s *server) isExpired(m Message) bool {
+// isPastRetention reports whether an expunged message is too old for any server to restore or copy it.
+func (s *server) isPastRetention(m Message) bool {
 	return m.ModSeq < stampAt(s.env.Wall().Add(-s.config.KeepDeleted-clockSkewMax))
 }
 
@@ -162,12 +163,12 @@ func (s *server) isExpired(m Message) bool {
 func (m *Mailbox) buildCheckpoint() *checkpoint {
 	v := *m.View()
 	v.expunged = NewMessageList(slices.DeleteFunc(v.expunged.Slice(), func(expunged Message) bool {
-		if m.isExpired(expunged) {
+		if m.isPastRetention(expunged) {
 			v.expungeHorizon = max(v.expungeHorizon, expunged.ModSeq)
 		}
-		return m.isExpired(expunged)
+		return m.isPastRetention(expunged)
 	}))
-	var list []foldedRow
+	var list []checkpointedRow
 	for _, f := range m.base.Folded {
 		if r := m.rows[f.Key]; !m.pointer.Clean && (r == nil || r.Stamp != f.Stamp) {
 			list = append(list, f) // a replica may still hold the row
@@ -177,9 +178,9 @@ func (m *Mailbox) buildCheckpoint() *checkpoint {
 		switch r := m.rows[key]; {
 		case r.isPending() && m.env.Wall().Sub(time.Unix(r.Since, 0).UTC()) < claimMaxAge:
 		case m.canDeleteRow(r, v.UIDNext):
-			list = append(list, foldedRow{Key: key, Token: r.token, Stamp: r.Stamp})
+			list = append(list, checkpointedRow{Key: key, Token: r.token, Stamp: r.Stamp})
 		case r.Stamp != 0:
-			list = append(list, foldedRow{Key: key, Stamp: r.Stamp})
+			list = append(list, checkpointedRow{Key: key, Stamp: r.Stamp})
 		}
 	}
 	return newCheckpoint(m.env.Rand("mail").Uint64()|1, &v, list)
@@ -199,7 +200,7 @@ func (s *server) canDeleteRow(r *logRow, next UID) bool {
 // object, swaps the pointer, and only then deletes the rows. Each row is deleted with its causality token, so
 // concurrent writes survive.
 func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
-	if err := m.lockCurrent(ctx, true); err != nil {
+	if err := m.lockAndRefresh(ctx, true); err != nil {
 		return err
 	}
 	next, old, token := m.buildCheckpoint(), m.pointer, m.pointerToken
@@ -209,45 +210,46 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	m.lock.Unlock()
 	data, err := next.marshal()
 	if err == nil {
-		data, err = m.sealBytes(ctx, stateKey(m.id, next.id), data)
+		data, err = m.encryptBytes(ctx, checkpointObjectKey(m.id, next.id), data)
 	}
 	if err == nil {
-		err = m.putObject(ctx, stateKey(m.id, next.id), data)
+		err = m.putObject(ctx, checkpointObjectKey(m.id, next.id), data)
 	}
 	p := checkpointPointer{ID: next.id, Size: int64(len(data)), Stamp: next.view.HighestModSeq}
 	if err == nil {
-		token, err = m.swapPointer(ctx, token, p)
+		token, err = m.swapCheckpointPointer(ctx, token, p)
 	}
 	m.env.Sometimes("mail checkpoints collided", errors.Is(err, errConflict))
 	if errors.Is(err, errConflict) {
-		return m.deleteObject(ctx, stateKey(m.id, next.id))
+		return m.deleteObject(ctx, checkpointObjectKey(m.id, next.id))
 	} else if err == nil {
 		err = m.deleteRows(ctx, next.Folded)
 	}
 	if p.Clean = true; err == nil && token != "" {
-		if _, err = m.swapPointer(ctx, token, p); errors.Is(err, errConflict) {
+		if _, err = m.swapCheckpointPointer(ctx, token, p); errors.Is(err, errConflict) {
 			err = nil // the next checkpoint lists these rows again
 		}
 	}
 	if err == nil && old.ID != 0 {
-		err = m.deleteObject(ctx, stateKey(m.id, old.ID))
+		err = m.deleteObject(ctx, checkpointObjectKey(m.id, old.ID))
 	}
 	return err
 }
 
-func (m *Mailbox) swapPointer(ctx context.Context, token client.Token, p checkpointPointer) (client.Token, error) {
+func (m *Mailbox) swapCheckpointPointer(ctx context.Context, token client.CausalityToken,
+	p checkpointPointer) (client.CausalityToken, error) {
 	value, err := codec.Seal(kindPointer, 1, p)
 	if err != nil {
 		return "", err
 	}
-	return m.compareAndSwap(ctx, partitionOf(m.id), pointerKey, token, value)
+	return m.compareAndSwap(ctx, mailboxPartition(m.id), pointerKey, token, value)
 }
 
-func (m *Mailbox) deleteRows(ctx context.Context, rows []foldedRow) error {
-	var list []client.Insertion
+func (m *Mailbox) deleteRows(ctx context.Context, rows []checkpointedRow) error {
+	var list []client.BatchWrite
 	for _, f := range rows {
 		if f.Token != "" {
-			list = append(list, client.Insertion{PK: partitionOf(m.id), SK: f.Key, Token: &f.Token})
+			list = append(list, client.BatchWrite{PK: mailboxPartition(m.id), SK: f.Key, Token: &f.Token})
 		}
 	}
 	return m.insertAll(ctx, list)

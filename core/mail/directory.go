@@ -67,7 +67,7 @@ func (s *server) readAddress(ctx context.Context, text string) (a addressEntry, 
 	}
 	found, err := s.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(addressPartition, name))
 	if err == nil {
-		a, err = decodePlain[addressEntry](valueOf(found[0]...), kindAddress)
+		a, err = decodeUnencrypted[addressEntry](firstLiveValue(found[0]...), kindAddress)
 	}
 	if isNoSuchBucket(err) {
 		err = fmt.Errorf("mail has no users yet: %w", err)
@@ -84,7 +84,7 @@ func (s *server) updateAddress(ctx context.Context, name string, change func(*ad
 	delete(s.addresses, name)
 	s.lock.Unlock()
 	return s.newBucket(DirectoryBucket).updateItem(ctx, addressPartition, name, func(old []byte) ([]byte, error) {
-		a, err := decodePlain[addressEntry](old, kindAddress)
+		a, err := decodeUnencrypted[addressEntry](old, kindAddress)
 		if err == nil {
 			err = change(&a)
 		}
@@ -154,8 +154,8 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	if err != nil {
 		return "", err
 	}
-	for _, b := range []*bucket{s.newBucket(DirectoryBucket), u.bucket} {
-		if err := b.s3.CreateBucket(ctx); err != nil && !hasCode(err, "BucketAlreadyOwnedByYou") {
+	for _, b := range []*bucketClient{s.newBucket(DirectoryBucket), u.bucketClient} {
+		if err := b.s3.CreateBucket(ctx); err != nil && !hasErrorCode(err, "BucketAlreadyOwnedByYou") {
 			return "", err
 		}
 	}
@@ -181,7 +181,7 @@ func (s *server) allAddresses(ctx context.Context) (map[string]addressEntry, err
 	}
 	rows := map[string]addressEntry{}
 	for _, item := range found[0] {
-		if rows[item.SortKey], err = decodePlain[addressEntry](valueOf(item), kindAddress); err != nil {
+		if rows[item.SortKey], err = decodeUnencrypted[addressEntry](firstLiveValue(item), kindAddress); err != nil {
 			return nil, fmt.Errorf("address %s: %w", item.SortKey, err)
 		}
 	}

@@ -5,6 +5,11 @@
 // persistent state of its own. [Store.Recipient] delivers mail without any user secret. [Store.Login] returns
 // an [Account], from which a [Mailbox] is opened.
 //
+// A mailbox is stored as a checkpoint (a snapshot) and a log of the later changes, one K2V row each. A UID
+// claim is a log row that reserves a range of IMAP UIDs for one server's new messages. A blob is the content
+// of a message. Each server encrypts with its own content keys, which it wraps to the public key of the
+// user's root key; only the user's passwords can decrypt that root key.
+//
 // The package guarantees:
 //
 //  1. An acknowledged message is preserved byte for byte until it is expunged. A retry after a failure may

@@ -33,7 +33,7 @@ func (s *scene) faulty(zone int, before func(r *http.Request) *http.Response) *m
 		}
 		return next.Do(r)
 	})
-	return s.RunMail(s.Env, c)
+	return s.StartMailServer(s.Env, c)
 }
 
 // paused returns a server whose nth write of a row with a prefix waits until resume is called.
@@ -96,10 +96,10 @@ func TestLateChangeGetsNewModSeq(t *testing.T) {
 		here, there := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
 		here.Close()
 		stored := s.beside(time.Second, func() error {
-			_, err := here.Store(s.ctx, uids(1, 1), mail.AddFlags, mail.Flagged)
+			_, err := here.StoreFlags(s.ctx, uids(1, 1), mail.AddFlags, mail.Flagged)
 			return err
 		})
-		told := must(there.Store(s.ctx, uids(2, 2), mail.AddFlags, mail.Seen)).HighestModSeq
+		told := must(there.StoreFlags(s.ctx, uids(2, 2), mail.AddFlags, mail.Seen)).HighestModSeq
 		there.Close()
 		resume()
 		stored()
@@ -123,7 +123,8 @@ func TestStoreIfHasOneWinner(t *testing.T) {
 		g := rt.NewGroup(s.Env, s.ctx)
 		for i, m := range boxes {
 			g.Go("store", func(ctx context.Context) error {
-				_, modified, err := m.StoreIf(ctx, uids(1, 1), mail.AddFlags, mail.Flags("abc"[i:i+1]), since)
+				_, modified, err := m.StoreFlagsIfUnchanged(ctx, uids(1, 1), mail.AddFlags,
+					mail.Flags("abc"[i:i+1]), since)
 				won += 1 - len(modified)
 				return err
 			})
@@ -144,10 +145,10 @@ func TestDelayedStoreIfFails(t *testing.T) {
 		since := here.View().HighestModSeq
 		var modified mail.UIDSet
 		stored := s.beside(time.Second, func() (err error) {
-			_, modified, err = here.StoreIf(s.ctx, uids(1, 1), mail.AddFlags, "late", since)
+			_, modified, err = here.StoreFlagsIfUnchanged(s.ctx, uids(1, 1), mail.AddFlags, "late", since)
 			return err
 		})
-		second(there.StoreIf(s.ctx, uids(1, 1), mail.AddFlags, "first", since))
+		second(there.StoreFlagsIfUnchanged(s.ctx, uids(1, 1), mail.AddFlags, "first", since))
 		check(there.Checkpoint(s.ctx))
 		resume()
 		stored()
@@ -232,7 +233,7 @@ func TestListingFallback(t *testing.T) {
 		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags, mail.AddFlags} {
 			s.add(b, mail.Inbox, "x")
 			must(there.Sync(s.ctx))
-			must(there.Store(s.ctx, uids(1, 9), op, mail.Seen))
+			must(there.StoreFlags(s.ctx, uids(1, 9), op, mail.Seen))
 			for range 2 {
 				s.sleep(11 * time.Second)
 				s.want("messages", here.View().Messages.Slice(), there.View().Messages.Slice())
@@ -266,7 +267,7 @@ func TestSummaryFallsBackToQuorum(t *testing.T) {
 		msg := s.open(a, mail.Inbox).View().Messages.Slice()[0]
 		_, err := b.Summaries(s.ctx, []mail.BlobID{msg.Blob})
 		s.want("an error without a quorum", err != nil, true)
-		check(s.Net.Model().Rejoin(s.Machines[1].Name))
+		check(s.Net.Model().EndIsolation(s.Machines[1].Name))
 		s.sleep(time.Minute)
 		s.want("the message", s.read(b, msg, 0, 9), "new")
 	})
@@ -278,7 +279,7 @@ func TestAccountCopyLimit(t *testing.T) {
 	play(t, func(s *scene) {
 		c := s.MailConfig(s.Env, 0, s.Key)
 		c.MailboxMax = 2
-		a := must(s.RunMail(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
+		a := must(s.StartMailServer(s.Env, c).Login(s.ctx, world.MailAddress, world.MailPassword))
 		s.add(a, mail.Inbox, "a")
 		names, moves := []string{mail.Inbox, "Sent"}, 0
 		var err error
@@ -297,7 +298,7 @@ func TestMailboxMessageLimit(t *testing.T) {
 	play(t, func(s *scene) {
 		c := s.MailConfig(s.Env, 0, s.Key)
 		c.MailboxMax = 4
-		store := s.RunMail(s.Env, c)
+		store := s.StartMailServer(s.Env, c)
 		a := must(store.Login(s.ctx, world.MailAddress, world.MailPassword))
 		s.add(a, mail.Inbox, "a")
 		inbox := s.open(a, mail.Inbox)
@@ -307,16 +308,16 @@ func TestMailboxMessageLimit(t *testing.T) {
 		}
 		check(errors.Join(double(), double()))
 		s.want("a copy too many", errors.Is(double(), mail.ErrLimit), true)
-		_, _, err := a.Append(s.ctx, mail.Inbox, mail.NewMessage{Bytes: []byte("b")})
+		_, _, err := a.Append(s.ctx, mail.Inbox, mail.MessageToAppend{Bytes: []byte("b")})
 		s.want("a message too many", errors.Is(err, mail.ErrLimit), true)
 		check(s.deliver(store, "c"))
 		must(inbox.Expunge(s.ctx, uids(1, 3)))
 		check(double())
 		s.want("INBOX", s.show(a, mail.Inbox), "4 a, 5 c, 6 a, 7 c")
 
-		var many []mail.NewMessage
+		var many []mail.MessageToAppend
 		for i := range 65 {
-			many = append(many, mail.NewMessage{Bytes: []byte("d"), Flags: mail.FlagsOf(fmt.Sprint("k", i))})
+			many = append(many, mail.MessageToAppend{Bytes: []byte("d"), Flags: mail.FlagsOf(fmt.Sprint("k", i))})
 		}
 		_, _, err = s.login(1).Append(s.ctx, "Sent", many...)
 		s.want("a keyword too many", errors.Is(err, mail.ErrLimit), true)

@@ -32,7 +32,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	last, err := decodePlain[int64](valueOf(found[0]...), kindLastGC)
+	last, err := decodeUnencrypted[int64](firstLiveValue(found[0]...), kindLastGC)
 	if err != nil || a.env.Wall().Sub(time.Unix(max(last, a.created), 0).UTC()) < gcInterval {
 		return err
 	}
@@ -41,7 +41,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	}
 	value, err := codec.Seal(kindLastGC, 1, a.env.Wall().Unix())
 	if err == nil {
-		_, err = a.insertItem(ctx, accountPartition, lastGCKey, tokenOf(found[0]), value)
+		_, err = a.insertItem(ctx, accountPartition, lastGCKey, causalityTokenOf(found[0]), value)
 	}
 	return err
 }
@@ -60,7 +60,7 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 		boxes = append(boxes, d.Info)
 	}
 	for _, box := range boxes { // one at a time and uncached, as the account may not fit in memory
-		if err := newMailbox(a, box.ID).markReferenced(ctx, referenced); err != nil {
+		if err := newMailbox(a, box.ID).collectReferencedObjects(ctx, referenced); err != nil {
 			return err
 		}
 	}
@@ -69,19 +69,19 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
 		return fmt.Errorf("the wall clock moved by %v during garbage collection", elapsed)
 	}
-	return a.eachObject(ctx, "", before, func(ctx context.Context, key string) error {
+	return a.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)
 		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); referenced[key] ||
 			!isRaw && !strings.HasPrefix(key, statePrefix) {
 			return nil
 		}
-		owns := func(box MailboxInfo) bool { return path.Dir(key) == path.Dir(stateKey(box.ID, 0)) }
+		owns := func(box MailboxInfo) bool { return path.Dir(key) == path.Dir(checkpointObjectKey(box.ID, 0)) }
 		if i := slices.IndexFunc(boxes, owns); i >= 0 {
-			return newMailbox(a, boxes[i].ID).removeCheckpoint(ctx, key)
+			return newMailbox(a, boxes[i].ID).deleteObsoleteCheckpoint(ctx, key)
 		}
 		if a.env.Sometimes("mail blob swept", isRaw); isRaw {
-			summary := client.Deletion{PK: summaryPartition(blob), Start: blob, SingleItem: true}
-			if _, err := a.k2v.DeleteBatch(ctx, []client.Deletion{summary}); err != nil {
+			summary := client.DeleteRange{PK: summaryPartition(blob), Start: blob, SingleItem: true}
+			if _, err := a.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
 				return err
 			}
 		}
@@ -89,12 +89,12 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	})
 }
 
-// markReferenced adds the keys of the objects that the mailbox references to the set. If the mailbox has
+// collectReferencedObjects adds the keys of the objects that the mailbox references to the set. If the mailbox has
 // expired messages, it first drops them by writing a checkpoint.
-func (m *Mailbox) markReferenced(ctx context.Context, referenced map[string]bool) error {
+func (m *Mailbox) collectReferencedObjects(ctx context.Context, referenced map[string]bool) error {
 	m.checkpointing = true // suppress background checkpoints; this Mailbox is private
 	v, err := m.Sync(ctx)
-	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.isExpired) {
+	if err == nil && slices.ContainsFunc(v.expunged.Slice(), m.isPastRetention) {
 		if err = m.writeCheckpoint(ctx); err == nil {
 			v, err = m.Sync(ctx)
 		}
@@ -102,27 +102,27 @@ func (m *Mailbox) markReferenced(ctx context.Context, referenced map[string]bool
 	if err != nil {
 		return err
 	}
-	referenced[stateKey(m.id, m.base.id)] = true
+	referenced[checkpointObjectKey(m.id, m.base.id)] = true
 	for _, msg := range v.storedMessages() {
 		referenced[rawPrefix+msg.Blob.String()] = true
 	}
 	return nil
 }
 
-// removeCheckpoint deletes a checkpoint object unless it is the current checkpoint. A pointer swap with an
+// deleteObsoleteCheckpoint deletes a checkpoint object unless it is the current checkpoint. A pointer swap with an
 // unknown outcome could take effect at any later time, so it first rewrites the pointer, which makes any such
 // swap fail.
-func (m *Mailbox) removeCheckpoint(ctx context.Context, key string) error {
+func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) error {
 	return m.retryOnConflict(ctx, func(int) error {
-		found, err := m.readBatch(ctx, itemSearch(partitionOf(m.id), pointerKey))
+		found, err := m.readBatch(ctx, itemSearch(mailboxPartition(m.id), pointerKey))
 		if err != nil {
 			return err
 		}
-		p, err := decodePlain[checkpointPointer](valueOf(found[0]...), kindPointer)
-		if err != nil || stateKey(m.id, p.ID) == key {
+		p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(found[0]...), kindPointer)
+		if err != nil || checkpointObjectKey(m.id, p.ID) == key {
 			return err
 		}
-		if _, err := m.swapPointer(ctx, tokenOf(found[0]), p); err != nil {
+		if _, err := m.swapCheckpointPointer(ctx, causalityTokenOf(found[0]), p); err != nil {
 			return err
 		}
 		m.env.Sometimes("mail checkpoint swept", true)
@@ -141,7 +141,7 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 	purged := map[MailboxID]bool{}
 	for _, d := range t.Deleted {
 		if purged[d.Info.ID] = old(d); old(d) {
-			if _, err := a.k2v.DeleteBatch(ctx, []client.Deletion{{PK: partitionOf(d.Info.ID)}}); err != nil {
+			if _, err := a.k2v.DeleteBatch(ctx, []client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
 				return nil, err
 			}
 		}
@@ -156,10 +156,10 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 	return a.readTree(ctx)
 }
 
-// Restore recovers the mailboxes deleted since the given time, and the messages expunged since then that no
+// RestoreDeleted recovers the mailboxes deleted since the given time, and the messages expunged since then that no
 // mailbox still contains. It looks back at most Config.KeepDeleted and returns the number of recovered
 // messages. Expunged messages return with new UIDs and without the Deleted flag. The quota is not enforced.
-func (a *Account) Restore(ctx context.Context, since time.Time) (n int, err error) {
+func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, err error) {
 	if oldest := a.env.Wall().Add(-a.config.KeepDeleted); since.Before(oldest) {
 		since = oldest
 	}
@@ -214,7 +214,7 @@ func (a *Account) restoreMailboxes(ctx context.Context, since time.Time) (ids ma
 			if d.At < since.Unix() {
 				continue
 			}
-			d.Info.UIDValidity, ids[d.Info.ID] = t.nextValidity(), true
+			d.Info.UIDValidity, ids[d.Info.ID] = t.nextUIDValidity(), true
 			err := t.linkMailbox(d.Info.Name, d.Info)
 			for i := 1; errors.Is(err, ErrExists); i++ {
 				err = t.linkMailbox(fmt.Sprintf("%s (restored %d)", d.Info.Name, i), d.Info)
@@ -228,9 +228,9 @@ func (a *Account) restoreMailboxes(ctx context.Context, since time.Time) (ids ma
 	})
 }
 
-// Check verifies the account by reading every message. It returns the number of messages and a description of
+// VerifyMessages verifies the account by reading every message. It returns the number of messages and a description of
 // each missing or damaged message.
-func (a *Account) Check(ctx context.Context) (n int, problems []string, err error) {
+func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string, err error) {
 	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
 		return 0, nil, err
@@ -260,5 +260,5 @@ func (a *Account) checkMessage(ctx context.Context, m Message) error {
 	} else if list[0] == nil {
 		return fmt.Errorf("%w: the summary of %v is missing", ErrNoMessage, m.Blob)
 	}
-	return a.Read(ctx, list[0], 0, list[0].Size, io.Discard)
+	return a.ReadMessage(ctx, list[0], 0, list[0].Size, io.Discard)
 }

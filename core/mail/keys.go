@@ -97,9 +97,9 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	return k, nil
 }
 
-// sealBytes compresses and encrypts plain. The storage location is authenticated as associated data, so
+// encryptBytes compresses and encrypts plain. The storage location is authenticated as associated data, so
 // stored values cannot be swapped. The result consists of the key ID, the nonce and the ciphertext.
-func (u *user) sealBytes(ctx context.Context, location string, plain []byte) ([]byte, error) {
+func (u *user) encryptBytes(ctx context.Context, location string, plain []byte) ([]byte, error) {
 	k, err := u.currentContentKey(ctx)
 	if err != nil {
 		return nil, err
@@ -108,18 +108,18 @@ func (u *user) sealBytes(ctx context.Context, location string, plain []byte) ([]
 	return k.cipher.Seal(slices.Concat(k.id[:], nonce), nonce, u.compress(plain), []byte(location)), nil
 }
 
-// sealValue encodes v with the codec and encrypts it with sealBytes.
-func (u *user) sealValue(ctx context.Context, location string, v any) ([]byte, error) {
+// encryptValue encodes v with the codec and encrypts it with encryptBytes.
+func (u *user) encryptValue(ctx context.Context, location string, v any) ([]byte, error) {
 	plain, err := codec.Marshal(v)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	return u.sealBytes(ctx, location, plain)
+	return u.encryptBytes(ctx, location, plain)
 }
 
-// openBytes decrypts the output of sealBytes. Before opening many values, call fetchKeys to batch the key
+// decryptBytes decrypts the output of encryptBytes. Before opening many values, call fetchContentKeys to batch the key
 // reads. Errors: ErrDamaged.
-func (a *Account) openBytes(ctx context.Context, location string, sealed []byte) ([]byte, error) {
+func (a *Account) decryptBytes(ctx context.Context, location string, sealed []byte) ([]byte, error) {
 	const head = len(keyID{}) + nonceSize
 	if len(sealed) < head {
 		return nil, fmt.Errorf("%s is %w: %d bytes", location, ErrDamaged, len(sealed))
@@ -131,16 +131,16 @@ func (a *Account) openBytes(ctx context.Context, location string, sealed []byte)
 	return a.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
 }
 
-// openValue decrypts and decodes the output of sealValue into v.
-func (a *Account) openValue(ctx context.Context, location string, sealed []byte, v any) error {
-	plain, err := a.openBytes(ctx, location, sealed)
+// decryptValue decrypts and decodes the output of encryptValue into v.
+func (a *Account) decryptValue(ctx context.Context, location string, sealed []byte, v any) error {
+	plain, err := a.decryptBytes(ctx, location, sealed)
 	if err != nil {
 		return err
 	}
 	return decodeValue(location, plain, v)
 }
 
-// decodeValue decodes the plaintext returned by openBytes into v. Errors: ErrDamaged.
+// decodeValue decodes the plaintext returned by decryptBytes into v. Errors: ErrDamaged.
 func decodeValue(location string, plain []byte, v any) error {
 	if err := codec.Unmarshal(plain, v); err != nil {
 		return fmt.Errorf("%s is %w: %w", location, ErrDamaged, err)
@@ -160,8 +160,8 @@ func (s *server) decryptAndDecompress(c cipher.AEAD, location string, nonce, cip
 	return plain, nil
 }
 
-// fetchKeys reads, in one round trip, the content keys of the sealed values that are not cached yet.
-func (a *Account) fetchKeys(ctx context.Context, values ...[]byte) error {
+// fetchContentKeys reads, in one round trip, the content keys of the sealed values that are not cached yet.
+func (a *Account) fetchContentKeys(ctx context.Context, values ...[]byte) error {
 	var searches []client.Search
 	asked := map[keyID]bool{}
 	a.lock.Lock()
@@ -188,13 +188,13 @@ func (a *Account) cacheWrappedKeys(keys []client.Item) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	for _, item := range keys {
-		a.wrappedKeys[item.SortKey] = valueOf(item)
+		a.wrappedKeys[item.SortKey] = firstLiveValue(item)
 	}
 }
 
 // cipherOf returns the cipher for a content key, fetching and unwrapping the key on first use.
 func (a *Account) cipherOf(ctx context.Context, id keyID) (cipher.AEAD, error) {
-	if err := a.fetchKeys(ctx, id[:]); err != nil {
+	if err := a.fetchContentKeys(ctx, id[:]); err != nil {
 		return nil, err
 	}
 	a.lock.Lock()

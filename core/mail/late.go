@@ -2,22 +2,24 @@ package mail
 
 import "slices"
 
-// The functions in this file compute the repair rows that a server must write before it exposes a mailbox
-// state. They are pure functions of the log, so any server can complete a repair, even after the server that
-// caused it has crashed. Source: DESIGN.md, "Late rows".
+// A log row is late if it becomes visible only after clients may have seen a higher UID or MODSEQ, so that
+// they would miss it. The functions in this file compute the repair rows that a server must write before it
+// exposes a mailbox state. They are pure functions of the log, so any server can complete a repair, even
+// after the server that caused it has crashed. Source: DESIGN.md, "Late rows".
 
-// skippedUIDs returns the UIDs that rows in the tail have recorded as skipped.
+// skippedUIDs returns the UIDs that servers have recorded in the log as passed over, because they saw no
+// message for them when they exposed a higher UID.
 func (t logTail) skippedUIDs() UIDSet {
 	var ranges []UIDRange
 	for _, r := range t {
 		ranges = append(ranges, r.record.Skipped...)
 	}
-	return Union(ranges)
+	return UnionRanges(ranges)
 }
 
-// unrecordedGaps returns the UIDs below the highest committed claim that are neither committed nor recorded
+// unrecordedUIDGaps returns the UIDs below the highest committed claim that are neither committed nor recorded
 // as skipped.
-func (t logTail) unrecordedGaps(base *checkpoint) UIDSet {
+func (t logTail) unrecordedUIDGaps(base *checkpoint) UIDSet {
 	known, top := []UIDRange(t.skippedUIDs()), UID(0)
 	for _, r := range t {
 		if r.isClaim() {
@@ -27,12 +29,12 @@ func (t logTail) unrecordedGaps(base *checkpoint) UIDSet {
 	if top < base.view.UIDNext {
 		return nil
 	}
-	return subtractUIDs(UIDSet{{First: base.view.UIDNext, Last: top}}, Union(known))
+	return subtractUIDs(UIDSet{{First: base.view.UIDNext, Last: top}}, UnionRanges(known))
 }
 
-// missingStamp returns the lowest timestamp that a row depends on but that is absent from the log and not
+// lowestMissingStamp returns the lowest timestamp that a row depends on but that is absent from the log and not
 // recorded as missing by a later row. It returns 0 if there is none.
-func (t logTail) missingStamp(base *checkpoint) (least uint64) {
+func (t logTail) lowestMissingStamp(base *checkpoint) (least uint64) {
 	known := map[uint64]bool{0: true, base.view.HighestModSeq: true}
 	for _, f := range base.Folded {
 		known[f.Stamp] = true
@@ -63,27 +65,27 @@ func (t logTail) lateMessages(base *checkpoint, v *View) []Message {
 			ranges = append(ranges, UIDRange{First: r.First, Last: r.last})
 		}
 	}
-	return v.Messages.copyMessages(Union(ranges))
+	return v.Messages.copyMessages(UnionRanges(ranges))
 }
 
-// stampFloor returns the timestamp up to which the row's writer had seen the log. The writer may have missed
+// seenUpTo returns the timestamp up to which the row's writer had seen the log. The writer may have missed
 // rows above it.
-func (r *logRow) stampFloor() uint64 {
+func (r *logRow) seenUpTo() uint64 {
 	if r.record.Missing != 0 {
 		return min(r.Prev, r.record.Missing-1)
 	}
 	return max(r.Prev, firstModSeq)
 }
 
-// overtakenBy returns, for each row of the tail, the highest timestamp that a client may have received
+// overtakingStamps returns, for each row of the tail, the highest timestamp that a client may have received
 // without seeing that row. It is 0 for a row that is not late.
-func (t logTail) overtakenBy(base *checkpoint) []uint64 {
+func (t logTail) overtakingStamps(base *checkpoint) []uint64 {
 	by := make([]uint64, len(t))
 	for i, r := range t {
-		if r.stampFloor() < base.view.HighestModSeq {
+		if r.seenUpTo() < base.view.HighestModSeq {
 			by[i] = max(r.Stamp, base.view.HighestModSeq)
 		}
-		for j := i - 1; j >= 0 && t[j].Stamp > r.stampFloor(); j-- {
+		for j := i - 1; j >= 0 && t[j].Stamp > r.seenUpTo(); j-- {
 			if by[j] = max(by[j], r.Stamp); t[j].Stamp == r.Stamp {
 				by[i] = max(by[i], r.Stamp)
 			}
@@ -92,10 +94,11 @@ func (t logTail) overtakenBy(base *checkpoint) []uint64 {
 	return by
 }
 
-// reannouncement returns a record that assigns a new MODSEQ to the messages of all late rows. Its Repeats
-// field is empty if no row needs repair.
-func (t logTail) reannouncement(base *checkpoint) logRecord {
-	by, repeated := t.overtakenBy(base), map[uint64]uint64{}
+// buildModSeqRepair returns a log record that assigns a new MODSEQ to the messages changed by late rows,
+// which appeared after clients may have seen a higher MODSEQ. Its Repeats field is empty if no row needs
+// repair.
+func (t logTail) buildModSeqRepair(base *checkpoint) logRecord {
+	by, repeated := t.overtakingStamps(base), map[uint64]uint64{}
 	for i, r := range t {
 		if by[i] == 0 && r.record.Base == base.id {
 			for _, stamp := range r.record.Repeats {
@@ -106,9 +109,9 @@ func (t logTail) reannouncement(base *checkpoint) logRecord {
 	rec, high := logRecord{Base: base.id}, base.view.HighestModSeq
 	floor, touched := high, []UIDRange(nil)
 	for i, r := range t {
-		if by[i] != 0 && repeated[r.Stamp] <= by[i] && (r.stampFloor() < high || len(r.affectedRanges()) > 0) {
+		if by[i] != 0 && repeated[r.Stamp] <= by[i] && (r.seenUpTo() < high || len(r.affectedRanges()) > 0) {
 			rec.Repeats, touched = append(rec.Repeats, r.Stamp), append(touched, r.affectedRanges()...)
-			floor = min(floor, r.stampFloor())
+			floor = min(floor, r.seenUpTo())
 		}
 	}
 	if floor < high { // a late row predates part of the checkpoint
@@ -119,12 +122,13 @@ func (t logTail) reannouncement(base *checkpoint) logRecord {
 			}
 		}
 	}
-	rec.Touched = coarsen(Union(touched))
+	rec.Touched = widenToFitRow(UnionRanges(touched))
 	return rec
 }
 
-// coarsen returns a superset of set that has few enough ranges to fit in one log row.
-func coarsen(set UIDSet) UIDSet {
+// widenToFitRow returns set or, if set has too many ranges for one log row, the single UID range that spans
+// it.
+func widenToFitRow(set UIDSet) UIDSet {
 	if len(set) <= rangesMax {
 		return set
 	}

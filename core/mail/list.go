@@ -14,10 +14,10 @@ const uidsPerPage = 256
 // MessageList is an immutable list of messages sorted by UID. Callers must not modify the messages that it
 // returns. A derived list shares its unchanged pages with the original, so a change to a large mailbox copies
 // little and Diff skips most of it. The zero value is an empty list.
-type MessageList struct{ pages []page }
+type MessageList struct{ pages []messagePage }
 
-// page is a non-empty run of messages that share the same UID/uidsPerPage, together with their totals.
-type page struct {
+// messagePage is a non-empty run of messages that share the same UID/uidsPerPage, together with their totals.
+type messagePage struct {
 	messages []Message
 	start    int // index of the page's first message in the list
 	bytes    int64
@@ -25,8 +25,8 @@ type page struct {
 	flags    []Flags // the distinct flag sets of the messages
 }
 
-func pageOf(messages []Message) page {
-	p := page{messages: messages}
+func newMessagePage(messages []Message) messagePage {
+	p := messagePage{messages: messages}
 	seen, last, isSeen := map[Flags]bool{"": false}, Flags(""), false
 	for i := range messages {
 		m := &messages[i]
@@ -67,24 +67,24 @@ func NewMessageList(messages []Message) (l MessageList) {
 	for len(messages) > 0 {
 		var first []Message
 		first, messages = cutPage(messages, pageNumber(messages))
-		l.appendPage(pageOf(first))
+		l.appendPage(newMessagePage(first))
 	}
 	return l
 }
 
 // appendPage appends a page to a list under construction. An empty page is ignored.
-func (l *MessageList) appendPage(p page) {
+func (l *MessageList) appendPage(p messagePage) {
 	if p.start = l.Len(); len(p.messages) > 0 {
 		l.pages = append(l.pages, p)
 	}
 }
 
 // pageAt returns page i, or an empty page if i is past the end.
-func (l MessageList) pageAt(i int) page {
+func (l MessageList) pageAt(i int) messagePage {
 	if i < len(l.pages) {
 		return l.pages[i]
 	}
-	return page{start: l.Len()}
+	return messagePage{start: l.Len()}
 }
 
 // Len returns the number of messages.
@@ -101,15 +101,15 @@ func (l MessageList) At(i int) *Message {
 	return &p.messages[i-p.start]
 }
 
-// pageFrom returns the index of the first page that can contain uid or a higher UID.
-func (l MessageList) pageFrom(uid UID) int {
+// pageIndexOf returns the index of the first page that can contain uid or a higher UID.
+func (l MessageList) pageIndexOf(uid UID) int {
 	number := uid / uidsPerPage
 	return sort.Search(len(l.pages), func(k int) bool { return pageNumber(l.pages[k].messages) >= number })
 }
 
 // Find returns the index of the first message with a UID of at least uid, and whether it is an exact match.
 func (l MessageList) Find(uid UID) (int, bool) {
-	p := l.pageAt(l.pageFrom(uid))
+	p := l.pageAt(l.pageIndexOf(uid))
 	i, found := findUID(p.messages, uid)
 	return p.start + i, found
 }
@@ -133,7 +133,7 @@ func (l MessageList) Slice() []Message { return l.copyMessages(UIDSet{{Last: mat
 // eachRun calls f for each contiguous run, within a page, of the messages in uids.
 func (l MessageList) eachRun(uids UIDSet, f func([]Message)) {
 	for _, r := range uids {
-		for k := l.pageFrom(r.First); k < len(l.pages) && l.pages[k].messages[0].UID <= r.Last; k++ {
+		for k := l.pageIndexOf(r.First); k < len(l.pages) && l.pages[k].messages[0].UID <= r.Last; k++ {
 			f(sliceInRange(l.pages[k].messages, r))
 		}
 	}
@@ -163,11 +163,11 @@ func (l MessageList) Replace(uids UIDSet, with []Message) MessageList {
 	if len(uids) == 0 && len(with) == 0 {
 		return l
 	}
-	next := MessageList{make([]page, 0, len(l.pages)+1)}
+	next := MessageList{make([]messagePage, 0, len(l.pages)+1)}
 	for k := 0; k < len(l.pages) || len(with) > 0; {
 		p, added := l.pageAt(k), []Message(nil)
 		if pageNumber(with) < pageNumber(p.messages) {
-			p = page{}
+			p = messagePage{}
 		} else {
 			k++
 		}
@@ -177,7 +177,7 @@ func (l MessageList) Replace(uids UIDSet, with []Message) MessageList {
 	return next
 }
 
-func (p page) replaceMessages(uids UIDSet, with []Message) page {
+func (p messagePage) replaceMessages(uids UIDSet, with []Message) messagePage {
 	if len(with) == 0 && !uids.intersects(p.messages[0].UID, p.messages[len(p.messages)-1].UID) {
 		return p
 	}
@@ -189,7 +189,7 @@ func (p page) replaceMessages(uids UIDSet, with []Message) page {
 	if len(messages) < cap(messages)/2 {
 		messages = slices.Clone(messages) // release the capacity left by removed messages
 	}
-	return pageOf(messages)
+	return newMessagePage(messages)
 }
 
 // MessageDiff describes a message that differs between two lists.
@@ -221,7 +221,7 @@ func (l MessageList) Diff(next MessageList) iter.Seq[MessageDiff] {
 }
 
 // diffMessages yields the differences between a page and its next version. It returns false if yield did.
-func (p page) diffMessages(next []Message, yield func(MessageDiff) bool) bool {
+func (p messagePage) diffMessages(next []Message, yield func(MessageDiff) bool) bool {
 	for old := p.messages; len(old) > 0 || len(next) > 0; {
 		d := MessageDiff{Index: p.start + len(p.messages) - len(old)}
 		if len(old) > 0 && (len(next) == 0 || old[0].UID <= next[0].UID) {

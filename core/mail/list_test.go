@@ -23,7 +23,7 @@ func byUID(messages map[UID]Message) []Message {
 }
 
 func mustEqual(t *rapid.T, what string, want, got any) {
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(View{}, MessageList{}, page{}, Message{}),
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(View{}, MessageList{}, messagePage{}, Message{}),
 		cmpopts.EquateEmpty()); diff != "" {
 		t.Fatalf("%s: -want +got:\n%s", what, diff)
 	}
@@ -45,7 +45,7 @@ func TestListAgreesWithAMap(t *testing.T) {
 			if r := (UIDRange{First: edge.Draw(t, "first"), Last: edge.Draw(t, "last")}); r.First <= r.Last {
 				ranges = append(ranges, r)
 			}
-			uids, old, oldModel := Union(ranges), list, maps.Clone(model)
+			uids, old, oldModel := UnionRanges(ranges), list, maps.Clone(model)
 			outside := func(m Message) bool { return !uids.Has(m.UID) }
 			mustEqual(t, "pick", slices.DeleteFunc(byUID(model), outside), list.copyMessages(uids))
 			maps.DeleteFunc(model, func(uid UID, _ Message) bool { return uids.Has(uid) })

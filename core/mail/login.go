@@ -102,7 +102,7 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 	}
 	var p *profile
 	if err == nil {
-		p, err = u.cacheProfile(valueOf(found[0]...))
+		p, err = u.cacheProfile(firstLiveValue(found[0]...))
 	}
 	if errors.Is(err, ErrNoUser) || errors.Is(err, errUserRemoved) || isNoSuchBucket(err) {
 		// Take as long as for a wrong password, so that timing does not reveal which addresses exist.
@@ -118,7 +118,7 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 		return nil, err
 	}
 	a.cacheWrappedKeys(found[1])
-	if _, err := a.cacheTree(ctx, valueOf(found[2]...)); err != nil {
+	if _, err := a.cacheTree(ctx, firstLiveValue(found[2]...)); err != nil {
 		a.Close()
 		return nil, err
 	}
@@ -202,10 +202,10 @@ func (a *Account) refreshProfile(ctx context.Context) error {
 	return nil
 }
 
-// updateSecrets atomically modifies the profile, passing the account's root keys to change.
+// updateProfileWithRoots atomically modifies the profile, passing the account's root keys to change.
 //
 // Errors: ErrPassword if the root key has been rotated since the login.
-func (a *Account) updateSecrets(ctx context.Context, change func(p *profile, roots []byte) error) error {
+func (a *Account) updateProfileWithRoots(ctx context.Context, change func(p *profile, roots []byte) error) error {
 	a.lock.Lock()
 	roots := a.roots
 	a.lock.Unlock()
@@ -226,7 +226,7 @@ func (a *Account) updateSecrets(ctx context.Context, change func(p *profile, roo
 //
 // Errors: ErrInvalid, ErrLimit, ErrPassword.
 func (a *Account) SetPassword(ctx context.Context, name, password string) error {
-	return a.updateSecrets(ctx, func(p *profile, roots []byte) error {
+	return a.updateProfileWithRoots(ctx, func(p *profile, roots []byte) error {
 		switch {
 		case password != "":
 			return a.addPassword(ctx, p, name, password, roots)
@@ -241,14 +241,14 @@ func (a *Account) SetPassword(ctx context.Context, name, password string) error 
 	})
 }
 
-// Rekey rotates the user's root key and rewraps all content keys to it. The given password becomes
+// RotateRootKey rotates the user's root key and rewraps all content keys to it. The given password becomes
 // MainPassword and all other passwords are revoked. It returns a new recovery key, even together with an
 // error if the rotation has already taken effect.
 //
 // The profile retains the old root keys, because other servers may use the old public key for another minute.
-func (a *Account) Rekey(ctx context.Context, password string) (recovery string, err error) {
+func (a *Account) RotateRootKey(ctx context.Context, password string) (recovery string, err error) {
 	var next *profile
-	err = a.updateSecrets(ctx, func(p *profile, roots []byte) (err error) {
+	err = a.updateProfileWithRoots(ctx, func(p *profile, roots []byte) (err error) {
 		recovery, err = a.generateRootKey(ctx, p, password, roots)
 		next = p
 		return err
@@ -270,12 +270,12 @@ func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
 	if err != nil {
 		return err
 	}
-	var list []client.Insertion
+	var list []client.BatchWrite
 	for _, item := range found[0] {
 		var id keyID
 		raw, _ := hex.DecodeString(item.SortKey) // a malformed ID makes unwrapKey fail
 		copy(id[:], raw)
-		secret, err := a.unwrapKey(id, valueOf(item))
+		secret, err := a.unwrapKey(id, firstLiveValue(item))
 		if err != nil {
 			return err
 		}
@@ -283,7 +283,7 @@ func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
 		if err != nil {
 			return err
 		}
-		list = append(list, client.Insertion{PK: keysPartition, SK: item.SortKey, Token: &item.Token,
+		list = append(list, client.BatchWrite{PK: keysPartition, SK: item.SortKey, Token: &item.Token,
 			Value: wrapped})
 	}
 	return a.insertAll(ctx, list)

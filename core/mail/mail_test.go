@@ -23,7 +23,7 @@ const roundTrip = 100 * time.Millisecond
 // scene is three mail servers in three zones, in a task of the simulator. Its methods end the test after a
 // failure.
 type scene struct {
-	*world.Mail
+	*world.MailWorld
 	t   *testing.T
 	ctx context.Context
 }
@@ -48,9 +48,9 @@ func second[A, B any](_ A, b B, err error) B { return must(b, err) }
 func play(t *testing.T, story func(*scene)) {
 	t.Helper()
 	t.Parallel()
-	o := world.ThreeZones(1, roundTrip)
+	o := world.ThreeZoneOptions(1, roundTrip)
 	o.PauseAntiEntropy = true
-	w, err := world.NewMail(o)
+	w, err := world.NewMailWorld(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func (s *scene) login(zone int) *mail.Account {
 }
 
 func (s *scene) open(a *mail.Account, name string) *mail.Mailbox {
-	m, _, err := a.Open(s.ctx, name)
+	m, _, err := a.OpenMailbox(s.ctx, name)
 	return must(m, err)
 }
 
@@ -90,7 +90,7 @@ func (s *scene) deliver(to *mail.Store, text string) error {
 }
 
 func (s *scene) add(a *mail.Account, name string, texts ...string) []mail.UID {
-	list := make([]mail.NewMessage, len(texts))
+	list := make([]mail.MessageToAppend, len(texts))
 	for i, text := range texts {
 		list[i].Bytes = []byte(text)
 	}
@@ -105,7 +105,7 @@ func (s *scene) read(a *mail.Account, m mail.Message, offset, n int64) string {
 	if summary == nil {
 		return "(gone)"
 	}
-	check(a.Read(s.ctx, summary, offset, n, &b))
+	check(a.ReadMessage(s.ctx, summary, offset, n, &b))
 	return b.String()
 }
 
@@ -156,13 +156,13 @@ func TestChangesVisibleAcrossZones(t *testing.T) {
 		check(s.deliver(s.Stores[1], "two"))
 		a, b := s.login(1), s.login(2)
 		date := time.Date(1969, 7, 20, 15, 17, 40, 0, time.FixedZone("", -5*3600))
-		second(a.Append(s.ctx, "inbox", mail.NewMessage{Bytes: []byte("three"), Flags: "old", Date: date}))
+		second(a.Append(s.ctx, "inbox", mail.MessageToAppend{Bytes: []byte("three"), Flags: "old", Date: date}))
 		inbox, other := s.open(a, mail.Inbox), s.open(b, mail.Inbox)
 		before := other.View()
 		s.want("date", before.Messages.At(2).Date().Format(time.RFC3339), date.Format(time.RFC3339))
 
-		must(inbox.Store(s.ctx, uids(2, 9), mail.AddFlags, mail.Seen))
-		after := must(other.Wait(s.ctx, before))
+		must(inbox.StoreFlags(s.ctx, uids(2, 9), mail.AddFlags, mail.Seen))
+		after := must(other.WaitForChange(s.ctx, before))
 		s.want("counts", []any{after.Unseen, after.Bytes, after.Keywords},
 			[]any{1, int64(11), []string{"old"}})
 		s.want("ModSeq of an unchanged message", after.Messages.At(0).ModSeq, before.Messages.At(0).ModSeq)
@@ -219,7 +219,7 @@ func TestRoundTrips(t *testing.T) {
 		})
 		rounds("copy 10,000", 3, func() { second(a.Copy(s.ctx, mail.Inbox, list[:10_000])) })
 		for _, op := range []mail.FlagOp{mail.AddFlags, mail.RemoveFlags} {
-			rounds("store", 1, func() { must(inbox.Store(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
+			rounds("store", 1, func() { must(inbox.StoreFlags(s.ctx, uids(1, 1<<20), op, mail.Seen)) })
 		}
 		rounds("expunge", 1, func() { must(inbox.Expunge(s.ctx, uids(2, 2000))) })
 		rounds("open again", 1, func() { s.open(a, mail.Inbox) })
@@ -228,7 +228,8 @@ func TestRoundTrips(t *testing.T) {
 		s.want("the same view", s.open(b, mail.Inbox).View().Messages.Slice(), inbox.View().Messages.Slice())
 		listAll := func(want int) func() {
 			return func() {
-				names, views, err := b.List(s.ctx, func(all []mail.MailboxInfo) []mail.MailboxInfo { return all })
+				names, views, err := b.ListWithViews(s.ctx,
+					func(all []mail.MailboxInfo) []mail.MailboxInfo { return all })
 				check(err)
 				s.want("mailboxes", len(names), want)
 				s.want("without a view", slices.IndexFunc(names, func(i mail.MailboxInfo) bool {
@@ -237,8 +238,8 @@ func TestRoundTrips(t *testing.T) {
 			}
 		}
 		rounds("list with status", 1, listAll(6))
-		check(a.Delete(s.ctx, "Junk"))
-		must(a.Create(s.ctx, "new/child", ""))
+		check(a.DeleteMailbox(s.ctx, "Junk"))
+		must(a.CreateMailbox(s.ctx, "new/child", ""))
 		rounds("list with the status of new mailboxes", 2, listAll(8))
 		r := must(s.Stores[0].Recipient(s.ctx, world.MailAddress))
 		rounds("deliver", 3, func() { check(r.Deliver(s.ctx, []byte("new"))) })

@@ -36,7 +36,7 @@ type Mailbox struct {
 	listUntil    time.Duration // when to retry polling, if marker is listingMarker
 	rows         map[string]*logRow
 	pointer      checkpointPointer
-	pointerToken client.Token
+	pointerToken client.CausalityToken
 	base         *checkpoint
 	lastReplay   replayResult
 	consistent   bool // rows and base form a consistent snapshot
@@ -73,7 +73,7 @@ func (m *Mailbox) addSession() {
 	}
 }
 
-// Close releases the mailbox. Call it once for each successful Open.
+// Close releases the mailbox. Call it once for each successful OpenMailbox.
 func (m *Mailbox) Close() {
 	m.lock.Lock()
 	defer m.lock.Unlock()
@@ -109,7 +109,7 @@ func (m *Mailbox) watchLog(ctx context.Context) error {
 
 // awaitChanges long-polls once for new log rows and publishes the resulting view.
 func (m *Mailbox) awaitChanges(ctx context.Context) error {
-	if err := m.lockCurrent(ctx, false); err != nil {
+	if err := m.lockAndRefresh(ctx, false); err != nil {
 		return err
 	}
 	marker, began := m.marker, m.env.Now()
@@ -179,9 +179,9 @@ func (m *Mailbox) publishView(v *View, weight int) {
 	})
 }
 
-// dropIfIdle evicts the mailbox from memory if it has been unused for mailboxIdle. It checkpoints a long log
+// evictIfIdle evicts the mailbox from memory if it has been unused for mailboxIdle. It checkpoints a long log
 // tail, so that the next load is fast.
-func (m *Mailbox) dropIfIdle(ctx context.Context) error {
+func (m *Mailbox) evictIfIdle(ctx context.Context) error {
 	m.lock.Lock()
 	idle, weight := m.openCount == 0 && m.env.Now()-m.lastUsed > mailboxIdle, m.tailWeight
 	if idle && m.owner.mailboxes[m.id] == m {
@@ -194,10 +194,10 @@ func (m *Mailbox) dropIfIdle(ctx context.Context) error {
 	return nil
 }
 
-// lockCurrent acquires m.mutex and brings the view up to date with the cached rows. If fresh is true, it also
+// lockAndRefresh acquires m.mutex and brings the view up to date with the cached rows. If fresh is true, it also
 // reads the log, so the view includes every write acknowledged before the call. On error, m.mutex is not
 // held.
-func (m *Mailbox) lockCurrent(ctx context.Context, fresh bool) error {
+func (m *Mailbox) lockAndRefresh(ctx context.Context, fresh bool) error {
 	m.lock.Lock()
 	before := m.syncsStarted
 	m.lock.Unlock()
@@ -241,7 +241,7 @@ func (m *Mailbox) View() *View {
 // Sync returns a view that includes every write acknowledged by any server before the call. Cost: one round
 // trip.
 func (m *Mailbox) Sync(ctx context.Context) (*View, error) {
-	if err := m.lockCurrent(ctx, true); err != nil {
+	if err := m.lockAndRefresh(ctx, true); err != nil {
 		return nil, err
 	}
 	defer m.mutex.Unlock()
@@ -259,8 +259,8 @@ func (m *Mailbox) recentView(ctx context.Context) (*View, error) {
 	return m.Sync(ctx)
 }
 
-// Wait blocks until the latest view differs from seen, and returns it. It makes no request of its own.
-func (m *Mailbox) Wait(ctx context.Context, seen *View) (*View, error) {
+// WaitForChange blocks until the latest view differs from seen, and returns it. It makes no request of its own.
+func (m *Mailbox) WaitForChange(ctx context.Context, seen *View) (*View, error) {
 	for {
 		m.lock.Lock()
 		v, changed, deleted := m.view, m.changed, m.deleted
@@ -304,9 +304,9 @@ func (v *View) affectedUIDs(uids UIDSet, op FlagOp, flags Flags, unchangedSince 
 			from, differs = m.Flags, m.Flags.Apply(op, flags) != m.Flags
 		}
 		if m.ModSeq > unchangedSince {
-			modified = modified.AddVersion(m.UID)
+			modified = modified.Add(m.UID)
 		} else if differs {
-			changed = changed.AddVersion(m.UID)
+			changed = changed.Add(m.UID)
 		}
 	})
 	return changed, modified
@@ -316,7 +316,7 @@ func (v *View) affectedUIDs(uids UIDSet, op FlagOp, flags Flags, unchangedSince 
 // returns the resulting view.
 func (m *Mailbox) logChanges(ctx context.Context, pick func(*View) UIDSet, newRecord func(UIDSet) logRecord) (*View,
 	error) {
-	if err := m.lockCurrent(ctx, false); err != nil {
+	if err := m.lockAndRefresh(ctx, false); err != nil {
 		return nil, err
 	}
 	defer m.mutex.Unlock()
@@ -331,11 +331,11 @@ func (m *Mailbox) logChanges(ctx context.Context, pick func(*View) UIDSet, newRe
 	return m.View(), nil
 }
 
-// Store changes the flags of the messages in uids, ignoring UIDs that do not exist, and returns a view that
+// StoreFlags changes the flags of the messages in uids, ignoring UIDs that do not exist, and returns a view that
 // includes the change. A message whose flags do not change keeps its ModSeq.
 //
 // Errors: ErrLimit. Cost: one round trip, regardless of the number of messages.
-func (m *Mailbox) Store(ctx context.Context, uids UIDSet, op FlagOp, flags Flags) (*View, error) {
+func (m *Mailbox) StoreFlags(ctx context.Context, uids UIDSet, op FlagOp, flags Flags) (*View, error) {
 	if err := m.owner.checkKeywords(m.id, flags); err != nil && op != RemoveFlags {
 		return nil, err
 	}
@@ -345,18 +345,19 @@ func (m *Mailbox) Store(ctx context.Context, uids UIDSet, op FlagOp, flags Flags
 	}, func(part UIDSet) logRecord { return logRecord{Changed: part, Op: op, Flags: flags} })
 }
 
-// StoreIf is a conditional Store (UNCHANGEDSINCE, RFC 7162). It changes only messages with a ModSeq of at
-// most unchangedSince, and returns the others as modified. Of two calls for the same message and ModSeq, only
-// one changes it, even on different servers.
+// StoreFlagsIfUnchanged is a conditional StoreFlags (UNCHANGEDSINCE, RFC 7162). It changes only messages with
+// a ModSeq of at most unchangedSince, and returns the others as modified. Of two calls for the same message
+// and ModSeq, only one changes it, even on different servers.
 //
 // Errors: ErrLimit. Cost: four round trips.
-func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op FlagOp, flags Flags, unchangedSince uint64) (
+func (m *Mailbox) StoreFlagsIfUnchanged(ctx context.Context, uids UIDSet, op FlagOp, flags Flags,
+	unchangedSince uint64) (
 	v *View, modified UIDSet, err error) {
 	if err := m.owner.checkKeywords(m.id, flags); err != nil && op != RemoveFlags {
 		return nil, nil, err
 	}
 	err = m.retryOnConflict(ctx, func(int) error {
-		if err := m.lockCurrent(ctx, true); err != nil {
+		if err := m.lockAndRefresh(ctx, true); err != nil {
 			return err
 		}
 		defer m.mutex.Unlock()
@@ -380,7 +381,7 @@ func (m *Mailbox) StoreIf(ctx context.Context, uids UIDSet, op FlagOp, flags Fla
 // Expunge removes the messages in uids, regardless of their flags. Cost: one round trip.
 func (m *Mailbox) Expunge(ctx context.Context, uids UIDSet) (*View, error) {
 	return m.logChanges(ctx, func(v *View) (present UIDSet) {
-		v.Messages.eachMessage(uids, func(m *Message) { present = present.AddVersion(m.UID) })
+		v.Messages.eachMessage(uids, func(m *Message) { present = present.Add(m.UID) })
 		return present
 	}, func(part UIDSet) logRecord { return logRecord{Expunged: part} })
 }

@@ -47,8 +47,8 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 		}
 	}
 	value, err := codec.Seal(kindUsage, 1, row)
-	if err == nil && quota > 0 && string(value) != string(valueOf(found[0]...)) {
-		_, err = a.insertItem(ctx, accountPartition, usageKey, tokenOf(found[0]), value)
+	if err == nil && quota > 0 && string(value) != string(firstLiveValue(found[0]...)) {
+		_, err = a.insertItem(ctx, accountPartition, usageKey, causalityTokenOf(found[0]), value)
 	}
 	return row.Bytes, quota, err
 }
@@ -59,13 +59,13 @@ func (a *Account) syncAllMailboxes(ctx context.Context) ([]MailboxInfo, []*View,
 	if err != nil {
 		return nil, nil, err
 	}
-	views, err := a.Status(ctx, t.existingMailboxes())
+	views, err := a.SyncMailboxes(ctx, t.existingMailboxes())
 	return t.existingMailboxes(), views, err
 }
 
 // readUsage returns the total size of the user's messages. The result is exact if the user is logged in, and
 // otherwise estimated from the usageRow. The estimate is also used if a mailbox is unreadable, for example
-// with keys from before a Rekey, because that must not block delivery.
+// with keys from before a root key rotation, because that must not block delivery.
 func (u *user) readUsage(ctx context.Context) (int64, error) {
 	u.lock.Lock()
 	a := u.account
@@ -79,9 +79,9 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	stored, err := decodePlain[usageRow](valueOf(found[0]...), kindUsage)
+	stored, err := decodeUnencrypted[usageRow](firstLiveValue(found[0]...), kindUsage)
 	if err == nil {
-		found, err = u.readBatch(ctx, client.Search{PK: partitionOf(inboxID), Prefix: claimPrefix,
+		found, err = u.readBatch(ctx, client.Search{PK: mailboxPartition(inboxID), Prefix: claimPrefix,
 			Start: claimKey(stored.InboxNext, "")})
 	}
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 // expose the same state.
 type logTail []*logRow
 
-// tailOf selects and sorts the committed rows that base does not incorporate.
+// tailOf returns the committed log rows that the checkpoint base does not incorporate, sorted by timestamp.
 func tailOf(base *checkpoint, rows map[string]*logRow) logTail {
 	return slices.DeleteFunc(slices.SortedFunc(maps.Values(rows), func(a, b *logRow) int {
 		return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), strings.Compare(a.key, b.key))
@@ -52,12 +52,12 @@ func (t logTail) applyTo(before *View) *View {
 			v.lastConditional = max(v.lastConditional, r.Stamp)
 		}
 	}
-	affected := Union(ranges)
+	affected := UnionRanges(ranges)
 	messages, gone := t.applyChanges(t.addEntries(v.Messages.copyMessages(affected)))
 	expunged := append(v.expunged.copyMessages(affected), gone...)
 	sortByUID(expunged)
-	v.Messages = v.Messages.Replace(affected, t.applyTouches(messages))
-	v.expunged = v.expunged.Replace(affected, t.applyTouches(expunged))
+	v.Messages = v.Messages.Replace(affected, t.raiseRepairedModSeqs(messages))
+	v.expunged = v.expunged.Replace(affected, t.raiseRepairedModSeqs(expunged))
 	v.computeTotals()
 	return &v
 }
@@ -110,8 +110,9 @@ func (t logTail) applyChanges(messages []Message) (kept, expunged []Message) {
 	return kept, expunged
 }
 
-// applyTouches raises, in place, the MODSEQ of the messages whose late changes were reannounced.
-func (t logTail) applyTouches(messages []Message) []Message {
+// raiseRepairedModSeqs raises, in place, the MODSEQ of the messages that repair rows list, so that clients
+// which missed a delayed change fetch them again.
+func (t logTail) raiseRepairedModSeqs(messages []Message) []Message {
 	for _, r := range t {
 		eachInSet(messages, r.record.Touched, func(m *Message) { m.ModSeq = max(m.ModSeq, r.Stamp) })
 	}

@@ -19,7 +19,7 @@ const (
 	conditionalPrefix = "u" // followed by the previous conditional change's timestamp
 )
 
-func partitionOf(id MailboxID) string { return fmt.Sprintf("box/%d", id) }
+func mailboxPartition(id MailboxID) string { return fmt.Sprintf("box/%d", id) }
 
 func claimKey(last UID, random string) string {
 	return fmt.Sprintf("%s%08x%s", claimPrefix, last, random)
@@ -42,7 +42,7 @@ type logRow struct {
 	Sealed []byte `cbor:"6,keyasint,omitempty"` // the encrypted logRecord
 
 	key    string
-	token  client.Token
+	token  client.CausalityToken
 	last   UID
 	record logRecord
 	readAt time.Duration // when this server read the row
@@ -104,10 +104,10 @@ type checkpointPointer struct {
 func (r *logRow) isClaim() bool   { return strings.HasPrefix(r.key, claimPrefix) }
 func (r *logRow) isPending() bool { return r.Since != 0 }
 
-// sealLocation returns the associated data for the row's encrypted record. It authenticates the row's key,
+// associatedData returns the associated data for the row's encrypted record. It authenticates the row's key,
 // first UID and timestamps.
-func (r *logRow) sealLocation(id MailboxID) string {
-	return fmt.Sprintf("%s/%s %d %d %d", partitionOf(id), r.key, r.First, r.Stamp, r.Prev)
+func (r *logRow) associatedData(id MailboxID) string {
+	return fmt.Sprintf("%s/%s %d %d %d", mailboxPartition(id), r.key, r.First, r.Stamp, r.Prev)
 }
 
 // decodeRow decodes a K2V item as a log row, leaving its record encrypted. For a tombstone, only the key, the
@@ -116,7 +116,7 @@ func decodeRow(item client.Item) (*logRow, error) {
 	r := &logRow{}
 	for _, value := range item.Values { // a retried write leaves concurrent values
 		if value != nil && r.Stamp == 0 && (r.First == 0 || r.isPending()) {
-			decoded, err := decodePlain[logRow](value, kindRow)
+			decoded, err := decodeUnencrypted[logRow](value, kindRow)
 			if r = &decoded; err != nil {
 				return nil, fmt.Errorf("row %s: %w", item.SortKey, err)
 			}
@@ -146,7 +146,7 @@ func (s *server) randomSuffix() string { return hex.EncodeToString(s.env.Secret(
 // Errors: errConflict, for a conditional change.
 func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error) {
 	if r.Stamp != 0 {
-		if r.Sealed, err = u.sealValue(ctx, r.sealLocation(id), r.record); err != nil {
+		if r.Sealed, err = u.encryptValue(ctx, r.associatedData(id), r.record); err != nil {
 			return err
 		}
 	}
@@ -158,7 +158,7 @@ func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error
 	if strings.HasPrefix(r.key, conditionalPrefix) {
 		insert = u.compareAndSwap
 	}
-	token, err := insert(ctx, partitionOf(id), r.key, r.token, value)
+	token, err := insert(ctx, mailboxPartition(id), r.key, r.token, value)
 	if err == nil {
 		r.token = token
 	}

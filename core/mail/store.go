@@ -53,7 +53,7 @@ type server struct {
 	env    rt.Env
 	config Config
 	tasks  *rt.Group
-	coders rt.Pool // of *coder
+	coders rt.Pool // of *zstdCoder
 
 	// lock guards the fields below, and the fields of users, accounts and mailboxes that are documented as
 	// guarded by it.

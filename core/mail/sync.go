@@ -17,7 +17,7 @@ import (
 func (m *Mailbox) pollRows(ctx context.Context, marker string, wait time.Duration) (client.RangeChanges, error) {
 	ctx, cancel := m.env.WithTimeout(ctx, wait+requestTimeout)
 	defer cancel()
-	news, err := m.k2v.PollRange(ctx, client.Search{PK: partitionOf(m.id)}, marker, wait)
+	news, err := m.k2v.PollRange(ctx, client.Search{PK: mailboxPartition(m.id)}, marker, wait)
 	if errors.Is(err, client.ErrNotModified) {
 		return client.RangeChanges{Marker: marker}, nil
 	}
@@ -37,7 +37,7 @@ const (
 func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.RangeChanges, error) {
 	if m.marker != listingMarker {
 		news, err := m.pollRows(ctx, m.marker, wait)
-		if !hasCode(err, "InvalidRequest") {
+		if !hasErrorCode(err, "InvalidRequest") {
 			return news, err
 		}
 		m.marker, m.rows, m.published, m.listUntil = listingMarker, map[string]*logRow{}, false, m.env.Now()+viewMaxAge
@@ -47,7 +47,7 @@ func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.Ran
 	if err := m.env.Sleep(ctx, wait/4); err != nil {
 		return client.RangeChanges{}, err
 	}
-	pk := partitionOf(m.id)
+	pk := mailboxPartition(m.id)
 	rows, err := m.readBatch(ctx, client.Search{PK: pk, End: pointerKey},
 		client.Search{PK: pk, Prefix: conditionalPrefix})
 	if err != nil {
@@ -68,9 +68,9 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	p, token := m.pointer, m.pointerToken
 	for _, item := range news.Items {
 		if item.SortKey == pointerKey {
-			p, err = decodePlain[checkpointPointer](valueOf(item), kindPointer)
+			p, err = decodeUnencrypted[checkpointPointer](firstLiveValue(item), kindPointer)
 			token = item.Token
-		} else if valueOf(item) != nil {
+		} else if firstLiveValue(item) != nil {
 			var r *logRow
 			if r, err = decodeRow(item); err == nil {
 				rows, sealed = append(rows, r), append(sealed, r.Sealed)
@@ -80,11 +80,11 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 			return err
 		}
 	}
-	if err := m.owner.fetchKeys(ctx, sealed...); err != nil {
+	if err := m.owner.fetchContentKeys(ctx, sealed...); err != nil {
 		return err
 	}
 	for _, r := range rows {
-		if err := m.openRow(ctx, r); err != nil {
+		if err := m.decryptRow(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	}
 	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
 	for _, item := range news.Items {
-		if valueOf(item) == nil {
+		if firstLiveValue(item) == nil {
 			delete(m.rows, item.SortKey)
 			m.consistent = false
 		}
@@ -110,18 +110,18 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	return nil
 }
 
-// openRow decrypts a log row's record and notes when the row was read.
-func (m *Mailbox) openRow(ctx context.Context, r *logRow) (err error) {
+// decryptRow decrypts a log row's record and notes when the row was read.
+func (m *Mailbox) decryptRow(ctx context.Context, r *logRow) (err error) {
 	if r.readAt = m.env.Now(); r.Stamp != 0 {
-		err = m.owner.openValue(ctx, r.sealLocation(m.id), r.Sealed, &r.record)
+		err = m.owner.decryptValue(ctx, r.associatedData(m.id), r.Sealed, &r.record)
 	}
 	r.Sealed = nil
 	return err
 }
 
-// readLog polls once. Concurrently, it loads the checkpoint referenced by the previous poll, if that is not
+// pollLogOnce polls once. Concurrently, it loads the checkpoint referenced by the previous poll, if that is not
 // loaded yet.
-func (m *Mailbox) readLog(ctx context.Context, wait time.Duration) error {
+func (m *Mailbox) pollLogOnce(ctx context.Context, wait time.Duration) error {
 	p, base := m.pointer, m.base
 	waitLoad := func() error { return nil }
 	if base == nil || base.id != p.ID {
@@ -156,7 +156,7 @@ func (m *Mailbox) readLog(ctx context.Context, wait time.Duration) error {
 // readUntilConsistent polls until the cached rows and the checkpoint form a consistent snapshot.
 func (m *Mailbox) readUntilConsistent(ctx context.Context) error {
 	for !m.consistent {
-		if err := m.readLog(ctx, 0); err != nil {
+		if err := m.pollLogOnce(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -177,18 +177,19 @@ func (m *Mailbox) updateView(ctx context.Context) error {
 	return errors.New("too many concurrent changes to the mailbox on other servers; try again later")
 }
 
-// repairOrPublish performs the next repair that the log tail requires, or publishes its view if no repair is
-// needed.
+// repairOrPublish takes one step towards a view of the log: it waits for a pending UID claim, records missing
+// UIDs or rows, or gives delayed messages a new MODSEQ or UID. If none of these is needed, it publishes the
+// view.
 func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
-	if gaps, missing := t.unrecordedGaps(m.base), t.missingStamp(m.base); len(gaps) > 0 || missing != 0 {
+	if gaps, missing := t.unrecordedUIDGaps(m.base), t.lowestMissingStamp(m.base); len(gaps) > 0 || missing != 0 {
 		if m.hasPendingClaim(gaps) {
-			return m.readLog(ctx, time.Second)
+			return m.pollLogOnce(ctx, time.Second)
 		}
 		m.env.Sometimes("mail UIDs skipped", len(gaps) > 0)
 		m.env.Sometimes("mail stamp missing", missing != 0)
 		return m.logChange(ctx, logRecord{Skipped: gaps, Missing: missing})
 	}
-	if rec := t.reannouncement(m.base); len(rec.Repeats) > 0 {
+	if rec := t.buildModSeqRepair(m.base); len(rec.Repeats) > 0 {
 		m.env.Sometimes("mail late change repeated", true)
 		return m.logChange(ctx, rec)
 	}
@@ -225,18 +226,18 @@ func (m *Mailbox) publishOwnAppend(ctx context.Context) {
 	r := m.lastAppend
 	m.lastAppend = nil
 	m.lock.Unlock()
-	if r == nil || m.lockCurrent(ctx, false) != nil {
+	if r == nil || m.lockAndRefresh(ctx, false) != nil {
 		return
 	}
 	defer m.mutex.Unlock()
-	if v := m.View(); r.First == v.UIDNext && r.stampFloor() == v.HighestModSeq {
+	if v := m.View(); r.First == v.UIDNext && r.seenUpTo() == v.HighestModSeq {
 		m.rows[r.key], m.published = r, false
 		_ = m.updateView(ctx) // a persistent error surfaces on the next read
 	}
 }
 
-// hasPendingClaim reports whether a claim that starts or ends in uids is pending and was first read less than
-// claimWait ago.
+// hasPendingClaim reports whether a UID reservation that starts or ends in uids still awaits its messages,
+// and was first read less than claimWait ago.
 func (m *Mailbox) hasPendingClaim(uids UIDSet) bool {
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		r := m.rows[key]
@@ -266,9 +267,9 @@ func (m *Mailbox) logChangeAt(ctx context.Context, key string, rec logRecord) er
 	return nil
 }
 
-// renumberLateMessages assigns new UIDs to up to n late messages and expunges their old UIDs in the same log
-// row. Another server may be doing the same, so it claims the UIDs first and then waits for all lower claims
-// before it decides which messages are still late.
+// renumberLateMessages assigns new UIDs to up to n messages that appeared after clients may have seen a
+// higher UID, and expunges their old UIDs in the same log row. Another server may be doing the same, so it
+// claims the UIDs first and then waits for all lower claims before it decides which messages are still late.
 func (m *Mailbox) renumberLateMessages(ctx context.Context, n int) error {
 	a := m.appenderFor(m.id)
 	r, _, err := a.claimUIDs(ctx, n)
@@ -277,7 +278,7 @@ func (m *Mailbox) renumberLateMessages(ctx context.Context, n int) error {
 	}
 	m.consistent = false
 	for err = m.readUntilConsistent(ctx); err == nil && m.hasPendingClaim(UIDSet{{First: 1, Last: r.First - 1}}); {
-		if err = m.readLog(ctx, time.Second); err == nil {
+		if err = m.pollLogOnce(ctx, time.Second); err == nil {
 			err = m.readUntilConsistent(ctx)
 		}
 	}

@@ -114,8 +114,8 @@ func (t *mailboxTree) ensureName(name string) *MailboxInfo {
 	return &t.Names[i]
 }
 
-// nextValidity allocates a UIDVALIDITY higher than any previously used in the account.
-func (t *mailboxTree) nextValidity() uint32 {
+// nextUIDValidity allocates a UIDVALIDITY higher than any previously used in the account.
+func (t *mailboxTree) nextUIDValidity() uint32 {
 	t.LastValidity = max(t.LastValidity+1, uint32(t.now))
 	return t.LastValidity
 }
@@ -124,7 +124,7 @@ func (t *mailboxTree) nextValidity() uint32 {
 func (t *mailboxTree) createMailbox(name, use string) *MailboxInfo {
 	t.LastID++
 	i := t.ensureName(name)
-	i.ID, i.UIDValidity, i.SpecialUse = t.LastID, t.nextValidity(), use
+	i.ID, i.UIDValidity, i.SpecialUse = t.LastID, t.nextUIDValidity(), use
 	return i
 }
 
@@ -162,7 +162,7 @@ func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, e
 		return initialTree(a.created), nil
 	}
 	t := &mailboxTree{}
-	return t, a.openValue(ctx, treeKey, value, t)
+	return t, a.decryptValue(ctx, treeKey, value, t)
 }
 
 // cacheTree decodes a stored mailbox tree and caches it unless a newer version is cached. It marks in-memory
@@ -196,7 +196,7 @@ func (a *Account) readTree(ctx context.Context) (*mailboxTree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.cacheTree(ctx, valueOf(found[0]...))
+	return a.cacheTree(ctx, firstLiveValue(found[0]...))
 }
 
 // updateTree atomically modifies the mailbox tree. Cost: four round trips.
@@ -216,7 +216,7 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 			return nil, err
 		}
 		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
-		if value, err = a.sealValue(ctx, treeKey, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
+		if value, err = a.encryptValue(ctx, treeKey, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
 		}
 		return value, err
@@ -227,8 +227,8 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 	return err
 }
 
-// Mailboxes returns the mailbox hierarchy, sorted by name. A parent may be missing: Create adds missing
-// parents, but Delete does not remove children. Cost: one round trip.
+// Mailboxes returns the mailbox hierarchy, sorted by name. A parent may be missing: CreateMailbox adds
+// missing parents, but DeleteMailbox does not remove children. Cost: one round trip.
 func (a *Account) Mailboxes(ctx context.Context) ([]MailboxInfo, error) {
 	t, err := a.readTree(ctx)
 	if err != nil {
@@ -237,8 +237,8 @@ func (a *Account) Mailboxes(ctx context.Context) ([]MailboxInfo, error) {
 	return slices.Clone(t.Names), nil
 }
 
-// Create creates a mailbox with an optional special-use attribute. Errors: ErrExists, ErrInvalid, ErrLimit.
-func (a *Account) Create(ctx context.Context, name, use string) (info MailboxInfo, err error) {
+// CreateMailbox creates a mailbox with an optional special-use attribute. Errors: ErrExists, ErrInvalid, ErrLimit.
+func (a *Account) CreateMailbox(ctx context.Context, name, use string) (info MailboxInfo, err error) {
 	name = normalizeName(strings.TrimSuffix(name, Separator))
 	err = a.updateTree(ctx, func(t *mailboxTree) error {
 		err := t.linkMailbox(name, MailboxInfo{SpecialUse: use})
@@ -248,8 +248,8 @@ func (a *Account) Create(ctx context.Context, name, use string) (info MailboxInf
 	return info, err
 }
 
-// Delete deletes a mailbox and its messages, but not its children. Errors: ErrNoMailbox, ErrInvalid.
-func (a *Account) Delete(ctx context.Context, name string) error {
+// DeleteMailbox deletes a mailbox and its messages, but not its children. Errors: ErrNoMailbox, ErrInvalid.
+func (a *Account) DeleteMailbox(ctx context.Context, name string) error {
 	if name = normalizeName(name); name == Inbox {
 		return fmt.Errorf("%w: INBOX cannot be deleted", ErrInvalid)
 	}
@@ -261,13 +261,13 @@ func (a *Account) Delete(ctx context.Context, name string) error {
 	})
 }
 
-// Rename renames a mailbox and its children. Renaming Inbox moves its messages to a new mailbox instead.
+// RenameMailbox renames a mailbox and its children. Renaming Inbox moves its messages to a new mailbox instead.
 //
 // Errors: ErrNoMailbox, ErrExists, ErrInvalid, ErrLimit.
-func (a *Account) Rename(ctx context.Context, from, to string) error {
+func (a *Account) RenameMailbox(ctx context.Context, from, to string) error {
 	from, to = normalizeName(from), normalizeName(strings.TrimSuffix(to, Separator))
 	if from == Inbox {
-		return a.moveInbox(ctx, to)
+		return a.moveInboxMessages(ctx, to)
 	} else if strings.HasPrefix(to, from+Separator) {
 		return fmt.Errorf("%w: a mailbox cannot become its own child", ErrInvalid)
 	}
@@ -292,12 +292,12 @@ func (a *Account) Rename(ctx context.Context, from, to string) error {
 	})
 }
 
-// moveInbox moves all messages of INBOX to a new mailbox.
-func (a *Account) moveInbox(ctx context.Context, to string) error {
-	if _, err := a.Create(ctx, to, ""); err != nil {
+// moveInboxMessages moves all messages of INBOX to a new mailbox.
+func (a *Account) moveInboxMessages(ctx context.Context, to string) error {
+	if _, err := a.CreateMailbox(ctx, to, ""); err != nil {
 		return err
 	}
-	inbox, _, err := a.Open(ctx, Inbox)
+	inbox, _, err := a.OpenMailbox(ctx, Inbox)
 	if err != nil {
 		return err
 	}
@@ -324,7 +324,7 @@ func (a *Account) Subscribe(ctx context.Context, name string, on bool) error {
 func (a *Account) ResetUIDValidity(ctx context.Context) error {
 	return a.updateTree(ctx, func(t *mailboxTree) error {
 		for _, box := range t.existingMailboxes() {
-			t.ensureName(box.Name).UIDValidity = t.nextValidity()
+			t.ensureName(box.Name).UIDValidity = t.nextUIDValidity()
 		}
 		return nil
 	})

@@ -20,8 +20,9 @@ type UIDRange struct {
 // UIDSet is a set of UIDs, represented as sorted, non-overlapping ranges.
 type UIDSet []UIDRange
 
-// AddVersion returns the set extended by uid, which must be higher than every UID in the set.
-func (s UIDSet) AddVersion(uid UID) UIDSet {
+// Add returns the set extended by uid, which must be higher than every UID in the set. Like append, it may
+// modify the receiver's memory.
+func (s UIDSet) Add(uid UID) UIDSet {
 	if n := len(s); n > 0 && s[n-1].Last+1 == uid {
 		s[n-1].Last = uid
 		return s
@@ -38,9 +39,9 @@ func (s UIDSet) intersects(first, last UID) bool {
 	return i < len(s) && s[i].First <= last
 }
 
-// Union returns the set of all UIDs in ranges, which may be unsorted and may overlap. It sorts ranges in
+// UnionRanges returns the set of all UIDs in ranges, which may be unsorted and may overlap. It sorts ranges in
 // place.
-func Union(ranges []UIDRange) (set UIDSet) {
+func UnionRanges(ranges []UIDRange) (set UIDSet) {
 	slices.SortFunc(ranges, func(a, b UIDRange) int { return cmp.Compare(a.First, b.First) })
 	for _, r := range ranges {
 		if n := len(set); n > 0 && uint64(r.First) <= uint64(set[n-1].Last)+1 {

@@ -34,7 +34,7 @@ type profile struct {
 // user is a server's state for one user's bucket that needs no password. It can add encrypted mail but cannot
 // decrypt any.
 type user struct {
-	*bucket
+	*bucketClient
 	keyMutex *rt.Mutex // guards ownKey
 	ownKey   *contentKey
 
@@ -53,7 +53,7 @@ func (s *server) userByBucket(name string) *user {
 	defer s.lock.Unlock()
 	u := s.users[name]
 	if u == nil {
-		u = &user{bucket: s.newBucket(name), keyMutex: rt.NewMutex(s.env), appenders: map[MailboxID]*appender{}}
+		u = &user{bucketClient: s.newBucket(name), keyMutex: rt.NewMutex(s.env), appenders: map[MailboxID]*appender{}}
 		s.users[name] = u
 	}
 	u.lastActive = s.env.Now()
@@ -72,12 +72,12 @@ func (u *user) readProfile(ctx context.Context) (*profile, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return u.cacheProfile(valueOf(found[0]...))
+	return u.cacheProfile(firstLiveValue(found[0]...))
 }
 
 // cacheProfile decodes and caches the stored profile. Errors: errUserRemoved if value is nil.
 func (u *user) cacheProfile(value []byte) (*profile, error) {
-	p, err := decodePlain[profile](value, kindProfile)
+	p, err := decodeUnencrypted[profile](value, kindProfile)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (u *user) recentProfile(ctx context.Context) (*profile, error) {
 func (u *user) updateProfile(ctx context.Context, change func(*profile) error) error {
 	var value []byte
 	err := u.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
-		p, err := decodePlain[profile](old, kindProfile)
+		p, err := decodeUnencrypted[profile](old, kindProfile)
 		if old == nil {
 			return nil, errUserRemoved
 		} else if err == nil {
@@ -130,7 +130,7 @@ func (u *user) destroyBucket(ctx context.Context) error {
 		if err == nil {
 			err = u.s3.DeleteBucket(ctx)
 		}
-		if hasCode(err, "BucketNotEmpty") && u.env.Sleep(ctx, time.Second) == nil {
+		if hasErrorCode(err, "BucketNotEmpty") && u.env.Sleep(ctx, time.Second) == nil {
 			return errConflict
 		} else if isNoSuchBucket(err) {
 			return nil
@@ -141,14 +141,14 @@ func (u *user) destroyBucket(ctx context.Context) error {
 
 // emptyBucket deletes the profile, every K2V partition listed in the index, and all objects.
 func (u *user) emptyBucket(ctx context.Context) error {
-	list := []client.Deletion{{PK: accountPartition}}
+	list := []client.DeleteRange{{PK: accountPartition}}
 	for start, more := "", true; more; {
 		index, err := u.k2v.ReadIndex(ctx, client.Search{Start: start})
 		if err != nil {
 			return err
 		}
 		for _, p := range index.Partitions {
-			list = append(list, client.Deletion{PK: p.PK})
+			list = append(list, client.DeleteRange{PK: p.PK})
 		}
 		start, more = index.NextStart, index.More
 	}
@@ -159,7 +159,7 @@ func (u *user) emptyBucket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return u.eachObject(ctx, "", u.env.Wall().Add(clockSkewMax), u.deleteObject)
+	return u.eachObjectOlderThan(ctx, "", u.env.Wall().Add(clockSkewMax), u.deleteObject)
 }
 
 // Recipient can deliver mail to a user's INBOX but cannot read any.
@@ -170,7 +170,7 @@ type Recipient struct{ user *user }
 //
 // Errors: ErrNoUser, ErrQuota.
 func (s *Store) Recipient(ctx context.Context, address string) (*Recipient, error) {
-	u, err := s.findSubaddress(ctx, address)
+	u, err := s.findUserBySubaddress(ctx, address)
 	if err == nil {
 		err = u.checkQuota(ctx, 1)
 	}
@@ -181,8 +181,8 @@ func (s *Store) Recipient(ctx context.Context, address string) (*Recipient, erro
 	return &Recipient{u}, nil
 }
 
-// findSubaddress is like findUser but also accepts a subaddress of the form name+detail@domain (RFC 5233).
-func (s *server) findSubaddress(ctx context.Context, address string) (*user, error) {
+// findUserBySubaddress is like findUser but also accepts a subaddress of the form name+detail@domain (RFC 5233).
+func (s *server) findUserBySubaddress(ctx context.Context, address string) (*user, error) {
 	u, err := s.findUser(ctx, address)
 	name, domain, _ := strings.Cut(address, "@")
 	name, _, detail := strings.Cut(name, "+")
@@ -201,6 +201,6 @@ func (s *server) findSubaddress(ctx context.Context, address string) (*user, err
 
 // Deliver adds a message to INBOX, unmodified. Errors: ErrTooBig, ErrQuota; see SMTPReply.
 func (r *Recipient) Deliver(ctx context.Context, message []byte) error {
-	_, err := r.user.appendMessages(ctx, inboxID, []NewMessage{{Bytes: message}}, noop)
+	_, err := r.user.appendMessages(ctx, inboxID, []MessageToAppend{{Bytes: message}}, noop)
 	return err
 }

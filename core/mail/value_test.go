@@ -17,7 +17,7 @@ func drawSet(t *rapid.T, name string) (set UIDSet, members []UID) {
 			members = append(members, r.First)
 		}
 	}
-	return Union(ranges), members
+	return UnionRanges(ranges), members
 }
 
 // TestUIDSet compares union and difference with plain lists, and checks that results are in canonical form.
@@ -30,7 +30,7 @@ func TestUIDSet(t *testing.T) {
 			if a.Has(uid) != slices.Contains(inA, uid) {
 				t.Fatalf("%v has %d: %v", a, uid, a.Has(uid))
 			} else if a.Has(uid) && !slices.Contains(inB, uid) {
-				want = want.AddVersion(uid)
+				want = want.Add(uid)
 			}
 		}
 		if got := subtractUIDs(a, b); !slices.Equal(got, want) {
@@ -61,7 +61,7 @@ func FuzzCheckpoint(f *testing.F) {
 		Messages: NewMessageList([]Message{{2, 100, 99, BlobID{1}, Seen, 5 << 12}, {9, 0, 4, BlobID{2}, "", -8}}),
 		expunged: NewMessageList([]Message{{1, 7, 50, BlobID{3}, Seen + " old", 0}})}
 	v.computeTotals()
-	seed, err := newCheckpoint(1, v, []foldedRow{{Key: "m9", Token: "t", Stamp: 4}}).marshal()
+	seed, err := newCheckpoint(1, v, []checkpointedRow{{Key: "m9", Token: "t", Stamp: 4}}).marshal()
 	if c, failed := decodeCheckpoint(1, seed); errors.Join(err, failed) != nil ||
 		!reflect.DeepEqual(c.view, v) {
 		f.Fatalf("%+v came back as %+v: %v, %v", v, c, err, failed)

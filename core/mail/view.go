@@ -21,7 +21,7 @@ type packedDate int64
 
 const zoneBias = 1 << 11
 
-func dateOf(t time.Time) packedDate {
+func packDate(t time.Time) packedDate {
 	_, offset := t.Zone()
 	return packedDate(t.Unix()<<12 | int64(offset/60+zoneBias)&(1<<12-1))
 }
@@ -37,7 +37,7 @@ func uidsOf(list []Message) UIDSet {
 	for i, m := range list {
 		ranges[i] = UIDRange{First: m.UID, Last: m.UID}
 	}
-	return slices.Clone(Union(ranges))
+	return slices.Clone(UnionRanges(ranges))
 }
 
 // View is an immutable snapshot of a mailbox, shared between sessions. Any message added in a later view of
@@ -63,7 +63,7 @@ func (v *View) Vanished(since uint64) (set UIDSet) {
 	}
 	for _, m := range v.expunged.All() {
 		if m.ModSeq > since {
-			set = set.AddVersion(m.UID)
+			set = set.Add(m.UID)
 		}
 	}
 	return set

@@ -7,9 +7,9 @@ import (
 	"granary/core/service/verify"
 )
 
-// composeAdmin creates the components behind the admin API: the health monitor, the verifier and the restart
+// createAdminComponents creates the components behind the admin API: the health monitor, the verifier and the restart
 // permits.
-func (n *Node) composeAdmin(c Config) {
+func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks,
 		Cluster: n.cluster, Endpoint: n.endpoint})
@@ -23,7 +23,7 @@ func (n *Node) composeAdmin(c Config) {
 // capacity first, and then calls disk if that is not nil.
 func (n *Node) freeSpaceCheck(disk func() error) func() error {
 	return func() error {
-		if err := n.health.CheckSpace(); err != nil || disk == nil {
+		if err := n.health.CheckCapacity(); err != nil || disk == nil {
 			return err
 		}
 		return disk()

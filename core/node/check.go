@@ -40,25 +40,25 @@ type OfflineChecker struct {
 // FaultsMax limits the faults that a Report lists. The report still counts all of them.
 const FaultsMax = 1000
 
-// Report is the result of OfflineChecker.Check.
-type Report struct {
+// CheckReport is the result of OfflineChecker.Check.
+type CheckReport struct {
 	Records int64 // all records, including Merkle tree nodes and local state
-	Rows    []TableRows
-	Blocks  block.Inventory
+	Rows    []TableRowCount
+	Blocks  block.CheckCounts
 	Faults  []string // the first FaultsMax faults
 	Faulty  int64    // total number of faults
 	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
 	RowsMissing bool `json:"-"`
 }
 
-// TableRows is the number of rows in a table.
-type TableRows struct {
+// TableRowCount is the number of rows in a table.
+type TableRowCount struct {
 	Table string
 	Rows  int64
 }
 
 // AddFault records a fault, formatted as by fmt.Errorf.
-func (r *Report) AddFault(format string, args ...any) {
+func (r *CheckReport) AddFault(format string, args ...any) {
 	err := fmt.Errorf(format, args...)
 	r.RowsMissing = r.RowsMissing || errors.Is(err, merkle.ErrRowsMissing)
 	if r.Faulty++; r.Faulty <= FaultsMax {
@@ -72,26 +72,26 @@ func (r *Report) AddFault(format string, args ...any) {
 //   - Merkle tree nodes and K2V item counts that do not match the rows;
 //   - a block with a missing or corrupt file.
 //
-// Expected leftovers from crashes are counted, but are not faults; see block.Inventory.
+// Expected leftovers from crashes are counted, but are not faults; see block.CheckCounts.
 //
 // The node must be stopped, or at least must not write during the check.
 //
 // Errors: context errors, and failure to list a disk. The report then holds the faults found so far.
 // Cost: several reads of the whole store, plus a read of all blocks if Content is set.
-func (s OfflineChecker) Check(ctx context.Context) (*Report, error) {
-	report := &Report{}
+func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
+	report := &CheckReport{}
 	rows := registerTables()
 	s.checkRecords(report)
 	for id, n := range replica.Check(s.KV, &rows.registry, report.AddFault) {
 		if n > 0 {
-			report.Rows = append(report.Rows, TableRows{rows.registry.Name(replica.ID(id)), n})
+			report.Rows = append(report.Rows, TableRowCount{rows.registry.TableName(replica.TableID(id)), n})
 		}
 	}
 	rows.items.Check(s.KV, report.AddFault)
 	if s.Disk == nil {
 		return report, ctx.Err()
 	}
-	checker := block.Checker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
+	checker := block.OfflineChecker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
 		Fault: report.AddFault}
 	if s.Leaks {
 		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContent(s.KV, ref) }
@@ -102,7 +102,7 @@ func (s OfflineChecker) Check(ctx context.Context) (*Report, error) {
 }
 
 // checkRecords validates all records other than table rows, using each package's record checker.
-func (s OfflineChecker) checkRecords(report *Report) {
+func (s OfflineChecker) checkRecords(report *CheckReport) {
 	s.KV.Ascend(nil, nil, func(key, value []byte) bool {
 		report.Records++
 		if key[0] >= rowkey.First {
@@ -123,7 +123,7 @@ func (s OfflineChecker) checkRecords(report *Report) {
 		report.AddFault("record %.160q: not recognized by this version of granary", key)
 		return true
 	})
-	if s.KV.Get(keyStore) == nil && report.Records > 0 {
+	if s.KV.Get(keyStoreIdentity) == nil && report.Records > 0 {
 		report.AddFault("the store has no identity")
 	}
 }
@@ -131,13 +131,13 @@ func (s OfflineChecker) checkRecords(report *Report) {
 // checkRecord validates a record of this package. known is false if the key belongs to another package.
 func checkRecord(key, value []byte) (known bool, err error) {
 	switch {
-	case bytes.Equal(key, keyCeiling):
+	case bytes.Equal(key, keyClockCeiling):
 		if len(value) != 8 {
 			err = fmt.Errorf("%d bytes, want 8", len(value))
 		}
 		return true, err
-	case bytes.Equal(key, keyStore):
-		id, err := codec.Load[storeIdentity](value, kindStore)
+	case bytes.Equal(key, keyStoreIdentity):
+		id, err := codec.Load[storeIdentity](value, kindStoreIdentity)
 		if err == nil && (len(id.ID) != 16 || id.Boot == 0 && !id.NeedsBlockCheck) {
 			err = errors.New("the store ID is missing, or the store was never started")
 		}

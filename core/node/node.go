@@ -46,11 +46,11 @@ import (
 
 // Keys of this package's records in the local metadata store.
 var (
-	keyCeiling = []byte("\x01node/hlc ceiling")
-	keyStore   = []byte("\x01node/store")
+	keyClockCeiling  = []byte("\x01node/hlc ceiling")
+	keyStoreIdentity = []byte("\x01node/store")
 )
 
-var kindStore = codec.Register(0x02, 1, "store identity")
+var kindStoreIdentity = codec.Register(0x02, 1, "store identity")
 
 // storeIdentity identifies a node's local store, so that peers can distinguish a replaced or restored store
 // from the one that took part in earlier quorums.
@@ -59,7 +59,7 @@ type storeIdentity struct {
 	Boot uint64 `cbor:"2,keyasint"` // number of starts
 	// Nonce is a random value that changes at every start.
 	Nonce uint64 `cbor:"3,keyasint,omitempty"`
-	// Base is the commit count at the first start since the store was last trusted.
+	// Base is the commit count at the earliest start for which peers have not yet ruled out a rollback.
 	Base uint64 `cbor:"5,keyasint,omitempty"`
 	// NeedsBlockCheck is set if the store was rolled back and its block records have not yet been reconciled
 	// with the disk.
@@ -72,35 +72,35 @@ type Config struct {
 	Transport      rpc.Transport
 	KV             kv.Store
 	Disk           block.Disk
-	Spool          block.Spool
-	Identity       rpc.Identity // the node's key seed; its public key is Env.Self
-	Name           string       // human-readable name
-	Addr           string       // address advertised to peers; defaults to Transport.Addr
-	Region         string       // region of the S3 endpoint
-	Domains        []string     // base domains for virtual-hosted-style requests
-	SigV2          auth.SigV2   // S3 requests that may use Signature Version 2
-	WebsiteDomains []string     // see web.Config.Domains
-	ReservedHosts  []string     // see web.Config.Reserved
-	WebsiteURL     string       // see s3.Config.WebsiteURL
-	Compress       bool         // compress blocks
-	ValueMax       int          // maximum size of a K2V value in bytes; 0 means k2v.ValueMax
-	RPC            *rpc.Config  // nil means rpc.DefaultConfig
-	CheckFreeSpace func() error // fails if the metadata disk is full; may be nil
-	Audit          audit.Sink   // audit log for client requests; may be nil
+	Spool          block.SpoolFileFactory
+	Identity       rpc.Identity   // the node's key seed; its public key is Env.Self
+	Name           string         // human-readable name
+	Addr           string         // address advertised to peers; defaults to Transport.Addr
+	Region         string         // region of the S3 endpoint
+	Domains        []string       // base domains for virtual-hosted-style requests
+	SigV2          auth.SigV2Mode // S3 requests that may use Signature Version 2
+	WebsiteDomains []string       // see web.Config.Domains
+	ReservedHosts  []string       // see web.Config.Reserved
+	WebsiteURL     string         // see s3.Config.WebsiteURL
+	Compress       bool           // compress blocks
+	ValueMax       int            // maximum size of a K2V value in bytes; 0 means k2v.ValueMax
+	RPC            *rpc.Config    // nil means rpc.DefaultConfig
+	CheckFreeSpace func() error   // fails if the metadata disk is full; may be nil
+	Audit          audit.Sink     // audit log for client requests; may be nil
 	// Program is the version and feature level of this node. The level is membership.LevelMax except in
 	// simulations.
-	Program membership.Program
+	Program membership.BuildInfo
 	// Encrypted is set if KV and Disk encrypt data at rest.
 	Encrypted bool
-	Rates     *limit.ClientRates // per-client rate limits; nil means no limit
+	Rates     *limit.ClientRateLimiter // per-client rate limits; nil means no limit
 	// Outbound is the HTTP client for webhooks, bucket replication and import sources.
 	Outbound outbound.Client
 	// BucketsMax is the maximum number of buckets per access key; see s3.Config.
 	BucketsMax int
 	// GC configures garbage collection. The zero value disables it.
-	GC table.GC
+	GC table.GCConfig
 	// LifecycleDay is the length of a day in lifecycle rules. It must be the same on all nodes.
-	LifecycleDay lifecycle.Day
+	LifecycleDay lifecycle.DayLength
 	// RemoveDelay is how long a block is kept after its last reference is removed. 0 selects the default of
 	// block.Config.
 	RemoveDelay time.Duration
@@ -116,16 +116,16 @@ type Config struct {
 // serving and Stop to shut it down.
 type Node struct {
 	env        rt.Env
-	kv         *countingStore
+	kv         *commitCountingStore
 	onRollback func(error)
 	group      *rt.Group
 	clock      *hlc.Clock
 	endpoint   *rpc.Endpoint
 	cluster    *membership.Cluster
-	quorum     *quorum.Engine
+	quorum     *quorum.RoundRunner
 	tables     *table.Tables
 	registers  *paxos.Registers
-	rebalancer *rebalance.Mover
+	rebalancer *rebalance.Migrator
 	blocks     *block.Store
 	buckets    *bucket.Store
 	objects    *object.Store
@@ -137,7 +137,7 @@ type Node struct {
 	replicator *replication.Worker
 	health     *health.Monitor
 	verifier   *verify.Verifier
-	permits    *restart.Permits
+	permits    *restart.Coordinator
 	s3         http.Handler
 	k2v        http.Handler
 	s3Config   s3.Config
@@ -151,54 +151,54 @@ type Node struct {
 //
 // Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	n := &Node{env: c.Env, kv: &countingStore{Store: c.KV}, onRollback: c.OnRollback,
+	n := &Node{env: c.Env, kv: &commitCountingStore{Store: c.KV}, onRollback: c.OnRollback,
 		group: rt.NewGroup(c.Env, c.Env.Background())}
 	if n.onRollback == nil {
 		n.onRollback = func(error) {}
 	}
 	var ceiling hlc.Stamp
 	err := c.KV.View(func(r kv.Reader) (err error) {
-		if raw := r.Get(keyCeiling); len(raw) == 8 {
+		if raw := r.Get(keyClockCeiling); len(raw) == 8 {
 			ceiling = hlc.Stamp(binary.BigEndian.Uint64(raw))
 		}
-		n.kv.commits.Store(commitsOf(r))
-		if raw := r.Get(keyStore); raw != nil {
-			n.storeID, err = codec.Load[storeIdentity](raw, kindStore)
+		n.kv.commits.Store(readCommitCount(r))
+		if raw := r.Get(keyStoreIdentity); raw != nil {
+			n.storeID, err = codec.Load[storeIdentity](raw, kindStoreIdentity)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("load the node's own records: %w", err)
 	}
-	if err := n.countBoot(ctx); err != nil {
+	if err := n.incrementBootCount(ctx); err != nil {
 		return nil, err
 	}
-	n.clock = hlc.New(c.Env, ceiling, n.storeCeiling)
+	n.clock = hlc.New(c.Env, ceiling, n.persistClockCeiling)
 	addr := c.Addr
 	if addr == "" {
 		addr = c.Transport.Addr()
 	}
 	n.cluster, err = membership.Open(membership.Config{Env: c.Env, Store: n.kv, Clock: n.clock,
 		Group: n.group, Identity: c.Identity,
-		Self:    membership.Member{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
+		Self:    membership.MemberInfo{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
 		StoreID: n.storeID.ID, Incarnation: n.currentIncarnation, BaseSeq: n.storeID.Base, UncountedStore: c.KV,
 		OnRollback: n.handleRollback, Program: c.Program, StoredBytes: n.storedBytes})
 	if err != nil {
 		return nil, err
 	}
-	if err := n.composeComponents(c); err != nil {
+	if err := n.createComponents(c); err != nil {
 		return n, err
 	}
 	if err := n.dropMissingBlocks(ctx, c.Disk); err != nil {
 		return n, err
 	}
-	if err := n.blocks.Prepare(); err != nil {
+	if err := n.blocks.LoadJobState(); err != nil {
 		return n, err
 	}
 	return n, n.tables.Prepare(ctx)
 }
 
-func (n *Node) composeComponents(c Config) error {
+func (n *Node) createComponents(c Config) error {
 	cfg := rpc.DefaultConfig()
 	if c.RPC != nil {
 		cfg = *c.RPC
@@ -209,10 +209,10 @@ func (n *Node) composeComponents(c Config) error {
 		return err
 	}
 	n.endpoint = rpc.New(c.Env, c.Transport, cfg)
-	hooks := n.cluster.Hooks()
+	hooks := n.cluster.RPCHooks()
 	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
 	n.endpoint.SetHooks(hooks)
-	c.Transport.Admit(n.cluster.Admits)
+	c.Transport.Admit(n.cluster.AllowsConnection)
 	n.quorum = quorum.New(c.Env, n.group)
 	n.jobs = job.NewRegistry(c.Env)
 
@@ -225,7 +225,7 @@ func (n *Node) composeComponents(c Config) error {
 		Rows: rows.blocks, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group,
 		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool,
 		CheckSpace: n.freeSpaceCheck(nil)})
-	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.StampOf,
+	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
@@ -246,9 +246,9 @@ func (n *Node) composeComponents(c Config) error {
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
 	n.replicator = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
-	n.composeAdmin(c)
-	documents := intake.NewBudget(c.Env)
-	n.s3Config = s3.Config{Env: env, Objects: s3.NewObjects(n.objects), Buckets: n.buckets, Region: c.Region,
+	n.createAdminComponents(c)
+	documents := intake.NewMemoryBudget(c.Env)
+	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
 		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay}
@@ -263,7 +263,7 @@ func (n *Node) composeComponents(c Config) error {
 
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.
 func (n *Node) storedBytes() (sum uint64, err error) {
-	all, err := n.buckets.All()
+	all, err := n.buckets.LocalBuckets()
 	for i := 0; i < len(all) && err == nil; i++ {
 		var u object.Usage
 		u, _, err = n.objects.LocalUsage(all[i].ID)
@@ -275,10 +275,10 @@ func (n *Node) storedBytes() (sum uint64, err error) {
 // tableSet holds the table definitions that every node registers.
 type tableSet struct {
 	registry replica.Registry
-	objects  *object.Rows
-	blocks   *block.Rows
-	buckets  *bucket.Rows
-	items    *k2v.Rows
+	objects  *object.Tables
+	blocks   *block.RefTable
+	buckets  *bucket.Tables
+	items    *k2v.Tables
 }
 
 func registerTables() *tableSet {
@@ -297,7 +297,7 @@ type bucketContents struct {
 	items   *k2v.Store
 }
 
-// IsEmpty implements bucket.Objects.
+// IsEmpty reports whether the bucket holds neither S3 objects nor K2V items.
 func (c bucketContents) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, error) {
 	if empty, err := c.objects.IsEmpty(ctx, b); err != nil || !empty {
 		return false, err
@@ -305,7 +305,7 @@ func (c bucketContents) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, e
 	return c.items.Empty(ctx, b)
 }
 
-// AbortUploads implements bucket.Objects.
+// AbortUploads aborts the bucket's multipart uploads in progress.
 func (c bucketContents) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 	return c.objects.AbortUploads(ctx, b)
 }
@@ -313,12 +313,13 @@ func (c bucketContents) AbortUploads(ctx context.Context, b bucket.BucketID) err
 // rpcClock adapts the hybrid logical clock to rpc.Clock, which timestamps messages.
 type rpcClock struct{ *hlc.Clock }
 
-// Merge implements rpc.Clock.
+// Merge advances the clock to the timestamp of a received message, within the bound that
+// hlc.Clock.MergeBounded enforces.
 func (h rpcClock) Merge(s hlc.Stamp) { h.MergeBounded(s) }
 
-// countBoot increments the store's boot count and draws a new nonce. On the first start it also assigns the
+// incrementBootCount increments the store's boot count and draws a new nonce. On the first start it also assigns the
 // store ID.
-func (n *Node) countBoot(ctx context.Context) error {
+func (n *Node) incrementBootCount(ctx context.Context) error {
 	if len(n.storeID.ID) == 0 {
 		n.storeID.ID = n.env.Secret(16)
 	}
@@ -327,19 +328,20 @@ func (n *Node) countBoot(ctx context.Context) error {
 	return n.saveStoreIdentity(ctx)
 }
 
-// saveStoreIdentity persists the store's identity and marks the store as unverified.
+// saveStoreIdentity persists the store's identity, and marks the store as unverified until peers confirm that
+// it was not rolled back.
 func (n *Node) saveStoreIdentity(ctx context.Context) error {
 	err := n.kv.Store.Update(ctx, func(w kv.Writer) error {
 		trusted, err := membership.MarkUnverified(w, n.env.Self())
 		if trusted {
-			n.storeID.Base = commitsOf(w)
+			n.storeID.Base = readCommitCount(w)
 		}
 		if err != nil {
 			return err
 		}
-		sealed, err := codec.Seal(kindStore, 1, n.storeID)
+		sealed, err := codec.Seal(kindStoreIdentity, 1, n.storeID)
 		if err == nil {
-			w.Put(keyStore, sealed)
+			w.Put(keyStoreIdentity, sealed)
 		}
 		return err
 	})
@@ -349,9 +351,9 @@ func (n *Node) saveStoreIdentity(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) storeCeiling(ctx context.Context, ceiling hlc.Stamp) error {
+func (n *Node) persistClockCeiling(ctx context.Context, ceiling hlc.Stamp) error {
 	raw := binary.BigEndian.AppendUint64(nil, uint64(ceiling))
-	return n.kv.Store.Update(ctx, func(w kv.Writer) error { w.Put(keyCeiling, raw); return nil })
+	return n.kv.Store.Update(ctx, func(w kv.Writer) error { w.Put(keyClockCeiling, raw); return nil })
 }
 
 // Start connects the node to its peers and starts its background work.
@@ -369,7 +371,7 @@ func (n *Node) Start() {
 	n.replicator.Start(n.group)
 	n.health.Start(n.group)
 	n.verifier.Start(n.group)
-	n.group.Keep("renew clock", n.renewClock)
+	n.group.Keep("renew clock", n.renewClockCeilingLoop)
 	n.group.Go("announce", func(ctx context.Context) error {
 		if err := n.cluster.AnnounceSelf(ctx); err != nil && !errors.Is(err, context.Canceled) {
 			n.env.Warn("failed to announce the node's address", "err", err)
@@ -378,9 +380,9 @@ func (n *Node) Start() {
 	})
 }
 
-func (n *Node) renewClock(ctx context.Context) error {
+func (n *Node) renewClockCeilingLoop(ctx context.Context) error {
 	for n.env.Sleep(ctx, hlc.RenewInterval) == nil {
-		if err := n.clock.Renew(ctx); err != nil && ctx.Err() == nil {
+		if err := n.clock.RenewCeiling(ctx); err != nil && ctx.Err() == nil {
 			n.env.Error("failed to persist the clock ceiling", "err", err)
 		}
 	}
@@ -406,7 +408,7 @@ type clusterTimeEnv struct {
 	clock *hlc.Clock
 }
 
-// Wall implements rt.Env.
+// Wall returns the wall-clock time, corrected by the other nodes' clocks if this node's is far off.
 func (t clusterTimeEnv) Wall() time.Time { return t.clock.Wall().Time() }
 
 // Env returns the environment for the node's endpoints, which uses the cluster-corrected wall clock.
@@ -420,9 +422,9 @@ func (n *Node) Ready() error {
 	return nil
 }
 
-// Serving returns nil if the node is ready and has synchronized its buckets and access keys with a quorum of
+// CheckServing returns nil if the node is ready and has synchronized its buckets and access keys with a quorum of
 // the storage nodes within the last few seconds. Otherwise it returns an error with the reason.
-func (n *Node) Serving() error {
+func (n *Node) CheckServing() error {
 	if err := n.Ready(); err != nil {
 		return err
 	}
@@ -435,9 +437,9 @@ func (n *Node) S3() http.Handler { return n.s3 }
 // K2V returns the K2V endpoint.
 func (n *Node) K2V() http.Handler { return n.k2v }
 
-// Internal returns new S3 and K2V endpoints for services in the node's own process. They omit the protections
+// InternalEndpoints returns new S3 and K2V endpoints for services in the node's own process. They omit the protections
 // against external clients: rate limits, the limit on buckets per key, K2V quotas and the audit log.
-func (n *Node) Internal() (objects, items http.Handler) {
+func (n *Node) InternalEndpoints() (objects, items http.Handler) {
 	s, k := n.s3Config, n.k2vConfig
 	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
 	k.Rates, k.Audit = nil, nil
@@ -445,11 +447,11 @@ func (n *Node) Internal() (objects, items http.Handler) {
 	return s3.New(s), k2vapi.New(k)
 }
 
-// Web returns the endpoint for static website hosting.
-func (n *Node) Web() *web.Handler { return n.web }
+// WebsiteHandler returns the endpoint for static website hosting.
+func (n *Node) WebsiteHandler() *web.Handler { return n.web }
 
-// Items returns the node's K2V store.
-func (n *Node) Items() *k2v.Store { return n.items }
+// K2VStore returns the node's K2V store.
+func (n *Node) K2VStore() *k2v.Store { return n.items }
 
 // Cluster returns the node's view of the cluster's membership and layout.
 func (n *Node) Cluster() *membership.Cluster { return n.cluster }

@@ -9,17 +9,17 @@ import (
 	"granary/core/rt"
 )
 
-// piggyback is the node state that is attached to RPC pings.
-type piggyback struct {
-	Rows  []byte                 `cbor:"1,keyasint,omitempty"` // heartbeat of table.Tables; only in ping responses
-	Store membership.Incarnation `cbor:"2,keyasint"`
-	Disks membership.DiskState   `cbor:"3,keyasint,omitempty"`
+// pingPayload is the node state that is attached to RPC pings.
+type pingPayload struct {
+	Rows  []byte                      `cbor:"1,keyasint,omitempty"` // heartbeat of table.Tables; only in ping responses
+	Store membership.StoreIncarnation `cbor:"2,keyasint"`
+	Disks membership.DiskState        `cbor:"3,keyasint,omitempty"`
 }
 
 // encodePiggyback returns the state to attach to a ping or its response. It is the Piggyback hook of
 // rpc.Hooks.
 func (n *Node) encodePiggyback(isResponse bool) []byte {
-	state := piggyback{Store: n.cluster.Heartbeat(), Disks: n.cluster.Disks(n.env.Self())}
+	state := pingPayload{Store: n.cluster.Heartbeat(), Disks: n.cluster.DiskStateOf(n.env.Self())}
 	if isResponse {
 		state.Rows = n.tables.Heartbeat()
 	}
@@ -32,11 +32,11 @@ func (n *Node) encodePiggyback(isResponse bool) []byte {
 
 // onPiggyback applies the state that a peer attached to a ping. It is the OnPiggyback hook of rpc.Hooks.
 func (n *Node) onPiggyback(from rt.NodeID, raw []byte, asked time.Duration) {
-	var state piggyback
+	var state pingPayload
 	if codec.Unmarshal(raw, &state) != nil {
 		return
 	}
 	n.cluster.OnHeartbeat(from, state.Store)
-	n.cluster.NoteDisks(from, state.Disks)
+	n.cluster.SetDiskState(from, state.Disks)
 	n.tables.OnHeartbeat(from, state.Rows, asked)
 }

@@ -10,18 +10,18 @@ import (
 	"granary/core/store/block"
 )
 
-// RenewIdentity gives a store that was restored from a copy a new identity, so that peers distinguish it from
+// RenewStoreIdentity gives a store that was restored from a copy a new identity, so that peers distinguish it from
 // the original, which acknowledged writes that the copy lacks. It also deletes the records of blocks that are
 // missing from the disk, and returns their number. The node must be stopped.
 //
 // Errors: errors from the store and the disk, after which the store must not be used.
-func RenewIdentity(ctx context.Context, env rt.Env, store kv.Store, disk block.Disk) (dropped int, err error) {
-	if dropped, err = block.ForgetMissing(ctx, store, disk); err != nil {
+func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk block.Disk) (dropped int, err error) {
+	if dropped, err = block.QueueMissingForRepair(ctx, store, disk); err != nil {
 		return dropped, fmt.Errorf("compare the store with the blocks on the disk: %w", err)
 	}
-	sealed, err := codec.Seal(kindStore, 1, storeIdentity{ID: env.Secret(16), Boot: 1})
+	sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: env.Secret(16), Boot: 1})
 	if err == nil {
-		err = store.Update(ctx, func(w kv.Writer) error { w.Put(keyStore, sealed); return nil })
+		err = store.Update(ctx, func(w kv.Writer) error { w.Put(keyStoreIdentity, sealed); return nil })
 	}
 	if err != nil {
 		return dropped, fmt.Errorf("assign a new store identity: %w", err)

@@ -16,22 +16,23 @@ import (
 // keyCommits is the key under which the store's commit count is kept.
 var keyCommits = []byte("\x01node/commits")
 
-// countingStore is a kv.Store that increments a commit count within each update. A peer that has seen a
+// commitCountingStore is a kv.Store that increments a commit count within each update. A peer that has seen a
 // higher count can conclude that the store was rolled back.
-type countingStore struct {
+type commitCountingStore struct {
 	kv.Store
 	commits atomic.Uint64 // count of the last durable commit
 }
 
-// Update implements kv.Store. Updates without writes are not counted.
-func (s *countingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
+// Update runs f in a transaction and, if f wrote anything, increments the commit count in the same
+// transaction.
+func (s *commitCountingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
 	var n uint64
 	err := s.Store.Update(ctx, func(w kv.Writer) error {
-		tracker := &trackingWriter{Writer: w}
+		tracker := &writeDetector{Writer: w}
 		if err := f(tracker); err != nil || !tracker.wrote {
 			return err
 		}
-		n = commitsOf(w) + 1
+		n = readCommitCount(w) + 1
 		w.Put(keyCommits, binary.BigEndian.AppendUint64(nil, n))
 		return nil
 	})
@@ -44,45 +45,47 @@ func (s *countingStore) Update(ctx context.Context, f func(kv.Writer) error) err
 	return nil
 }
 
-// trackingWriter is a kv.Writer that records whether any write occurred.
-type trackingWriter struct {
+// writeDetector is a kv.Writer that records whether any write occurred.
+type writeDetector struct {
 	kv.Writer
 	wrote bool
 }
 
-// Put implements kv.Writer.
-func (w *trackingWriter) Put(key, value []byte) { w.wrote = true; w.Writer.Put(key, value) }
+// Put stores a value and records that the transaction has written.
+func (w *writeDetector) Put(key, value []byte) { w.wrote = true; w.Writer.Put(key, value) }
 
-// Delete implements kv.Writer.
-func (w *trackingWriter) Delete(key []byte) { w.wrote = true; w.Writer.Delete(key) }
+// Delete removes a key and records that the transaction has written.
+func (w *writeDetector) Delete(key []byte) { w.wrote = true; w.Writer.Delete(key) }
 
-// commitsOf returns a store's commit count. It returns 0 if the record is corrupt, so that the store is
+// readCommitCount returns a store's commit count. It returns 0 if the record is corrupt, so that the store is
 // treated as rolled back.
-func commitsOf(r kv.Reader) uint64 {
+func readCommitCount(r kv.Reader) uint64 {
 	if raw := r.Get(keyCommits); len(raw) == 8 {
 		return binary.BigEndian.Uint64(raw)
 	}
 	return 0
 }
 
-// ReadIncarnation returns a store's current incarnation, which its node may have announced to peers.
+// ReadIncarnation returns a store's ID, boot count, nonce and commit count. Peers compare these values with
+// the ones they last saw to detect a replaced or rolled-back store.
 //
 // Errors: codec.ErrCorrupt.
-func ReadIncarnation(r kv.Reader) (inc membership.Incarnation, err error) {
-	raw := r.Get(keyStore)
+func ReadIncarnation(r kv.Reader) (inc membership.StoreIncarnation, err error) {
+	raw := r.Get(keyStoreIdentity)
 	if raw == nil {
 		return inc, nil
 	}
-	s, err := codec.Load[storeIdentity](raw, kindStore)
+	s, err := codec.Load[storeIdentity](raw, kindStoreIdentity)
 	if err != nil {
 		return inc, fmt.Errorf("store identity: %w", err)
 	}
-	return membership.Incarnation{Store: s.ID, Boot: s.Boot, Nonce: s.Nonce, Seq: commitsOf(r)}, nil
+	return membership.StoreIncarnation{Store: s.ID, Boot: s.Boot, Nonce: s.Nonce, Seq: readCommitCount(r)}, nil
 }
 
-// currentIncarnation returns the incarnation of the store that the node announces in pings.
-func (n *Node) currentIncarnation() membership.Incarnation {
-	return membership.Incarnation{Store: n.storeID.ID, Boot: n.storeID.Boot, Nonce: n.storeID.Nonce,
+// currentIncarnation returns the store's ID, boot count, nonce and commit count, which the node sends in
+// pings so that peers can detect a rollback.
+func (n *Node) currentIncarnation() membership.StoreIncarnation {
+	return membership.StoreIncarnation{Store: n.storeID.ID, Boot: n.storeID.Boot, Nonce: n.storeID.Nonce,
 		Seq: n.kv.commits.Load()}
 }
 
@@ -92,10 +95,10 @@ func (n *Node) handleRollback(cause error) {
 	n.env.Error("the store was rolled back and gets a new identity: restart the node", "err",
 		cause)
 	n.group.Go("renew store", func(ctx context.Context) error {
-		sealed, err := codec.Seal(kindStore, 1, storeIdentity{ID: n.env.Secret(16), NeedsBlockCheck: true})
+		sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: n.env.Secret(16), NeedsBlockCheck: true})
 		if err == nil {
 			err = n.kv.Store.Update(ctx, func(w kv.Writer) error {
-				w.Put(keyStore, sealed)
+				w.Put(keyStoreIdentity, sealed)
 				_, err := membership.MarkUnverified(w, n.env.Self()) // the store serves no requests from here on
 				return err
 			})
@@ -114,7 +117,7 @@ func (n *Node) dropMissingBlocks(ctx context.Context, disk block.Disk) error {
 	if !n.storeID.NeedsBlockCheck {
 		return nil
 	}
-	if _, err := block.ForgetMissing(ctx, n.kv, disk); err != nil {
+	if _, err := block.QueueMissingForRepair(ctx, n.kv, disk); err != nil {
 		return err
 	}
 	n.storeID.NeedsBlockCheck = false

@@ -18,7 +18,7 @@ func reduced() params {
 	return p
 }
 
-func run(t *testing.T, p params) [][]sample {
+func run(t *testing.T, p params) [][]requestSample {
 	t.Helper()
 	runs, err := measureAll(p)
 	if err != nil {
@@ -67,10 +67,10 @@ func TestOnlyLeaderFailureDelaysRaft(t *testing.T) {
 }
 
 func TestOutagesSummary(t *testing.T) {
-	of := func(system string, took time.Duration, answered bool) sample {
-		return sample{system: system, latency: took, answered: answered}
+	of := func(system string, took time.Duration, answered bool) requestSample {
+		return requestSample{system: system, latency: took, answered: answered}
 	}
-	got := outagesCSV([][]sample{
+	got := outagesCSV([][]requestSample{
 		{of("a", 2*time.Second, true), of("a", time.Millisecond, true), of("b", 10*time.Second, false)},
 		{of("a", time.Second, true), of("b", 3*time.Millisecond, true)},
 	})

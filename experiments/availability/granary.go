@@ -12,10 +12,10 @@ import (
 	"granary/sim/world"
 )
 
-// openGranary forms a granary cluster from all machines of the topology. The client sends its requests to the
-// first machine of its zone.
-func openGranary(p params, t netsim.Topology) (*store, error) {
-	w, err := world.New(world.Default(p.seed, t))
+// openGranary forms a simulated granary cluster from all machines of the topology. The client sends its
+// requests to the first machine of its zone.
+func openGranary(p params, t netsim.Topology) (*systemUnderTest, error) {
+	w, err := world.New(world.DefaultOptions(p.seed, t))
 	if err != nil {
 		return nil, err
 	}
@@ -34,10 +34,10 @@ func openGranary(p params, t netsim.Topology) (*store, error) {
 		}
 		zones[m.Zone] = append(zones[m.Zone], i)
 	}
-	s3 := &s3client{client: w.S3Client(key, site.Deadline), machine: zones[order[clientZone]][0],
+	s3 := &s3client{client: w.S3Client(key, site.RequestTimeout), machine: zones[order[clientZone]][0],
 		value: make([]byte, p.objectSize)}
 	failing := zones[order[0]]
-	return &store{
+	return &systemUnderTest{
 		name: "granary", sched: w.Sched, env: w.Env, run: w.Do, request: s3.sendRequest,
 		failZone: func() {
 			for _, i := range failing {

@@ -25,15 +25,15 @@ const clientZone = 1
 // readKeys is the number of objects that are created in advance for the GET requests.
 const readKeys = 10
 
-// sample records the timing and outcome of one request.
-type sample struct {
+// requestSample records the timing and outcome of one request.
+type requestSample struct {
 	system, operation string
 	start, latency    time.Duration
-	answered          bool // the request succeeded within site.Deadline
+	answered          bool // the request succeeded within site.RequestTimeout
 }
 
-// store is a system under test, in its own simulated world.
-type store struct {
+// systemUnderTest is a system under test, in its own simulated world.
+type systemUnderTest struct {
 	name        string
 	sched       *sched.Sched
 	env         *sched.Env // the client's environment
@@ -47,8 +47,8 @@ type store struct {
 const settleTime = 10 * time.Second
 
 // measureAll performs one run per seed. Runs share no state, so they execute in parallel.
-func measureAll(p params) ([][]sample, error) {
-	runs := make([][]sample, p.seeds)
+func measureAll(p params) ([][]requestSample, error) {
+	runs := make([][]requestSample, p.seeds)
 	return runs, parallel.PerCPU(len(runs), func(i int) (err error) {
 		q := p
 		q.seed += uint64(i)
@@ -58,13 +58,13 @@ func measureAll(p params) ([][]sample, error) {
 }
 
 // measureSystems runs the workload on each system and returns all samples.
-func measureSystems(p params) ([]sample, error) {
+func measureSystems(p params) ([]requestSample, error) {
 	t, err := netsim.Preset(p.topology)
 	if err != nil {
 		return nil, err
 	}
-	var samples []sample
-	for _, open := range []func(params, netsim.Topology) (*store, error){openGranary, openRaftlog} {
+	var samples []requestSample
+	for _, open := range []func(params, netsim.Topology) (*systemUnderTest, error){openGranary, openRaftlog} {
 		s, err := open(p, t)
 		if err != nil {
 			return nil, err
@@ -81,8 +81,8 @@ func measureSystems(p params) ([]sample, error) {
 
 // runWorkload sends requests on a fixed schedule, without waiting for earlier responses, while the first zone
 // fails and recovers.
-func (s *store) runWorkload(p params) ([]sample, error) {
-	var samples []sample
+func (s *systemUnderTest) runWorkload(p params) ([]requestSample, error) {
+	var samples []requestSample
 	err := s.run(time.Hour, func(ctx context.Context) error {
 		for i := range readKeys {
 			for _, operation := range []string{put, get} { // opens the connections
@@ -99,7 +99,7 @@ func (s *store) runWorkload(p params) ([]sample, error) {
 		s.sched.After(p.recoverAt, s.restoreZone)
 		begin := func(operation, key string) {
 			s.env.Go("request", func() {
-				x := sample{system: s.name, operation: operation, start: s.sched.Now() - zero}
+				x := requestSample{system: s.name, operation: operation, start: s.sched.Now() - zero}
 				err := s.request(operation, key)
 				x.latency, x.answered = s.sched.Now()-zero-x.start, err == nil
 				samples = append(samples, x)
@@ -112,9 +112,9 @@ func (s *store) runWorkload(p params) ([]sample, error) {
 				return err
 			}
 		}
-		return s.env.Sleep(ctx, site.Deadline+time.Second)
+		return s.env.Sleep(ctx, site.RequestTimeout+time.Second)
 	})
-	slices.SortFunc(samples, func(a, b sample) int {
+	slices.SortFunc(samples, func(a, b requestSample) int {
 		return cmp.Or(cmp.Compare(a.operation, b.operation), cmp.Compare(a.start, b.start))
 	})
 	return samples, err

@@ -11,7 +11,7 @@ import (
 const header = "system,operation,start_s,latency_ms,answered\n"
 
 // samplesCSV returns the contents of data.csv: one line per request, ordered by system, operation and time.
-func samplesCSV(samples []sample) []byte {
+func samplesCSV(samples []requestSample) []byte {
 	var text bytes.Buffer
 	text.WriteString(header)
 	for _, s := range samples {
@@ -21,8 +21,8 @@ func samplesCSV(samples []sample) []byte {
 	return text.Bytes()
 }
 
-// outage summarizes the effect of a zone failure on the clients of one system, over several runs.
-type outage struct {
+// outageStats summarizes the effect of a zone failure on the clients of one system, over several runs.
+type outageStats struct {
 	system                    string
 	runs                      int
 	peakSum, peakMin, peakMax time.Duration // sum, minimum and maximum of each run's highest latency
@@ -36,20 +36,20 @@ const slowThreshold = time.Second
 const outagesHeader = "system,runs,longest_mean_ms,longest_min_ms,longest_max_ms,over_1s,unanswered\n"
 
 // outagesCSV returns the contents of outages.csv: one line per system, in order of first appearance.
-func outagesCSV(runs [][]sample) []byte {
-	var all []*outage
-	find := func(system string) *outage {
+func outagesCSV(runs [][]requestSample) []byte {
+	var all []*outageStats
+	find := func(system string) *outageStats {
 		for _, o := range all {
 			if o.system == system {
 				return o
 			}
 		}
-		o := &outage{system: system}
+		o := &outageStats{system: system}
 		all = append(all, o)
 		return o
 	}
 	for _, run := range runs {
-		longest := map[*outage]time.Duration{}
+		longest := map[*outageStats]time.Duration{}
 		for _, s := range run {
 			o := find(s.system)
 			longest[o] = max(longest[o], s.latency)

@@ -19,7 +19,7 @@ import (
 // System is a baseline store together with the zone from which its client sends requests.
 type System struct {
 	Name       string
-	Open       site.Open
+	Open       site.OpenFunc
 	ClientZone int // index of the zone in the topology
 }
 
@@ -63,11 +63,11 @@ func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3l
 	if err != nil {
 		return nil, err
 	}
-	bound, err := s3lat.QuorumBound(t, w.Hosts[s.ClientZone].Name, len(w.Hosts)/2+1)
+	bound, err := s3lat.QuorumLatencyBound(t, w.Hosts[s.ClientZone].Name, len(w.Hosts)/2+1)
 	if err != nil {
 		return nil, err
 	}
-	var times s3lat.Times
+	var times s3lat.Latencies
 	err = w.Do(planTimeout, func(ctx context.Context) (err error) {
 		err = c.runOnNode(func(ctx context.Context, store site.Store) error {
 			return store.Put(ctx, site.BucketsKey, []byte("bench"))
@@ -82,8 +82,8 @@ func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3l
 	}
 	delete(times, s3lat.GetFirstByte)
 	delete(times, s3lat.PutLastByte)
-	like := s3lat.RowKey{World: s3lat.Simulated, System: s.Name, Topology: t.Name}
-	return times.Rows(like, p, round, bound), nil
+	like := s3lat.RowKey{Source: s3lat.Simulated, System: s.Name, Topology: t.Name}
+	return times.SummaryRows(like, p, round, bound), nil
 }
 
 // client adapts a baseline store to s3lat.Store.
@@ -94,10 +94,11 @@ type client struct {
 }
 
 func (c *client) runOnNode(f func(context.Context, site.Store) error) error {
-	return c.RunOnNode(c.zone, site.Deadline, f)
+	return c.RunOnNode(c.zone, site.RequestTimeout, f)
 }
 
-// Do implements s3lat.Store.
+// Do performs an S3 operation as a direct call to the baseline store, and returns its latency in virtual
+// time.
 func (c *client) Do(_ context.Context, op s3lat.Operation, key string, size int64) (s3lat.Timing, error) {
 	start := c.Sched.Now()
 	err := c.runOnNode(func(ctx context.Context, s site.Store) (err error) {
@@ -120,5 +121,5 @@ func (c *client) Do(_ context.Context, op s3lat.Operation, key string, size int6
 		}
 		return err
 	})
-	return s3lat.Timing{Whole: c.Sched.Now() - start}, err
+	return s3lat.Timing{Total: c.Sched.Now() - start}, err
 }

@@ -17,7 +17,7 @@ func measure(t *testing.T, seed uint64, preset string) []s3lat.Row {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := s3lat.Plan{Count: 10, WarmUp: 2, Size: 256, Operations: s3lat.WholeRequests}
+	plan := s3lat.Plan{Count: 10, WarmUp: 2, Size: 256, Operations: s3lat.BaseOperations}
 	rows, err := Measure(seed, topology, []s3lat.Plan{plan})
 	if err != nil {
 		t.Fatal(err)

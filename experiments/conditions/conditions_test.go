@@ -18,7 +18,7 @@ func TestOutputIsDeterministic(t *testing.T) {
 	tables := func() string {
 		var cells [][]*run
 		for _, system := range []string{granary, raftTry, raftQueue} {
-			cells = append(cells, []*run{{plan: plan{system: system, seed: 3, clients: 2, shared: true,
+			cells = append(cells, []*run{{runConfig: runConfig{system: system, seed: 3, clients: 2, shared: true,
 				window: 6 * time.Second}}})
 		}
 		for _, cell := range cells {
@@ -39,14 +39,15 @@ func TestDetectsLockHeldTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &run{plan: plan{system: raftTry, clients: 2, shared: true, failedZone: noFailure, window: time.Second}}
+	r := &run{runConfig: runConfig{system: raftTry, clients: 2, shared: true, failedZone: noFailure,
+		window: time.Second}}
 	s, err := openRaft(r, topology)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.sched.Stop()
-	s.acquire = func(*client, string) (string, error) { return "everybody gets it", nil }
-	s.release = func(*client, string, string) error { return nil }
+	s.acquire = func(*lockClient, string) (string, error) { return "everybody gets it", nil }
+	s.release = func(*lockClient, string, string) error { return nil }
 	if err := r.runClients(s); err == nil || !strings.Contains(err.Error(), "lock is held twice") {
 		t.Errorf("got %v, want that the lock is held twice", err)
 	}
@@ -55,7 +56,7 @@ func TestDetectsLockHeldTwice(t *testing.T) {
 // TestContendedLockMakesProgress checks that clients polling a taken lock do not keep its holder from releasing
 // it. Each refused attempt reads the row, and may try to complete the holder's pending write.
 func TestContendedLockMakesProgress(t *testing.T) {
-	r := &run{plan: plan{system: granary, seed: 1, clients: 32, shared: true, failedZone: noFailure,
+	r := &run{runConfig: runConfig{system: granary, seed: 1, clients: 32, shared: true, failedZone: noFailure,
 		window: time.Second}}
 	if err := r.measure(); err != nil {
 		t.Fatalf("%.200s", err)

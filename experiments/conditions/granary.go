@@ -23,8 +23,8 @@ type s3Client struct {
 }
 
 // openGranary forms a cluster of all machines of the topology.
-func openGranary(r *run, t netsim.Topology) (*system, error) {
-	w, err := world.New(world.Default(r.seed, t))
+func openGranary(r *run, t netsim.Topology) (*lockService, error) {
+	w, err := world.New(world.DefaultOptions(r.seed, t))
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func openGranary(r *run, t netsim.Topology) (*system, error) {
 		}
 		s.zones[at] = append(s.zones[at], i)
 	}
-	return &system{sched: w.Sched, env: w.Env, do: w.Do, acquire: s.acquireLock, release: s.releaseLock,
+	return &lockService{sched: w.Sched, env: w.Env, do: w.Do, acquire: s.acquireLock, release: s.releaseLock,
 		failZone: func(zone int) {
 			for _, i := range s.zones[zone] {
 				w.Crash(w.Machines[i])
@@ -52,7 +52,7 @@ func openGranary(r *run, t netsim.Topology) (*system, error) {
 }
 
 // acquireLock creates the lock object if it does not exist, and returns its ETag as the token.
-func (s *s3Client) acquireLock(c *client, lock string) (string, error) {
+func (s *s3Client) acquireLock(c *lockClient, lock string) (string, error) {
 	s.lastRequest++
 	status, etag, _, err := s.sendUntilDefinite(c, http.MethodPut, lock, "If-None-Match", "*",
 		fmt.Sprint(s.lastRequest))
@@ -69,7 +69,7 @@ func (s *s3Client) acquireLock(c *client, lock string) (string, error) {
 
 // releaseLock deletes the lock object if its ETag still matches. A mismatch is an error unless the request
 // was retried.
-func (s *s3Client) releaseLock(c *client, lock, etag string) error {
+func (s *s3Client) releaseLock(c *lockClient, lock, etag string) error {
 	s.lastRequest++
 	status, _, repeated, err := s.sendUntilDefinite(c, http.MethodDelete, lock, "If-Match", etag, "")
 	gone := status == http.StatusNotFound || status == http.StatusPreconditionFailed
@@ -81,7 +81,7 @@ func (s *s3Client) releaseLock(c *client, lock, etag string) error {
 
 // sendUntilDefinite retries a request after status 503 or 409 until it gets a definite outcome. Like an AWS
 // SDK, it sends the same invocation ID with every attempt.
-func (s *s3Client) sendUntilDefinite(c *client, method, lock, condition, value, content string) (status int,
+func (s *s3Client) sendUntilDefinite(c *lockClient, method, lock, condition, value, content string) (status int,
 	etag string,
 	repeated bool, err error) {
 	header := http.Header{condition: {value}, "Amz-Sdk-Invocation-Id": {fmt.Sprint(s.lastRequest)}}
@@ -95,7 +95,7 @@ func (s *s3Client) sendUntilDefinite(c *client, method, lock, condition, value, 
 	}
 }
 
-func (s *s3Client) sendRequest(c *client, method, target string, header http.Header, content string) (int, string,
+func (s *s3Client) sendRequest(c *lockClient, method, target string, header http.Header, content string) (int, string,
 	error) {
 	machines := s.zones[c.zone]
 	req := wire.Request{Method: method, Target: target, Header: header}

@@ -58,7 +58,7 @@ func writeResults(dir string, p params) error {
 func measureAll(runs []*run) error {
 	return parallel.PerCPU(len(runs), func(i int) error {
 		if err := runs[i].measure(); err != nil {
-			return fmt.Errorf("%v: %w", runs[i].plan, err)
+			return fmt.Errorf("%v: %w", runs[i].runConfig, err)
 		}
 		return nil
 	})

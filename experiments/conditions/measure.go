@@ -23,8 +23,8 @@ const (
 	drainTime = 2 * time.Minute
 )
 
-// plan describes the system, clients and failure of one run.
-type plan struct {
+// runConfig describes the system, clients and failure of one run.
+type runConfig struct {
 	system     string
 	seed       uint64
 	clients    int
@@ -35,9 +35,9 @@ type plan struct {
 	warmUp, window time.Duration
 }
 
-// run is a plan together with its results.
+// run is one simulation of clients acquiring locks: its configuration and the acquisitions that it recorded.
 type run struct {
-	plan
+	runConfig
 	acquisitions []acquisition
 	ambiguous    int // number of responses with an unknown outcome or a request to retry
 }
@@ -50,27 +50,27 @@ type acquisition struct {
 	attempts int
 }
 
-// system is a lock service in its own simulated world.
-type system struct {
+// lockService is a lock service in its own simulated world.
+type lockService struct {
 	sched    *sched.Sched
 	env      *sched.Env // the clients' environment
 	do       func(limit time.Duration, f func(context.Context) error) error
 	failZone func(zone int)
 	// acquire tries to acquire a lock for a client. It returns the token to pass to release, or "" if another
 	// client holds the lock.
-	acquire func(c *client, lock string) (token string, err error)
-	release func(c *client, lock, token string) error
+	acquire func(c *lockClient, lock string) (token string, err error)
+	release func(c *lockClient, lock, token string) error
 }
 
-// client repeatedly acquires and releases a lock.
-type client struct {
+// lockClient repeatedly acquires and releases a lock.
+type lockClient struct {
 	run    *run
 	zone   int
 	number int
 	rand   *rand.Rand
 }
 
-var systems = map[string]func(*run, netsim.Topology) (*system, error){
+var systems = map[string]func(*run, netsim.Topology) (*lockService, error){
 	granary: openGranary, raftTry: openRaft, raftQueue: openRaft}
 
 // measure starts the plan's system and runs the clients against it.
@@ -88,7 +88,7 @@ func (r *run) measure() error {
 }
 
 // runClients runs the plan's clients against s. It returns an error if two clients ever hold the same lock.
-func (r *run) runClients(s *system) error {
+func (r *run) runClients(s *lockService) error {
 	end := r.warmUp + r.window
 	if r.failedZone != noFailure {
 		end += r.window
@@ -98,10 +98,10 @@ func (r *run) runClients(s *system) error {
 		if r.failedZone != noFailure {
 			s.sched.After(r.warmUp+r.window, func() { s.failZone(r.failedZone) })
 		}
-		holders := map[string]*client{}
+		holders := map[string]*lockClient{}
 		g := rt.NewGroup(s.env, ctx)
 		for i := range r.clients {
-			c := &client{run: r, zone: r.zoneOf(i), number: i,
+			c := &lockClient{run: r, zone: r.zoneOf(i), number: i,
 				rand: s.sched.Rand(fmt.Sprintf("client %d", i))}
 			lock := "lock"
 			if !r.shared {
@@ -130,8 +130,8 @@ func (r *run) zoneOf(i int) int {
 }
 
 // acquireAndRelease acquires a lock, retrying as necessary, and releases it immediately.
-func (c *client) acquireAndRelease(ctx context.Context, s *system, lock string, zero time.Duration,
-	holders map[string]*client) error {
+func (c *lockClient) acquireAndRelease(ctx context.Context, s *lockService, lock string, zero time.Duration,
+	holders map[string]*lockClient) error {
 	begin, tries := s.sched.Now(), 1
 	token, err := s.acquire(c, lock)
 	for ; token == "" && err == nil; tries++ {

@@ -19,18 +19,18 @@ const (
 )
 
 // openRaft starts a Raft member in each zone, with the leader in the first zone.
-func openRaft(r *run, t netsim.Topology) (*system, error) {
+func openRaft(r *run, t netsim.Topology) (*lockService, error) {
 	w, err := site.New(sched.Options{Seed: r.seed}, t, raftlog.Open)
 	if err != nil {
 		return nil, err
 	}
-	on := func(c *client, f func(context.Context, raftlog.Locker) error) error {
+	on := func(c *lockClient, f func(context.Context, raftlog.Locker) error) error {
 		return w.RunOnNode(c.zone, time.Minute, func(ctx context.Context, s site.Store) error {
 			return f(ctx, s.(raftlog.Locker))
 		})
 	}
-	return &system{sched: w.Sched, env: w.Env, do: w.Do, failZone: w.Crash,
-		acquire: func(c *client, lock string) (token string, err error) {
+	return &lockService{sched: w.Sched, env: w.Env, do: w.Do, failZone: w.Crash,
+		acquire: func(c *lockClient, lock string) (token string, err error) {
 			err = on(c, func(ctx context.Context, l raftlog.Locker) error {
 				id, err := l.Lock(ctx, lock, r.system == raftQueue)
 				if id != 0 {
@@ -40,7 +40,7 @@ func openRaft(r *run, t netsim.Topology) (*system, error) {
 			})
 			return token, err
 		},
-		release: func(c *client, lock, token string) error {
+		release: func(c *lockClient, lock, token string) error {
 			return on(c, func(ctx context.Context, l raftlog.Locker) error {
 				id, err := strconv.ParseUint(token, 10, 64)
 				if err != nil {

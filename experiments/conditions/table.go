@@ -9,21 +9,21 @@ import (
 	"granary/bench/report"
 )
 
-// contentionRuns returns the runs for data.csv, grouped into cells. In the first cell of a system, each zone
-// has one client with its own lock. In the others, all clients contend for one lock, and the runs of a cell
-// differ in the zone of the first client.
+// contentionRuns returns the runs for data.csv, grouped by system and number of clients. In the first group
+// of a system, each zone has one client with its own lock. In the others, all clients contend for one lock,
+// and the runs of a group differ in the zone of the first client.
 func (p params) contentionRuns() (cells [][]*run) {
 	for _, system := range []string{granary, raftTry, raftQueue} {
-		like := plan{system: system, seed: p.seed, failedZone: noFailure, warmUp: p.warmUp, window: p.window}
+		like := runConfig{system: system, seed: p.seed, failedZone: noFailure, warmUp: p.warmUp, window: p.window}
 		own := like
 		own.clients = zoneCount
-		cells = append(cells, []*run{{plan: own}})
+		cells = append(cells, []*run{{runConfig: own}})
 		for _, clients := range p.clients {
 			var cell []*run
 			for first := range zoneCount {
 				one := like
 				one.seed, one.clients, one.shared, one.firstZone = p.seed+uint64(first), clients, true, first
-				cell = append(cell, &run{plan: one})
+				cell = append(cell, &run{runConfig: one})
 			}
 			cells = append(cells, cell)
 		}
@@ -31,14 +31,15 @@ func (p params) contentionRuns() (cells [][]*run) {
 	return cells
 }
 
-// contentionCSV returns the contents of data.csv. Each cell has one line per zone and one for all zones.
+// contentionCSV returns the contents of data.csv. Each group of runs has one line per zone and one for all
+// zones.
 func contentionCSV(cells [][]*run) []byte {
 	var text bytes.Buffer
 	text.WriteString("system,locks,clients,site,per_s,mean_ms,most_ms,attempts,unsure\n")
 	for _, cell := range cells {
 		for at := -1; at < zoneCount; at++ {
-			s := summarizeCell(cell, at)
-			fmt.Fprintf(&text, "%s,%s,%d,%s,%.2f,%.1f,%.1f", cell[0].system, cell[0].lockLabel(), cell[0].clients,
+			s := summarizeRuns(cell, at)
+			fmt.Fprintf(&text, "%s,%s,%d,%s,%.2f,%.1f,%.1f", cell[0].system, cell[0].sharingLabel(), cell[0].clients,
 				zoneName(at), s.rate, report.Millis(s.mean), report.Millis(s.max))
 			if at < 0 {
 				fmt.Fprintf(&text, ",%.2f,%d\n", s.attempts, s.ambiguous)
@@ -50,7 +51,7 @@ func contentionCSV(cells [][]*run) []byte {
 	return text.Bytes()
 }
 
-func (p plan) lockLabel() string {
+func (p runConfig) sharingLabel() string {
 	if p.shared {
 		return "one"
 	}
@@ -65,15 +66,15 @@ func zoneName(zone int) string {
 	return string(rune('a' + zone))
 }
 
-// summary aggregates the results of a cell for one zone or for all zones.
-type summary struct {
+// lockStats aggregates the lock acquisitions of a group of runs, for one zone or for all zones.
+type lockStats struct {
 	rate      float64       // acquisitions per second, over the runs with clients in the zone
 	mean, max time.Duration // latency of acquiring a lock
 	attempts  float64       // mean attempts per acquisition
 	ambiguous int
 }
 
-func summarizeCell(cell []*run, at int) (s summary) {
+func summarizeRuns(cell []*run, at int) (s lockStats) {
 	taken, attempts, seconds := 0, 0, 0.0
 	for _, r := range cell {
 		hasClients := false
@@ -110,7 +111,7 @@ func (p params) failureRuns() (cells [][]*run) {
 			for _, shared := range []bool{false, true} {
 				var cell []*run
 				for i := range p.seeds {
-					cell = append(cell, &run{plan: plan{system: system, seed: p.seed + uint64(i),
+					cell = append(cell, &run{runConfig: runConfig{system: system, seed: p.seed + uint64(i),
 						clients: zoneCount - 1, shared: shared, failedZone: lost, warmUp: p.warmUp, window: p.window}})
 				}
 				cells = append(cells, cell)
@@ -141,7 +142,7 @@ func outagesCSV(cells [][]*run) []byte {
 			}
 		}
 		fmt.Fprintf(&text, "%s,%s,%s,%d,%.1f,%.1f,%.1f,%.1f,%.1f,%.1f,%d\n", cell[0].system,
-			zoneName(cell[0].failedZone), cell[0].lockLabel(), len(cell), report.Millis(mean(calm)),
+			zoneName(cell[0].failedZone), cell[0].sharingLabel(), len(cell), report.Millis(mean(calm)),
 			report.Millis(mean(gaps)), report.Millis(slices.Min(gaps)), report.Millis(slices.Max(gaps)),
 			report.Millis(mean(before)), report.Millis(mean(after)), unsure)
 	}

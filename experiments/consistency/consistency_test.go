@@ -20,7 +20,7 @@ func TestOutputIsDeterministic(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		runs[i] = cellsCSV(cells)
+		runs[i] = resultsCSV(cells)
 	}
 	if !bytes.Equal(runs[0], runs[1]) {
 		t.Errorf("two runs of a seed differ:\n%s\n%s", runs[0], runs[1])
@@ -34,7 +34,7 @@ func TestOnlyMonotonicLevelPreventsRegressions(t *testing.T) {
 		level table.Consistency
 		back  bool
 	}{{table.ReadAfterWrite, true}, {table.Monotonic, false}, {table.Eventual, true}} {
-		c := cell{level: tc.level, writerDelay: 400 * time.Millisecond, trials: 60}
+		c := levelResult{level: tc.level, writerDelay: 400 * time.Millisecond, trials: 60}
 		if err := c.measure(1); err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 // params holds the parameters of the experiment.
 type params struct {
 	seed         uint64
-	trials       int             // number of trials in each cell
+	trials       int             // number of trials for each consistency level and writer delay
 	writerDelays []time.Duration // extra delays from the writing node to the other zones
 }
 
@@ -33,7 +33,7 @@ func main() {
 	flag.Parse()
 	cells, err := measureAll(p)
 	if err == nil {
-		err = os.WriteFile(*out, cellsCSV(cells), 0o644)
+		err = os.WriteFile(*out, resultsCSV(cells), 0o644)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "consistency:", err)
@@ -41,19 +41,19 @@ func main() {
 	}
 }
 
-// measureAll measures every consistency level at every writer delay. The cells run in parallel, each in its
-// own simulation.
-func measureAll(p params) ([]cell, error) {
-	var cells []cell
+// measureAll measures every consistency level at every writer delay. The combinations run in parallel, each
+// in its own simulation.
+func measureAll(p params) ([]levelResult, error) {
+	var cells []levelResult
 	for level := table.ReadAfterWrite; level <= table.Eventual; level++ {
 		for _, slow := range p.writerDelays {
-			cells = append(cells, cell{level: level, writerDelay: slow, trials: p.trials})
+			cells = append(cells, levelResult{level: level, writerDelay: slow, trials: p.trials})
 		}
 	}
 	return cells, parallel.PerCPU(len(cells), func(i int) error { return cells[i].measure(p.seed + uint64(i)) })
 }
 
-func cellsCSV(cells []cell) []byte {
+func resultsCSV(cells []levelResult) []byte {
 	var b bytes.Buffer
 	b.WriteString("level,slow_ms,trials,back,stale,rest_ms,first_ms,second_ms,put_ms\n")
 	for _, c := range cells {

@@ -26,8 +26,9 @@ const (
 // writer is the machine that coordinates all writes.
 const writer = 1
 
-// cell is the result for one consistency level and one delay of the writing machine.
-type cell struct {
+// levelResult holds the read anomalies and latencies for one consistency level and one extra delay of the
+// writing machine.
+type levelResult struct {
 	level       table.Consistency
 	writerDelay time.Duration
 	trials      int
@@ -39,7 +40,7 @@ type cell struct {
 	idle, first, second, put time.Duration
 }
 
-func (c *cell) meanMillis(total time.Duration) float64 {
+func (c *levelResult) meanMillis(total time.Duration) float64 {
 	return total.Seconds() * 1000 / float64(max(c.trials, 1))
 }
 
@@ -50,10 +51,11 @@ type client struct {
 	key     bucket.Key
 }
 
-// measure runs the trials of a cell sequentially, on one cluster of three zones with two machines each.
-func (c *cell) measure(seed uint64) error {
-	topology := netsim.Regular("sites", 3, 2, netsim.Path{Delay: delay, Jitter: jitter}, netsim.Path{})
-	w, err := world.New(world.Default(seed, topology))
+// measure runs the trials for one consistency level and writer delay sequentially, on a cluster of three
+// zones with two machines each.
+func (c *levelResult) measure(seed uint64) error {
+	topology := netsim.UniformTopology("sites", 3, 2, netsim.Path{Delay: delay, Jitter: jitter}, netsim.Path{})
+	w, err := world.New(world.DefaultOptions(seed, topology))
 	if err != nil {
 		return err
 	}
@@ -90,7 +92,7 @@ func (c *cell) measure(seed uint64) error {
 
 // runTrial writes a new value. During the write it reads from a random other machine, and then reads again in
 // a different zone. After the write is acknowledged, it reads in a zone other than the writer's.
-func (c *cell) runTrial(ctx context.Context, clients []client, draw *rand.Rand, n int) error {
+func (c *levelResult) runTrial(ctx context.Context, clients []client, draw *rand.Rand, n int) error {
 	env := clients[0].w.Env
 	reader := pickClient(draw, clients, func(s client) bool { return s.machine != writer })
 	second := pickClient(draw, clients, func(s client) bool { return s.zone() != reader.zone() })

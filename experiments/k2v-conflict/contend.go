@@ -17,15 +17,17 @@ import (
 // writeInterval is the mean time between two writes of a client.
 const writeInterval = time.Second
 
-// cell holds the results of one run on a single K2V item.
-type cell struct {
+// conflictStats counts the concurrent values that clients read from a single K2V item during one run.
+type conflictStats struct {
 	reads, values int
 	// number of concurrent values: highest and lowest in any read, and after the final merge
 	maxValues, minValues, finalValues int
 	rejected                          int // writes rejected with ItemFull
 }
 
-func (c cell) mean() float64 { return float64(c.values) / float64(max(c.reads, 1)) }
+func (c conflictStats) meanValuesPerRead() float64 {
+	return float64(c.values) / float64(max(c.reads, 1))
+}
 
 // newCluster returns a simulated cluster with a bucket and three nodes in three zones, 100 ms of round-trip
 // time apart. It also returns a function that creates a K2V client in a given zone.
@@ -34,7 +36,7 @@ func newCluster(seed uint64) (*world.World, func(zone int) *client.Client, error
 	if err != nil {
 		return nil, nil, err
 	}
-	w, err := world.New(world.Default(seed, topology))
+	w, err := world.New(world.DefaultOptions(seed, topology))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -44,7 +46,7 @@ func newCluster(seed uint64) (*world.World, func(zone int) *client.Client, error
 	}
 	key, err := w.MakeBucket("bucket")
 	return w, func(zone int) *client.Client {
-		return &client.Client{HTTP: w.K2VDoer(zone % len(w.Machines)), Endpoint: "http://sim",
+		return &client.Client{HTTP: w.K2VHTTPClient(zone % len(w.Machines)), Endpoint: "http://sim",
 			Bucket: "bucket",
 			Region: world.Region, Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: w.Env.Wall}
 	}, err
@@ -52,7 +54,7 @@ func newCluster(seed uint64) (*world.World, func(zone int) *client.Client, error
 
 // runContention runs clients that each read and write the same item from their own zone about once a second,
 // and counts the concurrent values in their reads. At the end, one client reads and writes once more.
-func runContention(seed uint64, clients, writes int, tokens bool) (c cell, err error) {
+func runContention(seed uint64, clients, writes int, tokens bool) (c conflictStats, err error) {
 	w, at, err := newCluster(seed)
 	if err != nil {
 		return c, err
@@ -87,7 +89,7 @@ func runContention(seed uint64, clients, writes int, tokens bool) (c cell, err e
 }
 
 // readThenWrite reads the item and writes v, passing the read's causality token if tokens is set.
-func (c *cell) readThenWrite(ctx context.Context, k *client.Client, v string, tokens bool) error {
+func (c *conflictStats) readThenWrite(ctx context.Context, k *client.Client, v string, tokens bool) error {
 	item, err := k.Read(ctx, "pk", "sk")
 	if err != nil && !errors.Is(err, client.ErrNoSuchItem) {
 		return err

@@ -33,7 +33,8 @@ func main() {
 	}
 }
 
-// measureAll runs every cell and returns the results as CSV.
+// measureAll runs a simulation for each number of clients, with and without causality tokens, and returns the
+// results as CSV.
 func measureAll(p params) (string, error) {
 	var b strings.Builder
 	b.WriteString("clients,tokens,reads,mean,most,least,at_rest,refused\n")
@@ -43,7 +44,7 @@ func measureAll(p params) (string, error) {
 			if err != nil {
 				return "", fmt.Errorf("%d clients, tokens %v: %w", clients, tokens, err)
 			}
-			fmt.Fprintf(&b, "%d,%v,%d,%.3f,%d,%d,%d,%d\n", clients, tokens, c.reads, c.mean(), c.maxValues,
+			fmt.Fprintf(&b, "%d,%v,%d,%.3f,%d,%d,%d,%d\n", clients, tokens, c.reads, c.meanValuesPerRead(), c.maxValues,
 				c.minValues,
 				c.finalValues, c.rejected)
 		}

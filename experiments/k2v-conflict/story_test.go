@@ -23,14 +23,14 @@ func TestStory(t *testing.T) {
 	err = w.Do(time.Hour, func(ctx context.Context) error {
 		ctx = w.Env.Background()
 		a, b := at(0), at(1)
-		insert := func(c *client.Client, token client.Token, v string) client.Token {
+		insert := func(c *client.Client, token client.CausalityToken, v string) client.CausalityToken {
 			next, err := c.Insert(ctx, "pk", "x", token, client.Value(v))
 			if err != nil {
 				t.Errorf("write %s: %v", v, err)
 			}
 			return next
 		}
-		values := func(c *client.Client, want ...string) client.Token {
+		values := func(c *client.Client, want ...string) client.CausalityToken {
 			item, err := c.Read(ctx, "pk", "x")
 			var got []string
 			for _, v := range item.Values {

@@ -35,18 +35,18 @@ func mustLoad(t *testing.T, name string) netsim.Topology {
 // after an idle period that resets the TCP congestion windows.
 func TestLatencyBudgetAcrossZones(t *testing.T) {
 	p := mustOpen(t, mustLoad(t, "3dc-100ms"))
-	quorum, err := s3lat.QuorumBound(p.topology, "a1", 2)
+	quorum, err := s3lat.QuorumLatencyBound(p.topology, "a1", 2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	round := quorum * 105 / 100
 	limits := map[int64]map[s3lat.Operation]time.Duration{
-		small: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.GetObject: round,
+		smallSize: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.GetObject: round,
 			s3lat.PutObject: round, s3lat.RemoveObject: round},
-		medium: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.RemoveObject: round,
+		mediumSize: {s3lat.ListBuckets: 3 * ms, s3lat.ListObjects: round, s3lat.RemoveObject: round,
 			s3lat.GetFirstByte: quorum * 110 / 100, s3lat.PutLastByte: 125 * ms},
 	}
-	for _, plan := range latencyPlans(s3lat.WholeRequests) {
+	for _, plan := range latencyPlans(s3lat.BaseOperations) {
 		plan.Count = 30
 		rows, err := p.measurePlan(0, plan)
 		if err != nil {
@@ -72,20 +72,20 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 // through a gateway in a fourth zone.
 func TestLargeObjectThroughputBudget(t *testing.T) {
 	for _, jitter := range []time.Duration{0, 10 * ms} {
-		topology := mustLoad(t, farTopology)
+		topology := mustLoad(t, gatewayTopology)
 		topology.Between.Jitter = jitter
 		p := mustOpen(t, topology, gateway)
 		site, far := p.clients[0], p.clients[len(p.clients)-1]
 		for i := range 3 {
-			var put, get stopwatch.Lap
+			var put, get stopwatch.RequestTiming
 			err := p.world.Do(runTimeout, func(ctx context.Context) (err error) {
-				if put, err = site.Do("PUT", "/bench/large", large); err != nil {
+				if put, err = site.TimeRequest("PUT", "/bench/large", largeSize); err != nil {
 					return err
 				}
 				if err = p.world.Env.Sleep(ctx, 10*time.Second); err != nil {
 					return err
 				}
-				if get, err = far.Do("GET", "/bench/large", 0); err != nil {
+				if get, err = far.TimeRequest("GET", "/bench/large", 0); err != nil {
 					return err
 				}
 				return p.world.Env.Sleep(ctx, 10*time.Second)
@@ -93,10 +93,10 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if get.Bytes != large {
+			if get.Bytes != largeSize {
 				t.Errorf("%d bytes came back", get.Bytes)
 			}
-			most := transmissionTime(topology.Between.Bandwidth, large) * 10 / 8
+			most := transmissionTime(topology.Between.Bandwidth, largeSize) * 10 / 8
 			if i > 0 && (put.Total > most || get.Total > most) { // the first opens the parallel connections
 				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total,
 					most)
@@ -106,6 +106,6 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 }
 
 // transmissionTime returns the time needed to send the given number of bytes at rate.
-func transmissionTime(rate netsim.Rate, bytes int64) time.Duration {
+func transmissionTime(rate netsim.BitRate, bytes int64) time.Duration {
 	return time.Duration(bytes * 8 * int64(time.Second) / int64(rate))
 }

@@ -27,7 +27,7 @@ type testCluster struct {
 
 // openCluster forms a testCluster. The caller must close its world.
 func openCluster(seed uint64, topology netsim.Topology, gateways ...string) (*testCluster, error) {
-	o := world.Default(seed, topology)
+	o := world.DefaultOptions(seed, topology)
 	o.Gateways = gateways
 	o.Sched.CPU = sched.MeasuredCPU()
 	w, err := world.New(o)
@@ -57,48 +57,49 @@ func (p *testCluster) measurePlan(machine int, plan s3lat.Plan) ([]s3lat.Row, er
 	if err != nil {
 		return nil, err
 	}
-	quorum, err := s3lat.QuorumBound(p.topology, node, 2)
+	quorum, err := s3lat.QuorumLatencyBound(p.topology, node, 2)
 	if err != nil {
 		return nil, err
 	}
-	var times s3lat.Times
+	var times s3lat.Latencies
 	err = p.world.Do(runTimeout, func(ctx context.Context) (err error) {
-		times, err = s3lat.Measure(ctx, store{p.clients[machine]}, p.world.Env.Sleep, plan)
+		times, err = s3lat.Measure(ctx, s3latAdapter{p.clients[machine]}, p.world.Env.Sleep, plan)
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s at %s, %d bytes: %w", p.topology.Name, node, plan.Size, err)
 	}
-	like := s3lat.RowKey{World: s3lat.Simulated, System: "granary", Topology: p.topology.Name}
-	return times.Rows(like, plan, round, quorum), nil
+	like := s3lat.RowKey{Source: s3lat.Simulated, System: "granary", Topology: p.topology.Name}
+	return times.SummaryRows(like, plan, round, quorum), nil
 }
 
-// store adapts a stopwatch.Client to s3lat.Store.
-type store struct{ client *stopwatch.Client }
+// s3latAdapter adapts a stopwatch.Client to s3lat.Store.
+type s3latAdapter struct{ client *stopwatch.Client }
 
-// Do implements s3lat.Store.
-func (s store) Do(_ context.Context, op s3lat.Operation, key string, size int64) (s3lat.Timing, error) {
+// Do sends an S3 operation to the simulated cluster and returns its latency in virtual time.
+func (s s3latAdapter) Do(_ context.Context, op s3lat.Operation, key string, size int64) (s3lat.Timing, error) {
 	object := "/" + bucketName + "/" + key
 	switch op {
 	case s3lat.ListBuckets:
-		return s.wholeLatency(s.client.Do("GET", "/", 0))
+		return s.wholeLatency(s.client.TimeRequest("GET", "/", 0))
 	case s3lat.ListObjects:
-		return s.wholeLatency(s.client.Do("GET", "/"+bucketName+"?list-type=2&prefix="+s3lat.ListPrefix(key), 0))
+		return s.wholeLatency(s.client.TimeRequest("GET", "/"+bucketName+"?list-type=2&prefix="+
+			s3lat.ListPrefix(key), 0))
 	case s3lat.RemoveObject:
-		return s.wholeLatency(s.client.Do("DELETE", object, 0))
+		return s.wholeLatency(s.client.TimeRequest("DELETE", object, 0))
 	case s3lat.PutObject:
-		lap, err := s.client.Do("PUT", object, size)
-		return s3lat.Timing{Whole: lap.Total, Part: lap.Tail}, err
+		lap, err := s.client.TimeRequest("PUT", object, size)
+		return s3lat.Timing{Total: lap.Total, Part: lap.Tail}, err
 	case s3lat.GetObject:
-		lap, err := s.client.Do("GET", object, 0)
+		lap, err := s.client.TimeRequest("GET", object, 0)
 		if err == nil && lap.Bytes != size {
 			err = fmt.Errorf("%d bytes of %q, want %d", lap.Bytes, key, size)
 		}
-		return s3lat.Timing{Whole: lap.Total, Part: lap.First}, err
+		return s3lat.Timing{Total: lap.Total, Part: lap.First}, err
 	}
 	return s3lat.Timing{}, fmt.Errorf("operation %q is not a request", op)
 }
 
-func (store) wholeLatency(lap stopwatch.Lap, err error) (s3lat.Timing, error) {
-	return s3lat.Timing{Whole: lap.Total}, err
+func (s3latAdapter) wholeLatency(lap stopwatch.RequestTiming, err error) (s3lat.Timing, error) {
+	return s3lat.Timing{Total: lap.Total}, err
 }

@@ -18,8 +18,8 @@ import (
 	"granary/sim/sched"
 )
 
-// strategy is a policy for reading from two of three replicas, one of which is local to the reader.
-type strategy struct {
+// readStrategy is a policy for reading from two of three replicas, one of which is local to the reader.
+type readStrategy struct {
 	name  string
 	first int  // number of replicas contacted initially
 	hedge bool // contact the third replica after the mean round-trip time plus four deviations
@@ -28,13 +28,13 @@ type strategy struct {
 // strategies lists the policies that jitter.csv compares. "nearest" contacts only as many replicas as it
 // needs, "hedged" contacts another when a reply is late, and "broadcast" contacts all, as granary does for
 // small requests.
-var strategies = []strategy{{"nearest", 2, false}, {"hedged", 2, true}, {"broadcast", 3, false}}
+var strategies = []readStrategy{{"nearest", 2, false}, {"hedged", 2, true}, {"broadcast", 3, false}}
 
 // jitterLevels ranges from 0 to the full one-way delay of 50 ms.
 var jitterLevels = []time.Duration{0, 5, 10, 20, 30, 40, 50}
 
-// readsPerCell is the number of requests for each strategy and jitter.
-const readsPerCell = 1_000
+// readsPerRun is the number of requests for each strategy and jitter.
+const readsPerRun = 1_000
 
 // stallDelay is added to 3 % of the replies in the second half of jitter.csv. It models a machine pause or a
 // lost packet.
@@ -46,9 +46,9 @@ var methodAsk = rpc.NewMethod[empty, empty]("latency.ask", rpc.Meta)
 
 // measureJitter writes jitter.csv: the latency of a quorum read by strategy and jitter, with and without
 // stalls.
-func (r *run) measureJitter() error {
+func (r *experiment) measureJitter() error {
 	type cell struct {
-		strategy strategy
+		strategy readStrategy
 		jitter   time.Duration
 		stalls   bool
 		times    []time.Duration
@@ -78,13 +78,14 @@ func (r *run) measureJitter() error {
 			sum += d
 		}
 		fmt.Fprintf(&out, "%s,%t,%d,%s,%s,%s\n", c.strategy.name, c.stalls, c.jitter.Milliseconds(),
-			millis(sum/readsPerCell), millis(c.times[readsPerCell/2]), millis(c.times[readsPerCell*99/100]))
+			formatMillis(sum/readsPerRun), formatMillis(c.times[readsPerRun/2]),
+			formatMillis(c.times[readsPerRun*99/100]))
 	}
 	return r.writeFile("jitter.csv", out.Bytes())
 }
 
-// measureQuorumReads returns the latencies of readsPerCell quorum reads coordinated by one replica.
-func measureQuorumReads(seed uint64, how strategy, jitter time.Duration, stalls bool) ([]time.Duration, error) {
+// measureQuorumReads returns the latencies of readsPerRun quorum reads coordinated by one replica.
+func measureQuorumReads(seed uint64, how readStrategy, jitter time.Duration, stalls bool) ([]time.Duration, error) {
 	s := sched.New(sched.Options{Seed: seed<<8 | uint64(jitter/time.Millisecond)})
 	defer s.Stop()
 	a, err := newQuorumReader(s, jitter, stalls)
@@ -94,7 +95,7 @@ func measureQuorumReads(seed uint64, how strategy, jitter time.Duration, stalls 
 	var times []time.Duration
 	done := false
 	a.env.Go("ask", func() {
-		for i := range readsPerCell + 10 {
+		for i := range readsPerRun + 10 {
 			var took time.Duration
 			if took, err = a.timeQuorumRead(how); err != nil {
 				break
@@ -115,7 +116,7 @@ func measureQuorumReads(seed uint64, how strategy, jitter time.Duration, stalls 
 type quorumReader struct {
 	env      *sched.Env
 	endpoint *rpc.Endpoint
-	engine   *quorum.Engine
+	engine   *quorum.RoundRunner
 	replicas []rt.NodeID // the local replica is first
 }
 
@@ -126,7 +127,7 @@ func (frozenClock) Last() hlc.Stamp { return 1 }
 func (frozenClock) Merge(hlc.Stamp) {}
 
 func newQuorumReader(s *sched.Sched, jitter time.Duration, stalls bool) (*quorumReader, error) {
-	topology := netsim.Regular("jitter", 3, 1, netsim.Path{Delay: 50 * time.Millisecond, Jitter: jitter},
+	topology := netsim.UniformTopology("jitter", 3, 1, netsim.Path{Delay: 50 * time.Millisecond, Jitter: jitter},
 		netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {
@@ -141,7 +142,7 @@ func newQuorumReader(s *sched.Sched, jitter time.Duration, stalls bool) (*quorum
 	for i, site := range topology.Nodes {
 		var id rpc.Identity
 		binary.BigEndian.PutUint64(id.Seed[:], uint64(i+1))
-		self := net.PeerOf(id)
+		self := net.NodeIDOf(id)
 		addrs[self] = site.Addr()
 		a.replicas = append(a.replicas, self)
 		env := s.NewEnv(self, site.Name)
@@ -173,10 +174,10 @@ func newQuorumReader(s *sched.Sched, jitter time.Duration, stalls bool) (*quorum
 }
 
 // timeQuorumRead performs one quorum read and returns its latency.
-func (a *quorumReader) timeQuorumRead(how strategy) (time.Duration, error) {
+func (a *quorumReader) timeQuorumRead(how readStrategy) (time.Duration, error) {
 	ctx := a.env.Background()
 	start := a.env.Now()
-	round := quorum.Start(a.engine, a.replicas, how.first, time.Minute,
+	round := quorum.StartRound(a.engine, a.replicas, how.first, time.Minute,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 			_, err := methodAsk.Call(ctx, a.endpoint, to, &empty{})
 			return struct{}{}, err
@@ -199,6 +200,6 @@ func (a *quorumReader) timeQuorumRead(how strategy) (time.Duration, error) {
 		}
 	}
 	took := a.env.Now() - start
-	round.Detach(0)
+	round.FinishInBackground(0)
 	return took, nil
 }

@@ -16,22 +16,22 @@ import (
 
 // Sizes of objects, in bytes.
 const (
-	small  = 256
-	medium = 1 << 20
-	large  = 64 << 20
+	smallSize  = 256
+	mediumSize = 1 << 20
+	largeSize  = 64 << 20
 )
 
 const (
 	folder = "experiments/latency"
-	// farTopology has a fourth zone, which contains the gateway, and bandwidth-limited links between all
+	// gatewayTopology has a fourth zone, which contains the gateway, and bandwidth-limited links between all
 	// zones.
-	farTopology = "200mbit.toml"
-	gateway     = "d1"
+	gatewayTopology = "200mbit.toml"
+	gateway         = "d1"
 )
 
 // loadTopology returns a preset topology, or one from a file in the experiment's directory.
 func loadTopology(name string) (netsim.Topology, error) {
-	return netsim.Load(name, func(string) ([]byte, error) {
+	return netsim.LoadTopology(name, func(string) ([]byte, error) {
 		data, err := os.ReadFile(name) // tests run in this folder
 		if errors.Is(err, os.ErrNotExist) {
 			return os.ReadFile(filepath.Join(folder, name))
@@ -43,28 +43,28 @@ func loadTopology(name string) (netsim.Topology, error) {
 // latencyPlans returns the plans for data.csv: small and medium objects, with and without idle periods.
 func latencyPlans(ops []s3lat.Operation) (all []s3lat.Plan) {
 	for _, idle := range []time.Duration{0, 10 * time.Second} {
-		for _, size := range []int64{small, medium} {
+		for _, size := range []int64{smallSize, mediumSize} {
 			all = append(all, s3lat.Plan{Count: 100, WarmUp: 10, Size: size, Idle: idle, Operations: ops})
 		}
 	}
 	return all
 }
 
-// job produces one data file.
-type job struct {
+// dataFileJob produces one data file.
+type dataFileJob struct {
 	name string
-	make func(r *run) error
+	make func(r *experiment) error
 }
 
-// run holds the state of one invocation.
-type run struct {
+// experiment holds the state of one invocation.
+type experiment struct {
 	seed   uint64
 	folder string
 	slots  chan struct{} // semaphore that limits parallel simulations to the number of processors
 }
 
 func main() {
-	r := &run{slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	r := &experiment{slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	flag.StringVar(&r.folder, "out", folder, "output `directory`")
 	flag.Uint64Var(&r.seed, "seed", 1, "`seed` of the simulator")
 	flag.Parse()
@@ -75,11 +75,12 @@ func main() {
 }
 
 // runJobs generates all data files.
-func (r *run) runJobs() error {
+func (r *experiment) runJobs() error {
 	start := time.Now()
-	jobs := []job{{"data.csv", (*run).measureOperations}, {"distance.csv", (*run).measureDistance},
-		{"jitter.csv", (*run).measureJitter},
-		{"large.csv", (*run).measureThroughput}}
+	jobs := []dataFileJob{{"data.csv", (*experiment).measureOperations},
+		{"distance.csv", (*experiment).measureDistance},
+		{"jitter.csv", (*experiment).measureJitter},
+		{"large.csv", (*experiment).measureThroughput}}
 	err := parallel.All(len(jobs), func(i int) error { return jobs[i].make(r) })
 	fmt.Printf("finished in %.1f s\n", time.Since(start).Seconds())
 	return err
@@ -87,7 +88,7 @@ func (r *run) runJobs() error {
 
 // runSimulations calls f for 0 to n-1, with parallelism limited by slots. Each call is an independent
 // simulation, so the order does not affect the results.
-func (r *run) runSimulations(n int, f func(i int) error) error {
+func (r *experiment) runSimulations(n int, f func(i int) error) error {
 	return parallel.All(n, func(i int) error {
 		r.slots <- struct{}{}
 		defer func() { <-r.slots }()
@@ -96,6 +97,6 @@ func (r *run) runSimulations(n int, f func(i int) error) error {
 }
 
 // writeFile writes a data file to the output directory.
-func (r *run) writeFile(name string, text []byte) error {
+func (r *experiment) writeFile(name string, text []byte) error {
 	return os.WriteFile(filepath.Join(r.folder, name), text, 0o644)
 }

@@ -12,13 +12,13 @@ import (
 
 // measureOperations writes data.csv and prints it as a table. It covers granary, the baseline stores on the
 // same network, and published measurements. Existing rows from real processes are preserved.
-func (r *run) measureOperations() error {
+func (r *experiment) measureOperations() error {
 	var granary [4][]s3lat.Row
 	topology, err := loadTopology("3dc-100ms")
 	if err != nil {
 		return err
 	}
-	all := latencyPlans(s3lat.WholeRequests)
+	all := latencyPlans(s3lat.BaseOperations)
 	err = r.runSimulations(len(all), func(i int) error {
 		p, err := openCluster(r.seed, topology)
 		if err != nil {
@@ -36,9 +36,9 @@ func (r *run) measureOperations() error {
 		return err
 	}
 	rows := slices.Concat(slices.Concat(granary[:]...), others, publishedRows(topology.Name))
-	fmt.Print(s3lat.Table(rows))
+	fmt.Print(s3lat.FormatTable(rows))
 	return s3lat.UpdateCSV(filepath.Join(r.folder, "data.csv"), rows,
-		func(b s3lat.RowKey) bool { return b.World != s3lat.Real && b.Topology == topology.Name })
+		func(b s3lat.RowKey) bool { return b.Source != s3lat.Real && b.Topology == topology.Name })
 }
 
 // publishedRows returns the mean latencies, in ms, read off the chart that this experiment reproduces. The
@@ -54,11 +54,11 @@ func publishedRows(topology string) (rows []s3lat.Row) {
 		s3lat.ListObjects:  {228, 255},
 		s3lat.RemoveObject: {217, 1262},
 	}
-	for _, op := range s3lat.WholeRequests {
+	for _, op := range s3lat.BaseOperations {
 		for i, system := range []string{"Garage 0.5", "MinIO 2021-11"} {
 			mean := means[op][i] * time.Millisecond
-			rows = append(rows, s3lat.Row{RowKey: s3lat.RowKey{World: s3lat.Published, System: system,
-				Topology: topology, Operation: op, Size: small}, Mean: mean, Min: mean, Max: mean,
+			rows = append(rows, s3lat.Row{RowKey: s3lat.RowKey{Source: s3lat.Published, System: system,
+				Topology: topology, Operation: op, Size: smallSize}, Mean: mean, Min: mean, Max: mean,
 				P50: mean, P99: mean, RTT: 100 * time.Millisecond})
 		}
 	}

@@ -12,16 +12,16 @@ import (
 	"granary/sim/stopwatch"
 )
 
-// roundTrips lists the round-trip times between zones, in ms, that form the x axis of the line charts.
-var roundTrips = []time.Duration{1, 3, 10, 30, 100, 200, 300}
+// zoneRTTs lists the round-trip times between zones, in ms, that form the x axis of the line charts.
+var zoneRTTs = []time.Duration{1, 3, 10, 30, 100, 200, 300}
 
 // measureDistance writes distance.csv: the latency of every operation by round-trip time between zones, for
 // small and medium objects. Jitter is a fifth of the round-trip time.
-func (r *run) measureDistance() error {
-	cells := make([][]s3lat.Row, 2*len(roundTrips))
+func (r *experiment) measureDistance() error {
+	cells := make([][]s3lat.Row, 2*len(zoneRTTs))
 	err := r.runSimulations(len(cells), func(i int) error {
-		trip, size := roundTrips[i/2]*time.Millisecond, []int64{small, medium}[i%2]
-		topology := netsim.Regular(fmt.Sprint(trip), 3, 2, netsim.Path{Delay: trip / 2, Jitter: trip / 10},
+		trip, size := zoneRTTs[i/2]*time.Millisecond, []int64{smallSize, mediumSize}[i%2]
+		topology := netsim.UniformTopology(fmt.Sprint(trip), 3, 2, netsim.Path{Delay: trip / 2, Jitter: trip / 10},
 			netsim.Path{Delay: min(trip/2, 250*time.Microsecond)})
 		p, err := openCluster(r.seed, topology)
 		if err != nil {
@@ -29,7 +29,7 @@ func (r *run) measureDistance() error {
 		}
 		defer p.world.Close()
 		cells[i], err = p.measurePlan(0, s3lat.Plan{Count: 100, WarmUp: 10, Size: size,
-			Operations: s3lat.WholeRequests})
+			Operations: s3lat.BaseOperations})
 		return err
 	})
 	if err != nil {
@@ -39,33 +39,34 @@ func (r *run) measureDistance() error {
 	fmt.Fprintln(&out, "round_trip_ms,size_bytes,operation,min_ms,mean_ms,max_ms,bound_ms,round_trips")
 	for i, rows := range cells {
 		for _, row := range rows {
-			fmt.Fprintf(&out, "%d,%d,%s,%s,%s,%s,%s,%.2f\n", roundTrips[i/2], row.Size, row.Operation,
-				millis(row.Min), millis(row.Mean), millis(row.Max), millis(row.Bound), row.RoundTrips())
+			fmt.Fprintf(&out, "%d,%d,%s,%s,%s,%s,%s,%.2f\n", zoneRTTs[i/2], row.Size, row.Operation,
+				formatMillis(row.Min), formatMillis(row.Mean), formatMillis(row.Max), formatMillis(row.Bound),
+				row.RoundTrips())
 		}
 	}
 	return r.writeFile("distance.csv", out.Bytes())
 }
 
-func millis(d time.Duration) string {
+func formatMillis(d time.Duration) string {
 	return fmt.Sprintf("%.3f", float64(d)/float64(time.Millisecond))
 }
 
-// largeLaps is the number of PUTs and GETs of an object of 64 MiB at each distance.
-const largeLaps = 5
+// largeObjectSamples is the number of PUTs and GETs of an object of 64 MiB at each distance.
+const largeObjectSamples = 5
 
 // measureThroughput writes large.csv: the throughput for a 64 MiB object by round-trip time between zones.
 // The object is written in a storage zone and read through a gateway in a fourth zone. Each request follows
 // ten idle seconds.
-func (r *run) measureThroughput() error {
-	type cell struct{ put, get []stopwatch.Lap }
-	cells := make([]cell, len(roundTrips))
-	base, err := loadTopology(farTopology)
+func (r *experiment) measureThroughput() error {
+	type cell struct{ put, get []stopwatch.RequestTiming }
+	cells := make([]cell, len(zoneRTTs))
+	base, err := loadTopology(gatewayTopology)
 	if err != nil {
 		return err
 	}
 	err = r.runSimulations(len(cells), func(i int) error {
 		topology := base
-		topology.Between.Delay = roundTrips[i] * time.Millisecond / 2
+		topology.Between.Delay = zoneRTTs[i] * time.Millisecond / 2
 		topology.Inside.Delay = min(topology.Between.Delay, topology.Inside.Delay)
 		p, err := openCluster(r.seed, topology, gateway)
 		if err != nil {
@@ -73,12 +74,12 @@ func (r *run) measureThroughput() error {
 		}
 		defer p.world.Close()
 		return p.world.Do(runTimeout, func(ctx context.Context) error {
-			for n := range largeLaps + 1 {
+			for n := range largeObjectSamples + 1 {
 				put, get, err := p.timeLargeObject(ctx)
 				if err != nil {
 					return err
 				}
-				if n > 0 { // the first lap only opens connections
+				if n > 0 { // the first transfer only opens connections
 					cells[i].put, cells[i].get = append(cells[i].put, put), append(cells[i].get, get)
 				}
 			}
@@ -91,39 +92,40 @@ func (r *run) measureThroughput() error {
 	var out bytes.Buffer
 	fmt.Fprintln(&out, "round_trip_ms,operation,first_byte_ms,low_mbit_s,mean_mbit_s,high_mbit_s")
 	for i, c := range cells {
-		fmt.Fprintf(&out, "%d,PUT,,%s\n", roundTrips[i], formatRates(c.put))
+		fmt.Fprintf(&out, "%d,PUT,,%s\n", zoneRTTs[i], formatRates(c.put))
 		first := time.Duration(0)
 		for _, lap := range c.get {
-			first += lap.First / largeLaps
+			first += lap.First / largeObjectSamples
 		}
-		fmt.Fprintf(&out, "%d,GET,%s,%s\n", roundTrips[i], millis(first), formatRates(c.get))
+		fmt.Fprintf(&out, "%d,GET,%s,%s\n", zoneRTTs[i], formatMillis(first), formatRates(c.get))
 	}
 	return r.writeFile("large.csv", out.Bytes())
 }
 
 // timeLargeObject writes a large object through the first machine and reads it through the last, each after
 // an idle period.
-func (p *testCluster) timeLargeObject(ctx context.Context) (put, get stopwatch.Lap, err error) {
+func (p *testCluster) timeLargeObject(ctx context.Context) (put, get stopwatch.RequestTiming, err error) {
 	const rest = 10 * time.Second
 	object := "/" + bucketName + "/large"
 	if err = p.world.Env.Sleep(ctx, rest); err == nil {
-		put, err = p.clients[0].Do("PUT", object, large)
+		put, err = p.clients[0].TimeRequest("PUT", object, largeSize)
 	}
 	if err == nil {
 		err = p.world.Env.Sleep(ctx, rest)
 	}
 	if err == nil {
-		get, err = p.clients[len(p.clients)-1].Do("GET", object, 0)
+		get, err = p.clients[len(p.clients)-1].TimeRequest("GET", object, 0)
 	}
 	return put, get, err
 }
 
-// formatRates returns the minimum, mean and maximum throughput of laps, in Mbit/s.
-func formatRates(laps []stopwatch.Lap) string {
+// formatRates returns the minimum, mean and maximum throughput of the large-object transfers, in Mbit/s, as
+// CSV fields.
+func formatRates(laps []stopwatch.RequestTiming) string {
 	var all []float64
 	sum := 0.0
 	for _, lap := range laps {
-		rate := float64(large*8) / lap.Total.Seconds() / 1e6
+		rate := float64(largeSize*8) / lap.Total.Seconds() / 1e6
 		all, sum = append(all, rate), sum+rate
 	}
 	return fmt.Sprintf("%.1f,%.1f,%.1f", slices.Min(all), sum/float64(len(all)), slices.Max(all))

@@ -77,13 +77,13 @@ func (c cluster) indexOf(name string) int {
 	return slices.IndexFunc(c.nodes, func(n node) bool { return n.name == name })
 }
 
-// change is a named modification of a cluster, together with the resulting cluster.
-type change struct {
+// clusterChange is a named modification of a cluster, together with the resulting cluster.
+type clusterChange struct {
 	name  string
 	after cluster
 }
 
-// The zones of the example cluster returned by talkCluster.
+// The zones of the example cluster returned by exampleCluster.
 const (
 	jupiter = iota
 	atuin
@@ -91,19 +91,19 @@ const (
 	fourth
 )
 
-// talkCluster returns the example cluster of README.md, named "talk" in the data: seven nodes of unequal
+// exampleCluster returns the example cluster of README.md, named "talk" in the data: seven nodes of unequal
 // capacity in three zones.
-func talkCluster(salt uint64) cluster {
+func exampleCluster(salt uint64) cluster {
 	c := cluster{salt: salt}
 	c = c.withNode("io", jupiter, 20*tb)
 	c = c.withNode("drosera", atuin, 20*tb).withNode("datura", atuin, 10*tb).withNode("digitale", atuin, 10*tb)
 	return c.withNode("celeri", neptune, 5*tb).withNode("concombre", neptune, 5*tb).withNode("courgette", neptune, 5*tb)
 }
 
-// talkChanges returns the changes measured on the example cluster. Each applies to the original cluster, not
+// exampleChanges returns the changes measured on the example cluster. Each applies to the original cluster, not
 // to the result of the previous change.
-func talkChanges(c cluster) []change {
-	return []change{
+func exampleChanges(c cluster) []clusterChange {
+	return []clusterChange{
 		{"remove celeri", c.withoutNode(c.indexOf("celeri"))},
 		{"add 10 TB in neptune", c.withNode("persil", neptune, 10*tb)},
 		{"io 20 to 40 TB", c.withCapacity(c.indexOf("io"), 40*tb)},
@@ -134,9 +134,9 @@ func randomCluster(r *rand.Rand, salt uint64, nodes, zones int) cluster {
 
 // randomChanges returns three changes to c, each affecting a random node: a removal, an addition and a
 // doubling of capacity.
-func randomChanges(r *rand.Rand, c cluster) []change {
+func randomChanges(r *rand.Rand, c cluster) []clusterChange {
 	double := r.IntN(len(c.nodes))
-	return []change{
+	return []clusterChange{
 		{"remove", c.withoutNode(r.IntN(len(c.nodes)))},
 		{"add", c.withNode("", r.IntN(c.zoneCount()), drawCapacity(r))},
 		{"double", c.withCapacity(double, 2*c.nodes[double].capacity)},

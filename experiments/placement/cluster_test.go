@@ -11,13 +11,13 @@ import (
 func source(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
 func TestTalkBounds(t *testing.T) {
-	c := talkCluster(1)
+	c := exampleCluster(1)
 	want := map[string]float64{"remove celeri": 10, "add 10 TB in neptune": 20, "io 20 to 40 TB": 15,
 		"4th zone of 10 TB": 22.5}
 	if got, err := capacityBound(c); err != nil || got != 15*tb {
 		t.Errorf("the talk's cluster: bound %v GB (%v), want 15 TB", got, err)
 	}
-	for _, change := range talkChanges(c) {
+	for _, change := range exampleChanges(c) {
 		if got, err := capacityBound(change.after); err != nil || got != want[change.name]*tb {
 			t.Errorf("%s: bound %v GB (%v), want %v TB", change.name, got, err, want[change.name])
 		}
@@ -29,7 +29,7 @@ func TestChangesDoNotModifyOriginal(t *testing.T) {
 	for seed := range uint64(20) {
 		r := source(seed)
 		c, same := randomCluster(source(seed), seed, 20, 5), randomCluster(r, seed, 20, 5)
-		changes := append(randomChanges(r, c), change{"twice", c.withNode("", 0, 1).withNode("", 1, 2)})
+		changes := append(randomChanges(r, c), clusterChange{"twice", c.withNode("", 0, 1).withNode("", 1, 2)})
 		if !reflect.DeepEqual(c, same) {
 			t.Fatalf("seed %d: a change altered the cluster before it", seed)
 		}

@@ -1,8 +1,8 @@
 package main
 
-// dispersion measures how evenly a table pairs nodes with each other, which determines how many nodes can
-// help to rebuild a lost one. Small nodes cannot be well dispersed, so the per-node figures are means over
-// all nodes that store data.
+// dispersion measures how evenly a placement table spreads the other replicas of each node's partitions over
+// the remaining nodes, which determines how many nodes can help to rebuild a lost one. Small nodes have too
+// few partitions to spread, so the per-node figures are means over all nodes that store data.
 type dispersion struct {
 	pair     float64 // largest share of all rows that two nodes have in common
 	excess   float64 // largest ratio of the rows that two nodes share to the number expected under random placement
@@ -15,15 +15,16 @@ type dispersion struct {
 // small nodes that share a single partition from counting as poorly dispersed.
 const minExpectedRows = 1
 
-// measureDispersion computes the dispersion of a table whose rows each span at least minZones zones.
-func measureDispersion(c cluster, t table, minZones int) dispersion {
+// measureDispersion computes how evenly a placement table spreads each node's partitions over the other
+// nodes. Every row of the table must span at least minZones zones.
+func measureDispersion(c cluster, t placementTable, minZones int) dispersion {
 	zones := c.zonesByID()
 	if minZones < replicas { // then any two nodes may share a row
 		for id := range zones {
 			zones[id] = id
 		}
 	}
-	shared, loads := t.sharedRows(c), t.nodeLoads(c)
+	shared, loads := t.sharedRows(c), t.rowsPerNode(c)
 	inZone := make([]int, max(c.idLimit(), c.zoneCount()))
 	for _, n := range c.nodes {
 		inZone[zones[n.id]] += loads[n.id]
@@ -63,7 +64,7 @@ func measureDispersion(c cluster, t table, minZones int) dispersion {
 }
 
 // sharedRows returns the number of rows that each pair of nodes has in common, indexed by node ids.
-func (t table) sharedRows(c cluster) [][]int {
+func (t placementTable) sharedRows(c cluster) [][]int {
 	shared := make([][]int, c.idLimit())
 	for id := range shared {
 		shared[id] = make([]int, c.idLimit())
@@ -82,7 +83,7 @@ func (t table) sharedRows(c cluster) [][]int {
 // busiestSourceRows returns how many of a lost node's rows the busiest source node must send. Each row is
 // first assigned to the less busy of its two remaining replicas, and rows are then reassigned while that
 // improves the balance. The result exceeds the optimum by at most one row.
-func (t table) busiestSourceRows(c cluster, lost int) int {
+func (t placementTable) busiestSourceRows(c cluster, lost int) int {
 	sends := make([]int, c.idLimit())
 	var from [][2]int // per row: the chosen source and the alternative
 	for _, row := range t {

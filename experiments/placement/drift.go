@@ -20,18 +20,21 @@ func driftSettings() []driftSetting { return []driftSetting{{20, 5, 30}} }
 const driftHeader = "nodes,zones,event,tables,seeds,usable_pct,moved_pct,excess,excess_low,excess_high," +
 	"partner_pct,partners_pct,rebuild_pct\n"
 
-// driftMethods returns the placement methods that drift.csv compares.
-func driftMethods() []method {
-	return []method{
-		{"kept", partitions, replicas, optimumMethod(0)},
-		{"rebalanced", partitions, replicas, rebalancedMethod(rebalanceBudget)},
-		{"fresh", partitions, replicas, freshOptimum},
-		{"rendezvous", partitions, replicas, statelessMethod(rendezvous)},
+// driftAlgorithms returns the placement algorithms that drift.csv compares over a long sequence of cluster
+// changes.
+func driftAlgorithms() []algorithm {
+	return []algorithm{
+		{"kept", partitions, replicas, optimalPlacement(0)},
+		{"rebalanced", partitions, replicas, rebalancedPlacement(rebalanceBudget)},
+		{"fresh", partitions, replicas, optimalFromScratch},
+		{"rendezvous", partitions, replicas, statelessPlacement(rendezvous)},
 	}
 }
 
-// freshOptimum returns the optimal table for c, ignoring any previous placement.
-func freshOptimum(c cluster, _ *state) (table, error) { return optimumMethod(0)(c, nil) }
+// optimalFromScratch returns the optimal table for c, ignoring any previous placement.
+func optimalFromScratch(c cluster, _ *placementState) (placementTable, error) {
+	return optimalPlacement(0)(c, nil)
+}
 
 // rebalanceBudget is the number of replicas that a rebalance may move after each change: one per cent.
 const rebalanceBudget = partitions * replicas / 100
@@ -40,7 +43,7 @@ func measureDrift(drifts []driftSetting, seeds int) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString(driftHeader)
 	for _, d := range drifts {
-		lives := make([][]history, seeds)
+		lives := make([][]metricsSeries, seeds)
 		err := parallel.PerCPU(seeds, func(i int) (err error) {
 			lives[i], err = d.simulateChanges(uint64(i + 1))
 			return err
@@ -48,9 +51,9 @@ func measureDrift(drifts []driftSetting, seeds int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		for i, m := range driftMethods() {
+		for i, m := range driftAlgorithms() {
 			for event := range d.events + 1 {
-				var usable, moved, excess, partner, partners, rebuild summary
+				var usable, moved, excess, partner, partners, rebuild runningStats
 				for _, life := range lives {
 					s := life[i][event]
 					usable.add(s.usablePct())
@@ -69,14 +72,14 @@ func measureDrift(drifts []driftSetting, seeds int) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// simulateChanges applies a sequence of random changes to a cluster and returns one history per method in
-// driftMethods.
-func (d driftSetting) simulateChanges(seed uint64) ([]history, error) {
+// simulateChanges applies a sequence of random changes to a cluster and returns the metrics after each
+// change, for every entry of driftAlgorithms.
+func (d driftSetting) simulateChanges(seed uint64) ([]metricsSeries, error) {
 	r := rand.New(rand.NewPCG(seed, uint64(d.nodes)))
 	c := randomCluster(r, seed, d.nodes, d.zones)
-	methods := driftMethods()
-	histories := make([]history, len(methods))
-	before := make([]*state, len(methods))
+	methods := driftAlgorithms()
+	histories := make([]metricsSeries, len(methods))
+	before := make([]*placementState, len(methods))
 	for event := range d.events + 1 {
 		if event > 0 {
 			c = d.applyRandomChange(r, c)

@@ -8,52 +8,53 @@ import (
 	"granary/bench/parallel"
 )
 
-// setting generates a kind of cluster, and the changes to apply to it, from a seed.
-type setting struct {
+// scenario generates a cluster, and the changes to apply to it, from a seed.
+type scenario struct {
 	name string
-	make func(seed uint64) (cluster, []change)
+	make func(seed uint64) (cluster, []clusterChange)
 }
 
-// initial is the name of the event that makes a cluster's first table.
-const initial = "initial"
+// initialEvent labels a cluster's first placement table, before any change, in events.csv.
+const initialEvent = "initial"
 
-func eventSettings() []setting {
-	return []setting{
-		{"talk", func(seed uint64) (cluster, []change) {
-			c := talkCluster(seed)
-			return c, talkChanges(c)
+func eventScenarios() []scenario {
+	return []scenario{
+		{"talk", func(seed uint64) (cluster, []clusterChange) {
+			c := exampleCluster(seed)
+			return c, exampleChanges(c)
 		}},
-		randomSetting(10, 3), randomSetting(20, 5), randomSetting(50, 5), randomSetting(100, 10),
-		randomSetting(200, 10),
+		randomScenario(10, 3), randomScenario(20, 5), randomScenario(50, 5), randomScenario(100, 10),
+		randomScenario(200, 10),
 	}
 }
 
-func randomSetting(nodes, zones int) setting {
-	return setting{"random", func(seed uint64) (cluster, []change) {
+func randomScenario(nodes, zones int) scenario {
+	return scenario{"random", func(seed uint64) (cluster, []clusterChange) {
 		r := rand.New(rand.NewPCG(seed, uint64(nodes)))
 		c := randomCluster(r, seed, nodes, zones)
 		return c, randomChanges(r, c)
 	}}
 }
 
-// history holds the samples of one method on one cluster: the initial table first, then one per change.
-type history []sample
+// metricsSeries holds the metrics of one algorithm on one cluster: those of the initial table first, then one
+// entry per change.
+type metricsSeries []tableMetrics
 
-// trial is the result of one seed of a setting.
+// trial holds the cluster and changes generated from one seed, and the metrics of every algorithm on them.
 type trial struct {
 	first     cluster
-	changes   []change
-	histories []history // by method
+	changes   []clusterChange
+	histories []metricsSeries // by method
 }
 
-// runTrials runs all methods in a setting and returns one trial per seed.
-func (s setting) runTrials(methods []method, seeds int) ([]trial, error) {
+// runTrials runs all placement algorithms on the scenario and returns one trial per seed.
+func (s scenario) runTrials(methods []algorithm, seeds int) ([]trial, error) {
 	trials := make([]trial, seeds)
 	return trials, parallel.PerCPU(seeds, func(i int) error {
 		t := &trials[i]
 		t.first, t.changes = s.make(uint64(i + 1))
 		for _, m := range methods {
-			h, err := m.sampleChanges(t.first, t.changes)
+			h, err := m.measureChanges(t.first, t.changes)
 			if err != nil {
 				return err
 			}
@@ -63,31 +64,32 @@ func (s setting) runTrials(methods []method, seeds int) ([]trial, error) {
 	})
 }
 
-// eventNames returns the name of the event of each sample in a history.
+// eventNames returns "initial" followed by the names of the trial's changes, in the order of a metricsSeries.
 func (t trial) eventNames() []string {
-	names := []string{initial}
+	names := []string{initialEvent}
 	for _, change := range t.changes {
 		names = append(names, change.name)
 	}
 	return names
 }
 
-// collectSamples returns the samples of one method and event, by seed.
-func collectSamples(trials []trial, method, event int) []sample {
-	var all []sample
+// collectMetrics returns the metrics of one algorithm after one event, with one entry per seed.
+func collectMetrics(trials []trial, method, event int) []tableMetrics {
+	var all []tableMetrics
 	for _, t := range trials {
 		all = append(all, t.histories[method][event])
 	}
 	return all
 }
 
-// sampleChanges measures the method's initial table, and the table after each change to the initial cluster.
-func (m method) sampleChanges(first cluster, changes []change) (history, error) {
+// measureChanges measures the algorithm's initial placement table, and the table after each change to the
+// initial cluster.
+func (m algorithm) measureChanges(first cluster, changes []clusterChange) (metricsSeries, error) {
 	before, s, err := m.placeAndMeasure(nil, first)
 	if err != nil {
 		return nil, err
 	}
-	h := history{s}
+	h := metricsSeries{s}
 	for _, change := range changes {
 		_, s, err := m.placeAndMeasure(before, change.after)
 		if err != nil {
@@ -99,12 +101,12 @@ func (m method) sampleChanges(first cluster, changes []change) (history, error) 
 }
 
 // placeAndMeasure computes the table for c, given the previous state, and measures it.
-func (m method) placeAndMeasure(before *state, c cluster) (*state, sample, error) {
+func (m algorithm) placeAndMeasure(before *placementState, c cluster) (*placementState, tableMetrics, error) {
 	t, err := m.place(c, before)
 	if err != nil {
-		return nil, sample{}, fmt.Errorf("%s: %w", m.name, err)
+		return nil, tableMetrics{}, fmt.Errorf("%s: %w", m.name, err)
 	}
-	after := &state{c, t}
+	after := &placementState{c, t}
 	s, err := m.measureTable(before, after)
 	return after, s, err
 }
@@ -117,7 +119,7 @@ const eventsHeader = "setting,nodes,zones,stage,event,method,seeds,bound_tb,usab
 	"usable_low,usable_high,violations_pct,moved_pct,moved_low,moved_high,moved_over_gained," +
 	"moved_over_least,pair_pct,excess,partner_pct,partners_pct,rebuild_pct\n"
 
-func measureEvents(settings []setting, methods []method, seeds int) ([]byte, error) {
+func measureEvents(settings []scenario, methods []algorithm, seeds int) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString(eventsHeader)
 	for _, setting := range settings {
@@ -128,22 +130,23 @@ func measureEvents(settings []setting, methods []method, seeds int) ([]byte, err
 		first := trials[0].first
 		for event, name := range trials[0].eventNames() {
 			stage := "change"
-			if name == initial {
+			if name == initialEvent {
 				stage = "first"
 			}
 			for m, method := range methods {
 				fmt.Fprintf(&b, "%s,%d,%d,%s,%s,%s,%d,%s\n", setting.name, len(first.nodes),
-					first.zoneCount(), stage, name, method.name, seeds, eventCSV(collectSamples(trials, m, event)))
+					first.zoneCount(), stage, name, method.name, seeds, eventCSV(collectMetrics(trials, m, event)))
 			}
 		}
 	}
 	return b.Bytes(), nil
 }
 
-// eventCSV returns the columns of one method and event.
-func eventCSV(samples []sample) string {
-	var bound, usable, usablePct, violations, moved summary
-	var pair, excess, partner, partners, rebuild summary
+// eventCSV formats the metrics of one algorithm and event, aggregated over the seeds, as fields of
+// events.csv.
+func eventCSV(samples []tableMetrics) string {
+	var bound, usable, usablePct, violations, moved runningStats
+	var pair, excess, partner, partners, rebuild runningStats
 	moves, gained, least := 0, 0, 0
 	for _, s := range samples {
 		bound.add(s.bound / tb)
@@ -174,14 +177,14 @@ func formatRatio(moves, needed int) string {
 	return fmt.Sprintf("%.2f", float64(moves)/float64(needed))
 }
 
-// summary is the mean, minimum and maximum of numbers.
-type summary struct {
+// runningStats is the mean, minimum and maximum of numbers.
+type runningStats struct {
 	n         int
 	sum       float64
 	low, high float64
 }
 
-func (s *summary) add(x float64) {
+func (s *runningStats) add(x float64) {
 	if s.n == 0 {
 		s.low, s.high = x, x
 	}
@@ -190,7 +193,9 @@ func (s *summary) add(x float64) {
 	s.low, s.high = min(s.low, x), max(s.high, x)
 }
 
-func (s *summary) mean() float64 { return s.sum / float64(s.n) }
+func (s *runningStats) mean() float64 { return s.sum / float64(s.n) }
 
-// formatCSV returns the mean, and the ends of the range.
-func (s *summary) formatCSV() string { return fmt.Sprintf("%.2f,%.2f,%.2f", s.mean(), s.low, s.high) }
+// formatCSV returns the mean, minimum and maximum as CSV fields.
+func (s *runningStats) formatCSV() string {
+	return fmt.Sprintf("%.2f,%.2f,%.2f", s.mean(), s.low, s.high)
+}

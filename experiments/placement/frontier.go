@@ -5,23 +5,23 @@ import (
 	"fmt"
 )
 
-// frontierSettings returns the settings for measuring the trade-off between usable capacity and data
-// movement.
-func frontierSettings() []setting { return []setting{randomSetting(20, 5), randomSetting(50, 5)} }
+// tradeoffScenarios returns the clusters on which the trade-off between usable capacity and data movement is
+// measured.
+func tradeoffScenarios() []scenario { return []scenario{randomScenario(20, 5), randomScenario(50, 5)} }
 
-// frontierTolerances returns the fractions of capacity that the layout may sacrifice, in ten-thousandths.
-func frontierTolerances() []int { return []int{0, 25, 50, 100, 150, 200, 300, 500} }
+// tradeoffTolerances returns the fractions of capacity that the layout may sacrifice, in ten-thousandths.
+func tradeoffTolerances() []int { return []int{0, 25, 50, 100, 150, 200, 300, 500} }
 
 // frontierHeader names the columns of frontier.csv: means over the seeds, in per cent of the bound and of the
 // replicas.
 const frontierHeader = "nodes,zones,event,tolerance_pct,seeds,usable_pct,moved_pct\n"
 
-func measureFrontier(settings []setting, seeds int) ([]byte, error) {
+func measureToleranceTradeoff(settings []scenario, seeds int) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString(frontierHeader)
-	var methods []method
-	for _, tolerance := range frontierTolerances() {
-		methods = append(methods, method{"optimum", partitions, replicas, optimumMethod(tolerance)})
+	var methods []algorithm
+	for _, tolerance := range tradeoffTolerances() {
+		methods = append(methods, algorithm{"optimum", partitions, replicas, optimalPlacement(tolerance)})
 	}
 	for _, setting := range settings {
 		trials, err := setting.runTrials(methods, seeds)
@@ -30,12 +30,12 @@ func measureFrontier(settings []setting, seeds int) ([]byte, error) {
 		}
 		first := trials[0].first
 		for event, name := range trials[0].eventNames() {
-			if name == initial {
+			if name == initialEvent {
 				continue
 			}
-			for m, tolerance := range frontierTolerances() {
-				var usable, moved summary
-				for _, s := range collectSamples(trials, m, event) {
+			for m, tolerance := range tradeoffTolerances() {
+				var usable, moved runningStats
+				for _, s := range collectMetrics(trials, m, event) {
 					usable.add(s.usablePct())
 					moved.add(s.movedPct())
 				}

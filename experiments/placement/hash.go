@@ -27,8 +27,9 @@ const (
 	forID
 )
 
-// straw is the draw of a node or a zone for one partition. The shortest straw wins. A node with twice the
-// weight wins twice as often: log/weight is exponentially distributed, with a rate in proportion to weight.
+// straw is the weighted random draw of a node or a zone for one partition. The shortest straw, which has the
+// lowest log/weight, gets the partition. A node with twice the weight wins twice as often: log/weight is
+// exponentially distributed, with a rate in proportion to weight.
 type straw struct {
 	log    uint64 // negated base-2 logarithm of a uniform draw, in units of 2^-logBits
 	weight uint64 // below 2^24

@@ -2,19 +2,19 @@ package main
 
 import "slices"
 
-// preference is a node's Maglev permutation of the partitions. Maglev specifies a prime number of partitions,
+// maglevPermutation is a node's Maglev permutation of the partitions. Maglev specifies a prime number of partitions,
 // but a power of two works equally well with odd steps.
-type preference struct{ next, skip, left int }
+type maglevPermutation struct{ next, skip, left int }
 
-func preferenceOf(c cluster, id, partitions int) preference {
+func newMaglevPermutation(c cluster, id, partitions int) maglevPermutation {
 	offset := hash(forOffset, c.salt, uint64(id)) % uint64(partitions)
 	skip := hash(forSkip, c.salt, uint64(id))%uint64(partitions) | 1
-	return preference{int(offset), int(skip), partitions}
+	return maglevPermutation{int(offset), int(skip), partitions}
 }
 
 // takeNext returns the next partition in the permutation that satisfies wanted, or -1 if none is left. A
 // skipped partition is never offered again.
-func (f *preference) takeNext(partitions int, wanted func(p int) bool) int {
+func (f *maglevPermutation) takeNext(partitions int, wanted func(p int) bool) int {
 	for ; f.left > 0; f.left-- {
 		p := f.next
 		f.next = (f.next + f.skip) % partitions
@@ -32,9 +32,9 @@ func (f *preference) takeNext(partitions int, wanted func(p int) bool) int {
 //
 // Source: D. E. Eisenbud et al., "Maglev: a fast and reliable software network load balancer", 2016.
 func assignMaglev(c cluster, partitions int, allowed func(n node, p int) bool, taken func(n node, p int)) {
-	prefer := make([]preference, len(c.nodes))
+	prefer := make([]maglevPermutation, len(c.nodes))
 	for i, n := range c.nodes {
-		prefer[i] = preferenceOf(c, n.id, partitions)
+		prefer[i] = newMaglevPermutation(c, n.id, partitions)
 	}
 	turns := make([]uint64, len(c.nodes))
 	free := make([]bool, partitions)
@@ -63,17 +63,17 @@ func assignMaglev(c cluster, partitions int, allowed func(n node, p int) bool, t
 
 // maglevWalk builds a ring of partitions whose owners are chosen by Maglev. The remaining replicas of a key
 // are found by walking along the ring.
-func maglevWalk(c cluster, partitions int) table {
+func maglevWalk(c cluster, partitions int) placementTable {
 	owners := make([]int, partitions)
 	assignMaglev(c, partitions, func(node, int) bool { return true }, func(n node, p int) { owners[p] = n.id })
 	return walkRing(c, owners)
 }
 
-// maglevTurns is the second zone-aware adaptation ("try 2"): Maglev runs once per replica, and a node skips
+// maglevPerReplica is the second zone-aware adaptation ("try 2"): Maglev runs once per replica, and a node skips
 // partitions that already have a replica in its zone. Every turn depends on all earlier turns.
-func maglevTurns(c cluster, partitions int) table {
+func maglevPerReplica(c cluster, partitions int) placementTable {
 	zones := c.zonesByID()
-	t := make(table, partitions)
+	t := make(placementTable, partitions)
 	for replica := range replicas {
 		assignMaglev(c, partitions, func(n node, p int) bool {
 			return !slices.ContainsFunc(t[p][:replica], func(id int) bool { return zones[id] == n.zone })

@@ -10,7 +10,7 @@ func TestPreferenceIsAPermutation(t *testing.T) {
 	c := randomCluster(source(1), 1, 30, 3)
 	var first [2][]int
 	for _, n := range c.nodes {
-		prefer := preferenceOf(c, n.id, partitions)
+		prefer := newMaglevPermutation(c, n.id, partitions)
 		var order []int
 		for {
 			p := prefer.takeNext(partitions, func(int) bool { return true })
@@ -36,7 +36,7 @@ func TestPreferenceIsAPermutation(t *testing.T) {
 
 // Skipped partitions are never offered again.
 func TestPreferenceSkips(t *testing.T) {
-	prefer := preference{next: 1, skip: 3, left: 8} // 1 4 7 2 5 0 3 6
+	prefer := maglevPermutation{next: 1, skip: 3, left: 8} // 1 4 7 2 5 0 3 6
 	even := func(p int) bool { return p%2 == 0 }
 	any := func(int) bool { return true }
 	got := []int{prefer.takeNext(8, even), prefer.takeNext(8, any), prefer.takeNext(8, even), prefer.takeNext(8, even),

@@ -17,9 +17,12 @@ type study struct {
 func allStudies() []study {
 	return []study{
 		{"events.csv", func(seeds int) ([]byte, error) {
-			return measureEvents(eventSettings(), allMethods(), seeds)
+			return measureEvents(eventScenarios(), allAlgorithms(), seeds)
 		}},
-		{"frontier.csv", func(seeds int) ([]byte, error) { return measureFrontier(frontierSettings(), seeds) }},
+		{"frontier.csv", func(seeds int) ([]byte, error) {
+			return measureToleranceTradeoff(tradeoffScenarios(),
+				seeds)
+		}},
 		{"partitions.csv", func(seeds int) ([]byte, error) {
 			return measurePartitions(partitionSettings(), log2PartitionsMax, seeds)
 		}},

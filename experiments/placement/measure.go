@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// sample holds the measurements of one table and of the transition from the previous table.
-type sample struct {
+// tableMetrics holds the usable capacity and balance of one placement table, and the data movement from the
+// previous table.
+type tableMetrics struct {
 	usable     float64 // GB stored when the first node becomes full
 	bound      float64 // GB that the best table would hold with infinitely small partitions
 	violations float64 // share of the rows that are in fewer zones than they have replicas
@@ -19,15 +20,16 @@ type sample struct {
 	minMoves int // exact minimum of moves to reach any table with the same loads and zone constraint
 }
 
-// usablePct returns the usable capacity as a percentage of the bound.
-func (s sample) usablePct() float64 { return 100 * s.usable / s.bound }
-func (s sample) movedPct() float64  { return 100 * float64(s.moves) / float64(s.slots) }
+// usablePct returns the usable capacity as a percentage of the best capacity with infinitely small
+// partitions.
+func (s tableMetrics) usablePct() float64 { return 100 * s.usable / s.bound }
+func (s tableMetrics) movedPct() float64  { return 100 * float64(s.moves) / float64(s.slots) }
 
-// measureTable returns the sample for the table in after. If before is nil, the table is the initial one and
-// no movement is measured.
-func (m method) measureTable(before, after *state) (sample, error) {
+// measureTable returns the metrics of the placement table in after. If before is nil, the table is the
+// initial one and no movement is measured.
+func (m algorithm) measureTable(before, after *placementState) (tableMetrics, error) {
 	c, t := after.cluster, after.table
-	s := sample{
+	s := tableMetrics{
 		usable: t.usableCapacity(c), violations: t.zoneViolations(c), dispersion: measureDispersion(c, t, m.minZones),
 		slots: len(t) * replicas,
 	}
@@ -36,7 +38,7 @@ func (m method) measureTable(before, after *state) (sample, error) {
 		return s, err
 	}
 	s.moves = t.countMoves(before.table)
-	s.gained = countGained(before, after)
+	s.gained = totalLoadIncrease(before, after)
 	s.minMoves = s.gained
 	if s.moves > s.gained {
 		s.minMoves, err = minimumMoves(before, after, m.minZones)
@@ -44,8 +46,8 @@ func (m method) measureTable(before, after *state) (sample, error) {
 	return s, err
 }
 
-// nodeLoads returns the number of rows of each node, by id.
-func (t table) nodeLoads(c cluster) []int {
+// rowsPerNode returns the number of table rows in which each node appears, indexed by node id.
+func (t placementTable) rowsPerNode(c cluster) []int {
 	loads := make([]int, c.idLimit())
 	for _, row := range t {
 		for _, id := range row {
@@ -57,9 +59,9 @@ func (t table) nodeLoads(c cluster) []int {
 
 // usableCapacity returns the capacity of the cluster in GB, up to the moment at which the first node is full. Keys
 // are spread evenly over all rows.
-func (t table) usableCapacity(c cluster) float64 {
+func (t placementTable) usableCapacity(c cluster) float64 {
 	least := math.Inf(1)
-	loads := t.nodeLoads(c)
+	loads := t.rowsPerNode(c)
 	for _, n := range c.nodes {
 		if load := loads[n.id]; load > 0 {
 			least = min(least, float64(n.capacity)*float64(len(t))/float64(load))
@@ -69,7 +71,7 @@ func (t table) usableCapacity(c cluster) float64 {
 }
 
 // zoneViolations returns the share of rows that are in fewer zones than they have replicas.
-func (t table) zoneViolations(c cluster) float64 {
+func (t placementTable) zoneViolations(c cluster) float64 {
 	zones := c.zonesByID()
 	bad := 0
 	for _, row := range t {
@@ -81,7 +83,7 @@ func (t table) zoneViolations(c cluster) float64 {
 }
 
 // countMoves returns how many replicas of t are on a node that did not hold them in before.
-func (t table) countMoves(before table) int {
+func (t placementTable) countMoves(before placementTable) int {
 	moves := 0
 	for p, row := range t {
 		for _, id := range row {
@@ -93,11 +95,12 @@ func (t table) countMoves(before table) int {
 	return moves
 }
 
-// countGained returns the sum, over all nodes, of the increase in load from before to after.
-func countGained(before, after *state) int {
-	had := before.table.nodeLoads(before.cluster)
+// totalLoadIncrease returns the sum, over all nodes, of the increase in the number of replicas held from
+// before to after.
+func totalLoadIncrease(before, after *placementState) int {
+	had := before.table.rowsPerNode(before.cluster)
 	gained := 0
-	for id, load := range after.table.nodeLoads(after.cluster) {
+	for id, load := range after.table.rowsPerNode(after.cluster) {
 		if id < len(had) {
 			load -= had[id]
 		}

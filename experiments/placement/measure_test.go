@@ -6,10 +6,10 @@ import (
 )
 
 // small returns a cluster of four nodes in three zones, with tables that can be checked by hand.
-func small() (c cluster, before, after table) {
+func small() (c cluster, before, after placementTable) {
 	c = cluster{}.withNode("", 0, 100).withNode("", 0, 50).withNode("", 1, 120).withNode("", 2, 120)
-	before = table{{0, 2, 3}, {0, 2, 3}, {0, 3, 2}, {1, 2, 3}}
-	after = table{{3, 2, 0}, {1, 2, 3}, {0, 1, 2}, {0, 2, 3}}
+	before = placementTable{{0, 2, 3}, {0, 2, 3}, {0, 3, 2}, {1, 2, 3}}
+	after = placementTable{{3, 2, 0}, {1, 2, 3}, {0, 1, 2}, {0, 2, 3}}
 	return c, before, after
 }
 
@@ -27,11 +27,13 @@ func TestMeasureByHand(t *testing.T) {
 	if got := after.countMoves(before); got != 3 { // 1 in row 2, 1 in row 3, 0 in row 4
 		t.Errorf("%d moves, want 3", got)
 	}
-	if got := countGained(&state{c, before}, &state{c, after}); got != 1 { // node 1, from one row to two
+	// node 1, from one row to two
+	if got := totalLoadIncrease(&placementState{c, before}, &placementState{c, after}); got != 1 {
 		t.Errorf("gained %d, want 1", got)
 	}
 	grown := c.withNode("", 1, 1)
-	if got := countGained(&state{c, before}, &state{grown, table{{4, 2, 3}, {4, 2, 3}}}); got != 2 {
+	if got := totalLoadIncrease(&placementState{c, before},
+		&placementState{grown, placementTable{{4, 2, 3}, {4, 2, 3}}}); got != 2 {
 		t.Errorf("a new node with two rows: gained %d, want 2", got)
 	}
 }
@@ -43,14 +45,14 @@ func TestDisperseByHand(t *testing.T) {
 	}
 	// The zones have nodes 0 1 | 2 3 | 4 5. In stiff the same three nodes always share rows; in loose each
 	// node shares rows with every node of the other zones.
-	stiff, loose := table{}, table{}
+	stiff, loose := placementTable{}, placementTable{}
 	for p := range partitions {
-		stiff = append(stiff, row{p % 2, 2 + p%2, 4 + p%2})
-		loose = append(loose, row{p % 2, 2 + p/2%2, 4 + p/4%2})
+		stiff = append(stiff, replicaSet{p % 2, 2 + p%2, 4 + p%2})
+		loose = append(loose, replicaSet{p % 2, 2 + p/2%2, 4 + p/4%2})
 	}
 	for _, try := range []struct {
 		name  string
-		table table
+		table placementTable
 		want  dispersion
 	}{
 		{"stiff", stiff, dispersion{pair: 0.5, excess: 2, partner: 1, partners: 0.5, rebuild: 0.5}},
@@ -83,7 +85,7 @@ func TestBusiestSourceIsNearOptimal(t *testing.T) {
 		c := randomCluster(r, seed, 8, 4)
 		rows := rendezvous(c, 32)
 		for _, n := range c.nodes {
-			var held table
+			var held placementTable
 			for _, row := range rows {
 				if row[0] == n.id || row[1] == n.id || row[2] == n.id {
 					held = append(held, row)
@@ -99,7 +101,7 @@ func TestBusiestSourceIsNearOptimal(t *testing.T) {
 }
 
 // fewest returns the lowest maximum of rows that one source sends, or least if none is lower.
-func fewest(held table, lost int, sends []int, least int) int {
+func fewest(held placementTable, lost int, sends []int, least int) int {
 	if len(held) == 0 {
 		busiest := 0
 		for _, n := range sends {

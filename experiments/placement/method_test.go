@@ -9,7 +9,7 @@ import (
 // samplesOf returns clusters to try a method on.
 func samplesOf(t *testing.T) []cluster {
 	t.Helper()
-	all := []cluster{talkCluster(1), talkCluster(2)}
+	all := []cluster{exampleCluster(1), exampleCluster(2)}
 	for seed := range uint64(6) {
 		kinds := [][2]int{{4, 3}, {10, 3}, {20, 5}, {60, 10}}
 		kind := kinds[seed%4]
@@ -18,7 +18,7 @@ func samplesOf(t *testing.T) []cluster {
 	return all
 }
 
-func place(t *testing.T, m method, c cluster, before *state) table {
+func place(t *testing.T, m algorithm, c cluster, before *placementState) placementTable {
 	t.Helper()
 	got, err := m.place(c, before)
 	if err != nil {
@@ -30,7 +30,7 @@ func place(t *testing.T, m method, c cluster, before *state) table {
 // Every method fills each row with distinct nodes of the cluster, in distinct zones if it guarantees that.
 // The same input yields the same rows, and a different salt changes the rows of a hash method.
 func TestRowsAreDistinctAndDeterministic(t *testing.T) {
-	for _, m := range allMethods() {
+	for _, m := range allAlgorithms() {
 		violations := 0.0
 		for _, c := range samplesOf(t) {
 			got := place(t, m, c, nil)
@@ -62,9 +62,9 @@ func TestRowsAreDistinctAndDeterministic(t *testing.T) {
 
 // No replica moves if the cluster is unchanged, whether or not the method uses the previous state.
 func TestNoMovesWithoutChange(t *testing.T) {
-	for _, m := range allMethods() {
+	for _, m := range allAlgorithms() {
 		for _, c := range samplesOf(t) {
-			before := &state{c, place(t, m, c, nil)}
+			before := &placementState{c, place(t, m, c, nil)}
 			if moves := place(t, m, c, before).countMoves(before.table); moves != 0 {
 				t.Errorf("%s: %d replicas move without a change", m.name, moves)
 			}
@@ -77,17 +77,17 @@ func TestNoMovesWithoutChange(t *testing.T) {
 // replica.
 func TestNoRipple(t *testing.T) {
 	calm := map[string]int{"consistent hashing": 10, "try 1": 10, "rendezvous": 10, "straw": replicas}
-	for _, m := range allMethods() {
+	for _, m := range allAlgorithms() {
 		zonesMax, calm := calm[m.name]
 		for seed := range uint64(8) {
 			zones := 3 + 2*int(seed%2)
 			r := source(seed)
 			c := randomCluster(r, seed, 15, zones)
-			before := &state{c, place(t, m, c, nil)}
+			before := &placementState{c, place(t, m, c, nil)}
 			rippled := 0
 			for _, change := range randomChanges(r, c) {
-				after := &state{change.after, place(t, m, change.after, before)}
-				moves, gain := after.table.countMoves(before.table), countGained(before, after)
+				after := &placementState{change.after, place(t, m, change.after, before)}
+				moves, gain := after.table.countMoves(before.table), totalLoadIncrease(before, after)
 				if moves < gain {
 					t.Fatalf("%s, %s: %d moves for a gain of %d", m.name, change.name, moves, gain)
 				}
@@ -114,18 +114,18 @@ func TestLoadsByCapacity(t *testing.T) {
 	const rows = 1 << 14
 	for _, try := range []struct {
 		name  string
-		place func(cluster, int) table
+		place func(cluster, int) placementTable
 		slack float64 // in standard deviations of straws
 	}{
-		{"rendezvous", rendezvous, 4}, {"straw", crushStraws, 4}, {"try 2", maglevTurns, 1},
-		{"try 1", ringOfZones, 40},
+		{"rendezvous", rendezvous, 4}, {"straw", crushStraws, 4}, {"try 2", maglevPerReplica, 1},
+		{"try 1", zoneAwareHashRing, 40},
 	} {
 		got := try.place(c, rows)
 		for _, n := range c.nodes {
 			share := float64(n.capacity) / (16 * tb)
 			want := share * float64(len(got))
 			slack := try.slack * math.Sqrt(want*(1-share))
-			if load := got.nodeLoads(c)[n.id]; math.Abs(float64(load)-want) > slack {
+			if load := got.rowsPerNode(c)[n.id]; math.Abs(float64(load)-want) > slack {
 				t.Errorf("%s: node of %d GB in %d rows, want %.0f ± %.0f", try.name, n.capacity, load, want,
 					slack)
 			}
@@ -136,7 +136,7 @@ func TestLoadsByCapacity(t *testing.T) {
 func TestPickDistinct(t *testing.T) {
 	domain := func(id int) int { return id / 10 }
 	got := pickDistinct(slices.Values([]int{11, 12, 11, 3, 15, 4, 27, 31}), domain)
-	if want := (row{11, 3, 27}); got != want {
+	if want := (replicaSet{11, 3, 27}); got != want {
 		t.Errorf("spread is %v, want %v", got, want)
 	}
 	defer func() {
@@ -151,7 +151,7 @@ func TestPickDistinct(t *testing.T) {
 func TestWalk(t *testing.T) {
 	c := cluster{}.withNode("", 0, 1).withNode("", 0, 1).withNode("", 1, 1).withNode("", 2, 1)
 	got := walkRing(c, []int{0, 1, 2, 0, 3})
-	want := table{{0, 2, 3}, {1, 2, 3}, {2, 0, 3}, {0, 3, 2}, {3, 0, 2}}
+	want := placementTable{{0, 2, 3}, {1, 2, 3}, {2, 0, 3}, {0, 3, 2}, {3, 0, 2}}
 	if !slices.Equal(got, want) {
 		t.Errorf("walk gives %v, want %v", got, want)
 	}

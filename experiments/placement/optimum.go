@@ -11,21 +11,22 @@ import (
 
 const bytesPerGB = 1_000_000_000
 
-// optimumMethod returns a placement function that uses core/layout, with a tolerance in ten-thousandths.
-func optimumMethod(tolerance int) func(c cluster, before *state) (table, error) {
-	return func(c cluster, before *state) (table, error) {
+// optimalPlacement returns a placement function that uses core/layout. tolerance is the share of usable
+// capacity, in ten-thousandths, that may be given up to move less data.
+func optimalPlacement(tolerance int) func(c cluster, before *placementState) (placementTable, error) {
+	return func(c cluster, before *placementState) (placementTable, error) {
 		v, err := assignLayout(c, layoutParams(partitions, tolerance), before)
 		if err != nil {
 			return nil, err
 		}
-		return tableOf(c, v), nil
+		return fromLayoutVersion(c, v), nil
 	}
 }
 
-// rebalancedMethod returns a placement function that computes the optimum and then moves up to budget
-// replicas to improve dispersion.
-func rebalancedMethod(budget int) func(c cluster, before *state) (table, error) {
-	return func(c cluster, before *state) (table, error) {
+// rebalancedPlacement returns a placement function that computes the optimal table and then moves up to
+// budget replicas to spread each node's partitions over more peers.
+func rebalancedPlacement(budget int) func(c cluster, before *placementState) (placementTable, error) {
+	return func(c cluster, before *placementState) (placementTable, error) {
 		v, err := assignLayout(c, layoutParams(partitions, 0), before)
 		if err == nil && before != nil {
 			v, err = layout.Rebalance(v, budget)
@@ -33,7 +34,7 @@ func rebalancedMethod(budget int) func(c cluster, before *state) (table, error) 
 		if err != nil {
 			return nil, err
 		}
-		return tableOf(c, v), nil
+		return fromLayoutVersion(c, v), nil
 	}
 }
 
@@ -42,10 +43,10 @@ func layoutParams(partitions, tolerance int) layout.Params {
 }
 
 // assignLayout computes the layout of c, starting from the previous state if there is one.
-func assignLayout(c cluster, params layout.Params, before *state) (*layout.Version, error) {
+func assignLayout(c cluster, params layout.Params, before *placementState) (*layout.Version, error) {
 	var previous *layout.Version
 	if before != nil {
-		previous = versionOf(before, params)
+		previous = toLayoutVersion(before, params)
 	}
 	v, err := layout.Assign(layoutRoles(c), params, previous)
 	if err != nil {
@@ -70,9 +71,9 @@ func nodeID(c cluster, id int) (name rt.NodeID) {
 	return name
 }
 
-// versionOf returns a layout version with exactly the table of s, which Assign would not necessarily
+// toLayoutVersion returns a layout version with exactly the table of s, which Assign would not necessarily
 // reproduce.
-func versionOf(s *state, params layout.Params) *layout.Version {
+func toLayoutVersion(s *placementState, params layout.Params) *layout.Version {
 	v := &layout.Version{Number: 1, Params: params, Roles: layoutRoles(s.cluster), Algorithm: layout.Algorithm}
 	slices.SortFunc(v.Roles, func(a, b layout.Role) int { return a.Node.Compare(b.Node) })
 	index := roleIndices(s.cluster, v)
@@ -103,17 +104,17 @@ func roleIndices(c cluster, v *layout.Version) []int {
 	return index
 }
 
-// tableOf converts a layout version of c to a table.
-func tableOf(c cluster, v *layout.Version) table {
+// fromLayoutVersion converts a layout version of c to a table.
+func fromLayoutVersion(c cluster, v *layout.Version) placementTable {
 	ids := make([]int, len(v.Roles))
 	for id, i := range roleIndices(c, v) {
 		if i >= 0 {
 			ids[i] = id
 		}
 	}
-	t := make(table, v.Params.Partitions)
+	t := make(placementTable, v.Params.Partitions)
 	for p := range t {
-		for i, index := range v.Row(layout.Partition(p)) {
+		for i, index := range v.ReplicaIndices(layout.Partition(p)) {
 			t[p][i] = ids[index]
 		}
 	}
@@ -122,7 +123,7 @@ func tableOf(c cluster, v *layout.Version) table {
 
 // capacityBound returns the capacity of a cluster with infinitely small partitions, in GB.
 func capacityBound(c cluster) (float64, error) {
-	b, err := layout.NewBound(layoutRoles(c), layoutParams(partitions, 0))
+	b, err := layout.NewCapacityBound(layoutRoles(c), layoutParams(partitions, 0))
 	if err != nil {
 		return 0, err
 	}
@@ -133,10 +134,10 @@ func capacityBound(c cluster) (float64, error) {
 // minimumMoves returns the fewest replica moves that turn the table of before into a table with the loads of
 // after, in which every row spans minZones zones. It runs the layout optimizer with capacities that permit no
 // other loads.
-func minimumMoves(before, after *state, minZones int) (int, error) {
+func minimumMoves(before, after *placementState, minZones int) (int, error) {
 	c := after.cluster
 	c.nodes = slices.Clone(c.nodes)
-	loads := after.table.nodeLoads(c)
+	loads := after.table.rowsPerNode(c)
 	for i := range c.nodes {
 		c.nodes[i].capacity = uint64(loads[c.nodes[i].id])
 	}
@@ -146,8 +147,8 @@ func minimumMoves(before, after *state, minZones int) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	least := tableOf(c, v)
-	if got := least.nodeLoads(c); !slices.Equal(got, loads) {
+	least := fromLayoutVersion(c, v)
+	if got := least.rowsPerNode(c); !slices.Equal(got, loads) {
 		return 0, fmt.Errorf("the optimum gives loads %v, asked for %v", got, loads)
 	}
 	return least.countMoves(before.table), nil

@@ -17,15 +17,15 @@ func TestVersionOf(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &state{c, tableOf(c, v)}
-		if got := versionOf(s, p); got.Hash() != v.Hash() {
+		s := &placementState{c, fromLayoutVersion(c, v)}
+		if got := toLayoutVersion(s, p); got.Hash() != v.Hash() {
 			t.Errorf("seed %d: the version of the table of a version is another one", seed)
 		}
-		gb := float64(v.Usable()) / bytesPerGB
+		gb := float64(v.UsableCapacity()) / bytesPerGB
 		if got := s.table.usableCapacity(c); math.Abs(got-gb) > 1e-3 {
 			t.Errorf("seed %d: usable %v GB, the version says %v", seed, got, gb)
 		}
-		size, err := layout.Optimum(layoutRoles(c), p)
+		size, err := layout.OptimalPartitionSize(layoutRoles(c), p)
 		if err != nil || size != v.Size {
 			t.Errorf("seed %d: optimum of %d bytes (%v), the version has %d", seed, size, err, v.Size)
 		}
@@ -37,21 +37,21 @@ func TestMinimumMoves(t *testing.T) {
 	for seed := range uint64(4) {
 		r := source(seed)
 		c := randomCluster(r, seed, 15, 5)
-		for _, m := range allMethods() {
+		for _, m := range allAlgorithms() {
 			if m.rows > partitions {
 				continue
 			}
-			before := &state{c, place(t, m, c, nil)}
+			before := &placementState{c, place(t, m, c, nil)}
 			if least, err := minimumMoves(before, before, m.minZones); err != nil || least != 0 {
 				t.Errorf("%s: %d moves (%v) to the same table", m.name, least, err)
 			}
 			for _, change := range randomChanges(r, c) {
-				after := &state{change.after, place(t, m, change.after, before)}
+				after := &placementState{change.after, place(t, m, change.after, before)}
 				least, err := minimumMoves(before, after, m.minZones)
 				if err != nil {
 					t.Fatal(err)
 				}
-				gain, moves := countGained(before, after), after.table.countMoves(before.table)
+				gain, moves := totalLoadIncrease(before, after), after.table.countMoves(before.table)
 				if least < gain || least > moves {
 					t.Errorf("seed %d, %s, %s: %d moves at least, gained %d, moved %d", seed, m.name,
 						change.name, least, gain, moves)
@@ -68,9 +68,9 @@ func TestZonesForceExtraMoves(t *testing.T) {
 	for _, zone := range []int{0, 0, 1, 2, 3, 4} {
 		c = c.withNode("", zone, 1)
 	}
-	before := &state{c, table{{0, 2, 3}, {4, 5, 3}}}
-	after := &state{c, table{{0, 4, 3}, {1, 5, 3}}}
-	if got := countGained(before, after); got != 1 {
+	before := &placementState{c, placementTable{{0, 2, 3}, {4, 5, 3}}}
+	after := &placementState{c, placementTable{{0, 4, 3}, {1, 5, 3}}}
+	if got := totalLoadIncrease(before, after); got != 1 {
 		t.Errorf("gained %d, want 1", got)
 	}
 	for minZones, want := range map[int]int{replicas: 2, 1: 1} {

@@ -32,10 +32,11 @@ const (
 const partitionsHeader = "nodes,zones,method,log2_partitions,partitions,seeds,usable_pct,usable_low,usable_high," +
 	"model_pct\n"
 
-// hashMethods returns the hash-based methods whose imbalance might be offset by more partitions.
-func hashMethods() map[string]func(cluster, int) table {
-	return map[string]func(cluster, int) table{
-		"try 2": maglevTurns, "rendezvous": rendezvous, "straw": crushStraws,
+// hashAlgorithms returns the hash-based placement algorithms whose imbalance might be offset by more
+// partitions.
+func hashAlgorithms() map[string]func(cluster, int) placementTable {
+	return map[string]func(cluster, int) placementTable{
+		"try 2": maglevPerReplica, "rendezvous": rendezvous, "straw": crushStraws,
 	}
 }
 
@@ -59,11 +60,11 @@ func measurePartitions(grains []partitionSetting, last, seeds int) ([]byte, erro
 				if err != nil {
 					return nil, err
 				}
-				var s summary
+				var s runningStats
 				for _, u := range usable {
 					s.add(u)
 				}
-				model := 100 * modelUsable(g.nodes, partitions)
+				model := 100 * predictedUsableShare(g.nodes, partitions)
 				fmt.Fprintf(&b, "%d,%d,%s,%d,%d,%d,%s,%.2f\n", g.nodes, g.zones, name, log2, partitions,
 					seeds, s.formatCSV(), model)
 			}
@@ -72,22 +73,24 @@ func measurePartitions(grains []partitionSetting, last, seeds int) ([]byte, erro
 	return b.Bytes(), nil
 }
 
-// modelUsable is the share of the bound that remains usable with whole partitions of size s. A node wastes
-// half a partition on average, so total capacity T holds T/s - nodes/2 replicas of partitions.
-func modelUsable(nodes, partitions int) float64 {
+// predictedUsableShare returns the expected share of a cluster's ideal capacity that remains usable with
+// whole partitions of size s. A node wastes half a partition on average, so total capacity T holds T/s -
+// nodes/2 replicas of partitions.
+func predictedUsableShare(nodes, partitions int) float64 {
 	return 1 / (1 + float64(nodes)/float64(2*replicas*partitions))
 }
 
-// usablePct returns the usable capacity of a cluster with that many partitions, in per cent of the bound.
+// usablePct returns the usable capacity of a random cluster with the given number of partitions, as a
+// percentage of its capacity with infinitely small partitions.
 func (g partitionSetting) usablePct(seed uint64, method string, partitions int) (float64, error) {
 	c := randomCluster(rand.New(rand.NewPCG(seed, uint64(g.nodes))), seed, g.nodes, g.zones)
 	limit, err := capacityBound(c)
 	if err != nil {
 		return 0, err
 	}
-	if place, hashed := hashMethods()[method]; hashed {
+	if place, hashed := hashAlgorithms()[method]; hashed {
 		return 100 * place(c, partitions).usableCapacity(c) / limit, nil
 	}
-	size, err := layout.Optimum(layoutRoles(c), layoutParams(partitions, 0))
+	size, err := layout.OptimalPartitionSize(layoutRoles(c), layoutParams(partitions, 0))
 	return 100 * float64(size) / bytesPerGB * float64(partitions) / limit, err
 }

@@ -131,10 +131,10 @@ func TestDataIsCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	optimal := slices.DeleteFunc(allMethods(), func(m method) bool {
+	optimal := slices.DeleteFunc(allAlgorithms(), func(m algorithm) bool {
 		return !strings.HasPrefix(m.name, "optimum")
 	})
-	now, err := measureEvents(eventSettings()[:1], optimal, defaultSeeds)
+	now, err := measureEvents(eventScenarios()[:1], optimal, defaultSeeds)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func talkTable(t *testing.T, events data) string {
 	return markdown("method", talk.texts("method"), talk.texts("event"), func(method, event string) string {
 		line := talk.where(t, "method", method, "event", event)
 		usable := fmt.Sprintf("%.1f %%", line.number(t, "usable_pct"))
-		if event == initial {
+		if event == initialEvent {
 			return usable
 		}
 		return fmt.Sprintf("%s, %.1f (%s)", usable, line.number(t, "moved_pct"), line[0]["moved_over_least"])
@@ -181,14 +181,14 @@ func randomTable(t *testing.T, events data) string {
 		number := func(event, column string) float64 {
 			return lines.where(t, "event", event).number(t, column)
 		}
-		return fmt.Sprintf("%.0f %%, %.1f %.1f %.1f (%.1f)", number(initial, "usable_pct"),
+		return fmt.Sprintf("%.0f %%, %.1f %.1f %.1f (%.1f)", number(initialEvent, "usable_pct"),
 			number("remove", "moved_pct"), number("add", "moved_pct"), number("double", "moved_pct"),
 			number("add", "moved_over_least"))
 	})
 }
 
 func dispersionTable(t *testing.T, events data) string {
-	random := events.where(t, "setting", "random", "event", initial)
+	random := events.where(t, "setting", "random", "event", initialEvent)
 	columns := []string{"20 nodes: excess", "partner", "partners", "rebuild",
 		"50 nodes: excess", "partner", "partners", "rebuild"}
 	var methods []string

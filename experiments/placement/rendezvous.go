@@ -1,12 +1,13 @@
 package main
 
-// zoneWinner is the node that won a partition within its zone, with the straw by which the zone competes.
+// zoneWinner is the node with the best weighted draw for a partition within its zone, together with the draw
+// that ranks the zone against other zones.
 type zoneWinner struct {
 	id    int
 	straw straw
 }
 
-// zoneWinners returns the winner of partition p in each zone.
+// zoneWinners returns, for each zone, the node with the best capacity-weighted draw for partition p.
 func zoneWinners(c cluster, p uint64) []zoneWinner {
 	best := make([]zoneWinner, c.zoneCount())
 	for i := range best {
@@ -21,9 +22,9 @@ func zoneWinners(c cluster, p uint64) []zoneWinner {
 	return best
 }
 
-// pickZones returns the winning nodes of the zones with the shortest straws.
-func pickZones(best []zoneWinner) row {
-	var chosen row
+// pickZones selects the three zones with the best draws and returns their winning nodes. It modifies best.
+func pickZones(best []zoneWinner) replicaSet {
+	var chosen replicaSet
 	for i := range chosen {
 		winner := -1
 		for z, b := range best {
@@ -42,8 +43,8 @@ func pickZones(best []zoneWinner) row {
 //
 // Source: D. G. Thaler, C. V. Ravishankar, "Using name-based mappings to increase hit rates", 1998; weights
 // by J. Resch, "New hashing algorithms for data storage", 2015.
-func rendezvous(c cluster, partitions int) table {
-	t := make(table, partitions)
+func rendezvous(c cluster, partitions int) placementTable {
+	t := make(placementTable, partitions)
 	for p := range t {
 		t[p] = pickZones(zoneWinners(c, uint64(p)))
 	}
@@ -56,12 +57,12 @@ func rendezvous(c cluster, partitions int) table {
 //
 // Source: S. A. Weil et al., "CRUSH: controlled, scalable, decentralized placement of replicated data", 2006;
 // the straws are those that Ceph calls straw2.
-func crushStraws(c cluster, partitions int) table {
+func crushStraws(c cluster, partitions int) placementTable {
 	weights := make([]uint64, c.zoneCount())
 	for _, n := range c.nodes {
 		weights[n.zone] += n.capacity
 	}
-	t := make(table, partitions)
+	t := make(placementTable, partitions)
 	for p := range t {
 		best := zoneWinners(c, uint64(p))
 		for z := range best {
@@ -72,9 +73,9 @@ func crushStraws(c cluster, partitions int) table {
 	return t
 }
 
-// minHashWalk gives each partition to the node with the shortest straw. The other replicas of a key are found
-// by walking on along the owners of the partitions.
-func minHashWalk(c cluster, partitions int) table {
+// minHashWalk gives each partition to the node with the best capacity-weighted hash draw. The other replicas
+// go to the owners of the following partitions that are in different zones.
+func minHashWalk(c cluster, partitions int) placementTable {
 	owners := make([]int, partitions)
 	for p := range owners {
 		var best zoneWinner

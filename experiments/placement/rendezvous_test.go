@@ -42,7 +42,7 @@ func TestStrawsMatchDefinition(t *testing.T) {
 			if want := pickDistinct(slices.Values(ids), func(id int) int { return zones[id] }); byNode[p] != want {
 				t.Errorf("seed %d: rendezvous has partition %d on %v, want %v", seed, p, byNode[p], want)
 			}
-			var want row
+			var want replicaSet
 			for i, z := range ranked(zoneIDs, zoneStraws)[:replicas] {
 				want[i] = ids[slices.IndexFunc(ids, func(id int) bool { return zones[id] == z })]
 			}
@@ -76,7 +76,7 @@ func TestStrawsWeighZones(t *testing.T) {
 // favour the light zones. The committed data for 16,384 partitions is close to that limit.
 func TestStrawsLimit(t *testing.T) {
 	g := partitionSetting{50, 5, true}
-	var limit summary
+	var limit runningStats
 	for seed := range uint64(defaultSeeds) {
 		c := randomCluster(rand.New(rand.NewPCG(seed+1, uint64(g.nodes))), seed+1, g.nodes, g.zones)
 		best, err := capacityBound(c)

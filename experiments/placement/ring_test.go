@@ -11,11 +11,11 @@ func TestRingMatchesDefinition(t *testing.T) {
 	c := randomCluster(source(1), 1, 8, 4)
 	zones := c.zonesByID()
 	for name, try := range map[string]struct {
-		place  func(cluster, int) table
+		place  func(cluster, int) placementTable
 		domain func(int) int
 	}{
-		"nodes": {ringOfNodes, func(id int) int { return id }},
-		"zones": {ringOfZones, func(id int) int { return zones[id] }},
+		"nodes": {consistentHashRing, func(id int) int { return id }},
+		"zones": {zoneAwareHashRing, func(id int) int { return zones[id] }},
 	} {
 		got := try.place(c, partitions)
 		for p := 0; p < ringPoints; p += 1021 {

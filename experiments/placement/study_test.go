@@ -7,11 +7,11 @@ import (
 
 // Each study produces identical output on every run.
 func TestOutputIsDeterministic(t *testing.T) {
-	small := []setting{randomSetting(8, 4)}
+	small := []scenario{randomScenario(8, 4)}
 	fewNodes, fewChanges := []partitionSetting{{9, 3, true}}, []driftSetting{{8, 4, 6}}
 	for name, run := range map[string]func(seeds int) ([]byte, error){
-		"events":     func(seeds int) ([]byte, error) { return measureEvents(small, allMethods(), seeds) },
-		"frontier":   func(seeds int) ([]byte, error) { return measureFrontier(small, seeds) },
+		"events":     func(seeds int) ([]byte, error) { return measureEvents(small, allAlgorithms(), seeds) },
+		"frontier":   func(seeds int) ([]byte, error) { return measureToleranceTradeoff(small, seeds) },
 		"partitions": func(seeds int) ([]byte, error) { return measurePartitions(fewNodes, 8, seeds) },
 		"drift":      func(seeds int) ([]byte, error) { return measureDrift(fewChanges, seeds) },
 	} {
@@ -29,7 +29,7 @@ func TestOutputIsDeterministic(t *testing.T) {
 }
 
 func TestSummary(t *testing.T) {
-	var s summary
+	var s runningStats
 	for _, x := range []float64{2, -1, 5} {
 		s.add(x)
 	}

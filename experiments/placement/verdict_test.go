@@ -12,8 +12,8 @@ var zoned = []string{"try 1", "min-hash walk", "Maglev walk", "try 2", "rendezvo
 // The committed data supports the verdict of README.md on events.
 func TestVerdictOfEvents(t *testing.T) {
 	events := readData(t, "events.csv", eventsHeader)
-	settings := len(eventSettings())
-	if want := (settings-1)*4*len(allMethods()) + 5*len(allMethods()); len(events) != want {
+	settings := len(eventScenarios())
+	if want := (settings-1)*4*len(allAlgorithms()) + 5*len(allAlgorithms()); len(events) != want {
 		t.Fatalf("%d lines, want %d", len(events), want)
 	}
 	for i, line := range events {
@@ -57,7 +57,7 @@ func TestVerdictOfEvents(t *testing.T) {
 func TestVerdictOfTalk(t *testing.T) {
 	optimum := readData(t, "events.csv", eventsHeader).where(t, "setting", "talk", "method", "optimum")
 	for event, want := range map[string]struct{ bound, usable, moved float64 }{
-		initial:                {15, 14.884, 0},
+		initialEvent:           {15, 14.884, 0},
 		"remove celeri":        {10, 10, 11.1},
 		"add 10 TB in neptune": {20, 20, 8.3},
 		"io 20 to 40 TB":       {15, 14.884, 0},
@@ -79,7 +79,7 @@ func TestVerdictOfTalk(t *testing.T) {
 func TestVerdictOfRandomClusters(t *testing.T) {
 	random := readData(t, "events.csv", eventsHeader).where(t, "setting", "random")
 	usable := func(method, nodes string) float64 {
-		return random.where(t, "method", method, "nodes", nodes, "event", initial).number(t, "usable_pct")
+		return random.where(t, "method", method, "nodes", nodes, "event", initialEvent).number(t, "usable_pct")
 	}
 	for _, name := range []string{"try 2", "rendezvous", "straw", "min-hash walk", "Maglev walk"} {
 		if small, large := usable(name, "10"), usable(name, "200"); large > small-20 {
@@ -103,7 +103,7 @@ func TestVerdictOfRandomClusters(t *testing.T) {
 	}
 	for _, nodes := range []string{"20", "50"} {
 		excess := func(method string) float64 {
-			return random.where(t, "method", method, "nodes", nodes, "event", initial).number(t, "excess")
+			return random.where(t, "method", method, "nodes", nodes, "event", initialEvent).number(t, "excess")
 		}
 		for _, name := range zoned {
 			if excess("optimum") >= excess(name) {
@@ -168,12 +168,12 @@ func TestVerdictOfPartitions(t *testing.T) {
 // Incrementally updated tables stay well dispersed, though less so than fresh ones.
 func TestVerdictOfDrift(t *testing.T) {
 	drift := readData(t, "drift.csv", driftHeader)
-	if want := 31 * len(driftMethods()); len(drift) != want {
+	if want := 31 * len(driftAlgorithms()); len(drift) != want {
 		t.Fatalf("%d lines, want %d", len(drift), want)
 	}
 	worst := map[string]float64{}
 	for event := range 31 {
-		for _, m := range driftMethods() {
+		for _, m := range driftAlgorithms() {
 			line := drift.where(t, "event", strconv.Itoa(event), "tables", m.name)
 			worst[m.name] = max(worst[m.name], line.number(t, "excess_high"))
 		}

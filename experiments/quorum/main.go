@@ -11,7 +11,7 @@ import (
 type params struct {
 	seed    uint64
 	zones   int // number of zones, each with one replica
-	reads   int // number of reads in every cell
+	reads   int // number of reads for each combination of quorum sizes and jitter
 	delay   time.Duration
 	jitters []time.Duration
 	sizes   []quorumSizes

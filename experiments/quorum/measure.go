@@ -47,8 +47,8 @@ func (s *durationStats) add(d time.Duration) {
 	s.min, s.sum, s.max = min(s.min, d), s.sum+d, max(s.max, d)
 }
 
-// measureAll runs all cells in parallel. Each is an independent simulation, so the order does not affect the
-// results.
+// measureAll simulates all combinations of quorum sizes and jitter in parallel. The simulations are
+// independent, so the order does not affect the results.
 func measureAll(p params) ([]result, error) {
 	var cells []result
 	for _, q := range p.sizes {
@@ -56,11 +56,11 @@ func measureAll(p params) ([]result, error) {
 			cells = append(cells, result{size: q, jitter: j})
 		}
 	}
-	return cells, parallel.PerCPU(len(cells), func(i int) error { return cells[i].run(p) })
+	return cells, parallel.PerCPU(len(cells), func(i int) error { return cells[i].simulate(p) })
 }
 
-// run simulates one cell.
-func (c *result) run(p params) error {
+// simulate measures the stale reads and latencies for the result's quorum sizes and jitter.
+func (c *result) simulate(p params) error {
 	w, err := newWorld(p, c.size, c.jitter)
 	if err == nil {
 		defer w.sched.Stop()
@@ -87,7 +87,7 @@ func newWorld(p params, q quorumSizes, jitter time.Duration) (*world, error) {
 	seed := p.seed<<32 | uint64(q.write)<<24 | uint64(q.read)<<16 | uint64(jitter/time.Millisecond)
 	s := sched.New(sched.Options{Seed: seed})
 	between := netsim.Path{Delay: p.delay, Jitter: jitter}
-	topology := netsim.Regular("quorum", p.zones, 1, between, netsim.Path{})
+	topology := netsim.UniformTopology("quorum", p.zones, 1, between, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {
 		return nil, err
@@ -101,8 +101,8 @@ func newWorld(p params, q quorumSizes, jitter time.Duration) (*world, error) {
 	var ids []rt.NodeID
 	for i, site := range topology.Nodes {
 		id := nodeIdentity(i)
-		routes[net.PeerOf(id)] = site.Addr()
-		ids = append(ids, net.PeerOf(id))
+		routes[net.NodeIDOf(id)] = site.Addr()
+		ids = append(ids, net.NodeIDOf(id))
 		n, err := newNode(s, network, site.Name, id, routes)
 		if err != nil {
 			return nil, err
@@ -121,7 +121,8 @@ func nodeIdentity(i int) (id rpc.Identity) {
 	return id
 }
 
-// runTrials runs the trials of a cell, preceded by one uncounted trial per zone that opens the connections.
+// runTrials runs the given number of write-then-read trials, preceded by one uncounted trial per zone that
+// opens the connections.
 func (w *world) runTrials(reads int, c *result) error {
 	done := false
 	var err error
@@ -193,7 +194,7 @@ func (w *world) recordOp(x *node, op check.Op, f func(context.Context) (check.Va
 // countStaleReads returns the number of reads that missed a write which was acknowledged before they began.
 func countStaleReads(h *check.History) (int, error) {
 	stale := 0
-	for _, v := range check.Direct(h) {
+	for _, v := range check.ReadAfterWriteDirect(h) {
 		if v.Kind != check.Stale && v.Kind != check.Lost {
 			return 0, errors.New(v.String())
 		}

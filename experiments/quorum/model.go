@@ -2,7 +2,7 @@ package main
 
 import "time"
 
-// modelStale returns the theoretically predicted fraction of stale reads for three zones.
+// predictedStaleFraction returns the theoretically predicted fraction of stale reads for three zones.
 //
 // Message delays are uniform in delay ± jitter and independent, except that messages from one zone to another
 // stay in order. If the writing zone replies to the reading zone after sending the write, the reply therefore
@@ -10,7 +10,7 @@ import "time"
 //
 // In the helper functions, delays are scaled so that 0 is the fastest message and 1 the slowest, and start is
 // the delay of the fastest message in that unit.
-func modelStale(p params, q quorumSizes, jitter time.Duration) float64 {
+func predictedStaleFraction(p params, q quorumSizes, jitter time.Duration) float64 {
 	switch {
 	case q.alwaysIntersect(p.zones):
 		return 0
@@ -21,20 +21,20 @@ func modelStale(p params, q quorumSizes, jitter time.Duration) float64 {
 	}
 	start := float64(p.delay-jitter) / float64(2*jitter)
 	if q.write == 2 {
-		return modelWrite2(start)
+		return staleFractionW2R1(start)
 	}
-	return modelRead2(start)
+	return staleFractionW1R2(start)
 }
 
-// modelWrite2 returns the stale fraction for W=2, R=1. The writer's local replica and the third zone form the
+// staleFractionW2R1 returns the stale fraction for W=2, R=1. The writer's local replica and the third zone form the
 // write quorum. Let x be the delay of the write to the third zone, y the delay of its reply, and z the delay
 // of the write to the reading zone. The read is stale if z > x + y + start.
-func modelWrite2(start float64) float64 {
+func staleFractionW2R1(start float64) float64 {
 	room := max(1-start, 0)
 	return room * room * room / 6
 }
 
-// modelRead2 returns the stale fraction for W=1, R=2. The write quorum is the writer's local replica. The
+// staleFractionW1R2 returns the stale fraction for W=1, R=2. The write quorum is the writer's local replica. The
 // reader's local replica replies immediately, without the new value. The read is stale if both conditions
 // hold:
 //
@@ -44,7 +44,7 @@ func modelWrite2(start float64) float64 {
 // Let x be the delay of the read request to the third zone, y the delay of its reply, and s = x + y. The
 // writing zone's reply arrives before s only if its two delays sum to less than s and the write has also
 // arrived, because the write was sent at the same time as the read request and stays ahead of the reply.
-func modelRead2(start float64) float64 {
+func staleFractionW1R2(start float64) float64 {
 	const steps = 500
 	sum := 0.0
 	for i := range steps {

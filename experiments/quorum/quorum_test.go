@@ -60,7 +60,7 @@ func TestOnlyDisjointQuorumsReadStale(t *testing.T) {
 		case !c.size.alwaysIntersect(p.zones) && c.jitter == p.delay && c.stale == 0:
 			t.Errorf("%+v, jitter %v: no stale read", c.size, c.jitter)
 		}
-		if model := modelStale(p, c.size, c.jitter); !near(c.stale, p.reads, model) {
+		if model := predictedStaleFraction(p, c.size, c.jitter); !near(c.stale, p.reads, model) {
 			t.Errorf("%+v, jitter %v: %d stale reads of %d, the model says %.1f", c.size, c.jitter, c.stale,
 				p.reads, model*float64(p.reads))
 		}
@@ -119,7 +119,7 @@ func TestModelMatchesSampling(t *testing.T) {
 			size  quorumSizes
 			stale int
 		}{{quorumSizes{2, 1}, write2}, {quorumSizes{1, 2}, read2}} {
-			if model := modelStale(p, c.size, jitter); !near(c.stale, draws, model) {
+			if model := predictedStaleFraction(p, c.size, jitter); !near(c.stale, draws, model) {
 				t.Errorf("%+v, jitter %v: %d of %d draws, the model says %.0f", c.size, jitter, c.stale,
 					draws, model*draws)
 			}
@@ -150,7 +150,7 @@ func TestDataSupportsVerdict(t *testing.T) {
 			}
 		}
 		q, jitter := quorumSizes{n[0], n[1]}, time.Duration(n[2])*ms
-		model := modelStale(p, q, jitter)
+		model := predictedStaleFraction(p, q, jitter)
 		if n[3] != p.reads || !near(n[4], n[3], model) {
 			t.Errorf("%v: %d stale reads, the model says %.0f", row, n[4], model*float64(n[3]))
 		}

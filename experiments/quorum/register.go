@@ -16,14 +16,14 @@ import (
 	"granary/sim/sched"
 )
 
-// entry is a value of the register. The entry with the highest timestamp wins.
-type entry struct {
+// registerValue is a value of the register. The entry with the highest timestamp wins.
+type registerValue struct {
 	Stamp hlc.Stamp     `cbor:"1,keyasint,omitempty"`
 	Value check.ValueID `cbor:"2,keyasint,omitempty"`
 }
 
-// vote is a replica's answer to a write.
-type vote struct {
+// writeResponse is a replica's answer to a write.
+type writeResponse struct {
 	Vote quorum.Vote `cbor:"1,keyasint"`
 	Head hlc.Stamp   `cbor:"2,keyasint,omitempty"`
 }
@@ -31,24 +31,24 @@ type vote struct {
 type empty struct{}
 
 var (
-	methodWrite = rpc.NewMethod[entry, vote]("register.write", rpc.Meta)
-	methodRead  = rpc.NewMethod[empty, entry]("register.read", rpc.Meta)
+	methodWrite = rpc.NewMethod[registerValue, writeResponse]("register.write", rpc.Meta)
+	methodRead  = rpc.NewMethod[empty, registerValue]("register.read", rpc.Meta)
 )
 
 // node is the single node of a zone. It is a replica of the register and coordinates reads and writes.
 type node struct {
 	env     *sched.Env
 	ep      *rpc.Endpoint
-	engine  *quorum.Engine
+	engine  *quorum.RoundRunner
 	clock   *hlc.Clock
 	view    migration.View
-	current entry
+	current registerValue
 }
 
 // newNode starts the node of a zone. routes holds the addresses of all nodes.
 func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes map[rt.NodeID]string,
 ) (*node, error) {
-	env := s.NewEnv(net.PeerOf(id), name)
+	env := s.NewEnv(net.NodeIDOf(id), name)
 	transport, err := n.NewTransport(env, name, id)
 	if err != nil {
 		return nil, err
@@ -65,10 +65,10 @@ func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes ma
 		addr, ok := routes[peer]
 		return rpc.Route{Addr: addr}, ok
 	}})
-	rpc.Handle(x.ep, methodWrite, func(_ context.Context, _ rt.NodeID, e *entry) (*vote, error) {
+	rpc.Handle(x.ep, methodWrite, func(_ context.Context, _ rt.NodeID, e *registerValue) (*writeResponse, error) {
 		return x.applyWrite(*e), nil
 	})
-	rpc.Handle(x.ep, methodRead, func(context.Context, rt.NodeID, *empty) (*entry, error) {
+	rpc.Handle(x.ep, methodRead, func(context.Context, rt.NodeID, *empty) (*registerValue, error) {
 		held := x.current
 		return &held, nil
 	})
@@ -77,12 +77,12 @@ func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes ma
 }
 
 // applyWrite handles a write at a replica: it keeps the newer entry and reports whether that is e.
-func (x *node) applyWrite(e entry) *vote {
+func (x *node) applyWrite(e registerValue) *writeResponse {
 	if e.Stamp <= x.current.Stamp {
-		return &vote{Vote: quorum.Superseded, Head: x.current.Stamp}
+		return &writeResponse{Vote: quorum.Superseded, Head: x.current.Stamp}
 	}
 	x.current = e
-	return &vote{Vote: quorum.Newest}
+	return &writeResponse{Vote: quorum.Newest}
 }
 
 // write stores v and returns once a write quorum has acknowledged it. The other replicas receive v in the
@@ -92,23 +92,25 @@ func (x *node) write(ctx context.Context, v check.ValueID) error {
 	if err != nil {
 		return err
 	}
-	e := entry{Stamp: stamp, Value: v}
-	round := quorum.Start(x.engine, x.view.Targets(), 0, time.Minute,
-		func(ctx context.Context, to rt.NodeID) (*vote, error) { return methodWrite.Call(ctx, x.ep, to, &e) })
+	e := registerValue{Stamp: stamp, Value: v}
+	round := quorum.StartRound(x.engine, x.view.Targets(), 0, time.Minute,
+		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
+			return methodWrite.Call(ctx, x.ep, to, &e)
+		})
 	tally := quorum.NewTally(x.view, true)
 	for {
 		reply, err := round.Next(ctx, 0)
 		if err != nil {
 			return err
 		}
-		answer := quorum.Answer{Vote: quorum.Failed, Err: reply.Err}
+		answer := quorum.WriteAnswer{Vote: quorum.Failed, Err: reply.Err}
 		if reply.Err == nil {
-			answer = quorum.Answer{Vote: reply.Value.Vote, Head: reply.Value.Head}
+			answer = quorum.WriteAnswer{Vote: reply.Value.Vote, Head: reply.Value.Head}
 		}
 		tally.Add(reply.Node, answer)
 		switch verdict := tally.Verdict(false); verdict {
 		case quorum.Acked:
-			round.Detach(0)
+			round.FinishInBackground(0)
 			return nil
 		case quorum.RetryNewer, quorum.Exhausted:
 			return fmt.Errorf("write of %v: verdict %d on a network without faults", v, verdict)
@@ -116,15 +118,15 @@ func (x *node) write(ctx context.Context, v check.ValueID) error {
 	}
 }
 
-// read asks all replicas and returns the newest of the first R answers.
+// read queries all replicas and returns the newest value among the first responses that form a read quorum.
 func (x *node) read(ctx context.Context) (check.ValueID, error) {
 	set := x.view.ReadSet()
-	round := quorum.Start(x.engine, set.Nodes, 0, time.Minute,
-		func(ctx context.Context, to rt.NodeID) (*entry, error) {
+	round := quorum.StartRound(x.engine, set.Nodes, 0, time.Minute,
+		func(ctx context.Context, to rt.NodeID) (*registerValue, error) {
 			return methodRead.Call(ctx, x.ep, to, &empty{})
 		})
 	defer round.Close()
-	var newest entry
+	var newest registerValue
 	for range set.Read {
 		reply, err := round.Next(ctx, 0)
 		if err == nil {

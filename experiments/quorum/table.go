@@ -18,7 +18,7 @@ func resultsCSV(p params, results []result) []byte {
 	b.WriteString(header)
 	for _, c := range results {
 		low, high := wilsonInterval(c.stale, p.reads)
-		model := modelStale(p, c.size, c.jitter) * float64(p.reads)
+		model := predictedStaleFraction(p, c.size, c.jitter) * float64(p.reads)
 		fmt.Fprintf(&b, "%d,%d,%d,%d,%d,%.0f,%.0f,%.0f,%s,%s\n", c.size.write, c.size.read,
 			c.jitter.Milliseconds(), p.reads, c.stale, low, high, model,
 			c.write.formatCSV(p.reads), c.read.formatCSV(p.reads))

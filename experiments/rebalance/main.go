@@ -31,7 +31,7 @@ func measureAll(clients int, seeds uint64) (data, totals string, err error) {
 	d.WriteString("variant,second,reads,stale,stale_percent,failed,writes\n")
 	sums.WriteString("variant,changes,reads,stale,failed,writes,keys,lost,settled_s\n")
 	for _, v := range variants {
-		each, all := map[int]counts{}, counts{}
+		each, all := map[int]requestCounts{}, requestCounts{}
 		lost, settled := 0, 0.0
 		for seed := range seeds {
 			r, err := runMigration(v, seed+1, clients)
@@ -56,6 +56,6 @@ func measureAll(clients int, seeds uint64) (data, totals string, err error) {
 	return d.String(), sums.String(), nil
 }
 
-func (s counts) plus(o counts) counts {
-	return counts{s.reads + o.reads, s.stale + o.stale, s.failed + o.failed, s.writes + o.writes}
+func (s requestCounts) plus(o requestCounts) requestCounts {
+	return requestCounts{s.reads + o.reads, s.stale + o.stale, s.failed + o.failed, s.writes + o.writes}
 }

@@ -33,13 +33,13 @@ const (
 	timeout = 12 * time.Second
 )
 
-// variant is a version of the migration protocol, defined by the mutants that disable some of its steps.
-type variant struct {
+// protocolVariant is a version of the migration protocol, defined by the mutants that disable some of its steps.
+type protocolVariant struct {
 	name    string
 	mutants []string
 }
 
-var variants = []variant{
+var variants = []protocolVariant{
 	{"all steps", nil},
 	{"no fences", []string{"migration: no write fence", "migration: no read fence"}},
 	{"no fences or lease", []string{"migration: no write fence", "migration: no read fence",
@@ -49,15 +49,15 @@ var variants = []variant{
 		"migration: in sync without a copy"}},
 }
 
-// counts holds the request outcomes of one second, or their sum over a run.
-type counts struct{ reads, stale, failed, writes int }
+// requestCounts holds the request outcomes of one second, or their sum over a run.
+type requestCounts struct{ reads, stale, failed, writes int }
 
-// run is one layout migration under load, in which three nodes transfer all their data to three others.
-type run struct {
+// migrationRun is one layout migration under load, in which three nodes transfer all their data to three others.
+type migrationRun struct {
 	w             *world.World
 	key           bucket.Key
 	start         time.Duration // time at which the new layout is applied
-	seconds       map[int]*counts
+	seconds       map[int]*requestCounts
 	acked         map[string]int // newest acknowledged version by key
 	lost          int            // keys whose newest acknowledged version was missing at the end
 	migrationTime time.Duration  // time from start until the migration completed
@@ -65,13 +65,13 @@ type run struct {
 
 // runMigration simulates one migration with the given number of clients at each of three gateways. Each
 // client writes its own key.
-func runMigration(v variant, seed uint64, clients int) (*run, error) {
-	w, err := makeWorld(v, seed)
+func runMigration(v protocolVariant, seed uint64, clients int) (*migrationRun, error) {
+	w, err := newCluster(v, seed)
 	if err != nil {
 		return nil, err
 	}
 	defer w.Close()
-	r := &run{w: w, seconds: map[int]*counts{}, acked: map[string]int{}}
+	r := &migrationRun{w: w, seconds: map[int]*requestCounts{}, acked: map[string]int{}}
 	if r.key, err = w.MakeBucket("bucket"); err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func runMigration(v variant, seed uint64, clients int) (*run, error) {
 			draw := rand.New(rand.NewPCG(seed, uint64(i)))
 			g.Go("client", func(ctx context.Context) error { return r.runClient(ctx, draw, i, clients) })
 		}
-		g.Go("operator", r.runOperator)
+		g.Go("operator", r.migrateLayout)
 		return g.Wait()
 	})
 	if err != nil {
@@ -94,11 +94,11 @@ func runMigration(v variant, seed uint64, clients int) (*run, error) {
 	return r, w.Do(time.Hour, func(ctx context.Context) error { return r.countLostKeys(ctx, 3*clients) })
 }
 
-// makeWorld returns a cluster of three zones with three machines each: the old storage node, the new storage
+// newCluster returns a cluster of three zones with three machines each: the old storage node, the new storage
 // node and a gateway.
-func makeWorld(v variant, seed uint64) (*world.World, error) {
-	topology := netsim.Regular("sites", 3, 3, netsim.Path{Delay: delay}, netsim.Path{})
-	o := world.Default(seed, topology)
+func newCluster(v protocolVariant, seed uint64) (*world.World, error) {
+	topology := netsim.UniformTopology("sites", 3, 3, netsim.Path{Delay: delay}, netsim.Path{})
+	o := world.DefaultOptions(seed, topology)
 	o.Sched.Mutants = v.mutants
 	for i, n := range topology.Nodes {
 		if i%3 > 0 {
@@ -113,11 +113,11 @@ func makeWorld(v variant, seed uint64) (*world.World, error) {
 }
 
 // gatewayOf returns the machine that client i talks to.
-func (r *run) gatewayOf(i int) int { return 3*(i%3) + 2 }
+func (r *migrationRun) gatewayOf(i int) int { return 3*(i%3) + 2 }
 
-// runOperator migrates all data from the first machine of each zone to the second, while the gateway of the
+// migrateLayout migrates all data from the first machine of each zone to the second, while the gateway of the
 // first zone is isolated.
-func (r *run) runOperator(ctx context.Context) error {
+func (r *migrationRun) migrateLayout(ctx context.Context) error {
 	w, m := r.w, r.w.Machines
 	if err := w.Env.Sleep(ctx, r.start-w.Sched.Now()); err != nil {
 		return err
@@ -138,22 +138,22 @@ func (r *run) runOperator(ctx context.Context) error {
 	if err == nil && r.migrationTime < isolationTime {
 		err = w.Env.Sleep(ctx, isolationTime-r.migrationTime)
 	}
-	return errors.Join(err, w.Net.Model().Rejoin(isolated))
+	return errors.Join(err, w.Net.Model().EndIsolation(isolated))
 }
 
 func applyNewLayout(ctx context.Context, c *membership.Cluster, m []*world.Machine) error {
 	for i := 0; i < len(m); i += 3 {
 		role := layout.Role{Node: m[i+1].ID, Zone: layout.ZoneName(m[i+1].Zone), Capacity: 1 << 40}
-		if err := errors.Join(c.Stage(ctx, role), c.Retire(ctx, m[i].ID)); err != nil {
+		if err := errors.Join(c.StageRole(ctx, role), c.StageRoleRemoval(ctx, m[i].ID)); err != nil {
 			return err
 		}
 	}
-	_, err := c.Apply(ctx)
+	_, err := c.ApplyStaged(ctx)
 	return err
 }
 
 // runClient alternately writes its own key and reads a random client's key until the run ends.
-func (r *run) runClient(ctx context.Context, draw *rand.Rand, i, clients int) error {
+func (r *migrationRun) runClient(ctx context.Context, draw *rand.Rand, i, clients int) error {
 	mine, end := fmt.Sprintf("/bucket/%04d", i), r.start+timeAfter
 	for version := 1; r.w.Sched.Now() < end; version++ {
 		if err := r.w.Env.Sleep(ctx, time.Duration(draw.Int64N(int64(2*thinkTime)))); err != nil {
@@ -176,7 +176,7 @@ func (r *run) runClient(ctx context.Context, draw *rand.Rand, i, clients int) er
 
 // checkRead reads a key and reports whether the result is at least as new as the version acknowledged before
 // the read began.
-func (r *run) checkRead(i int, key string) (ok bool) {
+func (r *migrationRun) checkRead(i int, key string) (ok bool) {
 	want, s := r.acked[key], r.currentCounts()
 	status, body := r.sendRequest(i, "GET", key, "")
 	var got int
@@ -193,7 +193,7 @@ func (r *run) checkRead(i int, key string) (ok bool) {
 }
 
 // countLostKeys reads every key after the run and counts the keys that lack their last acknowledged version.
-func (r *run) countLostKeys(ctx context.Context, keys int) error {
+func (r *migrationRun) countLostKeys(ctx context.Context, keys int) error {
 	if err := r.w.Env.Sleep(ctx, time.Minute); err != nil {
 		return err
 	}
@@ -207,16 +207,16 @@ func (r *run) countLostKeys(ctx context.Context, keys int) error {
 }
 
 // currentCounts returns the counters for the current second of the run.
-func (r *run) currentCounts() *counts {
+func (r *migrationRun) currentCounts() *requestCounts {
 	at := int((r.w.Sched.Now() - r.start + timeBefore) / time.Second)
 	if r.seconds[at] == nil {
-		r.seconds[at] = &counts{}
+		r.seconds[at] = &requestCounts{}
 	}
 	return r.seconds[at]
 }
 
 // sendRequest sends a request to the gateway of client i. Status 0 means that no response arrived.
-func (r *run) sendRequest(i int, method, path, text string) (status int, body string) {
+func (r *migrationRun) sendRequest(i int, method, path, text string) (status int, body string) {
 	c := r.w.S3Client(r.key, timeout)
 	c.Client.Link.Delay = time.Millisecond
 	resp, raw, err := c.Fetch(r.gatewayOf(i),

@@ -18,14 +18,14 @@ import (
 // with mutants.
 func TestFullProtocolPreventsStaleReads(t *testing.T) {
 	for _, v := range variants {
-		if !sched.InThisBuild(strings.Join(v.mutants, "")) {
+		if !sched.MutantRunsInThisBuild(strings.Join(v.mutants, "")) {
 			continue
 		}
 		r, err := runMigration(v, 1, 4)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var sum counts
+		var sum requestCounts
 		for _, s := range r.seconds {
 			sum = sum.plus(*s)
 		}

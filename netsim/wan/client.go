@@ -19,10 +19,10 @@ import (
 // Client controls a network that another process serves.
 type Client struct{ name string }
 
-// ErrDown means that no network with the requested name is running.
-var ErrDown = errors.New("no such network is up")
+// ErrNotRunning means that no network with the requested name is running.
+var ErrNotRunning = errors.New("no such network is up")
 
-// Connect returns a client for the named network. Errors: ErrDown.
+// Connect returns a client for the named network. Errors: ErrNotRunning.
 func Connect(name string) (*Client, error) {
 	c := &Client{name: name}
 	_, err := c.Nodes()
@@ -30,10 +30,10 @@ func Connect(name string) (*Client, error) {
 }
 
 // sendRequest sends one request and returns the response. ns is the namespace file passed with it, or nil.
-func (c *Client) sendRequest(q request) (a response, ns *os.File, err error) {
+func (c *Client) sendRequest(q controlRequest) (a controlResponse, ns *os.File, err error) {
 	conn, err := net.DialUnix("unix", nil, socketAddr(c.name))
 	if errors.Is(err, unix.ECONNREFUSED) {
-		return a, nil, fmt.Errorf("%s: %w: start it with wan up", c.name, ErrDown)
+		return a, nil, fmt.Errorf("%s: %w: start it with wan up", c.name, ErrNotRunning)
 	}
 	if err != nil {
 		return a, nil, err
@@ -82,56 +82,57 @@ func receivedFile(rights []byte) (*os.File, error) {
 
 // Nodes returns all nodes of the network.
 func (c *Client) Nodes() ([]NodeInfo, error) {
-	a, _, err := c.sendRequest(request{Op: "places"})
+	a, _, err := c.sendRequest(controlRequest{Op: "places"})
 	return a.Places, err
 }
 
 // Cut drops all packets between a and b; see Network.Cut.
 func (c *Client) Cut(a, b string) error {
-	_, _, err := c.sendRequest(request{Op: "cut", A: a, B: b})
+	_, _, err := c.sendRequest(controlRequest{Op: "cut", A: a, B: b})
 	return err
 }
 
 // Heal undoes Cut; see Network.Heal.
 func (c *Client) Heal(a, b string) error {
-	_, _, err := c.sendRequest(request{Op: "heal", A: a, B: b})
+	_, _, err := c.sendRequest(controlRequest{Op: "heal", A: a, B: b})
 	return err
 }
 
-// Set changes the delay, jitter, loss or bandwidth of the directed path between two zones or two nodes.
+// SetPath changes the delay, jitter, loss or bandwidth of the directed path between two zones or two nodes.
 // Values have the syntax of a topology file. Other settings are unchanged.
-func (c *Client) Set(from, to string, settings map[string]string) error {
-	_, _, err := c.sendRequest(request{Op: "set", A: from, B: to, Settings: settings})
+func (c *Client) SetPath(from, to string, settings map[string]string) error {
+	_, _, err := c.sendRequest(controlRequest{Op: "set", A: from, B: to, Settings: settings})
 	return err
 }
 
-// Stats returns the router's counters, and resets them if reset is set.
+// Stats returns the router's counts of delivered and dropped packets and its timing errors, and resets them
+// if reset is set.
 func (c *Client) Stats(reset bool) (Stats, error) {
-	a, _, err := c.sendRequest(request{Op: "stats", Reset: reset})
+	a, _, err := c.sendRequest(controlRequest{Op: "stats", Reset: reset})
 	if err != nil {
 		return Stats{}, err
 	}
 	return *a.Stats, nil
 }
 
-// Down shuts the network down and waits until it has stopped. Processes in its namespaces keep running
+// Shutdown shuts the network down and waits until it has stopped. Processes in its namespaces keep running
 // without connectivity.
-func (c *Client) Down() error {
-	if _, _, err := c.sendRequest(request{Op: "down"}); err != nil {
+func (c *Client) Shutdown() error {
+	if _, _, err := c.sendRequest(controlRequest{Op: "down"}); err != nil {
 		return err
 	}
 	for {
 		_, err := c.Nodes()
-		if errors.Is(err, ErrDown) {
+		if errors.Is(err, ErrNotRunning) {
 			return nil
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// Enter runs f on a thread in the namespace of a node; see Network.Enter.
-func (c *Client) Enter(node string, f func() error) error {
-	_, ns, err := c.sendRequest(request{Op: "space", A: node})
+// RunInNamespace runs f on a thread in the namespace of a node; see Network.RunInNamespace.
+func (c *Client) RunInNamespace(node string, f func() error) error {
+	_, ns, err := c.sendRequest(controlRequest{Op: "space", A: node})
 	if err != nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func (c *Client) Enter(node string, f func() error) error {
 // node's address as WAN_<name>, and the address of the program's own node as WAN_SELF. Exec returns only on
 // error.
 func (c *Client) Exec(node string, argv []string) error {
-	a, ns, err := c.sendRequest(request{Op: "space", A: node})
+	a, ns, err := c.sendRequest(controlRequest{Op: "space", A: node})
 	if err != nil {
 		return err
 	}
@@ -167,9 +168,10 @@ func (c *Client) Exec(node string, argv []string) error {
 	return fmt.Errorf("run %s: %w", program, unix.Exec(program, argv, env))
 }
 
-// DefaultName returns the name of the only running network. It fails if several are running, and with ErrDown
+// OnlyRunningNetwork returns the name of the only running network. It fails if several are running, and with
+// ErrNotRunning
 // if none is.
-func DefaultName() (string, error) {
+func OnlyRunningNetwork() (string, error) {
 	// Abstract sockets are listed only in this file. Listening sockets have the flag 10000.
 	table, err := os.ReadFile("/proc/net/unix")
 	if err != nil {
@@ -187,7 +189,7 @@ func DefaultName() (string, error) {
 	}
 	switch len(names) {
 	case 0:
-		return "", fmt.Errorf("%w: start one with wan up", ErrDown)
+		return "", fmt.Errorf("%w: start one with wan up", ErrNotRunning)
 	case 1:
 		return names[0], nil
 	}

@@ -1,13 +1,13 @@
 // Package wan routes the packets of real processes through a netsim topology, in real time. It requires
 // Linux, root and /dev/net/tun, but no netem, external tools or host configuration.
 //
-// [Up] creates a network. Each node gets its own network namespace, with a loopback interface and a TUN
+// [StartNetwork] creates a network. Each node gets its own network namespace, with a loopback interface and a TUN
 // device that has the node's address. A single router thread reads the packets that the nodes send, asks a
 // [netsim.Model] for their arrival times, and writes each packet to the destination's device at that time,
 // unless it is lost. Delay, jitter, loss, bandwidth and faults therefore come from the same code as in the
 // simulator; only the random numbers differ.
 //
-// The command netsim/cmd/wan runs a network in a separate process. [Serve] exposes a control socket, and a
+// The command netsim/cmd/wan runs a network in a separate process. [ServeControl] exposes a control socket, and a
 // [Client] from [Connect] uses it to run programs in a namespace, cut paths or read counters.
 //
 // No state outlives the process that called Up, even if it is killed: the namespaces and devices have no

@@ -43,7 +43,8 @@ type Options struct {
 var ErrPrivilege = errors.New(
 	"network namespaces and TUN devices need root (CAP_NET_ADMIN and CAP_SYS_ADMIN)")
 
-// Network is a running network. Its methods are safe for concurrent use.
+// Network is a running emulated network: one Linux network namespace per node, and a router that delays and
+// drops the packets between them. Its methods are safe for concurrent use.
 type Network struct {
 	nodes   []node
 	offload bool
@@ -87,10 +88,10 @@ func wrapPrivilegeError(err error) error {
 	return err
 }
 
-// Up creates a network for t and starts its router. The node at index i has the address 10.86.0.0 + i + 1.
+// StartNetwork creates a network for t and starts its router. The node at index i has the address 10.86.0.0 + i + 1.
 //
 // Errors: ErrPrivilege, netsim.ErrTopology, or a system error. All resources are released on error.
-func Up(t netsim.Topology, o Options) (_ *Network, err error) {
+func StartNetwork(t netsim.Topology, o Options) (_ *Network, err error) {
 	o.Queue = cmp.Or(o.Queue, 100*time.Millisecond)
 	if len(t.Nodes) == 0 || len(t.Nodes) > NodesMax {
 		return nil, fmt.Errorf("topology %q: %w: %d nodes, want 1 to %d", t.Name, netsim.ErrTopology,
@@ -187,8 +188,8 @@ func (n *Network) nodeNames() string {
 	return strings.Join(names, " ")
 }
 
-// Start starts a command in the namespace of a node.
-func (n *Network) Start(name string, cmd *exec.Cmd) error {
+// StartCommand starts a command in the namespace of a node.
+func (n *Network) StartCommand(name string, cmd *exec.Cmd) error {
 	one, err := n.findNode(name)
 	if err != nil {
 		return err
@@ -196,9 +197,9 @@ func (n *Network) Start(name string, cmd *exec.Cmd) error {
 	return runInNamespace(one.ns.file, cmd.Start)
 }
 
-// Enter runs f on a thread in a node's namespace. Sockets that f opens stay in that namespace. f must not
+// RunInNamespace runs f on a thread in a node's namespace. Sockets that f opens stay in that namespace. f must not
 // hand such work to other goroutines, which run outside the namespace.
-func (n *Network) Enter(name string, f func() error) error {
+func (n *Network) RunInNamespace(name string, f func() error) error {
 	one, err := n.findNode(name)
 	if err != nil {
 		return err
@@ -206,17 +207,17 @@ func (n *Network) Enter(name string, f func() error) error {
 	return runInNamespace(one.ns.file, f)
 }
 
-// Cut drops all packets between a and b, which are nodes, zones or netsim.Any. Errors: netsim.ErrUnknownName.
+// Cut drops all packets between a and b, which are nodes, zones or netsim.AnyNode. Errors: netsim.ErrUnknownName.
 func (n *Network) Cut(a, b string) error {
 	return n.updateModel(func(m *netsim.Model) error { return m.Cut(a, b) })
 }
 
-// Heal undoes a Cut with the same names. If both are netsim.Any, it undoes all cuts. Errors:
+// Heal undoes a Cut with the same names. If both are netsim.AnyNode, it undoes all cuts. Errors:
 // netsim.ErrUnknownName.
 func (n *Network) Heal(a, b string) error {
 	return n.updateModel(func(m *netsim.Model) error {
-		if a == netsim.Any && b == netsim.Any {
-			m.HealAll()
+		if a == netsim.AnyNode && b == netsim.AnyNode {
+			m.HealAllCuts()
 			return nil
 		}
 		return m.Heal(a, b)
@@ -234,8 +235,8 @@ func (n *Network) SetLink(l netsim.Link) error {
 	return n.updateModel(func(m *netsim.Model) error { return m.SetLink(l) })
 }
 
-// Link returns the directed path between two zones or two nodes. Errors: netsim.ErrUnknownName.
-func (n *Network) Link(from, to string) (netsim.Path, error) {
+// Path returns the directed path between two zones or two nodes. Errors: netsim.ErrUnknownName.
+func (n *Network) Path(from, to string) (netsim.Path, error) {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
 	t := n.router.model.Topology()
@@ -264,7 +265,8 @@ func (n *Network) updateModel(f func(*netsim.Model) error) error {
 	return f(n.router.model)
 }
 
-// Stats returns the counters, and resets them if reset is set.
+// Stats returns the router's counts of delivered and dropped packets and its timing errors, and resets them
+// if reset is set.
 func (n *Network) Stats(reset bool) Stats {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()

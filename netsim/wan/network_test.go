@@ -31,7 +31,7 @@ func up(t *testing.T, topo netsim.Topology, o Options) *Network {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	n, err := Up(topo, o)
+	n, err := StartNetwork(topo, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func up(t *testing.T, topo netsim.Topology, o Options) *Network {
 func socket(t *testing.T, n *Network, node string) *net.UDPConn {
 	t.Helper()
 	var c *net.UDPConn
-	err := n.Enter(node, func() (err error) {
+	err := n.RunInNamespace(node, func() (err error) {
 		c, err = net.ListenUDP("udp4", &net.UDPAddr{Port: 7})
 		return err
 	})
@@ -62,7 +62,7 @@ func at(n *Network, index int) netip.AddrPort { return netip.AddrPortFrom(addrOf
 
 // two returns two zones of one node each, with that path between them.
 func two(p netsim.Path) netsim.Topology {
-	return netsim.Regular("two", 2, 1, p, netsim.Path{})
+	return netsim.UniformTopology("two", 2, 1, p, netsim.Path{})
 }
 
 // No ping-pong round trip is shorter than the topology allows, and the router records a timing error for
@@ -166,7 +166,7 @@ func TestCutAndHeal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Heal(netsim.Any, netsim.Any); err != nil {
+	if err := n.Heal(netsim.AnyNode, netsim.AnyNode); err != nil {
 		t.Fatal(err)
 	}
 	if ok, err := n.router.model.Reaches("b1", "a1"); ok || err != nil {
@@ -235,7 +235,7 @@ func TestTCPDeliversEveryByte(t *testing.T) {
 func transfer(n *Network, data []byte) ([]byte, error) {
 	var l, c net.Conn
 	var listener net.Listener
-	err := n.Enter("b1", func() (err error) {
+	err := n.RunInNamespace("b1", func() (err error) {
 		listener, err = net.Listen("tcp4", ":80")
 		return err
 	})
@@ -243,7 +243,7 @@ func transfer(n *Network, data []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer listener.Close()
-	err = n.Enter("a1", func() (err error) {
+	err = n.RunInNamespace("a1", func() (err error) {
 		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return err
@@ -275,35 +275,35 @@ func TestServeAndConnect(t *testing.T) {
 	n := up(t, two(netsim.Path{Delay: time.Millisecond}), Options{})
 	name := fmt.Sprint("test-", os.Getpid())
 	served := make(chan error, 1)
-	go func() { served <- Serve(context.Background(), name, n) }()
+	go func() { served <- ServeControl(context.Background(), name, n) }()
 	c, err := Connect(name)
-	for errors.Is(err, ErrDown) {
+	for errors.Is(err, ErrNotRunning) {
 		c, err = Connect(name)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Serve(t.Context(), name, n); !errors.Is(err, ErrUp) {
+	if err := ServeControl(t.Context(), name, n); !errors.Is(err, ErrAlreadyRunning) {
 		t.Errorf("a second one of the name: %v", err)
 	}
 	places, err := c.Nodes()
 	if err != nil || len(places) != 2 || places[1] != (NodeInfo{"b1", "b", addrOf(1)}) {
 		t.Errorf("places %v, %v", places, err)
 	}
-	if err := c.Set("a", "b", map[string]string{"delay": "3ms", "bandwidth": "1Mbit/s"}); err != nil {
+	if err := c.SetPath("a", "b", map[string]string{"delay": "3ms", "bandwidth": "1Mbit/s"}); err != nil {
 		t.Error(err)
 	}
 	want := netsim.Path{Delay: 3 * time.Millisecond, Bandwidth: 1e6}
-	if got, err := n.Link("a", "b"); err != nil || got != want {
+	if got, err := n.Path("a", "b"); err != nil || got != want {
 		t.Errorf("link a to b is %+v, %v; want %+v", got, err, want)
 	}
-	if got, err := n.Link("b", "a"); err != nil || got != (netsim.Path{Delay: time.Millisecond}) {
+	if got, err := n.Path("b", "a"); err != nil || got != (netsim.Path{Delay: time.Millisecond}) {
 		t.Errorf("link b to a is %+v, %v", got, err)
 	}
 	for what, err := range map[string]error{
-		"loss":    c.Set("a", "b", map[string]string{"loss": "1%"}),
-		"setting": c.Set("a", "b", map[string]string{"speed": "1"}),
-		"name":    c.Set("a", "x", map[string]string{"delay": "1ms"}),
+		"loss":    c.SetPath("a", "b", map[string]string{"loss": "1%"}),
+		"setting": c.SetPath("a", "b", map[string]string{"speed": "1"}),
+		"name":    c.SetPath("a", "x", map[string]string{"delay": "1ms"}),
 		"cut":     c.Cut("a", "x"),
 	} {
 		if err == nil {
@@ -316,13 +316,13 @@ func TestServeAndConnect(t *testing.T) {
 	if s, err := c.Stats(true); err != nil || s.Errors.Total != s.Packets {
 		t.Errorf("%v, %v", s, err)
 	}
-	if err := c.Down(); err != nil {
+	if err := c.Shutdown(); err != nil {
 		t.Error(err)
 	}
 	if err := <-served; err != nil {
 		t.Error(err)
 	}
-	if _, err := Connect(name); !errors.Is(err, ErrDown) {
+	if _, err := Connect(name); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("after its end: %v", err)
 	}
 }
@@ -334,7 +334,7 @@ func TestStart(t *testing.T) {
 		cmd := exec.Command("cat", "/proc/self/net/dev")
 		var out strings.Builder
 		cmd.Stdout = &out
-		if err := n.Start("b1", cmd); err != nil {
+		if err := n.StartCommand("b1", cmd); err != nil {
 			t.Fatal(err)
 		}
 		if err := cmd.Wait(); err != nil {
@@ -345,7 +345,7 @@ func TestStart(t *testing.T) {
 	if got := run(); !strings.Contains(got, deviceName+":") || strings.Contains(got, "eth") {
 		t.Errorf("the command sees\n%s", got)
 	}
-	if err := n.Start("b2", exec.Command("true")); !errors.Is(err, netsim.ErrUnknownName) {
+	if err := n.StartCommand("b2", exec.Command("true")); !errors.Is(err, netsim.ErrUnknownName) {
 		t.Errorf("at an unknown node: %v", err)
 	}
 	own, err := os.ReadFile("/proc/thread-self/net/dev")
@@ -356,10 +356,10 @@ func TestStart(t *testing.T) {
 
 func TestUpRejectsInvalidInput(t *testing.T) {
 	for name, topo := range map[string]netsim.Topology{
-		"empty": {}, "large": netsim.Regular("large", 2, 126, netsim.Path{}, netsim.Path{}),
+		"empty": {}, "large": netsim.UniformTopology("large", 2, 126, netsim.Path{}, netsim.Path{}),
 		"bad": two(netsim.Path{Jitter: 1}),
 	} {
-		if n, err := Up(topo, Options{}); !errors.Is(err, netsim.ErrTopology) {
+		if n, err := StartNetwork(topo, Options{}); !errors.Is(err, netsim.ErrTopology) {
 			t.Errorf("%s: %v, %v", name, n, err)
 		}
 	}

@@ -72,7 +72,8 @@ func (r *router) stop() {
 
 func (r *router) now() time.Duration { return time.Since(r.start) }
 
-// run is the router's main loop; see DESIGN.md, "Shape".
+// run forwards packets on a locked real-time thread until stop is called: it delivers the packets that are
+// due, waits, and reads new ones from the devices. See DESIGN.md, "Shape".
 func (r *router) run() error {
 	runtime.LockOSThread() // never unlocked, so that no other goroutine inherits the thread's priority
 	realTime := enableRealTime()
@@ -213,7 +214,8 @@ func (r *router) destinationIndex(data []byte) int {
 	return index
 }
 
-// wireSize returns the size of a packet on the wire. Each segment of a train has its own headers.
+// wireSize returns the bytes that a packet would occupy on a real link. For a packet that combines several
+// TCP segments through offloading, it counts the headers of every segment.
 func wireSize(data []byte) int {
 	if len(data) < headerBytes {
 		return 1

@@ -30,29 +30,29 @@ const (
 // A client sends one request per connection and receives a response. The response to "space" carries the
 // namespace as a file descriptor.
 type (
-	request struct {
+	controlRequest struct {
 		Op       string
 		A, B     string            // names of nodes or zones
 		Settings map[string]string // path settings, for "set"
 		Reset    bool
 	}
-	response struct {
+	controlResponse struct {
 		Error  string     `json:",omitempty"`
 		Places []NodeInfo `json:",omitempty"`
 		Stats  *Stats     `json:",omitempty"`
 	}
 )
 
-// ErrUp means that a network with the same name is already running.
-var ErrUp = errors.New("a network with that name is already up")
+// ErrAlreadyRunning means that a network with the same name is already running.
+var ErrAlreadyRunning = errors.New("a network with that name is already up")
 
-// Serve lets other processes control the network under the given name. It returns when ctx is done, a client
+// ServeControl lets other processes control the network under the given name. It returns when ctx is done, a client
 // shuts the network down, or the router stops; the caller must then close the network. Only root and this
-// process's user may connect. Errors: ErrUp, or a system error.
-func Serve(ctx context.Context, name string, n *Network) error {
+// process's user may connect. Errors: ErrAlreadyRunning, or a system error.
+func ServeControl(ctx context.Context, name string, n *Network) error {
 	l, err := net.ListenUnix("unix", socketAddr(name))
 	if errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("%s: %w: stop it with wan down", name, ErrUp)
+		return fmt.Errorf("%s: %w: stop it with wan down", name, ErrAlreadyRunning)
 	}
 	if err != nil {
 		return err
@@ -89,14 +89,14 @@ func (n *Network) serveConn(c *net.UnixConn, end context.CancelFunc) {
 		return
 	}
 	var (
-		q      request
-		a      response
+		q      controlRequest
+		a      controlResponse
 		rights []byte
 	)
 	if err := json.Unmarshal(buf[:size], &q); err != nil {
 		a.Error = err.Error()
 	} else if err := n.handleRequest(q, &a, &rights); err != nil {
-		a = response{Error: err.Error()}
+		a = controlResponse{Error: err.Error()}
 	}
 	text, err := json.Marshal(a)
 	if err != nil {
@@ -121,7 +121,7 @@ func isTrustedPeer(c *net.UnixConn) bool {
 	return controlErr == nil && err == nil && (who.Uid == 0 || int(who.Uid) == os.Getuid())
 }
 
-func (n *Network) handleRequest(q request, a *response, rights *[]byte) error {
+func (n *Network) handleRequest(q controlRequest, a *controlResponse, rights *[]byte) error {
 	a.Places = n.Nodes()
 	switch q.Op {
 	case "places", "down":
@@ -137,10 +137,10 @@ func (n *Network) handleRequest(q request, a *response, rights *[]byte) error {
 	case "heal":
 		return n.Heal(q.A, q.B)
 	case "set":
-		path, err := n.Link(q.A, q.B)
+		path, err := n.Path(q.A, q.B)
 		for setting, value := range q.Settings {
 			if err == nil {
-				path, err = path.With(setting, value)
+				path, err = path.WithSetting(setting, value)
 			}
 		}
 		if err != nil {

@@ -22,7 +22,8 @@ type Stats struct {
 // bucketWidth is the resolution of a DelayHistogram.
 const bucketWidth = 10 * time.Microsecond
 
-// DelayHistogram counts timing errors in 10 µs buckets up to 10 ms, and tracks the maximum.
+// DelayHistogram counts how late the router delivered packets, in 10 µs buckets up to 10 ms, and tracks the
+// maximum.
 type DelayHistogram struct {
 	Count [1001]int64 // the last bucket counts all larger values
 	Total int64

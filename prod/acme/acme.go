@@ -2,7 +2,7 @@
 // Encrypt or another certificate authority. A certificate is ordered on demand, when a client first requests
 // its host name.
 //
-// Certificates and challenge responses are stored as files replicated to every node (bucket.File), so the
+// Certificates and challenge responses are stored as files replicated to every node (bucket.ReplicatedFile), so the
 // authority and clients may contact any node. A cluster-wide lock ensures that one node orders a certificate
 // while the others wait.
 package acme
@@ -30,9 +30,9 @@ import (
 	"granary/prod/inbound"
 )
 
-// Protocol is the ALPN identifier of the TLS-ALPN-01 challenge. An endpoint offers it in addition to its own
+// ALPNProtocol is the ALPN identifier of the TLS-ALPN-01 challenge. An endpoint offers it in addition to its own
 // protocols.
-const Protocol = "acme-tls/1"
+const ALPNProtocol = "acme-tls/1"
 
 const (
 	// nameMax is the maximum length of a host name (RFC 1035 §2.3.4).
@@ -75,19 +75,20 @@ type Options struct {
 	TLSPort, HTTPPort int
 }
 
-// Certificates manages a node's ACME certificates. It is safe for concurrent use.
-type Certificates struct {
+// CertManager manages a node's ACME certificates. It is safe for concurrent use.
+type CertManager struct {
 	cache  *certmagic.Cache
 	config *certmagic.Config
 	issuer *certmagic.ACMEIssuer
 
 	waiting *limit.Semaphore
-	orders  *limit.Limiter // keyed by host name; tokens are seconds
-	tenants *tenantLimits
+	// order rate per host name; an order costs orderInterval in seconds, refilled at one per second
+	orders  *limit.Limiter
+	tenants *tenantOrderLimiter
 }
 
 // New returns a certificate manager. It does not contact the authority.
-func New(o Options) (*Certificates, error) {
+func New(o Options) (*CertManager, error) {
 	var roots *x509.CertPool
 	if o.Root != "" {
 		raw, err := os.ReadFile(o.Root)
@@ -100,15 +101,15 @@ func New(o Options) (*Certificates, error) {
 	}
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
-	c := &Certificates{waiting: limit.NewSemaphore(o.Env, waitingMax),
-		orders: limit.NewLimiter(o.Env, 1, orderBurst*orderInterval), tenants: newTenantLimits(o)}
+	c := &CertManager{waiting: limit.NewSemaphore(o.Env, waitingMax),
+		orders: limit.NewLimiter(o.Env, 1, orderBurst*orderInterval), tenants: newTenantOrderLimiter(o)}
 	decide := func(ctx context.Context, name string) error {
 		_, err := o.Allow(ctx, name)
 		return err
 	}
 	c.cache = certmagic.NewCache(certmagic.CacheOptions{Logger: log,
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil }})
-	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &storage{files: o.Files},
+	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &clusterStorage{files: o.Files},
 		DisableStorageCheck: true, // each check would leave behind a file with a new name
 		OnDemand:            &certmagic.OnDemandConfig{DecisionFunc: decide},
 		ShouldEmitFunc:      func(event string) bool { return event == eventObtaining }, OnEvent: c.limitOrders})
@@ -127,7 +128,7 @@ const eventObtaining = "cert_obtaining"
 // limitOrders rejects an order that exceeds the per-name or per-tenant rate limit, after which certmagic
 // backs off. It does not return ErrNoRetry, because every handshake would then acquire the name's
 // cluster-wide lock again.
-func (c *Certificates) limitOrders(ctx context.Context, event string, data map[string]any) error {
+func (c *CertManager) limitOrders(ctx context.Context, event string, data map[string]any) error {
 	if event != eventObtaining {
 		return nil
 	}
@@ -139,16 +140,17 @@ func (c *Certificates) limitOrders(ctx context.Context, event string, data map[s
 	return c.tenants.admitOrder(ctx, c.config.Storage, name, data["renewal"] == true)
 }
 
-// Get returns the certificate for a client's handshake or for a TLS-ALPN challenge. The first handshake for a
+// GetCertificate returns the certificate for a client's handshake or for a TLS-ALPN challenge. The first
+// handshake for a
 // host name blocks until the certificate is issued.
-func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (c *CertManager) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if len(hello.ServerName) > nameMax {
 		return nil, errNameTooLong
 	}
 	if c.canServeNow(hello) {
 		return c.config.GetCertificate(hello)
 	}
-	client := limit.Client{Address: inbound.Network(hello.Conn.RemoteAddr()).String()}
+	client := limit.Client{Address: inbound.ClientNetwork(hello.Conn.RemoteAddr()).String()}
 	if !c.waiting.TryAcquireShare(client, 1) {
 		return nil, errTooManyWaiting
 	}
@@ -158,7 +160,7 @@ func (c *Certificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error)
 
 // canServeNow reports whether a handshake can complete without an order, because it is a challenge or its
 // certificate is cached.
-func (c *Certificates) canServeNow(hello *tls.ClientHelloInfo) bool {
+func (c *CertManager) canServeNow(hello *tls.ClientHelloInfo) bool {
 	return IsChallenge(hello) ||
 		slices.ContainsFunc(c.cache.AllMatchingCertificates(strings.ToLower(hello.ServerName)),
 			func(cert certmagic.Certificate) bool { return !cert.Expired() })
@@ -166,13 +168,13 @@ func (c *Certificates) canServeNow(hello *tls.ClientHelloInfo) bool {
 
 // IsChallenge reports whether a handshake is a TLS-ALPN challenge from the authority.
 func IsChallenge(hello *tls.ClientHelloInfo) bool {
-	return hello.ServerName != "" && slices.Equal(hello.SupportedProtos, []string{Protocol})
+	return hello.ServerName != "" && slices.Equal(hello.SupportedProtos, []string{ALPNProtocol})
 }
 
 // ChallengeHandler returns a handler that responds to HTTP-01 challenges and passes other requests to next.
-func (c *Certificates) ChallengeHandler(next http.Handler) http.Handler {
+func (c *CertManager) ChallengeHandler(next http.Handler) http.Handler {
 	return c.issuer.HTTPChallengeHandler(next)
 }
 
 // Close stops certificate renewal.
-func (c *Certificates) Close() { c.cache.Stop() }
+func (c *CertManager) Close() { c.cache.Stop() }

@@ -27,7 +27,7 @@ type from struct {
 
 func (f from) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, f.host)} }
 
-func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *Certificates {
+func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *CertManager {
 	t.Helper()
 	c, err := New(Options{Env: sched.New(rt.NodeID{}, sched.Options{}), Allow: allow, Log: io.Discard,
 		TenantNamesMax: 4})
@@ -50,7 +50,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 		return "", errUnknown
 	})
 	get := func(host byte, name string) error {
-		_, err := c.Get(&tls.ClientHelloInfo{ServerName: name, Conn: from{host: host}})
+		_, err := c.GetCertificate(&tls.ClientHelloInfo{ServerName: name, Conn: from{host: host}})
 		return err
 	}
 	if err := get(1, strings.Repeat("a", nameMax+1)); !errors.Is(err, errNameTooLong) {

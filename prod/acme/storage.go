@@ -15,17 +15,17 @@ import (
 // filePrefix is the name prefix of all ACME files in the cluster.
 const filePrefix = "acme/"
 
-// storage implements certmagic.Storage with the cluster's replicated files and locks.
-type storage struct {
+// clusterStorage implements certmagic.Storage with the cluster's replicated files and locks.
+type clusterStorage struct {
 	files *bucket.Store
 	held  sync.Map // release functions of held locks, by name
 }
 
-var _ certmagic.Storage = (*storage)(nil)
+var _ certmagic.Storage = (*clusterStorage)(nil)
 
-// Lock implements certmagic.Locker.
-func (s *storage) Lock(ctx context.Context, name string) error {
-	release, err := s.files.Lock(ctx, filePrefix+name)
+// Lock implements certmagic.Locker. It acquires the named cluster-wide lock and holds it until Unlock.
+func (s *clusterStorage) Lock(ctx context.Context, name string) error {
+	release, err := s.files.AcquireClusterLock(ctx, filePrefix+name)
 	if err == nil {
 		s.held.Store(name, release)
 	}
@@ -33,7 +33,7 @@ func (s *storage) Lock(ctx context.Context, name string) error {
 }
 
 // Unlock implements certmagic.Locker.
-func (s *storage) Unlock(_ context.Context, name string) error {
+func (s *clusterStorage) Unlock(_ context.Context, name string) error {
 	if release, ok := s.held.LoadAndDelete(name); ok {
 		release.(func())()
 	}
@@ -41,14 +41,14 @@ func (s *storage) Unlock(_ context.Context, name string) error {
 }
 
 // Store implements certmagic.Storage.
-func (s *storage) Store(ctx context.Context, key string, value []byte) error {
+func (s *clusterStorage) Store(ctx context.Context, key string, value []byte) error {
 	if value == nil {
 		value = []byte{}
 	}
 	return s.files.WriteFile(ctx, filePrefix+key, value)
 }
 
-func (s *storage) readFile(ctx context.Context, key string) (bucket.File, error) {
+func (s *clusterStorage) readFile(ctx context.Context, key string) (bucket.ReplicatedFile, error) {
 	f, err := s.files.ReadFile(ctx, filePrefix+key)
 	if errors.Is(err, bucket.ErrNoSuchFile) {
 		err = fs.ErrNotExist
@@ -57,14 +57,14 @@ func (s *storage) readFile(ctx context.Context, key string) (bucket.File, error)
 }
 
 // Load implements certmagic.Storage.
-func (s *storage) Load(ctx context.Context, key string) ([]byte, error) {
+func (s *clusterStorage) Load(ctx context.Context, key string) ([]byte, error) {
 	f, err := s.readFile(ctx, key)
 	return f.Data, err
 }
 
 // Delete implements certmagic.Storage. It deletes directories recursively.
-func (s *storage) Delete(ctx context.Context, key string) error {
-	names, err := s.files.Files(filePrefix + key)
+func (s *clusterStorage) Delete(ctx context.Context, key string) error {
+	names, err := s.files.ListFiles(filePrefix + key)
 	for _, name := range names {
 		if rest := name[len(filePrefix+key):]; err == nil && (rest == "" || rest[0] == '/') {
 			err = s.files.WriteFile(ctx, name, nil)
@@ -74,17 +74,17 @@ func (s *storage) Delete(ctx context.Context, key string) error {
 }
 
 // Exists implements certmagic.Storage.
-func (s *storage) Exists(ctx context.Context, key string) bool {
+func (s *clusterStorage) Exists(ctx context.Context, key string) bool {
 	_, err := s.Stat(ctx, key)
 	return err == nil
 }
 
 // List implements certmagic.Storage.
-func (s *storage) List(_ context.Context, dir string, recursive bool) (keys []string, err error) {
+func (s *clusterStorage) List(_ context.Context, dir string, recursive bool) (keys []string, err error) {
 	if dir != "" {
 		dir = strings.TrimSuffix(dir, "/") + "/"
 	}
-	names, err := s.files.Files(filePrefix + dir)
+	names, err := s.files.ListFiles(filePrefix + dir)
 	for _, name := range names {
 		key := strings.TrimPrefix(name, filePrefix)
 		if end := strings.IndexByte(key[len(dir):], '/'); end >= 0 && !recursive {
@@ -101,8 +101,8 @@ func (s *storage) List(_ context.Context, dir string, recursive bool) (keys []st
 }
 
 // Stat implements certmagic.Storage.
-func (s *storage) Stat(ctx context.Context, key string) (certmagic.KeyInfo, error) {
-	if names, err := s.files.Files(filePrefix + key + "/"); err != nil || len(names) > 0 {
+func (s *clusterStorage) Stat(ctx context.Context, key string) (certmagic.KeyInfo, error) {
+	if names, err := s.files.ListFiles(filePrefix + key + "/"); err != nil || len(names) > 0 {
 		return certmagic.KeyInfo{Key: key}, err
 	}
 	f, err := s.readFile(ctx, key)

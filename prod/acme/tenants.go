@@ -24,29 +24,30 @@ const (
 	tenantOrderBurst = 20
 )
 
-// tenantLimits prevents tenants, who can create any number of host names, from exhausting the authority's
+// tenantOrderLimiter prevents tenants, who can create any number of host names, from exhausting the authority's
 // rate limits. The operator's own names are exempt. It is safe for concurrent use.
 //
 // Source: Let's Encrypt allows 50 new certificates per domain per week, and 300 orders per account in three
 // hours.
-type tenantLimits struct {
+type tenantOrderLimiter struct {
 	Options
-	orders *limit.Limiter // tokens are seconds
+	orders *limit.Limiter // order rate per tenant; an order costs orderInterval in seconds, refilled at one per second
 }
 
-// orderedName is an entry of namesFile.
-type orderedName struct {
+// tenantNameRecord is an entry of namesFile.
+type tenantNameRecord struct {
 	Name   string    `json:"name"`
 	Tenant string    `json:"tenant"`
 	Time   time.Time `json:"time"`
 }
 
-func newTenantLimits(o Options) *tenantLimits {
-	return &tenantLimits{Options: o, orders: limit.NewLimiter(o.Env, 1, tenantOrderBurst*orderInterval)}
+func newTenantOrderLimiter(o Options) *tenantOrderLimiter {
+	return &tenantOrderLimiter{Options: o, orders: limit.NewLimiter(o.Env, 1, tenantOrderBurst*orderInterval)}
 }
 
-// admitOrder charges an order to its tenant, or returns an error if a limit is exceeded.
-func (l *tenantLimits) admitOrder(ctx context.Context, files certmagic.Storage, name string,
+// admitOrder counts a certificate order against the rate limits of the tenant that owns the host name, and
+// returns an error if a limit is exceeded. The operator's own names are exempt.
+func (l *tenantOrderLimiter) admitOrder(ctx context.Context, files certmagic.Storage, name string,
 	renewal bool) error {
 	tenant, err := l.Allow(ctx, name)
 	if err != nil || tenant == "" {
@@ -55,7 +56,7 @@ func (l *tenantLimits) admitOrder(ctx context.Context, files certmagic.Storage, 
 	cost := int(orderInterval.Seconds())
 	wait, ok := l.orders.Reserve("tenant "+tenant, cost, 0)
 	if ok && !renewal {
-		if err := l.recordName(ctx, files, name, tenant); err != nil {
+		if err := l.reserveTenantName(ctx, files, name, tenant); err != nil {
 			return err
 		}
 	}
@@ -69,14 +70,15 @@ func (l *tenantLimits) admitOrder(ctx context.Context, files certmagic.Storage, 
 	return nil
 }
 
-// recordName adds a host name to namesFile unless it is already listed. It fails if the list is full or the
+// reserveTenantName adds a host name to namesFile unless it is already listed. It fails if the list is full or the
 // tenant already has half of the allowed entries.
-func (l *tenantLimits) recordName(ctx context.Context, files certmagic.Storage, name, tenant string) error {
+func (l *tenantOrderLimiter) reserveTenantName(ctx context.Context, files certmagic.Storage, name,
+	tenant string) error {
 	if err := files.Lock(ctx, namesFile); err != nil {
 		return err
 	}
 	defer files.Unlock(ctx, namesFile)
-	var names []orderedName
+	var names []tenantNameRecord
 	raw, err := files.Load(ctx, namesFile)
 	if err == nil {
 		err = json.Unmarshal(raw, &names)
@@ -85,7 +87,7 @@ func (l *tenantLimits) recordName(ctx context.Context, files certmagic.Storage, 
 		return fmt.Errorf("read %s: %w", namesFile, err)
 	}
 	now, own := l.Env.Wall(), 0
-	names = slices.DeleteFunc(names, func(n orderedName) bool { return now.Sub(n.Time) >= namesWindow })
+	names = slices.DeleteFunc(names, func(n tenantNameRecord) bool { return now.Sub(n.Time) >= namesWindow })
 	for _, n := range names {
 		if n.Name == name {
 			return nil
@@ -98,7 +100,7 @@ func (l *tenantLimits) recordName(ctx context.Context, files certmagic.Storage, 
 		return fmt.Errorf("%s: certificates were ordered for %d new tenant host names within a week, %d of them "+
 			"for access key %s: wait, or raise acme.tenant_names_max", name, len(names), own, tenant)
 	}
-	if raw, err = json.Marshal(append(names, orderedName{name, tenant, now})); err != nil {
+	if raw, err = json.Marshal(append(names, tenantNameRecord{name, tenant, now})); err != nil {
 		return err
 	}
 	return files.Store(ctx, namesFile, raw)

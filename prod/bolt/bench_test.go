@@ -124,7 +124,7 @@ func bothWays(b *testing.B, f func(b *testing.B, s *Store)) {
 			s, _ := open(b, filepath.Join(b.TempDir(), "kv"), opts)
 			f(b, s)
 		})
-		opts.Encryption = encryption.New(make([]byte, encryption.SecretSize))
+		opts.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
 	}
 }
 
@@ -206,7 +206,7 @@ func BenchmarkOpen(b *testing.B) {
 func BenchmarkLookup(b *testing.B) {
 	s, _ := open(b, filepath.Join(b.TempDir(), "kv"), fast())
 	fill(b, s, rows, randomKey)
-	if err := (*engine)(s).flushLog(); err != nil {
+	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
 		b.Fatal(err)
 	}
 	for first, name := range []string{"hit", "miss"} {

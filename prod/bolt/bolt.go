@@ -71,7 +71,7 @@ func (o Options) Validate() error {
 }
 
 // valueKey returns the key that encrypts values, or nil if encryption is disabled.
-func (o Options) valueKey() *encryption.Key { return o.Encryption.Derive("metadata") }
+func (o Options) valueKey() *encryption.Key { return o.Encryption.DeriveSubkey("metadata") }
 
 // bucketName is the bbolt bucket that holds the records. Values are in the format of package keysum.
 var bucketName = []byte("records")
@@ -84,10 +84,11 @@ func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
 	if tx.Bucket([]byte("kv")) != nil {
 		return nil, errors.New("the file has an older format without key checksums")
 	}
-	return nil, damageError("the bucket is missing")
+	return nil, newDamageError("the bucket is missing")
 }
 
-// Store implements kv.Store.
+// Store implements kv.Store with a bbolt file and a write-ahead log. Committed writes stay in the log and in
+// memory until a checkpoint moves them into the file.
 type Store struct {
 	env     rt.Env
 	opts    Options
@@ -105,8 +106,8 @@ type Store struct {
 
 	batchSize int // maximum number of writes in the next checkpoint transaction
 
-	size, free, logged atomic.Int64 // in bytes: the file and its free pages at the last checkpoint,
-	// and the log written since
+	size, free, logged atomic.Int64 // size of the file and of its free pages at the last checkpoint, in bytes;
+	// logged is the number of bytes appended to the write-ahead log since then
 }
 
 // Open opens the store in the file at path and its write-ahead log. It creates missing files.
@@ -125,7 +126,7 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
 	}
-	s.commits = group.New(env, (*engine)(s), func(err error) {
+	s.commits = group.New(env, (*commitEngine)(s), func(err error) {
 		if s.markIfDamaged(path, err); opts.Failed != nil {
 			opts.Failed(err)
 		}
@@ -144,7 +145,7 @@ func (s *Store) openFile(path string) (err error) {
 	mapped := max(mmapBytes, 4*size)
 	defer func() {
 		if v := recover(); v != nil {
-			err = damageError(v)
+			err = newDamageError(v)
 		}
 	}()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -156,11 +157,11 @@ func (s *Store) openFile(path string) (err error) {
 		MaxSize:         int(mapped), // remapping would wait forever for the read transaction that viewManager holds
 	})
 	if err != nil {
-		return openError(err)
+		return explainOpenError(err)
 	}
 	s.db = db
-	if err = s.createBucket(path); err == nil {
-		err = (*engine)(s).replayLog(path)
+	if err = s.ensureRecordsBucket(path); err == nil {
+		err = (*commitEngine)(s).replayLog(path)
 	}
 	if err == nil {
 		err = s.views.init(db)
@@ -172,9 +173,9 @@ func (s *Store) openFile(path string) (err error) {
 	return nil
 }
 
-// createBucket initializes a new file: it creates the records bucket and syncs the directory. For an existing
+// ensureRecordsBucket initializes a new file: it creates the records bucket and syncs the directory. For an existing
 // store, it only checks that the bucket is present.
-func (s *Store) createBucket(path string) error {
+func (s *Store) ensureRecordsBucket(path string) error {
 	fresh := false
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		first, _ := tx.Cursor().First()
@@ -197,8 +198,8 @@ func (s *Store) createBucket(path string) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// openError adds error kinds and explanations to the errors of bbolt.Open.
-func openError(err error) error {
+// explainOpenError adds error kinds and explanations to the errors of bbolt.Open.
+func explainOpenError(err error) error {
 	switch {
 	case errors.Is(err, berrors.ErrTimeout):
 		return fmt.Errorf("the file is in use by another process: %w", err)
@@ -209,12 +210,12 @@ func openError(err error) error {
 	return err
 }
 
-// errDamaged is wrapped by every error that damageError returns.
+// errDamaged is wrapped by every error that newDamageError returns.
 var errDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
 
-// damageError converts evidence of corruption to an error. v is a panic value from bbolt or from reading the
+// newDamageError converts evidence of corruption to an error. v is a panic value from bbolt or from reading the
 // mapped file, or the result of an integrity check.
-func damageError(v any) error {
+func newDamageError(v any) error {
 	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
 		return fmt.Errorf("%w: %w: a restart corrects single-bit errors; if that fails, the node must resync "+
 			"from the other nodes",
@@ -228,7 +229,7 @@ func (s *Store) View(f func(kv.Reader) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
 	}
-	return (*engine)(s).View(f)
+	return (*commitEngine)(s).View(f)
 }
 
 // Update implements kv.Store.
@@ -243,15 +244,15 @@ func (s *Store) Stats() kv.Stats {
 	return stats
 }
 
-// Snapshot writes a consistent copy of the store, as a single file that Open can read. Commits and views
+// WriteSnapshot writes a consistent copy of the store, as a single file that Open can read. Commits and views
 // continue meanwhile, and the store's file grows because pages replaced by checkpoints cannot be reused. If
 // begin is not nil, it is first called with the size of the copy, and can abort the snapshot by returning an
 // error.
-func (s *Store) Snapshot(w io.Writer, begin func(bytes int64) error) error {
+func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
 	}
-	if err := (*engine)(s).flushLog(); err != nil {
+	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
 		return err
 	}
 	snap, _, err := s.views.acquire()
@@ -280,11 +281,11 @@ func (s *Store) Close() error {
 	}
 	s.closed = true
 	if err = errors.Join(err, s.checkpointTask.Wait()); err == nil {
-		err = (*engine)(s).runCheckpoint((*engine)(s).sealSegment())
+		err = (*commitEngine)(s).runCheckpoint((*commitEngine)(s).sealSegment())
 	}
 	s.views.close()
 	if err == nil {
-		err = wal.Remove(s.db.Path()) // while the file lock is still held
+		err = wal.RemoveFiles(s.db.Path()) // while the file lock is still held
 	}
 	return errors.Join(err, s.closeFiles())
 }

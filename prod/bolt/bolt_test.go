@@ -41,7 +41,7 @@ func (p place) Do(t kvtest.T, f func(env rt.Env, s kv.Store)) {
 	if err := s.Close(); err != nil {
 		t.Errorf("close: %v", err)
 	}
-	if report, err := Check(p.path, Options{}, nil); err != nil {
+	if report, err := CheckFile(p.path, Options{}, nil); err != nil {
 		t.Errorf("after close: %+v: %v", report, err)
 	}
 	if left, _ := filepath.Glob(p.path + "-*"); left != nil {
@@ -60,7 +60,7 @@ func TestConformance(t *testing.T) {
 	busy := fast()
 	busy.CheckpointBytes = 1 // a checkpoint for every commit
 	encrypted := fast()
-	encrypted.Encryption = encryption.New(make([]byte, encryption.SecretSize))
+	encrypted.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
 	for name, opts := range map[string]Options{"default": fast(), "checkpoints": busy,
 		"encrypted": encrypted} {
 		t.Run(name, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestConformance(t *testing.T) {
 // TestEncryptedLog checks that the log contains plaintext values only without encryption. It reads the log
 // before Close removes it.
 func TestEncryptedLog(t *testing.T) {
-	for _, key := range []*encryption.Key{nil, encryption.New([]byte("a key of a test, of thirty-two b"))} {
+	for _, key := range []*encryption.Key{nil, encryption.NewKey([]byte("a key of a test, of thirty-two b"))} {
 		opts, folder := fast(), t.TempDir()
 		opts.Encryption = key
 		s, _ := open(t, filepath.Join(folder, "kv"), opts)
@@ -98,7 +98,7 @@ func TestEncryptedLog(t *testing.T) {
 // value reads as zeros of the same length without affecting other values.
 func TestEncryptedValues(t *testing.T) {
 	opts := fast()
-	opts.Encryption = encryption.New([]byte("a key of a test, of thirty-two b"))
+	opts.Encryption = encryption.NewKey([]byte("a key of a test, of thirty-two b"))
 	path := filepath.Join(t.TempDir(), "kv")
 	s, _ := open(t, path, opts)
 	want := map[string]string{"a": "the first value", "b": "another one", "c": "", "d": "a third value"}
@@ -218,14 +218,14 @@ func TestSnapshot(t *testing.T) {
 	}
 	for n := range 5 {
 		var buf bytes.Buffer
-		if err := s.Snapshot(&buf, nil); err != nil {
+		if err := s.WriteSnapshot(&buf, nil); err != nil {
 			t.Fatal(err)
 		}
 		path := filepath.Join(t.TempDir(), fmt.Sprint("copy", n))
 		if err := os.WriteFile(path, buf.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if report, err := Check(path, Options{}, nil); err != nil || report.Keys%10 != 0 {
+		if report, err := CheckFile(path, Options{}, nil); err != nil || report.Keys%10 != 0 {
 			t.Errorf("copy: %+v: %v", report, err)
 		}
 		open(t, path, fast())
@@ -242,7 +242,7 @@ func TestCheckVisits(t *testing.T) {
 	put(s, "b", "3")
 	s.Close()
 	refuse := errors.New("bad checksum")
-	report, err := Check(path, Options{}, func(r kv.Reader) error {
+	report, err := CheckFile(path, Options{}, func(r kv.Reader) error {
 		if string(r.Get([]byte("a"))) != "12" {
 			t.Error("the content is not that of the store")
 		}
@@ -251,7 +251,7 @@ func TestCheckVisits(t *testing.T) {
 	if !errors.Is(err, refuse) || report.Keys != 2 || report.KeyBytes != 2 || report.ValueBytes != 3 {
 		t.Errorf("%+v: %v", report, err)
 	}
-	if _, err := Check(path+"absent", Options{}, nil); !errors.Is(err, os.ErrNotExist) {
+	if _, err := CheckFile(path+"absent", Options{}, nil); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("absent file: %v", err)
 	}
 }
@@ -310,7 +310,7 @@ var damages = map[string]func(r *rand.Rand, page []byte){
 // Check reports corruption without crashing the process.
 func TestCheckFindsDamage(t *testing.T) {
 	for name, f := range damages {
-		if _, err := Check(damage(t, f), Options{}, nil); !errors.Is(err, kv.ErrFailed) {
+		if _, err := CheckFile(damage(t, f), Options{}, nil); !errors.Is(err, kv.ErrFailed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -324,7 +324,7 @@ func TestDamageFailsTheStore(t *testing.T) {
 		"ascend":  viewed(func(r kv.Reader) { r.Ascend(nil, nil, all) }),
 		"descend": viewed(func(r kv.Reader) { r.Descend(nil, nil, all) }),
 		"checkpoint": func(s *Store) error {
-			return errors.Join(put(s, "k", "v"), (*engine)(s).flushLog())
+			return errors.Join(put(s, "k", "v"), (*commitEngine)(s).checkpointAndWait())
 		},
 		"update": func(s *Store) error {
 			return s.Update(context.Background(), func(w kv.Writer) error { w.Get([]byte{9}); return nil })
@@ -415,7 +415,7 @@ func TestLogIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range Files(path)[1:] {
+	for _, name := range FilePaths(path)[1:] {
 		if info, err := os.Stat(name); err != nil || info.Size() > 3<<20 {
 			t.Errorf("%v, %v", info, err)
 		}
@@ -426,16 +426,16 @@ func TestLogIsBounded(t *testing.T) {
 //
 //fuzz:others
 func FuzzWrite(f *testing.F) {
-	f.Add(appendWrite(appendWrite(nil, overlay.Write{Key: []byte("k"), Value: []byte("v")}),
+	f.Add(appendEncodedWrite(appendEncodedWrite(nil, overlay.Write{Key: []byte("k"), Value: []byte("v")}),
 		overlay.Write{Key: []byte("gone")}))
 	f.Add([]byte{1, 'k', 1})
 	f.Fuzz(func(t *testing.T, record []byte) {
 		for rest := record; len(rest) > 0; {
-			w, left := readWrite(rest)
+			w, left := decodeWrite(rest)
 			if w.Key == nil {
 				return
 			}
-			again, nothing := readWrite(appendWrite(nil, w))
+			again, nothing := decodeWrite(appendEncodedWrite(nil, w))
 			if len(nothing) > 0 || !bytes.Equal(again.Key, w.Key) || !bytes.Equal(again.Value, w.Value) ||
 				(again.Value == nil) != (w.Value == nil) {
 				t.Fatalf("%+v came back as %+v", w, again)
@@ -456,7 +456,7 @@ func TestCheckpointBatchesAreBounded(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := (*engine)(s).flushLog(); err != nil {
+		if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -476,12 +476,12 @@ func TestScatteredWritesEndTransaction(t *testing.T) {
 		}
 		scattered = append(scattered, overlay.Write{Key: fmt.Appendf(nil, "%03d+", i), Value: []byte{}})
 	}
-	if err := (*engine)(s).flushLog(); err != nil {
+	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
 		t.Fatal(err)
 	}
 	s.batchSize = batchMax
 	budget := 20 * int64(os.Getpagesize())
-	n, changed, err := (*engine)(s).writeBatch(scattered, budget, s.position)
+	n, changed, err := (*commitEngine)(s).commitCheckpointBatch(scattered, budget, s.position)
 	if err != nil || changed > 2*budget {
 		t.Errorf("%d writes changed %d bytes, want about %d: %v", n, changed, budget, err)
 	}
@@ -493,7 +493,7 @@ func TestFlushAfterClose(t *testing.T) {
 	if err := errors.Join(put(s, "k", "v"), s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := (*engine)(s).flushLog(); !errors.Is(err, kv.ErrClosed) {
+	if err := (*commitEngine)(s).checkpointAndWait(); !errors.Is(err, kv.ErrClosed) {
 		t.Errorf("flush: %v", err)
 	}
 }

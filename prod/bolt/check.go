@@ -14,22 +14,22 @@ import (
 	"granary/prod/wal"
 )
 
-// Report holds the statistics that Check collects from an intact file.
-type Report struct {
+// CheckReport holds the statistics that Check collects from an intact file.
+type CheckReport struct {
 	Keys       int64
 	KeyBytes   int64
 	ValueBytes int64
 	FileBytes  int64
 }
 
-// Check verifies a store that is not open, including any log left by a crash. The pages must form one tree
+// CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
 // with ordered keys, and each page must be either used or free exactly once. If so, visit (unless nil) is
 // called with the content and may return an error. Check modifies nothing, and uses only the Encryption and
 // LockTimeout options.
 //
 // Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
-func Check(path string, opts Options, visit func(kv.Reader) error) (Report, error) {
-	var report Report
+func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
+	var report CheckReport
 	size, err := fileSize(path)
 	if err == nil && size == 0 {
 		err = fs.ErrNotExist
@@ -38,8 +38,8 @@ func Check(path string, opts Options, visit func(kv.Reader) error) (Report, erro
 		return report, fmt.Errorf("kv: check %s: %w", path, err)
 	}
 	report.FileBytes = size
-	err = withReadOnly(path, opts.LockTimeout, func(db *bbolt.DB) error {
-		log, err := readLog(db, path)
+	err = withReadOnlyDB(path, opts.LockTimeout, func(db *bbolt.DB) error {
+		log, err := readUnappliedWrites(db, path)
 		if err != nil {
 			return err
 		}
@@ -48,13 +48,13 @@ func Check(path string, opts Options, visit func(kv.Reader) error) (Report, erro
 			if err != nil {
 				return err
 			}
-			stored := log.Over(&reader{bucket: bucket})
+			stored := log.ReaderOver(&verifyingReader{bucket: bucket})
 			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
 			scanRecords(stored, &report)
 			if err := checkPages(tx); err != nil || visit == nil {
 				return err
 			}
-			return visit(&decryptingReader{encrypter{key: opts.valueKey()}, stored})
+			return visit(&decryptingReader{valueCipher{key: opts.valueKey()}, stored})
 		})
 	})
 	if err != nil {
@@ -70,22 +70,22 @@ func checkPages(tx *bbolt.Tx) error {
 	var faults []error
 	for err := range tx.Check() {
 		if len(faults) < faultsMax {
-			faults = append(faults, damageError(err))
+			faults = append(faults, newDamageError(err))
 		}
 	}
 	return errors.Join(faults...)
 }
 
-func withReadOnly(path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
+func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if v := recover(); v != nil {
-			err = damageError(v)
+			err = newDamageError(v)
 		}
 	}()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
 	if err != nil {
-		return openError(err)
+		return explainOpenError(err)
 	}
 	defer db.Close()
 	return f(db)
@@ -93,7 +93,7 @@ func withReadOnly(path string, lockTimeout time.Duration, f func(db *bbolt.DB) e
 
 // scanRecords reads every record and adds it to the report. The reader verifies the keys and their order, and
 // panics on corruption.
-func scanRecords(stored kv.Reader, report *Report) {
+func scanRecords(stored kv.Reader, report *CheckReport) {
 	var sum byte
 	stored.Ascend(nil, nil, func(k, v []byte) bool {
 		if len(v) > 0 {
@@ -107,16 +107,16 @@ func scanRecords(stored kv.Reader, report *Report) {
 	_ = sum
 }
 
-// Files returns the paths that a store at path can occupy: the bbolt file, followed by the log files.
-func Files(path string) []string { return append([]string{path}, wal.Files(path)...) }
+// FilePaths returns the paths that a store at path can occupy: the bbolt file, followed by the log files.
+func FilePaths(path string) []string { return append([]string{path}, wal.FilePaths(path)...) }
 
-// Remove deletes the files of a store that is not open. It ignores missing files.
-func Remove(path string) error {
+// RemoveFiles deletes the files of a store that is not open. It ignores missing files.
+func RemoveFiles(path string) error {
 	err := os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(err, wal.Remove(path))
+	return errors.Join(err, wal.RemoveFiles(path))
 }
 
 // fileSize returns the size of a file, or 0 if it does not exist.

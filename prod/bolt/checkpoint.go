@@ -28,8 +28,8 @@ const (
 )
 
 // replayLog applies the log of the previous run to the file, and starts a new log.
-func (e *engine) replayLog(path string) error {
-	writes, err := readLog(e.db, path)
+func (e *commitEngine) replayLog(path string) error {
+	writes, err := readUnappliedWrites(e.db, path)
 	if err != nil {
 		return err
 	}
@@ -46,13 +46,13 @@ func (e *engine) replayLog(path string) error {
 }
 
 // applyWrites stores writes in the file in key order, and records the log position in the last transaction.
-func (e *engine) applyWrites(writes *overlay.Layer, at logPosition) error {
+func (e *commitEngine) applyWrites(writes *overlay.Layer, at logPosition) error {
 	remaining := make([]overlay.Write, 0, writes.Len())
 	writes.Each(func(w overlay.Write) { remaining = append(remaining, w) })
 	for {
 		// Every transaction rewrites the freelist, so a long freelist needs larger transactions.
 		budget := max(dirtyBytesMax, int64(e.db.Stats().FreelistInuse))
-		n, changed, err := e.writeBatch(remaining, budget, at)
+		n, changed, err := e.commitCheckpointBatch(remaining, budget, at)
 		if remaining = remaining[n:]; err != nil || len(remaining) == 0 {
 			return err
 		}
@@ -64,13 +64,13 @@ func (e *engine) applyWrites(writes *overlay.Layer, at logPosition) error {
 
 // checkpointIfDue starts a checkpoint if the pending writes are large or old enough. The caller holds
 // commitMu.
-func (e *engine) checkpointIfDue() error {
+func (e *commitEngine) checkpointIfDue() error {
 	now := e.env.Now()
-	_, size := e.log.Segment()
+	_, size := e.log.CurrentSegment()
 	if size == 0 {
 		e.oldestWrite = now
 	}
-	if max(size, e.views.recentBytes()) < e.opts.CheckpointBytes && now-e.oldestWrite < checkpointInterval {
+	if max(size, e.views.activeLayerBytes()) < e.opts.CheckpointBytes && now-e.oldestWrite < checkpointInterval {
 		return nil
 	}
 	return e.startCheckpoint()
@@ -78,7 +78,7 @@ func (e *engine) checkpointIfDue() error {
 
 // startCheckpoint waits for the previous checkpoint, and then starts moving all committed writes into the
 // file in the background. The caller holds commitMu.
-func (e *engine) startCheckpoint() error {
+func (e *commitEngine) startCheckpoint() error {
 	if err := e.checkpointTask.Wait(); err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func (e *engine) startCheckpoint() error {
 
 // sealSegment ends the current log segment, and returns its writes and the log position after them. The
 // caller holds commitMu.
-func (e *engine) sealSegment() (*overlay.Layer, logPosition) {
-	e.position.applied, _ = e.log.Segment()
+func (e *commitEngine) sealSegment() (*overlay.Layer, logPosition) {
+	e.position.applied, _ = e.log.CurrentSegment()
 	e.log.Rotate()
 	e.logged.Store(0)
 	e.oldestWrite = e.env.Now()
@@ -105,7 +105,7 @@ func (e *engine) sealSegment() (*overlay.Layer, logPosition) {
 }
 
 // runCheckpoint applies sealed writes to the file and publishes the result to new views.
-func (e *engine) runCheckpoint(writes *overlay.Layer, at logPosition) error {
+func (e *commitEngine) runCheckpoint(writes *overlay.Layer, at logPosition) error {
 	began := e.env.Now()
 	if err := e.applyWrites(writes, at); err != nil {
 		return fmt.Errorf("kv: checkpoint: %w", err)
@@ -118,8 +118,8 @@ func (e *engine) runCheckpoint(writes *overlay.Layer, at logPosition) error {
 	return point.Pass("bolt/checkpoint-after")
 }
 
-// flushLog blocks until all previously committed writes are in the bbolt file.
-func (e *engine) flushLog() error {
+// checkpointAndWait blocks until all previously committed writes are in the bbolt file.
+func (e *commitEngine) checkpointAndWait() error {
 	e.commitMu.Lock()
 	running := e.checkpointTask
 	e.commitMu.Unlock()

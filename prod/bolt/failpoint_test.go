@@ -44,7 +44,7 @@ func at(t *testing.T, name string, f func()) {
 // the keys.
 func survivor(t *testing.T, path string) string {
 	folder := t.TempDir()
-	for _, name := range Files(path) {
+	for _, name := range FilePaths(path) {
 		raw, err := os.ReadFile(name)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(folder, filepath.Base(name)), raw, 0o600)
@@ -54,7 +54,7 @@ func survivor(t *testing.T, path string) string {
 		}
 	}
 	path = filepath.Join(folder, filepath.Base(path))
-	if _, err := Check(path, Options{}, nil); err != nil {
+	if _, err := CheckFile(path, Options{}, nil); err != nil {
 		t.Error(err)
 	}
 	s, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, DefaultOptions())
@@ -114,7 +114,7 @@ func TestFailpointCrashInCheckpoint(t *testing.T) {
 					t.Errorf("after a crash: %q; visible: %q", got, keys(s))
 				}
 			})
-			if err := (*engine)(s).flushLog(); err != nil || keys(s) != "new old" {
+			if err := (*commitEngine)(s).checkpointAndWait(); err != nil || keys(s) != "new old" {
 				t.Errorf("flush: %v; keys %q", err, keys(s))
 			}
 		})
@@ -139,7 +139,7 @@ func TestFailpointCloseAfterFailedCheckpoint(t *testing.T) {
 	}
 	defer failpoint.Disable("bolt/commit-before")
 	s.commitMu.Lock()
-	err = (*engine)(s).startCheckpoint()
+	err = (*commitEngine)(s).startCheckpoint()
 	s.commitMu.Unlock()
 	if err != nil {
 		t.Fatal(err)
@@ -170,7 +170,7 @@ func syncFails(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	defer failpoint.Disable(name)
-	err := errors.Join(put(s, "new", ""), (*engine)(s).flushLog())
+	err := errors.Join(put(s, "new", ""), (*commitEngine)(s).checkpointAndWait())
 	if err == nil {
 		t.Error("nothing failed")
 	}
@@ -212,7 +212,7 @@ func TestUncommittedWritesAreInvisible(t *testing.T) {
 		t.Errorf("seen before it was durable: %q", early)
 	}
 	careless := func(s *Store) string {
-		log, err := readLog(s.db, s.db.Path())
+		log, err := readUnappliedWrites(s.db, s.db.Path())
 		if err != nil {
 			t.Error(err)
 		}

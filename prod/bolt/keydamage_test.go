@@ -96,7 +96,7 @@ func TestFlippedKeyFailsTheStore(t *testing.T) {
 		"ascend":  viewed(func(r kv.Reader) { r.Ascend(key, kv.PrefixEnd(key), all) }),
 		"descend": viewed(func(r kv.Reader) { r.Descend(key, kv.PrefixEnd(key), all) }),
 		"checkpoint": func(s *Store) error {
-			return errors.Join(put(s, string(key), "value 250"), (*engine)(s).flushLog())
+			return errors.Join(put(s, string(key), "value 250"), (*commitEngine)(s).checkpointAndWait())
 		},
 	}
 	for name, use := range uses {
@@ -123,13 +123,13 @@ func TestFlippedKeyFailsTheStore(t *testing.T) {
 func TestOpenCorrectsFlippedKey(t *testing.T) {
 	path := createNamedKeys(t)
 	corruptKey(t, path, namedKey(499), 8, 0x02, false) // the order of the keys remains
-	if _, err := Check(path, Options{}, nil); !errors.Is(err, kv.ErrFailed) {
+	if _, err := CheckFile(path, Options{}, nil); !errors.Is(err, kv.ErrFailed) {
 		t.Errorf("check of the damaged file: %v", err)
 	}
 	s, _ := open(t, path, fast())
 	checkNamedKeys(t, s, 0)
 	s.Close()
-	if _, err := Check(path, Options{}, nil); err != nil {
+	if _, err := CheckFile(path, Options{}, nil); err != nil {
 		t.Errorf("check after the repair: %v", err)
 	}
 	if left, _ := filepath.Glob(path + "?*"); left != nil {

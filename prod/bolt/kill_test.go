@@ -72,7 +72,7 @@ func TestKilledWriterLosesNoCommits(t *testing.T) {
 	var acked uint64
 	for life := range 5 {
 		acked = max(acked, untilKilled(t, path, 100+50*life))
-		if _, err := Check(path, Options{}, nil); err != nil {
+		if _, err := CheckFile(path, Options{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		s, _ := open(t, path, DefaultOptions())

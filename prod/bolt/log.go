@@ -38,13 +38,13 @@ func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
 	}
 	b := bucket.Get(positionBucket)
 	if len(b) != 16 {
-		return p, damageError("the log position is missing")
+		return p, newDamageError("the log position is missing")
 	}
 	return logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
 }
 
-// readLog returns the logged writes that have not been applied to the file.
-func readLog(db *bbolt.DB, path string) (*overlay.Layer, error) {
+// readUnappliedWrites returns the logged writes that have not been applied to the file.
+func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
 	var at logPosition
 	err := db.View(func(tx *bbolt.Tx) (err error) {
 		at, err = readPosition(tx)
@@ -57,7 +57,7 @@ func readLog(db *bbolt.DB, path string) (*overlay.Layer, error) {
 	err = wal.Replay(path, at.log, at.applied, func(record []byte) error {
 		for len(record) > 0 {
 			var w overlay.Write
-			if w, record = readWrite(record); w.Key == nil {
+			if w, record = decodeWrite(record); w.Key == nil {
 				return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
 			}
 			writes.Set(w)
@@ -70,10 +70,10 @@ func readLog(db *bbolt.DB, path string) (*overlay.Layer, error) {
 	return writes, err
 }
 
-// appendWrite encodes a write as the key's length, the key, the value's length plus 1 (or 0 for a deletion),
+// appendEncodedWrite encodes a write as the key's length, the key, the value's length plus 1 (or 0 for a deletion),
 // and the value. Lengths are uvarints.
 
-func appendWrite(b []byte, w overlay.Write) []byte {
+func appendEncodedWrite(b []byte, w overlay.Write) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(w.Key))), w.Key...)
 	if w.Value == nil {
 		return append(b, 0)
@@ -81,8 +81,8 @@ func appendWrite(b []byte, w overlay.Write) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(w.Value))+1), w.Value...)
 }
 
-// readWrite decodes the first write in b and returns the remaining bytes. If b is malformed, w.Key is nil.
-func readWrite(b []byte) (w overlay.Write, rest []byte) {
+// decodeWrite decodes the first write in b and returns the remaining bytes. If b is malformed, w.Key is nil.
+func decodeWrite(b []byte) (w overlay.Write, rest []byte) {
 	n, used := binary.Uvarint(b)
 	if used <= 0 || n == 0 || n > uint64(len(b)-used) {
 		return overlay.Write{}, b

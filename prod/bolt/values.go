@@ -5,13 +5,13 @@ import (
 	"granary/prod/encryption"
 )
 
-// encrypter converts values to and from the form stored in the log and the file. Without an encryption key,
+// valueCipher converts values to and from the form stored in the log and the file. Without an encryption key,
 // it returns values unchanged.
 //
 // A record's key is not encrypted, but is authenticated with its value, so values cannot be swapped between
 // records. An empty value stays empty. A corrupt value decrypts to zeros, which the record's checksum
 // detects.
-type encrypter struct {
+type valueCipher struct {
 	key  *encryption.Key
 	mem  []byte // unused tail of the current chunk; the rest holds returned values and is immutable
 	size int    // size of the current chunk
@@ -20,14 +20,14 @@ type encrypter struct {
 // chunkMax is the maximum size of a buffer shared by several values, in bytes.
 const chunkMax = 64 << 10
 
-func (e *encrypter) encryptValue(key, value []byte) []byte {
+func (e *valueCipher) encryptValue(key, value []byte) []byte {
 	if e.key == nil || len(value) == 0 {
 		return value
 	}
 	return e.key.Encrypt(e.allocBuffer(len(value)+encryption.Overhead), value, key)
 }
 
-func (e *encrypter) decryptValue(key, stored []byte) []byte {
+func (e *valueCipher) decryptValue(key, stored []byte) []byte {
 	if e.key == nil || len(stored) == 0 {
 		return stored
 	}
@@ -35,7 +35,7 @@ func (e *encrypter) decryptValue(key, stored []byte) []byte {
 }
 
 // allocBuffer returns an empty slice with capacity n, taken from the current chunk.
-func (e *encrypter) allocBuffer(n int) []byte {
+func (e *valueCipher) allocBuffer(n int) []byte {
 	if len(e.mem) < n {
 		e.size = min(2*e.size+n, chunkMax)
 		e.mem = make([]byte, max(n, e.size))
@@ -47,7 +47,7 @@ func (e *encrypter) allocBuffer(n int) []byte {
 
 // decryptingReader is a kv.Reader that decrypts the values of an underlying reader.
 type decryptingReader struct {
-	encrypter
+	valueCipher
 	base kv.Reader
 }
 

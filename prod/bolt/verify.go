@@ -43,7 +43,7 @@ func (s *Store) verifyFile(path string, size int64) error {
 	_, err := os.Stat(path + markerSuffix)
 	marked := err == nil
 	if size > 0 && (marked || size <= s.opts.VerifyBytes) {
-		err = withReadOnly(path, s.opts.LockTimeout, func(db *bbolt.DB) error {
+		err = withReadOnlyDB(path, s.opts.LockTimeout, func(db *bbolt.DB) error {
 			return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path) })
 		})
 		if err != nil {
@@ -60,7 +60,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if first, _ := tx.Cursor().First(); first == nil {
 		return nil // the file's creation was interrupted
 	}
-	corrected, err := walkCorrected(tx, func(_, _ []byte) error { return nil })
+	corrected, err := forEachCorrectedRecord(tx, func(_, _ []byte) error { return nil })
 	if err != nil {
 		return err
 	}
@@ -75,9 +75,9 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	return nil
 }
 
-// walkCorrected calls f for every record in the file, after correcting any single-bit error in its key. It
+// forEachCorrectedRecord calls f for every record in the file, after correcting any single-bit error in its key. It
 // returns the number of corrected keys.
-func walkCorrected(tx *bbolt.Tx, f func(key, value []byte) error) (corrected int, err error) {
+func forEachCorrectedRecord(tx *bbolt.Tx, f func(key, value []byte) error) (corrected int, err error) {
 	bucket, err := openBucket(tx)
 	if err != nil {
 		return 0, err
@@ -85,12 +85,12 @@ func walkCorrected(tx *bbolt.Tx, f func(key, value []byte) error) (corrected int
 	var previous []byte
 	c := bucket.Cursor()
 	for k, stored := c.First(); k != nil; k, stored = c.Next() {
-		key, flipped, err := keysum.Correct(k, stored)
+		key, flipped, err := keysum.RepairKey(k, stored)
 		if err != nil {
-			return corrected, damageError(err)
+			return corrected, newDamageError(err)
 		}
 		if bytes.Compare(previous, key) >= 0 {
-			return corrected, damageError(fmt.Sprintf("key %.80x comes after %.80x", key, previous))
+			return corrected, newDamageError(fmt.Sprintf("key %.80x comes after %.80x", key, previous))
 		}
 		if previous = key; flipped {
 			corrected++
@@ -139,14 +139,14 @@ func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
 		}
 		bucket.FillPercent = float64(s.opts.FillPercent) / 100
 		for i, key := range keys {
-			if err := bucket.Put(key, keysum.Seal(key, values[i])); err != nil {
+			if err := bucket.Put(key, keysum.PrependChecksum(key, values[i])); err != nil {
 				return err
 			}
 		}
 		keys, values, size = keys[:0], values[:0], 0
 		return at.put(tx)
 	}
-	_, err = walkCorrected(from, func(key, value []byte) error {
+	_, err = forEachCorrectedRecord(from, func(key, value []byte) error {
 		keys, values = append(keys, key), append(values, value)
 		if size += len(key) + len(value); size < repairBatchBytes {
 			return nil

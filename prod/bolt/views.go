@@ -21,15 +21,15 @@ type viewManager struct {
 
 	mu      sync.Mutex
 	changed sync.Cond // signaled when a snapshot is released
-	current *snapshot
+	current *sharedReadTx
 	recent  pendingWrites
 	open    int // number of snapshots with an open transaction
 	closed  bool
 }
 
-// snapshot is a shared bbolt read transaction. Concurrent reads are safe because, once the bucket is open,
+// sharedReadTx is a shared bbolt read transaction. Concurrent reads are safe because, once the bucket is open,
 // they modify only statistics counters.
-type snapshot struct {
+type sharedReadTx struct {
 	tx     *bbolt.Tx
 	bucket *bbolt.Bucket
 	refs   int // guarded by viewManager.mu; being the current snapshot counts as a reference
@@ -45,10 +45,10 @@ type pendingWrites struct {
 // overlayOn returns a reader that sees the pending writes on top of base.
 func (r pendingWrites) overlayOn(base kv.Reader) kv.Reader {
 	if r.sealed != nil {
-		base = r.sealed.Over(base)
+		base = r.sealed.ReaderOver(base)
 	}
 	if r.active.Len() > 0 {
-		base = r.active.Over(base)
+		base = r.active.ReaderOver(base)
 	}
 	return base
 }
@@ -65,8 +65,8 @@ func (v *viewManager) addWrites(writes []overlay.Write) {
 	v.recent.active = next
 }
 
-// sealLayer freezes the active layer for a checkpoint and returns it. The checkpoint ends with
-// publishSnapshot.
+// sealLayer freezes the in-memory writes committed since the last checkpoint and returns them. Views keep
+// reading them until publishSnapshot ends the checkpoint.
 func (v *viewManager) sealLayer() *overlay.Layer {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -74,8 +74,8 @@ func (v *viewManager) sealLayer() *overlay.Layer {
 	return v.recent.sealed
 }
 
-// recentBytes returns the size of the writes since the last sealLayer.
-func (v *viewManager) recentBytes() int64 {
+// activeLayerBytes returns the size of the writes since the last sealLayer.
+func (v *viewManager) activeLayerBytes() int64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.recent.active.Bytes()
@@ -94,17 +94,17 @@ func (v *viewManager) publishSnapshot() (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = damageError(p)
+			err = newDamageError(p)
 		}
 	}()
 	tx, err := v.db.Begin(false)
 	if err != nil {
 		return err
 	}
-	next := &snapshot{tx: tx, bucket: tx.Bucket(bucketName), refs: 1}
+	next := &sharedReadTx{tx: tx, bucket: tx.Bucket(bucketName), refs: 1}
 	if next.bucket == nil {
 		tx.Rollback()
-		return damageError("the bucket is missing")
+		return newDamageError("the bucket is missing")
 	}
 	v.mu.Lock()
 	v.open++
@@ -116,7 +116,7 @@ func (v *viewManager) publishSnapshot() (err error) {
 }
 
 // acquire returns the current snapshot and pending writes. The caller must release the snapshot.
-func (v *viewManager) acquire() (*snapshot, pendingWrites, error) {
+func (v *viewManager) acquire() (*sharedReadTx, pendingWrites, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.closed {
@@ -126,7 +126,7 @@ func (v *viewManager) acquire() (*snapshot, pendingWrites, error) {
 	return v.current, v.recent, nil
 }
 
-func (v *viewManager) release(s *snapshot) {
+func (v *viewManager) release(s *sharedReadTx) {
 	if s == nil {
 		return
 	}

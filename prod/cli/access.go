@@ -21,15 +21,15 @@ func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy
 			"variables in policies", prefix)}
 	}
 	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketPath(name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketAPIPath(name), nil, &b); err != nil {
 		return err
 	}
-	p, err := edit(policy.Load(name, string(b.Policy)))
+	p, err := edit(policy.ParseOrDenyAll(name, string(b.Policy)))
 	if err != nil {
 		return err
 	}
-	in := admin.Policy{Policy: json.RawMessage(p.Document())}
-	return callAndPrint(a, "PUT", bucketPath(name)+"/policy", in, a.printBucket)
+	in := admin.SetPolicyRequest{Policy: json.RawMessage(p.Document())}
+	return callAndPrint(a, "PUT", bucketAPIPath(name)+"/policy", in, a.printBucket)
 }
 
 // changePrefixGrant grants or revokes an access key's permissions on a key prefix by editing the bucket
@@ -46,7 +46,7 @@ func (g grantFlags) changePrefixGrant(a *app, action string) error {
 		return usageError{errors.New("--prefix requires --read or --write, and cannot be combined with --owner")}
 	}
 	var key admin.Key // policies refer to access keys by ID, so resolve the name
-	if err := a.callAdmin("GET", keyPath(g.Key), nil, &key); err != nil {
+	if err := a.callAdmin("GET", accessKeyAPIPath(g.Key), nil, &key); err != nil {
 		return err
 	}
 	return a.editPolicy(g.Name, g.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
@@ -57,9 +57,9 @@ func (g grantFlags) changePrefixGrant(a *app, action string) error {
 			add = append(add, policy.FolderStatement(g.Name, g.Prefix, key.ID, use))
 		}
 		if action == "deny" {
-			return p.Without(g.Name, sids...)
+			return p.WithoutStatements(g.Name, sids...)
 		}
-		return p.With(g.Name, add...)
+		return p.WithStatements(g.Name, add...)
 	})
 }
 
@@ -76,7 +76,7 @@ func (c bucketPublicCmd) Run(a *app) error {
 		if c.List {
 			add = append(add, policy.FolderStatement(c.Name, c.Prefix, "", policy.AccessList))
 		}
-		return p.With(c.Name, add...)
+		return p.WithStatements(c.Name, add...)
 	})
 }
 
@@ -89,9 +89,9 @@ type bucketPrivateCmd struct {
 func (c bucketPrivateCmd) Run(a *app) error {
 	return a.editPolicy(c.Name, c.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
 		if c.Prefix == "" {
-			return p.WithoutPublic(c.Name)
+			return p.WithoutPublicAccess(c.Name)
 		}
-		return p.Without(c.Name, policy.FolderSid(c.Prefix, "", policy.AccessRead),
+		return p.WithoutStatements(c.Name, policy.FolderSid(c.Prefix, "", policy.AccessRead),
 			policy.FolderSid(c.Prefix, "", policy.AccessList))
 	})
 }
@@ -107,13 +107,13 @@ func (c bucketPolicyCmd) Run(a *app) error {
 	var b admin.Bucket
 	var err error
 	if c.Set != "" || c.Delete {
-		var in admin.Policy
+		var in admin.SetPolicyRequest
 		if in.Policy, err = readPolicy(c.Name, c.Set); err != nil {
 			return err
 		}
-		err = a.callAdmin("PUT", bucketPath(c.Name)+"/policy", in, &b)
+		err = a.callAdmin("PUT", bucketAPIPath(c.Name)+"/policy", in, &b)
 	} else {
-		err = a.callAdmin("GET", bucketPath(c.Name), nil, &b)
+		err = a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b)
 	}
 	if err != nil {
 		return err
@@ -156,21 +156,22 @@ type accessExplainCmd struct {
 	Prefix string `placeholder:"PREFIX" help:"Prefix of a list request."`
 }
 
-// Run reports whether a request would be allowed, and by which rule.
+// Run reports whether an S3 request with the given access key, action and resource would be allowed, and
+// which grant or policy statement decides it.
 func (c accessExplainCmd) Run(a *app) error {
 	name, object, _ := strings.Cut(c.Where, "/")
 	in := admin.AccessQuery{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}
 	if c.Key != "-" {
 		in.Key = c.Key
 	}
-	return callAndPrint(a, "POST", bucketPath(name)+"/explain", in, func(d admin.AccessDecision) {
+	return callAndPrint(a, "POST", bucketAPIPath(name)+"/explain", in, func(d admin.AccessDecision) {
 		if d.Allowed {
-			a.printf("allowed by %s\n", escapeLine(d.Rule))
+			a.printf("allowed by %s\n", escapeTerminalLine(d.Rule))
 			return
 		}
-		a.printf("denied: %s\n", escapeLine(d.Rule))
+		a.printf("denied: %s\n", escapeTerminalLine(d.Rule))
 		if d.Warning != "" {
-			a.printf("warning: %s\n", escapeLine(d.Warning))
+			a.printf("warning: %s\n", escapeTerminalLine(d.Warning))
 		}
 	})
 }

@@ -68,8 +68,8 @@ func Main(ctx context.Context, w Invocation) (code int) {
 			code = int(e)
 		}
 	}()
-	var g grammar
-	command, err := g.newParser(w).Parse(expandShortcuts(w.Args))
+	var g commandGrammar
+	command, err := g.newParser(w).Parse(expandHelpAndVersionArgs(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
 		return ExitUsage
@@ -86,7 +86,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 }
 
 // newParser returns a kong parser that stores the parsed command line in g.
-func (g *grammar) newParser(w Invocation) *kong.Kong {
+func (g *commandGrammar) newParser(w Invocation) *kong.Kong {
 	return kong.Must(g, kong.Name("granary"),
 		kong.Description("granary is a geo-distributed, S3-compatible object store."),
 		kong.Vars{"scopes": strings.Join(admin.Scopes, ",")},
@@ -97,7 +97,7 @@ func (g *grammar) newParser(w Invocation) *kong.Kong {
 // printError writes a command's error to standard error, as JSON if --json is set.
 func (a *app) printError(err error) {
 	if !a.JSON {
-		fmt.Fprintf(a.Err, "granary: %s\n", escapeText(err.Error()))
+		fmt.Fprintf(a.Err, "granary: %s\n", escapeTerminalText(err.Error()))
 		return
 	}
 	var apiErr *admin.Error
@@ -163,7 +163,7 @@ func (a *app) loadConfig(s configFlags) (*config.Loaded, error) {
 	}
 	file := a.configFile()
 	if a.Data != "" || file == filepath.Join(a.dataDir(), config.FileName) {
-		flags = append(flags, config.Setting{Key: "data.folder", Value: a.dataDir(), Flag: "--data"})
+		flags = append(flags, config.FlagSetting{Key: "data.folder", Value: a.dataDir(), Flag: "--data"})
 	}
 	loaded, err := config.Load(config.Sources{File: file, Env: a.Env, Flags: flags})
 	if err != nil {
@@ -175,13 +175,13 @@ func (a *app) loadConfig(s configFlags) (*config.Loaded, error) {
 	return loaded, nil
 }
 
-func parseSetFlags(sets []string) (list []config.Setting, err error) {
+func parseSetFlags(sets []string) (list []config.FlagSetting, err error) {
 	for _, s := range sets {
 		key, value, ok := strings.Cut(s, "=")
 		if !ok {
 			return nil, fmt.Errorf("--set %s: expected section.key=value", key)
 		}
-		list = append(list, config.Setting{Key: key, Value: value})
+		list = append(list, config.FlagSetting{Key: key, Value: value})
 	}
 	return list, nil
 }
@@ -202,7 +202,7 @@ func isTerminal(stream any) bool {
 
 // printf writes formatted text to standard output, escaping control characters.
 func (a *app) printf(format string, args ...any) {
-	io.WriteString(a.Out, escapeText(fmt.Sprintf(format, args...)))
+	io.WriteString(a.Out, escapeTerminalText(fmt.Sprintf(format, args...)))
 }
 
 // printResult writes v as JSON if --json is set, and calls printText otherwise.

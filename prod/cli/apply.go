@@ -17,14 +17,14 @@ import (
 	"granary/core/s3/website"
 )
 
-type applyCmd struct {
+type applyManifestCmd struct {
 	File string `short:"f" required:"" placeholder:"FILE" help:"TOML file of keys, buckets and permissions."`
 	Yes  bool   `help:"Apply the changes instead of only listing them."`
 }
 
-// manifest is the TOML file of granary apply. It declares access keys, buckets and the keys' permissions on
+// applyManifest is the TOML file of granary apply. It declares access keys, buckets and the keys' permissions on
 // those buckets. Keys and buckets that it does not mention are left unchanged.
-type manifest struct {
+type applyManifest struct {
 	Keys map[string]struct {
 		CreateBuckets    bool `toml:"create_buckets"`
 		EnableObjectLock bool `toml:"enable_object_lock"`
@@ -41,7 +41,7 @@ type manifest struct {
 const maxManifestSize = 1 << 20
 
 // Run lists the changes needed to match the manifest, and applies them if --yes is set.
-func (c applyCmd) Run(a *app) error {
+func (c applyManifestCmd) Run(a *app) error {
 	d, err := readManifest(c.File)
 	if err != nil {
 		return usageError{fmt.Errorf("file %s: %w", c.File, err)}
@@ -61,10 +61,10 @@ func (c applyCmd) Run(a *app) error {
 	if len(p.problems) > 0 {
 		return usageError{fmt.Errorf("file %s: %s", c.File, strings.Join(slices.Compact(p.problems), "\n"))}
 	}
-	return p.run(c)
+	return p.executeAndPrint(c)
 }
 
-func readManifest(path string) (d manifest, err error) {
+func readManifest(path string) (d applyManifest, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return d, err
@@ -115,7 +115,7 @@ func (p *applyPlan) indexKey(k admin.Key) {
 }
 
 // planKeys plans the creation of declared access keys that do not exist yet.
-func (p *applyPlan) planKeys(d manifest, existing []admin.Key) {
+func (p *applyPlan) planKeys(d applyManifest, existing []admin.Key) {
 	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
 		want := d.Keys[name]
 		id, exists := p.ids[name]
@@ -123,7 +123,7 @@ func (p *applyPlan) planKeys(d manifest, existing []admin.Key) {
 			p.ids[name] = name
 			p.addStep(func() error {
 				var k admin.Key
-				in := admin.NewKey{Name: name, CreateBuckets: want.CreateBuckets,
+				in := admin.CreateKeyRequest{Name: name, CreateBuckets: want.CreateBuckets,
 					EnableObjectLock: want.EnableObjectLock}
 				err := p.a.callAdmin("POST", "/v1/keys", in, &k)
 				p.ids[name] = k.ID
@@ -144,7 +144,7 @@ func (p *applyPlan) planKeys(d manifest, existing []admin.Key) {
 
 // planBuckets plans the creation of missing buckets, and the grants and website settings of every declared
 // bucket.
-func (p *applyPlan) planBuckets(d manifest, existing []admin.Bucket) {
+func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
 		b := d.Buckets[name]
 		want := map[string]admin.Grant{}
@@ -177,7 +177,8 @@ func (p *applyPlan) planBuckets(d manifest, existing []admin.Bucket) {
 		} else {
 			current[p.ids[b.Owner]] = want[p.ids[b.Owner]]
 			p.addStep(func() error {
-				return p.a.callAdmin("POST", "/v1/buckets", admin.NewBucket{Name: name, Owner: p.ids[b.Owner]}, nil)
+				return p.a.callAdmin("POST", "/v1/buckets", admin.CreateBucketRequest{Name: name,
+					Owner: p.ids[b.Owner]}, nil)
 			}, "create bucket %s, owned by %s", name, b.Owner)
 		}
 		p.planGrants(name, current, want)
@@ -195,7 +196,7 @@ func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
 		p.addProblem("buckets.%s.site: %v", b.Name, err)
 	}
 	if b.Website == nil || *b.Website != want {
-		p.addStep(func() error { return p.a.callAdmin("PUT", bucketPath(b.Name)+"/site", want, nil) },
+		p.addStep(func() error { return p.a.callAdmin("PUT", bucketAPIPath(b.Name)+"/site", want, nil) },
 			"host %s as a static website: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
 	}
 	if b.Public {
@@ -203,12 +204,12 @@ func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
 	}
 	p.addStep(func() error {
 		publicRead := policy.FolderStatement(b.Name, "", "", policy.AccessRead)
-		updated, err := policy.Load(b.Name, string(b.Policy)).With(b.Name, publicRead)
+		updated, err := policy.ParseOrDenyAll(b.Name, string(b.Policy)).WithStatements(b.Name, publicRead)
 		if err != nil {
 			return err
 		}
-		in := admin.Policy{Policy: []byte(updated.Document())}
-		return p.a.callAdmin("PUT", bucketPath(b.Name)+"/policy", in, nil)
+		in := admin.SetPolicyRequest{Policy: []byte(updated.Document())}
+		return p.a.callAdmin("PUT", bucketAPIPath(b.Name)+"/policy", in, nil)
 	}, "allow anonymous reads of %s", b.Name)
 }
 
@@ -230,7 +231,7 @@ func (p *applyPlan) planGrantChange(bucket, verb, format, key string, g admin.Gr
 	}
 	p.addStep(func() error {
 		g.Key = cmp.Or(p.ids[key], key) // a revoked key is not in p.ids, so fall back to its ID
-		return p.a.callAdmin("POST", bucketPath(bucket)+"/"+verb, g, nil)
+		return p.a.callAdmin("POST", bucketAPIPath(bucket)+"/"+verb, g, nil)
 	}, format, cmp.Or(p.names[key], key), bucket, formatPermissions(g))
 }
 
@@ -240,8 +241,8 @@ func subtractGrant(g, other admin.Grant) admin.Grant {
 		Owner: g.Owner && !other.Owner}
 }
 
-// run prints the planned steps, executing them first if --yes is set.
-func (p *applyPlan) run(c applyCmd) error {
+// executeAndPrint prints the planned steps, executing them first if --yes is set.
+func (p *applyPlan) executeAndPrint(c applyManifestCmd) error {
 	list := []string{}
 	for _, s := range p.steps {
 		if c.Yes {

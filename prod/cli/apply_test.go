@@ -45,7 +45,7 @@ func TestApplyWebsite(t *testing.T) {
 			t.Errorf("granary %s: exit %d: %s; want %q", c.args, code, text, c.want)
 		}
 	}
-	doc, _, err := b.GetSetting(t.Context(), "website")
+	doc, _, err := b.GetSubresource(t.Context(), "website")
 	if err != nil || !strings.Contains(string(doc), "<Suffix>index.html") {
 		t.Errorf("%s, %v", doc, err)
 	}

@@ -32,10 +32,10 @@ func (c backupCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if raw, err = encryption.Seal(raw, passphrase); err != nil {
+	if raw, err = encryption.EncryptWithPassphrase(raw, passphrase); err != nil {
 		return usageError{err}
 	}
-	if err := durable.Write(c.File, raw, func(string) error { return nil }); err != nil {
+	if err := durable.WriteFile(c.File, raw, func(string) error { return nil }); err != nil {
 		return err
 	}
 	counts := countBackupEntries(b.Entries)
@@ -66,7 +66,7 @@ func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 
 // String formats the counts as text, such as "2 access keys and 1 bucket".
 func (s backupCounts) String() string {
-	return plural(s.Keys, "access key") + " and " + plural(s.Buckets, "bucket")
+	return formatCount(s.Keys, "access key") + " and " + formatCount(s.Buckets, "bucket")
 }
 
 // passphraseEnv is the environment variable that supplies the backup passphrase to scripts.
@@ -81,23 +81,23 @@ func (a *app) readPassphrase(isNew bool) (string, error) {
 	if isNew {
 		return a.readNewSecret("passphrase")
 	}
-	return a.readLine("passphrase")
+	return a.readSecretLine("passphrase")
 }
 
-// readNewSecret reads a new secret like readLine, but asks for it twice on a terminal to catch typos.
+// readNewSecret reads a new secret like readSecretLine, but asks for it twice on a terminal to catch typos.
 func (a *app) readNewSecret(prompt string) (string, error) {
-	word, err := a.readLine(prompt)
+	word, err := a.readSecretLine(prompt)
 	if err != nil || !isTerminal(a.In) {
 		return word, err
 	}
-	if again, err := a.readLine(prompt + " again"); err != nil || again != word {
+	if again, err := a.readSecretLine(prompt + " again"); err != nil || again != word {
 		return "", errors.Join(err, usageError{fmt.Errorf("the %ss do not match", prompt)})
 	}
 	return word, nil
 }
 
-// openBackup reads and decrypts a backup file.
-func (a *app) openBackup(path string) (*admin.Backup, error) {
+// readBackupFile reads and decrypts a backup file.
+func (a *app) readBackupFile(path string) (*admin.Backup, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -106,39 +106,39 @@ func (a *app) openBackup(path string) (*admin.Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	if raw, err = encryption.Unseal(raw, passphrase); err != nil {
+	if raw, err = encryption.DecryptWithPassphrase(raw, passphrase); err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	b := new(admin.Backup)
 	return b, json.Unmarshal(raw, b)
 }
 
-// withBackupRestore wraps createCluster, an action for becomeMember, so that it also waits until the cluster
+// withBackupRestore wraps createCluster, an action for initOrJoinCluster, so that it also waits until the cluster
 // is ready and then restores the backup's entries. If the cluster already exists, the restore resumes there.
-func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient, admin.RoleOffer) (admin.Status,
+func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient, admin.InitialRole) (admin.Status,
 	error)) func(*adminClient,
-	admin.RoleOffer) (admin.Status, error) {
-	return func(server *adminClient, o admin.RoleOffer) (s admin.Status, err error) {
+	admin.InitialRole) (admin.Status, error) {
+	return func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		var apiErr *admin.Error
 		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "in_cluster" {
 			if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err == nil {
-				s = a.printMemberGreeting(server, s, "This node already belongs to a cluster.\n")
+				s = a.awaitLayoutAndPrintMembership(server, s, "This node already belongs to a cluster.\n")
 			}
 		}
 		if err != nil {
 			return s, err
 		}
-		a.printInfo("\nThe backed-up cluster had these nodes:\n")
+		a.printfUnlessJSON("\nThe backed-up cluster had these nodes:\n")
 		for _, r := range b.Layout.Roles {
-			a.printInfo("  %s: --zone %s --capacity %d\n", r.Name, shellQuoteIfNeeded(r.Zone), r.Capacity)
+			a.printfUnlessJSON("  %s: --zone %s --capacity %d\n", r.Name, shellQuoteIfNeeded(r.Zone), r.Capacity)
 		}
-		a.printInfo("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
+		a.printfUnlessJSON("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
 			countBackupEntries(b.Entries))
 		for !s.Ready {
 			if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 				return s, err
 			}
-			a.waitPollInterval()
+			a.sleepPollInterval()
 		}
 		a.restoreBackupEntries(server, b.Entries)
 		return s, a.ctx.Err()
@@ -154,7 +154,7 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 		err := server.call(a.ctx, "POST", "/v1/backup", entry, &done)
 		for apiErr := new(admin.Error); errors.As(err, &apiErr) && a.ctx.Err() == nil &&
 			apiErr.Status == http.StatusServiceUnavailable; { // retry while the cluster is unavailable
-			a.waitPollInterval()
+			a.sleepPollInterval()
 			err = server.call(a.ctx, "POST", "/v1/backup", entry, &done)
 		}
 		if err != nil {
@@ -163,22 +163,22 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 		}
 		restored = append(restored, entry)
 		if to := done.ReplicatedTo; to != nil {
-			a.printInfo("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", entry.Bucket,
+			a.printfUnlessJSON("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", entry.Bucket,
 				strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix)
 		}
 	}
-	a.printInfo("Restored %v, without objects.\n", countBackupEntries(restored))
+	a.printfUnlessJSON("Restored %v, without objects.\n", countBackupEntries(restored))
 }
 
-// printInfo prints an informational message, unless --json is set.
-func (a *app) printInfo(format string, args ...any) {
+// printfUnlessJSON prints an informational message, unless --json is set.
+func (a *app) printfUnlessJSON(format string, args ...any) {
 	if !a.JSON {
 		a.printf(format, args...)
 	}
 }
 
-// waitPollInterval sleeps for a second between polls or retries, or until the command is cancelled.
-func (a *app) waitPollInterval() {
+// sleepPollInterval sleeps for a second between polls or retries, or until the command is cancelled.
+func (a *app) sleepPollInterval() {
 	select {
 	case <-a.ctx.Done():
 	case <-time.After(time.Second):

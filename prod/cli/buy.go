@@ -22,13 +22,14 @@ type layoutBuyCmd struct {
 	Staged  bool               `help:"Start from the staged changes instead of the live layout."`
 }
 
-// Run prints the cheapest purchase that reaches the target capacity.
+// Run prints the cheapest combination of added capacity and new nodes that brings the cluster's usable
+// capacity to the target.
 func (c layoutBuyCmd) Run(a *app) error {
 	in, err := c.buildRequest()
 	if err != nil {
 		return err
 	}
-	var order plan.Order
+	var order plan.ExpansionPlan
 	switch {
 	case c.Roles != "" && c.Staged:
 		return usageError{errStagedWithRoles}
@@ -71,7 +72,7 @@ func (c layoutBuyCmd) buildRequest() (admin.PurchaseRequest, error) {
 }
 
 // planPurchaseOffline computes the purchase for the cluster described in a roles file, without a server.
-func planPurchaseOffline(path string, in admin.PurchaseRequest) (order plan.Order, err error) {
+func planPurchaseOffline(path string, in admin.PurchaseRequest) (order plan.ExpansionPlan, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return order, usageError{err}
@@ -80,5 +81,5 @@ func planPurchaseOffline(path string, in admin.PurchaseRequest) (order plan.Orde
 	if err != nil {
 		return order, usageError{err}
 	}
-	return in.Order(plan.Input{Roles: f.Roles(), Params: f.Params, Names: f.Names()})
+	return in.ComputeOrder(plan.ReportInput{Roles: f.Roles(), Params: f.Params, Names: f.NodeNames()})
 }

@@ -7,7 +7,7 @@ import (
 	"granary/prod/daemon"
 )
 
-type checkCmd struct {
+type checkDataDirCmd struct {
 	Blocks bool `help:"Also read every block and verify its hash."`
 	Leaks  bool `help:"Find leaked blocks. Only for clusters in which every node stores all buckets."`
 }
@@ -29,12 +29,12 @@ type checkReport struct {
 }
 
 // Run checks a stopped node's data directory, and fails if it finds corruption.
-func (c checkCmd) Run(a *app) error {
+func (c checkDataDirCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
 	}
-	found, err := daemon.Check(a.ctx, loaded.Config, daemon.CheckOptions{Content: c.Blocks, Leaks: c.Leaks})
+	found, err := daemon.CheckDataDir(a.ctx, loaded.Config, daemon.CheckOptions{Content: c.Blocks, Leaks: c.Leaks})
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (c checkCmd) Run(a *app) error {
 	}
 	err = a.printResult(r, func() { a.printCheckReport(found, c.Blocks) })
 	if err == nil && r.Faulty > 0 {
-		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", plural(int(r.Faulty), "error"),
+		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", formatCount(int(r.Faulty), "error"),
 			loaded.Config.Data.Folder)
 	}
 	return err
@@ -56,7 +56,7 @@ func (c checkCmd) Run(a *app) error {
 
 // printCheckReport prints the result of granary check as text.
 func (a *app) printCheckReport(found *daemon.CheckResult, blocksRead bool) {
-	a.printf("metadata  %s, %d records", config.Size(found.Metadata.FileBytes).Approx(), found.Records)
+	a.printf("metadata  %s, %d records", config.Size(found.Metadata.FileBytes).FormatRounded(), found.Records)
 	for i, t := range found.Rows {
 		sep := ", "
 		if i == 0 {
@@ -72,7 +72,7 @@ func (a *app) printCheckReport(found *daemon.CheckResult, blocksRead bool) {
 		how = "the disk could not be read"
 	}
 	b := found.Blocks
-	a.printf("\nblocks    %d of %s, %s\n", b.Blocks, config.Size(b.Bytes).Approx(), how)
+	a.printf("\nblocks    %d of %s, %s\n", b.Blocks, config.Size(b.Bytes).FormatRounded(), how)
 	for _, note := range []struct {
 		n    int64
 		text string
@@ -83,7 +83,7 @@ func (a *app) printCheckReport(found *daemon.CheckResult, blocksRead bool) {
 		{b.Leftover, "%s in files left over from an interrupted write\n"},
 	} {
 		if note.n > 0 {
-			a.printf("          "+note.text, plural(int(note.n), "block"))
+			a.printf("          "+note.text, formatCount(int(note.n), "block"))
 		}
 	}
 	for _, fault := range found.Faults {

@@ -150,7 +150,7 @@ func TestConfigKey(t *testing.T) {
 	if err := os.WriteFile(path, out.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if keys, err := encryption.ReadKeys(path); err != nil || len(keys) != 1 {
+	if keys, err := encryption.ReadKeyFile(path); err != nil || len(keys) != 1 {
 		t.Errorf("%d keys, %v", len(keys), err)
 	}
 }

@@ -153,24 +153,24 @@ func callAndPrint[T any](a *app, method, path string, in any, printText func(T))
 	return a.printResult(out, func() { printText(out) })
 }
 
-// callAndConfirm sends one request whose response carries no data, and prints a confirmation: an empty object
+// callAndPrintSuccess sends one request whose response carries no data, and prints a confirmation: an empty object
 // if --json is set, and the formatted message otherwise.
-func (a *app) callAndConfirm(method, path string, in any, format string, args ...any) error {
+func (a *app) callAndPrintSuccess(method, path string, in any, format string, args ...any) error {
 	if err := a.callAdmin(method, path, in, nil); err != nil {
 		return err
 	}
-	return a.printResult(admin.Empty{}, func() { a.printf(format, args...) })
+	return a.printResult(admin.EmptyResponse{}, func() { a.printf(format, args...) })
 }
 
 // loadDevStore returns the credentials and status of the --dev store in the data directory. Commands fall
 // back to it when the environment does not configure a client. endpointEnv names the endpoint variable for
 // the error message.
-func (a *app) loadDevStore(endpointEnv string) (dev daemon.Credentials, s admin.Status, err error) {
+func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s admin.Status, err error) {
 	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return dev, s, err
 	}
-	dev, err = daemon.LoadDev(loaded.Config.Data.Folder)
+	dev, err = daemon.LoadDevCredentials(loaded.Config.Data.Folder)
 	if errors.Is(err, fs.ErrNotExist) {
 		return dev, s, usageError{fmt.Errorf("no endpoint or credentials: set %s, AWS_ACCESS_KEY_ID and "+
 			"AWS_SECRET_ACCESS_KEY (granary env prints them for a --dev store), or select a --dev store with --data",

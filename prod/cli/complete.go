@@ -7,23 +7,23 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// completeCmd lists completions for a partial command line. The shell completion scripts in prod/package run
+// shellCompleteCmd lists completions for a partial command line. The shell completion scripts in prod/package run
 // it on every completion request.
-type completeCmd struct {
+type shellCompleteCmd struct {
 	Words []string `arg:"" optional:"" help:"Arguments typed so far. The last one is completed."`
 }
 
 // Run prints one completion per line: the word, a tab, and its help text.
-func (c completeCmd) Run(a *app) error {
-	for _, v := range completions(new(grammar).newParser(a.Invocation).Model.Node, c.Words) {
+func (c shellCompleteCmd) Run(a *app) error {
+	for _, v := range listCompletions(new(commandGrammar).newParser(a.Invocation).Model.Node, c.Words) {
 		a.printf("%s\t%s\n", v[0], v[1])
 	}
 	return nil
 }
 
-// completions returns the candidates for the last of words, which may be empty, each paired with its help
+// listCompletions returns the candidates for the last of words, which may be empty, each paired with its help
 // text. It returns none where a free-form name or a file is expected.
-func completions(node *kong.Node, words []string) (list [][2]string) {
+func listCompletions(node *kong.Node, words []string) (list [][2]string) {
 	if len(words) == 0 {
 		return nil
 	}
@@ -36,7 +36,7 @@ func completions(node *kong.Node, words []string) (list [][2]string) {
 		case value != nil:
 			value = nil
 		case strings.HasPrefix(w, "-"):
-			value = flagValue(node, w)
+			value = findValueFlag(node, w)
 		case next >= 0:
 			node = node.Children[next]
 		default:
@@ -70,9 +70,9 @@ func completions(node *kong.Node, words []string) (list [][2]string) {
 	return list
 }
 
-// flagValue returns the kong value of the flag named by word if that flag takes an argument, and nil
+// findValueFlag returns the kong value of the flag named by word if that flag takes an argument, and nil
 // otherwise.
-func flagValue(node *kong.Node, word string) *kong.Value {
+func findValueFlag(node *kong.Node, word string) *kong.Value {
 	for _, f := range slices.Concat(node.AllFlags(false)...) {
 		if (word == "--"+f.Name || word == "-"+string(f.Short)) && !f.IsBool() {
 			return f.Value

@@ -40,7 +40,7 @@ func TestComplete(t *testing.T) {
 
 // TestManual checks that the man page documents commands and flags, and omits hidden commands.
 func TestManual(t *testing.T) {
-	page := Manual()
+	page := ManPage()
 	for _, want := range []string{
 		`.SS "granary bucket create <name>"`, `.SS "granary server"`, `.B \-\-s3\-listen=ADDR`,
 		`.B \-h, \-\-help`,

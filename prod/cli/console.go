@@ -17,7 +17,7 @@ type consoleCmd struct {
 // Run prints a sign-in link for the console, or revokes all links and sessions.
 func (c consoleCmd) Run(a *app) error {
 	if c.SignOut {
-		return a.callAndConfirm("DELETE", "/v1/sessions", nil,
+		return a.callAndPrintSuccess("DELETE", "/v1/sessions", nil,
 			"revoked all sign-in links and sessions of this node\n")
 	}
 	server, err := a.newAdminClient()
@@ -28,13 +28,13 @@ func (c consoleCmd) Run(a *app) error {
 }
 
 func (a *app) printSignInLink(server *adminClient, scope string) error {
-	var link admin.Link
-	if err := server.call(a.ctx, "POST", "/v1/sessions", admin.NewLink{Scope: scope}, &link); err != nil {
+	var link admin.ExpiringURL
+	if err := server.call(a.ctx, "POST", "/v1/sessions", admin.SignInLinkRequest{Scope: scope}, &link); err != nil {
 		return err
 	}
 	return a.printResult(link, func() {
 		a.printf("Open the console in a browser:\n\n  %s\n\nThe link can be used once, within %.0f minutes, and has "+
-			"scope %s. For a new link, run: granary console\n", link.URL, admin.LinkLifetime.Minutes(), scope)
+			"scope %s. For a new link, run: granary console\n", link.URL, admin.SignInLinkLifetime.Minutes(), scope)
 	})
 }
 

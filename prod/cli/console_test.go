@@ -22,7 +22,7 @@ func TestConsoleCommands(t *testing.T) {
 		for _, m := range shown.FindAllStringSubmatch(string(text), -1) {
 			seen++
 			words := strings.Fields(strings.TrimSuffix(m[1], "--scope "))
-			_, err := new(grammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(words)
+			_, err := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(words)
 			if err != nil && !incomplete.MatchString(err.Error()) {
 				t.Errorf("%s: granary %s: %v", filepath.Base(name), m[1], err)
 			}

@@ -37,7 +37,7 @@ func TestPages(t *testing.T) {
 					continue
 				}
 				seen[command] = true
-				parser := new(grammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
+				parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
 				_, err := parser.Parse(strings.Fields(command))
 				if err != nil && !incomplete.MatchString(err.Error()) {
 					t.Errorf("%s: granary %s: %v", filepath.Base(path), command, err)

@@ -7,12 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// escapeLine makes untrusted text safe to print on a terminal. Control characters, including newlines and
+// escapeTerminalLine makes untrusted text safe to print on a terminal. Control characters, including newlines and
 // tabs, are escaped as in Go string literals.
-func escapeLine(text string) string { return escapeControls(text, "") }
+func escapeTerminalLine(text string) string { return escapeControls(text, "") }
 
-// escapeText is like escapeLine, but keeps newlines and tabs, for multi-line text.
-func escapeText(text string) string { return escapeControls(text, "\n\t") }
+// escapeTerminalText is like escapeTerminalLine, but keeps newlines and tabs, for multi-line text.
+func escapeTerminalText(text string) string { return escapeControls(text, "\n\t") }
 
 // escapeControls escapes invalid UTF-8, bidirectional controls, and the control characters not in keep.
 func escapeControls(text, keep string) string {

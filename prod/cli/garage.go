@@ -13,11 +13,12 @@ import (
 
 // importGarageKeys imports the Garage access keys that have permissions on the imported buckets, together
 // with those permissions.
-func (c importCmd) importGarageKeys(a *app, moves []importer.Task) error {
+func (c importCmd) importGarageKeys(a *app, moves []importer.BucketTask) error {
 	if c.GarageAdmin == "" {
 		return nil
 	}
-	g := importer.Garage{HTTP: outbound.New(), URL: c.GarageAdmin, Token: a.getenv("GARAGE_ADMIN_TOKEN")}
+	g := importer.GarageAdminClient{HTTP: outbound.NewHTTPClient(), URL: c.GarageAdmin,
+		Token: a.getenv("GARAGE_ADMIN_TOKEN")}
 	if g.Token == "" {
 		return usageError{errors.New("--garage-admin requires a Garage admin token in GARAGE_ADMIN_TOKEN")}
 	}
@@ -49,7 +50,7 @@ func (a *app) importGarageKey(k importer.GarageKey, bucketNames map[string][]str
 	report := func(format string, args ...any) {
 		fmt.Fprintf(a.Err, "key %s %q: %s\n", k.ID, k.Name, fmt.Sprintf(format, args...))
 	}
-	in := admin.NewKey{ID: k.ID, Secret: k.Secret, Name: k.Name, CreateBuckets: k.Permissions.CreateBucket}
+	in := admin.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name, CreateBuckets: k.Permissions.CreateBucket}
 	if !k.Expiration.IsZero() {
 		if in.ValidSeconds = int64(time.Until(k.Expiration).Seconds()); in.ValidSeconds <= 0 {
 			report("skipped: expired")
@@ -70,7 +71,7 @@ func (a *app) importGarageKey(k importer.GarageKey, bucketNames map[string][]str
 		p := b.Permissions
 		grant := admin.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
 		for _, name := range bucketNames[b.ID] {
-			if err := a.callAdmin("POST", bucketPath(name)+"/allow", grant, nil); err != nil {
+			if err := a.callAdmin("POST", bucketAPIPath(name)+"/allow", grant, nil); err != nil {
 				return err
 			}
 			report("granted on %s: %s", name, formatPermissions(grant))

@@ -4,13 +4,13 @@ import (
 	"granary/prod/config"
 )
 
-// grammar defines the commands and flags for kong. A topic tag starts a new section of granary --help. An
+// commandGrammar defines the commands and flags for kong. A topic tag starts a new section of granary --help. An
 // aliases tag holds a former name, which is still accepted but never shown.
-type grammar struct {
+type commandGrammar struct {
 	globalFlags
 
 	Server  serverCmd  `cmd:"" topic:"Getting started" help:"Run a node, or a development store with --dev."`
-	Env     envCmd     `cmd:"" help:"Print the S3 client environment for the --dev store."`
+	Env     devEnvCmd  `cmd:"" help:"Print the S3 client environment for the --dev store."`
 	Init    initCmd    `cmd:"" help:"Create a cluster with this machine as its first node."`
 	Join    joinCmd    `cmd:"" help:"Add this machine to an existing cluster."`
 	Console consoleCmd `cmd:"" help:"Print a one-time sign-in link for the web console."`
@@ -23,10 +23,10 @@ type grammar struct {
 	K2V        k2vCmd        `cmd:"" name:"k2v" help:"Read and write items in the K2V key-value store."`
 	Mail       mailCmd       `cmd:"" help:"Manage mail users and their mailboxes."`
 
-	Key    keyCmd    `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
-	Token  tokenCmd  `cmd:"" help:"Manage admin API tokens."`
-	Access accessCmd `cmd:"" help:"Explain why a request is allowed or denied."`
-	Apply  applyCmd  `cmd:"" help:"Apply keys, buckets and permissions from a TOML file."`
+	Key    keyCmd           `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
+	Token  adminTokenCmd    `cmd:"" help:"Manage admin API tokens."`
+	Access accessCmd        `cmd:"" help:"Explain why a request is allowed or denied."`
+	Apply  applyManifestCmd `cmd:"" help:"Apply keys, buckets and permissions from a TOML file."`
 
 	Node    nodeCmd    `cmd:"" topic:"Cluster" help:"Invite, list, restart and remove nodes."`
 	Layout  layoutCmd  `cmd:"" help:"Plan and change the placement of data on nodes."`
@@ -34,22 +34,22 @@ type grammar struct {
 	Config  configCmd  `cmd:"" help:"Check and show the configuration."`
 
 	Status         statusCmd         `cmd:"" topic:"Monitoring" help:"Show the health of this node and its cluster."`
-	Usage          usageCmd          `cmd:"" help:"Show space usage by zone, node, bucket and key."`
+	Usage          spaceUsageCmd     `cmd:"" help:"Show space usage by zone, node, bucket and key."`
 	Traffic        trafficCmd        `cmd:"" help:"Show this node's requests per minute for the last hour."`
 	DeniedRequests deniedRequestsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
 	Job            jobCmd            `cmd:"" help:"List, pause and throttle background jobs."`
 
-	Verify  verifyCmd  `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
-	Scrub   scrubCmd   `cmd:"" help:"Find and repair corrupt data on this node."`
-	Check   checkCmd   `cmd:"" help:"Check a stopped node's data directory for corruption."`
-	Block   blockCmd   `cmd:"" help:"List lost blocks and mark them as lost."`
-	Reclaim reclaimCmd `cmd:"" help:"Free the space of overwritten and deleted data early."`
-	Backup  backupCmd  `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
-	Restore restoreCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+	Verify  verifyCmd          `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
+	Scrub   scrubCmd           `cmd:"" help:"Find and repair corrupt data on this node."`
+	Check   checkDataDirCmd    `cmd:"" help:"Check a stopped node's data directory for corruption."`
+	Block   blockCmd           `cmd:"" help:"List lost blocks and mark them as lost."`
+	Reclaim reclaimCmd         `cmd:"" help:"Free the space of overwritten and deleted data early."`
+	Backup  backupCmd          `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
+	Restore restoreSnapshotCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
 
-	Help     helpCmd     `cmd:"" topic:"Other" help:"Show help for a command."`
-	Version  versionCmd  `cmd:"" help:"Print the version (also: granary --version)."`
-	Complete completeCmd `cmd:"" hidden:"" help:"List shell completions."`
+	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command."`
+	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`
+	Complete shellCompleteCmd `cmd:"" hidden:"" help:"List shell completions."`
 }
 
 type bucketCmd struct {
@@ -90,7 +90,7 @@ type keyCmd struct {
 	Quota  keyQuotaCmd  `cmd:"" help:"Limit the total size of the buckets that an access key owns."`
 }
 
-type tokenCmd struct {
+type adminTokenCmd struct {
 	List   tokenListCmd   `cmd:"" help:"List admin API tokens."`
 	Create tokenCreateCmd `cmd:"" help:"Create an admin API token and print it."`
 	Delete tokenDeleteCmd `cmd:"" help:"Revoke an admin API token."`
@@ -129,10 +129,10 @@ type upgradeCmd struct {
 }
 
 type configCmd struct {
-	Check   configCheckCmd   `cmd:"" help:"Validate the configuration and report all errors."`
-	Show    configShowCmd    `cmd:"" help:"Show every setting with its value and origin."`
-	Example configExampleCmd `cmd:"" help:"Print an annotated example configuration file."`
-	Key     configKeyCmd     `cmd:"" help:"Generate a key for encryption at rest (encryption.key_file)."`
+	Check   configCheckCmd           `cmd:"" help:"Validate the configuration and report all errors."`
+	Show    configShowCmd            `cmd:"" help:"Show every setting with its value and origin."`
+	Example configExampleCmd         `cmd:"" help:"Print an annotated example configuration file."`
+	Key     generateEncryptionKeyCmd `cmd:"" help:"Generate a key for encryption at rest (encryption.key_file)."`
 }
 
 type jobCmd struct {
@@ -148,8 +148,8 @@ type scrubCmd struct {
 }
 
 type blockCmd struct {
-	Lost     blockLostCmd     `cmd:"" help:"List blocks with no reachable replica, and their objects."`
-	MarkLost blockMarkLostCmd `cmd:"" help:"Mark blocks that no node holds as lost."`
+	Lost     listLostBlocksCmd `cmd:"" help:"List blocks with no reachable replica, and their objects."`
+	MarkLost blockMarkLostCmd  `cmd:"" help:"Mark blocks that no node holds as lost."`
 }
 
 // globalFlags are the flags that every command accepts.
@@ -176,8 +176,8 @@ type configFlags struct {
 }
 
 // overrides returns a configuration setting for each flag that was set.
-func (s configFlags) overrides() ([]config.Setting, error) {
-	var list []config.Setting
+func (s configFlags) overrides() ([]config.FlagSetting, error) {
+	var list []config.FlagSetting
 	for _, f := range []struct {
 		key, flag string
 		value     *string
@@ -189,11 +189,11 @@ func (s configFlags) overrides() ([]config.Setting, error) {
 		{"s3.region", "--region", s.Region}, {"log.level", "--log-level", s.LogLevel},
 	} {
 		if f.value != nil {
-			list = append(list, config.Setting{Key: f.key, Value: *f.value, Flag: f.flag})
+			list = append(list, config.FlagSetting{Key: f.key, Value: *f.value, Flag: f.flag})
 		}
 	}
 	if s.PlainHTTP {
-		list = append(list, config.Setting{Key: "s3.plain_http", Value: "true", Flag: "--plain-http"})
+		list = append(list, config.FlagSetting{Key: "s3.plain_http", Value: "true", Flag: "--plain-http"})
 	}
 	sets, err := parseSetFlags(s.Set)
 	return append(list, sets...), err

@@ -16,30 +16,32 @@ func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 			"directory with --data")}
 	}
 	a.fromDev = true
-	return a.becomeMember(c.configFlags, nil, func(server *adminClient, o admin.RoleOffer) (s admin.Status, err error) {
+	return a.initOrJoinCluster(c.configFlags, nil, func(server *adminClient, o admin.InitialRole) (s admin.Status,
+		err error) {
 		if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 			return s, err
 		}
-		role := admin.AssignRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
+		role := admin.AssignRoleRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
 		if err := server.call(a.ctx, "POST", "/v1/layout/assign", role, nil); err != nil {
 			return s, err
 		}
 		if err := server.call(a.ctx, "POST", "/v1/layout/apply", nil, nil); err != nil {
 			return s, errors.Join(err, server.call(a.ctx, "POST", "/v1/layout/revert", nil, nil))
 		}
-		err = errors.Join(a.saveConfig(loaded), daemon.LeaveDev(loaded.Config.Data.Folder),
+		err = errors.Join(a.saveConfig(loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Folder),
 			server.call(a.ctx, "GET", "/v1/status", nil, &s))
 		if err != nil {
 			return s, err
 		}
-		s = a.printMemberGreeting(server, s,
+		s = a.awaitLayoutAndPrintMembership(server, s,
 			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
 		return s, a.printJoinCommands(server, s, c.Replicas-1)
 	})
 }
 
-// isGrowing reports whether a single-node store has gained nodes on its way to three replicas.
-func isGrowing(s admin.Status) bool {
+// isGrowingFromSingleNode reports whether a cluster that began as a single-node store, and needs three nodes
+// to keep three replicas, has been joined by at least one more node.
+func isGrowingFromSingleNode(s admin.Status) bool {
 	return s.Cluster != nil && s.Cluster.NodesMissing != nil && *s.Cluster.NodesMissing < 2
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// expandShortcuts rewrites an empty command line to the help command, and a leading --version to the version
+// expandHelpAndVersionArgs rewrites an empty command line to the help command, and a leading --version to the version
 // command. --version cannot be a global flag, because layout apply has its own flag of that name.
-func expandShortcuts(args []string) []string {
+func expandHelpAndVersionArgs(args []string) []string {
 	switch {
 	case len(args) == 0:
 		return []string{"help"}
@@ -26,7 +26,7 @@ type helpCmd struct {
 
 // Run prints the same text as the command's --help flag.
 func (c helpCmd) Run(a *app) error {
-	if _, err := new(grammar).newParser(a.Invocation).Parse(append(c.Command, "--help")); err != nil {
+	if _, err := new(commandGrammar).newParser(a.Invocation).Parse(append(c.Command, "--help")); err != nil {
 		return usageError{err}
 	}
 	return nil

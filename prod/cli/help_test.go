@@ -21,14 +21,14 @@ func commandOutput(t *testing.T, command string) string {
 // TestFormerNamesAreHiddenAliases checks that renamed commands and flags still parse under their former
 // names, and that neither the help nor the manual shows those names.
 func TestFormerNamesAreHiddenAliases(t *testing.T) {
-	parse := func(command string) (g grammar, selected string) {
+	parse := func(command string) (g commandGrammar, selected string) {
 		ctx, err := g.newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(strings.Fields(command))
 		if err != nil {
 			t.Fatalf("granary %s: %v", command, err)
 		}
 		return g, ctx.Command()
 	}
-	shown := Manual() + commandOutput(t, "help") + commandOutput(t, "help bucket")
+	shown := ManPage() + commandOutput(t, "help") + commandOutput(t, "help bucket")
 	for former, current := range map[string]string{
 		"site publish pages blog --delete": "website publish pages blog --delete",
 		"bucket copy-to photos --off":      "bucket replicate photos --off",

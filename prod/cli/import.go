@@ -40,7 +40,7 @@ func (c importCmd) Run(a *app) error {
 		var err error
 		if rate, err = config.ParseSize(c.Rate); err != nil || rate < importer.RateMin {
 			return usageError{errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", c.Rate,
-				config.Size(importer.RateMin).Approx()))}
+				config.Size(importer.RateMin).FormatRounded()))}
 		}
 	}
 	to, err := a.newS3Client("")
@@ -48,7 +48,7 @@ func (c importCmd) Run(a *app) error {
 		return err
 	}
 	to.NoReadThrough = true
-	moves, err := c.planMoves(a, to)
+	moves, err := c.buildImportTasks(a, to)
 	if err != nil {
 		return err
 	}
@@ -58,15 +58,15 @@ func (c importCmd) Run(a *app) error {
 		if err := c.importGarageKeys(a, moves); err != nil {
 			return err
 		}
-		return c.beginReadThrough(a, moves)
+		return c.enableReadThrough(a, moves)
 	}
-	stop := a.showProgress(i.Progress)
+	stop := a.showProgress(i.ProgressLine)
 	receipts, err := i.Run(a.ctx, moves)
 	stop()
-	if errors.Is(err, importer.ErrVersions) {
+	if errors.Is(err, importer.ErrVersionedSource) {
 		return usageError{fmt.Errorf("%w: add --latest or omit --read-through", err)}
 	}
-	if err != nil && !s3client.IsRejected(err) {
+	if err != nil && !s3client.IsPermanentError(err) {
 		return fmt.Errorf("%w\nRun the same command again to resume the import", err)
 	} else if err != nil {
 		return err
@@ -78,16 +78,16 @@ func (c importCmd) Run(a *app) error {
 			different -= r.Newer
 		}
 	}
-	err = errors.Join(a.printResult(receipts, func() { c.printReceipts(a, receipts) }),
-		c.endReadThrough(a, moves, receipts))
+	err = errors.Join(a.printResult(receipts, func() { c.printImportReports(a, receipts) }),
+		c.disableCompletedReadThrough(a, moves, receipts))
 	if err == nil && different > 0 {
-		err = fmt.Errorf("mismatch with the source in %s", plural(int(different), "key"))
+		err = fmt.Errorf("mismatch with the source in %s", formatCount(int(different), "key"))
 	}
 	return err
 }
 
-// planMoves returns the source and destination of each bucket to import.
-func (c importCmd) planMoves(a *app, to *s3client.Bucket) ([]importer.Task, error) {
+// buildImportTasks returns the source and destination of each bucket to import.
+func (c importCmd) buildImportTasks(a *app, to *s3client.Bucket) ([]importer.BucketTask, error) {
 	bucket := func(of s3client.Bucket, name string) *importer.Bucket {
 		of.Name = name
 		return &importer.Bucket{Bucket: of}
@@ -99,7 +99,7 @@ func (c importCmd) planMoves(a *app, to *s3client.Bucket) ([]importer.Task, erro
 		if len(c.Buckets) != 1 {
 			return nil, usageError{fmt.Errorf("specify exactly one destination bucket for the files in %s", c.Source)}
 		}
-		return []importer.Task{{From: &importer.Directory{Root: c.Source, Headers: contentHeaders},
+		return []importer.BucketTask{{From: &importer.DirectorySource{Root: c.Source, Headers: contentHeaders},
 			To: bucket(*to, c.Buckets[0])}}, nil
 	}
 	if _, err := outbound.ParseURL(c.Source); err != nil {
@@ -108,7 +108,7 @@ func (c importCmd) planMoves(a *app, to *s3client.Bucket) ([]importer.Task, erro
 	if c.Key == "" {
 		return nil, usageError{errors.New("missing --key: specify an access key for the source")}
 	}
-	secret, err := a.readTrimmedLine("secret")
+	secret, err := a.readTrimmedSecret("secret")
 	if err != nil {
 		return nil, err
 	}
@@ -118,24 +118,24 @@ func (c importCmd) planMoves(a *app, to *s3client.Bucket) ([]importer.Task, erro
 	if len(names) == 0 {
 		names, err = from.ListBuckets(a.ctx)
 	}
-	var moves []importer.Task
+	var moves []importer.BucketTask
 	for _, name := range names {
 		sourceName, targetName, _ := strings.Cut(name, ":")
-		moves = append(moves, importer.Task{From: bucket(from, sourceName),
+		moves = append(moves, importer.BucketTask{From: bucket(from, sourceName),
 			To: bucket(*to, cmp.Or(targetName, sourceName))})
 	}
 	return moves, err
 }
 
-// printReceipts prints how each imported bucket compares with its source.
-func (c importCmd) printReceipts(a *app, all []importer.Report) {
+// printImportReports prints how each imported bucket compares with its source.
+func (c importCmd) printImportReports(a *app, all []importer.Report) {
 	t := a.newTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
 		equal := "all, by checksum"
 		if r.Different > 0 {
-			equal = fmt.Sprintf("all but %s", plural(int(r.Different), "key"))
+			equal = fmt.Sprintf("all but %s", formatCount(int(r.Different), "key"))
 		}
-		t.addRow(r.Bucket, r.Objects, config.Size(r.Bytes).Approx(), equal, r.OnlyInDestination)
+		t.addRow(r.Bucket, r.Objects, config.Size(r.Bytes).FormatRounded(), equal, r.OnlyInDestination)
 	}
 	t.flush("the access key cannot list any buckets in the source")
 	for _, r := range all {
@@ -143,7 +143,7 @@ func (c importCmd) printReceipts(a *app, all []importer.Report) {
 			a.printf("%s: the source does not return object tags\n", r.Bucket)
 		}
 		for _, d := range r.Listed {
-			a.printf("%s/%s: %s\n", r.Bucket, escapeLine(string(d.Key)), escapeLine(d.Reason))
+			a.printf("%s/%s: %s\n", r.Bucket, escapeTerminalLine(string(d.Key)), escapeTerminalLine(d.Reason))
 		}
 	}
 	if len(all) > 0 && c.GarageAdmin == "" {

@@ -13,7 +13,8 @@ func TestPromptsReadOneLineEach(t *testing.T) {
 	for _, c := range []struct {
 		read func(string) (string, error)
 		want string
-	}{{a.readLine, " pässword "}, {a.readTrimmedLine, "token"}, {a.readLine, "last"}, {a.readLine, ""}} {
+	}{{a.readSecretLine, " pässword "}, {a.readTrimmedSecret, "token"}, {a.readSecretLine, "last"},
+		{a.readSecretLine, ""}} {
 		if got, err := c.read("line"); got != c.want || (err != nil) != (c.want == "") {
 			t.Errorf("%q, %v; want %q", got, err, c.want)
 		}

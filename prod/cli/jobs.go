@@ -34,11 +34,11 @@ func (a *app) printJobs(list []admin.Job) {
 			rate = fmt.Sprintf("%.1f/s", j.Rate)
 		}
 		if j.BytesRate > 0 {
-			rate += ", " + config.Size(j.BytesRate).Approx() + "/s"
+			rate += ", " + config.Size(j.BytesRate).FormatRounded() + "/s"
 		}
 		limit := ""
 		if j.Speed > 0 {
-			limit = config.Size(j.Speed).Approx() + "/s"
+			limit = config.Size(j.Speed).FormatRounded() + "/s"
 		}
 		if j.ETASeconds > 0 {
 			eta = (time.Duration(j.ETASeconds) * time.Second).String()
@@ -54,14 +54,14 @@ type jobPauseCmd struct {
 }
 
 // Run pauses a background job.
-func (c jobPauseCmd) Run(a *app) error { return a.postJob(c.Job, "pause") }
+func (c jobPauseCmd) Run(a *app) error { return a.sendJobCommand(c.Job, "pause") }
 
 type jobResumeCmd struct {
 	Job string `arg:"" help:"Job name, as shown by granary job list."`
 }
 
 // Run resumes a paused background job.
-func (c jobResumeCmd) Run(a *app) error { return a.postJob(c.Job, "resume") }
+func (c jobResumeCmd) Run(a *app) error { return a.sendJobCommand(c.Job, "resume") }
 
 type jobSpeedCmd struct {
 	Job   string `arg:"" help:"Job name, as shown by granary job list."`
@@ -74,12 +74,14 @@ func (c jobSpeedCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.postJobWith(c.Job, "speed", admin.JobSpeed{BytesPerSecond: int64(size)})
+	return a.sendJobCommandWithBody(c.Job, "speed", admin.SetJobSpeedRequest{BytesPerSecond: int64(size)})
 }
 
-func (a *app) postJob(name, verb string) error { return a.postJobWith(name, verb, nil) }
+func (a *app) sendJobCommand(name, verb string) error {
+	return a.sendJobCommandWithBody(name, verb, nil)
+}
 
-func (a *app) postJobWith(name, verb string, in any) error {
+func (a *app) sendJobCommandWithBody(name, verb string, in any) error {
 	return callAndPrint(a, "POST", "/v1/jobs/"+url.PathEscape(name)+"/"+verb, in, func(j admin.Job) {
 		a.printJobs([]admin.Job{j})
 	})

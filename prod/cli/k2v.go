@@ -28,15 +28,15 @@ type k2vCmd struct {
 // lower.
 const maxK2VValueSize = 4 << 20
 
-// k2vItem holds the arguments that identify a K2V item.
-type k2vItem struct {
+// k2vItemArgs holds the arguments that identify a K2V item.
+type k2vItemArgs struct {
 	Bucket string `arg:"" help:"Bucket name."`
 	PK     string `arg:"" name:"partition-key" help:"Partition key."`
 	SK     string `arg:"" name:"sort-key" help:"Sort key."`
 }
 
-// k2vRange holds the flags that select a range of K2V keys.
-type k2vRange struct {
+// k2vRangeFlags holds the flags that select a range of K2V keys.
+type k2vRangeFlags struct {
 	Prefix  string `placeholder:"TEXT" help:"List only keys with this prefix."`
 	Start   string `placeholder:"KEY" help:"Start at this key (inclusive)."`
 	End     string `placeholder:"KEY" help:"End at this key (exclusive)."`
@@ -68,30 +68,30 @@ func (a *app) newK2VClient(bucket string, wait time.Duration) (*k2v.Client, erro
 	return c, nil
 }
 
-// itemJSON is the --json representation of a K2V item.
-type itemJSON struct {
-	SortKey string      `json:"sort_key"`
-	Token   k2v.Token   `json:"token"`
-	Values  []k2v.Value `json:"values"` // base64-encoded; null for a tombstone
+// k2vItemJSON is the --json representation of a K2V item.
+type k2vItemJSON struct {
+	SortKey string             `json:"sort_key"`
+	Token   k2v.CausalityToken `json:"token"`
+	Values  []k2v.Value        `json:"values"` // base64-encoded; null for a tombstone
 }
 
-func (a *app) printItem(i k2v.Item) error {
-	return a.printResult(itemJSON(i), func() {
+func (a *app) printK2VItem(i k2v.Item) error {
+	return a.printResult(k2vItemJSON(i), func() {
 		a.printf("token    %s\n", i.Token)
 		for _, v := range i.Values {
-			a.printf("%s\n", formatValue(v))
+			a.printf("%s\n", formatK2VValue(v))
 		}
 	})
 }
 
-func formatValue(v k2v.Value) string {
+func formatK2VValue(v k2v.Value) string {
 	if v == nil {
 		return "deleted"
 	}
 	return fmt.Sprintf("value    %q", v)
 }
 
-type k2vReadCmd struct{ k2vItem }
+type k2vReadCmd struct{ k2vItemArgs }
 
 // Run reads a K2V item.
 func (c k2vReadCmd) Run(a *app) error {
@@ -103,35 +103,36 @@ func (c k2vReadCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.printItem(item)
+	return a.printK2VItem(item)
 }
 
-// tokenFlag is a flag value that holds a causality token. It has its own decoder because one token in 64
+// causalityTokenFlag is a flag value that holds a causality token. It has its own decoder because one token in 64
 // starts with a hyphen, which kong would parse as a flag.
-type tokenFlag k2v.Token
+type causalityTokenFlag k2v.CausalityToken
 
-// Decode implements kong.MapperValue.
-func (t *tokenFlag) Decode(ctx *kong.DecodeContext) error {
+// Decode implements kong.MapperValue. It takes the next argument as the token even if it starts with a
+// hyphen.
+func (t *causalityTokenFlag) Decode(ctx *kong.DecodeContext) error {
 	next := ctx.Scan.Pop()
 	text, ok := next.Value.(string)
 	if !ok || next.IsEOL() {
 		return errors.New("missing value: expected a causality token from an earlier read or write")
 	}
-	*t = tokenFlag(text)
+	*t = causalityTokenFlag(text)
 	return nil
 }
 
-// k2vCondition holds the flags that make a K2V write conditional.
-type k2vCondition struct {
-	IfToken  tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
-	IfAbsent bool      `xor:"seen" help:"Require that the item has no value."`
+// k2vConditionFlags holds the flags that make a K2V write conditional.
+type k2vConditionFlags struct {
+	IfToken  causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
+	IfAbsent bool               `xor:"seen" help:"Require that the item has no value."`
 }
 
 type k2vInsertCmd struct {
-	k2vItem
-	k2vCondition
-	Value string    `arg:"" optional:"" help:"Value to write. If omitted or -, it is read from standard input."`
-	Token tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to replace."`
+	k2vItemArgs
+	k2vConditionFlags
+	Value string             `arg:"" optional:"" help:"Value to write. If omitted or -, it is read from standard input."`
+	Token causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to replace."`
 }
 
 // Run writes a value to a K2V item.
@@ -143,13 +144,13 @@ func (c k2vInsertCmd) Run(a *app) error {
 			return fmt.Errorf("read the value from standard input: %w", err)
 		}
 	}
-	return a.insertItem(c.k2vItem, c.Token, c.k2vCondition, value)
+	return a.writeK2VItem(c.k2vItemArgs, c.Token, c.k2vConditionFlags, value)
 }
 
 type k2vDeleteCmd struct {
-	k2vItem
-	IfToken tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
-	Token   tokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to delete (default: all)."`
+	k2vItemArgs
+	IfToken causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
+	Token   causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to delete (default: all)."`
 }
 
 // Run deletes a K2V item. Without a token, it reads the item first in order to delete all current values.
@@ -163,23 +164,23 @@ func (c k2vDeleteCmd) Run(a *app) error {
 		if err != nil {
 			return err
 		}
-		c.Token = tokenFlag(item.Token)
+		c.Token = causalityTokenFlag(item.Token)
 	}
-	return a.insertItem(c.k2vItem, c.Token, k2vCondition{IfToken: c.IfToken}, nil)
+	return a.writeK2VItem(c.k2vItemArgs, c.Token, k2vConditionFlags{IfToken: c.IfToken}, nil)
 }
 
-// insertItem writes a value, or a tombstone if v is nil. It prints the new causality token, or a notice if
+// writeK2VItem writes a value, or a tombstone if v is nil. It prints the new causality token, or a notice if
 // the item has concurrent values.
-func (a *app) insertItem(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value) error {
+func (a *app) writeK2VItem(i k2vItemArgs, token causalityTokenFlag, c k2vConditionFlags, v k2v.Value) error {
 	k, err := a.newK2VClient(i.Bucket, 0)
 	if err != nil {
 		return err
 	}
-	var next k2v.Token
-	if c == (k2vCondition{}) {
-		next, err = k.Insert(a.ctx, i.PK, i.SK, k2v.Token(token), v)
+	var next k2v.CausalityToken
+	if c == (k2vConditionFlags{}) {
+		next, err = k.Insert(a.ctx, i.PK, i.SK, k2v.CausalityToken(token), v)
 	} else {
-		condition := k2v.Condition{Absent: c.IfAbsent, Token: k2v.Token(c.IfToken)}
+		condition := k2v.Condition{Absent: c.IfAbsent, Token: k2v.CausalityToken(c.IfToken)}
 		next, err = k.InsertIf(a.ctx, i.PK, i.SK, condition, v)
 	}
 	if errors.Is(err, k2v.ErrPrecondition) {
@@ -188,7 +189,7 @@ func (a *app) insertItem(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value
 	if err != nil {
 		return err
 	}
-	return a.printResult(map[string]k2v.Token{"token": next}, func() {
+	return a.printResult(map[string]k2v.CausalityToken{"token": next}, func() {
 		if next == "" {
 			a.printf("Done. The item has concurrent values; show them with granary k2v read.\n")
 		} else {
@@ -200,7 +201,7 @@ func (a *app) insertItem(i k2vItem, token tokenFlag, c k2vCondition, v k2v.Value
 type k2vListCmd struct {
 	Bucket string `arg:"" help:"Bucket name."`
 	PK     string `arg:"" name:"partition-key" help:"Partition key."`
-	k2vRange
+	k2vRangeFlags
 	Conflicts bool `help:"List only items with concurrent values."`
 	Deleted   bool `help:"Include deleted items."`
 }
@@ -217,23 +218,23 @@ func (c k2vListCmd) Run(a *app) error {
 		return err
 	}
 	page := found[0]
-	items := make([]itemJSON, len(page.Items))
+	items := make([]k2vItemJSON, len(page.Items))
 	for i, item := range page.Items {
-		items[i] = itemJSON(item)
+		items[i] = k2vItemJSON(item)
 	}
 	return a.printResult(map[string]any{"items": items, "more": page.More, "next_start": page.NextStart}, func() {
 		for _, item := range items {
 			a.printf("%q\n", item.SortKey)
 			for _, v := range item.Values {
-				a.printf("  %s\n", formatValue(v))
+				a.printf("  %s\n", formatK2VValue(v))
 			}
 		}
-		a.printContinuation(page.More, page.NextStart)
+		a.printNextPageHint(page.More, page.NextStart)
 	})
 }
 
-// printContinuation prints the --start flag that continues a truncated listing.
-func (a *app) printContinuation(more bool, next string) {
+// printNextPageHint prints the --start flag that continues a truncated listing.
+func (a *app) printNextPageHint(more bool, next string) {
 	if more {
 		a.printf("More results are available: continue with --start %s\n", shellQuoteIfNeeded(next))
 	}
@@ -241,7 +242,7 @@ func (a *app) printContinuation(more bool, next string) {
 
 type k2vIndexCmd struct {
 	Bucket string `arg:"" help:"Bucket name."`
-	k2vRange
+	k2vRangeFlags
 }
 
 // Run lists the K2V partition keys of a bucket.
@@ -262,14 +263,14 @@ func (c k2vIndexCmd) Run(a *app) error {
 			t.addRow(fmt.Sprintf("%q", p.PK), p.Entries, p.Conflicts, p.Values, p.Bytes)
 		}
 		t.flush("no partition keys")
-		a.printContinuation(page.More, page.NextStart)
+		a.printNextPageHint(page.More, page.NextStart)
 	})
 }
 
 type k2vPollCmd struct {
-	k2vItem
-	Token   tokenFlag     `placeholder:"TOKEN" help:"Causality token of the known values (default: current)."`
-	Timeout time.Duration `default:"300s" help:"Maximum wait, from 1s to 600s (default: ${default})."`
+	k2vItemArgs
+	Token   causalityTokenFlag `placeholder:"TOKEN" help:"Causality token of the known values (default: current)."`
+	Timeout time.Duration      `default:"300s" help:"Maximum wait, from 1s to 600s (default: ${default})."`
 }
 
 // Run waits for a K2V item to change and prints it.
@@ -283,14 +284,14 @@ func (c k2vPollCmd) Run(a *app) error {
 		if err != nil && !errors.Is(err, k2v.ErrNoSuchItem) {
 			return err
 		}
-		c.Token = tokenFlag(item.Token)
+		c.Token = causalityTokenFlag(item.Token)
 	}
-	item, err := k.Poll(a.ctx, c.PK, c.SK, k2v.Token(c.Token), c.Timeout)
+	item, err := k.Poll(a.ctx, c.PK, c.SK, k2v.CausalityToken(c.Token), c.Timeout)
 	if errors.Is(err, k2v.ErrNotModified) {
 		return fmt.Errorf("the item did not change within %v", c.Timeout)
 	}
 	if err != nil {
 		return err
 	}
-	return a.printItem(item)
+	return a.printK2VItem(item)
 }

@@ -19,9 +19,9 @@ func (layoutShowCmd) Run(a *app) error {
 
 func (a *app) printLayout(l admin.Layout) {
 	if l.Version == 0 {
-		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, formatParams(l.Params))
+		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, formatLayoutParams(l.Params))
 	} else {
-		a.printf("layout version %d: %s, usable %s\n\n", l.Version, formatParams(l.Params), formatSize(l.Usable))
+		a.printf("layout version %d: %s, usable %s\n\n", l.Version, formatLayoutParams(l.Params), formatSize(l.Usable))
 		t := a.newTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "TAGS")
 		for _, r := range l.Roles {
 			t.addRow(shortID(r.Node), r.Name, r.Zone, formatCapacity(r), r.Partitions, strings.Join(r.Tags, ","))
@@ -29,7 +29,7 @@ func (a *app) printLayout(l admin.Layout) {
 		t.flush("no roles")
 	}
 	if l.StagedParams != nil {
-		a.printf("\nstaged: %s\n", formatParams(*l.StagedParams))
+		a.printf("\nstaged: %s\n", formatLayoutParams(*l.StagedParams))
 	}
 	if len(l.Staged) > 0 {
 		a.printf("\nstaged:\n")
@@ -45,17 +45,17 @@ func (a *app) printRoleChanges(list []admin.RoleChange) {
 	t.flush("no role changes")
 }
 
-// formatParams formats layout parameters as text.
-func formatParams(p admin.Params) string {
+// formatLayoutParams formats layout parameters as text.
+func formatLayoutParams(p admin.Params) string {
 	zones := "as many zones as possible"
 	if p.MinZones > 0 {
-		zones = "at least " + plural(p.MinZones, "zone")
+		zones = "at least " + formatCount(p.MinZones, "zone")
 	}
 	if p.MinRegions > 1 {
-		zones += " and " + plural(p.MinRegions, "region")
+		zones += " and " + formatCount(p.MinRegions, "region")
 	}
-	text := fmt.Sprintf("%s in %s, %s", plural(p.Replicas, "replica"), zones,
-		plural(p.Partitions, "partition"))
+	text := fmt.Sprintf("%s in %s, %s", formatCount(p.Replicas, "replica"), zones,
+		formatCount(p.Partitions, "partition"))
 	if p.Tolerance > 0 {
 		text += ", tolerance " + roles.Tolerance(p.Tolerance).String()
 	}
@@ -84,9 +84,10 @@ type layoutAssignCmd struct {
 	Tag      []string `placeholder:"TAG" help:"Tag for the node; may be repeated."`
 }
 
-// Run stages a node's role.
+// Run stages a node's zone, capacity and tags for the next layout version. The change takes effect with
+// granary layout apply.
 func (c layoutAssignCmd) Run(a *app) error {
-	in := admin.AssignRequest{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
+	in := admin.AssignRoleRequest{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
 	if c.Capacity != "" {
 		size, err := config.ParseSize(c.Capacity)
 		if err != nil {
@@ -94,11 +95,11 @@ func (c layoutAssignCmd) Run(a *app) error {
 		}
 		in.Capacity = uint64(size)
 	}
-	return a.stageChange("/v1/layout/assign", in)
+	return a.stageLayoutChange("/v1/layout/assign", in)
 }
 
-// stageChange posts a layout change, then prints the layout with all staged changes.
-func (a *app) stageChange(path string, in any) error {
+// stageLayoutChange posts a layout change, then prints the layout with all staged changes.
+func (a *app) stageLayoutChange(path string, in any) error {
 	return callAndPrint(a, "POST", path, in, func(l admin.Layout) {
 		a.printLayout(l)
 		if len(l.Staged) == 0 && l.StagedParams == nil {
@@ -113,13 +114,14 @@ type layoutRemoveCmd struct {
 	Node string `arg:"" help:"Node name, ID or ID prefix."`
 }
 
-// Run stages the removal of a node's role.
+// Run stages the removal of a node from the layout, so that its data moves to other nodes after granary
+// layout apply.
 func (c layoutRemoveCmd) Run(a *app) error {
-	return a.stageChange("/v1/layout/remove", admin.RetireRequest{Node: c.Node})
+	return a.stageLayoutChange("/v1/layout/remove", admin.RetireRequest{Node: c.Node})
 }
 
-// paramFlags holds the flags that set layout parameters. A nil field leaves its parameter unchanged.
-type paramFlags struct {
+// layoutParamFlags holds the flags that set layout parameters. A nil field leaves its parameter unchanged.
+type layoutParamFlags struct {
 	Replicas   *int    `placeholder:"N" help:"Replicas of each partition, on distinct nodes."`
 	MinZones   *int    `placeholder:"N" help:"Minimum zones per partition; 0 means as many as possible."`
 	MinRegions *int    `placeholder:"N" help:"Minimum regions per partition; name zones region/zone."`
@@ -127,8 +129,8 @@ type paramFlags struct {
 	Tolerance  *string `placeholder:"SHARE" help:"Capacity to sacrifice for less data movement: 1% or 0.01."`
 }
 
-func (f paramFlags) newParams() (admin.NewParams, error) {
-	in := admin.NewParams{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
+func (f layoutParamFlags) toParamsRequest() (admin.StageParamsRequest, error) {
+	in := admin.StageParamsRequest{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
 		Partitions: f.Partitions}
 	if f.Tolerance != nil {
 		t, err := roles.ParseTolerance(*f.Tolerance)
@@ -140,28 +142,29 @@ func (f paramFlags) newParams() (admin.NewParams, error) {
 	return in, nil
 }
 
-type layoutParamsCmd struct{ paramFlags }
+type layoutParamsCmd struct{ layoutParamFlags }
 
-// Run stages new layout parameters.
+// Run stages new layout parameters, such as the replica count, for the next granary layout apply.
 func (c layoutParamsCmd) Run(a *app) error {
-	in, err := c.newParams()
+	in, err := c.toParamsRequest()
 	if err != nil {
 		return err
 	}
-	if in == (admin.NewParams{}) {
+	if in == (admin.StageParamsRequest{}) {
 		return usageError{errors.New("no parameter specified: use --replicas, --min-zones, --min-regions, " +
 			"--partitions or --tolerance; granary layout show prints the current values")}
 	}
-	return a.stageChange("/v1/layout/params", in)
+	return a.stageLayoutChange("/v1/layout/params", in)
 }
 
 type layoutRevertCmd struct {
 	To uint64 `placeholder:"VERSION" help:"Stage the roles and parameters of this earlier version."`
 }
 
-// Run discards the staged changes, or stages an earlier version.
+// Run discards the staged layout changes or, with --to, stages the roles and parameters of an earlier layout
+// version.
 func (c layoutRevertCmd) Run(a *app) error {
-	return a.stageChange("/v1/layout/revert", admin.RevertRequest{To: c.To})
+	return a.stageLayoutChange("/v1/layout/revert", admin.RevertRequest{To: c.To})
 }
 
 type layoutHistoryCmd struct{}
@@ -175,12 +178,12 @@ func (layoutHistoryCmd) Run(a *app) error {
 				live = ", live"
 			}
 			a.printf("version %d, %s%s: usable %s, %s\n", v.Version, formatTime(v.Made), live, formatSize(v.Usable),
-				plural(v.Moves, "replica")+" moved")
+				formatCount(v.Moves, "replica")+" moved")
 			if i == 0 || v.Params != list[i-1].Params {
-				a.printf("  %s\n", formatParams(v.Params))
+				a.printf("  %s\n", formatLayoutParams(v.Params))
 			}
 			for _, c := range v.Changes {
-				a.printf("  %s: %s -> %s\n", nodeName(c), formatRole(c.From), formatRole(c.To))
+				a.printf("  %s: %s -> %s\n", changedNodeName(c), formatRole(c.From), formatRole(c.To))
 			}
 		}
 		if len(list) == 0 {
@@ -189,26 +192,26 @@ func (layoutHistoryCmd) Run(a *app) error {
 	})
 }
 
-// nodeName returns the name of the node affected by a role change, or its abbreviated ID if it has no name.
-func nodeName(c admin.RoleChange) string {
+// changedNodeName returns the name of the node affected by a role change, or its abbreviated ID if it has no name.
+func changedNodeName(c admin.RoleChange) string {
 	if c.Name != "" {
 		return c.Name
 	}
 	return shortID(c.Node)
 }
 
-// applyFlags holds the preconditions and confirmations for applying a new layout version.
-type applyFlags struct {
+// layoutApplyFlags holds the preconditions and confirmations for applying a new layout version.
+type layoutApplyFlags struct {
 	Version uint64   `placeholder:"N" help:"Fail unless the new layout gets this version number."`
 	Confirm []string `placeholder:"CODE" help:"Confirm the plan's warnings with these codes."`
 	Yes     bool     `help:"Confirm all of the plan's warnings."`
 }
 
-func (f applyFlags) applyRequest() admin.ApplyRequest {
+func (f layoutApplyFlags) applyRequest() admin.ApplyRequest {
 	return admin.ApplyRequest{Version: f.Version, Confirmation: admin.Confirmation{Confirm: f.Confirm, Yes: f.Yes}}
 }
 
-type layoutApplyCmd struct{ applyFlags }
+type layoutApplyCmd struct{ layoutApplyFlags }
 
 // Run applies the staged layout changes.
 func (c layoutApplyCmd) Run(a *app) error {

@@ -8,10 +8,10 @@ import (
 	"granary/core/api/admin"
 )
 
-type blockLostCmd struct{}
+type listLostBlocksCmd struct{}
 
 // Run lists the blocks that have no reachable replica.
-func (blockLostCmd) Run(a *app) error {
+func (listLostBlocksCmd) Run(a *app) error {
 	list, err := a.listLostBlocks()
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ type blockMarkLostCmd struct {
 // markLostBatchSize is the maximum number of blocks in one mark-lost request.
 const markLostBatchSize = 256
 
-// Run marks blocks as lost.
+// Run marks data blocks that no node holds as permanently lost. The objects that contain them cannot be read.
 func (c blockMarkLostCmd) Run(a *app) error {
 	if c.All == (len(c.Blocks) > 0) {
 		return usageError{errors.New("specify either block hashes or --all")}

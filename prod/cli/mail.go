@@ -26,13 +26,13 @@ import (
 // tunnelled through the admin API.
 type mailCmd struct {
 	User struct {
-		Add    mailAddCmd    `cmd:"" help:"Add a user and print the recovery key."`
-		List   mailListCmd   `cmd:"" help:"List users."`
-		Remove mailRemoveCmd `cmd:"" help:"Delete a user and all of their mail."`
-		Passwd mailPasswdCmd `cmd:"" help:"Change a user's password, or generate a device password."`
-		Alias  mailAliasCmd  `cmd:"" help:"Add or remove an alias address."`
-		Quota  mailQuotaCmd  `cmd:"" help:"Limit the size of a user's mail."`
-		Rekey  mailRekeyCmd  `cmd:"" help:"Replace a user's encryption keys after a compromise."`
+		Add    mailUserAddCmd    `cmd:"" help:"Add a user and print the recovery key."`
+		List   mailUserListCmd   `cmd:"" help:"List users."`
+		Remove mailUserRemoveCmd `cmd:"" help:"Delete a user and all of their mail."`
+		Passwd mailPasswdCmd     `cmd:"" help:"Change a user's password, or generate a device password."`
+		Alias  mailAliasCmd      `cmd:"" help:"Add or remove an alias address."`
+		Quota  mailQuotaCmd      `cmd:"" help:"Limit the size of a user's mail."`
+		Rekey  mailRekeyCmd      `cmd:"" help:"Replace a user's encryption keys after a compromise."`
 	} `cmd:"" help:"Manage mail users."`
 	Settings mailSettingsCmd `cmd:"" help:"Print the settings for a mail client."`
 	Import   mailImportCmd   `cmd:"" help:"Import a user's mail from another IMAP server."`
@@ -57,13 +57,13 @@ func (a *app) openMailStore() (*mail.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	var m admin.Mail
+	var m admin.MailConfig
 	if err := server.call(a.ctx, "GET", "/v1/mail", nil, &m); err != nil {
 		return nil, err
 	}
 	server.http.Timeout = 0 // long polls exceed the default timeout; the store sets its own for each request
 	env := sched.New(rt.NodeID{}, sched.Options{})
-	c := mailserver.StoreConfig(env, mailGatewayClient{server})
+	c := mailserver.NewStoreConfig(env, mailGatewayClient{server})
 	c.MessageMax, c.KeepDeleted = m.MessageMax, time.Duration(m.KeepDeletedSeconds)*time.Second
 	return mail.New(env, c), nil
 }
@@ -71,9 +71,11 @@ func (a *app) openMailStore() (*mail.Store, error) {
 // mailGatewayClient sends a mail store's S3 and K2V requests through the admin API's mail gateway.
 type mailGatewayClient struct{ *adminClient }
 
-// Do implements outbound.Client.
+// Do implements outbound.Client. It rewrites the request to the admin API's mail gateway path and adds the
+// admin token. An error response from the admin API itself, as opposed to the S3 or K2V endpoint, is returned
+// as an *admin.Error.
 func (w mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
-	target, err := url.Parse(w.base + admin.MailPath + r.Host + r.URL.RequestURI())
+	target, err := url.Parse(w.base + admin.MailProxyPath + r.Host + r.URL.RequestURI())
 	if err != nil {
 		return nil, errors.Join(err, r.Body.Close())
 	}
@@ -81,7 +83,7 @@ func (w mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
 	r.URL, r.Host = target, target.Host
 	r.Header.Set("Authorization", "Bearer "+w.token)
 	resp, err := w.http.Do(r)
-	if err != nil || resp.Header.Get(admin.MailHeader) != "" {
+	if err != nil || resp.Header.Get(admin.MailProxyHeader) != "" {
 		return resp, err
 	}
 	defer resp.Body.Close()
@@ -99,7 +101,7 @@ func (a *app) readPassword(file, prompt string, isNew bool) (string, error) {
 		return a.readNewSecret(prompt)
 	}
 	if file == "" {
-		return a.readLine(prompt)
+		return a.readSecretLine(prompt)
 	}
 	text, err := os.ReadFile(file)
 	line, _, _ := strings.Cut(string(text), "\n")
@@ -112,38 +114,38 @@ func (a *app) readPassword(file, prompt string, isNew bool) (string, error) {
 	return line, nil
 }
 
-// demoPassword returns the password of the local --dev store's demo user if address is that user, and ""
+// devMailPassword returns the password of the local --dev store's demo user if address is that user, and ""
 // otherwise.
-func (a *app) demoPassword(address string) string {
-	if address != daemon.DevAddress || a.Admin != "" {
+func (a *app) devMailPassword(address string) string {
+	if address != daemon.DevMailAddress || a.Admin != "" {
 		return ""
 	}
-	dev, err := daemon.LoadDev(a.dataDir())
+	dev, err := daemon.LoadDevCredentials(a.dataDir())
 	if err != nil {
 		return ""
 	}
 	return dev.MailPassword()
 }
 
-// mailUser holds the argument that identifies a mail user.
-type mailUser struct {
+// mailUserArgs holds the argument that identifies a mail user.
+type mailUserArgs struct {
 	Address string `arg:"" help:"Email address of the user."`
 }
 
-// mailLogin holds the arguments of mail commands that must log in as the user.
-type mailLogin struct {
-	mailUser
+// mailLoginArgs holds the arguments of mail commands that must log in as the user.
+type mailLoginArgs struct {
+	mailUserArgs
 	PasswordFile string `placeholder:"FILE" help:"File with the password or recovery key (default: prompt)."`
 }
 
 // withAccount logs in as the user, calls f, and closes the account.
-func (l mailLogin) withAccount(a *app, f func(*mail.Store, *mail.Account) error) error {
+func (l mailLoginArgs) withAccount(a *app, f func(*mail.Store, *mail.Account) error) error {
 	store, err := a.openMailStore()
 	if err != nil {
 		return err
 	}
 	account, err := (*mail.Account)(nil), mail.ErrPassword
-	if demo := a.demoPassword(l.Address); demo != "" && l.PasswordFile == "" {
+	if demo := a.devMailPassword(l.Address); demo != "" && l.PasswordFile == "" {
 		account, err = store.Login(a.ctx, l.Address, demo)
 	}
 	if errors.Is(err, mail.ErrPassword) {
@@ -160,7 +162,7 @@ func (l mailLogin) withAccount(a *app, f func(*mail.Store, *mail.Account) error)
 }
 
 type mailRestoreCmd struct {
-	mailLogin
+	mailLoginArgs
 	Since string `required:"" placeholder:"TIME" help:"A duration ago, such as 2h, or an RFC 3339 time."`
 }
 
@@ -171,23 +173,23 @@ func (c mailRestoreCmd) Run(a *app) error {
 		return usageError{err}
 	}
 	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
-		n, err := account.Restore(a.ctx, since)
+		n, err := account.RestoreDeleted(a.ctx, since)
 		if err != nil {
 			return err
 		}
 		return a.printResult(map[string]int{"restored": n}, func() {
-			a.printf("Restored %s deleted since %s.\n", plural(n, "message"),
+			a.printf("Restored %s deleted since %s.\n", formatCount(n, "message"),
 				since.UTC().Format(timestampLayout))
 		})
 	})
 }
 
-type mailCheckCmd struct{ mailLogin }
+type mailCheckCmd struct{ mailLoginArgs }
 
 // Run reads all of a user's mail, and fails if any is missing or corrupt.
 func (c mailCheckCmd) Run(a *app) error {
 	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
-		n, faults, err := account.Check(a.ctx)
+		n, faults, err := account.VerifyMessages(a.ctx)
 		if err != nil {
 			return err
 		}
@@ -195,7 +197,7 @@ func (c mailCheckCmd) Run(a *app) error {
 			for _, line := range faults {
 				a.printf("%s\n", line)
 			}
-			a.printf("Checked %s: %s.\n", plural(n, "message"), plural(len(faults), "error"))
+			a.printf("Checked %s: %s.\n", formatCount(n, "message"), formatCount(len(faults), "error"))
 		})
 		if err == nil && len(faults) > 0 {
 			err = errors.New("some mail is missing or corrupt: see granary block lost")
@@ -204,7 +206,7 @@ func (c mailCheckCmd) Run(a *app) error {
 	})
 }
 
-type mailResyncCmd struct{ mailLogin }
+type mailResyncCmd struct{ mailLoginArgs }
 
 // Run assigns a new UIDVALIDITY to all of a user's mailboxes, which forces clients to download them again.
 func (c mailResyncCmd) Run(a *app) error {
@@ -219,14 +221,14 @@ func (c mailResyncCmd) Run(a *app) error {
 }
 
 type mailImportCmd struct {
-	mailLogin
+	mailLoginArgs
 	From             string `required:"" placeholder:"URL" help:"Source server: imaps://[USER@]HOST."`
 	FromPasswordFile string `placeholder:"FILE" help:"File with the source password (default: prompt)."`
 }
 
 // Run imports a user's mail from another IMAP server.
 func (c mailImportCmd) Run(a *app) error {
-	from, err := mailserver.ParseSource(c.From)
+	from, err := mailserver.ParseImportURL(c.From)
 	if err != nil {
 		return usageError{fmt.Errorf("--from: %w", err)}
 	}
@@ -235,23 +237,23 @@ func (c mailImportCmd) Run(a *app) error {
 		if err != nil {
 			return err
 		}
-		source, err := mailserver.OpenSource(a.ctx, from, cmp.Or(from.User.Username(), c.Address), password)
+		source, err := mailserver.OpenImportSource(a.ctx, from, cmp.Or(from.User.Username(), c.Address), password)
 		if err != nil {
 			return err
 		}
 		defer source.Close()
 		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax()}
-		stop := a.showProgress(func() string { return "copied " + plural(int(im.Copied.Load()), "message") })
+		stop := a.showProgress(func() string { return "copied " + formatCount(int(im.Copied.Load()), "message") })
 		receipts, err := im.Run(a.ctx)
 		if stop(); err != nil {
 			return err
 		}
-		return a.printMailReceipts(receipts)
+		return a.printMailImportResults(receipts)
 	})
 }
 
-// printMailReceipts prints the result of a mail import. It returns an error if any message was not imported.
-func (a *app) printMailReceipts(all []mailserver.ImportResult) error {
+// printMailImportResults prints the result of a mail import. It returns an error if any message was not imported.
+func (a *app) printMailImportResults(all []mailserver.ImportResult) error {
 	err := a.printResult(all, func() {
 		t := a.newTable("SOURCE", "MAILBOX", "MESSAGES", "ALREADY PRESENT", "COPIED", "SIZE")
 		for _, r := range all {
@@ -267,6 +269,6 @@ func (a *app) printMailReceipts(all []mailserver.ImportResult) error {
 	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
 		return errors.New("the import is incomplete: run the same command again to resume it")
 	}
-	a.printInfo("All messages were imported.\n")
+	a.printfUnlessJSON("All messages were imported.\n")
 	return err
 }

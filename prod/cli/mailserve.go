@@ -31,13 +31,14 @@ type mailServeCmd struct {
 	Endpoint    string `placeholder:"URL" help:"S3 endpoint (default: AWS_ENDPOINT_URL)."`
 	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"K2V endpoint (default: K2V_ENDPOINT)."`
 	Listen      string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"IMAP address (default: ${default})."`
-	// KeepDeleted is needed because the local server also purges deleted mail once it has expired.
+	// KeepDeleted is how long deleted mail stays recoverable. The flag exists because this local server, like
+	// a node, purges expired mail.
 	KeepDeleted time.Duration `default:"168h" placeholder:"TIME" help:"See mail.keep_deleted (default: ${default})."`
 }
 
 // openStore returns the mail store in the user's bucket, using the access key from the environment.
 func (c mailServeCmd) openStore(a *app, env rt.Env) (*mail.Store, error) {
-	httpClient := outbound.New()
+	httpClient := outbound.NewHTTPClient()
 	httpClient.Transport.(*http.Transport).MaxConnsPerHost = 0 // each open mailbox holds a connection for its long poll
 	s3 := s3client.Bucket{Env: env, HTTP: httpClient, Name: c.Bucket,
 		Endpoint: cmp.Or(c.Endpoint, a.getenv("AWS_ENDPOINT_URL")),
@@ -81,7 +82,8 @@ func (c mailServeCmd) Run(a *app) error {
 	defer a.trapSignals()()
 	server := mailserver.New(mailserver.Config{Env: env, Store: store, Host: "localhost", Version: Version()})
 	server.Serve(config.IMAP, &inbound.Listener{Listener: l,
-		Limiter: inbound.NewConnLimiter(inbound.Options{Listener: config.IMAP, Max: maxLocalIMAPConns, Log: log})})
+		Limiter: inbound.NewConnLimiter(inbound.LimiterOptions{Listener: config.IMAP, Max: maxLocalIMAPConns,
+			Log: log})})
 	a.printf("Serving the mail in %s at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket,
 		l.Addr())
 	<-a.ctx.Done()

@@ -33,7 +33,7 @@ type mailSettings struct {
 
 // pickMailEndpoint returns the endpoint of the implicit-TLS listener if there is one, or else of the STARTTLS
 // listener. It returns nil if neither is configured.
-func pickMailEndpoint(m admin.Mail, tlsProtocol, starttlsProtocol string) *mailEndpoint {
+func pickMailEndpoint(m admin.MailConfig, tlsProtocol, starttlsProtocol string) *mailEndpoint {
 	addr := cmp.Or(m.Listen[tlsProtocol], m.Listen[starttlsProtocol])
 	host, port, err := net.SplitHostPort(addr)
 	switch {
@@ -49,14 +49,14 @@ func pickMailEndpoint(m admin.Mail, tlsProtocol, starttlsProtocol string) *mailE
 
 // Run prints the account settings for a mail client.
 func (c mailSettingsCmd) Run(a *app) error {
-	var m admin.Mail
+	var m admin.MailConfig
 	if err := a.callAdmin("GET", "/v1/mail", nil, &m); err != nil {
 		return err
 	}
-	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevAddress),
+	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevMailAddress),
 		IMAP: pickMailEndpoint(m, config.IMAPS, config.IMAP), SMTP: pickMailEndpoint(m, config.Submissions,
 			config.Submission)}
-	if s.Password = a.demoPassword(s.Address); c.Address == "" && s.Password == "" {
+	if s.Password = a.devMailPassword(s.Address); c.Address == "" && s.Password == "" {
 		return usageError{errors.New("missing address: granary mail settings " + c.Client + " ADDRESS")}
 	}
 	if s.IMAP == nil {

@@ -34,14 +34,14 @@ func (a *app) printRecoveryKey(message, address, key string) error {
 	})
 }
 
-type mailAddCmd struct {
-	mailUser
+type mailUserAddCmd struct {
+	mailUserArgs
 	PasswordFile string `placeholder:"FILE" help:"File with the password (default: prompt)."`
 	Quota        string `default:"0" placeholder:"SIZE" help:"Mail quota, such as 10G (default: no limit)."`
 }
 
 // Run adds a mail user.
-func (c mailAddCmd) Run(a *app) error {
+func (c mailUserAddCmd) Run(a *app) error {
 	quota, err := config.ParseSize(c.Quota)
 	if err != nil {
 		return usageError{err}
@@ -59,7 +59,7 @@ func (c mailAddCmd) Run(a *app) error {
 		return err
 	}
 	err = a.printRecoveryKey("Added "+c.Address+".", c.Address, key)
-	a.printInfo("Next: %s mail settings thunderbird %s\n", a.programName(), shellQuoteIfNeeded(c.Address))
+	a.printfUnlessJSON("Next: %s mail settings thunderbird %s\n", a.programName(), shellQuoteIfNeeded(c.Address))
 	return err
 }
 
@@ -73,10 +73,10 @@ type mailUserJSON struct {
 	Created   time.Time `json:"created"`
 }
 
-type mailListCmd struct{}
+type mailUserListCmd struct{}
 
 // Run lists the mail users.
-func (mailListCmd) Run(a *app) error {
+func (mailUserListCmd) Run(a *app) error {
 	store, err := a.openMailStore()
 	if err != nil {
 		return err
@@ -100,13 +100,13 @@ func (mailListCmd) Run(a *app) error {
 	})
 }
 
-type mailRemoveCmd struct {
-	mailUser
+type mailUserRemoveCmd struct {
+	mailUserArgs
 	Yes bool `help:"Confirm that the mail is deleted permanently."`
 }
 
 // Run deletes a mail user and all of their mail.
-func (c mailRemoveCmd) Run(a *app) error {
+func (c mailUserRemoveCmd) Run(a *app) error {
 	if !c.Yes {
 		return usageError{fmt.Errorf("this permanently deletes all mail of %s: confirm with --yes", c.Address)}
 	}
@@ -116,7 +116,7 @@ func (c mailRemoveCmd) Run(a *app) error {
 }
 
 type mailAliasCmd struct {
-	mailUser
+	mailUserArgs
 	Alias  string `arg:"" help:"Alias address."`
 	Remove bool   `help:"Remove the alias."`
 }
@@ -144,7 +144,7 @@ func (c mailAliasCmd) Run(a *app) error {
 }
 
 type mailQuotaCmd struct {
-	mailUser
+	mailUserArgs
 	Size string `arg:"" help:"Mail quota, such as 10G; 0 removes the limit."`
 }
 
@@ -161,7 +161,7 @@ func (c mailQuotaCmd) Run(a *app) error {
 }
 
 type mailPasswdCmd struct {
-	mailLogin
+	mailLoginArgs
 	NewPasswordFile string `xor:"kind" placeholder:"FILE" help:"File with the new password (default: prompt)."`
 	Device          string `xor:"kind" placeholder:"NAME" help:"Generate an additional password for this device."`
 	Remove          bool   `help:"Remove the password of the --device."`
@@ -202,7 +202,7 @@ func generatePassword() string {
 }
 
 type mailRekeyCmd struct {
-	mailLogin
+	mailLoginArgs
 	NewPasswordFile string `placeholder:"FILE" help:"File with the new password (default: prompt)."`
 }
 
@@ -213,7 +213,7 @@ func (c mailRekeyCmd) Run(a *app) error {
 		if err != nil {
 			return err
 		}
-		key, err := account.Rekey(a.ctx, password)
+		key, err := account.RotateRootKey(a.ctx, password)
 		if key == "" {
 			return err
 		}

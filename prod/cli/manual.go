@@ -8,9 +8,9 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Manual returns the granary(1) man page in roff format, generated from the command grammar.
-func Manual() string {
-	root := new(grammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Model.Node
+// ManPage returns the granary(1) man page in roff format, generated from the command grammar.
+func ManPage() string {
+	root := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Model.Node
 	hideAliases(root)
 	var b strings.Builder
 	b.WriteString(`.TH GRANARY 1
@@ -26,12 +26,12 @@ Commands locate the node by its data directory: ./granary-data if it exists, oth
 /etc/granary/granary.toml.
 .SH GLOBAL FLAGS
 `)
-	writeFlags(&b, root)
+	writeManPageFlags(&b, root)
 	b.WriteString(".SH COMMANDS\n")
 	for _, n := range root.Leaves(true) {
 		fmt.Fprintf(&b, ".SS \"%s\"\n%s\n", escapeRoff("granary "+strings.TrimSuffix(n.Summary(), " [flags]")),
 			escapeRoff(n.Help))
-		writeFlags(&b, n)
+		writeManPageFlags(&b, n)
 	}
 	b.WriteString(`.SH FILES
 .TP
@@ -51,8 +51,8 @@ stopped itself to protect data.
 	return b.String()
 }
 
-// writeFlags writes the man page entries for a command's arguments and flags.
-func writeFlags(b *strings.Builder, n *kong.Node) {
+// writeManPageFlags writes the man page entries for a command's arguments and flags.
+func writeManPageFlags(b *strings.Builder, n *kong.Node) {
 	for _, v := range n.Positional {
 		fmt.Fprintf(b, ".TP\n.I %s\n%s\n", escapeRoff(v.Summary()), escapeRoff(v.Help))
 	}

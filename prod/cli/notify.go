@@ -18,43 +18,43 @@ type bucketNotifyCmd struct {
 
 // Run configures or disables a bucket's event notifications, or shows their delivery status.
 func (c bucketNotifyCmd) Run(a *app) error {
-	path := bucketPath(c.Name) + "/notification"
+	path := bucketAPIPath(c.Name) + "/notification"
 	if c.Off {
-		return a.callAndConfirm("DELETE", path, nil, "disabled event notifications for bucket %s\n", c.Name)
+		return a.callAndPrintSuccess("DELETE", path, nil, "disabled event notifications for bucket %s\n", c.Name)
 	}
 	if c.URL == "" {
-		return callAndPrint(a, "GET", path, nil, func(n admin.Notification) { a.printNotification(c.Name, n) })
+		return callAndPrint(a, "GET", path, nil, func(n admin.Notification) { a.printNotificationStatus(c.Name, n) })
 	}
-	in := admin.NewNotification{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
+	in := admin.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
 	return callAndPrint(a, "PUT", path, in, func(n admin.Notification) {
-		a.printNotification(c.Name, n)
+		a.printNotificationStatus(c.Name, n)
 		a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n",
 			n.Secret)
 	})
 }
 
-// printNotification prints a bucket's notification settings and delivery status.
-func (a *app) printNotification(bucket string, n admin.Notification) {
+// printNotificationStatus prints a bucket's notification settings and delivery status.
+func (a *app) printNotificationStatus(bucket string, n admin.Notification) {
 	if n.URL == "" {
 		a.printf("event notifications are disabled; to enable them: granary bucket notify %s URL\n", bucket)
 		return
 	}
 	a.printf("webhook  %s\nevents   %s\n", n.URL, strings.Join(n.Events, ", "))
 	if n.Prefix != "" || n.Suffix != "" {
-		a.printf("keys     %s*%s\n", escapeLine(n.Prefix), escapeLine(n.Suffix))
+		a.printf("keys     %s*%s\n", escapeTerminalLine(n.Prefix), escapeTerminalLine(n.Suffix))
 	}
 	s := n.State
 	if s == nil {
 		return
 	}
-	a.printf("backlog  %s", plural(int(s.Waiting), "change"))
+	a.printf("backlog  %s", formatCount(int(s.Waiting), "change"))
 	if !s.Oldest.IsZero() {
 		a.printf(", the oldest from %s UTC", formatTime(s.Oldest))
 	}
 	a.printf("\n")
 	if s.Dropped > 0 {
-		a.printf("dropped  %s that expired before delivery\n", plural(int(s.Dropped), "change"))
+		a.printf("dropped  %s that expired before delivery\n", formatCount(int(s.Dropped), "change"))
 	}
 	if s.Error != "" {
 		a.printf("error    %s\n", s.Error)

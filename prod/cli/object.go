@@ -82,8 +82,8 @@ type objectRestoreCmd struct {
 	DryRun bool   `help:"Show the result without changing any objects."`
 }
 
-// restoreResult counts the objects affected by granary object restore. It is the --json output.
-type restoreResult struct {
+// objectRestoreCounts counts the objects affected by granary object restore. It is the --json output.
+type objectRestoreCounts struct {
 	Restored  int               `json:"restored"`
 	Deleted   int               `json:"deleted"`
 	Unchanged int               `json:"unchanged"`
@@ -101,7 +101,7 @@ func (c objectRestoreCmd) Run(a *app) error {
 		return err
 	}
 	// Without versioning, a restore would permanently overwrite or delete current objects.
-	if status, err := b.Versioning(a.ctx); err != nil {
+	if status, err := b.VersioningStatus(a.ctx); err != nil {
 		return err
 	} else if status != s3client.VersioningEnabled {
 		return fmt.Errorf("versioning is not enabled on bucket %s, so a restore could destroy objects: enable it "+
@@ -111,8 +111,8 @@ func (c objectRestoreCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	targets, unchanged := versionsAt(all, at)
-	done := restoreResult{Unchanged: unchanged}
+	targets, unchanged := selectRestoreTargets(all, at)
+	done := objectRestoreCounts{Unchanged: unchanged}
 	if !c.DryRun {
 		if done.Failed, err = restoreVersions(a.ctx, b, targets); err != nil {
 			return err
@@ -138,15 +138,15 @@ func (c objectRestoreCmd) Run(a *app) error {
 	})
 	if err == nil && len(done.Failed) > 0 {
 		err = fmt.Errorf("%s not restored: see docs/how-to/versioning.md",
-			plural(len(done.Failed), "object"))
+			formatCount(len(done.Failed), "object"))
 	}
 	return err
 }
 
-// versionsAt returns, for each object that has changed since at, the version that was current then, and
+// selectRestoreTargets returns, for each object that has changed since at, the version that was current then, and
 // counts the unchanged objects. An object that did not exist yet is returned as deleted. all must be grouped
 // by key, newest version first.
-func versionsAt(all []objectVersion, at time.Time) (targets map[string]objectVersion, unchanged int) {
+func selectRestoreTargets(all []objectVersion, at time.Time) (targets map[string]objectVersion, unchanged int) {
 	targets = map[string]objectVersion{}
 	for i := 0; i < len(all); {
 		latest, target := all[i], objectVersion{Key: all[i].Key, Deleted: true}
@@ -170,7 +170,7 @@ func restoreVersions(ctx context.Context, b *s3client.Bucket, targets map[string
 	map[string]string, error) {
 	var mu sync.Mutex
 	failed := map[string]string{}
-	err := forEachKey(ctx, slices.Sorted(maps.Keys(targets)), func(ctx context.Context, key string) error {
+	err := forEachKeyConcurrently(ctx, slices.Sorted(maps.Keys(targets)), func(ctx context.Context, key string) error {
 		if err := restoreVersion(ctx, b, targets[key]); err != nil {
 			mu.Lock()
 			defer mu.Unlock()

@@ -20,7 +20,7 @@ func TestVersionsAt(t *testing.T) {
 	v := func(key, version string, after time.Duration) objectVersion {
 		return objectVersion{Key: key, Version: version, Time: at.Add(after), Deleted: version[0] == 'd'}
 	}
-	then, unchanged := versionsAt([]objectVersion{
+	then, unchanged := selectRestoreTargets([]objectVersion{
 		v("back", "d3", time.Hour), v("back", "2", 500*time.Millisecond), v("back", "1", -time.Hour),
 		v("gone", "d3", time.Hour), v("gone", "2", time.Minute), v("gone", "d1", -time.Minute),
 		v("new", "1", time.Second),

@@ -8,17 +8,18 @@ import (
 )
 
 type objectLockCmd struct {
-	Status lockStatusCmd   `cmd:"" help:"Show the maximum retention and the delayed admin requests."`
-	Limit  maxRetentionCmd `cmd:"" help:"Set the maximum retention of the cluster or of a bucket."`
-	Cancel lockCancelCmd   `cmd:"" help:"Cancel a delayed admin request."`
+	Status objectLockStatusCmd `cmd:"" help:"Show the maximum retention and the delayed admin requests."`
+	Limit  objectLockLimitCmd  `cmd:"" help:"Set the maximum retention of the cluster or of a bucket."`
+	Cancel objectLockCancelCmd `cmd:"" help:"Cancel a delayed admin request."`
 }
 
-type lockStatusCmd struct{}
+type objectLockStatusCmd struct{}
 
-// Run shows the cluster's maximum retention and its delayed admin requests.
-func (lockStatusCmd) Run(a *app) error {
+// Run shows the cluster's maximum object lock retention, and the admin requests that are delayed because a
+// bucket has object lock.
+func (objectLockStatusCmd) Run(a *app) error {
 	return callAndPrint(a, "GET", "/v1/object-lock", nil, func(s admin.ObjectLockStatus) {
-		a.printf("maximum retention  %s\nwaiting period     %v\n\n", plural(s.MaxRetentionDays, "day"),
+		a.printf("maximum retention  %s\nwaiting period     %v\n\n", formatCount(s.MaxRetentionDays, "day"),
 			time.Duration(s.DelaySeconds)*time.Second)
 		t := a.newTable("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
 		for _, r := range s.Requests {
@@ -28,21 +29,21 @@ func (lockStatusCmd) Run(a *app) error {
 	})
 }
 
-type maxRetentionCmd struct {
+type objectLockLimitCmd struct {
 	Days   int    `arg:"" help:"Maximum retention in days; 0 restores the default."`
 	Bucket string `placeholder:"NAME" help:"Set the limit for this bucket instead of the cluster."`
 }
 
 // Run sets the maximum retention of the cluster or of a bucket.
-func (c maxRetentionCmd) Run(a *app) error {
-	in := admin.MaxRetention{Days: &c.Days}
+func (c objectLockLimitCmd) Run(a *app) error {
+	in := admin.SetMaxRetentionRequest{Days: &c.Days}
 	if c.Bucket != "" {
-		return callAndPrint(a, "PUT", bucketPath(c.Bucket)+"/max-retention", in, func(b admin.Bucket) {
+		return callAndPrint(a, "PUT", bucketAPIPath(c.Bucket)+"/max-retention", in, func(b admin.Bucket) {
 			a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b))
 		})
 	}
 	return callAndPrint(a, "PUT", "/v1/object-lock", in, func(s admin.ObjectLockStatus) {
-		a.printf("the maximum retention of the cluster is %s\n", plural(s.MaxRetentionDays, "day"))
+		a.printf("the maximum retention of the cluster is %s\n", formatCount(s.MaxRetentionDays, "day"))
 	})
 }
 
@@ -50,22 +51,22 @@ func formatMaxRetention(b admin.Bucket) string {
 	if b.MaxRetentionDays == 0 {
 		return "the maximum retention of the cluster applies"
 	}
-	return "the maximum retention is " + plural(b.MaxRetentionDays, "day") + ", or the cluster's if lower"
+	return "the maximum retention is " + formatCount(b.MaxRetentionDays, "day") + ", or the cluster's if lower"
 }
 
-// printBucketLock prints the object lock line of granary bucket info.
-func (a *app) printBucketLock(b admin.Bucket) {
+// printBucketObjectLock prints the object lock line of granary bucket info.
+func (a *app) printBucketObjectLock(b admin.Bucket) {
 	if b.ObjectLock || b.MaxRetentionDays > 0 {
 		a.printf("lock     %s; %s\n", yesNo(b.ObjectLock), formatMaxRetention(b))
 	}
 }
 
-type lockCancelCmd struct {
+type objectLockCancelCmd struct {
 	ID string `arg:"" help:"Request ID, as shown by granary object-lock status."`
 }
 
-// Run cancels a delayed admin request.
-func (c lockCancelCmd) Run(a *app) error {
-	return a.callAndConfirm("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil,
+// Run cancels an admin request that is waiting out the object lock delay.
+func (c objectLockCancelCmd) Run(a *app) error {
+	return a.callAndPrintSuccess("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil,
 		"cancelled request %s; its token can repeat the request until you revoke the token\n", c.ID)
 }

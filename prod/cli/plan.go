@@ -57,7 +57,7 @@ func (c layoutPlanCmd) Run(a *app) error {
 		a.printf("%s", p.Text())
 		if len(p.Refusals) == 0 {
 			a.printf("\nApply it with granary layout apply --version %d%s\n", p.Number,
-				confirmFlag(&p.Report))
+				formatConfirmFlag(&p.Report))
 		}
 	})
 	if err == nil && len(p.Refusals) > 0 {
@@ -66,9 +66,9 @@ func (c layoutPlanCmd) Run(a *app) error {
 	return err
 }
 
-// confirmFlag returns the --confirm flag that acknowledges a plan's warnings, or "" if none needs
+// formatConfirmFlag returns the --confirm flag that acknowledges a plan's warnings, or "" if none needs
 // confirmation.
-func confirmFlag(r *plan.Report) string {
+func formatConfirmFlag(r *plan.Report) string {
 	var codes []string
 	for _, n := range r.Warnings {
 		if n.Confirm && !slices.Contains(codes, string(n.Code)) {
@@ -85,7 +85,8 @@ type layoutExplainCmd struct {
 	Node string `arg:"" optional:"" help:"Node name, ID or ID prefix (default: the whole layout)."`
 }
 
-// Run explains the live layout.
+// Run explains what limits the usable capacity of the live layout or, if a node is named, that node's share
+// of the data.
 func (c layoutExplainCmd) Run(a *app) error {
 	path := "/v1/layout/explain"
 	if c.Node != "" {
@@ -97,7 +98,7 @@ func (c layoutExplainCmd) Run(a *app) error {
 type layoutRebalanceCmd struct {
 	Budget string `required:"" placeholder:"SIZE" help:"Maximum data to move, assuming a full cluster, such as 500G."`
 	DryRun bool   `help:"Show the plan without applying it."`
-	applyFlags
+	layoutApplyFlags
 }
 
 // Run rebalances the layout within a data movement budget.
@@ -113,7 +114,7 @@ func (c layoutRebalanceCmd) Run(a *app) error {
 			a.printf("no improvement found: the layout remains at version %d\n", done.Version)
 		case c.DryRun:
 			a.printf("%s\nApply it with granary layout rebalance --budget %s --version %d%s\n",
-				done.Report.Text(), c.Budget, done.Version, confirmFlag(done.Report))
+				done.Report.Text(), c.Budget, done.Version, formatConfirmFlag(done.Report))
 		default:
 			a.printf("%s\nlayout version %d is live\n", done.Report.Text(), done.Version)
 		}
@@ -127,7 +128,7 @@ type layoutSimulateCmd struct {
 	Add      []string `placeholder:"NAME:ZONE:SIZE" help:"Add a node; size 0 adds a gateway."`
 	Resize   []string `placeholder:"NODE:SIZE" help:"Change a node's capacity."`
 	Staged   bool     `help:"Start from the staged changes instead of the live layout."`
-	paramFlags
+	layoutParamFlags
 	bandwidthFlag
 }
 
@@ -137,7 +138,7 @@ func (c layoutSimulateCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var s admin.Simulation
+	var s admin.LayoutSimulation
 	switch {
 	case c.Roles != "" && c.Staged:
 		return usageError{errStagedWithRoles}
@@ -160,7 +161,7 @@ func (c layoutSimulateCmd) buildRequest() (in admin.SimulateRequest, err error) 
 	if in.Bandwidth, err = c.parseBandwidth(); err != nil {
 		return in, err
 	}
-	if in.NewParams, err = c.newParams(); err != nil {
+	if in.StageParamsRequest, err = c.toParamsRequest(); err != nil {
 		return in, err
 	}
 	for _, text := range c.Add {
@@ -199,7 +200,7 @@ func cutLast(s, sep string) (before, after string, found bool) {
 
 // simulateOffline computes the layout for the cluster in a roles file after the requested changes, without a
 // server. If previous is not empty, it starts from the layout saved in that file.
-func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.Simulation, err error) {
+func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.LayoutSimulation, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return s, usageError{err}
@@ -208,21 +209,21 @@ func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.S
 	if err != nil {
 		return s, usageError{err}
 	}
-	input := plan.Input{AnyBandwidth: in.Bandwidth, Names: map[rt.NodeID]string{}}
+	input := plan.ReportInput{AnyBandwidth: in.Bandwidth, Names: map[rt.NodeID]string{}}
 	if previous != "" {
 		if raw, err = os.ReadFile(previous); err != nil {
 			return s, usageError{err}
 		}
-		if input.Previous, input.Names, err = roles.ParsePrevious(previous, raw, f); err != nil {
+		if input.Previous, input.Names, err = roles.ParsePreviousLayout(previous, raw, f); err != nil {
 			return s, usageError{err}
 		}
 	}
-	if err := applyChanges(path, f, in); err != nil {
+	if err := editRolesFile(path, f, in); err != nil {
 		return s, usageError{err}
 	}
-	maps.Copy(input.Names, f.Names())
+	maps.Copy(input.Names, f.NodeNames())
 	input.Roles, input.Params = f.Roles(), in.ApplyTo(f.Params)
-	report, err := plan.Make(input)
+	report, err := plan.BuildReport(input)
 	if err != nil {
 		return s, err
 	}
@@ -232,8 +233,8 @@ func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.S
 	return admin.SimulationOf(report), nil
 }
 
-// applyChanges applies the --remove, --resize and --add flags to the nodes of a roles file.
-func applyChanges(path string, f *roles.File, in admin.SimulateRequest) error {
+// editRolesFile applies the --remove, --resize and --add flags to the nodes of a roles file.
+func editRolesFile(path string, f *roles.ClusterDescription, in admin.SimulateRequest) error {
 	find := func(name string) int {
 		return slices.IndexFunc(f.Nodes, func(n roles.Node) bool { return n.Name == name })
 	}

@@ -32,9 +32,9 @@ type simCluster struct {
 }
 
 func newSimCluster(t *testing.T) *simCluster {
-	topology := netsim.Regular("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
+	topology := netsim.UniformTopology("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
-	o := world.Default(1, topology)
+	o := world.DefaultOptions(1, topology)
 	o.Capacity, o.Gateways = 20_000_000, []string{"a2"}
 	w, err := world.New(o)
 	s := &simCluster{World: w, t: t}
@@ -80,7 +80,7 @@ func (s *simCluster) put(key bucket.Key, path string, size int) {
 func (s *simCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := errors.Join(s.Admin(s.Machines[0], w, r), s.Sched.Run(5*time.Second)); err != nil {
+	if err := errors.Join(s.ServeAdmin(s.Machines[0], w, r), s.Sched.Run(5*time.Second)); err != nil {
 		s.t.Error(err)
 	}
 }
@@ -112,11 +112,11 @@ func (s *simCluster) runStep(words []string) string {
 	case "crashes":
 		s.Crash(m)
 	case "starts":
-		s.Start(m)
+		s.BootIfDown(m)
 	case "loses-its-disk":
 		s.Crash(m)
 		s.LoseBlocks(m)
-		s.Start(m)
+		s.BootIfDown(m)
 	case "pauses":
 		m.Node.Jobs().Find(words[2]).Pause()
 	case "resumes":
@@ -134,7 +134,7 @@ func TestQuestions(t *testing.T) {
 	for _, name := range []string{"healthy", "zone-down", "disk-lost", "layout-changing", "all-at-once"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join("testdata", "questions", name+".txt")
-			golden.Check(t, path, golden.Replay(t, path, newSimCluster(t).runStep))
+			golden.Check(t, path, golden.RunScript(t, path, newSimCluster(t).runStep))
 		})
 	}
 }

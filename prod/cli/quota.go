@@ -7,16 +7,16 @@ import (
 	"granary/prod/config"
 )
 
-// printUsage prints the space usage of one bucket or of all buckets. If the usage is unknown, u is nil and
+// printSpaceUsage prints the space usage of one bucket or of all buckets. If the usage is unknown, u is nil and
 // usageErr gives the reason.
-func (a *app) printUsage(u *admin.Usage, usageErr string) {
+func (a *app) printSpaceUsage(u *admin.Usage, usageErr string) {
 	if usageErr != "" {
 		a.printf("stored   unknown: %s\n", usageErr)
 	}
 	if u == nil {
 		return
 	}
-	a.printf("stored   %s, %s\n", plural(int(u.Objects), "object"), formatSize(u.Bytes))
+	a.printf("stored   %s, %s\n", formatCount(int(u.Objects), "object"), formatSize(u.Bytes))
 	if u.Versions > 0 {
 		a.printf("versions %d, including delete markers\n", u.Versions)
 	}
@@ -24,13 +24,13 @@ func (a *app) printUsage(u *admin.Usage, usageErr string) {
 		a.printf("uploads  %d in progress, %s\n", u.Uploads, formatSize(u.UploadBytes))
 	}
 	if u.Items > 0 {
-		a.printf("K2V      %s, %s\n", plural(int(u.Items), "item"), formatSize(u.ItemBytes))
+		a.printf("K2V      %s, %s\n", formatCount(int(u.Items), "item"), formatSize(u.ItemBytes))
 	}
 }
 
 // printBucketUsage prints a bucket's space usage, including the size charged against quotas.
 func (a *app) printBucketUsage(b admin.Bucket) {
-	a.printUsage(b.Usage, b.UsageError)
+	a.printSpaceUsage(b.Usage, b.UsageError)
 	if u := b.Usage; u != nil && u.MetadataBytes > 0 {
 		a.printf("charged  %s against quotas, including %s of metadata\n", formatSize(u.ChargedBytes),
 			formatSize(u.MetadataBytes))
@@ -46,7 +46,7 @@ func (a *app) printQuota(q admin.Quota) {
 func formatQuota(q admin.Quota) string {
 	var list []string
 	if q.Objects > 0 {
-		list = append(list, plural(int(q.Objects), "object"))
+		list = append(list, formatCount(int(q.Objects), "object"))
 	}
 	if q.Bytes > 0 {
 		list = append(list, formatSize(q.Bytes))
@@ -62,7 +62,7 @@ type bucketQuotaCmd struct {
 
 // Run shows or sets a bucket's quota.
 func (c bucketQuotaCmd) Run(a *app) error {
-	in := admin.NewQuota{Objects: c.Objects}
+	in := admin.SetQuotaRequest{Objects: c.Objects}
 	if c.Size != nil {
 		size, err := config.ParseSize(*c.Size)
 		if err != nil {
@@ -70,9 +70,9 @@ func (c bucketQuotaCmd) Run(a *app) error {
 		}
 		in.Bytes = (*int64)(&size)
 	}
-	method, path, body := "PUT", bucketPath(c.Name)+"/quota", any(in)
+	method, path, body := "PUT", bucketAPIPath(c.Name)+"/quota", any(in)
 	if c.Size == nil && c.Objects == nil {
-		method, path, body = "GET", bucketPath(c.Name), nil
+		method, path, body = "GET", bucketAPIPath(c.Name), nil
 	}
 	return callAndPrint(a, method, path, body, func(b admin.Bucket) {
 		a.printBucketUsage(b)
@@ -88,17 +88,18 @@ type keyQuotaCmd struct {
 	Size string `arg:"" help:"Maximum total size, such as 500G; 0 removes the limit."`
 }
 
-// Run sets an access key's quota.
+// Run limits the total size of the buckets that an access key owns.
 func (c keyQuotaCmd) Run(a *app) error {
 	size, err := config.ParseSize(c.Size)
 	if err != nil {
 		return usageError{err}
 	}
-	return callAndPrint(a, "PUT", keyPath(c.ID)+"/quota", admin.KeyQuota{Bytes: int64(size)}, func(k admin.Key) {
-		if k.QuotaBytes == 0 {
-			a.printf("key %s has no quota\n", k.ID)
-			return
-		}
-		a.printf("the buckets owned by key %s are limited to %s in total\n", k.ID, formatSize(k.QuotaBytes))
-	})
+	return callAndPrint(a, "PUT", accessKeyAPIPath(c.ID)+"/quota", admin.SetKeyQuotaRequest{Bytes: int64(size)},
+		func(k admin.Key) {
+			if k.QuotaBytes == 0 {
+				a.printf("key %s has no quota\n", k.ID)
+				return
+			}
+			a.printf("the buckets owned by key %s are limited to %s in total\n", k.ID, formatSize(k.QuotaBytes))
+		})
 }

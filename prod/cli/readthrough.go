@@ -8,23 +8,23 @@ import (
 	"granary/prod/importer"
 )
 
-func readThroughPath(bucket string) string { return bucketPath(bucket) + "/read-through" }
+func readThroughAPIPath(bucket string) string { return bucketAPIPath(bucket) + "/read-through" }
 
-// beginReadThrough enables read-through on the destination buckets if --read-through is set, so that they
+// enableReadThrough enables read-through on the destination buckets if --read-through is set, so that they
 // serve missing objects from their sources.
-func (c importCmd) beginReadThrough(a *app, moves []importer.Task) error {
+func (c importCmd) enableReadThrough(a *app, moves []importer.BucketTask) error {
 	if !c.ReadThrough {
 		return nil
 	}
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
-		if err := a.callAdmin("PUT", readThroughPath(m.To.Name), admin.ImportSource{Endpoint: from.Endpoint,
+		if err := a.callAdmin("PUT", readThroughAPIPath(m.To.Name), admin.ImportSource{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
 			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 		var b admin.Bucket
-		if err := a.callAdmin("GET", bucketPath(m.To.Name), nil, &b); err != nil {
+		if err := a.callAdmin("GET", bucketAPIPath(m.To.Name), nil, &b); err != nil {
 			return err
 		} else if b.ReadThrough == nil {
 			return fmt.Errorf("read-through for %s was disabled concurrently", m.To.Name)
@@ -35,8 +35,8 @@ func (c importCmd) beginReadThrough(a *app, moves []importer.Task) error {
 	return nil
 }
 
-// endReadThrough disables read-through on the buckets that were imported completely.
-func (c importCmd) endReadThrough(a *app, moves []importer.Task, receipts []importer.Report) error {
+// disableCompletedReadThrough disables read-through on the buckets that were imported completely.
+func (c importCmd) disableCompletedReadThrough(a *app, moves []importer.BucketTask, receipts []importer.Report) error {
 	if !c.ReadThrough {
 		return nil
 	}
@@ -46,7 +46,7 @@ func (c importCmd) endReadThrough(a *app, moves []importer.Task, receipts []impo
 				"run granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
-		if err := a.callAdmin("DELETE", readThroughPath(r.Bucket), nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", readThroughAPIPath(r.Bucket), nil, nil); err != nil {
 			return fmt.Errorf("disable read-through for %s: %w", r.Bucket, err)
 		}
 		fmt.Fprintf(a.Err, "%s: import complete, read-through is disabled\n", r.Bucket)
@@ -59,15 +59,16 @@ type bucketReadThroughCmd struct {
 	Off  bool   `help:"Disable read-through. Objects not yet imported become unavailable."`
 }
 
-// Run shows or disables a bucket's read-through.
+// Run shows or disables a bucket's read-through, which serves objects that have not been imported yet from
+// the import source.
 func (c bucketReadThroughCmd) Run(a *app) error {
 	if c.Off {
-		if err := a.callAdmin("DELETE", readThroughPath(c.Name), nil, nil); err != nil {
+		if err := a.callAdmin("DELETE", readThroughAPIPath(c.Name), nil, nil); err != nil {
 			return err
 		}
 	}
 	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketPath(c.Name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b); err != nil {
 		return err
 	}
 	return a.printResult(b.ReadThrough, func() {

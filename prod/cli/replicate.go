@@ -24,20 +24,20 @@ type bucketReplicateCmd struct {
 
 // Run configures or disables bucket replication, or shows its status.
 func (c bucketReplicateCmd) Run(a *app) error {
-	path := bucketPath(c.Name) + "/copy"
+	path := bucketAPIPath(c.Name) + "/copy"
 	switch {
 	case (c.Off || c.URL == "") && c != (bucketReplicateCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
 		return usageError{errors.New("these flags configure the destination: to change one, repeat the URL and " +
 			"all other flags")}
 	case c.Off:
-		return a.callAndConfirm("DELETE", path, nil, "disabled replication of bucket %s\n", c.Name)
+		return a.callAndPrintSuccess("DELETE", path, nil, "disabled replication of bucket %s\n", c.Name)
 	case c.URL == "":
 		return callAndPrint(a, "GET", path, nil, func(to admin.ReplicationTarget) { a.printReplication(c.Name, to) })
 	}
 	if c.Key == "" {
 		return usageError{errors.New("missing --key: specify an access key for the destination")}
 	}
-	secret, err := a.readTrimmedLine("secret")
+	secret, err := a.readTrimmedSecret("secret")
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (a *app) printReplication(name string, to admin.ReplicationTarget) {
 		a.printf("omitted       %s: not supported by the destination\n", strings.Join(s.Unsupported, ", "))
 	}
 	if s.Listing {
-		a.printf("initial sync  %s scanned so far\n", plural(int(s.Listed), "key"))
+		a.printf("initial sync  %s scanned so far\n", formatCount(int(s.Listed), "key"))
 	}
 	if s.Waiting == 0 {
 		if !s.Listing {
@@ -78,10 +78,10 @@ func (a *app) printReplication(name string, to admin.ReplicationTarget) {
 		}
 		return
 	}
-	a.printf("backlog       %s, the oldest pending for %v\n", plural(int(s.Waiting), "change"),
+	a.printf("backlog       %s, the oldest pending for %v\n", formatCount(int(s.Waiting), "change"),
 		time.Duration(s.Lag)*time.Second)
 	if s.Failed > 0 {
-		a.printf("failed        %s, to be retried within minutes\n", plural(s.Failed, "key"))
+		a.printf("failed        %s, to be retried within minutes\n", formatCount(s.Failed, "key"))
 	}
 	a.printf("\n")
 	t := a.newTable("PENDING KEY", "SINCE", "ERROR")

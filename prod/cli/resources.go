@@ -22,9 +22,9 @@ import (
 // maxSecretSize is the maximum length in bytes of a secret read from standard input.
 const maxSecretSize = 4 << 10
 
-// readLine reads exactly one line from standard input, without echo on a terminal. It does not read ahead, so
+// readSecretLine reads exactly one line from standard input, without echo on a terminal. It does not read ahead, so
 // later prompts can share a pipe. Spaces are preserved, because a password may start with one.
-func (a *app) readLine(prompt string) (string, error) {
+func (a *app) readSecretLine(prompt string) (string, error) {
 	var line string
 	var err error
 	if isTerminal(a.In) {
@@ -49,14 +49,14 @@ func (a *app) readLine(prompt string) (string, error) {
 	return line, nil
 }
 
-// readTrimmedLine is like readLine, but trims surrounding whitespace.
-func (a *app) readTrimmedLine(prompt string) (string, error) {
-	line, err := a.readLine(prompt)
+// readTrimmedSecret is like readSecretLine, but trims surrounding whitespace.
+func (a *app) readTrimmedSecret(prompt string) (string, error) {
+	line, err := a.readSecretLine(prompt)
 	return strings.TrimSpace(line), err
 }
 
-func bucketPath(name string) string { return "/v1/buckets/" + url.PathEscape(name) }
-func keyPath(id string) string      { return "/v1/keys/" + url.PathEscape(id) }
+func bucketAPIPath(name string) string  { return "/v1/buckets/" + url.PathEscape(name) }
+func accessKeyAPIPath(id string) string { return "/v1/keys/" + url.PathEscape(id) }
 
 type bucketListCmd struct{}
 
@@ -78,7 +78,7 @@ type bucketCreateCmd struct {
 
 // Run creates a bucket.
 func (c bucketCreateCmd) Run(a *app) error {
-	in := admin.NewBucket{Name: c.Name, Owner: c.Owner}
+	in := admin.CreateBucketRequest{Name: c.Name, Owner: c.Owner}
 	return callAndPrint(a, "POST", "/v1/buckets", in, func(b admin.Bucket) {
 		a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner)
 	})
@@ -90,7 +90,7 @@ type bucketDeleteCmd struct {
 
 // Run deletes a bucket.
 func (c bucketDeleteCmd) Run(a *app) error {
-	return a.callAndConfirm("DELETE", bucketPath(c.Name), nil, "deleted bucket %s\n", c.Name)
+	return a.callAndPrintSuccess("DELETE", bucketAPIPath(c.Name), nil, "deleted bucket %s\n", c.Name)
 }
 
 type bucketInfoCmd struct {
@@ -99,7 +99,7 @@ type bucketInfoCmd struct {
 
 // Run shows a bucket's settings, usage and permissions.
 func (c bucketInfoCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", bucketPath(c.Name), nil, a.printBucket)
+	return callAndPrint(a, "GET", bucketAPIPath(c.Name), nil, a.printBucket)
 }
 
 func (a *app) printBucket(b admin.Bucket) {
@@ -107,7 +107,7 @@ func (a *app) printBucket(b admin.Bucket) {
 		formatTime(b.Created), b.Consistency)
 	a.printBucketUsage(b)
 	a.printQuota(b.Quota)
-	a.printBucketLock(b)
+	a.printBucketObjectLock(b)
 	if s := b.ReadThrough; s != nil {
 		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
 	}
@@ -157,7 +157,7 @@ type bucketConsistencyCmd struct {
 
 // Run sets a bucket's read consistency level.
 func (c bucketConsistencyCmd) Run(a *app) error {
-	return callAndPrint(a, "PUT", bucketPath(c.Name)+"/consistency", admin.Consistency{Level: c.Level},
+	return callAndPrint(a, "PUT", bucketAPIPath(c.Name)+"/consistency", admin.SetConsistencyRequest{Level: c.Level},
 		a.printBucket)
 }
 
@@ -176,7 +176,7 @@ func (g grantFlags) changeGrant(a *app, action string) error {
 		return g.changePrefixGrant(a, action)
 	}
 	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner}
-	return callAndPrint(a, "POST", bucketPath(g.Name)+"/"+action, in, a.printBucket)
+	return callAndPrint(a, "POST", bucketAPIPath(g.Name)+"/"+action, in, a.printBucket)
 }
 
 type bucketAllowCmd struct{ grantFlags }
@@ -219,9 +219,9 @@ func (c bucketCORSCmd) Run(a *app) error {
 	var b admin.Bucket
 	var err error
 	if c.Set != "" || c.Delete {
-		err = a.callAdmin("PUT", bucketPath(c.Name)+"/cors", rules, &b)
+		err = a.callAdmin("PUT", bucketAPIPath(c.Name)+"/cors", rules, &b)
 	} else {
-		err = a.callAdmin("GET", bucketPath(c.Name), nil, &b)
+		err = a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b)
 	}
 	if err != nil {
 		return err
@@ -240,7 +240,7 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 		return c.previewExpiration(a)
 	}
 	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketPath(c.Name), nil, &b); err != nil {
+	if err := a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b); err != nil {
 		return err
 	}
 	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() {
@@ -264,7 +264,7 @@ func (c bucketLifecycleCmd) previewExpiration(a *app) error {
 	var all admin.LifecyclePreview
 	for from := ""; ; {
 		var part admin.LifecyclePreview
-		if err := a.callAdmin("GET", bucketPath(c.Name)+"/lifecycle/preview?from="+from, nil, &part); err != nil {
+		if err := a.callAdmin("GET", bucketAPIPath(c.Name)+"/lifecycle/preview?from="+from, nil, &part); err != nil {
 			return err
 		}
 		all.Objects, all.Versions = all.Objects+part.Objects, all.Versions+part.Versions
@@ -323,7 +323,7 @@ type keyCreateCmd struct {
 // Run creates an access key.
 func (c keyCreateCmd) Run(a *app) error {
 	var k admin.Key
-	in := admin.NewKey{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
+	in := admin.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
 		EnableObjectLock: c.EnableObjectLock}
 	if err := a.callAdmin("POST", "/v1/keys", in, &k); err != nil {
 		return err
@@ -350,13 +350,13 @@ type keyImportCmd struct {
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 }
 
-// Run imports an access key.
+// Run stores an existing access key in the cluster, reading its secret from standard input.
 func (c keyImportCmd) Run(a *app) error {
-	secret, err := a.readTrimmedLine("secret")
+	secret, err := a.readTrimmedSecret("secret")
 	if err != nil {
 		return err
 	}
-	in := admin.NewKey{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
+	in := admin.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
 		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock}
 	return callAndPrint(a, "POST", "/v1/keys/import", in, func(k admin.Key) { a.printf("imported key %s\n", k.ID) })
 }
@@ -371,7 +371,7 @@ type keyRotateCmd struct {
 func (c keyRotateCmd) Run(a *app) error {
 	var k admin.Key
 	in := admin.RotateKeyRequest{OverlapSeconds: c.Overlap.seconds()}
-	if err := a.callAdmin("POST", keyPath(c.ID)+"/rotate", in, &k); err != nil {
+	if err := a.callAdmin("POST", accessKeyAPIPath(c.ID)+"/rotate", in, &k); err != nil {
 		return err
 	}
 	shown := k
@@ -394,7 +394,8 @@ type keyDeleteCmd struct {
 
 // Run revokes an access key.
 func (c keyDeleteCmd) Run(a *app) error {
-	return a.callAndConfirm("DELETE", keyPath(c.ID), nil, "revoked key %s and removed its permissions\n", c.ID)
+	return a.callAndPrintSuccess("DELETE", accessKeyAPIPath(c.ID), nil,
+		"revoked key %s and removed its permissions\n", c.ID)
 }
 
 type keyInfoCmd struct {
@@ -404,7 +405,7 @@ type keyInfoCmd struct {
 
 // Run shows an access key.
 func (c keyInfoCmd) Run(a *app) error {
-	path := keyPath(c.ID)
+	path := accessKeyAPIPath(c.ID)
 	if c.ShowSecret {
 		path += "/secret"
 	}
@@ -434,7 +435,7 @@ func (c keyInfoCmd) Run(a *app) error {
 
 type nodeInviteCmd struct{}
 
-// Run issues a join token.
+// Run issues a single-use token with which a new node can join the cluster, and prints the join command.
 func (nodeInviteCmd) Run(a *app) error {
 	return callAndPrint(a, "POST", "/v1/nodes", nil, func(t admin.JoinToken) {
 		a.warnIfLoopback(t.Address)
@@ -445,7 +446,7 @@ func (nodeInviteCmd) Run(a *app) error {
 
 type configCheckCmd struct{ configFlags }
 
-// Run checks the configuration.
+// Run loads and validates the node's configuration without starting the node.
 func (c configCheckCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
@@ -462,26 +463,27 @@ func (c configCheckCmd) Run(a *app) error {
 
 type configShowCmd struct{ configFlags }
 
-// Run shows the configuration.
+// Run prints the effective value of every configuration key, and the origin of the non-default values.
 func (c configShowCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
 	}
-	return a.printResult(loaded.Values(), func() { a.printf("%s", loaded.Show()) })
+	return a.printResult(loaded.Values(), func() { a.printf("%s", loaded.FormatWithOrigins()) })
 }
 
 type configExampleCmd struct{}
 
 // Run prints an annotated example configuration.
 func (configExampleCmd) Run(a *app) error {
-	return a.printResult(map[string]string{"toml": config.Example()}, func() { a.printf("%s", config.Example()) })
+	return a.printResult(map[string]string{"toml": config.ExampleTOML()},
+		func() { a.printf("%s", config.ExampleTOML()) })
 }
 
-type configKeyCmd struct{}
+type generateEncryptionKeyCmd struct{}
 
 // Run generates a key for encryption at rest.
-func (configKeyCmd) Run(a *app) error {
-	key := encryption.NewSecret()
+func (generateEncryptionKeyCmd) Run(a *app) error {
+	key := encryption.GenerateMasterKey()
 	return a.printResult(map[string]string{"key": key}, func() { a.printf("%s\n", key) })
 }

@@ -44,12 +44,12 @@ func (c nodeRestartCmd) Run(a *app) error {
 			a.printf("restarted %s (%d of %d)\n", name, i+1, len(todo))
 		}
 	}
-	return a.printResult(admin.Empty{}, func() {})
+	return a.printResult(admin.EmptyResponse{}, func() {})
 }
 
 // restartNode restarts a node once it is safe to stop, and waits until it is back online.
 func (a *app) restartNode(id string, deadline time.Time) error {
-	starts, err := a.awaitStart(id, 0, deadline)
+	starts, err := a.awaitNodeStart(id, 0, deadline)
 	if err != nil {
 		return err
 	}
@@ -60,14 +60,14 @@ func (a *app) restartNode(id string, deadline time.Time) error {
 	if !s.MayStop {
 		return errors.New(unsafeStopReason(s))
 	}
-	_, err = a.awaitStart(id, starts, deadline)
+	_, err = a.awaitNodeStart(id, starts, deadline)
 	return err
 }
 
-// awaitStart waits until a node is online with a start count greater than after, and returns that count. It
+// awaitNodeStart waits until a node is online with a start count greater than after, and returns that count. It
 // tolerates failed status requests, because the queried server may itself be restarting.
-func (a *app) awaitStart(id string, after uint64, deadline time.Time) (uint64, error) {
-	for ; ; a.waitPollInterval() {
+func (a *app) awaitNodeStart(id string, after uint64, deadline time.Time) (uint64, error) {
+	for ; ; a.sleepPollInterval() {
 		var s admin.Status
 		err := a.callAdmin("GET", "/v1/status", nil, &s)
 		for _, n := range s.Nodes {

@@ -5,7 +5,7 @@ import (
 	"granary/prod/daemon"
 )
 
-type restoreCmd struct {
+type restoreSnapshotCmd struct {
 	Snapshot string `arg:"" optional:"" help:"Snapshot to restore. Omit it to list the snapshots."`
 }
 
@@ -16,7 +16,7 @@ type snapshotJSON struct {
 }
 
 // Run restores a metadata snapshot, or lists the snapshots if none is named.
-func (c restoreCmd) Run(a *app) error {
+func (c restoreSnapshotCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
@@ -25,7 +25,7 @@ func (c restoreCmd) Run(a *app) error {
 	if c.Snapshot == "" {
 		return a.printSnapshots(folder)
 	}
-	done, err := daemon.Restore(a.ctx, loaded.Config, c.Snapshot)
+	done, err := daemon.RestoreSnapshot(a.ctx, loaded.Config, c.Snapshot)
 	if err != nil {
 		return err
 	}
@@ -39,14 +39,14 @@ func (c restoreCmd) Run(a *app) error {
 		}
 		if done.MissingBlocks > 0 {
 			a.printf("The disk no longer holds %s referenced by the snapshot; other nodes have them.\n",
-				plural(done.MissingBlocks, "block"))
+				formatCount(done.MissingBlocks, "block"))
 		}
 	})
 }
 
 // printSnapshots lists the metadata snapshots in a data directory.
 func (a *app) printSnapshots(folder string) error {
-	list, err := daemon.Snapshots(folder)
+	list, err := daemon.ListSnapshots(folder)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (a *app) printSnapshots(folder string) error {
 	return a.printResult(lines, func() {
 		t := a.newTable("SNAPSHOT", "SIZE")
 		for _, s := range list {
-			t.addRow(s.Name, config.Size(s.Bytes).Approx())
+			t.addRow(s.Name, config.Size(s.Bytes).FormatRounded())
 		}
 		t.flush("no snapshots in " + folder)
 	})

@@ -6,7 +6,7 @@ import (
 
 type scrubStartCmd struct{}
 
-// Run starts a scrub of the node.
+// Run starts a scrub, which checks every block and row on this node and repairs corruption.
 func (scrubStartCmd) Run(a *app) error {
 	return callAndPrint(a, "POST", "/v1/scrub", nil, func(s admin.ScrubStatus) {
 		a.printf("scrub started; see granary scrub status and granary job list\n")

@@ -39,7 +39,7 @@ func (c serverCmd) Run(a *app) error {
 		return err
 	}
 	if release() != nil { // /readyz may already have reported ready, so treat the signal as a normal shutdown
-		return d.StopNow()
+		return d.StopWithShortTimeout()
 	}
 	if c.Dev {
 		a.printDevBanner(d, loaded.Config)
@@ -47,14 +47,14 @@ func (c serverCmd) Run(a *app) error {
 	}
 	var s admin.Status
 	if err := newSocketClient(d.DataDir()).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
-		return errors.Join(err, d.StopNow())
+		return errors.Join(err, d.StopWithShortTimeout())
 	}
 	a.printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), s.S3.Endpoint)
 	if !s.Ready {
 		a.printf("S3 is not ready yet: %s\n", s.NotReadyReason)
 	}
 	if err := a.notifySystemd(); err != nil {
-		return errors.Join(err, d.StopNow())
+		return errors.Join(err, d.StopWithShortTimeout())
 	}
 	return a.runDaemon(d, c.configFlags)
 }
@@ -127,16 +127,16 @@ func (a *app) startDaemon(loaded *config.Loaded, dev bool) (*daemon.Daemon, erro
 	setDevDefault("admin.listen", config.AdminPort, &c.Admin.Listen)
 	for _, l := range c.Mail.Listeners() {
 		if dev && l.DevPort != "" {
-			setDevDefault(l.Key(), portOrAny(l.DevPort), l.Addr)
+			setDevDefault(l.ConfigKey(), freePortOrZero(l.DevPort), l.Addr)
 		}
 	}
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
 		FromDev: a.fromDev, Signals: a.signals, Joined: func() error { return a.saveConfig(loaded) }})
 }
 
-// portOrAny returns port if it is free on loopback, and "0" otherwise, so that a busy mail port does not
+// freePortOrZero returns port if it is free on loopback, and "0" otherwise, so that a busy mail port does not
 // prevent a --dev store from starting.
-func portOrAny(port string) string {
+func freePortOrZero(port string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		return "0"
@@ -172,11 +172,11 @@ Press Ctrl-C to stop the server. The data is kept.
 
 // devMailBanner returns the mail lines of the --dev banner, or "" if mail is disabled.
 func devMailBanner(d *daemon.Daemon) string {
-	listen := d.Mail().Listen
+	listen := d.MailSettings().Listen
 	if len(listen) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("  mail       %s, password %s\n             %s\n", daemon.DevAddress,
+	return fmt.Sprintf("  mail       %s, password %s\n             %s\n", daemon.DevMailAddress,
 		d.DevCredentials().MailPassword(), formatMailListeners(listen))
 }
 
@@ -185,12 +185,15 @@ type initCmd struct {
 	Zones    int  `xor:"zones,from" aliases:"sites" placeholder:"N" help:"Number of zones that the nodes will span."`
 	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
-	// From can also resume the restore on a cluster that was already created from the same backup.
+	// From is a backup file to restore. If the cluster was already created from that backup, the restore
+	// resumes.
 	From string `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
 	configFlags
 }
 
-// Run creates a cluster.
+// Run creates a cluster with this machine as its first node, or converts the --dev store in the data
+// directory into one. If no server is running there, the command starts the node and runs until it is
+// stopped.
 func (c initCmd) Run(a *app) error {
 	if c.Replicas < 1 {
 		return usageError{fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
@@ -200,7 +203,7 @@ func (c initCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if daemon.IsDev(loaded.Config.Data.Folder) {
+	if daemon.IsDevDataDir(loaded.Config.Data.Folder) {
 		return c.convertDevStore(a, loaded)
 	}
 	zones, err := c.chooseMinZones(a, isTerminal(a.In) && isTerminal(a.Out) && !a.JSON)
@@ -210,20 +213,21 @@ func (c initCmd) Run(a *app) error {
 	params := admin.Params{Replicas: c.Replicas, MinZones: zones}
 	var backup *admin.Backup
 	if c.From != "" {
-		if backup, err = a.openBackup(c.From); err != nil {
+		if backup, err = a.readBackupFile(c.From); err != nil {
 			return err
 		}
 		params = backup.Layout.Params
 		c.Replicas = params.Replicas
 	}
-	createCluster := func(server *adminClient, o admin.RoleOffer) (s admin.Status, err error) {
+	createCluster := func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		o.Gateway = c.Gateway
-		in := admin.InitRequest{Params: params, RoleOffer: o}
+		in := admin.InitRequest{Params: params, InitialRole: o}
 		if err = server.call(a.ctx, "POST", "/v1/init", in, &s); err != nil {
 			return s, err
 		}
-		s = a.printMemberGreeting(server, s, "Created a cluster with %s and this machine as its first node.\n",
-			plural(c.Replicas, "replica"))
+		s = a.awaitLayoutAndPrintMembership(server, s,
+			"Created a cluster with %s and this machine as its first node.\n",
+			formatCount(c.Replicas, "replica"))
 		missing := c.Replicas
 		if !c.Gateway {
 			missing--
@@ -233,7 +237,7 @@ func (c initCmd) Run(a *app) error {
 	if backup != nil {
 		createCluster = a.withBackupRestore(backup, createCluster)
 	}
-	return a.becomeMember(c.configFlags, nil, createCluster)
+	return a.initOrJoinCluster(c.configFlags, nil, createCluster)
 }
 
 // printJoinCommands issues a join token and prints a join command for each node that the cluster still needs.
@@ -243,7 +247,7 @@ func (a *app) printJoinCommands(server *adminClient, s admin.Status, missing int
 	}
 	a.warnIfLoopback(s.Node.PeersAddress)
 	a.printf("\n%s needed. On each, run one of these commands, replacing ZONE with its zone (a site, home or rack).\n"+
-		"Each token can be used once, within an hour:\n\n", plural(missing, "more machine"))
+		"Each token can be used once, within an hour:\n\n", formatCount(missing, "more machine"))
 	for range missing {
 		var t admin.JoinToken
 		if err := server.call(a.ctx, "POST", "/v1/nodes", nil, &t); err != nil {
@@ -273,12 +277,13 @@ type joinCmd struct {
 	configFlags
 }
 
-// Run joins a cluster.
+// Run adds this machine to the cluster that issued the join token. If no server is running in the data
+// directory, the command starts the node and runs until it is stopped.
 func (c joinCmd) Run(a *app) error {
 	word := c.Token
 	if word == "" || word == "-" {
 		if word = a.getenv("GRANARY_JOIN_TOKEN"); word == "" {
-			line, err := a.readTrimmedLine("join token")
+			line, err := a.readTrimmedSecret("join token")
 			if err != nil {
 				return err
 			}
@@ -289,7 +294,7 @@ func (c joinCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return a.becomeMember(c.configFlags, &token, func(server *adminClient, o admin.RoleOffer) (s admin.Status,
+	return a.initOrJoinCluster(c.configFlags, &token, func(server *adminClient, o admin.InitialRole) (s admin.Status,
 		err error) {
 		if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
 			return s, err
@@ -300,7 +305,7 @@ func (c joinCmd) Run(a *app) error {
 				"Then join again; the token was not used", own, advertiseHint)
 		}
 		o.Gateway = c.Gateway
-		err = server.call(a.ctx, "POST", "/v1/join", admin.JoinRequest{Token: word, RoleOffer: o}, &s)
+		err = server.call(a.ctx, "POST", "/v1/join", admin.JoinRequest{Token: word, InitialRole: o}, &s)
 		if err != nil && local && s.Cluster == nil {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
 				"on that machine\n%s", err, token.Addr, advertiseHint)
@@ -308,16 +313,16 @@ func (c joinCmd) Run(a *app) error {
 		if err != nil {
 			return s, err
 		}
-		return a.printMemberGreeting(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
-			plural(len(s.Nodes), "node")), nil
+		return a.awaitLayoutAndPrintMembership(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
+			formatCount(len(s.Nodes), "node")), nil
 	})
 }
 
-// becomeMember runs action, which creates or joins a cluster, against the server in the data directory. If no
+// initOrJoinCluster runs action, which creates or joins a cluster, against the server in the data directory. If no
 // server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
 // creating a cluster.
-func (a *app) becomeMember(s configFlags, token *membership.Token,
-	action func(*adminClient, admin.RoleOffer) (admin.Status, error)) error {
+func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
+	action func(*adminClient, admin.InitialRole) (admin.Status, error)) error {
 	loaded, err := a.loadConfig(s)
 	if err != nil {
 		return err
@@ -332,7 +337,7 @@ func (a *app) becomeMember(s configFlags, token *membership.Token,
 		if err := s.checkNoServerFlags(); err != nil {
 			return err
 		}
-		status, err = action(server, offerFromConfig(loaded.Config))
+		status, err = action(server, roleOfferFromConfig(loaded.Config))
 		if err != nil {
 			return err
 		}
@@ -340,7 +345,8 @@ func (a *app) becomeMember(s configFlags, token *membership.Token,
 			return err
 		}
 		a.printf("\n")
-		// only with a separate server: otherwise the link could end up in a service log
+		// Print a sign-in link only if the server is a separate process. Otherwise the link could end up in a
+		// service log.
 		return a.printSignInLink(server, "keys")
 	}
 	if !errors.Is(err, errNoServer) {
@@ -362,7 +368,7 @@ func (a *app) becomeMember(s configFlags, token *membership.Token,
 	if err != nil {
 		return err
 	}
-	status, err = action(server, offerFromConfig(loaded.Config))
+	status, err = action(server, roleOfferFromConfig(loaded.Config))
 	isMember := err == nil
 	if isMember {
 		err = a.printNextStep(status)
@@ -372,17 +378,17 @@ func (a *app) becomeMember(s configFlags, token *membership.Token,
 		err = interrupted
 	}
 	if err != nil || interrupted != nil {
-		return errors.Join(err, d.StopNow())
+		return errors.Join(err, d.StopWithShortTimeout())
 	}
 	if !a.JSON {
 		a.printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
-			a.programName(), a.dataFlag())
+			a.programName(), a.formatDataDirFlag())
 	}
 	return a.runDaemon(d, s)
 }
 
-// dataFlag returns the --config or --data flag with which a later command selects the same data directory.
-func (a *app) dataFlag() string {
+// formatDataDirFlag returns the --config or --data flag with which a later command selects the same data directory.
+func (a *app) formatDataDirFlag() string {
 	switch {
 	case a.Config != "":
 		return " --config " + shellQuoteIfNeeded(a.Config)
@@ -412,9 +418,9 @@ func (a *app) detectAdvertiseAddr(peer string) *string {
 	return &addr
 }
 
-// offerFromConfig returns the zone and capacity with which this node joins a cluster.
-func offerFromConfig(c config.Config) admin.RoleOffer {
-	return admin.RoleOffer{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
+// roleOfferFromConfig returns the zone and capacity with which this node joins a cluster.
+func roleOfferFromConfig(c config.Config) admin.InitialRole {
+	return admin.InitialRole{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
 }
 
 // checkNoServerFlags rejects configuration flags that cannot take effect on an already running server, which
@@ -457,9 +463,11 @@ func (a *app) saveConfig(loaded *config.Loaded) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// printMemberGreeting waits briefly for the first layout, then prints the cluster's fault tolerance and a
-// greeting. It returns the latest status.
-func (a *app) printMemberGreeting(server *adminClient, s admin.Status, format string, args ...any) admin.Status {
+// awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then
+// prints which failures the cluster survives, followed by the formatted message. It returns the latest
+// status.
+func (a *app) awaitLayoutAndPrintMembership(server *adminClient, s admin.Status, format string,
+	args ...any) admin.Status {
 	if s = a.awaitLayout(server, s); !a.JSON {
 		a.printFaultTolerance(s.FaultTolerance)
 		a.printf(format, args...)
@@ -515,7 +523,7 @@ func (a *app) printNextStep(s admin.Status) error {
 			a.printf("S3 is available at %s. The data has one replica until two more nodes have joined.\n",
 				s.S3.Endpoint)
 			return
-		case s.Ready && isGrowing(s):
+		case s.Ready && isGrowingFromSingleNode(s):
 			a.printf("S3 is available at %s. %s\n", s.S3.Endpoint, growthAdvice(s.Cluster))
 			return
 		case s.Ready && unassigned:
@@ -537,16 +545,16 @@ func (a *app) printNextStep(s admin.Status) error {
 	})
 }
 
-type envCmd struct{}
+type devEnvCmd struct{}
 
 // Run prints the environment variables that point S3 clients at the --dev store.
-func (envCmd) Run(a *app) error {
+func (devEnvCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
 	}
 	data := loaded.Config.Data.Folder
-	c, err := daemon.LoadDev(data)
+	c, err := daemon.LoadDevCredentials(data)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("no --dev store in %s: start one with granary server --dev, or select its "+
 			"directory with --data", data)

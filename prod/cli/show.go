@@ -11,19 +11,19 @@ import (
 	"granary/prod/config"
 )
 
-// table prints rows of text in aligned columns. The header is printed with the first row.
-type table struct {
+// textTable prints rows of text in aligned columns. The header is printed with the first row.
+type textTable struct {
 	a      *app
 	w      *tabwriter.Writer
 	header []string
 	rows   int
 }
 
-func (a *app) newTable(head ...string) *table {
-	return &table{a: a, w: tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0), header: head}
+func (a *app) newTable(head ...string) *textTable {
+	return &textTable{a: a, w: tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0), header: head}
 }
 
-func (t *table) addRow(cells ...any) {
+func (t *textTable) addRow(cells ...any) {
 	if t.rows == 0 {
 		fmt.Fprintln(t.w, strings.Join(t.header, "\t"))
 	}
@@ -32,7 +32,7 @@ func (t *table) addRow(cells ...any) {
 		if i > 0 {
 			fmt.Fprint(t.w, "\t")
 		}
-		if s := escapeLine(fmt.Sprint(c)); s != "" {
+		if s := escapeTerminalLine(fmt.Sprint(c)); s != "" {
 			fmt.Fprint(t.w, s)
 		} else {
 			fmt.Fprint(t.w, "-")
@@ -42,7 +42,7 @@ func (t *table) addRow(cells ...any) {
 }
 
 // flush prints the table, or placeholder if it has no rows.
-func (t *table) flush(placeholder string) {
+func (t *textTable) flush(placeholder string) {
 	if t.rows == 0 {
 		t.a.printf("%s\n", placeholder)
 	}
@@ -58,7 +58,7 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-func plural(n int, noun string) string {
+func formatCount(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
@@ -67,7 +67,7 @@ func plural(n int, noun string) string {
 
 func shortID(id string) string { return id[:min(len(id), 8)] }
 
-func formatSize[N int64 | uint64](n N) string { return config.Size(n).Approx() }
+func formatSize[N int64 | uint64](n N) string { return config.Size(n).FormatRounded() }
 
 type statusCmd struct {
 	Ready bool `help:"Exit with an error unless S3 is ready, for readiness probes."`
@@ -105,7 +105,7 @@ const maxBucketsShown = 10
 
 func (a *app) printStatus(s admin.Status) {
 	a.printFaultTolerance(s.FaultTolerance)
-	a.printIntegrity(s.Integrity)
+	a.printIntegritySummary(s.Integrity)
 	a.printFreeSpace(s.Space)
 	ready := "ready"
 	if !s.Ready {
@@ -141,10 +141,10 @@ func (a *app) printStatus(s admin.Status) {
 	}
 	if s.Stored != nil {
 		a.printf("buckets  %d\n", s.Stored.Buckets)
-		a.printUsage(s.Stored.Usage, s.Stored.Error)
+		a.printSpaceUsage(s.Stored.Usage, s.Stored.Error)
 	}
 	if c := s.Cluster; c != nil {
-		a.printf("cluster  %s, %s", shortID(c.ID), plural(c.Replicas, "replica"))
+		a.printf("cluster  %s, %s", shortID(c.ID), formatCount(c.Replicas, "replica"))
 		if c.Layout > 0 {
 			a.printf(", layout version %d", c.Layout)
 		}
@@ -242,7 +242,7 @@ func (c nodeRemoveCmd) Run(a *app) error {
 	if c.Now {
 		return c.evictNode(a)
 	}
-	return a.callAndConfirm("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil,
+	return a.callAndPrintSuccess("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil,
 		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n",
 		c.Node)
 }
@@ -274,7 +274,7 @@ type nodeAcceptLossCmd struct {
 // Run declares a node's data permanently lost.
 func (c nodeAcceptLossCmd) Run(a *app) error {
 	path := "/v1/nodes/" + url.PathEscape(c.Node) + "/accept-loss"
-	return a.callAndConfirm("POST", path, admin.AcceptLossRequest{Yes: c.Yes},
+	return a.callAndPrintSuccess("POST", path, admin.AcceptLossRequest{Yes: c.Yes},
 		"node %s is marked as lost and is excluded from quorums\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
 }

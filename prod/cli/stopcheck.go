@@ -43,7 +43,7 @@ func (c nodeStopCheckCmd) Run(a *app) error {
 // awaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
 // It reports each new reason for waiting on standard error.
 func (a *app) awaitSafeToStop(method, path string, deadline time.Time) (admin.StopCheck, error) {
-	for lastReason := ""; ; a.waitPollInterval() {
+	for lastReason := ""; ; a.sleepPollInterval() {
 		var s admin.StopCheck
 		err := a.callAdmin(method, path, nil, &s)
 		if err != nil || s.MayStop || s.Until == "" || !time.Now().Before(deadline) {

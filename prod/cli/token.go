@@ -14,7 +14,8 @@ import (
 // syntax of time.ParseDuration.
 type durationFlag time.Duration
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText parses a number of days such as 90d, or a duration such as 12h. It rejects negative durations
+// and fractions of a second.
 func (s *durationFlag) UnmarshalText(text []byte) error {
 	if days, ok := strings.CutSuffix(string(text), "d"); ok {
 		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
@@ -49,7 +50,7 @@ type tokenCreateCmd struct {
 
 // Run creates an admin API token.
 func (c tokenCreateCmd) Run(a *app) error {
-	in := admin.NewToken{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
+	in := admin.CreateTokenRequest{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
 	return callAndPrint(a, "POST", "/v1/tokens", in, func(t admin.Token) {
 		a.printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
 			"granary --admin URL.\n", t.Secret)
@@ -75,5 +76,5 @@ type tokenDeleteCmd struct {
 
 // Run revokes an admin API token.
 func (c tokenDeleteCmd) Run(a *app) error {
-	return a.callAndConfirm("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, "revoked token %s\n", c.Name)
+	return a.callAndPrintSuccess("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, "revoked token %s\n", c.Name)
 }

@@ -4,7 +4,8 @@ import "granary/core/api/admin"
 
 type upgradeFinishCmd struct{}
 
-// Run raises the feature level of the cluster.
+// Run finishes a rolling upgrade by raising the cluster's feature level, which enables the new version's
+// features. Older versions can no longer start or join afterwards.
 func (upgradeFinishCmd) Run(a *app) error {
 	return callAndPrint(a, "POST", "/v1/upgrade/finish", nil, func(u admin.UpgradeResult) {
 		if u.From == u.To {

@@ -8,12 +8,12 @@ import (
 	"granary/core/service/health"
 )
 
-type usageCmd struct {
+type spaceUsageCmd struct {
 	All bool `help:"List all buckets and keys, not only the largest."`
 }
 
 // Run shows space usage by zone, node, bucket and access key.
-func (c usageCmd) Run(a *app) error {
+func (c spaceUsageCmd) Run(a *app) error {
 	return callAndPrint(a, "GET", "/v1/usage", nil, func(f admin.UsageReport) {
 		a.printFreeSpace(f.ClusterSpace)
 		t := a.newTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
@@ -26,8 +26,8 @@ func (c usageCmd) Run(a *app) error {
 			}
 		}
 		t.flush("")
-		c.printShares(a, "BUCKET", f.Buckets)
-		c.printShares(a, "OWNER", f.Keys)
+		c.printUsageTable(a, "BUCKET", f.Buckets)
+		c.printUsageTable(a, "OWNER", f.Keys)
 		a.printWarnings(f.Warnings)
 	})
 }
@@ -44,13 +44,13 @@ func (a *app) printFreeSpace(s *health.ClusterSpace) {
 	a.printf("free space for %s%s of objects, out of %s; limited by node %s",
 		about, formatSize(s.Free), formatSize(s.Usable), s.LimitedBy)
 	if s.DaysLeft > 0 && s.Free > 0 {
-		a.printf("; full within %s", plural(s.DaysLeft, "day"))
+		a.printf("; full within %s", formatCount(s.DaysLeft, "day"))
 	}
 	a.printf("\n")
 }
 
 // addUsageRow adds the space usage of a zone or a node to the table.
-func (t *table) addUsageRow(zone, node string, f health.SpaceUsage) {
+func (t *textTable) addUsageRow(zone, node string, f health.SpaceUsage) {
 	if f.Unknown {
 		t.addRow(zone, node, formatSize(f.Capacity), "unknown", "", "", "", "")
 		return
@@ -63,8 +63,8 @@ func (t *table) addUsageRow(zone, node string, f health.SpaceUsage) {
 		fmt.Sprintf("%d %%", f.Percent), days)
 }
 
-// printShares prints the space usage of buckets or access keys. Without --all it prints only the largest.
-func (c usageCmd) printShares(a *app, head string, list []admin.UsageEntry) {
+// printUsageTable prints the space usage of buckets or access keys. Without --all it prints only the largest.
+func (c spaceUsageCmd) printUsageTable(a *app, head string, list []admin.UsageEntry) {
 	t, shown := a.newTable("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
 	if !c.All {
 		shown = min(shown, maxBucketsShown)

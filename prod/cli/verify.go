@@ -24,11 +24,11 @@ func (c verifyCmd) Run(a *app) error {
 	case (c.Bucket != "" || c.Wait) && (c.Last || c.Cancel || c.Check != ""):
 		return usageError{errors.New("--last, --cancel and --check cannot be combined with a bucket or --wait")}
 	case c.Check != "":
-		return a.checkReportSignature(c.Check)
+		return a.checkVerifyReportSignature(c.Check)
 	case c.Last:
 		return a.printLastVerifications()
 	case c.Cancel:
-		return a.callAndConfirm("DELETE", "/v1/verify", nil, "cancelled all verifications on this node\n")
+		return a.callAndPrintSuccess("DELETE", "/v1/verify", nil, "cancelled all verifications on this node\n")
 	}
 	r := &verify.Report{}
 	if err := a.callAdmin("POST", "/v1/verify", admin.VerifyRequest{Bucket: c.Bucket, Full: c.Full}, r); err != nil {
@@ -48,7 +48,7 @@ func (c verifyCmd) awaitResult(a *app, started *verify.Report) error {
 	if isTerminal(a.Err) {
 		fmt.Fprintln(a.Err, "reading and comparing replicas…")
 	}
-	for ; ; a.waitPollInterval() {
+	for ; ; a.sleepPollInterval() {
 		var now admin.Integrity
 		if err := a.callAdmin("GET", "/v1/verify", nil, &now); err != nil {
 			return err
@@ -81,7 +81,7 @@ var verdictAdvice = map[verify.Verdict]string{
 
 func (a *app) printLastVerifications() error {
 	return callAndPrint(a, "GET", "/v1/verify", nil, func(now admin.Integrity) {
-		a.printIntegrity(&now)
+		a.printIntegritySummary(&now)
 		shown := map[string]bool{}
 		for _, r := range []*verify.Report{now.Last, now.Complete, now.Full} {
 			if r != nil && !shown[string(r.Signature)] {
@@ -93,12 +93,12 @@ func (a *app) printLastVerifications() error {
 	})
 }
 
-func (a *app) checkReportSignature(path string) error {
+func (a *app) checkVerifyReportSignature(path string) error {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	r, err := verify.Parse(raw)
+	r, err := verify.ParseSignedReport(raw)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -109,8 +109,8 @@ func (a *app) checkReportSignature(path string) error {
 	})
 }
 
-// printIntegrity prints the replica and verification lines of granary status.
-func (a *app) printIntegrity(i *admin.Integrity) {
+// printIntegritySummary prints the replica and verification lines of granary status.
+func (a *app) printIntegritySummary(i *admin.Integrity) {
 	if i != nil {
 		a.printf("replicas %s\nverified %s\n", i.Text, i.Verified)
 	}
@@ -123,17 +123,18 @@ func verdictLine(r *verify.Report) string {
 		return "intact: every verified object has " + admin.FormatReplicas(r.CopiesWanted)
 	case verify.Degraded:
 		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.FormatReplicas(r.CopiesWanted),
-			plural(int(r.CountBelow(r.CopiesWanted)), "object"))
+			formatCount(int(r.ObjectsWithFewerCopies(r.CopiesWanted)), "object"))
 	case verify.Unreadable:
-		return "UNREADABLE: no complete replica is reachable for " + plural(int(r.CountBelow(1)), "object")
+		return "UNREADABLE: no complete replica is reachable for " + formatCount(int(r.ObjectsWithFewerCopies(1)),
+			"object")
 	case verify.Unknown:
-		return "UNKNOWN: " + plural(r.Unlisted, "bucket") + " could not be listed"
+		return "UNKNOWN: " + formatCount(r.Unlisted, "bucket") + " could not be listed"
 	}
 	return "running since " + formatTime(r.Began) + " UTC"
 }
 
 func (a *app) printVerifyReport(r *verify.Report) {
-	scope := plural(r.Buckets, "bucket")
+	scope := formatCount(r.Buckets, "bucket")
 	if r.Bucket != "" {
 		scope = "bucket " + r.Bucket
 	}
@@ -142,11 +143,11 @@ func (a *app) printVerifyReport(r *verify.Report) {
 	} else if r.Unlisted == 0 && !r.Running() {
 		scope += ": all objects"
 	}
-	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), plural(int(r.Objects), "object"),
+	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), formatCount(int(r.Objects), "object"),
 		formatSize(r.Bytes), scope)
 	for _, c := range r.Classes {
 		a.printf("         %d with %s in %s\n", c.Objects, admin.FormatReplicas(c.Copies),
-			plural(c.Zones, "zone"))
+			formatCount(c.Zones, "zone"))
 	}
 	if r.Changed > 0 {
 		a.printf("         %d more were overwritten or deleted during verification\n", r.Changed)
@@ -178,7 +179,7 @@ func (a *app) printMissingReplicas(r *verify.Report) {
 		}
 		t.flush("")
 	}
-	if more := r.CountBelow(r.CopiesWanted) - int64(len(r.Worst)); more > 0 {
+	if more := r.ObjectsWithFewerCopies(r.CopiesWanted) - int64(len(r.Worst)); more > 0 {
 		a.printf("and %d more\n", more)
 	}
 }

@@ -23,7 +23,7 @@ import (
 	"granary/core/s3/policy"
 )
 
-// transferWorkers is the number of concurrent requests that forEachKey makes.
+// transferWorkers is the number of concurrent requests that forEachKeyConcurrently makes.
 const transferWorkers = 8
 
 type websitePublishCmd struct {
@@ -52,7 +52,7 @@ func (c websitePublishCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	p := publisher{bucket: to, websitePublishCmd: c, files: files}
+	p := websitePublisher{bucket: to, websitePublishCmd: c, files: files}
 	if err := p.run(a.ctx); err != nil {
 		return err
 	}
@@ -113,8 +113,8 @@ func uploadPhase(key string) int {
 	return 0
 }
 
-// publisher holds the state of one run of granary website publish.
-type publisher struct {
+// websitePublisher holds the state of one run of granary website publish.
+type websitePublisher struct {
 	websitePublishCmd
 	bucket *s3client.Bucket
 	files  []string
@@ -124,7 +124,7 @@ type publisher struct {
 	result publishResult
 }
 
-func (p *publisher) run(ctx context.Context) error {
+func (p *websitePublisher) run(ctx context.Context) error {
 	if err := p.loadETags(ctx); err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (p *publisher) run(ctx context.Context) error {
 				keys = append(keys, key)
 			}
 		}
-		if err := forEachKey(ctx, keys, p.uploadFile); err != nil {
+		if err := forEachKeyConcurrently(ctx, keys, p.uploadFile); err != nil {
 			return err
 		}
 	}
@@ -146,15 +146,15 @@ func (p *publisher) run(ctx context.Context) error {
 				stale = append(stale, key)
 			}
 		}
-		if err := forEachKey(ctx, stale, p.deleteObject); err != nil {
+		if err := forEachKeyConcurrently(ctx, stale, p.deleteObject); err != nil {
 			return err
 		}
 	}
 	return errors.Join(p.configureWebsite(ctx), p.allowPublicRead(ctx))
 }
 
-// forEachKey calls f for every key concurrently, and stops at the first error.
-func forEachKey(ctx context.Context, keys []string, f func(context.Context, string) error) error {
+// forEachKeyConcurrently calls f for every key concurrently, and stops at the first error.
+func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.Context, string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan string)
@@ -180,7 +180,7 @@ func forEachKey(ctx context.Context, keys []string, f func(context.Context, stri
 }
 
 // loadETags lists the ETags of the bucket's objects, or creates the bucket if it does not exist.
-func (p *publisher) loadETags(ctx context.Context) error {
+func (p *websitePublisher) loadETags(ctx context.Context) error {
 	p.etags = map[string]string{}
 	for marker := ""; ; {
 		page, err := p.bucket.List(ctx, "", marker)
@@ -200,7 +200,7 @@ func (p *publisher) loadETags(ctx context.Context) error {
 }
 
 // uploadFile uploads a file, unless its MD5 matches the ETag of the existing object.
-func (p *publisher) uploadFile(ctx context.Context, key string) error {
+func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 	f, err := os.OpenInRoot(p.Folder, filepath.FromSlash(key))
 	if err != nil {
 		return err
@@ -212,7 +212,7 @@ func (p *publisher) uploadFile(ctx context.Context, key string) error {
 		return err
 	}
 	if p.etags[key] == hex.EncodeToString(etag.Sum(nil)) {
-		p.increment(&p.result.Unchanged)
+		p.incrementCounter(&p.result.Unchanged)
 		return nil
 	}
 	head := make([]byte, 512)
@@ -224,20 +224,20 @@ func (p *publisher) uploadFile(ctx context.Context, key string) error {
 		return err
 	}
 	if _, err = p.bucket.Put(ctx, key, contentHeaders(key, head[:n]), f, size); err == nil {
-		p.increment(&p.result.Uploaded)
+		p.incrementCounter(&p.result.Uploaded)
 	}
 	return err
 }
 
-func (p *publisher) deleteObject(ctx context.Context, key string) error {
+func (p *websitePublisher) deleteObject(ctx context.Context, key string) error {
 	err := p.bucket.Delete(ctx, key, "")
 	if err == nil {
-		p.increment(&p.result.Deleted)
+		p.incrementCounter(&p.result.Deleted)
 	}
 	return err
 }
 
-func (p *publisher) increment(n *int) {
+func (p *websitePublisher) incrementCounter(n *int) {
 	p.mu.Lock()
 	*n++
 	p.mu.Unlock()
@@ -282,8 +282,8 @@ const websiteURLHeader = "X-Granary-Website"
 
 // configureWebsite sets the bucket's website configuration. An existing configuration is replaced only if
 // --index or --error is set.
-func (p *publisher) configureWebsite(ctx context.Context) error {
-	_, header, err := p.bucket.GetSetting(ctx, "website")
+func (p *websitePublisher) configureWebsite(ctx context.Context) error {
+	_, header, err := p.bucket.GetSubresource(ctx, "website")
 	if s3client.IsNotFound(err) || err == nil && p.Index+p.Error != "" {
 		index, errorDoc := p.Index, p.Error
 		index = cmp.Or(index, "index.html")
@@ -292,7 +292,7 @@ func (p *publisher) configureWebsite(ctx context.Context) error {
 				errorDoc = key
 			}
 		}
-		header, err = p.bucket.PutSetting(ctx, "website", []byte(websiteConfigXML(index, errorDoc)))
+		header, err = p.bucket.PutSubresource(ctx, "website", []byte(websiteConfigXML(index, errorDoc)))
 	}
 	p.result.Address = header.Get(websiteURLHeader)
 	return err
@@ -313,17 +313,18 @@ func websiteConfigXML(index, errorDoc string) string {
 }
 
 // allowPublicRead adds anonymous read access to the bucket policy, keeping its other statements.
-func (p *publisher) allowPublicRead(ctx context.Context) error {
-	raw, _, err := p.bucket.GetSetting(ctx, "policy")
+func (p *websitePublisher) allowPublicRead(ctx context.Context) error {
+	raw, _, err := p.bucket.GetSubresource(ctx, "policy")
 	if err != nil && !s3client.IsNotFound(err) {
 		return err
 	}
 	before := string(raw)
-	after, err := policy.Load(p.Bucket, before).With(p.Bucket, policy.FolderStatement(p.Bucket, "", "",
+	after, err := policy.ParseOrDenyAll(p.Bucket, before).WithStatements(p.Bucket, policy.FolderStatement(p.Bucket,
+		"", "",
 		policy.AccessRead))
 	if err != nil || after.Document() == before {
 		return err
 	}
-	_, err = p.bucket.PutSetting(ctx, "policy", []byte(after.Document()))
+	_, err = p.bucket.PutSubresource(ctx, "policy", []byte(after.Document()))
 	return err
 }

@@ -28,7 +28,7 @@ func (c initCmd) chooseMinZones(a *app, interactive bool) (int, error) {
 		return c.Replicas, nil
 	case zones == 1 || zones == 2:
 		fmt.Fprintf(a.Err, "With %s, a zone outage can make the cluster unavailable; surviving one requires three "+
-			"zones. You can add zones later.\n", plural(zones, "zone"))
+			"zones. You can add zones later.\n", formatCount(zones, "zone"))
 	}
 	return c.MinZones, nil // 0 also spreads replicas over zones that are added later
 }

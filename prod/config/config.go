@@ -32,16 +32,16 @@ type Config struct {
 type Node struct {
 	Name     string
 	Zone     string
-	Capacity Size // 0: the disk size minus the reserve
+	Capacity Size // storage capacity; 0 means the disk size minus the reserve
 }
 
 // Data configures the data directory and the block disks.
 type Data struct {
 	Folder string
-	Blocks string // empty: the subdirectory "blocks" of Folder
+	Blocks string // directory for the blocks; defaults to the subdirectory "blocks" of Folder
 	// Disks lists several block disks in the syntax of ParseBlockDisk. If it is empty, only Blocks is used.
 	Disks   []string
-	Reserve Size // 0: diskfs.DefaultReserve
+	Reserve Size // free space that blocks may not use; 0 selects diskfs.DefaultReserve
 	Fsync   bool
 }
 
@@ -52,8 +52,8 @@ type Encryption struct {
 
 // Peers configures the addresses for traffic between nodes.
 type Peers struct {
-	Listen    string // empty: see PeerListen
-	Advertise string // empty: the listen address
+	Listen    string // listen address; if empty, PeerListenAddr derives one
+	Advertise string // address at which other nodes reach this one; defaults to the listen address
 }
 
 // S3 configures the S3 endpoint and its client limits.
@@ -65,7 +65,7 @@ type S3 struct {
 	TLSCert        string
 	TLSKey         string
 	PlainHTTP      bool     // allows S3, K2V and websites without TLS on non-loopback addresses
-	TrustedProxies []string // see Proxies
+	TrustedProxies []string // addresses or networks of reverse proxies; see ParseTrustedProxies
 	HeaderMax      Size
 	HeaderTimeout  time.Duration
 	StallTimeout   time.Duration
@@ -80,10 +80,13 @@ type S3 struct {
 // TLS reports whether the S3 endpoint uses TLS.
 func (s S3) TLS() bool { return s.TLSCert != "" }
 
-// Proxies parses TrustedProxies.
+// ParseTrustedProxies returns the networks of the reverse proxies that are trusted to report a client's
+// address.
 //
 // Errors: an entry is neither an IP address nor a network, or is a network that matches every address.
-func (s S3) Proxies() ([]netip.Prefix, error) { return parseNetworks(s.TrustedProxies, "proxies") }
+func (s S3) ParseTrustedProxies() ([]netip.Prefix, error) {
+	return parseNetworks(s.TrustedProxies, "proxies")
+}
 
 // parseNetworks parses a list of IP addresses and CIDR networks. kind describes the hosts in error messages.
 func parseNetworks(texts []string, kind string) (list []netip.Prefix, err error) {
@@ -151,7 +154,7 @@ const AdminPort = "3903"
 // Admin configures the TCP listener of the admin API. The Unix socket in the data directory is always
 // available.
 type Admin struct {
-	Listen  string // empty: Unix socket only
+	Listen  string // TCP listen address; if empty, only the Unix socket is served
 	URL     string // public URL of the console; empty: derived from Listen
 	S3URL   string // public S3 URL that the console uses; empty: derived from S3.Listen
 	TLSCert string

@@ -30,7 +30,7 @@ func TestValidationErrors(t *testing.T) {
 	for _, c := range []struct {
 		name, file string
 		env        []string
-		flags      []Setting
+		flags      []FlagSetting
 		want       []string // FILE stands for the path
 	}{
 		{name: "syntax", file: "[s3]\nlisten = \n", want: []string{"FILE:2: "}},
@@ -110,13 +110,13 @@ func TestValidationErrors(t *testing.T) {
 		{name: "environment", env: []string{"GRANARY_METADATA_FSYNC=maybe"}, want: []string{
 			"GRANARY_METADATA_FSYNC: metadata.fsync: \"maybe\": expected true or false",
 		}},
-		{name: "flags", flags: []Setting{{"s3.lissen", "x", ""}, {"node.capacity", "-1", "--capacity"}},
+		{name: "flags", flags: []FlagSetting{{"s3.lissen", "x", ""}, {"node.capacity", "-1", "--capacity"}},
 			want: []string{
 				"--set s3.lissen: unknown key \"s3.lissen\", did you mean s3.listen?",
 				"--capacity: node.capacity: size \"-1\": not a number; expected a number of bytes or a size " +
 					"such as 500G, 1.5T, 64Mi",
 			}},
-		{name: "advertise", flags: []Setting{{"peers.advertise", "0.0.0.0:3901", "--advertise"}},
+		{name: "advertise", flags: []FlagSetting{{"peers.advertise", "0.0.0.0:3901", "--advertise"}},
 			want: []string{
 				"--advertise: peers.advertise: \"0.0.0.0:3901\": must be an address that other nodes can connect to",
 			}},
@@ -165,7 +165,7 @@ func TestSourcePrecedence(t *testing.T) {
 		"\"5m\"\n[data]\nfolder = \"here\"\n")
 	got, err := Load(Sources{File: file,
 		Env:   []string{"GRANARY_S3_REGION=b", "GRANARY_S3_LISTEN=127.0.0.1:2", "HOME=/"},
-		Flags: []Setting{{"s3.listen", "127.0.0.1:3", "--s3-listen"}}})
+		Flags: []FlagSetting{{"s3.listen", "127.0.0.1:3", "--s3-listen"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +175,8 @@ func TestSourcePrecedence(t *testing.T) {
 	if d := cmp.Diff(want, got.Config); d != "" {
 		t.Errorf("Load (-want +got):\n%s", d)
 	}
-	shown := regexp.MustCompile(` +# `).ReplaceAllString(strings.ReplaceAll(got.Show(), file, "FILE"), " # ")
+	shown := regexp.MustCompile(` +# `).ReplaceAllString(strings.ReplaceAll(got.FormatWithOrigins(), file, "FILE"),
+		" # ")
 	for _, line := range []string{`listen = "127.0.0.1:3" # --s3-listen`, `region = "b" # GRANARY_S3_REGION`,
 		`idle_timeout = "5m" # FILE:4`, `format = "text"`} {
 		if !strings.Contains(shown, line+"\n") {
@@ -186,7 +187,7 @@ func TestSourcePrecedence(t *testing.T) {
 
 // TestExample shows that the example names every key, and that its values are the defaults.
 func TestExample(t *testing.T) {
-	text := regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(Example(), "$1")
+	text := regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(ExampleTOML(), "$1")
 	got, err := Load(Sources{File: write(t, text)})
 	if err != nil {
 		t.Fatal(err)
@@ -208,7 +209,7 @@ func TestExample(t *testing.T) {
 func TestEveryFieldHasAKey(t *testing.T) {
 	var c Config
 	known := map[uintptr]bool{}
-	for _, k := range c.keys() {
+	for _, k := range c.keySpecs() {
 		known[reflect.ValueOf(k.target).Pointer()] = true
 	}
 	v := reflect.ValueOf(&c).Elem()
@@ -223,7 +224,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 
 // TestOverridesRoundTrip checks that the output of OverridesTOML loads as the same configuration.
 func TestOverridesRoundTrip(t *testing.T) {
-	first, err := Load(Sources{Flags: []Setting{{"peers.advertise", "a.example", "--advertise"},
+	first, err := Load(Sources{Flags: []FlagSetting{{"peers.advertise", "a.example", "--advertise"},
 		{"node.capacity", "1.5T", ""}, {"s3.domains", "s3.example, s4.example", ""},
 		{"data.folder", "/x", "--data"}, {"encryption.key_file", "key", ""}, {"data.disks", "a=1T", ""}}})
 	if err != nil {
@@ -247,7 +248,7 @@ func TestPeerListen(t *testing.T) {
 		{"", "", "127.0.0.1:3901"}, {"", "a.example:4000", ":4000"}, {"1.2.3.4:5", "a:6", "1.2.3.4:5"},
 		{"", "127.0.0.1:4000", "127.0.0.1:4000"},
 	} {
-		got := Config{Peers: Peers{Listen: c.listen, Advertise: c.advertise}}.PeerListen()
+		got := Config{Peers: Peers{Listen: c.listen, Advertise: c.advertise}}.PeerListenAddr()
 		if got != c.want {
 			t.Errorf("PeerListen(%q, %q) = %q, want %q", c.listen, c.advertise, got, c.want)
 		}
@@ -284,7 +285,7 @@ func TestSizeRoundTrip(t *testing.T) {
 func FuzzFile(f *testing.F) {
 	f.Add("[s3]\nlisten = \"a\"\n")
 	f.Add("s3 = { a = 1, b = { c = 2 } }\n[[x]]\ny = 1\n")
-	f.Add(Example())
+	f.Add(ExampleTOML())
 	path := filepath.Join(f.TempDir(), "granary.toml")
 	f.Fuzz(func(t *testing.T, text string) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -296,7 +297,7 @@ func FuzzFile(f *testing.F) {
 			t.Fatal(err)
 		}
 		if err == nil {
-			loaded.Show()
+			loaded.FormatWithOrigins()
 		}
 	})
 }
@@ -314,12 +315,12 @@ func FuzzSize(f *testing.F) {
 // TestListSyntaxInFlags checks that a list on the command line may use TOML array syntax.
 func TestListSyntaxInFlags(t *testing.T) {
 	for text, want := range map[string]string{"a, b": "[a b]", `["a", "b"]`: "[a b]", "[]": "[]", "": "[]"} {
-		loaded, err := Load(Sources{Flags: []Setting{{Key: "s3.domains", Value: text}}})
+		loaded, err := Load(Sources{Flags: []FlagSetting{{Key: "s3.domains", Value: text}}})
 		if err != nil || fmt.Sprint(loaded.S3.Domains) != want {
 			t.Errorf("%s: %v, %v", text, loaded, err)
 		}
 	}
-	_, err := Load(Sources{Flags: []Setting{{Key: "s3.domains", Value: "[a, b]"}}})
+	_, err := Load(Sources{Flags: []FlagSetting{{Key: "s3.domains", Value: "[a, b]"}}})
 	if err == nil || !strings.Contains(err.Error(), `expected a list such as a,b or ["a", "b"]`) {
 		t.Errorf("without quotes: %v", err)
 	}

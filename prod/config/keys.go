@@ -9,21 +9,21 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// key describes a configuration key and the Config field that it sets.
-type key struct {
+// keySpec describes a configuration key and the Config field that it sets.
+type keySpec struct {
 	name   string // section.key
 	target any    // pointer to a Config field: *string, *bool, *int, *Size, *time.Duration or *[]string
 	doc    string // comment in the example file
 }
 
 // section returns the part of the key's name before the dot.
-func (k key) section() string { return k.name[:strings.IndexByte(k.name, '.')] }
+func (k keySpec) section() string { return k.name[:strings.IndexByte(k.name, '.')] }
 
 // shortName returns the key's name without its section.
-func (k key) shortName() string { return k.name[strings.IndexByte(k.name, '.')+1:] }
+func (k keySpec) shortName() string { return k.name[strings.IndexByte(k.name, '.')+1:] }
 
 // envName returns the name of the key's environment variable.
-func (k key) envName() string {
+func (k keySpec) envName() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.name, ".", "_"))
 }
 
@@ -48,9 +48,9 @@ var sections = []struct{ name, doc string }{
 	{"mail", "The mail server; see docs/how-to/mail.md. Each listener has the connection limit of [s3]."},
 }
 
-// keys returns the table of all keys, whose targets point into c.
-func (c *Config) keys() []key {
-	return append([]key{
+// keySpecs returns the table of all keys, whose targets point into c.
+func (c *Config) keySpecs() []keySpec {
+	return append([]keySpec{
 		{"node.name", &c.Node.Name,
 			"Display name. Empty: the host name."},
 		{"node.zone", &c.Node.Zone,
@@ -207,11 +207,11 @@ func (c *Config) keys() []key {
 		{"dev.lifecycle_day", &c.Dev.LifecycleDay,
 			"Length of a day in lifecycle rules, in whole seconds. Shorten it to watch objects\nexpire. " +
 				"Multipart uploads are aborted 7 such days after their last part."},
-	}, c.Mail.keys()...)
+	}, c.Mail.keySpecs()...)
 }
 
-// setText parses the value of an environment variable or flag and assigns it to the key's field.
-func (k key) setText(text string) error {
+// setFromText parses the value of an environment variable or flag and assigns it to the key's field.
+func (k keySpec) setFromText(text string) error {
 	switch t := k.target.(type) {
 	case *string:
 		*t = text
@@ -245,7 +245,7 @@ func (k key) setText(text string) error {
 			if err := toml.Unmarshal([]byte("list = "+text), &list); err != nil {
 				return fmt.Errorf("%.40q: expected a list such as a,b or [\"a\", \"b\"]", text)
 			}
-			return k.setTOML(list["list"])
+			return k.setFromTOML(list["list"])
 		}
 		*t = nil
 		for _, item := range strings.Split(text, ",") {
@@ -257,8 +257,8 @@ func (k key) setText(text string) error {
 	return nil
 }
 
-// setTOML assigns a decoded TOML value to the key's field.
-func (k key) setTOML(value any) error {
+// setFromTOML assigns a decoded TOML value to the key's field.
+func (k keySpec) setFromTOML(value any) error {
 	switch t := k.target.(type) {
 	case *bool:
 		b, ok := value.(bool)
@@ -289,19 +289,19 @@ func (k key) setTOML(value any) error {
 		if n, ok := value.(int64); ok {
 			value = strconv.FormatInt(n, 10)
 		}
-		return k.setQuoted(value, `a quoted size such as "500G"`)
+		return k.setFromTOMLString(value, `a quoted size such as "500G"`)
 	default:
-		return k.setQuoted(value, "a quoted string")
+		return k.setFromTOMLString(value, "a quoted string")
 	}
 	return nil
 }
 
-func (k key) setQuoted(value any, want string) error {
+func (k keySpec) setFromTOMLString(value any, want string) error {
 	s, ok := value.(string)
 	if !ok {
 		return fmt.Errorf("%s: expected %s", describeValue(value), want)
 	}
-	return k.setText(s)
+	return k.setFromText(s)
 }
 
 func describeValue(value any) string {
@@ -317,7 +317,7 @@ func describeValue(value any) string {
 }
 
 // formatTOML returns the key's current value in TOML syntax.
-func (k key) formatTOML() string {
+func (k keySpec) formatTOML() string {
 	switch t := k.target.(type) {
 	case *string:
 		return quoteTOML(*t)

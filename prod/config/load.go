@@ -17,8 +17,8 @@ import (
 // fileSizeMax is the maximum size of a configuration file, in bytes.
 const fileSizeMax = 1 << 20
 
-// Setting is a configuration key and its unparsed value, given on the command line.
-type Setting struct {
+// FlagSetting is a configuration key and its unparsed value, given on the command line.
+type FlagSetting struct {
 	Key   string // section.key
 	Value string
 	Flag  string // the flag as the user typed it, for error messages; empty: --set
@@ -31,7 +31,7 @@ type Sources struct {
 	// Env is the environment as os.Environ returns it.
 	Env []string
 	// Flags are the settings on the command line. Later settings override earlier ones.
-	Flags []Setting
+	Flags []FlagSetting
 }
 
 // Loaded is a configuration together with the origin of each value.
@@ -68,7 +68,7 @@ func (f ValidationErrors) Error() string {
 // loader accumulates values and validation errors during Load.
 type loader struct {
 	out  *Loaded
-	keys []key
+	keys []keySpec
 	errs ValidationErrors
 }
 
@@ -77,7 +77,7 @@ type loader struct {
 // Errors: ValidationErrors with every problem found, or a file system error if the file cannot be read.
 func Load(src Sources) (*Loaded, error) {
 	l := &loader{out: &Loaded{Config: Default(), File: src.File, origin: map[string]string{}}}
-	l.keys = l.out.keys()
+	l.keys = l.out.keySpecs()
 	if src.File != "" {
 		raw, err := readFile(src.File)
 		if err != nil {
@@ -161,10 +161,10 @@ func (l *loader) addError(where, format string, args ...any) {
 }
 
 // findKey looks up a key by its full name.
-func (l *loader) findKey(name string) (key, bool) {
-	i := slices.IndexFunc(l.keys, func(k key) bool { return k.name == name })
+func (l *loader) findKey(name string) (keySpec, bool) {
+	i := slices.IndexFunc(l.keys, func(k keySpec) bool { return k.name == name })
 	if i < 0 {
-		return key{}, false
+		return keySpec{}, false
 	}
 	return l.keys[i], true
 }
@@ -176,7 +176,7 @@ func (l *loader) setFromText(where, name, value string) {
 		l.addError(where, "unknown key %.60q%s", name, l.suggestKey(name))
 		return
 	}
-	if err := k.setText(value); err != nil {
+	if err := k.setFromText(value); err != nil {
 		l.addError(where, "%s: %v", k.name, err)
 		return
 	}
@@ -194,7 +194,7 @@ func (l *loader) loadFile(path string, raw []byte) {
 		l.addError(fmt.Sprintf("%s:%d", path, line), "%s", strings.TrimPrefix(err.Error(), "toml: "))
 		return
 	}
-	for _, entry := range listEntries(raw) {
+	for _, entry := range listTOMLKeys(raw) {
 		where := fmt.Sprintf("%s:%d", path, entry.line)
 		k, ok := l.findKey(entry.name)
 		if !ok {
@@ -202,7 +202,7 @@ func (l *loader) loadFile(path string, raw []byte) {
 			continue
 		}
 		section, _ := values[k.section()].(map[string]any)
-		if err := k.setTOML(section[k.shortName()]); err != nil {
+		if err := k.setFromTOML(section[k.shortName()]); err != nil {
 			l.addError(where, "%s: %v", k.name, err)
 			continue
 		}
@@ -210,16 +210,16 @@ func (l *loader) loadFile(path string, raw []byte) {
 	}
 }
 
-// entry is a key in a TOML document and its line number.
-type entry struct {
+// tomlKeyLine is a key in a TOML document and its line number.
+type tomlKeyLine struct {
 	name string
 	line int
 }
 
-// listEntries lists the keys of a valid TOML document, including those of inline tables. The header of an
+// listTOMLKeys lists the keys of a valid TOML document, including those of inline tables. The header of an
 // unknown table is listed as a key, so that it is reported.
-func listEntries(raw []byte) []entry {
-	var all []entry
+func listTOMLKeys(raw []byte) []tomlKeyLine {
+	var all []tomlKeyLine
 	var p unstable.Parser
 	p.Reset(raw)
 	prefix := ""
@@ -232,26 +232,26 @@ func listEntries(raw []byte) []entry {
 			known := slices.ContainsFunc(sections,
 				func(s struct{ name, doc string }) bool { return s.name == name })
 			if !known || e.Kind == unstable.ArrayTable {
-				all = append(all, entry{name, line})
+				all = append(all, tomlKeyLine{name, line})
 			}
 		case unstable.KeyValue:
-			all = appendEntries(all, &p, prefix, e)
+			all = appendTOMLKeys(all, &p, prefix, e)
 		}
 	}
 	return all
 }
 
-func appendEntries(all []entry, p *unstable.Parser, prefix string, e *unstable.Node) []entry {
+func appendTOMLKeys(all []tomlKeyLine, p *unstable.Parser, prefix string, e *unstable.Node) []tomlKeyLine {
 	name, line := dottedKey(p, e.Key())
 	if e.Value().Kind != unstable.InlineTable {
-		return append(all, entry{prefix + name, line})
+		return append(all, tomlKeyLine{prefix + name, line})
 	}
 	before := len(all)
 	for children := e.Value().Children(); children.Next(); {
-		all = appendEntries(all, p, prefix+name+".", children.Node())
+		all = appendTOMLKeys(all, p, prefix+name+".", children.Node())
 	}
 	if len(all) == before {
-		all = append(all, entry{prefix + name, line})
+		all = append(all, tomlKeyLine{prefix + name, line})
 	}
 	return all
 }
@@ -285,7 +285,7 @@ func (l *loader) loadEnv(env []string) {
 			rest == "PORT" || strings.HasPrefix(rest, "PORT_") {
 			continue
 		}
-		i := slices.IndexFunc(l.keys, func(k key) bool { return k.envName() == name })
+		i := slices.IndexFunc(l.keys, func(k keySpec) bool { return k.envName() == name })
 		if i < 0 {
 			l.out.Ignored = append(l.out.Ignored, ValidationError{name, "unknown variable" + l.suggestEnv(name)})
 			continue

@@ -13,7 +13,7 @@ func TestEveryPathIsResolved(t *testing.T) {
 		acme.directory admin.console_url admin.s3_url log.level log.format mail.host mail.relay`)
 	for _, value := range []string{"relative", ACME, Syslog} {
 		l := &loader{out: &Loaded{File: "/etc/granary/granary.toml", origin: map[string]string{}}}
-		l.keys = l.out.keys()
+		l.keys = l.out.keySpecs()
 		for _, k := range l.keys {
 			target, ok := k.target.(*string)
 			if !ok {

@@ -32,10 +32,10 @@ type Mail struct {
 	IMAPListen        string
 	IMAPSListen       string
 	LMTPListen        string   // TCP address, or absolute path of a Unix socket
-	LMTPFrom          []string // see LMTPClients
+	LMTPFrom          []string // addresses or networks that may deliver over LMTP; see ParseLMTPNetworks
 	SubmissionListen  string
 	SubmissionsListen string
-	Relay             string // see RelayURL
+	Relay             string // URL of the SMTP server for outgoing mail; see RelayURL
 	RelayPasswordFile string
 	TLSCert           string
 	TLSKey            string
@@ -50,11 +50,13 @@ type MailListener struct {
 	DevPort  string  // port in a --dev store; empty: disabled there
 }
 
-// Key returns the listener's configuration key.
-func (l MailListener) Key() string { return "mail." + l.Protocol + "_listen" }
+// ConfigKey returns the listener's configuration key.
+func (l MailListener) ConfigKey() string { return "mail." + l.Protocol + "_listen" }
 
-// IsSocket reports whether the address is the path of a Unix socket.
-func (l MailListener) IsSocket() bool { return l.Protocol == LMTP && strings.HasPrefix(*l.Addr, "/") }
+// IsUnixSocket reports whether the address is the path of a Unix socket.
+func (l MailListener) IsUnixSocket() bool {
+	return l.Protocol == LMTP && strings.HasPrefix(*l.Addr, "/")
+}
 
 // Listeners returns the settings of all mail listeners, including disabled ones.
 func (m *Mail) Listeners() []MailListener {
@@ -63,10 +65,10 @@ func (m *Mail) Listeners() []MailListener {
 		{Submissions, &m.SubmissionsListen, ""}}
 }
 
-// LMTPClients parses LMTPFrom.
+// ParseLMTPNetworks returns the networks of the remote mail servers that may deliver over LMTP.
 //
-// Errors: the same as S3.Proxies.
-func (m *Mail) LMTPClients() ([]netip.Prefix, error) {
+// Errors: the same as S3.ParseTrustedProxies.
+func (m *Mail) ParseLMTPNetworks() ([]netip.Prefix, error) {
 	return parseNetworks(m.LMTPFrom, "mail servers")
 }
 
@@ -90,8 +92,8 @@ func (m *Mail) RelayURL() (*url.URL, error) {
 	return u, nil
 }
 
-func (m *Mail) keys() []key {
-	return []key{
+func (m *Mail) keySpecs() []keySpec {
+	return []keySpec{
 		{"mail.host", &m.Host,
 			"Host name at which mail clients reach this node. Empty: the machine's host name."},
 		{"mail.imaps_listen", &m.IMAPSListen,
@@ -131,8 +133,8 @@ func (m *Mail) keys() []key {
 
 func (l *loader) validateMail(m Mail) {
 	for _, listener := range m.Listeners() {
-		if *listener.Addr != "" && !listener.IsSocket() {
-			l.recordError(listener.Key(), m.checkListener(listener))
+		if *listener.Addr != "" && !listener.IsUnixSocket() {
+			l.recordKeyError(listener.ConfigKey(), m.checkListener(listener))
 		}
 	}
 	if m.Host != "" {
@@ -141,16 +143,16 @@ func (l *loader) validateMail(m Mail) {
 	l.checkTLSPair("mail", m.TLSCert, m.TLSKey)
 	if m.TLSCert == ACME && (m.Host == "" || l.out.S3.TLSCert != ACME &&
 		(l.out.Web.TLSCert != ACME || l.out.Web.Listen == "")) {
-		l.recordError("mail.tls_cert", errors.New("acme requires mail.host and a listener that answers ACME "+
+		l.recordKeyError("mail.tls_cert", errors.New("acme requires mail.host and a listener that answers ACME "+
 			"challenges: web.listen with web.tls_cert = \"acme\", or s3.tls_cert = \"acme\""))
 	}
-	_, err := m.LMTPClients()
-	l.recordError("mail.lmtp_from", err)
+	_, err := m.ParseLMTPNetworks()
+	l.recordKeyError("mail.lmtp_from", err)
 	_, err = m.RelayURL()
-	l.recordError("mail.relay", err)
-	l.recordError("mail.message_max", checkRange(m.MessageMax, messageSizeMin, messageSizeMax))
+	l.recordKeyError("mail.relay", err)
+	l.recordKeyError("mail.message_max", checkSizeRange(m.MessageMax, messageSizeMin, messageSizeMax))
 	if d := m.KeepDeleted; d < keepDeletedMin || d > keepDeletedMax {
-		l.recordError("mail.keep_deleted", fmt.Errorf("%s: must be between %s and %s", shortDuration(d),
+		l.recordKeyError("mail.keep_deleted", fmt.Errorf("%s: must be between %s and %s", shortDuration(d),
 			shortDuration(keepDeletedMin),
 			shortDuration(keepDeletedMax)))
 	}
@@ -158,7 +160,7 @@ func (l *loader) validateMail(m Mail) {
 
 // checkListener validates a TCP listen address and checks that the protocol can be served securely there.
 func (m *Mail) checkListener(l MailListener) error {
-	if err := checkAddr(*l.Addr, false); err != nil {
+	if err := checkListenAddr(*l.Addr, false); err != nil {
 		return err
 	}
 	switch remote := !IsLoopback(*l.Addr); {

@@ -26,10 +26,10 @@ func TestInsecureMailSettingsAreRejected(t *testing.T) {
 		"tls_cert=acme host=mail.example.org": "answers ACME challenges",
 		"keep_deleted=1m":                     "must be between 1h and",
 	} {
-		var flags []Setting
+		var flags []FlagSetting
 		for _, pair := range strings.Fields(settings) {
 			key, value, _ := strings.Cut(pair, "=")
-			flags = append(flags, Setting{Key: "mail." + key, Value: value})
+			flags = append(flags, FlagSetting{Key: "mail." + key, Value: value})
 		}
 		_, err := Load(Sources{Flags: flags})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// Example returns a configuration file with every key, its comment and its default, commented out.
-func Example() string {
+// ExampleTOML returns a configuration file with every key, its comment and its default, commented out.
+func ExampleTOML() string {
 	var b strings.Builder
 	b.WriteString("# Configuration of a granary node. Every key is optional; the values shown are the " +
 		"defaults.\n# A key can also be set with the variable GRANARY_SECTION_KEY or with --set " +
 		"section.key=value.\n# Paths are relative to this file.\n")
 	c := Default()
-	keys := c.keys()
+	keys := c.keySpecs()
 	for _, s := range sections {
 		fmt.Fprintf(&b, "\n# %s\n[%s]\n", s.doc, s.name)
 		for _, k := range keys {
@@ -28,24 +28,24 @@ func Example() string {
 	return b.String()
 }
 
-// Value is the effective value of a configuration key, and its origin.
-type Value struct {
+// EffectiveValue is the effective value of a configuration key, and its origin.
+type EffectiveValue struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"` // in TOML syntax
 	Origin string `json:"origin"`
 }
 
 // Values returns the effective values of all keys, in the order of the example file.
-func (l *Loaded) Values() []Value {
-	var values []Value
-	for _, k := range l.keys() {
-		values = append(values, Value{Key: k.name, Value: k.formatTOML(), Origin: l.Origin(k.name)})
+func (l *Loaded) Values() []EffectiveValue {
+	var values []EffectiveValue
+	for _, k := range l.keySpecs() {
+		values = append(values, EffectiveValue{Key: k.name, Value: k.formatTOML(), Origin: l.Origin(k.name)})
 	}
 	return values
 }
 
-// Show formats the configuration as a TOML file, with the origin of each non-default value as a comment.
-func (l *Loaded) Show() string {
+// FormatWithOrigins formats the configuration as a TOML file, with the origin of each non-default value as a comment.
+func (l *Loaded) FormatWithOrigins() string {
 	var b strings.Builder
 	section := ""
 	for _, v := range l.Values() {
@@ -72,7 +72,7 @@ func (l *Loaded) OverridesTOML(omit ...string) string {
 	var b strings.Builder
 	section := ""
 next:
-	for _, k := range l.keys() {
+	for _, k := range l.keySpecs() {
 		if _, ok := l.origin[k.name]; !ok {
 			continue
 		}

@@ -80,8 +80,8 @@ func (s Size) String() string {
 	return strconv.FormatInt(int64(s), 10)
 }
 
-// Approx formats the size for display, in powers of 1000 with one decimal.
-func (s Size) Approx() string {
+// FormatRounded formats the size for display, in powers of 1000 with one decimal.
+func (s Size) FormatRounded() string {
 	for _, u := range units[5:] {
 		if int64(s) >= u.bytes {
 			return fmt.Sprintf("%.1f %sB", float64(s)/float64(u.bytes), u.name)

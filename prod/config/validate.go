@@ -33,7 +33,8 @@ const (
 	snapshotIntervalMin = time.Second
 	snapshotIntervalMax = 30 * 24 * time.Hour
 	snapshotsMax        = 1000
-	// requestTimeMin exceeds the clock error and the longest write deadline.
+	// requestTimeMin is the lower bound of reclaim.request_max. It exceeds the clock error between nodes and
+	// the longest write deadline.
 	requestTimeMin = time.Minute
 	requestTimeMax = 30 * 24 * time.Hour
 	// auditSizeMin is also the granularity of the audit log's rotation size.
@@ -50,7 +51,7 @@ func (l *loader) originOf(name string) string {
 	return "default"
 }
 
-func (l *loader) recordError(name string, err error) {
+func (l *loader) recordKeyError(name string, err error) {
 	if err != nil {
 		l.addError(l.originOf(name), "%s: %v", name, err)
 	}
@@ -59,9 +60,9 @@ func (l *loader) recordError(name string, err error) {
 // validateAll checks every value and records all errors.
 func (l *loader) validateAll() {
 	c := &l.out.Config
-	l.recordError("node.name", checkText(c.Node.Name))
-	l.recordError("node.zone", checkText(c.Node.Zone))
-	l.recordError("node.capacity", checkRange(c.Node.Capacity, 0, 1<<60))
+	l.recordKeyError("node.name", checkDisplayName(c.Node.Name))
+	l.recordKeyError("node.zone", checkDisplayName(c.Node.Zone))
+	l.recordKeyError("node.capacity", checkSizeRange(c.Node.Capacity, 0, 1<<60))
 	if c.Data.Folder == "" {
 		l.addError(l.originOf("data.folder"), "data.folder: must not be empty")
 	}
@@ -71,15 +72,15 @@ func (l *loader) validateAll() {
 		l.addError(l.originOf("data.disks"), "data.disks: cannot be combined with data.blocks: move that "+
 			"directory into data.disks")
 	}
-	l.recordError("data.reserve", checkRange(c.Data.Reserve, 0, 1<<60))
+	l.recordKeyError("data.reserve", checkSizeRange(c.Data.Reserve, 0, 1<<60))
 	if c.Peers.Advertise != "" && !hasPort(c.Peers.Advertise) {
 		c.Peers.Advertise = net.JoinHostPort(strings.Trim(c.Peers.Advertise, "[]"), PeersPort)
 	}
-	l.recordError("peers.listen", checkAddr(c.Peers.Listen, true))
-	l.recordError("peers.advertise", checkAdvertise(c.Peers.Advertise))
+	l.recordKeyError("peers.listen", checkListenAddr(c.Peers.Listen, true))
+	l.recordKeyError("peers.advertise", checkAdvertise(c.Peers.Advertise))
 	l.validateS3(c.S3)
-	l.recordError("k2v.listen", checkAddr(c.K2V.Listen, true))
-	l.recordError("k2v.value_max", checkRange(c.K2V.ValueMax, valueSizeMin, valueSizeMax))
+	l.recordKeyError("k2v.listen", checkListenAddr(c.K2V.Listen, true))
+	l.recordKeyError("k2v.value_max", checkSizeRange(c.K2V.ValueMax, valueSizeMin, valueSizeMax))
 	l.validateWeb(c.Web)
 	l.validateMail(c.Mail)
 	l.checkPlainHTTP("s3.listen", c.S3.Listen, c.S3.TLS())
@@ -97,8 +98,8 @@ func (l *loader) validateAll() {
 	l.validateMetadata(c.Metadata)
 	l.validateReclaim(c.Reclaim)
 	l.validateDev(c.Dev)
-	l.recordError("log.level", checkOneOf(c.Log.Level, "debug", "info", "warn", "error"))
-	l.recordError("log.format", checkOneOf(c.Log.Format, "text", "json"))
+	l.recordKeyError("log.level", checkOneOf(c.Log.Level, "debug", "info", "warn", "error"))
+	l.recordKeyError("log.format", checkOneOf(c.Log.Format, "text", "json"))
 }
 
 func (l *loader) validateMetadata(m Metadata) {
@@ -114,7 +115,7 @@ func (l *loader) validateMetadata(m Metadata) {
 }
 
 func (l *loader) validateS3(s S3) {
-	l.recordError("s3.listen", checkAddr(s.Listen, false))
+	l.recordKeyError("s3.listen", checkListenAddr(s.Listen, false))
 	switch {
 	case s.Region == "" || len(s.Region) > nameMax:
 		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must have 1 to %d characters", s.Region, nameMax)
@@ -124,15 +125,15 @@ func (l *loader) validateS3(s S3) {
 			s.Region)
 	}
 	_, err := auth.ParseSigV2(s.SignatureV2)
-	l.recordError("s3.signature_v2", err)
+	l.recordKeyError("s3.signature_v2", err)
 	l.checkDomains("s3.domains", s.Domains)
 	l.checkTLSPair("s3", s.TLSCert, s.TLSKey)
-	_, err = s.Proxies()
-	l.recordError("s3.trusted_proxies", err)
-	l.recordError("s3.header_max", checkRange(s.HeaderMax, headerSizeMin, headerSizeMax))
-	l.recordError("s3.header_timeout", checkTimeout(s.HeaderTimeout))
-	l.recordError("s3.stall_timeout", checkTimeout(s.StallTimeout))
-	l.recordError("s3.idle_timeout", checkTimeout(s.IdleTimeout))
+	_, err = s.ParseTrustedProxies()
+	l.recordKeyError("s3.trusted_proxies", err)
+	l.recordKeyError("s3.header_max", checkSizeRange(s.HeaderMax, headerSizeMin, headerSizeMax))
+	l.recordKeyError("s3.header_timeout", checkTimeout(s.HeaderTimeout))
+	l.recordKeyError("s3.stall_timeout", checkTimeout(s.StallTimeout))
+	l.recordKeyError("s3.idle_timeout", checkTimeout(s.IdleTimeout))
 	if n := s.ConnectionsMax; n < connectionsMin || n > connectionsMax {
 		l.addError(l.originOf("s3.connections_max"), "s3.connections_max: %d: must be between %d and %d", n,
 			connectionsMin,
@@ -142,7 +143,7 @@ func (l *loader) validateS3(s S3) {
 		l.addError(l.originOf("s3.request_rate"), "s3.request_rate: %d: must be between 0 and %d", n, requestRateMax)
 	}
 	if s.ByteRate != 0 {
-		l.recordError("s3.byte_rate", checkRange(s.ByteRate, byteRateMin, byteRateMax))
+		l.recordKeyError("s3.byte_rate", checkSizeRange(s.ByteRate, byteRateMin, byteRateMax))
 	}
 	if n := s.BucketsMax; n < 0 || n > bucketsMax {
 		l.addError(l.originOf("s3.buckets_max"), "s3.buckets_max: %d: must be between 0 and %d", n, bucketsMax)
@@ -161,8 +162,8 @@ func (l *loader) checkDomains(name string, domains []string) {
 const tenantNamesMax = 200
 
 func (l *loader) validateWeb(w Web) {
-	l.recordError("web.listen", checkAddr(w.Listen, true))
-	l.recordError("web.http_listen", checkAddr(w.HTTPListen, true))
+	l.recordKeyError("web.listen", checkListenAddr(w.Listen, true))
+	l.recordKeyError("web.http_listen", checkListenAddr(w.HTTPListen, true))
 	l.checkDomains("web.domains", w.Domains)
 	for _, host := range w.ReservedHosts {
 		l.checkDomains("web.reserved_hosts", []string{strings.TrimPrefix(host, "*.")})
@@ -190,7 +191,7 @@ func (l *loader) validateDev(d Dev) {
 }
 
 func (l *loader) validateAudit(a Audit) {
-	l.recordError("audit.size_max", checkRange(a.SizeMax, auditSizeMin, auditSizeMax))
+	l.recordKeyError("audit.size_max", checkSizeRange(a.SizeMax, auditSizeMin, auditSizeMax))
 	if a.Keep < 0 || a.Keep > auditKeepMax {
 		l.addError(l.originOf("audit.keep"), "audit.keep: %d: must be between 0 and %d", a.Keep, auditKeepMax)
 	}
@@ -199,7 +200,7 @@ func (l *loader) validateAudit(a Audit) {
 // originPattern matches a URL origin or the empty string.
 var originPattern = regexp.MustCompile(`^(https?://[a-z0-9.-]+(:[0-9]{1,5})?)?$`)
 
-func checkOrigin(url string) error {
+func checkURLOrigin(url string) error {
 	if !originPattern.MatchString(url) {
 		return fmt.Errorf("%.80q: expected https://host or https://host:port, in lowercase and without a path", url)
 	}
@@ -207,8 +208,8 @@ func checkOrigin(url string) error {
 }
 
 func (l *loader) validateAdmin(a Admin) {
-	l.recordError("admin.console_url", checkOrigin(a.URL))
-	l.recordError("admin.s3_url", checkOrigin(a.S3URL))
+	l.recordKeyError("admin.console_url", checkURLOrigin(a.URL))
+	l.recordKeyError("admin.s3_url", checkURLOrigin(a.S3URL))
 	if a.URL != "" && strings.TrimSuffix(a.URL, ":443") == strings.TrimSuffix(a.S3URL, ":443") {
 		l.addError(l.originOf("admin.console_url"), "admin.console_url: %s is also admin.s3_url; the console "+
 			"needs its own host name or port, at which no objects are served", a.URL)
@@ -217,7 +218,7 @@ func (l *loader) validateAdmin(a Admin) {
 		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: must be between 1s and %v",
 			d, longest)
 	}
-	l.recordError("admin.listen", checkAddr(a.Listen, true))
+	l.recordKeyError("admin.listen", checkListenAddr(a.Listen, true))
 	l.checkTLSPair("admin", a.TLSCert, a.TLSKey)
 	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {
 		l.addError(l.originOf("admin.listen"), "admin.listen: %s is not a loopback address and requires "+
@@ -258,7 +259,7 @@ func (l *loader) checkPlainHTTP(name, addr string, tls bool) {
 		"(--plain-http)", name, addr, cert)
 }
 
-func checkText(s string) error {
+func checkDisplayName(s string) error {
 	if len(s) > nameMax || !utf8.ValidString(s) ||
 		strings.ContainsFunc(s, func(r rune) bool { return r < ' ' }) {
 		return fmt.Errorf("%.40q: must be at most %d bytes of UTF-8 without control characters", s, nameMax)
@@ -266,7 +267,7 @@ func checkText(s string) error {
 	return nil
 }
 
-func checkRange(s, low, high Size) error {
+func checkSizeRange(s, low, high Size) error {
 	if s < low || s > high {
 		return fmt.Errorf("%s: must be between %s and %s", s, low, high)
 	}
@@ -292,8 +293,8 @@ func hasPort(addr string) bool {
 	return err == nil
 }
 
-// checkAddr validates a listen address.
-func checkAddr(addr string, mayBeEmpty bool) error {
+// checkListenAddr validates a listen address.
+func checkListenAddr(addr string, mayBeEmpty bool) error {
 	if addr == "" && mayBeEmpty {
 		return nil
 	}
@@ -311,7 +312,7 @@ func checkAdvertise(addr string) error {
 	if addr == "" {
 		return nil
 	}
-	if err := checkAddr(addr, false); err != nil {
+	if err := checkListenAddr(addr, false); err != nil {
 		return err
 	}
 	host, port, _ := net.SplitHostPort(addr)
@@ -335,8 +336,8 @@ func IsLoopback(addr string) bool {
 	return err == nil && ip.IsLoopback()
 }
 
-// PeerListen returns the effective listen address for connections from other nodes.
-func (c Config) PeerListen() string {
+// PeerListenAddr returns the effective listen address for connections from other nodes.
+func (c Config) PeerListenAddr() string {
 	switch {
 	case c.Peers.Listen != "":
 		return c.Peers.Listen

@@ -102,7 +102,7 @@ func TestACME(t *testing.T) {
 		}
 		for _, d := range ds { // the nodes learn of it one after the other
 			for name != "private" {
-				if tenant, _ := d.findTenant(ctx, name+".web.example"); tenant == "me" {
+				if tenant, _ := d.findHostOwner(ctx, name+".web.example"); tenant == "me" {
 					break
 				}
 				if err := d.env.Sleep(ctx, time.Millisecond); err != nil {
@@ -157,7 +157,7 @@ func TestACME(t *testing.T) {
 		}
 	}
 	nameless := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}
-	c, err := nameless.DialContext(ctx, "tcp", ds[2].Mail().Listen[config.IMAPS])
+	c, err := nameless.DialContext(ctx, "tcp", ds[2].MailSettings().Listen[config.IMAPS])
 	if err != nil {
 		t.Fatalf("mail: %v", err)
 	}

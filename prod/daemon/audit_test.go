@@ -45,7 +45,7 @@ func TestAudit(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	if err := d.StopNow(); err != nil {
+	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
 

@@ -31,7 +31,7 @@ func BenchmarkEncryption(b *testing.B) {
 	for _, name := range []string{"plain", "encrypted"} {
 		opts := options(filepath.Join(b.TempDir(), "data"))
 		if name == "encrypted" {
-			opts.Config.Encryption.KeyFile = keyFile(b, encryption.NewSecret())
+			opts.Config.Encryption.KeyFile = keyFile(b, encryption.GenerateMasterKey())
 		}
 		nodes[name] = s3Client(b, start(b, opts))
 	}

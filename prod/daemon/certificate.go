@@ -26,16 +26,16 @@ type certificateLoader struct {
 // Errors: file system errors, a key that does not match the certificate, or a world-readable key.
 func newCertificateLoader(chain, key string, log *telemetry.Log) (*certificateLoader, error) {
 	c := &certificateLoader{chain: chain, key: key, log: log}
-	return c, c.reload()
+	return c, c.reloadIfChanged()
 }
 
-// get implements tls.Config.GetCertificate. If changed files cannot be loaded, it logs the error and keeps
+// getCertificate implements tls.Config.GetCertificate. If changed files cannot be loaded, it logs the error and keeps
 // serving the previous certificate.
-func (c *certificateLoader) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (c *certificateLoader) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.modTimes
-	if err := c.reload(); err != nil {
+	if err := c.reloadIfChanged(); err != nil {
 		c.log.Warn("cannot reload the certificate; keeping the previous one", "err", err)
 	} else if c.modTimes != before {
 		c.log.Info("certificate reloaded", "file", c.chain)
@@ -43,8 +43,8 @@ func (c *certificateLoader) get(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 	return c.pair, nil
 }
 
-// reload loads the certificate and key if either file's modification time has changed.
-func (c *certificateLoader) reload() error {
+// reloadIfChanged loads the certificate and key if either file's modification time has changed.
+func (c *certificateLoader) reloadIfChanged() error {
 	var modTimes [2]time.Time
 	for i, path := range []string{c.chain, c.key} {
 		info, err := os.Stat(path)

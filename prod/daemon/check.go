@@ -17,8 +17,8 @@ import (
 
 // CheckResult is the result of checking a data directory.
 type CheckResult struct {
-	node.Report
-	Metadata bolt.Report
+	node.CheckReport
+	Metadata bolt.CheckReport
 	// NoDisk is set if no block disk could be read. MissingDisks counts the unreadable disks of a node with
 	// several. Each is also reported as a fault.
 	NoDisk       bool
@@ -29,13 +29,13 @@ type CheckResult struct {
 // names in node.OfflineChecker.
 type CheckOptions struct{ Content, Leaks bool }
 
-// Check verifies the data directory of a stopped node: its files, the page tree of the metadata store, and
+// CheckDataDir verifies the data directory of a stopped node: its files, the page tree of the metadata store, and
 // everything that node.OfflineChecker.Check covers. It modifies only the lock file. Corruption is reported in
 // the CheckResult, not as an error.
 //
 // Errors: ErrInUse, ErrFormat, ErrNotDataDir, or a context or file system error if the check could not run.
-func Check(ctx context.Context, c config.Config, opts CheckOptions) (*CheckResult, error) {
-	f, err := lockDataDir(c)
+func CheckDataDir(ctx context.Context, c config.Config, opts CheckOptions) (*CheckResult, error) {
+	f, err := lockExistingDataDir(c)
 	if err != nil {
 		return nil, err
 	}
@@ -45,13 +45,13 @@ func Check(ctx context.Context, c config.Config, opts CheckOptions) (*CheckResul
 
 func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions) (*CheckResult, error) {
 	result := &CheckResult{}
-	if _, err := tcp.LoadKey(f.filePath(keyName), f.key); err != nil {
+	if _, err := tcp.LoadNodeKey(f.filePath(keyName), f.key); err != nil {
 		result.AddFault("%w", err)
 	}
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
-	disk, err := f.openReadOnly(env, c)
+	disk, err := f.openDisksReadOnly(env, c)
 	switch {
 	case errors.Is(err, diskfs.ErrInUse):
 		return nil, err
@@ -61,21 +61,21 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	default:
 		defer disk.Close()
 		stopped.Disk = disk
-		for _, cause := range block.OfflineDisks(disk.Parts()) {
+		for _, cause := range block.OfflineDiskErrors(disk.MemberDisks()) {
 			result.MissingDisks++
 			result.AddFault("%w", cause)
 		}
 	}
 	var checkErr error // set if the check could not complete
 	opts := bolt.Options{Encryption: f.key}
-	result.Metadata, err = bolt.Check(f.filePath(metadataName), opts, func(r kv.Reader) error {
+	result.Metadata, err = bolt.CheckFile(f.filePath(metadataName), opts, func(r kv.Reader) error {
 		stopped.KV = r
 		report, err := stopped.Check(ctx)
 		checkErr = err
 		for _, fault := range result.Faults {
 			report.AddFault("%s", fault)
 		}
-		result.Report = *report
+		result.CheckReport = *report
 		return nil
 	})
 	switch {
@@ -90,7 +90,7 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	return result, nil
 }
 
-// openReadOnly opens the block disks without modifying them.
-func (f *dataDir) openReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
+// openDisksReadOnly opens the block disks without modifying them.
+func (f *dataDir) openDisksReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
 	return f.openDisks(env, c, func(error) {}, true)
 }

@@ -28,10 +28,10 @@ func stocked(t *testing.T) Options {
 			t.Fatal(err)
 		}
 	}
-	if _, err := Check(context.Background(), opts.Config, CheckOptions{}); !errors.Is(err, ErrInUse) {
+	if _, err := CheckDataDir(context.Background(), opts.Config, CheckOptions{}); !errors.Is(err, ErrInUse) {
 		t.Errorf("check of a running node: %v", err)
 	}
-	if err := d.StopNow(); err != nil {
+	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
 	return opts
@@ -40,7 +40,7 @@ func stocked(t *testing.T) Options {
 // faultsOf checks a stopped node.
 func faultsOf(t *testing.T, c config.Config) []string {
 	t.Helper()
-	found, err := Check(context.Background(), c, CheckOptions{Content: true, Leaks: true})
+	found, err := CheckDataDir(context.Background(), c, CheckOptions{Content: true, Leaks: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func faultsOf(t *testing.T, c config.Config) []string {
 func TestCheck(t *testing.T) {
 	opts := stocked(t)
 	folder := opts.Config.Data.Folder
-	found, err := Check(context.Background(), opts.Config, CheckOptions{Content: true, Leaks: true})
+	found, err := CheckDataDir(context.Background(), opts.Config, CheckOptions{Content: true, Leaks: true})
 	if err != nil || found.Faulty != 0 || found.Blocks.Blocks == 0 || found.Metadata.Keys != found.Records {
 		t.Fatalf("%+v, %v", found, err)
 	}
@@ -104,7 +104,7 @@ func TestCheck(t *testing.T) {
 	}
 	empty := opts.Config
 	empty.Data.Folder = t.TempDir()
-	if _, err := Check(context.Background(), empty, CheckOptions{}); !errors.Is(err, ErrNotDataDir) {
+	if _, err := CheckDataDir(context.Background(), empty, CheckOptions{}); !errors.Is(err, ErrNotDataDir) {
 		t.Errorf("an empty folder: %v", err)
 	}
 }

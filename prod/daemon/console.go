@@ -12,9 +12,9 @@ import (
 
 // consoleURLs returns the origins at which browsers reach the console and S3. The console URL is empty if
 // there is no TCP admin listener.
-func (d *Daemon) consoleURLs() admin.Console {
+func (d *Daemon) consoleURLs() admin.ConsoleOrigins {
 	c := d.opts.Config.Admin
-	at := admin.Console{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL()))}
+	at := admin.ConsoleOrigins{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL()))}
 	if d.listeners.admin != nil {
 		scheme := "http://"
 		if c.TLS() {
@@ -43,7 +43,8 @@ func (d *Daemon) s3Handler() http.Handler {
 	return console.AllowOrigin(d.consoleURLs().URL, d.node.S3())
 }
 
-// recordAudit is the audit.Sink of all endpoints.
+// recordAudit adds a request from any endpoint to the in-memory record of recent requests and, if it is
+// enabled, to the audit log.
 func (d *Daemon) recordAudit(e audit.Entry) {
 	d.recent.Add(e)
 	if d.audit != nil {

@@ -64,7 +64,7 @@ func TestConsoleObjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var own, other admin.Link
+	var own, other admin.ExpiringURL
 	get("buckets/demo/presign?op=put&object=a%2B%20%3Fb&key="+d.DevCredentials().KeyID, &own)
 	get("buckets/demo/presign?op=put&object=a&key="+string(stranger.ID), &other)
 	at := d.consoleURLs()

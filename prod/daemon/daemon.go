@@ -50,7 +50,7 @@ type Options struct {
 	Config config.Config
 	// Dev runs a single-node store for local experiments, with a ready-made access key and bucket.
 	Dev bool
-	// FromDev runs an existing --dev store as a cluster node. LeaveDev makes the conversion permanent.
+	// FromDev runs an existing --dev store as a cluster node. ConvertDevDataDir makes the conversion permanent.
 	FromDev bool
 	// Version is the program version shown in the status.
 	Version string
@@ -68,24 +68,24 @@ type Options struct {
 type Daemon struct {
 	opts      Options
 	startTime time.Time
-	dev       Credentials
+	dev       DevCredentials
 
 	log       *telemetry.Log
 	meter     *telemetry.Meter
 	dir       *dataDir
 	listeners *listeners
-	acme      *acme.Certificates // nil if no listener uses ACME
+	acme      *acme.CertManager // nil if no listener uses ACME
 	env       *sched.Env
 	transport *tcp.Transport
 	kv        *bolt.Store
-	space     spaceChecker
+	space     metadataSpaceChecker
 	disk      *blockDisks
 	node      *node.Node
 	servers   []*http.Server
 	mail      *mailService
 
 	audit          *telemetry.AuditLog // nil if disabled
-	recent         *audit.Recent
+	recent         *audit.RecentRequests
 	stopping       atomic.Bool
 	metadataFaults atomic.Int64 // faults found by the last check of the metadata store
 	failed         chan error
@@ -109,7 +109,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 		return nil, err
 	}
 	d.meter = telemetry.NewMeter(d.log)
-	if err := d.open(ctx); err != nil {
+	if err := d.openComponents(ctx); err != nil {
 		if d.node != nil {
 			ended, cancel := context.WithCancel(ctx)
 			cancel()
@@ -124,7 +124,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	return d, nil
 }
 
-func (d *Daemon) open(ctx context.Context) (err error) {
+func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	c, kind := d.opts.Config, kindNode
 	if d.opts.Dev || d.opts.FromDev {
 		kind = kindDev
@@ -135,27 +135,27 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	if d.dir, err = openDataDir(c.Data.Folder, kind); err != nil {
 		return err
 	}
-	if rotated, err := d.dir.openKey(c.Encryption); err != nil {
+	if rotated, err := d.dir.loadOrCreateDataKey(c.Encryption); err != nil {
 		return err
 	} else if rotated {
 		d.log.Info("encryption key rotated; the older keys can be removed from the key file", "file",
 			c.Encryption.KeyFile)
 	}
-	if err := d.openAudit(); err != nil {
+	if err := d.openAuditLog(); err != nil {
 		return err
 	}
 	if d.listeners, err = openListeners(d.dir, c, d.log, d.meter); err != nil {
 		return err
 	}
-	identity, err := tcp.LoadOrCreateKey(d.dir.filePath(keyName), d.dir.key)
+	identity, err := tcp.LoadOrCreateNodeKey(d.dir.filePath(keyName), d.dir.key)
 	if err != nil {
 		return err
 	}
-	d.env = sched.New(tcp.IDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
-	d.recent = audit.NewRecent(d.env)
+	d.env = sched.New(tcp.NodeIDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
+	d.recent = audit.NewRecentRequests(d.env)
 	peers := tcp.Config{Identity: identity, Advertise: "none", Log: d.log, Meter: d.meter}
 	if !d.opts.Dev {
-		peers.Listen, peers.Advertise = c.PeerListen(), c.Peers.Advertise
+		peers.Listen, peers.Advertise = c.PeerListenAddr(), c.Peers.Advertise
 	}
 	if d.transport, err = tcp.Listen(peers); err != nil {
 		return fmt.Errorf("%w; set peers.listen to choose another address", err)
@@ -177,9 +177,10 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
 		CheckFreeSpace: d.space.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil,
-		Rates:      limit.NewClientRates(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.BucketsMax, Outbound: outbound.New(), Program: d.programInfo(), Restart: d.restartFunc(),
-		LifecycleDay: lifecycle.Day(c.Dev.LifecycleDay),
+		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
+		BucketsMax: c.S3.BucketsMax, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
+		Restart:      d.restartFunc(),
+		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
 		OnRollback:   func(err error) { d.failed <- err }})
 	if err != nil {
 		return err
@@ -197,22 +198,22 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	d.node.Start()
 	d.startSnapshots()
 	if !d.opts.Dev {
-		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.reportDisks)
+		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
 		return nil
 	}
-	if d.dev, err = loadOrCreateDev(d.dir); err != nil {
+	if d.dev, err = loadOrCreateDevCredentials(d.dir); err != nil {
 		return err
 	}
-	return prepareDev(ctx, d.node, d.dev, d.collectFacts(ctx).Capacity)
+	return bootstrapDevStore(ctx, d.node, d.dev, d.collectProcessInfo(ctx).Capacity)
 }
 
 // diskReportInterval is how often a node publishes the health of its disks.
 const diskReportInterval = 5 * time.Second
 
-// reportDisks periodically publishes the health of this node's disks to the cluster.
-func (d *Daemon) reportDisks(ctx context.Context) error {
+// publishDiskHealthLoop periodically publishes the health of this node's disks to the cluster.
+func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 	for {
-		d.node.Cluster().NoteDisks(d.env.Self(), d.collectFacts(ctx).DiskState())
+		d.node.Cluster().SetDiskState(d.env.Self(), d.collectProcessInfo(ctx).DiskState())
 		if d.env.Sleep(ctx, diskReportInterval) != nil {
 			return nil
 		}
@@ -234,21 +235,21 @@ func (d *Daemon) openStores() error {
 	c := d.opts.Config
 	var disk error
 	var wg sync.WaitGroup
-	wg.Go(func() { disk = d.openDisk() })
+	wg.Go(func() { disk = d.openBlockDisks() })
 	opts := bolt.DefaultOptions()
 	opts.Encryption = d.dir.key
 	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
 	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
 	if err == nil {
 		d.kv = kv
-		d.space = spaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), stats: kv.Stats}
+		d.space = metadataSpaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), stats: kv.Stats}
 	}
 	wg.Wait()
 	return errors.Join(err, disk)
 }
 
-// openDisk opens the block disks and verifies that they are the ones used at the last start.
-func (d *Daemon) openDisk() (err error) {
+// openBlockDisks opens the block disks and verifies that they are the ones used at the last start.
+func (d *Daemon) openBlockDisks() (err error) {
 	disk, err := d.dir.openDisks(d.env, d.opts.Config.Data, d.onStoreFailure, false)
 	if err == nil {
 		d.disk = disk
@@ -256,9 +257,9 @@ func (d *Daemon) openDisk() (err error) {
 	return err
 }
 
-// diskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
+// singleDiskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
 // start, or zero on the first start.
-func (f *dataDir) diskOptions(c config.Data) (diskfs.Options, error) {
+func (f *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
 	opts := diskfs.Options{Root: c.Blocks, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
 	opts.Root = cmp.Or(opts.Root, f.filePath(blocksName))
 	raw, err := os.ReadFile(f.filePath(diskName))
@@ -284,39 +285,40 @@ func (d *Daemon) nodeName() string {
 
 // startServers starts a server for each listener.
 func (d *Daemon) startServers() {
-	h := d.node.Admin(admin.Config{ProcessInfo: d.collectFacts, Ready: d.checkReady, OnJoin: d.opts.Joined,
+	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler(), Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
 		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3
-	d.serveAt(d.listeners.s3, d.newHTTPServer("S3", d.s3Handler(), limits))
+	d.startHTTPServer(d.listeners.s3, d.newHTTPServer("S3", d.s3Handler(), limits))
 	if d.listeners.k2v != nil {
-		d.serveAt(d.listeners.k2v, d.newHTTPServer("K2V", d.node.K2V(), limits))
+		d.startHTTPServer(d.listeners.k2v, d.newHTTPServer("K2V", d.node.K2V(), limits))
 	}
 	d.serveWeb()
 	d.serveMail()
 	limits.HeaderMax = 64 << 10
-	d.serveAt(d.listeners.socket, d.newHTTPServer("admin", h.Trusted(), limits))
+	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", h.WithoutAuth(), limits))
 	if d.listeners.admin != nil {
-		d.serveAt(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3, h.Guarded()), limits))
+		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3,
+			h.WithTokenAuth()), limits))
 	}
 }
 
-func (d *Daemon) serveAt(l net.Listener, s *http.Server) {
+func (d *Daemon) startHTTPServer(l net.Listener, s *http.Server) {
 	d.servers = append(d.servers, s)
 	go func() {
-		if err := inbound.Serve(s, l); !errors.Is(err, http.ErrServerClosed) {
+		if err := inbound.RunHTTPServer(s, l); !errors.Is(err, http.ErrServerClosed) {
 			d.failed <- fmt.Errorf("serve at %s: %w", l.Addr(), err)
 		}
 	}()
 }
 
-func (d *Daemon) openAudit() (err error) {
+func (d *Daemon) openAuditLog() (err error) {
 	if d.opts.Config.Audit.File == "" {
 		return nil
 	}
-	d.audit, err = telemetry.OpenAudit(d.opts.Config.Audit, d.log)
+	d.audit, err = telemetry.OpenAuditLog(d.opts.Config.Audit, d.log)
 	return err
 }
 
@@ -324,9 +326,10 @@ func (d *Daemon) checkReady() error {
 	if d.stopping.Load() {
 		return errors.New("the node is stopping")
 	}
-	err := d.node.Serving()
+	err := d.node.CheckServing()
 	switch {
-	case !errors.Is(err, quorum.ErrUnavailable): // that error contains node names, and /readyz is unauthenticated
+	// ErrUnavailable is replaced below: it contains node names, and /readyz is unauthenticated
+	case !errors.Is(err, quorum.ErrUnavailable):
 		return err
 	case time.Since(d.startTime) < admin.ConnectGracePeriod:
 		return errors.New("still connecting to the other nodes")
@@ -336,7 +339,7 @@ func (d *Daemon) checkReady() error {
 
 // registerGauges registers the metrics that are computed on each scrape.
 func (d *Daemon) registerGauges() {
-	g := d.meter.Func
+	g := d.meter.RegisterGaugeFunc
 	g("ready", "1 if the node is ready to serve S3 requests, otherwise 0.", func() float64 {
 		if d.checkReady() != nil {
 			return 0
@@ -350,7 +353,7 @@ func (d *Daemon) registerGauges() {
 		return 1
 	})
 	g("k2v_polls", "Number of K2V poll requests that are waiting.",
-		func() float64 { return float64(d.node.Items().WaitingPolls()) })
+		func() float64 { return float64(d.node.K2VStore().WaitingPolls()) })
 	g("block_buffers", "Number of block buffers in use.",
 		func() float64 { return float64(d.node.Blocks().BuffersUsed()) })
 	g("metadata_bytes", "Size of the metadata store, in bytes.",
@@ -366,14 +369,14 @@ func (d *Daemon) registerGauges() {
 	g("metadata_updates", "Number of metadata updates since the node started.",
 		func() float64 { return float64(d.kv.Stats().Updates) })
 	g("disk_total_bytes", "Total size of the block disks, in bytes.",
-		func() float64 { return float64(d.collectFacts(d.env.Background()).DiskTotal) })
+		func() float64 { return float64(d.collectProcessInfo(d.env.Background()).DiskTotal) })
 	g("disk_free_bytes", "Free space available for blocks, in bytes.",
-		func() float64 { return float64(d.collectFacts(d.env.Background()).DiskFree) })
-	d.meter.Table("bucket", bucketColumns, d.bucketUsage)
+		func() float64 { return float64(d.collectProcessInfo(d.env.Background()).DiskFree) })
+	d.meter.RegisterGaugeTable("bucket", bucketColumns, d.yieldBucketMetrics)
 }
 
-// bucketColumns lists the per-bucket metrics, in the order in which bucketUsage yields their values.
-var bucketColumns = []telemetry.Column{
+// bucketColumns lists the per-bucket metrics, in the order in which yieldBucketMetrics yields their values.
+var bucketColumns = []telemetry.GaugeColumn{
 	{Name: "bucket_objects", Help: "Number of objects in a bucket stored on this node."},
 	{Name: "bucket_versions", Help: "Number of object versions and delete markers in a bucket stored on this node."},
 	{Name: "bucket_bytes", Help: "Size of the objects and their versions in a bucket stored on this node, in bytes."},
@@ -382,9 +385,9 @@ var bucketColumns = []telemetry.Column{
 		"on this node, in bytes."},
 }
 
-// bucketUsage yields the name and usage of each bucket stored on this node.
-func (d *Daemon) bucketUsage(yield func(string, []float64) bool) {
-	all, err := d.node.Buckets().All()
+// yieldBucketMetrics yields the name and usage of each bucket stored on this node.
+func (d *Daemon) yieldBucketMetrics(yield func(string, []float64) bool) {
+	all, err := d.node.Buckets().LocalBuckets()
 	for _, b := range all {
 		if err != nil {
 			break
@@ -402,8 +405,8 @@ func (d *Daemon) bucketUsage(yield func(string, []float64) bool) {
 	}
 }
 
-// collectFacts returns the process-level details shown in the node's status.
-func (d *Daemon) collectFacts(ctx context.Context) admin.ProcessInfo {
+// collectProcessInfo returns the process-level details shown in the node's status.
+func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	c := d.opts.Config
 	f := admin.ProcessInfo{
 		Version: d.opts.Version, Dev: d.opts.Dev, Name: d.nodeName(), Uptime: time.Since(d.startTime),
@@ -418,9 +421,9 @@ func (d *Daemon) collectFacts(ctx context.Context) admin.ProcessInfo {
 	if d.listeners.k2v != nil {
 		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
 	}
-	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.Mail(), d.metadataFaults.Load()
+	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.MailSettings(), d.metadataFaults.Load()
 	if !d.opts.Dev {
-		f.PeersListen = c.PeerListen()
+		f.PeersListen = c.PeerListenAddr()
 	}
 	if err := d.space.check(); err != nil {
 		f.MetadataFull = err.Error()
@@ -465,9 +468,10 @@ func (d *Daemon) onBrokenInvariant(b rt.Broken) {
 // onStoreFailure terminates the process after a failed sync or a corrupt metadata key.
 func (d *Daemon) onStoreFailure(err error) {
 	d.log.Error("storage failure; stopping immediately to avoid acknowledging writes that are not durable", "err", err)
-	// not ExitFatal, so that the supervisor restarts the node, which repairs the key
+	// Exit with 1 rather than ExitFatal, so that the supervisor restarts the node. The start repairs the
+	// corrupt key.
 	if errors.Is(err, keysum.ErrDamaged) {
-		d.log.Flush()
+		d.log.ReportSuppressed()
 		d.opts.Exit(1)
 		return
 	}
@@ -477,7 +481,7 @@ func (d *Daemon) onStoreFailure(err error) {
 }
 
 func (d *Daemon) exitFatal(text string) {
-	d.log.Flush()
+	d.log.ReportSuppressed()
 	fmt.Fprintln(d.opts.Log, text)
 	d.opts.Exit(ExitFatal)
 }
@@ -518,7 +522,7 @@ func (d *Daemon) DataDir() string {
 }
 
 // DevCredentials returns the access key of a --dev store.
-func (d *Daemon) DevCredentials() Credentials { return d.dev }
+func (d *Daemon) DevCredentials() DevCredentials { return d.dev }
 
 // Stop shuts the node down gracefully. The node reports that it is not ready and stops accepting requests.
 // Requests and background writes in progress may finish until ctx is done; then they are aborted, and Stop
@@ -541,7 +545,7 @@ func (d *Daemon) Stop(ctx context.Context) (err error) {
 		} else {
 			d.log.Info("stopped")
 		}
-		d.log.Flush()
+		d.log.ReportSuppressed()
 	})
 	return err
 }

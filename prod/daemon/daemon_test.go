@@ -61,7 +61,7 @@ func start(t testing.TB, opts Options) *Daemon {
 	if err != nil {
 		t.Fatalf("%v\n%v", err, opts.Log)
 	}
-	t.Cleanup(func() { d.StopNow() })
+	t.Cleanup(func() { d.StopWithShortTimeout() })
 	return d
 }
 
@@ -180,7 +180,7 @@ func TestLongSocketPath(t *testing.T) {
 	if code, _ := get(t, overSocket(d), "http://x/livez"); code != 200 {
 		t.Errorf("livez: %d", code)
 	}
-	if err := d.StopNow(); err != nil {
+	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(d.dir.filePath(socketName)); !errors.Is(err, os.ErrNotExist) {
@@ -194,7 +194,7 @@ func TestAdminOverTCP(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Admin = config.Admin{Listen: "127.0.0.1:0"}
 	d := start(t, opts)
-	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.Token{Name: "test", Scope: "read"})
+	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.AdminToken{Name: "test", Scope: "read"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +391,7 @@ func TestFatalErrorsEndProcess(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Exit = func(code int) { codes <- code }
 	d := start(t, opts)
-	h := &edgeHandler{env: d.env, stallTimeout: time.Second,
+	h := &clientGuardHandler{env: d.env, stallTimeout: time.Second,
 		next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { rt.Break("numbers: %d", 42) })}
 	func() {
 		defer func() { recover() }()
@@ -444,7 +444,7 @@ func TestStartFails(t *testing.T) {
 		change(&opts)
 		d, err := Start(context.Background(), opts)
 		if err == nil {
-			d.StopNow()
+			d.StopWithShortTimeout()
 		}
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Start: %v, want %q", err, want)
@@ -456,14 +456,14 @@ func TestStartFails(t *testing.T) {
 // TestLostDisk checks that an empty directory in place of the block disk is rejected.
 func TestLostDisk(t *testing.T) {
 	folder := t.TempDir()
-	if err := start(t, options(folder)).StopNow(); err != nil {
+	if err := start(t, options(folder)).StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.RemoveAll(filepath.Join(folder, blocksName)); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := Start(context.Background(), options(folder)); err == nil {
-		d.StopNow()
+		d.StopWithShortTimeout()
 		t.Error("a node without its blocks was started")
 	} else if !strings.Contains(err.Error(), "check that it is mounted") {
 		t.Errorf("Start: %v", err)

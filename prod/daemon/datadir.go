@@ -19,11 +19,11 @@ import (
 
 // Errors from opening a data directory, for use with errors.Is.
 var (
-	ErrInUse      = errors.New("data directory is in use")
-	ErrFormat     = errors.New("unsupported data directory format")
-	ErrNotDataDir = errors.New("not a data directory")
-	ErrKind       = errors.New("wrong kind of data directory")
-	ErrOwner      = errors.New("data directory is owned by another user")
+	ErrInUse            = errors.New("data directory is in use")
+	ErrFormat           = errors.New("unsupported data directory format")
+	ErrNotDataDir       = errors.New("not a data directory")
+	ErrWrongDataDirKind = errors.New("wrong kind of data directory")
+	ErrWrongOwner       = errors.New("data directory is owned by another user")
 )
 
 // Kinds of data directories.
@@ -77,7 +77,7 @@ type dataDir struct {
 // openDataDir locks a data directory of the given kind. It initializes the directory if it is missing or
 // empty.
 //
-// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrKind, ErrOwner, or a file system error.
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrWrongDataDirKind, ErrWrongOwner, or a file system error.
 func openDataDir(path, kind string) (*dataDir, error) {
 	f, err := acquireDataDir(path, kind)
 	if err != nil {
@@ -87,12 +87,12 @@ func openDataDir(path, kind string) (*dataDir, error) {
 }
 
 func acquireDataDir(path, kind string) (*dataDir, error) {
-	have, err := readFormat(path)
+	have, err := readDataDirKind(path)
 	if err != nil {
 		return nil, err
 	}
 	if have == "" {
-		if err := checkUnused(path); err != nil {
+		if err := checkNoUnrelatedFiles(path); err != nil {
 			return nil, err
 		}
 	}
@@ -103,11 +103,11 @@ func acquireDataDir(path, kind string) (*dataDir, error) {
 	if err := f.takeLock(); err != nil {
 		return nil, err
 	}
-	if have, err = readFormat(path); err == nil && have == "" { // check again while holding the lock
+	if have, err = readDataDirKind(path); err == nil && have == "" { // check again while holding the lock
 		have, err = kind, f.writeFormat(kind)
 	}
 	if err == nil {
-		err = checkKind(have, kind)
+		err = checkDataDirKind(have, kind)
 	}
 	if err != nil {
 		f.lock.Close()
@@ -120,12 +120,12 @@ func (f *dataDir) writeFormat(kind string) error {
 	return writeDurable(f.filePath(formatName), formatHeader+formatVersion+"kind "+kind+"\n")
 }
 
-// lockDataDir locks an existing data directory of any kind. It modifies only the lock file.
+// lockExistingDataDir locks an existing data directory of any kind. It modifies only the lock file.
 //
-// Errors: ErrNotDataDir, ErrInUse, ErrFormat, ErrKey, ErrOwner, or a file system error.
-func lockDataDir(c config.Config) (*dataDir, error) {
+// Errors: ErrNotDataDir, ErrInUse, ErrFormat, ErrWrongEncryptionKey, ErrWrongOwner, or a file system error.
+func lockExistingDataDir(c config.Config) (*dataDir, error) {
 	path := c.Data.Folder
-	kind, err := readFormat(path)
+	kind, err := readDataDirKind(path)
 	if err == nil && kind == "" {
 		err = fmt.Errorf("%w: it has no %s file", ErrNotDataDir, formatName)
 	}
@@ -139,27 +139,27 @@ func lockDataDir(c config.Config) (*dataDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", path, err)
 	}
-	if err := f.readKey(c.Encryption); err != nil {
+	if err := f.loadDataKeyReadOnly(c.Encryption); err != nil {
 		return nil, errors.Join(err, f.close())
 	}
 	return f, nil
 }
 
-func checkKind(have, want string) error {
+func checkDataDirKind(have, want string) error {
 	switch {
 	case have == want:
 		return nil
 	case have == kindDev:
 		return fmt.Errorf("%w: it holds a --dev store; start it with granary server --dev, make it the first "+
-			"node of a cluster with granary init, or choose another directory with --data", ErrKind)
+			"node of a cluster with granary init, or choose another directory with --data", ErrWrongDataDirKind)
 	}
 	return fmt.Errorf("%w: it belongs to a cluster node; start it without --dev, or choose another directory "+
 		"with --data",
-		ErrKind)
+		ErrWrongDataDirKind)
 }
 
-// readFormat returns the kind of a data directory, or "" if it has no FORMAT file.
-func readFormat(path string) (kind string, err error) {
+// readDataDirKind returns the kind of a data directory, or "" if it has no FORMAT file.
+func readDataDirKind(path string) (kind string, err error) {
 	raw, err := os.ReadFile(filepath.Join(path, formatName))
 	if errors.Is(err, os.ErrNotExist) {
 		return "", nil
@@ -189,9 +189,9 @@ func readFormat(path string) (kind string, err error) {
 	return "", fmt.Errorf("%w: corrupt FORMAT file: %.60q", ErrFormat, raw)
 }
 
-// checkUnused rejects a directory without a FORMAT file if it contains files other than those that may exist
+// checkNoUnrelatedFiles rejects a directory without a FORMAT file if it contains files other than those that may exist
 // before the first start.
-func checkUnused(path string) error {
+func checkNoUnrelatedFiles(path string) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -276,7 +276,7 @@ func checkOwner(path string) error {
 		name = u.Username
 	}
 	return fmt.Errorf("%w: its owner is %s, but this process runs as root: start the node as a service "+
-		"(systemctl start granary), or run this command as that user (sudo -u %s)", ErrOwner, name, name)
+		"(systemctl start granary), or run this command as that user (sudo -u %s)", ErrWrongOwner, name, name)
 }
 
 func (f *dataDir) filePath(name string) string { return filepath.Join(f.path, name) }
@@ -285,6 +285,6 @@ func (f *dataDir) close() error { return f.lock.Close() }
 
 // writeDurable atomically and durably writes a file that only its owner can read.
 func writeDurable(path, content string) error {
-	return durable.Write(path, []byte(content),
+	return durable.WriteFile(path, []byte(content),
 		func(step string) error { return point.Pass("daemon/file-" + step) })
 }

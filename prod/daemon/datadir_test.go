@@ -23,8 +23,8 @@ func TestDataDirValidation(t *testing.T) {
 		"node": {map[string]string{formatName: head + "kind node\n", "other": ""}, kindNode,
 			nil},
 		"dev":                {map[string]string{formatName: head + "kind dev\n"}, kindDev, nil},
-		"a cluster from dev": {map[string]string{formatName: head + "kind dev\n"}, kindNode, ErrKind},
-		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, kindDev, ErrKind},
+		"a cluster from dev": {map[string]string{formatName: head + "kind dev\n"}, kindNode, ErrWrongDataDirKind},
+		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, kindDev, ErrWrongDataDirKind},
 		"older": {map[string]string{formatName: formatHeader + "format 1\nkind node\n"},
 			kindNode, ErrFormat},
 		"newer": {map[string]string{formatName: formatHeader + "format 999\nkind node\n"},
@@ -53,7 +53,7 @@ func TestDataDirValidation(t *testing.T) {
 				t.Fatalf("openFolder: %v, want %v", err, c.want)
 			}
 			if err == nil {
-				if kind, err := readFormat(path); kind != c.kind || err != nil {
+				if kind, err := readDataDirKind(path); kind != c.kind || err != nil {
 					t.Errorf("the folder is of kind %q, %v", kind, err)
 				}
 				f.close()
@@ -100,8 +100,8 @@ func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 	if err := os.Chown(path, 65534, 65534); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(path, kindNode); !errors.Is(err, ErrOwner) {
-		t.Errorf("openFolder: %v, want %v", err, ErrOwner)
+	if _, err := openDataDir(path, kindNode); !errors.Is(err, ErrWrongOwner) {
+		t.Errorf("openFolder: %v, want %v", err, ErrWrongOwner)
 	}
 	if entries, err := os.ReadDir(path); err != nil || len(entries) > 0 {
 		t.Errorf("the folder holds %v (%v), want nothing", entries, err)
@@ -118,7 +118,7 @@ func FuzzFormat(f *testing.F) {
 		if err := os.WriteFile(filepath.Join(path, formatName), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		kind, err := readFormat(path)
+		kind, err := readDataDirKind(path)
 		if err == nil && text != formatHeader+formatVersion+"kind "+kind+"\n" {
 			t.Fatalf("%q was read as kind %q", text, kind)
 		}

@@ -20,36 +20,36 @@ import (
 // DevBucket is the bucket created in a new --dev store.
 const DevBucket = "demo"
 
-// DevAddress is the address of the mail user of a --dev store.
-const DevAddress = "demo@localhost"
+// DevMailAddress is the address of the mail user of a --dev store.
+const DevMailAddress = "demo@localhost"
 
-// Credentials are the access key of a --dev store.
-type Credentials struct {
+// DevCredentials are the access key of a --dev store.
+type DevCredentials struct {
 	KeyID  string `json:"key_id"`
 	Secret string `json:"secret"`
 }
 
-// MailPassword returns the password of DevAddress. It is a one-way hash of the secret key.
-func (c Credentials) MailPassword() string {
+// MailPassword returns the password of DevMailAddress. It is a one-way hash of the secret key.
+func (c DevCredentials) MailPassword() string {
 	sum := sha256.Sum256([]byte("mail password " + c.Secret))
 	return hex.EncodeToString(sum[:8])
 }
 
-// IsDev reports whether a data directory holds a --dev store.
-func IsDev(data string) bool {
-	kind, err := readFormat(data)
+// IsDevDataDir reports whether a data directory holds a --dev store.
+func IsDevDataDir(data string) bool {
+	kind, err := readDataDirKind(data)
 	return err == nil && kind == kindDev
 }
 
-// LeaveDev permanently converts the data directory of a store started with Options.FromDev into a cluster
+// ConvertDevDataDir permanently converts the data directory of a store started with Options.FromDev into a cluster
 // node's.
-func LeaveDev(data string) error { return (&dataDir{path: data}).writeFormat(kindNode) }
+func ConvertDevDataDir(data string) error { return (&dataDir{path: data}).writeFormat(kindNode) }
 
-// LoadDev reads the credentials of the --dev store in a data directory.
+// LoadDevCredentials reads the credentials of the --dev store in a data directory.
 //
 // Errors: fs.ErrNotExist if the directory has no such credentials.
-func LoadDev(data string) (Credentials, error) {
-	var c Credentials
+func LoadDevCredentials(data string) (DevCredentials, error) {
+	var c DevCredentials
 	raw, err := os.ReadFile(filepath.Join(data, devName))
 	if err != nil {
 		return c, err
@@ -61,15 +61,15 @@ func LoadDev(data string) (Credentials, error) {
 	return c, nil
 }
 
-// loadOrCreateDev returns the credentials of a --dev store. The first start creates them.
-func loadOrCreateDev(f *dataDir) (Credentials, error) {
-	c, err := LoadDev(f.path)
+// loadOrCreateDevCredentials returns the credentials of a --dev store. The first start creates them.
+func loadOrCreateDevCredentials(f *dataDir) (DevCredentials, error) {
+	c, err := LoadDevCredentials(f.path)
 	if !errors.Is(err, os.ErrNotExist) {
 		return c, err
 	}
 	var raw [42]byte
 	rand.Read(raw[:])
-	c = Credentials{KeyID: "GK" + hex.EncodeToString(raw[:12]),
+	c = DevCredentials{KeyID: "GK" + hex.EncodeToString(raw[:12]),
 		Secret: base64.RawURLEncoding.EncodeToString(raw[12:])}
 	text, err := json.Marshal(c)
 	if err != nil {
@@ -78,8 +78,8 @@ func loadOrCreateDev(f *dataDir) (Credentials, error) {
 	return c, writeDurable(f.filePath(devName), string(text)+"\n")
 }
 
-// prepareDev creates a single-node cluster, an access key and a bucket, unless they already exist.
-func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint64) error {
+// bootstrapDevStore creates a single-node cluster, an access key and a bucket, unless they already exist.
+func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capacity uint64) error {
 	if n.Ready() != nil {
 		if len(n.Cluster().Status().ID) == 0 {
 			params := layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}
@@ -88,7 +88,7 @@ func prepareDev(ctx context.Context, n *node.Node, c Credentials, capacity uint6
 				return fmt.Errorf("create a single-node cluster: %w", err)
 			}
 		}
-		if _, err := n.Cluster().Apply(ctx); err != nil {
+		if _, err := n.Cluster().ApplyStaged(ctx); err != nil {
 			return fmt.Errorf("create a single-node cluster: %w", err)
 		}
 	}

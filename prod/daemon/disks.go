@@ -35,7 +35,7 @@ func (b *blockDisks) Close() error {
 	return errors.Join(errs...)
 }
 
-// Spool implements block.Spool on the first disk with enough free space.
+// Spool implements block.SpoolFileFactory on the first disk with enough free space.
 func (b *blockDisks) Spool() (f block.SpoolFile, err error) {
 	for _, d := range b.open {
 		if f, err = d.Spool(); err == nil {
@@ -50,7 +50,7 @@ func (b *blockDisks) Spool() (f block.SpoolFile, err error) {
 // no writable disk is left. If readOnly is set, no disk is modified.
 func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks,
 	error) {
-	known, err := f.knownDisks()
+	known, err := f.readKnownDisks()
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		return nil, fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in "+
 			"data.disks, using PATH=0 to drain a disk (see %s)", len(known), f.filePath(disksName))
 	}
-	opts, err := f.diskOptions(c)
+	opts, err := f.singleDiskOptions(c)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		return nil, err
 	}
 	b := &blockDisks{open: []*diskfs.Disk{disk}}
-	b.Array, err = array.New(env, []block.Part{{ID: disk.ID().String(), Name: opts.Root, Disk: disk,
+	b.Array, err = array.New(env, []block.MemberDisk{{ID: disk.ID().String(), Name: opts.Root, Disk: disk,
 		Weight: 1}})
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
@@ -88,8 +88,8 @@ type knownDisk struct {
 	path string
 }
 
-// knownDisks reads the DISKS file. It returns nil if the node has never used data.disks.
-func (f *dataDir) knownDisks() (known []knownDisk, err error) {
+// readKnownDisks reads the DISKS file. It returns nil if the node has never used data.disks.
+func (f *dataDir) readKnownDisks() (known []knownDisk, err error) {
 	raw, err := os.ReadFile(f.filePath(disksName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -112,7 +112,7 @@ func (f *dataDir) knownDisks() (known []knownDisk, err error) {
 // openDiskArray opens the disks listed in data.disks.
 func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk, failed func(error),
 	readOnly bool) (*blockDisks, error) {
-	if single, err := f.diskOptions(c); err != nil {
+	if single, err := f.singleDiskOptions(c); err != nil {
 		return nil, err
 	} else if len(known) == 0 && single.ID != (diskfs.ID{}) { // the node had a single disk until now
 		known = append(known, knownDisk{single.ID, single.Root})
@@ -122,7 +122,7 @@ func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk
 		return nil, err
 	}
 	s := &diskOpener{env: env, data: c, key: f.key, known: known, failed: failed, readOnly: readOnly,
-		parts: make([]block.Part, len(list)), disks: make([]*diskfs.Disk, len(list))}
+		parts: make([]block.MemberDisk, len(list)), disks: make([]*diskfs.Disk, len(list))}
 	errs := make([]error, len(list))
 	var wg sync.WaitGroup
 	for i, d := range list {
@@ -158,7 +158,7 @@ type diskOpener struct {
 	known    []knownDisk
 	failed   func(error)
 	readOnly bool
-	parts    []block.Part
+	parts    []block.MemberDisk
 	disks    []*diskfs.Disk
 
 	lock  sync.Mutex
@@ -166,11 +166,11 @@ type diskOpener struct {
 }
 
 // openDisk opens the i-th disk. If a previously used disk is missing or mismatched, the failure is recorded
-// in its block.Part. Failing to open a new directory is an error.
+// in its block.MemberDisk. Failing to open a new directory is an error.
 func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	opts := diskfs.Options{Root: d.Path, Reserve: int64(s.data.Reserve), NoSync: !s.data.Fsync,
 		ReadOnly: s.readOnly, Encryption: s.key}
-	found, err := diskfs.Identify(d.Path)
+	found, err := diskfs.ReadDiskID(d.Path)
 	used := false
 	for _, k := range s.known {
 		if k.id == found && err == nil {
@@ -189,9 +189,9 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	disk, err = diskfs.Open(s.env, opts)
 	if err == nil {
 		s.disks[i] = disk
-		s.parts[i] = block.Part{ID: disk.ID().String(), Name: d.Path, Disk: disk, Weight: int64(d.Capacity)}
+		s.parts[i] = block.MemberDisk{ID: disk.ID().String(), Name: d.Path, Disk: disk, Weight: int64(d.Capacity)}
 		if d.Capacity < 0 {
-			var u block.Usage
+			var u block.DiskUsage
 			if u, err = disk.Usage(s.env.Background()); err == nil {
 				s.parts[i].Weight = u.Total
 			}
@@ -202,7 +202,7 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	}
 	if err != nil {
 		s.env.Error("disk is unusable; starting without it", "at", d.Path, "cause", err)
-		s.parts[i] = block.Part{ID: opts.ID.String(), Name: d.Path, Failed: err}
+		s.parts[i] = block.MemberDisk{ID: opts.ID.String(), Name: d.Path, Failed: err}
 	}
 	return nil
 }
@@ -219,7 +219,7 @@ func (s *diskOpener) failDisk(id string, cause error) {
 	s.lock.Lock()
 	a := s.array
 	s.lock.Unlock()
-	if a == nil || !a.Fail(id, cause) {
+	if a == nil || !a.TakeOffline(id, cause) {
 		s.failed(cause)
 	}
 }
@@ -246,7 +246,7 @@ func (f *dataDir) recordDisks(known []knownDisk, disks []*diskfs.Disk, list []co
 
 // diskStatuses returns the status of each block disk, or nil if there is only one.
 func (b *blockDisks) diskStatuses(ctx context.Context) (list []admin.Disk) {
-	parts := b.Parts()
+	parts := b.MemberDisks()
 	if len(parts) == 1 {
 		return nil // the node's totals already describe a single disk
 	}

@@ -36,7 +36,7 @@ func (s *stock) run(f func(ctx context.Context, d *Daemon, c *minio.Client)) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	f(ctx, d, s3Client(s.t, d))
-	if err := d.StopNow(); err != nil {
+	if err := d.StopWithShortTimeout(); err != nil {
 		s.t.Error(err)
 	}
 }
@@ -163,7 +163,7 @@ func TestSeveralDisks(t *testing.T) {
 	} {
 		s.opts.Config.Data.Disks = disks
 		if d, err := Start(context.Background(), s.opts); err == nil {
-			d.StopNow()
+			d.StopWithShortTimeout()
 			t.Errorf("disks %q: started", disks)
 		} else if !strings.Contains(err.Error(), want) {
 			t.Errorf("disks %q: %v, want %q", disks, err, want)
@@ -181,12 +181,12 @@ func TestFullDiskIsReportedToPeers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	for _, d := range ds[:2] {
-		for d.node.Cluster().Disks(ds[2].env.Self()) != membership.DisksFull {
+		for d.node.Cluster().DiskStateOf(ds[2].env.Self()) != membership.DisksFull {
 			if d.env.Sleep(ctx, 10*time.Millisecond) != nil {
 				t.Fatal("no other node shows the full disk")
 			}
 		}
-		if s := d.node.Cluster().Disks(d.env.Self()); s != 0 {
+		if s := d.node.Cluster().DiskStateOf(d.env.Self()); s != 0 {
 			t.Errorf("its own disks: %d", s)
 		}
 	}
@@ -217,7 +217,7 @@ func TestAbsentDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := Check(ctx, s.opts.Config, CheckOptions{Content: true})
+	found, err := CheckDataDir(ctx, s.opts.Config, CheckOptions{Content: true})
 	if err != nil || found.NoDisk || found.MissingDisks != 2 || found.Faulty != 2 || away == 0 ||
 		found.Blocks.Away != int64(away) {
 		t.Fatalf("%+v, %v, %d away", found, err, away)
@@ -228,7 +228,7 @@ func TestAbsentDisks(t *testing.T) {
 		}
 	}
 	name := names(t, s.opts.Config.Data.Folder)[0]
-	_, err = Restore(ctx, s.opts.Config, name)
+	_, err = RestoreSnapshot(ctx, s.opts.Config, name)
 	if !errors.Is(err, ErrDisksMissing) || !strings.Contains(err.Error(), disks[1]) ||
 		!strings.Contains(err.Error(), disks[2]) {
 		t.Errorf("restore: %v", err)
@@ -236,7 +236,7 @@ func TestAbsentDisks(t *testing.T) {
 	if err := os.Rename(disks[0], disks[0]+" aside"); err != nil {
 		t.Fatal(err)
 	}
-	found, err = Check(ctx, s.opts.Config, CheckOptions{Content: true})
+	found, err = CheckDataDir(ctx, s.opts.Config, CheckOptions{Content: true})
 	if err != nil || !found.NoDisk || found.Faulty != 1 {
 		t.Fatalf("%+v, %v", found, err)
 	}
@@ -248,7 +248,7 @@ func TestAbsentDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if done, err := Restore(ctx, s.opts.Config, name); err != nil || done.MissingBlocks != 0 {
+	if done, err := RestoreSnapshot(ctx, s.opts.Config, name); err != nil || done.MissingBlocks != 0 {
 		t.Errorf("restore with all of them: %+v, %v", done, err)
 	}
 	s.run(func(ctx context.Context, d *Daemon, c *minio.Client) { s.want(ctx, d, c) })

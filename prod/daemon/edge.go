@@ -9,14 +9,14 @@ import (
 	"granary/prod/sched"
 )
 
-// edgeHandler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation
+// clientGuardHandler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation
 // terminate the process instead of only the request.
-type edgeHandler struct {
+type clientGuardHandler struct {
 	env          *sched.Env
 	next         http.Handler
 	stallTimeout time.Duration
 	// proxies are trusted to report the client's address.
-	proxies inbound.Proxies
+	proxies inbound.TrustedProxies
 	// allowPlainHTTP lets remote clients connect without TLS. Trusted proxies always may.
 	allowPlainHTTP bool
 }
@@ -28,10 +28,12 @@ const (
 	lingerTimeout = 5 * time.Second
 )
 
-// ServeHTTP implements http.Handler.
-func (e *edgeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	defer e.env.Watch()
-	s := &deadlineWriter{ResponseWriter: w, control: http.NewResponseController(w), stallTimeout: e.stallTimeout}
+// ServeHTTP passes a request to the next handler with connection deadlines that are extended as long as data
+// flows, so that only a stalled client is disconnected.
+func (e *clientGuardHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	defer e.env.ReportFatalPanic()
+	s := &deadlineExtendingWriter{ResponseWriter: w, control: http.NewResponseController(w),
+		stallTimeout: e.stallTimeout}
 	s.extendWriteDeadline() // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {
 		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
@@ -48,16 +50,16 @@ func (e *edgeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
 // handler. The caller has set the deadlines.
-func (e *edgeHandler) admitRequest(w http.ResponseWriter, r *http.Request) {
+func (e *clientGuardHandler) admitRequest(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.TLS == nil && !e.allowPlainHTTP && !e.proxies.IsLocalOrTrusted(r):
 		http.Error(w, "This port accepts plain HTTP only from trusted proxies. Connect through a proxy. "+
 			"Operators: see s3.trusted_proxies and s3.plain_http.", http.StatusForbidden)
-	case len(r.Header) > inbound.FieldsMax:
+	case len(r.Header) > inbound.HeaderFieldsMax:
 		w.Header().Set("Connection", "close")
 		http.Error(w, "The request has too many header fields.", http.StatusRequestHeaderFieldsTooLarge)
 	default:
-		e.proxies.SetClient(r)
+		e.proxies.ApplyForwardedHeaders(r)
 		e.next.ServeHTTP(w, r)
 	}
 }
@@ -66,9 +68,9 @@ func (e *edgeHandler) admitRequest(w http.ResponseWriter, r *http.Request) {
 // body extends the deadline. The original request keeps its body, because net/http uses the body's type to
 // detect that the client is waiting for 100 Continue; it can then respond immediately if the handler never
 // reads the body.
-func (e *edgeHandler) serveBody(s *deadlineWriter, r *http.Request) {
+func (e *clientGuardHandler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	s.extendReadDeadline()
-	body := &deadlineBody{body: r.Body, s: s}
+	body := &deadlineExtendingBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
 	inner.Body = body
 	e.admitRequest(s, inner)
@@ -83,8 +85,8 @@ func (e *edgeHandler) serveBody(s *deadlineWriter, r *http.Request) {
 	}
 }
 
-// deadlineWriter is a ResponseWriter that extends the connection's deadlines as long as data flows.
-type deadlineWriter struct {
+// deadlineExtendingWriter is a ResponseWriter that extends the connection's deadlines as long as data flows.
+type deadlineExtendingWriter struct {
 	http.ResponseWriter
 	control       *http.ResponseController
 	stallTimeout  time.Duration
@@ -93,10 +95,11 @@ type deadlineWriter struct {
 }
 
 // Unwrap returns the underlying writer for http.ResponseController.
-func (s *deadlineWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+func (s *deadlineExtendingWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
-// shouldExtend limits deadline updates to eight per stall timeout, so that small reads and writes stay cheap.
-func (s *deadlineWriter) shouldExtend(last *time.Time) bool {
+// shouldExtend reports whether an eighth of the stall timeout has passed since *last, and if so sets *last to
+// now. This limits deadline updates, so that small reads and writes stay cheap.
+func (s *deadlineExtendingWriter) shouldExtend(last *time.Time) bool {
 	now := time.Now()
 	if now.Sub(*last) < s.stallTimeout/8 {
 		return false
@@ -105,20 +108,21 @@ func (s *deadlineWriter) shouldExtend(last *time.Time) bool {
 	return true
 }
 
-func (s *deadlineWriter) extendReadDeadline() {
+func (s *deadlineExtendingWriter) extendReadDeadline() {
 	if s.shouldExtend(&s.readExtended) {
 		s.control.SetReadDeadline(s.readExtended.Add(s.stallTimeout))
 	}
 }
 
-func (s *deadlineWriter) extendWriteDeadline() {
+func (s *deadlineExtendingWriter) extendWriteDeadline() {
 	if s.shouldExtend(&s.writeExtended) {
 		s.control.SetWriteDeadline(s.writeExtended.Add(s.stallTimeout))
 	}
 }
 
-// Write implements http.ResponseWriter.
-func (s *deadlineWriter) Write(p []byte) (n int, err error) {
+// Write sends p in pieces of writeChunkSize bytes and extends the write deadline before each, so that a slow
+// client is not mistaken for a stalled one.
+func (s *deadlineExtendingWriter) Write(p []byte) (n int, err error) {
 	for {
 		s.extendWriteDeadline()
 		piece := p[n:min(len(p), n+writeChunkSize)]
@@ -130,15 +134,16 @@ func (s *deadlineWriter) Write(p []byte) (n int, err error) {
 	}
 }
 
-// deadlineBody is a request body that extends the read deadline on each Read.
-type deadlineBody struct {
+// deadlineExtendingBody is a request body that extends the read deadline on each Read.
+type deadlineExtendingBody struct {
 	body  io.ReadCloser
-	s     *deadlineWriter
+	s     *deadlineExtendingWriter
 	ended bool // Read has returned an error
 }
 
-// Read implements io.Reader.
-func (b *deadlineBody) Read(p []byte) (int, error) {
+// Read extends the connection's read deadline and reads from the request body. It clears the deadline at the
+// end of the body.
+func (b *deadlineExtendingBody) Read(p []byte) (int, error) {
 	if b.ended {
 		return b.body.Read(p)
 	}
@@ -156,4 +161,4 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 }
 
 // Close implements io.Closer.
-func (b *deadlineBody) Close() error { return b.body.Close() }
+func (b *deadlineExtendingBody) Close() error { return b.body.Close() }

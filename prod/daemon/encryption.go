@@ -13,8 +13,8 @@ import (
 	"granary/prod/encryption"
 )
 
-// ErrKey means that the configured master key does not match the data directory.
-var ErrKey = errors.New("wrong encryption key")
+// ErrWrongEncryptionKey means that the configured master key does not match the data directory.
+var ErrWrongEncryptionKey = errors.New("wrong encryption key")
 
 // dataKeyName is the file that holds the data key, encrypted with the master key. The data key encrypts the
 // rest of an encrypted data directory.
@@ -22,11 +22,11 @@ const dataKeyName = "ENCRYPTION"
 
 const dataKeyHeader = "granary data key 1\n"
 
-// openKey loads the directory's data key, or creates one for a new directory. If the data key is encrypted
-// with an older master key, openKey re-encrypts it with the first key in the key file and reports rotated.
+// loadOrCreateDataKey loads the directory's data key, or creates one for a new directory. If the data key is encrypted
+// with an older master key, loadOrCreateDataKey re-encrypts it with the first key in the key file and reports rotated.
 //
-// Errors: ErrKey, encryption.ErrKeyFile, or a file system error.
-func (f *dataDir) openKey(c config.Encryption) (rotated bool, err error) {
+// Errors: ErrWrongEncryptionKey, encryption.ErrKeyFile, or a file system error.
+func (f *dataDir) loadOrCreateDataKey(c config.Encryption) (rotated bool, err error) {
 	masters, err := f.readMasterKeys(c)
 	if err != nil {
 		return false, err
@@ -41,10 +41,10 @@ func (f *dataDir) openKey(c config.Encryption) (rotated bool, err error) {
 	return used > 0, err
 }
 
-// readKey loads the directory's data key without modifying any file.
+// loadDataKeyReadOnly loads the directory's data key without modifying any file.
 //
-// Errors: the same as openKey.
-func (f *dataDir) readKey(c config.Encryption) error {
+// Errors: the same as loadOrCreateDataKey.
+func (f *dataDir) loadDataKeyReadOnly(c config.Encryption) error {
 	masters, err := f.readMasterKeys(c)
 	if err == nil {
 		_, _, err = f.readDataKey(masters)
@@ -69,9 +69,9 @@ func (f *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error)
 	}
 	if strings.HasPrefix(file, folder+string(filepath.Separator)) {
 		return nil, fmt.Errorf("%w: encryption.key_file %s is inside the data directory that it encrypts: move "+
-			"it elsewhere", ErrKey, c.KeyFile)
+			"it elsewhere", ErrWrongEncryptionKey, c.KeyFile)
 	}
-	masters, err := encryption.ReadKeys(c.KeyFile)
+	masters, err := encryption.ReadKeyFile(c.KeyFile)
 	if err != nil {
 		return nil, fmt.Errorf("encryption.key_file: %w", err)
 	}
@@ -98,22 +98,22 @@ func (f *dataDir) readDataKey(masters []*encryption.Key) (secret []byte, used in
 		return nil, 0, err
 	case len(masters) == 0:
 		return nil, 0, fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
-			ErrKey, f.path)
+			ErrWrongEncryptionKey, f.path)
 	}
 	text, ok := strings.CutPrefix(string(raw), dataKeyHeader)
 	encrypted, err := hex.DecodeString(strings.TrimSuffix(text, "\n"))
 	if !ok || err != nil {
-		return nil, 0, fmt.Errorf("%w: the file %s is corrupt: restore it from a backup", ErrKey,
+		return nil, 0, fmt.Errorf("%w: the file %s is corrupt: restore it from a backup", ErrWrongEncryptionKey,
 			f.filePath(dataKeyName))
 	}
 	for used, master := range masters {
 		if secret, err := master.Decrypt(nil, encrypted, []byte(dataKeyHeader)); err == nil {
-			f.key = encryption.New(secret)
+			f.key = encryption.NewKey(secret)
 			return secret, used, nil
 		}
 	}
 	return nil, 0, fmt.Errorf("%w: the data directory %s is encrypted with a key that is not in "+
-		"encryption.key_file: set it to the correct key file", ErrKey, f.path)
+		"encryption.key_file: set it to the correct key file", ErrWrongEncryptionKey, f.path)
 }
 
 // createDataKey generates and stores the data key of a new data directory.
@@ -121,11 +121,11 @@ func (f *dataDir) createDataKey(master *encryption.Key) error {
 	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: the data directory %s has data but no %s file, so it is not encrypted: unset "+
 			"encryption.key_file, or start with an empty directory and let the node resync from the "+
-			"others: see docs/how-to/encryption-at-rest.md", ErrKey, f.path, dataKeyName)
+			"others: see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
 	}
 	secret := make([]byte, encryption.SecretSize)
 	rand.Read(secret)
-	f.key = encryption.New(secret)
+	f.key = encryption.NewKey(secret)
 	return f.writeDataKey(master, secret)
 }
 

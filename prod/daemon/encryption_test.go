@@ -74,7 +74,7 @@ func storeSecrets(t *testing.T, d *Daemon, all map[string][]byte) {
 		err = d.node.Buckets().WriteFile(ctx, "acme/key", all["file"])
 	}
 	if err == nil {
-		_, err = d.node.Items().Insert(ctx, k2v.Write{
+		_, err = d.node.K2VStore().Insert(ctx, k2v.Write{
 			Key: k2v.Key{Bucket: b.ID, PK: "p", SK: "s"}, Value: k2v.Value{Bytes: all["k2v value"]}})
 	}
 	if err != nil {
@@ -111,7 +111,7 @@ func readable(t *testing.T, folder string, all map[string][]byte) map[string]str
 // TestEncryption searches the data directory for the plaintext of everything that a node stored. It must find
 // all of it without encryption, and none with encryption. Start, Check and Restore work either way.
 func TestEncryption(t *testing.T) {
-	for _, file := range []string{"", keyFile(t, encryption.NewSecret())} {
+	for _, file := range []string{"", keyFile(t, encryption.GenerateMasterKey())} {
 		all := secrets()
 		opts := options(filepath.Join(t.TempDir(), "data"))
 		opts.Config.Encryption.KeyFile = file
@@ -119,12 +119,12 @@ func TestEncryption(t *testing.T) {
 		opts.Config.Data.Disks = []string{filepath.Join(folder, "a"), filepath.Join(folder, "b")}
 		d := start(t, opts)
 		storeSecrets(t, d, all)
-		id, err := tcp.LoadKey(d.dir.filePath(keyName), d.dir.key)
+		id, err := tcp.LoadNodeKey(d.dir.filePath(keyName), d.dir.key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		all["seed of the node"] = []byte(base64.StdEncoding.EncodeToString(id.Seed[2:])) // as its file has it
-		d.StopNow()
+		d.StopWithShortTimeout()
 		found := readable(t, folder, all)
 		if file == "" {
 			if len(found) != len(all) {
@@ -138,11 +138,11 @@ func TestEncryption(t *testing.T) {
 		if faults := faultsOf(t, opts.Config); len(faults) > 0 {
 			t.Errorf("check: %q", faults)
 		}
-		if _, err := Restore(t.Context(), opts.Config, names(t, folder)[0]); err != nil {
+		if _, err := RestoreSnapshot(t.Context(), opts.Config, names(t, folder)[0]); err != nil {
 			t.Error(err)
 		}
 		d = start(t, opts)
-		if d.env.Self() != tcp.IDOf(id) {
+		if d.env.Self() != tcp.NodeIDOf(id) {
 			t.Error("the node has another identity after a restart")
 		}
 		for _, name := range []string{"small object", "large object"} {
@@ -155,14 +155,14 @@ func TestEncryption(t *testing.T) {
 				t.Errorf("%s: %d bytes, %v", name, got.Len(), err)
 			}
 		}
-		d.StopNow()
+		d.StopWithShortTimeout()
 	}
 }
 
 // TestEncryptionKeys checks that a node starts only with its own master key, that the errors state a remedy,
 // and that adding a new key above the old one rotates it.
 func TestEncryptionKeys(t *testing.T) {
-	old, next := encryption.NewSecret(), encryption.NewSecret()
+	old, next := encryption.GenerateMasterKey(), encryption.GenerateMasterKey()
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	plain := options(filepath.Join(t.TempDir(), "data"))
 	for _, step := range []struct {
@@ -190,17 +190,17 @@ func TestEncryptionKeys(t *testing.T) {
 		d, err := Start(t.Context(), *step.opts)
 		switch {
 		case err == nil && step.want == "":
-			if err := d.StopNow(); err != nil {
+			if err := d.StopWithShortTimeout(); err != nil {
 				t.Errorf("%s: stop: %v", step.name, err)
 			}
 			continue
 		case err == nil:
-			d.StopNow()
+			d.StopWithShortTimeout()
 			t.Errorf("%s: the node started", step.name)
 		case step.want == "" || !strings.Contains(err.Error(), step.want):
 			t.Errorf("%s: %v, want %q", step.name, err, step.want)
 		}
-		if _, err := Check(t.Context(), step.opts.Config, CheckOptions{}); step.opts == &opts && err == nil {
+		if _, err := CheckDataDir(t.Context(), step.opts.Config, CheckOptions{}); step.opts == &opts && err == nil {
 			t.Errorf("%s: check works", step.name)
 		}
 	}
@@ -219,7 +219,7 @@ func TestEncryptionKeys(t *testing.T) {
 
 // TestEncryptedDisk checks that a block disk that does not match the directory's data key is rejected.
 func TestEncryptedDisk(t *testing.T) {
-	key := keyFile(t, encryption.NewSecret())
+	key := keyFile(t, encryption.GenerateMasterKey())
 	for _, c := range []struct{ filled, opened, want string }{
 		{"", key, "the disk is not encrypted"},
 		{key, "", "the disk is encrypted, but this node is not"},
@@ -231,7 +231,7 @@ func TestEncryptedDisk(t *testing.T) {
 			opts.Config.Data.Blocks, opts.Config.Encryption.KeyFile = blocks, file
 			return opts
 		}
-		start(t, at(c.filled)).StopNow()
+		start(t, at(c.filled)).StopWithShortTimeout()
 		if _, err := Start(t.Context(), at(c.opened)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, want %q", err, c.want)
 		}
@@ -246,7 +246,7 @@ func TestEncryptionOfCluster(t *testing.T) {
 	ds := trio(t, func(i int, c *config.Config) {
 		folders[i] = c.Data.Folder
 		if i > 0 {
-			c.Encryption.KeyFile = keyFile(t, encryption.NewSecret())
+			c.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
@@ -272,17 +272,17 @@ func TestEncryptionOfCluster(t *testing.T) {
 	}
 
 	last := ds[0].opts
-	ds[0].StopNow()
+	ds[0].StopWithShortTimeout()
 	identity, err := os.ReadFile(filepath.Join(folders[0], keyName))
 	if err != nil {
 		t.Fatal(err)
 	}
-	last.Config.Data.Folder, last.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.NewSecret())
+	last.Config.Data.Folder, last.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.GenerateMasterKey())
 	if err := os.WriteFile(filepath.Join(last.Config.Data.Folder, keyName), identity, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	d := start(t, last)
-	token, err := ds[1].node.Cluster().NewToken(ctx)
+	token, err := ds[1].node.Cluster().NewJoinToken(ctx)
 	if err == nil {
 		role := layout.Role{Node: d.env.Self(), Zone: "a", Capacity: 1 << 40}
 		err = d.node.Cluster().JoinWith(ctx, token, role)

@@ -37,12 +37,12 @@ func TestInterruptedRestore(t *testing.T) {
 		minio.PutObjectOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	d.StopNow()
+	d.StopWithShortTimeout()
 	name := names(t, data)[0]
 	points := map[string]string{"restore-ready": "b", "restore-kept": "b", "restore-renamed": ""}
 	for point, want := range points {
 		off := enable(t, point)
-		if _, err := Restore(ctx, opts.Config, name); err == nil || !strings.Contains(err.Error(), "here") {
+		if _, err := RestoreSnapshot(ctx, opts.Config, name); err == nil || !strings.Contains(err.Error(), "here") {
 			t.Errorf("%s: %v", point, err)
 		}
 		off()
@@ -53,10 +53,10 @@ func TestInterruptedRestore(t *testing.T) {
 		if found := has(t, d, "b"); found != want {
 			t.Errorf("%s: there is %q, want %q", point, found, want)
 		}
-		d.StopNow()
+		d.StopWithShortTimeout()
 		if want == "" {
 			kept := names(t, data)
-			if _, err := Restore(ctx, opts.Config, kept[len(kept)-1]); err != nil {
+			if _, err := RestoreSnapshot(ctx, opts.Config, kept[len(kept)-1]); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -89,10 +89,10 @@ func TestInterruptedSnapshot(t *testing.T) {
 // open with either the old or the new key, and always with both.
 func TestInterruptedKeyRotation(t *testing.T) {
 	for point, opens := range map[string]int{"file-created": 0, "file-synced": 0, "file-renamed": 1} {
-		keys := []string{encryption.NewSecret(), encryption.NewSecret()} // old, new
+		keys := []string{encryption.GenerateMasterKey(), encryption.GenerateMasterKey()} // old, new
 		opts := options(filepath.Join(t.TempDir(), "data"))
 		opts.Config.Encryption.KeyFile = keyFile(t, keys[0])
-		start(t, opts).StopNow()
+		start(t, opts).StopWithShortTimeout()
 		both := keyFile(t, keys[1], keys[0])
 		opts.Config.Encryption.KeyFile = both
 		off := enable(t, point)
@@ -102,11 +102,11 @@ func TestInterruptedKeyRotation(t *testing.T) {
 		off()
 		for i, key := range keys {
 			opts.Config.Encryption.KeyFile = keyFile(t, key)
-			if _, err := Check(t.Context(), opts.Config, CheckOptions{}); (err == nil) != (i == opens) {
+			if _, err := CheckDataDir(t.Context(), opts.Config, CheckOptions{}); (err == nil) != (i == opens) {
 				t.Errorf("%s: with key %d alone: %v", point, i, err)
 			}
 		}
 		opts.Config.Encryption.KeyFile = both
-		start(t, opts).StopNow()
+		start(t, opts).StopWithShortTimeout()
 	}
 }

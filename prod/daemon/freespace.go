@@ -10,9 +10,9 @@ import (
 	"granary/prod/diskfs"
 )
 
-// spaceChecker checks whether the metadata store has free space for small objects and K2V items. They are
+// metadataSpaceChecker checks whether the metadata store has free space for small objects and K2V items. They are
 // subject to the same reserve as blocks. Deletions and the metadata of larger objects may use the reserve.
-type spaceChecker struct {
+type metadataSpaceChecker struct {
 	path    string
 	reserve int64
 	stats   func() kv.Stats
@@ -30,16 +30,16 @@ const (
 )
 
 // check returns an error if the metadata store has no free space outside the reserve.
-func (r *spaceChecker) check() error {
+func (r *metadataSpaceChecker) check() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now := time.Now(); now.Sub(r.checkedAt) >= spaceCheckInterval {
-		r.checkedAt, r.lastErr = now, r.measure()
+		r.checkedAt, r.lastErr = now, r.checkUncached()
 	}
 	return r.lastErr
 }
 
-func (r *spaceChecker) measure() error {
+func (r *metadataSpaceChecker) checkUncached() error {
 	_, free, err := diskfs.UsableSpace(r.path, r.reserve)
 	if err != nil {
 		return fmt.Errorf("cannot determine the free space of %s: %w", r.path, err)

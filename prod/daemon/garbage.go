@@ -31,14 +31,15 @@ func tuneGC(ctx context.Context) {
 	type cycle struct{ _ [16]byte }
 	var collected func(*cycle)
 	collected = func(*cycle) {
-		if now := gcPercent(runtimeBytes("/gc/heap/live"), runtimeBytes("/gc/scan/total")); now != percent {
+		if now := gcPercent(readRuntimeByteMetric("/gc/heap/live"),
+			readRuntimeByteMetric("/gc/scan/total")); now != percent {
 			percent = now
 			debug.SetGCPercent(now)
 		}
 		runtime.SetFinalizer(&cycle{}, collected)
 	}
 	collected(nil)
-	go shrinkWhenIdle(ctx)
+	go releaseMemoryWhenIdle(ctx)
 }
 
 // gcPercent returns the GOGC value for a heap with the given live and scanned bytes. The allowed growth is
@@ -47,8 +48,8 @@ func gcPercent(live, scanned uint64) int {
 	return int(max(10, 100*max(heapGrowthMin, scanned/2)/max(live, goHeapMin)))
 }
 
-// shrinkWhenIdle returns garbage and pooled buffers to the system while the node is idle.
-func shrinkWhenIdle(ctx context.Context) {
+// releaseMemoryWhenIdle returns garbage and pooled buffers to the system while the node is idle.
+func releaseMemoryWhenIdle(ctx context.Context) {
 	tick := time.NewTicker(idleInterval)
 	defer tick.Stop()
 	var before, shrunk uint64 // total bytes allocated at the last tick and at the last shrink
@@ -58,8 +59,8 @@ func shrinkWhenIdle(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		now := runtimeBytes("/gc/heap/allocs")
-		if now-before < idleBytes && now-shrunk > max(idleSpareBytes, runtimeBytes("/gc/heap/live")/4) {
+		now := readRuntimeByteMetric("/gc/heap/allocs")
+		if now-before < idleBytes && now-shrunk > max(idleSpareBytes, readRuntimeByteMetric("/gc/heap/live")/4) {
 			runtime.GC() // emptying a sync.Pool takes two collections
 			debug.FreeOSMemory()
 			shrunk = now
@@ -68,7 +69,7 @@ func shrinkWhenIdle(ctx context.Context) {
 	}
 }
 
-func runtimeBytes(metric string) uint64 {
+func readRuntimeByteMetric(metric string) uint64 {
 	sample := []metrics.Sample{{Name: metric + ":bytes"}}
 	metrics.Read(sample)
 	return sample[0].Value.Uint64()

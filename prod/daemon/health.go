@@ -12,8 +12,8 @@ import (
 // no alert.
 func (d *Daemon) registerHealthGauges() {
 	ctx := d.env.Background()
-	ofCluster := func(name, help string, f func(health.Survey) float64) {
-		d.meter.Func(name, help, func() float64 {
+	ofCluster := func(name, help string, f func(health.ClusterSurvey) float64) {
+		d.meter.RegisterGaugeFunc(name, help, func() float64 {
 			if s, err := d.node.Health().Survey(ctx); err == nil {
 				return f(s)
 			}
@@ -22,11 +22,11 @@ func (d *Daemon) registerHealthGauges() {
 	}
 	ofCluster("partitions_degraded", "Number of partitions with fewer reachable in-sync replicas than the "+
 		"layout requires.",
-		func(s health.Survey) float64 { return float64(s.DegradedPartitions()) })
+		func(s health.ClusterSurvey) float64 { return float64(s.DegradedPartitions()) })
 	ofCluster("room_bytes", "Bytes that clients can still store before the first node is full.",
-		func(s health.Survey) float64 { return float64(s.Space().Free) })
+		func(s health.ClusterSurvey) float64 { return float64(s.Space().Free) })
 	ofNode := func(name, help string, f func(health.SpaceUsage) int64) {
-		d.meter.Func(name, help, func() float64 {
+		d.meter.RegisterGaugeFunc(name, help, func() float64 {
 			if fill := d.node.Health().LocalSpace(ctx); !fill.Unknown {
 				return float64(f(fill))
 			}
@@ -39,35 +39,36 @@ func (d *Daemon) registerHealthGauges() {
 		func(f health.SpaceUsage) int64 { return f.Free })
 	ofNode("node_days_left", "Estimated days until this node is full; 0 if there is no forecast.",
 		func(f health.SpaceUsage) int64 { return int64(f.DaysLeft) })
-	d.meter.Func("admin_requests_delayed", "Number of admin requests held by the object lock delay, either "+
-		"waiting or ready to run.",
+	d.meter.RegisterGaugeFunc("admin_requests_delayed",
+		"Number of admin requests held by the object lock delay, either "+
+			"waiting or ready to run.",
 		func() float64 {
 			if all, err := d.node.Buckets().DelayedRequests(); err == nil {
 				return float64(len(all))
 			}
 			return math.NaN()
 		})
-	d.meter.Table("report", verifyColumns, d.verifyMetrics)
+	d.meter.RegisterGaugeTable("report", verifyColumns, d.yieldVerificationMetrics)
 }
 
-// verifyColumns lists the verification metrics, in the order in which verifyMetrics yields their values.
-var verifyColumns = []telemetry.Column{
+// verifyColumns lists the verification metrics, in the order in which yieldVerificationMetrics yields their values.
+var verifyColumns = []telemetry.GaugeColumn{
 	{Name: "verify_ended_timestamp_seconds", Help: "Unix time at which the verification ended."},
 	{Name: "verify_degraded_objects", Help: "Number of objects that the verification found with too few replicas."},
 	{Name: "verify_unreadable_objects", Help: "Number of objects that the verification found without an intact " +
 		"replica."},
 }
 
-// verifyMetrics yields the results of the latest verification and of the latest complete verification.
-func (d *Daemon) verifyMetrics(yield func(string, []float64) bool) {
-	last, complete, err := d.node.Verifier().Latest()
+// yieldVerificationMetrics yields the results of the latest verification and of the latest complete verification.
+func (d *Daemon) yieldVerificationMetrics(yield func(string, []float64) bool) {
+	last, complete, err := d.node.Verifier().LatestReports()
 	if err != nil {
 		d.log.Warn("cannot collect verification metrics", "err", err)
 	}
 	row := func(name string, r *verify.Report) bool {
 		return r == nil ||
-			yield(name, []float64{float64(r.Ended.Unix()), float64(r.CountBelow(r.CopiesWanted)),
-				float64(r.CountBelow(1))})
+			yield(name, []float64{float64(r.Ended.Unix()), float64(r.ObjectsWithFewerCopies(r.CopiesWanted)),
+				float64(r.ObjectsWithFewerCopies(1))})
 	}
 	if row("last", last) {
 		row("complete", complete)

@@ -38,7 +38,7 @@ func trio(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
 			}
 			continue
 		}
-		token, err := ds[0].node.Cluster().NewToken(ctx)
+		token, err := ds[0].node.Cluster().NewJoinToken(ctx)
 		if err == nil {
 			err = c.JoinWith(ctx, token, role)
 		}
@@ -78,7 +78,7 @@ func TestK2VStory(t *testing.T) {
 			Bucket: "bucket", Region: "us-east-1", Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret),
 			Now: time.Now}
 	}
-	k2vtest.Run(t, k2vtest.World{Ctx: ctx, Client: as(owner), Reader: as(reader), Writer: as(writer),
+	k2vtest.Run(t, k2vtest.Fixture{Ctx: ctx, Client: as(owner), Reader: as(reader), Writer: as(writer),
 		Go: func(f func()) func() {
 			var wg sync.WaitGroup
 			wg.Go(f)
@@ -86,7 +86,7 @@ func TestK2VStory(t *testing.T) {
 		},
 		FlushIndex: func() {
 			for _, d := range ds {
-				if err := d.node.Items().FlushIndex(ctx); err != nil {
+				if err := d.node.K2VStore().FlushIndex(ctx); err != nil {
 					t.Error(err)
 				}
 			}
@@ -94,11 +94,11 @@ func TestK2VStory(t *testing.T) {
 		SetCORS: func(rules cors.Rules) error { return k2vtest.SetCORS(ctx, buckets, rules) },
 		IsolateNode: func() {
 			for _, d := range ds[1:] {
-				d.StopNow()
+				d.StopWithShortTimeout()
 			}
 		},
 	})
-	if n := d.node.Items().WaitingPolls(); n != 0 {
+	if n := d.node.K2VStore().WaitingPolls(); n != 0 {
 		t.Errorf("%d polls still wait", n)
 	}
 }

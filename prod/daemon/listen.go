@@ -31,7 +31,7 @@ const socketPathMax = 100
 type listeners struct {
 	log     *telemetry.Log
 	meter   *telemetry.Meter
-	proxies inbound.Proxies
+	proxies inbound.TrustedProxies
 
 	s3     net.Listener
 	k2v    net.Listener // nil if disabled
@@ -69,7 +69,7 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 			l.close()
 		}
 	}()
-	if l.proxies, err = c.S3.Proxies(); err != nil {
+	if l.proxies, err = c.S3.ParseTrustedProxies(); err != nil {
 		return l, fmt.Errorf("s3.trusted_proxies: %w", err)
 	}
 	if l.s3, err = l.listenTCP("S3", "s3.listen", c.S3.Listen, c.S3.TLSCert, c.S3.TLSKey, http1,
@@ -106,7 +106,7 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 
 // newConnLimiter returns the connection limiter for the named listener.
 func (l *listeners) newConnLimiter(name string, limit int) *inbound.ConnLimiter {
-	return inbound.NewConnLimiter(inbound.Options{Listener: name, Max: limit, Log: l.log, Meter: l.meter})
+	return inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: limit, Log: l.log, Meter: l.meter})
 }
 
 // http1 is the ALPN list for S3 clients. HTTP/1.1 needs less memory per connection than HTTP/2.
@@ -137,7 +137,7 @@ func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string)
 	case "":
 		return nil, nil
 	case config.ACME:
-		conf.NextProtos = append(slices.Clip(protocols), acme.Protocol)
+		conf.NextProtos = append(slices.Clip(protocols), acme.ALPNProtocol)
 		conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return l.acme(service, h)
 		}
@@ -146,10 +146,10 @@ func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string)
 		if err != nil {
 			return nil, fmt.Errorf("load the certificate for %s: %w", service, err)
 		}
-		conf.GetCertificate = files.get
+		conf.GetCertificate = files.getCertificate
 	}
 	if slices.Contains(protocols, "h2") {
-		limitHTTP2(conf)
+		limitHTTP2ConnsPerAddress(conf)
 	}
 	return conf, nil
 }
@@ -177,7 +177,7 @@ func bindTCP(service, key, addr string) (net.Listener, error) {
 func listenSocket(path string) (net.Listener, error) {
 	os.Remove(path)
 	var l net.Listener
-	err := withShortPath(path, func(short string) (err error) {
+	err := withShortSocketPath(path, func(short string) (err error) {
 		if l, err = net.Listen("unix", short); err != nil {
 			return err
 		}
@@ -195,7 +195,7 @@ func listenSocket(path string) (net.Listener, error) {
 
 // DialAdmin connects to the admin socket in a data directory.
 func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
-	err = withShortPath(filepath.Join(data, socketName), func(short string) (err error) {
+	err = withShortSocketPath(filepath.Join(data, socketName), func(short string) (err error) {
 		var d net.Dialer
 		c, err = d.DialContext(ctx, "unix", short)
 		return err
@@ -203,9 +203,9 @@ func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
 	return c, err
 }
 
-// withShortPath calls f with a socket path that fits the kernel's length limit. A long path is shortened by
+// withShortSocketPath calls f with a socket path that fits the kernel's length limit. A long path is shortened by
 // opening its directory and going through /proc/self/fd.
-func withShortPath(path string, f func(string) error) error {
+func withShortSocketPath(path string, f func(string) error) error {
 	if len(path) <= socketPathMax {
 		return f(path)
 	}
@@ -222,7 +222,7 @@ func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.S
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Server{
-		Handler: &edgeHandler{env: d.env, next: h, stallTimeout: s.StallTimeout, proxies: d.listeners.proxies,
+		Handler: &clientGuardHandler{env: d.env, next: h, stallTimeout: s.StallTimeout, proxies: d.listeners.proxies,
 			allowPlainHTTP: s.PlainHTTP},
 		ReadHeaderTimeout: s.HeaderTimeout,
 		IdleTimeout:       s.IdleTimeout,
@@ -231,6 +231,6 @@ func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.S
 		ErrorLog:          log.New(d.log.LineWriter(name+" connection"), "", 0),
 		BaseContext:       func(net.Listener) context.Context { return d.env.Background() },
 
-		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass edgeHandler
+		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass clientGuardHandler
 	}
 }

@@ -29,10 +29,10 @@ func (l *listeners) listenMail(c config.Config) (err error) {
 		switch {
 		case *setting.Addr == "":
 			continue
-		case setting.IsSocket():
+		case setting.IsUnixSocket():
 			raw, err = listenLMTP(*setting.Addr)
 		default:
-			raw, err = bindTCP(strings.ToUpper(setting.Protocol), setting.Key(), *setting.Addr)
+			raw, err = bindTCP(strings.ToUpper(setting.Protocol), setting.ConfigKey(), *setting.Addr)
 		}
 		if err != nil {
 			return err
@@ -82,7 +82,7 @@ type mailService struct {
 func (d *Daemon) openMail() (err error) {
 	c, env := d.opts.Config.Mail, d.node.Env()
 	g := &mail.Gateway{Env: env, Keys: d.node.Buckets(), Ready: d.node.Ready, Region: d.opts.Config.S3.Region}
-	g.S3, g.K2V = d.node.Internal()
+	g.S3, g.K2V = d.node.InternalEndpoints()
 	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
 		Host: d.mailHost(), Version: d.opts.Version, Audit: d.recordAudit}}
 	if d.mail = m; d.opts.Dev {
@@ -91,7 +91,7 @@ func (d *Daemon) openMail() (err error) {
 	if m.config.TLS, err = d.mailTLS(); err != nil {
 		return err
 	}
-	if m.config.LMTPFrom, err = c.LMTPClients(); err != nil {
+	if m.config.LMTPFrom, err = c.ParseLMTPNetworks(); err != nil {
 		return err
 	}
 	m.config.Relay, err = loadRelay(c)
@@ -145,7 +145,7 @@ func (d *Daemon) serveMail() {
 		d.mail.demoPassword = d.dev.MailPassword()
 	}
 	c, env := d.opts.Config.Mail, d.mail.Env
-	store := mail.StoreConfig(env, d.mail.Gateway)
+	store := mail.NewStoreConfig(env, d.mail.Gateway)
 	store.MessageMax, store.KeepDeleted = int64(c.MessageMax), c.KeepDeleted
 	d.mail.config.Store = coremail.New(env, store)
 	d.mail.server = mail.New(d.mail.config)
@@ -154,12 +154,13 @@ func (d *Daemon) serveMail() {
 	}
 }
 
-// Prepare implements admin.MailGateway.
+// Prepare implements admin.MailGateway. It creates the mail server's access key and, in a --dev store, the
+// demo user, unless they exist.
 func (m *mailService) Prepare(ctx context.Context) error {
 	if err := m.addDemoUser(ctx); err != nil {
 		return err
 	}
-	return m.CreateKey(ctx)
+	return m.EnsureAccessKey(ctx)
 }
 
 // addDemoUser creates the mail user of a --dev store on the first call.
@@ -171,10 +172,10 @@ func (m *mailService) addDemoUser(ctx context.Context) error {
 	if m.demoPassword == "" {
 		return nil
 	}
-	if err := m.CreateKey(ctx); err != nil {
+	if err := m.EnsureAccessKey(ctx); err != nil {
 		return err
 	}
-	_, err := m.config.Store.AddUser(ctx, DevAddress, m.demoPassword, 0)
+	_, err := m.config.Store.AddUser(ctx, DevMailAddress, m.demoPassword, 0)
 	if err != nil && !errors.Is(err, coremail.ErrExists) {
 		return fmt.Errorf("add the mail user of a --dev store: %w", err)
 	}
@@ -189,10 +190,10 @@ func (m *mailService) stop(ctx context.Context) error {
 	return m.server.Stop(ctx)
 }
 
-// Mail returns the addresses and settings of the mail server.
-func (d *Daemon) Mail() admin.Mail {
+// MailSettings returns the addresses and settings of the mail server.
+func (d *Daemon) MailSettings() admin.MailConfig {
 	c := d.opts.Config.Mail
-	m := admin.Mail{Host: d.mailHost(), Listen: map[string]string{},
+	m := admin.MailConfig{Host: d.mailHost(), Listen: map[string]string{},
 		MessageMax: int64(c.MessageMax), KeepDeletedSeconds: int64(c.KeepDeleted.Seconds())}
 	for protocol, l := range d.listeners.mail {
 		m.Listen[protocol] = l.Addr().String()

@@ -69,36 +69,36 @@ func TestDevMail(t *testing.T) {
 	stale.Close()
 
 	d := start(t, opts)
-	if all, err := d.node.Buckets().All(); len(all) != 1 {
+	if all, err := d.node.Buckets().LocalBuckets(); len(all) != 1 {
 		t.Errorf("before mail is used: %d buckets, %v", len(all), err)
 	}
 	message := "Subject: a\r\n\r\n" + strings.Repeat("text\r\n", 10_000)
 	for range 3 {
-		err := deliver("unix", socket, "", DevAddress, message)
+		err := deliver("unix", socket, "", DevMailAddress, message)
 		if err == nil {
-			_, err = d.node.Buckets().RotateKey(t.Context(), admin.MailKey, 0)
+			_, err = d.node.Buckets().RotateKey(t.Context(), admin.MailKeyID, 0)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	password := d.DevCredentials().MailPassword()
-	d.StopNow()
+	d.StopWithShortTimeout()
 
 	d = start(t, opts)
-	client, err := imapclient.DialTLS(d.Mail().Listen[config.IMAPS],
+	client, err := imapclient.DialTLS(d.MailSettings().Listen[config.IMAPS],
 		&imapclient.Options{TLSConfig: &tls.Config{RootCAs: trust}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if err := client.Login(DevAddress, password).Wait(); err != nil {
+	if err := client.Login(DevMailAddress, password).Wait(); err != nil {
 		t.Fatal(err)
 	}
 	if box, err := client.Select("INBOX", nil).Wait(); err != nil || box.NumMessages != 3 {
 		t.Errorf("INBOX: %+v, %v", box, err)
 	}
-	if err := d.StopNow(); err != nil {
+	if err := d.StopWithShortTimeout(); err != nil {
 		t.Errorf("stop with a client: %v", err)
 	}
 	lines, err := os.ReadFile(c.Audit.File)
@@ -112,14 +112,14 @@ func TestMailWithoutCluster(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
 	withMail(0, &opts.Config)
-	listen := start(t, opts).Mail().Listen
+	listen := start(t, opts).MailSettings().Listen
 	var later *smtp.SMTPError
-	if err := deliver("tcp", listen[config.LMTP], "", DevAddress, "\r\n"); !errors.As(err, &later) ||
+	if err := deliver("tcp", listen[config.LMTP], "", DevMailAddress, "\r\n"); !errors.As(err, &later) ||
 		later.Code != 451 {
 		t.Errorf("LMTP: %v", err)
 	}
 	var refused *imap.Error
-	if _, err := logIn(t, listen[config.IMAP], DevAddress, "a"); !errors.As(err, &refused) ||
+	if _, err := logIn(t, listen[config.IMAP], DevMailAddress, "a"); !errors.As(err, &refused) ||
 		refused.Code != imap.ResponseCodeUnavailable {
 		t.Errorf("IMAP: %v", err)
 	}
@@ -133,14 +133,14 @@ func TestMailKey(t *testing.T) {
 		if err := ds[i].mail.Prepare(ctx); err != nil {
 			return err
 		}
-		b := mail.StoreConfig(ds[i].env, ds[i].mail).S3
+		b := mail.NewStoreConfig(ds[i].env, ds[i].mail).S3
 		b.Name = fmt.Sprint("mail-", i)
 		return b.CreateBucket(ctx)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, _ := http.NewRequest("DELETE", "http://granary/v1/keys/"+admin.MailKey, nil)
+	r, _ := http.NewRequest("DELETE", "http://granary/v1/keys/"+admin.MailKeyID, nil)
 	answer, err := overSocket(ds[0]).Do(r)
 	if err != nil {
 		t.Fatal(err)

@@ -160,10 +160,10 @@ func TestDisksContainNoPlaintextMail(t *testing.T) {
 		if err := ds[0].mail.Prepare(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		secrets := useMail(t, ds[0].mail.config.Store, ds[1].Mail().Listen[config.LMTP],
-			ds[2].Mail().Listen[config.IMAP])
+		secrets := useMail(t, ds[0].mail.config.Store, ds[1].MailSettings().Listen[config.LMTP],
+			ds[2].MailSettings().Listen[config.IMAP])
 		for _, d := range ds {
-			d.StopNow()
+			d.StopWithShortTimeout()
 		}
 		if found := onDisks(t, ds, secrets); len(found) > 0 {
 			t.Errorf("found %v", found)
@@ -175,7 +175,7 @@ func TestDisksContainNoPlaintextMail(t *testing.T) {
 		if err := d.mail.Prepare(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c := mail.StoreConfig(d.env, d.mail)
+		c := mail.NewStoreConfig(d.env, d.mail)
 		c.Vault = openVault{c.Vault}
 		server := mail.New(mail.Config{Env: d.env, Store: coremail.New(d.env, c), Host: "test"})
 		listen := func(protocol string) string {
@@ -189,7 +189,7 @@ func TestDisksContainNoPlaintextMail(t *testing.T) {
 		secrets := useMail(t, server.Store, listen(config.LMTP), listen(config.IMAP))
 		server.Stop(context.Background())
 		for _, d := range ds {
-			d.StopNow()
+			d.StopWithShortTimeout()
 		}
 		if found := onDisks(t, ds, secrets); len(found) != len(secrets) {
 			t.Errorf("found only %v", found)

@@ -19,11 +19,11 @@ func TestObjectLockDelaysTokens(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0" // a --dev store invites nobody
 	opts.Config.Admin.Listen, opts.Config.Admin.ObjectLockDelay = "127.0.0.1:0", 2*time.Hour
-	d, key := start(t, opts), Credentials{KeyID: "GKTEST", Secret: "the secret of GKTEST"}
-	if err := prepareDev(t.Context(), d.node, key, 0); err != nil {
+	d, key := start(t, opts), DevCredentials{KeyID: "GKTEST", Secret: "the secret of GKTEST"}
+	if err := bootstrapDevStore(t.Context(), d.node, key, 0); err != nil {
 		t.Fatal(err)
 	}
-	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.Token{Name: "stolen", Scope: "admin"})
+	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.AdminToken{Name: "stolen", Scope: "admin"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ func TestTrustedProxy(t *testing.T) {
 		if resp.StatusCode != c.status {
 			t.Errorf("with proxies %v: %s, want %d", c.proxies, resp.Status, c.status)
 		}
-		if err := d.StopNow(); err != nil {
+		if err := d.StopWithShortTimeout(); err != nil {
 			t.Fatal(err)
 		}
 		log, err := os.ReadFile(opts.Config.Audit.File)

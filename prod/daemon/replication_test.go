@@ -49,7 +49,7 @@ func TestReplicationToAnotherStore(t *testing.T) {
 			t.Errorf("%s: %+v, %v, want ETag %s", key, info, err, etag)
 		}
 	}
-	if job := here.node.Jobs().Find(replication.Job).State(); job.Error != "" {
+	if job := here.node.Jobs().Find(replication.JobName).State(); job.Error != "" {
 		t.Errorf("%+v", job)
 	}
 	if text := fmt.Sprint(here.opts.Log); strings.Contains(text, there.DevCredentials().Secret) {

@@ -28,24 +28,24 @@ var ErrNoSnapshot = errors.New("no such snapshot")
 // ErrDisksMissing means that some of the node's block disks are missing.
 var ErrDisksMissing = errors.New("disks are missing")
 
-// ErrDamaged means that a snapshot failed its integrity check.
-var ErrDamaged = errors.New("damaged snapshot")
+// ErrSnapshotDamaged means that a snapshot failed its integrity check.
+var ErrSnapshotDamaged = errors.New("damaged snapshot")
 
 // RestoreResult describes a completed restore.
 type RestoreResult struct {
-	Snapshot      Snapshot
+	Snapshot      MetadataSnapshot
 	Replaced      string // path of the preserved previous store; empty if there was none
 	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
 }
 
-// Restore replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
+// RestoreSnapshot replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
 // the snapshots directory. The restored store gets a new identity, because it lacks the writes that the node
 // acknowledged after the snapshot. A crash at any point leaves one of the two stores in place.
 //
-// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrDamaged if granary check
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrSnapshotDamaged if granary check
 // would reject the snapshot; context and file system errors.
-func Restore(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
-	f, err := lockDataDir(c)
+func RestoreSnapshot(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
+	f, err := lockExistingDataDir(c)
 	if err != nil {
 		return RestoreResult{}, err
 	}
@@ -58,19 +58,19 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 		return result, err
 	}
 	fresh := f.filePath(metadataName + ".restored.tmp")
-	defer bolt.Remove(fresh) // a no-op after the rename
+	defer bolt.RemoveFiles(fresh) // a no-op after the rename
 	from := f.filePath(filepath.Join(snapshotsName, result.Snapshot.Name+snapshotSuffix))
-	if err := copyStore(fresh, from); err != nil {
+	if err := copyMetadataStore(fresh, from); err != nil {
 		return result, err
 	}
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
-	disk, err := f.openReadOnly(env, c)
+	disk, err := f.openDisksReadOnly(env, c)
 	if err != nil {
 		return result, err
 	}
 	defer disk.Close()
-	if absent := block.OfflineDisks(disk.Parts()); len(absent) > 0 {
+	if absent := block.OfflineDiskErrors(disk.MemberDisks()); len(absent) > 0 {
 		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
 			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
 	}
@@ -83,18 +83,18 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 	if err != nil {
 		return result, err
 	}
-	result.MissingBlocks, err = node.RenewIdentity(ctx, env, store, disk)
+	result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk)
 	if err = errors.Join(err, store.Close()); err != nil {
 		return result, err
 	}
-	return result, f.replaceStore(fresh, &result)
+	return result, f.replaceMetadataStore(fresh, &result)
 }
 
 // findSnapshot looks up a snapshot by name.
-func (f *dataDir) findSnapshot(name string) (Snapshot, error) {
-	list, err := Snapshots(f.path)
+func (f *dataDir) findSnapshot(name string) (MetadataSnapshot, error) {
+	list, err := ListSnapshots(f.path)
 	if err != nil {
-		return Snapshot{}, err
+		return MetadataSnapshot{}, err
 	}
 	var names []string
 	for _, s := range list {
@@ -103,16 +103,16 @@ func (f *dataDir) findSnapshot(name string) (Snapshot, error) {
 		}
 		names = append(names, s.Name)
 	}
-	return Snapshot{}, fmt.Errorf("%w: %.80q; available snapshots: %s", ErrNoSnapshot, name,
+	return MetadataSnapshot{}, fmt.Errorf("%w: %.80q; available snapshots: %s", ErrNoSnapshot, name,
 		cmp.Or(strings.Join(names, ", "), "none"))
 }
 
-// verifySnapshot checks the integrity of a copy of the metadata store, and returns ErrDamaged if it is
+// verifySnapshot checks the integrity of a copy of the metadata store, and returns ErrSnapshotDamaged if it is
 // corrupt.
 func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) error {
-	var report *node.Report
+	var report *node.CheckReport
 	var failed error
-	_, err := bolt.Check(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
+	_, err := bolt.CheckFile(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
 		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
 		return nil
 	})
@@ -120,20 +120,20 @@ func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path strin
 	case failed != nil:
 		return failed
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
 	case report.Faulty > 0:
-		return fmt.Errorf("%w: %d faults, the first: %s", ErrDamaged, report.Faulty, report.Faults[0])
+		return fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
 	}
 	return nil
 }
 
-// replaceStore installs the file fresh as the metadata store, and preserves the previous store.
-func (f *dataDir) replaceStore(fresh string, result *RestoreResult) error {
+// replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store.
+func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) error {
 	if err := point.Pass("daemon/restore-ready"); err != nil {
 		return err
 	}
 	kept := filepath.Join(snapshotsName, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat)+snapshotSuffix)
-	err := f.preserveStore(f.filePath(kept), result)
+	err := f.hardLinkCurrentStore(f.filePath(kept), result)
 	if err == nil {
 		err = point.Pass("daemon/restore-kept")
 	}
@@ -149,26 +149,26 @@ func (f *dataDir) replaceStore(fresh string, result *RestoreResult) error {
 	return durable.SyncDir(f.path)
 }
 
-// copyStore copies the files of a metadata store. A snapshot is a single file; a replaced store may also have
+// copyMetadataStore copies the files of a metadata store. A snapshot is a single file; a replaced store may also have
 // log files.
-func copyStore(to, from string) error {
-	if err := bolt.Remove(to); err != nil { // leftovers from a crash
+func copyMetadataStore(to, from string) error {
+	if err := bolt.RemoveFiles(to); err != nil { // leftovers from a crash
 		return err
 	}
-	copies := bolt.Files(to)
-	for i, name := range bolt.Files(from) {
-		if err := copySynced(copies[i], name); err != nil && (i == 0 || !errors.Is(err, os.ErrNotExist)) {
+	copies := bolt.FilePaths(to)
+	for i, name := range bolt.FilePaths(from) {
+		if err := copyAndSyncFile(copies[i], name); err != nil && (i == 0 || !errors.Is(err, os.ErrNotExist)) {
 			return err
 		}
 	}
 	return nil
 }
 
-// preserveStore hard-links the files of the current metadata store, if any, to the path kept. It links the
+// hardLinkCurrentStore hard-links the files of the current metadata store, if any, to the path kept. It links the
 // log files first, so that a store is never listed without its log.
-func (f *dataDir) preserveStore(kept string, result *RestoreResult) error {
-	to := bolt.Files(kept)
-	for i, from := range slices.Backward(bolt.Files(f.filePath(metadataName))) {
+func (f *dataDir) hardLinkCurrentStore(kept string, result *RestoreResult) error {
+	to := bolt.FilePaths(kept)
+	for i, from := range slices.Backward(bolt.FilePaths(f.filePath(metadataName))) {
 		switch err := os.Link(from, to[i]); {
 		case errors.Is(err, os.ErrNotExist): // the store was lost, or has no log
 		case err != nil:
@@ -180,8 +180,8 @@ func (f *dataDir) preserveStore(kept string, result *RestoreResult) error {
 	return durable.SyncDir(f.filePath(snapshotsName))
 }
 
-// copySynced copies a file and syncs the copy. It overwrites an existing destination.
-func copySynced(to, from string) error {
+// copyAndSyncFile copies a file and syncs the copy. It overwrites an existing destination.
+func copyAndSyncFile(to, from string) error {
 	in, err := os.Open(from)
 	if err != nil {
 		return err

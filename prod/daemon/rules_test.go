@@ -84,7 +84,7 @@ func TestFullDiskRejectsOnlyDataWrites(t *testing.T) {
 		case round == 1 && err != nil:
 			t.Error(err)
 		}
-		if err := d.StopNow(); err != nil {
+		if err := d.StopWithShortTimeout(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -145,7 +145,7 @@ func TestPanicsAreContained(t *testing.T) {
 	if err := survives(t, d, (*rt.Group).Go); err == nil {
 		t.Error("a worker that is not kept passes: the test cannot fail")
 	}
-	d.StopNow()
+	d.StopWithShortTimeout()
 	d = start(t, opts)
 	if err := survives(t, d, (*rt.Group).Keep); err != nil {
 		t.Error(err)

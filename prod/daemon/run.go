@@ -85,8 +85,8 @@ func (d *Daemon) waitForStop(ctx context.Context, signals, hangups <-chan os.Sig
 	}
 }
 
-// StopNow stops a node that has no clients yet.
-func (d *Daemon) StopNow() error {
+// StopWithShortTimeout is like Stop with a deadline of taskTimeout. It suits a node that has no clients yet.
+func (d *Daemon) StopWithShortTimeout() error {
 	ctx, cancel := context.WithTimeout(context.Background(), taskTimeout)
 	defer cancel()
 	return d.Stop(ctx)

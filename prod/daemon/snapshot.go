@@ -20,8 +20,8 @@ import (
 	"granary/prod/point"
 )
 
-// Snapshot describes a consistent copy of the metadata store in the data directory.
-type Snapshot struct {
+// MetadataSnapshot describes a consistent copy of the metadata store in the data directory.
+type MetadataSnapshot struct {
 	Name  string
 	Time  time.Time
 	Bytes int64
@@ -37,9 +37,9 @@ const (
 	upgradePrefix = "upgrade-"
 )
 
-// Snapshots lists the snapshots in a data directory: periodic snapshots, oldest first, then stores replaced
+// ListSnapshots lists the snapshots in a data directory: periodic snapshots, oldest first, then stores replaced
 // by a restore, then pre-upgrade snapshots.
-func Snapshots(data string) ([]Snapshot, error) {
+func ListSnapshots(data string) ([]MetadataSnapshot, error) {
 	entries, err := os.ReadDir(filepath.Join(data, snapshotsName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -47,8 +47,8 @@ func Snapshots(data string) ([]Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	var list []Snapshot
-	for _, e := range entries { // sorted by name
+	var list []MetadataSnapshot
+	for _, e := range entries { // ReadDir sorts by name, which gives the documented order
 		base, ok := strings.CutSuffix(e.Name(), snapshotSuffix)
 		at, err := time.Parse(snapshotTimeFormat,
 			strings.TrimPrefix(strings.TrimPrefix(base, replacedPrefix), upgradePrefix))
@@ -59,7 +59,7 @@ func Snapshots(data string) ([]Snapshot, error) {
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, Snapshot{Name: base, Time: at, Bytes: info.Size()})
+		list = append(list, MetadataSnapshot{Name: base, Time: at, Bytes: info.Size()})
 	}
 	return list, nil
 }
@@ -73,7 +73,7 @@ type snapshotter struct {
 	interval time.Duration
 	keep     int
 	prefix   string        // file name prefix
-	pause    time.Duration // after every snapshotStep bytes
+	pause    time.Duration // sleep after every snapshotStep bytes written
 	reserve  int64
 	noSync   bool
 }
@@ -90,7 +90,7 @@ const (
 // newSnapshotter returns a snapshotter with the configured interval and retention.
 func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := d.opts.Config
-	return &snapshotter{env: d.env, job: jobs.New("metadata snapshot", "bytes"), kv: d.kv,
+	return &snapshotter{env: d.env, job: jobs.NewJob("metadata snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, reserve: int64(c.Data.Reserve), noSync: !c.Metadata.Fsync}
 }
@@ -106,9 +106,9 @@ func (s *snapshotter) nextDelay() time.Duration {
 }
 
 // listSnapshots returns the snapshots whose names have this snapshotter's prefix.
-func (s *snapshotter) listSnapshots() ([]Snapshot, error) {
-	list, err := Snapshots(s.dataDir)
-	return slices.DeleteFunc(list, func(snap Snapshot) bool {
+func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
+	list, err := ListSnapshots(s.dataDir)
+	return slices.DeleteFunc(list, func(snap MetadataSnapshot) bool {
 		return snap.Name != s.prefix+snap.Time.Format(snapshotTimeFormat)
 	}), err
 }
@@ -149,7 +149,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	err = s.kv.Snapshot(&pacedWriter{snapshotter: s, ctx: ctx, file: f}, s.beginPass)
+	err = s.kv.WriteSnapshot(&pacedSnapshotWriter{snapshotter: s, ctx: ctx, file: f}, s.checkSpaceAndBeginPass)
 	if err == nil {
 		err = point.Pass("daemon/snapshot-written")
 	}
@@ -172,8 +172,9 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// beginPass starts a pass of the snapshot job, or fails if a snapshot of this size does not fit on the disk.
-func (s *snapshotter) beginPass(bytes int64) error {
+// checkSpaceAndBeginPass fails if a snapshot of the given size does not fit on the disk. Otherwise it starts
+// tracking the snapshot's progress as a pass of the background job.
+func (s *snapshotter) checkSpaceAndBeginPass(bytes int64) error {
 	_, free, err := diskfs.UsableSpace(s.dataDir, s.reserve)
 	if err == nil && free < bytes {
 		err = fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
@@ -185,21 +186,22 @@ func (s *snapshotter) beginPass(bytes int64) error {
 	return err
 }
 
-// pacedWriter writes a snapshot file with periodic syncs and pauses. It fails once ctx is done.
-type pacedWriter struct {
+// pacedSnapshotWriter writes a snapshot file with periodic syncs and pauses. It fails once ctx is done.
+type pacedSnapshotWriter struct {
 	*snapshotter
 	ctx      context.Context
 	file     *os.File
 	unsynced int64 // bytes since the last pause
 }
 
-// Write implements io.Writer.
-func (p *pacedWriter) Write(b []byte) (int, error) {
+// Write appends b to the snapshot file and reports the progress to the job. After every snapshotStep bytes it
+// syncs the file and sleeps, so that the snapshot does not delay commits.
+func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 	if err := p.ctx.Err(); err != nil {
 		return 0, err
 	}
 	n, err := p.file.Write(b)
-	p.job.Add(int64(n))
+	p.job.AddDone(int64(n))
 	if p.unsynced += int64(n); err != nil || p.unsynced < snapshotStep {
 		return n, err
 	}
@@ -213,11 +215,11 @@ func (p *pacedWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-var _ io.Writer = (*pacedWriter)(nil)
+var _ io.Writer = (*pacedSnapshotWriter)(nil)
 
 // snapshotBytes returns the total size of the snapshots in a data directory.
 func snapshotBytes(data string) (sum int64) {
-	list, err := Snapshots(data)
+	list, err := ListSnapshots(data)
 	if err != nil {
 		return 0
 	}

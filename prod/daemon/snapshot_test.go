@@ -20,14 +20,14 @@ import (
 
 // taker returns the snapshots of a daemon, with a job of their own.
 func taker(d *Daemon) *snapshotter {
-	return &snapshotter{env: d.env, job: job.NewRegistry(d.env).New("metadata snapshot", "bytes"), kv: d.kv,
+	return &snapshotter{env: d.env, job: job.NewRegistry(d.env).NewJob("metadata snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: time.Hour, keep: 3, noSync: true}
 }
 
 // names lists the snapshots in a data folder.
 func names(t *testing.T, data string) (names []string) {
 	t.Helper()
-	list, err := Snapshots(data)
+	list, err := ListSnapshots(data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestSnapshots(t *testing.T) {
 	if state := s.job.State(); state.Done == 0 || state.Done < state.Total || state.Passes != 4 {
 		t.Errorf("the job is at %+v", state)
 	}
-	if f := d.collectFacts(ctx); f.SnapshotBytes < 3*4096 {
+	if f := d.collectProcessInfo(ctx); f.SnapshotBytes < 3*4096 {
 		t.Errorf("status counts %d bytes", f.SnapshotBytes)
 	}
 	s.reserve = 1 << 60
@@ -116,7 +116,7 @@ func TestSnapshotJob(t *testing.T) {
 	if d.node.Jobs().Find("metadata snapshot") == nil {
 		t.Error("there is no such job")
 	}
-	d.StopNow()
+	d.StopWithShortTimeout()
 	opts.Config.Metadata.Snapshots = 0
 	d = start(t, opts)
 	if d.node.Jobs().Find("metadata snapshot") != nil {
@@ -127,7 +127,7 @@ func TestSnapshotJob(t *testing.T) {
 // identity returns the record of a stopped node's store identity.
 func identity(t *testing.T, data string) (raw []byte) {
 	t.Helper()
-	_, err := bolt.Check(filepath.Join(data, metadataName), bolt.Options{}, func(r kv.Reader) error {
+	_, err := bolt.CheckFile(filepath.Join(data, metadataName), bolt.Options{}, func(r kv.Reader) error {
 		raw = bytes.Clone(r.Get([]byte("\x01node/store")))
 		return nil
 	})
@@ -171,16 +171,16 @@ func TestRestore(t *testing.T) {
 	}
 	put("b")
 	name := names(t, data)[0]
-	if _, err := Restore(ctx, opts.Config, name); !errors.Is(err, ErrInUse) {
+	if _, err := RestoreSnapshot(ctx, opts.Config, name); !errors.Is(err, ErrInUse) {
 		t.Errorf("restore of a running node: %v", err)
 	}
-	d.StopNow()
-	if _, err := Restore(ctx, opts.Config, "yesterday"); !errors.Is(err, ErrNoSnapshot) ||
+	d.StopWithShortTimeout()
+	if _, err := RestoreSnapshot(ctx, opts.Config, "yesterday"); !errors.Is(err, ErrNoSnapshot) ||
 		!strings.Contains(err.Error(), name) {
 		t.Errorf("restore of nothing: %v", err)
 	}
 	before := identity(t, data)
-	done, err := Restore(ctx, opts.Config, name)
+	done, err := RestoreSnapshot(ctx, opts.Config, name)
 	if err != nil || done.MissingBlocks != 0 || done.Replaced == "" {
 		t.Fatalf("%+v, %v", done, err)
 	}
@@ -194,16 +194,16 @@ func TestRestore(t *testing.T) {
 	if found := has(t, d, "a", "b"); found != "a" {
 		t.Errorf("after the restore there is %q", found)
 	}
-	d.StopNow()
+	d.StopWithShortTimeout()
 	kept := strings.TrimSuffix(filepath.Base(done.Replaced), snapshotSuffix)
-	if _, err = Restore(ctx, opts.Config, kept); err != nil {
+	if _, err = RestoreSnapshot(ctx, opts.Config, kept); err != nil {
 		t.Fatal(err)
 	}
 	d = start(t, opts)
 	if found := has(t, d, "a", "b"); found != "ab" {
 		t.Errorf("after the way back there is %q", found)
 	}
-	d.StopNow()
+	d.StopWithShortTimeout()
 }
 
 // TestRestoreForgetsBlocks checks that a restore drops the records of blocks missing from the disk, and
@@ -215,7 +215,7 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 	if err := taker(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
-	d.StopNow()
+	d.StopWithShortTimeout()
 	name := names(t, data)[0]
 	blocks, err := filepath.Glob(filepath.Join(data, "blocks", "blocks", "*", "*"))
 	if err != nil || len(blocks) == 0 {
@@ -224,10 +224,10 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 	if err := os.Remove(blocks[0]); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := Restore(ctx, opts.Config, name); err != nil || done.MissingBlocks != 1 {
+	if done, err := RestoreSnapshot(ctx, opts.Config, name); err != nil || done.MissingBlocks != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}
-	found, err := Check(ctx, opts.Config, CheckOptions{Content: true})
+	found, err := CheckDataDir(ctx, opts.Config, CheckOptions{Content: true})
 	if err != nil || found.Faulty != 0 || found.Blocks.Missing != 1 {
 		t.Errorf("%+v, %v", found, err)
 	}
@@ -241,7 +241,7 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := identity(t, data)
-	if _, err := Restore(ctx, opts.Config, name); !errors.Is(err, ErrDamaged) {
+	if _, err := RestoreSnapshot(ctx, opts.Config, name); !errors.Is(err, ErrSnapshotDamaged) {
 		t.Errorf("restore of a damaged snapshot: %v", err)
 	}
 	if !bytes.Equal(identity(t, data), before) {

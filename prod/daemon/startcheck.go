@@ -21,7 +21,8 @@ var errRowsMissing = errors.New("rows are missing from the metadata store, so th
 
 // checkMetadataAtStart runs the record-level checks of granary check on the metadata store. Most faults only
 // cause a warning in the status, because the node must run to repair rows from other replicas. Missing rows
-// prevent the start: reading a missing row does not fail, so the node would vote that the row does not exist.
+// prevent the start: reading a missing row does not fail, so the node would tell quorum reads that the row
+// does not exist.
 //
 // The check holds one snapshot for its whole duration, so it runs only on stores small enough for bolt.Open
 // to verify. A larger store gets a pass of the row scrub instead, which is paced and verifies keys and
@@ -52,7 +53,7 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context) error {
 }
 
 // checkMetadata checks a snapshot of the metadata store and records the number of faults for the status.
-func (d *Daemon) checkMetadata(ctx context.Context) (report *node.Report, err error) {
+func (d *Daemon) checkMetadata(ctx context.Context) (report *node.CheckReport, err error) {
 	err = d.kv.View(func(r kv.Reader) (err error) {
 		if report, err = (node.OfflineChecker{Env: d.env, KV: r}).Check(ctx); err != nil {
 			return fmt.Errorf("check the metadata store: %w", err)

@@ -28,7 +28,7 @@ func TestStartWarnsOfDamagedMetadata(t *testing.T) {
 		}
 		d := start(t, opts)
 		_, status := get(t, overSocket(d), "http://admin/v1/status")
-		if err := d.StopNow(); err != nil {
+		if err := d.StopWithShortTimeout(); err != nil {
 			t.Fatal(err)
 		}
 		warned := strings.Contains(status, "the metadata store of this node is damaged")
@@ -44,13 +44,13 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 	if _, err := d.node.Buckets().Create(t.Context(), "vanishing", ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.StopNow(); err != nil {
+	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
 	forget(t, d.opts, "vanishing")
 	again, err := Start(t.Context(), d.opts)
 	if err == nil {
-		defer again.StopNow()
+		defer again.StopWithShortTimeout()
 	}
 	if !errors.Is(err, errRowsMissing) {
 		t.Errorf("start: %v, want %v", err, errRowsMissing)
@@ -62,9 +62,9 @@ func TestStartCorrectsFlippedName(t *testing.T) {
 	opts := stocked(t)
 	path := filepath.Join(opts.Config.Data.Folder, metadataName)
 	var key []byte
-	_, err := bolt.Check(path, bolt.Options{}, func(r kv.Reader) error {
+	_, err := bolt.CheckFile(path, bolt.Options{}, func(r kv.Reader) error {
 		for _, k := range kv.Keys(r, []byte{rowkey.First}, nil) {
-			if replica.ID(rowkey.Table(k)) == replica.Object && bytes.HasSuffix(k, []byte("large")) {
+			if replica.TableID(rowkey.Table(k)) == replica.Object && bytes.HasSuffix(k, []byte("large")) {
 				key = k
 			}
 		}
@@ -74,7 +74,7 @@ func TestStartCorrectsFlippedName(t *testing.T) {
 	if err != nil || readErr != nil || key == nil {
 		t.Fatalf("key %q: %v, %v", key, err, readErr)
 	}
-	record := append(key, keysum.Seal(key, nil)...)
+	record := append(key, keysum.PrependChecksum(key, nil)...)
 	flipped := bytes.Replace(record, []byte("large"), []byte("larfe"), 1)
 	if err := os.WriteFile(path, bytes.ReplaceAll(raw, record, flipped), 0o600); err != nil {
 		t.Fatal(err)

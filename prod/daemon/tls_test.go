@@ -98,7 +98,7 @@ func TestTLS(t *testing.T) {
 	if got, err := io.ReadAll(o); err != nil || string(got) != "secret" {
 		t.Errorf("got %q over TLS: %v", got, err)
 	}
-	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.Token{Name: "test", Scope: "read"})
+	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.AdminToken{Name: "test", Scope: "read"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,8 @@ import (
 // the snapshot taken before the upgrade.
 const upgradesKept = 2
 
-func (d *Daemon) programInfo() membership.Program {
-	return membership.Program{Version: d.opts.Version, Level: membership.LevelMax}
+func (d *Daemon) programInfo() membership.BuildInfo {
+	return membership.BuildInfo{Version: d.opts.Version, Level: membership.LevelMax}
 }
 
 // snapshotBeforeUpgrade takes a snapshot if a different version last used the data directory. It runs before

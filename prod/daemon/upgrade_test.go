@@ -10,7 +10,7 @@ import (
 // last two are kept, and that restoring one returns to the state before that version.
 func TestSnapshotBeforeUpgrade(t *testing.T) {
 	opts := options(t.TempDir())
-	var list []Snapshot
+	var list []MetadataSnapshot
 	for _, c := range []struct {
 		version, bucket string
 		snapshots       int
@@ -21,12 +21,12 @@ func TestSnapshotBeforeUpgrade(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.StopNow()
-		if list, err = Snapshots(opts.Config.Data.Folder); err != nil || len(list) != c.snapshots {
+		d.StopWithShortTimeout()
+		if list, err = ListSnapshots(opts.Config.Data.Folder); err != nil || len(list) != c.snapshots {
 			t.Fatalf("%+v: %v, %v", c, list, err)
 		}
 	}
-	if _, err := Restore(t.Context(), opts.Config, list[1].Name); err != nil {
+	if _, err := RestoreSnapshot(t.Context(), opts.Config, list[1].Name); err != nil {
 		t.Fatal(err)
 	}
 	client := s3Client(t, start(t, opts))

@@ -56,12 +56,12 @@ func (d *Daemon) serveWeb() {
 		return
 	}
 	streams := limit.NewSemaphore(d.env, int64(d.opts.Config.S3.ConnectionsMax))
-	s := d.newHTTPServer("web", limitStreams(d.node.Web(), streams), d.opts.Config.S3)
+	s := d.newHTTPServer("web", limitHTTP2Streams(d.node.WebsiteHandler(), streams), d.opts.Config.S3)
 	s.Protocols.SetHTTP2(true)
 	// Go's defaults let each connection buffer 2 MiB, but website requests have no body.
 	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10,
 		MaxReceiveBufferPerConnection: 64 << 10, WriteByteTimeout: d.opts.Config.S3.StallTimeout}
-	d.serveAt(d.listeners.web, s)
+	d.startHTTPServer(d.listeners.web, s)
 	if d.listeners.http != nil {
 		var h http.Handler = http.HandlerFunc(d.redirectToHTTPS)
 		if d.acme != nil {
@@ -69,7 +69,7 @@ func (d *Daemon) serveWeb() {
 		}
 		limits := d.opts.Config.S3
 		limits.PlainHTTP = true
-		d.serveAt(d.listeners.http, d.newHTTPServer("web", h, limits))
+		d.startHTTPServer(d.listeners.http, d.newHTTPServer("web", h, limits))
 	}
 }
 
@@ -77,26 +77,26 @@ func (d *Daemon) serveWeb() {
 // HTTP/2 connection can use several times as much memory, and a browser needs only one per website.
 const http2ConnsMax = 32
 
-// limitHTTP2 configures TLS not to offer HTTP/2 to an address with more than http2ConnsMax connections.
-func limitHTTP2(conf *tls.Config) {
+// limitHTTP2ConnsPerAddress configures TLS not to offer HTTP/2 to an address with more than http2ConnsMax connections.
+func limitHTTP2ConnsPerAddress(conf *tls.Config) {
 	without := conf.Clone()
 	without.NextProtos = slices.DeleteFunc(slices.Clone(conf.NextProtos),
 		func(p string) bool { return p == "h2" })
 	conf.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
-		if inbound.ConnCount(h.Conn) > http2ConnsMax {
+		if inbound.CountConnsFromSameAddress(h.Conn) > http2ConnsMax {
 			return without, nil
 		}
 		return nil, nil
 	}
 }
 
-// limitStreams makes each HTTP/2 request acquire a slot, since one connection can carry many requests. If no
+// limitHTTP2Streams makes each HTTP/2 request acquire a slot, since one connection can carry many requests. If no
 // slot is free, the stream is reset, because writing an error response could block on a client that does not
 // read.
-func limitStreams(next http.Handler, slots *limit.Semaphore) http.Handler {
+func limitHTTP2Streams(next http.Handler, slots *limit.Semaphore) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 {
-			client := limit.ClientFrom(limit.RequestContext(r))
+			client := limit.ClientFrom(limit.ContextForRequest(r))
 			if !slots.TryAcquireShare(client, 1) {
 				panic(http.ErrAbortHandler)
 			}
@@ -124,7 +124,7 @@ func (d *Daemon) openACME() (err error) {
 	}
 	addr := tlsListener.Addr().(*net.TCPAddr)
 	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.Root,
-		Files: d.node.Buckets(), Allow: d.findTenant, Log: d.log.LineWriter("certificates"), TLSPort: addr.Port,
+		Files: d.node.Buckets(), Allow: d.findHostOwner, Log: d.log.LineWriter("certificates"), TLSPort: addr.Port,
 		TenantNamesMax: c.ACME.TenantNamesMax}
 	if !addr.IP.IsUnspecified() {
 		o.Host = addr.IP.String()
@@ -140,24 +140,25 @@ func (d *Daemon) openACME() (err error) {
 		// Serving a certificate for a bucket's S3 host name would reveal to website visitors that the bucket
 		// exists.
 		if listener == webListener && !acme.IsChallenge(h) {
-			if _, err := d.node.Web().Find(h.Context(), h.ServerName); errors.Is(err, web.ErrNoWebsite) {
+			if _, err := d.node.WebsiteHandler().BucketForHost(h.Context(), h.ServerName); errors.Is(err,
+				web.ErrNoWebsite) {
 				return nil, err
 			}
 		}
-		return d.acme.Get(h)
+		return d.acme.GetCertificate(h)
 	}
 	return nil
 }
 
-// findTenant returns the owner of the bucket that a website or virtual-hosted S3 host name refers to. It
+// findHostOwner returns the owner of the bucket that a website or virtual-hosted S3 host name refers to. It
 // returns "" for the S3 endpoint itself and for the mail server, and an error for a host that is not served.
-func (d *Daemon) findTenant(ctx context.Context, host string) (string, error) {
+func (d *Daemon) findHostOwner(ctx context.Context, host string) (string, error) {
 	c := d.opts.Config
 	isHost := func(name string) bool { return name != "" && strings.EqualFold(host, name) }
 	if isHost(c.Mail.Host) || slices.ContainsFunc(c.S3.Domains, isHost) {
 		return "", nil
 	}
-	b, err := d.node.Web().Find(ctx, host)
+	b, err := d.node.WebsiteHandler().BucketForHost(ctx, host)
 	for _, domain := range c.S3.Domains {
 		name, ok := strings.CutSuffix(strings.ToLower(host), "."+strings.ToLower(domain))
 		if ok && errors.Is(err, web.ErrNoWebsite) {
@@ -170,11 +171,11 @@ func (d *Daemon) findTenant(ctx context.Context, host string) (string, error) {
 // redirectToHTTPS redirects a plain HTTP request to the same URL over HTTPS.
 func (d *Daemon) redirectToHTTPS(w http.ResponseWriter, r *http.Request) {
 	host := strings.TrimSuffix(r.Host, ":"+(&url.URL{Host: r.Host}).Port())
-	http.Redirect(w, r, "https://"+host+d.webPort()+r.URL.RequestURI(), http.StatusPermanentRedirect)
+	http.Redirect(w, r, "https://"+host+d.webPortSuffix()+r.URL.RequestURI(), http.StatusPermanentRedirect)
 }
 
-// webPort returns the ":port" part of website URLs, or "" for the scheme's default port.
-func (d *Daemon) webPort() string {
+// webPortSuffix returns the ":port" part of website URLs, or "" for the scheme's default port.
+func (d *Daemon) webPortSuffix() string {
 	_, port, _ := net.SplitHostPort(d.listeners.web.Addr().String())
 	if d.opts.Config.Web.TLS() && port == "443" || !d.opts.Config.Web.TLS() && port == "80" {
 		return ""
@@ -195,5 +196,5 @@ func (d *Daemon) WebURL() string {
 	if domains := d.opts.Config.Web.Domains; len(domains) > 0 {
 		host += "." + strings.ToLower(domains[0])
 	}
-	return scheme + host + d.webPort() + "/"
+	return scheme + host + d.webPortSuffix() + "/"
 }

@@ -45,7 +45,7 @@ func TestSitesShareRatesAndAudit(t *testing.T) {
 	opts.Config.S3.RequestRate = 1
 	d := start(t, opts)
 	for range 100 {
-		d.node.Web().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "http://no-site/", nil))
+		d.node.WebsiteHandler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "http://no-site/", nil))
 	}
 	slowed := func(r audit.DeniedRequest) bool { return r.API == "web" && r.Error == "SlowDown" }
 	if got := d.recent.Denied(); !slices.ContainsFunc(got, slowed) {
@@ -96,7 +96,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		h.ServeHTTP(httptest.NewRecorder(), r)
 	}
 	next := []string{"192.0.2.1", "192.0.2.2"}
-	h = limitStreams(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	h = limitHTTP2Streams(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if served[r.RemoteAddr]++; served[r.RemoteAddr] < 20 && r.RemoteAddr == next[0]+":1" {
 			ask(next[0]) // while this request goes on
 		}
@@ -128,7 +128,8 @@ func TestOperatorHostsAreReserved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := d.node.Web().Find(t.Context(), host); (err == nil) != (host == "tenant.example") {
+		if _, err := d.node.WebsiteHandler().BucketForHost(t.Context(),
+			host); (err == nil) != (host == "tenant.example") {
 			t.Errorf("%s: %v", host, err)
 		}
 	}

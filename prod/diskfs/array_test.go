@@ -14,17 +14,17 @@ import (
 
 // An array of several disks passes the conformance tests of a single disk.
 func TestArrayConformance(t *testing.T) {
-	disktest.Run(t, func(t *testing.T) disktest.Machine {
+	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 		var machines []*machine
 		for range 3 {
 			m := newMachine(t)
 			m.opts.NoSync = true // TestConformance checks the syncs of one disk
 			machines = append(machines, m)
 		}
-		return disktest.Machine{
-			Run: func(f disktest.Task) {
+		return disktest.DiskHarness{
+			Run: func(f disktest.DiskTask) {
 				env := sched.New(rt.NodeID{1}, sched.Options{})
-				var parts []block.Part
+				var parts []block.MemberDisk
 				for i, m := range machines {
 					d, err := Open(env, m.opts)
 					if err != nil {
@@ -32,7 +32,7 @@ func TestArrayConformance(t *testing.T) {
 					}
 					defer d.Close()
 					m.opts.ID = d.ID()
-					parts = append(parts, block.Part{ID: fmt.Sprint(i), Name: m.opts.Root, Disk: d,
+					parts = append(parts, block.MemberDisk{ID: fmt.Sprint(i), Name: m.opts.Root, Disk: d,
 						Weight: int64(i + 1)})
 				}
 				a, err := array.New(env, parts)

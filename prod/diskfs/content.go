@@ -34,24 +34,26 @@ type encryptedBlock struct {
 	data []byte
 }
 
-// WriteTo implements io.WriterTo.
+// WriteTo encrypts the block in pieces of pieceSize bytes and writes them to w.
 func (e encryptedBlock) WriteTo(w io.Writer) (total int64, err error) {
 	mem := piecePool.Get().(*[pieceSize + encryption.Overhead]byte)
 	defer piecePool.Put(mem)
 	for i := 0; i*pieceSize < len(e.data) && err == nil; i++ {
 		piece := e.data[i*pieceSize : min(len(e.data), (i+1)*pieceSize)]
 		n := 0
-		n, err = w.Write(e.key.Encrypt(mem[:0], piece, pieceContext(e.hash, i)))
+		n, err = w.Write(e.key.Encrypt(mem[:0], piece, pieceAssociatedData(e.hash, i)))
 		total += int64(n)
 	}
 	return total, err
 }
 
-func pieceContext(h block.Hash, i int) []byte { return binary.BigEndian.AppendUint32(h[:], uint32(i)) }
+func pieceAssociatedData(h block.Hash, i int) []byte {
+	return binary.BigEndian.AppendUint32(h[:], uint32(i))
+}
 
-// readFile appends a block's data to dst. Pieces that fail to decrypt become zeros, so the block will not
+// readBlockFile appends a block's data to dst. Pieces that fail to decrypt become zeros, so the block will not
 // match its hash.
-func (d *Disk) readFile(h block.Hash, dst []byte) ([]byte, error) {
+func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
 	f, err := os.Open(d.blockPath(h))
 	if err != nil {
 		return dst, err
@@ -93,7 +95,7 @@ func (d *Disk) decryptFile(h block.Hash, f io.Reader, stored int64, dst []byte) 
 		if _, err := io.ReadFull(f, piece); err != nil {
 			return dst[:before], err
 		}
-		dst = d.key.DecryptOrZeros(dst, piece, pieceContext(h, i))
+		dst = d.key.DecryptOrZeros(dst, piece, pieceAssociatedData(h, i))
 		stored -= int64(len(piece))
 	}
 	return dst, nil

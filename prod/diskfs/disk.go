@@ -73,7 +73,7 @@ type Disk struct {
 	reads    chan struct{}
 	temps    atomic.Uint64
 	spools   atomic.Int64 // number of open spool files
-	syncs    [blockDirs]syncGroup
+	syncs    [blockDirs]syncCoalescer
 	failure  atomic.Pointer[error] // set by the first failed sync
 	closed   atomic.Bool
 	failOnce sync.Once
@@ -123,7 +123,8 @@ func (d *Disk) blockDir(h block.Hash) string {
 
 func (d *Disk) blockPath(h block.Hash) string { return filepath.Join(d.blockDir(h), h.String()) }
 
-// Write implements block.Disk.
+// Write implements block.Disk. It stores the block atomically by writing, syncing and renaming a temporary
+// file. It fails if the block would use the disk's reserve, or if an earlier sync has failed.
 func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("write block %s: %w", h, err)
@@ -160,8 +161,9 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return nil
 	}
 	err := d.syncs[h[0]].runShared(func() error {
-		if err := d.timeSync(func() error { return syncDir(d.blockDir(h)) }); err != nil {
-			return d.markFailed(err) // before the next sync of this directory starts (rule 4)
+		if err := d.syncAndRecordLatency(func() error { return syncDir(d.blockDir(h)) }); err != nil {
+			// mark the failure before the next sync of this directory starts and falsely succeeds (rule 4)
+			return d.markFailed(err)
 		}
 		return nil
 	})
@@ -181,9 +183,9 @@ func (d *Disk) writeTemp(temp string, content io.WriterTo) error {
 		return errors.Join(wrapDiskError(err), closeFile(f))
 	}
 	if !d.opts.NoSync {
-		if err := d.timeSync(func() error { return syncFile(f) }); err != nil {
+		if err := d.syncAndRecordLatency(func() error { return syncFile(f) }); err != nil {
 			_ = f.Close()
-			if outOfSpace(err) {
+			if isOutOfSpace(err) {
 				return wrapDiskError(err)
 			}
 			return d.markFailed(err)
@@ -210,7 +212,7 @@ func removeTemp(temp string) error {
 	return nil
 }
 
-func (d *Disk) timeSync(sync func() error) error {
+func (d *Disk) syncAndRecordLatency(sync func() error) error {
 	began := d.env.Now()
 	err := sync()
 	d.env.Observe("disk_sync_seconds", float64(d.env.Now()-began)/float64(time.Second))
@@ -239,8 +241,8 @@ func (d *Disk) failureErr() error {
 	return nil
 }
 
-// Failed returns the error that made the disk reject writes, or nil if it is healthy.
-func (d *Disk) Failed() error { return d.failureErr() }
+// FailureCause returns the error that made the disk reject writes, or nil if it is healthy.
+func (d *Disk) FailureCause() error { return d.failureErr() }
 
 // checkFreeSpace returns block.ErrDiskFull if writing n bytes would use the reserve.
 func (d *Disk) checkFreeSpace(n int64) error {
@@ -278,17 +280,17 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 		return dst, fmt.Errorf("read block %s: %w", h, err)
 	}
 	defer func() { <-d.reads }()
-	got, err := d.readFile(h, dst)
+	got, err := d.readBlockFile(h, dst)
 	if err != nil {
-		return dst, fmt.Errorf("read block %s: %w", h, d.readError(err))
+		return dst, fmt.Errorf("read block %s: %w", h, d.classifyReadError(err))
 	}
 	d.env.Count("disk_bytes_total", float64(len(got)-len(dst)), "op", "read")
 	return got, nil
 }
 
-// readError classifies an error from reading a block. A missing file means block.ErrNotFound only if the disk
+// classifyReadError classifies an error from reading a block. A missing file means block.ErrNotFound only if the disk
 // is still mounted.
-func (d *Disk) readError(err error) error {
+func (d *Disk) classifyReadError(err error) error {
 	if !errors.Is(err, os.ErrNotExist) {
 		return wrapDiskError(err)
 	}
@@ -324,7 +326,7 @@ func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.H
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("list blocks: %w", err)
 		}
-		found, err := listDir(d.blockDir(block.Hash{byte(first)}), byte(first), after)
+		found, err := listBlockDir(d.blockDir(block.Hash{byte(first)}), byte(first), after)
 		if err != nil {
 			return nil, fmt.Errorf("list blocks: %w", wrapDiskError(err))
 		}
@@ -333,9 +335,9 @@ func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.H
 	return page, nil
 }
 
-// listDir returns the sorted hashes greater than after in one block directory. It ignores files that are not
+// listBlockDir returns the sorted hashes greater than after in one block directory. It ignores files that are not
 // blocks.
-func listDir(path string, first byte, after block.Hash) ([]block.Hash, error) {
+func listBlockDir(path string, first byte, after block.Hash) ([]block.Hash, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -347,7 +349,7 @@ func listDir(path string, first byte, after block.Hash) ([]block.Hash, error) {
 	}
 	var found []block.Hash
 	for _, name := range names {
-		if h, ok := parseName(name); ok && h[0] == first && h.Compare(after) > 0 {
+		if h, ok := parseBlockFileName(name); ok && h[0] == first && h.Compare(after) > 0 {
 			found = append(found, h)
 		}
 	}
@@ -355,8 +357,8 @@ func listDir(path string, first byte, after block.Hash) ([]block.Hash, error) {
 	return found, nil
 }
 
-// parseName parses the name of a block file.
-func parseName(name string) (h block.Hash, ok bool) {
+// parseBlockFileName parses the name of a block file.
+func parseBlockFileName(name string) (h block.Hash, ok bool) {
 	if len(name) != 2*len(h) {
 		return h, false
 	}
@@ -365,14 +367,14 @@ func parseName(name string) (h block.Hash, ok bool) {
 }
 
 // Usage implements block.Disk.
-func (d *Disk) Usage(ctx context.Context) (block.Usage, error) {
+func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
-		return block.Usage{}, fmt.Errorf("disk usage: %w", err)
+		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", err)
 	}
 	defer func() { <-d.reads }()
 	total, free, err := d.usableSpace()
 	if err != nil {
-		return block.Usage{}, fmt.Errorf("disk usage: %w", wrapDiskError(err))
+		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", wrapDiskError(err))
 	}
-	return block.Usage{Total: total, Free: free}, nil
+	return block.DiskUsage{Total: total, Free: free}, nil
 }

@@ -47,7 +47,7 @@ func (m *machine) open() (env *sched.Env, d *Disk, stop func()) {
 	}
 }
 
-func (m *machine) run(f disktest.Task) {
+func (m *machine) run(f disktest.DiskTask) {
 	m.t.Helper()
 	env, d, stop := m.open()
 	defer stop()
@@ -65,12 +65,12 @@ func TestMain(m *testing.M) {
 
 func TestConformance(t *testing.T) {
 	for name, key := range map[string]*encryption.Key{"plain": nil,
-		"encrypted": encryption.New(make([]byte, encryption.SecretSize))} {
+		"encrypted": encryption.NewKey(make([]byte, encryption.SecretSize))} {
 		t.Run(name, func(t *testing.T) {
-			disktest.Run(t, func(t *testing.T) disktest.Machine {
+			disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 				m := newMachine(t)
 				m.opts.Encryption, m.opts.NoSync = key, key != nil // syncs are the same for both
-				return disktest.Machine{
+				return disktest.DiskHarness{
 					Run:  m.run,
 					Fill: func() { m.opts.Reserve = 1 << 62 },
 				}
@@ -83,7 +83,7 @@ func TestConformance(t *testing.T) {
 // taken from another block is not returned.
 func TestEncryptedFiles(t *testing.T) {
 	m := newMachine(t)
-	m.opts.Encryption = encryption.New(make([]byte, encryption.SecretSize))
+	m.opts.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
 	_, d, stop := m.open()
 	defer stop()
 	data := bytes.Repeat([]byte("0123456789abcdef"), pieceSize/8) // two pieces
@@ -356,7 +356,7 @@ func FuzzName(f *testing.F) {
 	f.Add(strings.Repeat("0a", 32))
 	f.Add(strings.Repeat("0A", 32))
 	f.Fuzz(func(t *testing.T, name string) {
-		if h, ok := parseName(name); ok && h.String() != name {
+		if h, ok := parseBlockFileName(name); ok && h.String() != name {
 			t.Errorf("%q was read as %s", name, h)
 		}
 	})

@@ -160,8 +160,8 @@ func errorAt(t *testing.T, name, errno string) {
 			t.Errorf("the next write: %v, want refusal: %v", err, sticky)
 		}
 	}
-	if (failures.Load() == 1) != sticky || (d.Failed() != nil) != sticky || failures.Load() > 1 {
-		t.Errorf("Failed: %d calls, gives %v; want refusal: %v", failures.Load(), d.Failed(), sticky)
+	if (failures.Load() == 1) != sticky || (d.FailureCause() != nil) != sticky || failures.Load() > 1 {
+		t.Errorf("Failed: %d calls, gives %v; want refusal: %v", failures.Load(), d.FailureCause(), sticky)
 	}
 	if err := d.Remove(ctx, other); err != nil {
 		t.Errorf("remove: %v", err)
@@ -216,7 +216,7 @@ func TestSharedSyncFails(t *testing.T) {
 
 // crashing runs f on a node that dies at its nth failpoint. From then on every task that reaches a failpoint
 // ends. Only every 64th of the folder syncs in Open counts.
-func (m *machine) crashing(n int, f disktest.Task) (cut bool) {
+func (m *machine) crashing(n int, f disktest.DiskTask) (cut bool) {
 	var passed, skipped atomic.Int64
 	var opened, dead atomic.Bool
 	off := onStep(m.t, func(name string) {
@@ -252,11 +252,11 @@ func (m *machine) crashing(n int, f disktest.Task) (cut bool) {
 }
 
 func TestConformanceWithCrashes(t *testing.T) {
-	disktest.Run(t, func(t *testing.T) disktest.Machine {
+	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 		m := newMachine(t)
 		off := func() {}
-		return disktest.Machine{
-			Run: func(f disktest.Task) {
+		return disktest.DiskHarness{
+			Run: func(f disktest.DiskTask) {
 				m.run(func(ctx context.Context, env rt.Env, d block.Disk) { f(ctx, env, d) })
 				off()
 				off = func() {}

@@ -70,7 +70,7 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 }
 
 func (d *Disk) open() error {
-	d.key = d.opts.Encryption.Derive("blocks")
+	d.key = d.opts.Encryption.DeriveSubkey("blocks")
 	m, err := readMarker(d.opts.Root)
 	switch {
 	case err != nil:
@@ -85,7 +85,7 @@ func (d *Disk) open() error {
 	case d.opts.ReadOnly:
 		return fmt.Errorf("%w: the directory has no %s file", ErrWrongDisk, markerName)
 	default:
-		if err := d.checkUnused(); err != nil {
+		if err := d.checkNoUnrelatedFiles(); err != nil {
 			return err
 		}
 	}
@@ -108,7 +108,7 @@ func (d *Disk) open() error {
 	return d.verifyMarker(m)
 }
 
-func (d *Disk) verifyMarker(m marker) error {
+func (d *Disk) verifyMarker(m diskMarker) error {
 	if d.opts.ID != (ID{}) && d.opts.ID != m.id {
 		return fmt.Errorf("%w: found disk %s, expected %s: check whether two mount points were swapped",
 			ErrWrongDisk, m.id,
@@ -132,33 +132,33 @@ func (d *Disk) verifyMarker(m marker) error {
 	return nil
 }
 
-// marker is the content of the DISK file: the disk's ID and, for an encrypted disk, the encrypted ID.
-type marker struct {
+// diskMarker is the content of the DISK file: the disk's ID and, for an encrypted disk, the encrypted ID.
+type diskMarker struct {
 	id       ID
 	keyCheck []byte
 }
 
-// Identify returns the ID of the disk in a directory, or the zero ID if there is none. It modifies nothing.
+// ReadDiskID returns the ID of the disk in a directory, or the zero ID if there is none. It modifies nothing.
 //
 // Errors: ErrWrongDisk if the DISK file is corrupt, or block.ErrDisk.
-func Identify(root string) (ID, error) {
+func ReadDiskID(root string) (ID, error) {
 	m, err := readMarker(root)
 	return m.id, err
 }
 
 // readMarker reads the DISK file in root. It returns the zero marker if the file does not exist.
-func readMarker(root string) (marker, error) {
+func readMarker(root string) (diskMarker, error) {
 	raw, err := os.ReadFile(filepath.Join(root, markerName))
 	if errors.Is(err, os.ErrNotExist) {
-		return marker{}, nil
+		return diskMarker{}, nil
 	}
 	if err != nil {
-		return marker{}, wrapDiskError(err)
+		return diskMarker{}, wrapDiskError(err)
 	}
 	return parseMarker(string(raw))
 }
 
-func (m marker) encode() string {
+func (m diskMarker) encode() string {
 	text := markerHeader + m.id.String() + "\n"
 	if m.keyCheck != nil {
 		text += keyCheckPrefix + hex.EncodeToString(m.keyCheck) + "\n"
@@ -166,23 +166,23 @@ func (m marker) encode() string {
 	return text
 }
 
-func parseMarker(text string) (m marker, err error) {
+func parseMarker(text string) (m diskMarker, err error) {
 	rest, _ := strings.CutPrefix(text, markerHeader)
 	line, rest, _ := strings.Cut(rest, "\n")
 	if m.id, err = ParseID(line); err == nil && rest != "" {
 		m.keyCheck, err = hex.DecodeString(strings.TrimSuffix(strings.TrimPrefix(rest, keyCheckPrefix), "\n"))
 	}
 	if err != nil || m.id == (ID{}) || m.encode() != text {
-		return marker{}, fmt.Errorf("%w: the %s file is damaged or from another version: %.60q", ErrWrongDisk,
+		return diskMarker{}, fmt.Errorf("%w: the %s file is damaged or from another version: %.60q", ErrWrongDisk,
 			markerName,
 			text)
 	}
 	return m, nil
 }
 
-// checkUnused rejects a directory without a DISK file, unless it contains only files from an interrupted
+// checkNoUnrelatedFiles rejects a directory without a DISK file, unless it contains only files from an interrupted
 // Open.
-func (d *Disk) checkUnused() error {
+func (d *Disk) checkNoUnrelatedFiles() error {
 	ours := map[string]bool{"blocks": true, "tmp": true, lockName: true, "lost+found": true}
 	entries, err := os.ReadDir(d.opts.Root)
 	if errors.Is(err, os.ErrNotExist) {
@@ -218,13 +218,13 @@ func (d *Disk) makeRoot() error {
 	if err := os.MkdirAll(root, 0o700); err != nil {
 		return err
 	}
-	return d.syncAll(parents)
+	return d.syncDirs(parents)
 }
 
 // syncParent syncs the parent of the disk's directory, in case an interrupted Open created the directory. An
 // unreadable parent is not an error: both directories were then created by another user.
 func (d *Disk) syncParent() error {
-	err := d.syncAll([]string{filepath.Dir(filepath.Clean(d.opts.Root))})
+	err := d.syncDirs([]string{filepath.Dir(filepath.Clean(d.opts.Root))})
 	if errors.Is(err, os.ErrPermission) {
 		return nil
 	}
@@ -274,11 +274,11 @@ func (d *Disk) prepareDirs() error {
 			return err
 		}
 	}
-	return d.syncAll(append(paths, root))
+	return d.syncDirs(append(paths, root))
 }
 
-// syncAll syncs directories concurrently, so that the kernel can commit them together.
-func (d *Disk) syncAll(paths []string) error {
+// syncDirs syncs directories concurrently, so that the kernel can commit them together.
+func (d *Disk) syncDirs(paths []string) error {
 	if d.opts.NoSync {
 		return nil
 	}
@@ -301,7 +301,7 @@ func (d *Disk) writeMarker() error {
 	if err := d.syncParent(); err != nil {
 		return wrapDiskError(err)
 	}
-	m := marker{id: ID(d.env.Secret(len(ID{})))}
+	m := diskMarker{id: ID(d.env.Secret(len(ID{})))}
 	if d.key != nil {
 		m.keyCheck = d.key.Encrypt(nil, m.id[:], nil)
 	}
@@ -312,7 +312,7 @@ func (d *Disk) writeMarker() error {
 	if err := renameFile(temp, filepath.Join(d.opts.Root, markerName)); err != nil {
 		return wrapDiskError(err)
 	}
-	if err := d.syncAll([]string{d.opts.Root}); err != nil {
+	if err := d.syncDirs([]string{d.opts.Root}); err != nil {
 		return wrapDiskError(err)
 	}
 	d.id = m.id

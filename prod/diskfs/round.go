@@ -5,15 +5,15 @@ import (
 	"sync"
 )
 
-// syncGroup coalesces concurrent calls of an expensive action, such as syncing a directory. A caller never
+// syncCoalescer coalesces concurrent calls of an expensive action, such as syncing a directory. A caller never
 // gets the result of a run that started before its call.
-type syncGroup struct {
+type syncCoalescer struct {
 	mu   sync.Mutex
 	last *syncRound // the most recently started round, which may have finished
 	next *syncRound // the round that new callers join; not started yet, and nil if no caller waits
 }
 
-// syncRound is one run of a syncGroup's action. err is set before done is closed.
+// syncRound is one run of a syncCoalescer's action. err is set before done is closed.
 type syncRound struct {
 	done chan struct{}
 	err  error
@@ -24,7 +24,7 @@ var errAbandoned = errors.New("the task running a shared sync exited")
 
 // runShared returns the result of a run of act that started after the call. Runs do not overlap. The first
 // waiting caller runs act on behalf of all callers that join before it starts.
-func (s *syncGroup) runShared(act func() error) error {
+func (s *syncCoalescer) runShared(act func() error) error {
 	s.mu.Lock()
 	if r := s.next; r != nil {
 		s.mu.Unlock()

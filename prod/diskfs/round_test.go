@@ -14,7 +14,7 @@ import (
 // before the call, and that runs do not overlap (rule 3).
 func TestSharedSyncCoversEarlierWrites(t *testing.T) {
 	const callers, calls = 16, 500
-	var s syncGroup
+	var s syncCoalescer
 	var done, covered atomic.Int64 // like renames, and those that a sync has made durable
 	var inside atomic.Int32
 	var runs int // by one run at a time
@@ -47,7 +47,7 @@ func TestSharedSyncCoversEarlierWrites(t *testing.T) {
 // TestRoundsAreShared checks that all callers that arrive during one run share the next run.
 func TestRoundsAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s syncGroup
+		var s syncCoalescer
 		var runs atomic.Int32
 		failure := errors.New("second run")
 		act := func() error {
@@ -86,7 +86,7 @@ func TestRoundsAreShared(t *testing.T) {
 // TestRoundsAbandoned checks that all waiting callers fail if the goroutine running the action exits.
 func TestRoundsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s syncGroup
+		var s syncCoalescer
 		go s.runShared(func() error { time.Sleep(time.Second); return nil })
 		synctest.Wait()
 		go s.runShared(func() error { runtime.Goexit(); return nil })

@@ -10,8 +10,9 @@ import (
 	"granary/core/store/block"
 )
 
-// Spool implements block.Spool. It fails unless the reserve would stay free even if every open spool file
-// grew to a full block. Open removes spool files left by a killed process.
+// Spool implements block.SpoolFileFactory: it returns an unlinked temporary file that buffers a block during
+// an upload. It fails unless the disk's reserve would stay free even if every open spool file grew to a full
+// block. Open removes spool files left by a killed process.
 func (d *Disk) Spool() (block.SpoolFile, error) {
 	f, err := d.createUnlinked(d.spools.Add(1) * block.SizeMax)
 	if err != nil {
@@ -49,13 +50,14 @@ type spoolFile struct {
 	flushed time.Time // time of creation or of the last writeback
 }
 
-// Close implements io.Closer.
+// Close closes the spool file and releases the free space that was set aside for it.
 func (f *spoolFile) Close() error {
 	defer f.disk.spools.Add(-1)
 	return f.File.Close()
 }
 
-// WriteAt implements io.WriterAt.
+// WriteAt writes to the spool file. At most once per writebackInterval, it also starts writeback of the
+// file's dirty pages.
 func (f *spoolFile) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
 	if err != nil {

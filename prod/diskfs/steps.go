@@ -61,14 +61,14 @@ func removeFile(path string) error {
 	})
 }
 
-// outOfSpace reports whether err means that the file system is full or the user's quota is exceeded.
-func outOfSpace(err error) bool {
+// isOutOfSpace reports whether err means that the file system is full or the user's quota is exceeded.
+func isOutOfSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // wrapDiskError wraps a file system error in block.ErrDiskFull or block.ErrDisk.
 func wrapDiskError(err error) error {
-	if outOfSpace(err) {
+	if isOutOfSpace(err) {
 		return fmt.Errorf("%w: %w", block.ErrDiskFull, err)
 	}
 	return fmt.Errorf("%w: %w", block.ErrDisk, err)

@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 )
 
-// Write atomically creates or replaces a file with mode 0600. When it returns nil, both the content and the
+// WriteFile atomically creates or replaces a file with mode 0600. When it returns nil, both the content and the
 // directory entry are durable. For fault injection, it calls step with "created", "synced" and "renamed"; an
 // error from step aborts the write.
 //
 // Errors: file system errors and errors from step. The previous file is then unchanged, unless the rename has
 // already happened.
-func Write(path string, content []byte, step func(name string) error) error {
+func WriteFile(path string, content []byte, step func(name string) error) error {
 	temp := path + ".tmp"
 	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

@@ -17,7 +17,7 @@ func TestWrite(t *testing.T) {
 	for _, tt := range []struct{ at, want string }{{"created", "old"}, {"synced", "old"}, {"renamed", "new"},
 		{"", "newer"}} {
 		var steps []string
-		err := Write(path, []byte(tt.want), func(step string) error {
+		err := WriteFile(path, []byte(tt.want), func(step string) error {
 			if steps = append(steps, step); step == tt.at {
 				return broken
 			}
@@ -36,7 +36,7 @@ func TestWrite(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
-	if err := Write(filepath.Join(path, "below"), nil, func(string) error { return nil }); err == nil {
+	if err := WriteFile(filepath.Join(path, "below"), nil, func(string) error { return nil }); err == nil {
 		t.Error("a file below a file")
 	}
 	if err := SyncDir(filepath.Join(path, "below")); err == nil {

@@ -13,7 +13,7 @@ import (
 // after a restart.
 func TestKey(t *testing.T) {
 	secret, context := bytes.Repeat([]byte{7}, SecretSize), []byte("here")
-	k := New(secret)
+	k := NewKey(secret)
 	for _, text := range [][]byte{{}, []byte("text"), make([]byte, 100_000)} {
 		encrypted := k.Encrypt([]byte("before"), text, context)[len("before"):]
 		if len(encrypted) != len(text)+Overhead {
@@ -27,9 +27,9 @@ func TestKey(t *testing.T) {
 			ok                 bool
 		}{
 			"same key":        {k, encrypted, context, true},
-			"after a restart": {New(secret), encrypted, context, true},
-			"other key":       {New(make([]byte, SecretSize)), encrypted, context, false},
-			"other purpose":   {k.Derive("another purpose"), encrypted, context, false},
+			"after a restart": {NewKey(secret), encrypted, context, true},
+			"other key":       {NewKey(make([]byte, SecretSize)), encrypted, context, false},
+			"other purpose":   {k.DeriveSubkey("another purpose"), encrypted, context, false},
 			"other context":   {k, encrypted, []byte("there"), false},
 			"changed":         {k, changed, context, false},
 			"cut":             {k, encrypted[:len(encrypted)-1], context, false},
@@ -51,7 +51,7 @@ func TestKey(t *testing.T) {
 // bounded.
 func TestSalts(t *testing.T) {
 	secret, seen := make([]byte, SecretSize), map[salt]bool{}
-	reader := New(secret)
+	reader := NewKey(secret)
 	check := func(k *Key, fresh bool) {
 		t.Helper()
 		encrypted := k.Encrypt(nil, []byte("text"), nil)
@@ -63,14 +63,14 @@ func TestSalts(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	k := New(secret)
+	k := NewKey(secret)
 	check(k, true)
 	check(k, false)
 	k.current.Load().messages.Store(messagesMax - 1)
 	check(k, false)
 	check(k, true)
 	for range 2 * cachedSaltsMax {
-		check(New(secret), true)
+		check(NewKey(secret), true)
 	}
 	if n := len(*reader.ciphers.Load()); n == 0 || n > cachedSaltsMax {
 		t.Errorf("%d ciphers are remembered", n)
@@ -78,7 +78,7 @@ func TestSalts(t *testing.T) {
 }
 
 func TestReadKeys(t *testing.T) {
-	a, b := NewSecret(), NewSecret()
+	a, b := GenerateMasterKey(), GenerateMasterKey()
 	for _, c := range []struct {
 		content string
 		mode    os.FileMode
@@ -95,7 +95,7 @@ func TestReadKeys(t *testing.T) {
 		if err := os.Chmod(path, c.mode); err != nil {
 			t.Fatal(err)
 		}
-		keys, err := ReadKeys(path)
+		keys, err := ReadKeyFile(path)
 		if len(keys) != c.want && err == nil || errors.Is(err, ErrKeyFile) != (c.want == 0) {
 			t.Errorf("%.20q, mode %04o: %d keys, %v, want %d", c.content, c.mode, len(keys), err, c.want)
 		}
@@ -103,7 +103,7 @@ func TestReadKeys(t *testing.T) {
 }
 
 func BenchmarkKey(b *testing.B) {
-	k := New(make([]byte, SecretSize))
+	k := NewKey(make([]byte, SecretSize))
 	for name, size := range map[string]int{"200B": 200, "64KiB": 64 << 10} {
 		text, dst := make([]byte, size), make([]byte, 0, size+Overhead)
 		encrypted := k.Encrypt(nil, text, nil)
@@ -128,27 +128,27 @@ func BenchmarkKey(b *testing.B) {
 // detected.
 func TestSeal(t *testing.T) {
 	const word = "correct horse"
-	text, err := Seal([]byte("secret"), word)
+	text, err := EncryptWithPassphrase([]byte("secret"), word)
 	if err != nil || bytes.Contains(text, []byte("secret")) {
 		t.Fatalf("%q, %v", text, err)
 	}
-	if got, err := Unseal(text, word); string(got) != "secret" || err != nil {
+	if got, err := DecryptWithPassphrase(text, word); string(got) != "secret" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
-	if _, err := Unseal(text, "wrong horse!"); !errors.Is(err, ErrDecrypt) {
+	if _, err := DecryptWithPassphrase(text, "wrong horse!"); !errors.Is(err, ErrDecrypt) {
 		t.Errorf("another passphrase: %v", err)
 	}
 	for _, at := range []int{0, len(sealedHeader), len(text) - 1} {
 		damaged := bytes.Clone(text)
 		damaged[at] ^= 1
-		if _, err := Unseal(damaged, word); !errors.Is(err, ErrDecrypt) {
+		if _, err := DecryptWithPassphrase(damaged, word); !errors.Is(err, ErrDecrypt) {
 			t.Errorf("byte %d changed: %v", at, err)
 		}
 	}
-	if _, err := Unseal(text[:20], word); !errors.Is(err, ErrDecrypt) {
+	if _, err := DecryptWithPassphrase(text[:20], word); !errors.Is(err, ErrDecrypt) {
 		t.Errorf("cut off: %v", err)
 	}
-	if _, err := Seal(nil, "short"); err == nil {
+	if _, err := EncryptWithPassphrase(nil, "short"); err == nil {
 		t.Error("a short passphrase is accepted")
 	}
 }

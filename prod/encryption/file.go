@@ -15,17 +15,17 @@ var ErrKeyFile = errors.New("unusable key file")
 // keysMax is the maximum number of keys in a key file.
 const keysMax = 16
 
-// NewSecret returns a random master key, formatted as a line of a key file.
-func NewSecret() string {
+// GenerateMasterKey returns a random master key, formatted as a line of a key file.
+func GenerateMasterKey() string {
 	var secret [SecretSize]byte
 	rand.Read(secret[:])
 	return hex.EncodeToString(secret[:])
 }
 
-// ReadKeys reads the master keys from a key file, which has one key per line, newest first.
+// ReadKeyFile reads the master keys from a key file, which has one key per line, newest first.
 //
 // Errors: ErrKeyFile, or a file system error.
-func ReadKeys(path string) (keys []*Key, err error) {
+func ReadKeyFile(path string) (keys []*Key, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func ReadKeys(path string) (keys []*Key, err error) {
 			return nil, fmt.Errorf("%w: %s: expected 1 to %d lines of %d hexadecimal digits, as printed by "+
 				"granary config key", ErrKeyFile, path, keysMax, 2*SecretSize)
 		}
-		keys = append(keys, New(secret))
+		keys = append(keys, NewKey(secret))
 	}
 	if len(keys) == 0 {
 		return nil, fmt.Errorf("%w: %s is empty: generate a key with granary config key", ErrKeyFile, path)

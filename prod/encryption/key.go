@@ -57,20 +57,20 @@ type activeCipher struct {
 	messages atomic.Int64
 }
 
-// New returns a Key for a secret of SecretSize bytes.
-func New(secret []byte) *Key {
+// NewKey returns a Key for a secret of SecretSize bytes.
+func NewKey(secret []byte) *Key {
 	k := &Key{secret: secret}
 	k.ciphers.Store(&map[salt]cipher.AEAD{})
 	k.rotateSalt()
 	return k
 }
 
-// Derive returns an independent subkey for the given purpose. It returns nil if k is nil.
-func (k *Key) Derive(purpose string) *Key {
+// DeriveSubkey returns an independent subkey for the given purpose. It returns nil if k is nil.
+func (k *Key) DeriveSubkey(purpose string) *Key {
 	if k == nil {
 		return nil
 	}
-	return New(deriveSecret(k.secret, nil, purpose))
+	return NewKey(deriveSecret(k.secret, nil, purpose))
 }
 
 // deriveSecret derives a secret with HKDF-SHA256.

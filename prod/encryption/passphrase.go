@@ -24,11 +24,11 @@ const (
 const PassphraseMin = 12
 
 func passphraseKey(passphrase string, salt []byte) *Key {
-	return New(argon2.IDKey([]byte(passphrase), salt, passTime, passMemory, passThreads, SecretSize))
+	return NewKey(argon2.IDKey([]byte(passphrase), salt, passTime, passMemory, passThreads, SecretSize))
 }
 
-// Seal encrypts text with a passphrase. Unseal decrypts the result.
-func Seal(text []byte, passphrase string) ([]byte, error) {
+// EncryptWithPassphrase encrypts text with a passphrase. Unseal decrypts the result.
+func EncryptWithPassphrase(text []byte, passphrase string) ([]byte, error) {
 	if len(passphrase) < PassphraseMin {
 		return nil, fmt.Errorf("the passphrase has %d bytes, but needs at least %d", len(passphrase), PassphraseMin)
 	}
@@ -38,10 +38,10 @@ func Seal(text []byte, passphrase string) ([]byte, error) {
 	return passphraseKey(passphrase, salt).Encrypt(out, text, []byte(sealedHeader)), nil
 }
 
-// Unseal decrypts the output of Seal.
+// DecryptWithPassphrase decrypts the output of Seal.
 //
 // Errors: ErrDecrypt.
-func Unseal(text []byte, passphrase string) ([]byte, error) {
+func DecryptWithPassphrase(text []byte, passphrase string) ([]byte, error) {
 	head := len(sealedHeader) + passSaltSize
 	if len(text) < head || string(text[:len(sealedHeader)]) != sealedHeader {
 		return nil, fmt.Errorf("%w: it does not begin with %q", ErrDecrypt, sealedHeader)

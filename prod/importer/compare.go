@@ -8,7 +8,7 @@ import (
 )
 
 // missingVersions returns the source versions of a key that need to be copied, oldest first.
-func (i *Importer) missingVersions(ctx context.Context, m *Task, p keyVersions) ([]s3client.Version, error) {
+func (i *Importer) missingVersions(ctx context.Context, m *BucketTask, p keyVersions) ([]s3client.Version, error) {
 	if len(p.from) == 0 || len(p.to) == 0 {
 		return p.from, nil
 	}
@@ -16,7 +16,7 @@ func (i *Importer) missingVersions(ctx context.Context, m *Task, p keyVersions) 
 	if newer && len(p.from) == 1 {
 		return nil, nil
 	}
-	n, err := commonVersions(ctx, m, p)
+	n, err := countCommonVersions(ctx, m, p)
 	if err != nil || n == 0 && newer {
 		return nil, err
 	}
@@ -30,14 +30,14 @@ func (p *keyVersions) destinationIsNewer() bool {
 }
 
 // mayBeClientWrite reports whether a client may have written the key's latest version in the destination.
-func (m *Task) mayBeClientWrite(p keyVersions) bool {
+func (m *BucketTask) mayBeClientWrite(p keyVersions) bool {
 	return !m.SharedSince.IsZero() && !p.to[len(p.to)-1].LastModified.Before(m.SharedSince)
 }
 
-// commonVersions returns the largest n such that the n oldest source versions equal the n newest destination
+// countCommonVersions returns the largest n such that the n oldest source versions equal the n newest destination
 // versions. The destination may have older versions that the source has since deleted.
-func commonVersions(ctx context.Context, m *Task, p keyVersions) (int, error) {
-	for _, same := range []func(context.Context, *Task, *s3client.Version, *s3client.Version) (bool, error){
+func countCommonVersions(ctx context.Context, m *BucketTask, p keyVersions) (int, error) {
+	for _, same := range []func(context.Context, *BucketTask, *s3client.Version, *s3client.Version) (bool, error){
 		sameETag, sameContent} {
 		for n := min(len(p.from), len(p.to)); n > 0; n-- {
 			equal := 0
@@ -59,7 +59,7 @@ func commonVersions(ctx context.Context, m *Task, p keyVersions) (int, error) {
 }
 
 // sameETag compares two versions by size and ETag.
-func sameETag(ctx context.Context, m *Task, from, to *s3client.Version) (bool, error) {
+func sameETag(ctx context.Context, m *BucketTask, from, to *s3client.Version) (bool, error) {
 	if from.Size != to.Size || from.IsDeleteMarker() != to.IsDeleteMarker() {
 		return false, nil
 	}
@@ -69,7 +69,7 @@ func sameETag(ctx context.Context, m *Task, from, to *s3client.Version) (bool, e
 
 // sameContent compares two versions by reading them if their ETags differ. Equal content has different ETags
 // if it was encrypted or uploaded with different part sizes.
-func sameContent(ctx context.Context, m *Task, from, to *s3client.Version) (bool, error) {
+func sameContent(ctx context.Context, m *BucketTask, from, to *s3client.Version) (bool, error) {
 	if ok, err := sameETag(ctx, m, from, to); ok || err != nil || from.Size != to.Size || from.IsDeleteMarker() ||
 		to.IsDeleteMarker() {
 		return ok, err
@@ -83,16 +83,16 @@ func sameContent(ctx context.Context, m *Task, from, to *s3client.Version) (bool
 }
 
 // compareKey compares a key's versions in the source and the destination, and adds the result to r.
-func (i *Importer) compareKey(ctx context.Context, m *Task, p keyVersions, r *Report) error {
+func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions, r *Report) error {
 	n := 0
 	err := retry(ctx, i.env, func() (err error) {
-		n, err = commonVersions(ctx, m, p)
+		n, err = countCommonVersions(ctx, m, p)
 		return err
 	})
-	if err != nil && !isPermanent(err) {
+	if err != nil && !isPermanentError(err) {
 		return err
 	}
-	i.job.Add(int64(len(p.from)))
+	i.job.AddDone(int64(len(p.from)))
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for _, v := range p.from {

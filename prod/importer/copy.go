@@ -12,8 +12,8 @@ import (
 	"granary/core/s3/transfer"
 )
 
-// syncKey copies the missing versions of a key, with retries.
-func (i *Importer) syncKey(ctx context.Context, m *Task, p keyVersions) error {
+// copyMissingVersions copies the missing versions of a key, with retries.
+func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p keyVersions) error {
 	defer i.uploads.Delete(m.To.Name + "/" + p.key)
 	retrying := false
 	err := retry(ctx, i.env, func() error {
@@ -45,8 +45,8 @@ func (i *Importer) syncKey(ctx context.Context, m *Task, p keyVersions) error {
 	return i.recordFailure(m, p.key, err)
 }
 
-// preconditions returns the conditional headers that make a copy replace only the version that was listed. It
-// returns nil unless the importer is Shared.
+// preconditions returns the conditional headers that make a copy replace only the destination version that
+// was listed. It returns nil unless clients write to the destination during the import (Importer.Shared).
 func (i *Importer) preconditions(p keyVersions) http.Header {
 	switch {
 	case !i.Shared:
@@ -65,12 +65,12 @@ func isPreconditionFailed(err error) bool {
 }
 
 // copyVersion copies an object version or a delete marker.
-func (i *Importer) copyVersion(ctx context.Context, m *Task, v *s3client.Version, condition http.Header) error {
+func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, v *s3client.Version, condition http.Header) error {
 	if v.IsDeleteMarker() {
-		i.job.Add(objectOverhead)
+		i.job.AddDone(objectOverhead)
 		return m.To.Delete(ctx, v.Key, "")
 	}
-	h, part, err := m.From.Describe(ctx, v)
+	h, part, err := m.From.CopyParams(ctx, v)
 	if err != nil {
 		return err
 	}
@@ -78,21 +78,21 @@ func (i *Importer) copyVersion(ctx context.Context, m *Task, v *s3client.Version
 		return i.copyParts(ctx, m, v, h, condition, part)
 	}
 	maps.Copy(h, condition)
-	err = m.From.Get(ctx, v, 0, v.Size, func(body io.Reader) error {
+	err = m.From.GetRange(ctx, v, 0, v.Size, func(body io.Reader) error {
 		_, err := m.To.Put(ctx, v.Key, h, transfer.Throttle(ctx, i.job, body), v.Size)
 		return err
 	})
 	if err == nil {
-		i.job.Add(v.Size + objectOverhead)
+		i.job.AddDone(v.Size + objectOverhead)
 	}
 	return err
 }
 
 // copyParts copies an object as a multipart upload with the given part size. It resumes an interrupted upload
 // if possible.
-func (i *Importer) copyParts(ctx context.Context, m *Task, v *s3client.Version, h, condition http.Header,
+func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Version, h, condition http.Header,
 	size int64) error {
-	up, err := i.resumeUpload(ctx, m, v, size)
+	up, err := i.findResumableUpload(ctx, m, v, size)
 	if err == nil && up == nil {
 		up = &transfer.Upload{}
 		up.ID, err = m.To.CreateUpload(ctx, v.Key, h)
@@ -105,7 +105,7 @@ func (i *Importer) copyParts(ctx context.Context, m *Task, v *s3client.Version, 
 	for n, off := 1, int64(0); off < v.Size || off == 0; n, off = n+1, off+size {
 		want := min(size, v.Size-off)
 		err := up.AddPart(n, want, func() (part s3client.Part, err error) {
-			err = m.From.Get(ctx, v, off, want, func(body io.Reader) (err error) {
+			err = m.From.GetRange(ctx, v, off, want, func(body io.Reader) (err error) {
 				part, err = m.To.PutPart(ctx, v.Key, up.ID, n, nil, transfer.Throttle(ctx, i.job, body), want)
 				return err
 			})
@@ -113,14 +113,14 @@ func (i *Importer) copyParts(ctx context.Context, m *Task, v *s3client.Version, 
 			return part, err
 		})
 		if err != nil && stored {
-			return progressError{err}
+			return partialProgressError{err}
 		} else if err != nil {
 			return err
 		}
-		i.job.Add(want)
+		i.job.AddDone(want)
 	}
-	i.job.Add(objectOverhead)
-	err = up.Verify(func() (string, error) { return m.From.ETag(ctx, v) })
+	i.job.AddDone(objectOverhead)
+	err = up.VerifyResumedParts(func() (string, error) { return m.From.ETag(ctx, v) })
 	if errors.Is(err, transfer.ErrStaleParts) {
 		return errors.Join(err, m.To.AbortUpload(ctx, v.Key, up.ID))
 	} else if err != nil {
@@ -132,8 +132,10 @@ func (i *Importer) copyParts(ctx context.Context, m *Task, v *s3client.Version, 
 	return err
 }
 
-// resumeUpload returns an interrupted upload whose first part matches the source object, or nil if there is none.
-func (i *Importer) resumeUpload(ctx context.Context, m *Task, v *s3client.Version, size int64) (*transfer.Upload,
+// findResumableUpload returns an interrupted upload whose first part matches the source object, or nil if
+// there is none.
+func (i *Importer) findResumableUpload(ctx context.Context, m *BucketTask, v *s3client.Version,
+	size int64) (*transfer.Upload,
 	error) {
 	uploads, err := m.To.ListUploads(ctx, v.Key)
 	if i.Shared {
@@ -149,7 +151,7 @@ func (i *Importer) resumeUpload(ctx context.Context, m *Task, v *s3client.Versio
 		return nil, err
 	}
 	for _, id := range uploads {
-		up, err := transfer.Resume(ctx, &m.To.Bucket, v.Key, id)
+		up, err := transfer.ResumeUpload(ctx, &m.To.Bucket, v.Key, id)
 		if err != nil || up != nil && up.Stored[1].ETag == first && up.Stored[1].Size == size {
 			return up, err
 		}

@@ -14,20 +14,20 @@ import (
 	s3client "granary/core/s3/client"
 )
 
-// Directory is a Source that reads a local directory tree. The keys are the files' slash-separated relative
+// DirectorySource is a Source that reads a local directory tree. The keys are the files' slash-separated relative
 // paths.
-type Directory struct {
+type DirectorySource struct {
 	Root string
 	// Headers returns the HTTP headers for a file, given its key and its first bytes.
 	Headers func(key string, head []byte) http.Header
 }
 
 // KeepsVersions implements Source.
-func (f *Directory) KeepsVersions(context.Context) (bool, error) { return false, nil }
+func (f *DirectorySource) KeepsVersions(context.Context) (bool, error) { return false, nil }
 
-// All implements Source. It follows symbolic links to files, and fails on anything that is neither a regular
+// ListObjects implements Source. It follows symbolic links to files, and fails on anything that is neither a regular
 // file nor a directory.
-func (f *Directory) All(context.Context, bool) iter.Seq2[s3client.Version, error] {
+func (f *DirectorySource) ListObjects(context.Context, bool) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
 		if err := f.listDir("", yield); err != nil && err != errStopListing {
 			yield(s3client.Version{}, err)
@@ -39,7 +39,7 @@ func (f *Directory) All(context.Context, bool) iter.Seq2[s3client.Version, error
 var errStopListing = fmt.Errorf("enough")
 
 // listDir yields the files below dir, which is empty or ends with a slash.
-func (f *Directory) listDir(dir string, yield func(s3client.Version, error) bool) error {
+func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error) bool) error {
 	entries, err := os.ReadDir(f.filePath(dir))
 	if err != nil {
 		return err
@@ -76,12 +76,12 @@ func (f *Directory) listDir(dir string, yield func(s3client.Version, error) bool
 	return nil
 }
 
-func (f *Directory) filePath(key string) string {
+func (f *DirectorySource) filePath(key string) string {
 	return filepath.Join(f.Root, filepath.FromSlash(key))
 }
 
 // ETag implements Source. It reads the whole file.
-func (f *Directory) ETag(ctx context.Context, v *s3client.Version) (string, error) {
+func (f *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string, error) {
 	if v.Size <= partSize {
 		return md5Range(ctx, nil, f, v, 0, v.Size)
 	}
@@ -96,12 +96,12 @@ func (f *Directory) ETag(ctx context.Context, v *s3client.Version) (string, erro
 	return s3client.MultipartETag(parts), nil
 }
 
-// NoTags implements Source. It is false because files are known to have no tags.
-func (f *Directory) NoTags() bool { return false }
+// TagsUnavailable implements Source. It is false because files are known to have no tags.
+func (f *DirectorySource) TagsUnavailable() bool { return false }
 
-// Describe implements Source.
-func (f *Directory) Describe(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
-	err = f.Get(ctx, v, 0, min(v.Size, 512), func(head io.Reader) error {
+// CopyParams implements Source.
+func (f *DirectorySource) CopyParams(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
+	err = f.GetRange(ctx, v, 0, min(v.Size, 512), func(head io.Reader) error {
 		raw, err := io.ReadAll(head)
 		h = f.Headers(v.Key, raw)
 		return err
@@ -112,8 +112,9 @@ func (f *Directory) Describe(ctx context.Context, v *s3client.Version) (h http.H
 	return h, part, err
 }
 
-// Get implements Source.
-func (f *Directory) Get(_ context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error {
+// GetRange implements Source.
+func (f *DirectorySource) GetRange(_ context.Context, v *s3client.Version, off, n int64,
+	use func(io.Reader) error) error {
 	file, err := os.Open(f.filePath(v.Key))
 	if err != nil {
 		return err

@@ -21,8 +21,8 @@ const (
 	garageKeysMax     = 10_000 // Garage truncates its key list at this length
 )
 
-// Garage is a read-only client for the admin API of Garage 2.
-type Garage struct {
+// GarageAdminClient is a read-only client for the admin API of Garage 2.
+type GarageAdminClient struct {
 	HTTP  outbound.Client
 	URL   string
 	Token string // needs permission for ListKeys and GetKeyInfo
@@ -61,7 +61,7 @@ func (k GarageKey) BucketID(name string) (id string) {
 }
 
 // Keys returns all access keys, with their secrets and grants.
-func (g Garage) Keys(ctx context.Context) ([]GarageKey, error) {
+func (g GarageAdminClient) Keys(ctx context.Context) ([]GarageKey, error) {
 	var list []struct{ ID string }
 	err := g.get(ctx, "ListKeys", &list)
 	if len(list) >= garageKeysMax {
@@ -77,7 +77,7 @@ func (g Garage) Keys(ctx context.Context) ([]GarageKey, error) {
 	return keys, nil
 }
 
-func (g Garage) get(ctx context.Context, call string, out any) error {
+func (g GarageAdminClient) get(ctx context.Context, call string, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, garageTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(g.URL, "/")+"/v2/"+call, nil)

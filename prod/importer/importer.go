@@ -42,8 +42,8 @@ var retryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 // RateMin is the lowest supported rate limit, in bytes per second. Slower requests would fail.
 const RateMin = workers * 64 << 10
 
-// Task describes the import of one bucket.
-type Task struct {
+// BucketTask describes the import of one bucket.
+type BucketTask struct {
 	From Source
 	To   *Bucket
 	// SharedSince, if set, is the time at which clients started writing to To, by the destination's clock.
@@ -54,12 +54,13 @@ type Task struct {
 	job      *job.Job
 }
 
-// ErrVersions means that a versioned source cannot be imported because the importer is Shared.
-var ErrVersions = errors.New("clients would read old versions while they are copied")
+// ErrVersionedSource means that a source's old versions cannot be imported while clients use the destination
+// (Importer.Shared), because they would read those versions.
+var ErrVersionedSource = errors.New("clients would read old versions while they are copied")
 
 // prepareBucket creates the destination bucket if it is missing, and enables versioning if the source is
 // versioned.
-func (i *Importer) prepareBucket(ctx context.Context, m *Task) (err error) {
+func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) (err error) {
 	if !i.Latest {
 		m.versions, err = m.From.KeepsVersions(ctx)
 	}
@@ -67,9 +68,9 @@ func (i *Importer) prepareBucket(ctx context.Context, m *Task) (err error) {
 		return err
 	}
 	if m.versions && i.Shared {
-		return fmt.Errorf("bucket %s: %w", m.To.Name, ErrVersions)
+		return fmt.Errorf("bucket %s: %w", m.To.Name, ErrVersionedSource)
 	}
-	kept, err := m.To.Versioning(ctx)
+	kept, err := m.To.VersioningStatus(ctx)
 	if s3client.IsNotFound(err) {
 		err = m.To.CreateBucket(ctx)
 	}
@@ -127,14 +128,14 @@ type Importer struct {
 
 // New returns an Importer limited to rate bytes per second. Zero means unlimited.
 func New(env rt.Env, rate int64) *Importer {
-	i := &Importer{env: env, job: job.NewRegistry(env).New("import", "objects"), errorsByKey: map[string]string{}}
-	i.job.SetSpeed(rate)
+	i := &Importer{env: env, job: job.NewRegistry(env).NewJob("import", "objects"), errorsByKey: map[string]string{}}
+	i.job.SetSpeedLimit(rate)
 	return i
 }
 
 // Run copies all missing objects and then compares both sides. After an error, calling Run again continues
 // the import.
-func (i *Importer) Run(ctx context.Context, tasks []Task) ([]Report, error) {
+func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error) {
 	for n := range tasks {
 		tasks[n].job = i.job
 		if err := i.prepareBucket(ctx, &tasks[n]); err != nil {
@@ -148,20 +149,20 @@ func (i *Importer) Run(ctx context.Context, tasks []Task) ([]Report, error) {
 	}
 	var objects, cost atomic.Int64
 	i.beginPhase("scanning for missing objects", 0)
-	err := forEachKey(ctx, tasks, func(ctx context.Context, m *Task, p keyVersions) error {
+	err := forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
 		missing, _ := i.missingVersions(ctx, m, p) // an error recurs when the key is copied or compared
 		for _, v := range missing {
 			cost.Add(v.Size + objectOverhead)
 		}
 		objects.Add(int64(len(p.from)))
-		i.job.Add(int64(len(p.from)))
+		i.job.AddDone(int64(len(p.from)))
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	i.beginPhase("copying", cost.Load())
-	if err := forEachKey(ctx, tasks, i.syncKey); err != nil {
+	if err := forEachKey(ctx, tasks, i.copyMissingVersions); err != nil {
 		return nil, err
 	}
 	i.beginPhase("comparing", objects.Load())
@@ -169,12 +170,12 @@ func (i *Importer) Run(ctx context.Context, tasks []Task) ([]Report, error) {
 	for n := range tasks {
 		r := &receipts[n]
 		r.Bucket = tasks[n].To.Name
-		if err := forEachKey(ctx, tasks[n:n+1], func(ctx context.Context, m *Task, p keyVersions) error {
+		if err := forEachKey(ctx, tasks[n:n+1], func(ctx context.Context, m *BucketTask, p keyVersions) error {
 			return i.compareKey(ctx, m, p, r)
 		}); err != nil {
 			return nil, err
 		}
-		r.NoTags = tasks[n].From.NoTags()
+		r.NoTags = tasks[n].From.TagsUnavailable()
 	}
 	return receipts, nil
 }
@@ -184,8 +185,8 @@ func (i *Importer) beginPhase(phase string, total int64) {
 	i.job.BeginPass(total)
 }
 
-// Progress returns a one-line summary of the current phase, its progress and the estimated time remaining.
-func (i *Importer) Progress() string {
+// ProgressLine returns a one-line summary of the current phase, its progress and the estimated time remaining.
+func (i *Importer) ProgressLine() string {
 	phase, s := i.phase.Load(), i.job.State()
 	if phase == nil {
 		return ""
@@ -195,7 +196,8 @@ func (i *Importer) Progress() string {
 		text += fmt.Sprintf(": %d %%", s.Done*100/s.Total)
 	}
 	if s.Bytes > 0 {
-		text += fmt.Sprintf(", %s at %s/s", config.Size(s.Bytes).Approx(), config.Size(s.BytesRate).Approx())
+		text += fmt.Sprintf(", %s at %s/s", config.Size(s.Bytes).FormatRounded(),
+			config.Size(s.BytesRate).FormatRounded())
 	}
 	if s.ETA > 0 {
 		text += fmt.Sprintf(", %v left", s.ETA)
@@ -207,13 +209,13 @@ func (i *Importer) Progress() string {
 var errTooManyFailures = errors.New("too many objects failed to copy")
 
 // recordFailure records why a key could not be copied. It returns an error only if too many keys have failed.
-func (i *Importer) recordFailure(m *Task, key string, cause error) error {
+func (i *Importer) recordFailure(m *BucketTask, key string, cause error) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if len(i.errorsByKey) < listedMax {
 		i.errorsByKey[m.To.Name+"/"+key] = cause.Error()
 	}
-	if isPermanent(cause) {
+	if isPermanentError(cause) {
 		return nil
 	}
 	if i.failures++; i.failures > failuresMax {
@@ -222,25 +224,25 @@ func (i *Importer) recordFailure(m *Task, key string, cause error) error {
 	return nil
 }
 
-// isPermanent reports whether retrying would produce the same error.
-func isPermanent(err error) bool {
-	return s3client.IsRejected(err) || s3client.IsUnsupported(err) || errors.As(err, new(*fs.PathError))
+// isPermanentError reports whether retrying would produce the same error.
+func isPermanentError(err error) bool {
+	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.As(err, new(*fs.PathError))
 }
 
-// progressError wraps an error that occurred after some progress, which resets the retry backoff.
-type progressError struct{ error }
+// partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.
+type partialProgressError struct{ error }
 
-func (a progressError) Unwrap() error { return a.error }
+func (a partialProgressError) Unwrap() error { return a.error }
 
 // retry calls f with backoff until it succeeds, returns a permanent error, or has made no progress for
 // minutes.
 func retry(ctx context.Context, env rt.Env, f func() error) error {
 	for delay := retryBackoff.Min; ; delay = retryBackoff.Next(delay) {
 		err := f()
-		if errors.As(err, new(progressError)) {
+		if errors.As(err, new(partialProgressError)) {
 			delay = retryBackoff.Min
 		}
-		if err == nil || isPermanent(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
+		if err == nil || isPermanentError(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ func TestMissing(t *testing.T) {
 		{"", "x", 0, "", ""},
 	} {
 		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
-			missing, err := (&Importer{Replace: replace}).missingVersions(t.Context(), &Task{From: new(Bucket)},
+			missing, err := (&Importer{Replace: replace}).missingVersions(t.Context(), &BucketTask{From: new(Bucket)},
 				keyVersions{"k", versions(tt.from, 10), versions(tt.to, tt.since)})
 			got := ""
 			for _, v := range missing {
@@ -107,7 +107,7 @@ func TestFolder(t *testing.T) {
 		}
 	}
 	list := func() (keys string, err error) {
-		for v, err := range (&Directory{Root: root}).All(t.Context(), false) {
+		for v, err := range (&DirectorySource{Root: root}).ListObjects(t.Context(), false) {
 			if err != nil {
 				return keys, err
 			}
@@ -129,7 +129,7 @@ func TestFolder(t *testing.T) {
 // TestSourceClockAhead checks that a possible client write is kept even if its timestamp is older than the
 // source's, while an earlier copy is replaced.
 func TestSourceClockAhead(t *testing.T) {
-	m := &Task{From: new(Bucket), SharedSince: time.Unix(50, 0)}
+	m := &BucketTask{From: new(Bucket), SharedSince: time.Unix(50, 0)}
 	for written, want := range map[int]int{49: 1, 50: 0} {
 		p := keyVersions{"k", versions("a", 100), versions("x", written)}
 		if missing, err := new(Importer).missingVersions(t.Context(), m, p); len(missing) != want || err != nil {
@@ -152,7 +152,7 @@ func TestUploadOfClient(t *testing.T) {
 	i.Shared = true
 	b := &Bucket{Bucket: s3client.Bucket{Env: i.env, HTTP: s.Client(), Endpoint: s.URL, Name: "b", Key: "k",
 		Secret: "s"}}
-	up, err := i.resumeUpload(t.Context(), &Task{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
+	up, err := i.findResumableUpload(t.Context(), &BucketTask{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
 	if up != nil || err != nil {
 		t.Errorf("upload %+v, %v", up, err)
 	}

@@ -28,17 +28,17 @@ const (
 type Source interface {
 	// KeepsVersions reports whether the source may have noncurrent versions.
 	KeepsVersions(context.Context) (bool, error)
-	// All lists the objects in key order. If versions is set, it lists all versions of each key, newest
+	// ListObjects lists the objects in key order. If versions is set, it lists all versions of each key, newest
 	// first.
-	All(ctx context.Context, versions bool) iter.Seq2[s3client.Version, error]
+	ListObjects(ctx context.Context, versions bool) iter.Seq2[s3client.Version, error]
 	// ETag returns the ETag that an identical copy of the version would have.
 	ETag(context.Context, *s3client.Version) (string, error)
-	// Describe returns the headers for a copy of the version, and its part size, which is 0 for a single PUT.
-	Describe(context.Context, *s3client.Version) (h http.Header, part int64, err error)
-	// Get calls use with a reader of n bytes of the version, starting at off.
-	Get(ctx context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error
-	// NoTags reports whether the source's object tags could not be read.
-	NoTags() bool
+	// CopyParams returns the headers for a copy of the version, and its part size, which is 0 for a single PUT.
+	CopyParams(context.Context, *s3client.Version) (h http.Header, part int64, err error)
+	// GetRange calls use with a reader of n bytes of the version, starting at off.
+	GetRange(ctx context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error
+	// TagsUnavailable reports whether the source's object tags could not be read.
+	TagsUnavailable() bool
 }
 
 // Bucket is a bucket in an S3 store, used as a source or destination.
@@ -49,12 +49,12 @@ type Bucket struct {
 
 // KeepsVersions implements Source.
 func (b *Bucket) KeepsVersions(ctx context.Context) (bool, error) {
-	kept, err := b.Versioning(ctx)
+	kept, err := b.VersioningStatus(ctx)
 	return kept != "", err
 }
 
-// All implements Source.
-func (b *Bucket) All(ctx context.Context, versions bool) iter.Seq2[s3client.Version, error] {
+// ListObjects implements Source.
+func (b *Bucket) ListObjects(ctx context.Context, versions bool) iter.Seq2[s3client.Version, error] {
 	return b.list(ctx, "", versions)
 }
 
@@ -62,7 +62,7 @@ func (b *Bucket) All(ctx context.Context, versions bool) iter.Seq2[s3client.Vers
 func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
 		for key, id := "", ""; ; {
-			var page s3client.Page
+			var page s3client.ListPage
 			if err := retry(ctx, b.Env, func() (err error) {
 				if versions {
 					page, err = b.ListVersions(ctx, prefix, key, id)
@@ -89,21 +89,21 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 // ETag implements Source.
 func (b *Bucket) ETag(_ context.Context, v *s3client.Version) (string, error) { return v.ETag, nil }
 
-// NoTags implements Source.
-func (b *Bucket) NoTags() bool { return b.noTags.Load() }
+// TagsUnavailable implements Source.
+func (b *Bucket) TagsUnavailable() bool { return b.noTags.Load() }
 
 // copiedHeaders lists the headers that are copied in addition to user metadata.
 var copiedHeaders = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding",
 	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location"}
 
-// Describe implements Source. A multipart object keeps its part size, so that the copy has the same ETag,
+// CopyParams implements Source. A multipart object keeps its part size, so that the copy has the same ETag,
 // unless its parts differ in size.
-func (b *Bucket) Describe(ctx context.Context, v *s3client.Version) (http.Header, int64, error) {
+func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Header, int64, error) {
 	_, suffix, _ := strings.Cut(v.ETag, "-")
 	parts, _ := strconv.ParseInt(suffix, 10, 64)
 	head := b.Head
 	if parts > 0 {
-		head = b.HeadPart
+		head = b.HeadFirstPart
 	}
 	all, size, err := head(ctx, v.Key, v.VersionId)
 	if err != nil {
@@ -156,7 +156,7 @@ func partSizeFor(size int64) int64 {
 // nil.
 func md5Range(ctx context.Context, j *job.Job, s Source, v *s3client.Version, off, n int64) (string, error) {
 	h := md5.New()
-	err := s.Get(ctx, v, off, n, func(body io.Reader) error {
+	err := s.GetRange(ctx, v, off, n, func(body io.Reader) error {
 		if j != nil {
 			body = transfer.Throttle(ctx, j, body)
 		}

@@ -21,11 +21,12 @@ type keyVersions struct {
 
 // forEachKey calls visit concurrently for every key in the tasks' sources and destinations. It stops at the
 // first error.
-func forEachKey(ctx context.Context, tasks []Task, visit func(context.Context, *Task, keyVersions) error) error {
+func forEachKey(ctx context.Context, tasks []BucketTask, visit func(context.Context, *BucketTask,
+	keyVersions) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	type work struct {
-		m *Task
+		m *BucketTask
 		keyVersions
 	}
 	next := make(chan work)
@@ -41,8 +42,8 @@ func forEachKey(ctx context.Context, tasks []Task, visit func(context.Context, *
 	}
 	for n := range tasks {
 		m := &tasks[n]
-		for p, err := range mergeListings(groupByKey(m.From.All(ctx, m.versions)),
-			groupByKey(m.To.All(ctx, m.versions))) {
+		for p, err := range mergeListings(groupByKey(m.From.ListObjects(ctx, m.versions)),
+			groupByKey(m.To.ListObjects(ctx, m.versions))) {
 			if err != nil {
 				cancel(err)
 			}

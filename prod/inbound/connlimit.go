@@ -18,8 +18,8 @@ const thresholdFactor = 3
 // warnInterval is the minimum interval between a listener's warnings about its connection limit.
 const warnInterval = time.Minute
 
-// Options configures a ConnLimiter.
-type Options struct {
+// LimiterOptions configures a ConnLimiter.
+type LimiterOptions struct {
 	// Listener is the listener's name in logs and metrics.
 	Listener string
 	// Max is the maximum number of connections, at least 1.
@@ -32,53 +32,53 @@ type Options struct {
 // ConnLimiter limits a listener's concurrent connections, in total and per address. It is safe for concurrent
 // use. Every method takes O(log n) time for n addresses.
 type ConnLimiter struct {
-	opts Options
+	opts LimiterOptions
 
 	mu          sync.Mutex
 	open        int
-	addrs       map[netip.Prefix]*addrState
+	addrs       map[netip.Prefix]*addressConns
 	byCount     addrHeap // the addresses that have idle connections
 	lastWarning time.Time
 }
 
-// addrState tracks the open connections of one address.
-type addrState struct {
+// addressConns tracks the open connections of one address.
+type addressConns struct {
 	network   netip.Prefix
 	open      int
 	idle      list.List // of *Slot, longest idle first
 	heapIndex int       // index in byCount; -1 if not in the heap
 }
 
-// Slot represents one admitted connection. A new Slot is idle.
-type Slot struct {
+// ConnSlot represents one admitted connection. A new Slot is idle.
+type ConnSlot struct {
 	limiter *ConnLimiter
 	conn    net.Conn
-	owner   *addrState    // nil once the slot is released
+	owner   *addressConns // nil once the slot is released
 	idle    *list.Element // nil while the connection serves a request
 }
 
 // NewConnLimiter returns a limiter with all slots free.
-func NewConnLimiter(o Options) *ConnLimiter {
-	return &ConnLimiter{opts: o, addrs: map[netip.Prefix]*addrState{}}
+func NewConnLimiter(o LimiterOptions) *ConnLimiter {
+	return &ConnLimiter{opts: o, addrs: map[netip.Prefix]*addressConns{}}
 }
 
 // Acquire returns a slot for conn, or nil if none is available, in which case the caller must close conn.
 // Acquire may evict an idle connection, and later calls may evict conn.
-func (p *ConnLimiter) Acquire(conn net.Conn) *Slot {
-	slot := &Slot{limiter: p, conn: conn}
+func (p *ConnLimiter) Acquire(conn net.Conn) *ConnSlot {
+	slot := &ConnSlot{limiter: p, conn: conn}
 	p.mu.Lock()
-	evicted, ok := p.admitSlot(slot, Network(conn.RemoteAddr()))
+	evicted, ok := p.admitSlot(slot, ClientNetwork(conn.RemoteAddr()))
 	p.mu.Unlock()
-	evicted.close()
+	evicted.closeEvictedConn()
 	if !ok {
 		return nil
 	}
 	return slot
 }
 
-// Reassign charges the slot to another address. If that address is over its limit, Reassign releases the slot
-// and returns false.
-func (p *Slot) Reassign(to net.Addr) bool {
+// Reassign counts the connection against another client address, such as the one reported by a proxy. If that
+// address is over its connection limit, Reassign releases the slot and returns false.
+func (p *ConnSlot) Reassign(to net.Addr) bool {
 	s := p.limiter
 	s.mu.Lock()
 	if p.owner == nil {
@@ -86,14 +86,14 @@ func (p *Slot) Reassign(to net.Addr) bool {
 		return false
 	}
 	s.removeSlot(p)
-	evicted, ok := s.admitSlot(p, Network(to))
+	evicted, ok := s.admitSlot(p, ClientNetwork(to))
 	s.mu.Unlock()
-	evicted.close()
+	evicted.closeEvictedConn()
 	return ok
 }
 
 // Release frees the slot. It is idempotent.
-func (p *Slot) Release() {
+func (p *ConnSlot) Release() {
 	p.limiter.mu.Lock()
 	defer p.limiter.mu.Unlock()
 	if p.owner != nil {
@@ -102,7 +102,7 @@ func (p *Slot) Release() {
 }
 
 // SetIdle records whether the connection is waiting for a request or serving one.
-func (p *Slot) SetIdle(idle bool) {
+func (p *ConnSlot) SetIdle(idle bool) {
 	p.limiter.mu.Lock()
 	defer p.limiter.mu.Unlock()
 	h := p.owner
@@ -118,33 +118,33 @@ func (p *Slot) SetIdle(idle bool) {
 	p.limiter.fixHeap(h)
 }
 
-// close closes the connection of an evicted slot. It is a no-op on a nil slot.
-func (p *Slot) close() {
+// closeEvictedConn closes the connection of an evicted slot. It is a no-op on a nil slot.
+func (p *ConnSlot) closeEvictedConn() {
 	if p != nil {
 		p.conn.Close()
 	}
 }
 
 // admitSlot registers a slot for an address. It returns the idle slot that it evicted, if any.
-func (p *ConnLimiter) admitSlot(slot *Slot, network netip.Prefix) (evicted *Slot, ok bool) {
+func (p *ConnLimiter) admitSlot(slot *ConnSlot, network netip.Prefix) (evicted *ConnSlot, ok bool) {
 	held := 0
 	if h := p.addrs[network]; h != nil {
 		held = h.open
 	}
 	if held >= thresholdFactor*(p.opts.Max-p.open) {
-		if evicted = p.pickVictim(network, held); evicted == nil {
-			p.reportClosed("connections_refused_total")
+		if evicted = p.pickIdleSlotToEvict(network, held); evicted == nil {
+			p.reportLimitReached("connections_refused_total")
 			return nil, false
 		}
-		p.reportClosed("connections_evicted_total")
+		p.reportLimitReached("connections_evicted_total")
 		p.removeSlot(evicted)
 	}
 	p.addSlot(slot, network)
 	return evicted, true
 }
 
-// pickVictim returns the idle slot that a new connection from network may evict, or nil.
-func (p *ConnLimiter) pickVictim(network netip.Prefix, held int) *Slot {
+// pickIdleSlotToEvict returns the idle slot that a new connection from network may evict, or nil.
+func (p *ConnLimiter) pickIdleSlotToEvict(network netip.Prefix, held int) *ConnSlot {
 	h := p.addrs[network]
 	if len(p.byCount) > 0 && p.byCount[0].open > held {
 		h = p.byCount[0]
@@ -152,20 +152,20 @@ func (p *ConnLimiter) pickVictim(network netip.Prefix, held int) *Slot {
 	if h == nil || h.idle.Len() == 0 {
 		return nil
 	}
-	return h.idle.Front().Value.(*Slot)
+	return h.idle.Front().Value.(*ConnSlot)
 }
 
-func (p *ConnLimiter) addSlot(slot *Slot, network netip.Prefix) {
+func (p *ConnLimiter) addSlot(slot *ConnSlot, network netip.Prefix) {
 	h := p.addrs[network]
 	if h == nil {
-		h = &addrState{network: network, heapIndex: -1}
+		h = &addressConns{network: network, heapIndex: -1}
 		p.addrs[network] = h
 	}
 	slot.owner, slot.idle = h, h.idle.PushBack(slot)
 	p.adjustCount(h, 1)
 }
 
-func (p *ConnLimiter) removeSlot(slot *Slot) {
+func (p *ConnLimiter) removeSlot(slot *ConnSlot) {
 	h := slot.owner
 	if slot.idle != nil {
 		h.idle.Remove(slot.idle)
@@ -178,7 +178,7 @@ func (p *ConnLimiter) removeSlot(slot *Slot) {
 }
 
 // adjustCount changes the connection count of an address by delta.
-func (p *ConnLimiter) adjustCount(h *addrState, delta int) {
+func (p *ConnLimiter) adjustCount(h *addressConns, delta int) {
 	h.open += delta
 	p.open += delta
 	p.fixHeap(h)
@@ -188,7 +188,7 @@ func (p *ConnLimiter) adjustCount(h *addrState, delta int) {
 }
 
 // fixHeap updates an address's position in byCount after its connections change.
-func (p *ConnLimiter) fixHeap(h *addrState) {
+func (p *ConnLimiter) fixHeap(h *addressConns) {
 	switch {
 	case h.heapIndex < 0 && h.idle.Len() > 0:
 		heap.Push(&p.byCount, h)
@@ -199,15 +199,15 @@ func (p *ConnLimiter) fixHeap(h *addrState) {
 	}
 }
 
-// reportClosed counts an evicted or refused connection. At most once per warnInterval, it logs the address
+// reportLimitReached counts an evicted or refused connection. At most once per warnInterval, it logs the address
 // with the most connections.
-func (p *ConnLimiter) reportClosed(metric string) {
+func (p *ConnLimiter) reportLimitReached(metric string) {
 	if p.opts.Meter != nil {
 		p.opts.Meter.Count(metric, 1, "listener", p.opts.Listener)
 	}
 	if now := time.Now(); p.opts.Log != nil && now.Sub(p.lastWarning) >= warnInterval {
 		p.lastWarning = now
-		busiest := &addrState{}
+		busiest := &addressConns{}
 		for _, h := range p.addrs {
 			if h.open > busiest.open {
 				busiest = h
@@ -218,9 +218,9 @@ func (p *ConnLimiter) reportClosed(metric string) {
 	}
 }
 
-// Network returns the network that counts as one client address for a, or the zero Prefix if a is not an IP
-// address.
-func Network(a net.Addr) netip.Prefix { return limit.ClientPrefix(addrOf(a)) }
+// ClientNetwork returns the network that connection limits treat as one client: the IPv4 address of a, or its
+// IPv6 /64. It returns the zero Prefix if a is not an IP address.
+func ClientNetwork(a net.Addr) netip.Prefix { return limit.ClientPrefix(addrOf(a)) }
 
 // addrOf returns the IP address of a TCP endpoint, or the zero Addr for other kinds.
 func addrOf(a net.Addr) netip.Addr {
@@ -231,12 +231,12 @@ func addrOf(a net.Addr) netip.Addr {
 }
 
 // addrHeap is a max-heap of addresses, ordered by their number of connections.
-type addrHeap []*addrState
+type addrHeap []*addressConns
 
 // Len implements heap.Interface.
 func (b addrHeap) Len() int { return len(b) }
 
-// Less implements heap.Interface.
+// Less orders the address with more open connections first.
 func (b addrHeap) Less(i, j int) bool { return b[i].open > b[j].open }
 
 // Swap implements heap.Interface.
@@ -247,8 +247,8 @@ func (b addrHeap) Swap(i, j int) {
 
 // Push implements heap.Interface.
 func (b *addrHeap) Push(h any) {
-	h.(*addrState).heapIndex = len(*b)
-	*b = append(*b, h.(*addrState))
+	h.(*addressConns).heapIndex = len(*b)
+	*b = append(*b, h.(*addressConns))
 }
 
 // Pop implements heap.Interface.

@@ -30,7 +30,7 @@ func (c *client) Close() error {
 func from(addr string) *client { return &client{from: net.TCPAddr{IP: net.ParseIP(addr)}} }
 
 // take takes n places for connections from an address. Those that get none have no place.
-func take(p *ConnLimiter, addr string, n int) (list []*client, places []*Slot) {
+func take(p *ConnLimiter, addr string, n int) (list []*client, places []*ConnSlot) {
 	for range n {
 		list = append(list, from(addr))
 		places = append(places, p.Acquire(list[len(list)-1]))
@@ -50,7 +50,7 @@ func closed(list []*client) (n int) {
 // TestOneAddressCannotTakeAllSlots checks that other addresses always get a quarter of the slots, and can
 // then evict the busiest address's idle connections.
 func TestOneAddressCannotTakeAllSlots(t *testing.T) {
-	p := NewConnLimiter(Options{Max: 16})
+	p := NewConnLimiter(LimiterOptions{Max: 16})
 	flood, _ := take(p, "192.0.2.1", 100)
 	if n := closed(flood); n != 88 || closed(flood[:88]) != 88 {
 		t.Errorf("%d of 100 idle connections were closed, want the first 88", n)
@@ -79,7 +79,7 @@ func (l *lines) Warn(msg string, kv ...any) { l.list = append(l.list, fmt.Sprint
 // TestLogNamesBusiestAddress checks that refusing a client logs the address with the most connections, once.
 func TestLogNamesBusiestAddress(t *testing.T) {
 	log := &lines{}
-	p := NewConnLimiter(Options{Max: 4, Log: log})
+	p := NewConnLimiter(LimiterOptions{Max: 4, Log: log})
 	for i, n := range []int{3, 1, 1, 1} {
 		_, places := take(p, fmt.Sprint("192.0.2.", i), n)
 		for _, place := range places {
@@ -96,7 +96,7 @@ func TestLogNamesBusiestAddress(t *testing.T) {
 // TestActiveConnectionsAreNotEvicted checks that a new connection is refused instead of evicting one that
 // serves a request.
 func TestActiveConnectionsAreNotEvicted(t *testing.T) {
-	p := NewConnLimiter(Options{Max: 16})
+	p := NewConnLimiter(LimiterOptions{Max: 16})
 	flood, places := take(p, "192.0.2.1", 12)
 	for _, place := range places {
 		place.SetIdle(false)
@@ -121,11 +121,11 @@ func TestActiveConnectionsAreNotEvicted(t *testing.T) {
 func TestNetwork(t *testing.T) {
 	for addr, want := range map[string]string{"192.0.2.1": "192.0.2.1/32", "::ffff:192.0.2.1": "192.0.2.1/32",
 		"2001:db8:1:2:3:4:5:6": "2001:db8:1:2::/64"} {
-		if got := Network(&from(addr).from); got != netip.MustParsePrefix(want) {
+		if got := ClientNetwork(&from(addr).from); got != netip.MustParsePrefix(want) {
 			t.Errorf("Network(%s) = %v, want %s", addr, got, want)
 		}
 	}
-	if got := Network(&net.UnixAddr{Name: "@"}); got != (netip.Prefix{}) {
+	if got := ClientNetwork(&net.UnixAddr{Name: "@"}); got != (netip.Prefix{}) {
 		t.Errorf("Network of a Unix socket: %v", got)
 	}
 }
@@ -134,10 +134,10 @@ func TestNetwork(t *testing.T) {
 // connections.
 func TestLimiterMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := NewConnLimiter(Options{Max: rapid.IntRange(1, 12).Draw(t, "max")})
+		p := NewConnLimiter(LimiterOptions{Max: rapid.IntRange(1, 12).Draw(t, "max")})
 		type open struct {
 			*client
-			place *Slot
+			place *ConnSlot
 			idle  int // when it became idle; 0: it serves a request
 		}
 		var all []*open

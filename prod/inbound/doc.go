@@ -9,7 +9,7 @@
 // A connection is idle until the header of its first request is complete, and between requests. An address is
 // an IPv4 address or an IPv6 /64 network. All clients of a Unix socket count as one address.
 //
-// [Serve] runs an HTTP server on a limited [Listener].
+// [RunHTTPServer] runs an HTTP server on a limited [Listener].
 //
-// [Proxies] are trusted to report the client's address, in forwarding headers or with the PROXY protocol.
+// [TrustedProxies] are trusted to report the client's address, in forwarding headers or with the PROXY protocol.
 package inbound

@@ -16,17 +16,17 @@ import (
 	"granary/core/rt"
 )
 
-// FieldsMax is the maximum number of header fields in a request. net/http limits only their total size, and a
+// HeaderFieldsMax is the maximum number of header fields in a request. net/http limits only their total size, and a
 // short field occupies twenty times its size in memory.
-const FieldsMax = 256
+const HeaderFieldsMax = 256
 
-// errTooManyFields aborts reading a header that exceeds FieldsMax.
+// errTooManyFields aborts reading a header that exceeds HeaderFieldsMax.
 var errTooManyFields = errors.New("too many header fields")
 
-// Serve is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
-// ConnLimiter. It stops reading an HTTP/1 header after FieldsMax fields, although the handler may still see
+// RunHTTPServer is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
+// ConnLimiter. It stops reading an HTTP/1 header after HeaderFieldsMax fields, although the handler may still see
 // somewhat more. TLS handshakes time out after s.ReadHeaderTimeout.
-func Serve(s *http.Server, l net.Listener) error {
+func RunHTTPServer(s *http.Server, l net.Listener) error {
 	hook := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		if trackConnState(c, state); hook != nil {
@@ -75,7 +75,7 @@ func (l *httpListener) run() {
 		} else if err != nil {
 			l.deliverConn(nil, err)
 		} else {
-			l.deliverConn(&plainConn{Conn: c}, nil)
+			l.deliverConn(&headerLimitedConn{Conn: c}, nil)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func (l *httpListener) handshake(c *tls.Conn) net.Conn {
 	if p := c.ConnectionState().NegotiatedProtocol; p != "" && p != "http/1.1" {
 		return c
 	}
-	return &tlsConn{Conn: c}
+	return &headerLimitedTLSConn{Conn: c}
 }
 
 // deliverConn passes a connection or an error to Accept.
@@ -136,12 +136,12 @@ func (l *httpListener) Close() error {
 	return l.Listener.Close()
 }
 
-// headerCounter counts the lines read from a connection while it waits for a request header.
-type headerCounter struct {
+// headerLineCounter counts the lines read from a connection while it waits for a request header.
+type headerLineCounter struct {
 	lines atomic.Int32 // negative while a request is being served
 }
 
-func (h *headerCounter) await(waits bool) {
+func (h *headerLineCounter) await(waits bool) {
 	if waits {
 		h.lines.Store(0)
 	} else {
@@ -149,11 +149,11 @@ func (h *headerCounter) await(waits bool) {
 	}
 }
 
-// read reads from c and enforces FieldsMax. The limit is checked before reading: if the server needs more of
+// read reads from c and enforces HeaderFieldsMax. The limit is checked before reading: if the server needs more of
 // the header, all lines counted so far are header lines.
-func (h *headerCounter) read(c net.Conn, p []byte) (int, error) {
+func (h *headerLineCounter) read(c net.Conn, p []byte) (int, error) {
 	lines := h.lines.Load()
-	if lines > 1+FieldsMax { // one extra for the request line
+	if lines > 1+HeaderFieldsMax { // one extra for the request line
 		return 0, errTooManyFields
 	}
 	n, err := c.Read(p)
@@ -163,21 +163,21 @@ func (h *headerCounter) read(c net.Conn, p []byte) (int, error) {
 	return n, err
 }
 
-type plainConn struct {
+type headerLimitedConn struct {
 	net.Conn
-	headerCounter
+	headerLineCounter
 }
 
-// Read implements net.Conn.
-func (c *plainConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
+// Read reads from the connection, and fails once a request header has more than HeaderFieldsMax fields.
+func (c *headerLimitedConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
 
 // NetConn returns the wrapped connection, for slotOf.
-func (c *plainConn) NetConn() net.Conn { return c.Conn }
+func (c *headerLimitedConn) NetConn() net.Conn { return c.Conn }
 
-type tlsConn struct {
+type headerLimitedTLSConn struct {
 	*tls.Conn
-	headerCounter
+	headerLineCounter
 }
 
-// Read implements net.Conn.
-func (c *tlsConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
+// Read reads from the connection, and fails once a request header has more than HeaderFieldsMax fields.
+func (c *headerLimitedTLSConn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }

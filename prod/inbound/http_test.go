@@ -27,7 +27,7 @@ func TestPanicInHandshake(t *testing.T) {
 	}
 	logged := make(logLines, 2)
 	s := &http.Server{ReadHeaderTimeout: waitMax, ErrorLog: log.New(logged, "", 0)}
-	go Serve(s, l)
+	go RunHTTPServer(s, l)
 	defer s.Close()
 	for range 2 {
 		_, err := tls.DialWithDialer(&net.Dialer{Timeout: waitMax}, "tcp", l.Addr().String(), nil)

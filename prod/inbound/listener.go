@@ -14,7 +14,7 @@ import (
 type Listener struct {
 	net.Listener
 	Limiter *ConnLimiter
-	Proxies Proxies
+	Proxies TrustedProxies
 }
 
 // errTooManyConns closes a proxied connection whose client is over its connection limit.
@@ -32,8 +32,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 			raw.Close()
 			continue
 		}
-		limitUnsent(raw)
-		c := &conn{Conn: socket.Wrap(raw), slot: slot}
+		limitUnsentBytes(raw)
+		c := &slotConn{Conn: socket.WithRawSyscalls(raw), slot: slot}
 		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
 			return c, nil
 		}
@@ -47,14 +47,14 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// conn is a connection that holds a Slot until it is closed.
-type conn struct {
+// slotConn is a connection that holds a Slot until it is closed.
+type slotConn struct {
 	net.Conn
-	slot *Slot
+	slot *ConnSlot
 }
 
-// Close implements net.Conn.
-func (c *conn) Close() error {
+// Close closes the connection and frees its slot in the ConnLimiter.
+func (c *slotConn) Close() error {
 	defer c.slot.Release()
 	return c.Conn.Close()
 }
@@ -67,9 +67,10 @@ func SetIdle(c net.Conn, idle bool) {
 	}
 }
 
-// ConnCount returns the number of open connections from the same address as c. c may be a wrapper, as for
+// CountConnsFromSameAddress returns the number of open connections from the same address as c. c may be a
+// wrapper, as for
 // SetIdle.
-func ConnCount(c net.Conn) int {
+func CountConnsFromSameAddress(c net.Conn) int {
 	p := slotOf(c)
 	if p == nil {
 		return 0
@@ -83,9 +84,9 @@ func ConnCount(c net.Conn) int {
 }
 
 // slotOf returns the Slot of a connection, or nil if the connection is not from a Listener.
-func slotOf(c net.Conn) *Slot {
+func slotOf(c net.Conn) *ConnSlot {
 	switch c := c.(type) {
-	case *conn:
+	case *slotConn:
 		return c.slot
 	case *proxyproto.Conn:
 		return slotOf(c.Raw())

@@ -23,7 +23,7 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 	if err != nil {
 		t.Fatal(err)
 	}
-	l = &Listener{Listener: tcp, Limiter: NewConnLimiter(Options{Max: most}), Proxies: proxies}
+	l = &Listener{Listener: tcp, Limiter: NewConnLimiter(LimiterOptions{Max: most}), Proxies: proxies}
 	wait, idle = make(chan bool), make(chan net.Conn, 100)
 	hook := func(c net.Conn, state http.ConnState) {
 		if state == http.StateIdle {
@@ -37,11 +37,11 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 				http.NewResponseController(w).Flush()
 				<-wait
 			}
-			l.Proxies.SetClient(r)
+			l.Proxies.ApplyForwardedHeaders(r)
 			host, _, _ := net.SplitHostPort(r.RemoteAddr)
 			io.WriteString(w, host)
 		})}
-	go Serve(s, l)
+	go RunHTTPServer(s, l)
 	t.Cleanup(func() { s.Close() })
 	return l, wait, idle
 }

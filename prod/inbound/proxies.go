@@ -8,24 +8,24 @@ import (
 	"strings"
 )
 
-// Proxies are the networks of trusted proxies.
-type Proxies []netip.Prefix
+// TrustedProxies are the networks of trusted proxies.
+type TrustedProxies []netip.Prefix
 
-func (p Proxies) isTrusted(a netip.Addr) bool {
+func (p TrustedProxies) isTrusted(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	return slices.ContainsFunc(p, func(network netip.Prefix) bool { return network.Contains(a) })
 }
 
 // IsLocalOrTrusted reports whether a request's connection comes from this machine or from a trusted proxy.
-func (p Proxies) IsLocalOrTrusted(r *http.Request) bool {
+func (p TrustedProxies) IsLocalOrTrusted(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err != nil || from.Addr().Unmap().IsLoopback() || p.isTrusted(from.Addr())
 }
 
-// SetClient sets r.RemoteAddr and r.TLS to describe the original client if the request comes from a trusted
+// ApplyForwardedHeaders sets r.RemoteAddr and r.TLS to describe the original client if the request comes from a trusted
 // proxy. The client is the last address in X-Forwarded-For that is not a trusted proxy, or the first address
 // if all are. It used TLS if X-Forwarded-Proto is https. Other requests are not modified.
-func (p Proxies) SetClient(r *http.Request) {
+func (p TrustedProxies) ApplyForwardedHeaders(r *http.Request) {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !p.isTrusted(from.Addr()) {
 		return
@@ -47,7 +47,7 @@ func (p Proxies) SetClient(r *http.Request) {
 
 // forwardedClient returns the last address in an X-Forwarded-For list that is not a trusted proxy, or the
 // first address if all are. The search stops at a malformed entry.
-func (p Proxies) forwardedClient(hops string) (client netip.Addr) {
+func (p TrustedProxies) forwardedClient(hops string) (client netip.Addr) {
 	for more := true; more; {
 		var last string
 		at := strings.LastIndexByte(hops, ',')

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-var proxies = Proxies{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("2001:db8::1/128")}
+var proxies = TrustedProxies{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("2001:db8::1/128")}
 
 func TestSetClient(t *testing.T) {
 	for _, c := range []struct {
@@ -49,7 +49,7 @@ func TestSetClient(t *testing.T) {
 		if c.tls {
 			r.TLS = &tls.ConnectionState{}
 		}
-		if proxies.SetClient(r); r.RemoteAddr != c.want || (r.TLS != nil) != c.secure {
+		if proxies.ApplyForwardedHeaders(r); r.RemoteAddr != c.want || (r.TLS != nil) != c.secure {
 			t.Errorf("%s: from %s, TLS %v, want %s, %v", c.name, r.RemoteAddr, r.TLS != nil, c.want, c.secure)
 		}
 	}

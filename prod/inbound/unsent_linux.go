@@ -14,9 +14,9 @@ const (
 	optionUnsent = 25
 )
 
-// limitUnsent applies unsentMax to a TCP connection. It is set per connection because connections of a
+// limitUnsentBytes applies unsentMax to a TCP connection. It is set per connection because connections of a
 // Multipath TCP listener do not inherit it. Errors are ignored, which leaves the kernel's default.
-func limitUnsent(c net.Conn) {
+func limitUnsentBytes(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) {

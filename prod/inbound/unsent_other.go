@@ -4,5 +4,5 @@ package inbound
 
 import "net"
 
-// limitUnsent is a no-op: only Linux is known to need the limit.
-func limitUnsent(net.Conn) {}
+// limitUnsentBytes is a no-op: only Linux is known to need the limit.
+func limitUnsentBytes(net.Conn) {}

@@ -39,9 +39,9 @@ type recipient struct {
 	user    *mail.Recipient
 }
 
-// localDelivery is an SMTP or LMTP transaction whose recipients are users of this store. It needs a mutex
+// localTransaction is an SMTP or LMTP transaction whose recipients are users of this store. It needs a mutex
 // because go-smtp may reset it while a BDAT command is still being read.
-type localDelivery struct {
+type localTransaction struct {
 	server  *Server
 	via     string
 	mu      sync.Mutex
@@ -67,7 +67,7 @@ func quoteAddress(address string) string {
 }
 
 // Mail implements smtp.Session.
-func (d *localDelivery) Mail(from string, _ *smtp.MailOptions) error {
+func (d *localTransaction) Mail(from string, _ *smtp.MailOptions) error {
 	if err := checkAddress(from); err != nil {
 		return err
 	}
@@ -78,20 +78,20 @@ func (d *localDelivery) Mail(from string, _ *smtp.MailOptions) error {
 }
 
 // Rcpt implements smtp.Session.
-func (d *localDelivery) Rcpt(to string, _ *smtp.RcptOptions) error {
+func (d *localTransaction) Rcpt(to string, _ *smtp.RcptOptions) error {
 	if err := checkAddress(to); err != nil {
 		return err
 	}
 	s := d.server
 	var user *mail.Recipient
-	err := s.runCommand(func(ctx context.Context) (err error) {
+	err := s.runAsNodeTask(func(ctx context.Context) (err error) {
 		if err = s.Prepare(ctx); err == nil {
 			user, err = s.Store.Recipient(ctx, to)
 		}
 		return err
 	})
 	if err != nil {
-		return s.recordDelivery(err)
+		return s.countDeliveryResult(err)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -100,13 +100,13 @@ func (d *localDelivery) Rcpt(to string, _ *smtp.RcptOptions) error {
 }
 
 // Reset implements smtp.Session.
-func (d *localDelivery) Reset() {
+func (d *localTransaction) Reset() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.current = envelope{}
 }
 
-func (d *localDelivery) currentEnvelope() envelope {
+func (d *localTransaction) currentEnvelope() envelope {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.current
@@ -120,13 +120,13 @@ func (s *Server) deliverToAll(ctx context.Context, e envelope, message []byte, r
 	return rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
 		trace := "Return-Path: <" + quoteAddress(e.from) + ">\r\nDelivered-To: " + quoteAddress(e.to[i].address) +
 			"\r\n" + received
-		report(i, s.recordDelivery(e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))))
+		report(i, s.countDeliveryResult(e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))))
 		return nil
 	})
 }
 
-// recordDelivery counts a recipient's result in the delivery metric and returns the SMTP reply for it.
-func (s *Server) recordDelivery(err error) error {
+// countDeliveryResult counts a recipient's result in the delivery metric and returns the SMTP reply for it.
+func (s *Server) countDeliveryResult(err error) error {
 	code, _ := mail.SMTPReply(err)
 	s.Env.Count("mail_deliveries_total", 1, "status", strconv.Itoa(code))
 	return s.toSMTPError(err)

@@ -21,7 +21,7 @@ func FuzzEnvelope(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, address string) {
-		var d localDelivery
+		var d localTransaction
 		if err := d.Mail(address, nil); err != nil {
 			var e *smtp.SMTPError
 			if !errors.As(err, &e) || e.Code/100 != 5 || len(e.Message) > 400 ||

@@ -21,7 +21,7 @@ import (
 )
 
 // Gateway is an in-process HTTP client that routes a mail store's requests to the node's S3 and K2V handlers.
-// It signs each request with the current secret of the access key admin.MailKey, so the key can be rotated at
+// It signs each request with the current secret of the access key admin.MailKeyID, so the key can be rotated at
 // any time. All fields must be set. It is safe for concurrent use.
 type Gateway struct {
 	Env     rt.Env
@@ -31,27 +31,27 @@ type Gateway struct {
 	S3, K2V http.Handler
 }
 
-// StoreConfig returns the configuration of a mail store that sends its requests through gateway, which must
+// NewStoreConfig returns the configuration of a mail store that sends its requests through gateway, which must
 // be a Gateway or forward to one.
-func StoreConfig(env rt.Env, gateway outbound.Client) mail.Config {
+func NewStoreConfig(env rt.Env, gateway outbound.Client) mail.Config {
 	return mail.Config{Vault: NewVault(env), // no credentials, because the Gateway signs the requests
-		K2V: client.Client{HTTP: gateway, Endpoint: "http://" + k2v.Service, Now: env.Wall},
+		K2V: client.Client{HTTP: gateway, Endpoint: "http://" + k2v.SigningService, Now: env.Wall},
 		S3:  s3client.Bucket{Env: env, HTTP: gateway, Endpoint: "http://s3"}}
 }
 
-// CreateKey creates the mail server's access key if it does not exist. A cluster-wide lock serializes
+// EnsureAccessKey creates the mail server's access key if it does not exist. A cluster-wide lock serializes
 // creation. Should two nodes both hold the lock, the later secret wins and both use it.
-func (g *Gateway) CreateKey(ctx context.Context) error {
+func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
 	if _, err := g.accessKey(ctx); !errors.Is(err, bucket.ErrNoSuchKey) {
 		return err
 	}
-	release, err := g.Keys.Lock(ctx, "mail key")
+	release, err := g.Keys.AcquireClusterLock(ctx, "mail key")
 	if err != nil {
 		return err
 	}
 	defer release()
 	if _, err = g.accessKey(ctx); errors.Is(err, bucket.ErrNoSuchKey) {
-		_, err = g.Keys.PutKey(ctx, bucket.Key{ID: admin.MailKey, Secret: rand.Text() + rand.Text(),
+		_, err = g.Keys.PutKey(ctx, bucket.Key{ID: admin.MailKeyID, Secret: rand.Text() + rand.Text(),
 			Name: "mail server", CreateBuckets: true})
 	}
 	return err
@@ -62,7 +62,7 @@ func (g *Gateway) accessKey(ctx context.Context) (bucket.Key, error) {
 	if err := g.Ready(); err != nil {
 		return bucket.Key{}, err
 	}
-	k, err := g.Keys.Key(ctx, admin.MailKey)
+	k, err := g.Keys.Key(ctx, admin.MailKeyID)
 	if errors.Is(err, bucket.ErrNoSuchKey) {
 		err = fmt.Errorf("mail has no users yet (create one with granary mail user add): %w", err)
 	}
@@ -77,11 +77,11 @@ func (g *Gateway) Do(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	endpoint := g.S3
-	if r.Host == k2v.Service {
+	if r.Host == k2v.SigningService {
 		endpoint = g.K2V
 	}
 	body, pipe := io.Pipe()
-	w := &pipeResponse{PipeWriter: pipe, header: http.Header{}, head: make(chan *http.Response, 1)}
+	w := &pipeResponseWriter{PipeWriter: pipe, header: http.Header{}, head: make(chan *http.Response, 1)}
 	g.Env.Spawn("mail request", func() { w.runHandler(endpoint, r) })
 	resp := <-w.head
 	resp.Body = body
@@ -95,15 +95,15 @@ func (g *Gateway) signRequest(r *http.Request) error {
 		return err
 	}
 	signer := auth.Signer{Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret), Region: g.Region,
-		Service: r.Host, PathTwice: r.Host == k2v.Service}
+		Service: r.Host, PathTwice: r.Host == k2v.SigningService}
 	_, err = signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
 		Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, g.Env.Wall(),
 		r.Header.Get("X-Amz-Content-Sha256"))
 	return err
 }
 
-// pipeResponse is an http.ResponseWriter that streams the response body into a pipe.
-type pipeResponse struct {
+// pipeResponseWriter is an http.ResponseWriter that streams the response body into a pipe.
+type pipeResponseWriter struct {
 	*io.PipeWriter
 	header http.Header
 	head   chan *http.Response // receives the status and headers once
@@ -111,7 +111,7 @@ type pipeResponse struct {
 }
 
 // runHandler passes a request to an endpoint. If the handler aborts the response, reading the body fails.
-func (w *pipeResponse) runHandler(endpoint http.Handler, r *http.Request) {
+func (w *pipeResponseWriter) runHandler(endpoint http.Handler, r *http.Request) {
 	stop := context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
 	defer func() {
 		stop()
@@ -131,10 +131,10 @@ func (w *pipeResponse) runHandler(endpoint http.Handler, r *http.Request) {
 }
 
 // Header implements http.ResponseWriter.
-func (w *pipeResponse) Header() http.Header { return w.header }
+func (w *pipeResponseWriter) Header() http.Header { return w.header }
 
-// WriteHeader implements http.ResponseWriter.
-func (w *pipeResponse) WriteHeader(status int) {
+// WriteHeader hands the status and headers to the waiting Gateway.Do call. Later calls have no effect.
+func (w *pipeResponseWriter) WriteHeader(status int) {
 	if w.sent {
 		return
 	}
@@ -149,8 +149,8 @@ func (w *pipeResponse) WriteHeader(status int) {
 	w.head <- resp
 }
 
-// Write implements http.ResponseWriter.
-func (w *pipeResponse) Write(p []byte) (int, error) {
+// Write sends the header if necessary, and blocks until the client has read p from the response body.
+func (w *pipeResponseWriter) Write(p []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	return w.PipeWriter.Write(p)
 }

@@ -54,7 +54,7 @@ func (s *Server) loginIMAP(ctx context.Context, c imap.Conn, address, password s
 	return s.logIn(ctx, config.IMAP, c.(*imapConn).conn, address, password)
 }
 
-// imapConn implements imap.Conn.
+// imapConn adapts a network connection to imap.Conn, adding cancellation, STARTTLS and DEFLATE compression.
 type imapConn struct {
 	conn       net.Conn    // a *tls.Conn after StartTLS
 	in         io.Reader   // conn, or a decompressor reading from conn
@@ -62,29 +62,30 @@ type imapConn struct {
 	compressed bool
 }
 
-// Read implements imap.Conn.
+// Read implements imap.Conn. It decompresses the input if compression is active, and is interrupted when ctx
+// is done.
 func (c *imapConn) Read(ctx context.Context, p []byte) (n int, err error) {
-	err = runCancelable(ctx, c.conn.SetReadDeadline, func() (err error) {
+	err = runCancelableIO(ctx, c.conn.SetReadDeadline, func() (err error) {
 		n, err = c.in.Read(p)
 		return err
 	})
 	return n, err
 }
 
-// Write implements imap.Conn.
+// Write implements imap.Conn. It compresses p if compression is active, and is interrupted when ctx is done.
 func (c *imapConn) Write(ctx context.Context, p []byte) error {
 	if c.compressed {
 		p = deflateBlocks(p)
 	}
-	return runCancelable(ctx, c.conn.SetWriteDeadline, func() error {
+	return runCancelableIO(ctx, c.conn.SetWriteDeadline, func() error {
 		_, err := c.conn.Write(p)
 		return err
 	})
 }
 
-// runCancelable runs a blocking read or write, and interrupts it by expiring the connection's deadline when
+// runCancelableIO runs a blocking read or write, and interrupts it by expiring the connection's deadline when
 // ctx is done.
-func runCancelable(ctx context.Context, setDeadline func(time.Time) error, transfer func() error) error {
+func runCancelableIO(ctx context.Context, setDeadline func(time.Time) error, transfer func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -105,7 +106,7 @@ func runCancelable(ctx context.Context, setDeadline func(time.Time) error, trans
 	return nil
 }
 
-// Secure implements imap.Conn.
+// Secure reports whether the connection may carry passwords, which requires TLS or a client on this machine.
 func (c *imapConn) Secure() bool { return isSecureConn(c.conn) }
 
 // CanStartTLS implements imap.Conn.
@@ -120,7 +121,8 @@ func (c *imapConn) StartTLS(ctx context.Context) error {
 	return conn.HandshakeContext(ctx)
 }
 
-// Compress implements imap.Conn.
+// Compress enables DEFLATE in both directions. ahead holds compressed input that the server has already read
+// from the connection.
 func (c *imapConn) Compress(ahead []byte) {
 	c.compressed = true
 	c.in = newInflater(io.MultiReader(bytes.NewReader(bytes.Clone(ahead)), c.conn))

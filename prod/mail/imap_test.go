@@ -109,8 +109,8 @@ func TestLoggedInConnIsNotEvicted(t *testing.T) {
 	}
 }
 
-// runCancelable reads lines up to one with a prefix, and returns them.
-func runCancelable(t *testing.T, in *bufio.Reader, prefix string) string {
+// runCancelableIO reads lines up to one with a prefix, and returns them.
+func runCancelableIO(t *testing.T, in *bufio.Reader, prefix string) string {
 	t.Helper()
 	var text strings.Builder
 	for {
@@ -129,7 +129,7 @@ func compressed(r *rig) (net.Conn, *bufio.Reader) {
 	c := r.dial(config.IMAP, near)
 	in := bufio.NewReader(c)
 	fmt.Fprintf(c, "a LOGIN %s %s\r\nb COMPRESS DEFLATE\r\n", alice, password)
-	runCancelable(r.T, in, "b OK")
+	runCancelableIO(r.T, in, "b OK")
 	return c, bufio.NewReader(flate.NewReader(in))
 }
 
@@ -147,11 +147,11 @@ func TestCompress(t *testing.T) {
 	} {
 		fmt.Fprint(w, "s SELECT INBOX\r\nf FETCH 1 BODY.PEEK[]\r\n")
 		w.Flush()
-		if !strings.Contains(runCancelable(t, in, "f OK"), text) {
+		if !strings.Contains(runCancelableIO(t, in, "f OK"), text) {
 			t.Error("the message is not in the answer")
 		}
 		io.WriteString(partial, noop.deflated)
-		runCancelable(t, partialIn, noop.tag+" OK")
+		runCancelableIO(t, partialIn, noop.tag+" OK")
 	}
 }
 
@@ -161,10 +161,10 @@ func TestStopSendsBye(t *testing.T) {
 	c, lmtp := r.dial(config.IMAP, near), r.smtp(r.dial(config.LMTP, near), "LHLO")
 	in := bufio.NewReader(c)
 	fmt.Fprintf(c, "a LOGIN %s %s\r\nb SELECT INBOX\r\nc IDLE\r\n", alice, password)
-	runCancelable(t, in, "+")
+	runCancelableIO(t, in, "+")
 	if err := r.server.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
-	runCancelable(t, in, "* BYE")
+	runCancelableIO(t, in, "* BYE")
 	lmtp.want(421)
 }

@@ -75,7 +75,7 @@ func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.
 	if at >= 0 {
 		info = existing[at]
 		box.subscribed = box.subscribed || info.Subscribed
-	} else if info, err = im.To.Create(ctx, box.localName, box.specialUse); err != nil {
+	} else if info, err = im.To.CreateMailbox(ctx, box.localName, box.specialUse); err != nil {
 		return info, err
 	}
 	if info.Subscribed != box.subscribed {
@@ -104,17 +104,18 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		return err
 	}
 	r.Mailbox = info.Name
-	views, err := im.To.Status(ctx, []mail.MailboxInfo{info})
+	views, err := im.To.SyncMailboxes(ctx, []mail.MailboxInfo{info})
 	if err != nil {
 		return err
 	}
-	existing := existingMessages{account: im.To, unhashed: map[dateAndSize][]mail.BlobID{}, sums: map[fingerprint]int{}}
+	existing := existingMessages{account: im.To, unhashed: map[dateAndSize][]mail.BlobID{},
+		sums: map[messageFingerprint]int{}}
 	for _, m := range views[0].Messages.All() {
 		o := dateAndSize{m.Date().Unix(), int64(m.Size)}
 		existing.unhashed[o] = append(existing.unhashed[o], m.Blob)
 	}
 	listed := len(list)
-	if list, err = existing.filterCandidates(ctx, views[0].Messages.Slice(), list); err != nil {
+	if list, err = existing.selectPossiblyMissing(ctx, views[0].Messages.Slice(), list); err != nil {
 		return err
 	}
 	r.Present = listed - len(list)
@@ -138,7 +139,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 	if err != nil {
 		return err
 	}
-	var missing []mail.NewMessage
+	var missing []mail.MessageToAppend
 	var size int64
 	for _, m := range list {
 		body := bodies[m.uid]
@@ -153,7 +154,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 		case present:
 			r.Present++
 		default:
-			missing = append(missing, mail.NewMessage{Bytes: body, Flags: m.flags, Date: m.date})
+			missing = append(missing, mail.MessageToAppend{Bytes: body, Flags: m.flags, Date: m.date})
 			size += int64(len(body))
 		}
 	}
@@ -173,20 +174,20 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 type existingMessages struct {
 	account  *mail.Account
 	unhashed map[dateAndSize][]mail.BlobID
-	sums     map[fingerprint]int // counts of the hashed messages not yet matched
+	sums     map[messageFingerprint]int // counts of the hashed messages not yet matched
 }
 
-// fingerprint identifies a message by its date, size and SHA-256.
-type fingerprint struct {
+// messageFingerprint identifies a message by its date, size and SHA-256.
+type messageFingerprint struct {
 	dateAndSize
 	sum [sha256.Size]byte
 }
 
-// filterCandidates returns the source messages that may be missing locally, so that a repeated import
+// selectPossiblyMissing returns the source messages that may be missing locally, so that a repeated import
 // downloads little. It drops a message if its date, size and Message-ID occur at least as often locally as in
 // the source. Date and size alone are not enough, because an earlier migration may have given all messages
 // the same date.
-func (h *existingMessages) filterCandidates(ctx context.Context, local []mail.Message, remote []sourceMessage) (
+func (h *existingMessages) selectPossiblyMissing(ctx context.Context, local []mail.Message, remote []sourceMessage) (
 	[]sourceMessage, error) {
 	type label struct {
 		dateAndSize
@@ -229,14 +230,14 @@ func (h *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body
 				return false, errors.New("a message in the destination mailbox is damaged; run granary mail check")
 			}
 			sum := sha256.New()
-			if err := h.account.Read(ctx, s, 0, s.Size, sum); err != nil {
+			if err := h.account.ReadMessage(ctx, s, 0, s.Size, sum); err != nil {
 				return false, err
 			}
-			h.sums[fingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
+			h.sums[messageFingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
 		}
 	}
 	delete(h.unhashed, o)
-	c := fingerprint{o, sha256.Sum256(body)}
+	c := messageFingerprint{o, sha256.Sum256(body)}
 	if h.sums[c] == 0 {
 		return false, nil
 	}

@@ -58,7 +58,7 @@ func oldServer(t *testing.T) (string, *imapclient.Client) {
 	if err := c.Login("old", "secret").Wait(); err != nil {
 		t.Fatal(err)
 	}
-	delete(c.Caps(), imap.CapIMAP4rev2) // as OpenSource does
+	delete(c.Caps(), imap.CapIMAP4rev2) // as OpenImportSource does
 	return l.Addr().String(), c
 }
 
@@ -88,7 +88,7 @@ func TestImport(t *testing.T) {
 	}
 	run := func(want ...string) {
 		t.Helper()
-		source := must(mail.OpenSource(t.Context(), must(mail.ParseSource("imap://"+addr)), "old", "secret"))
+		source := must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))
 		defer source.Close()
 		account := must(r.store.Login(t.Context(), alice, password))
 		defer account.Close()
@@ -140,9 +140,9 @@ func TestImportMissesNothing(t *testing.T) {
 		"Junk":   {note + "one", note + "two"},
 		"Sent":   {"Message-ID: <1@a>\r\n\r\none", "Message-ID: <1@a>\r\n\r\ntwo"}, // so it is not fetched
 	} {
-		account.Create(t.Context(), mailbox, "") // it may exist
+		account.CreateMailbox(t.Context(), mailbox, "") // it may exist
 		_, _, err := account.Append(t.Context(), mailbox,
-			coremail.NewMessage{Bytes: []byte(texts[0]), Date: date})
+			coremail.MessageToAppend{Bytes: []byte(texts[0]), Date: date})
 		if err := errors.Join(err, old.Create(mailbox, nil).Wait()); err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestImportMissesNothing(t *testing.T) {
 		must(w.Wait())
 	}
 	im := mail.Importer{To: account, MessageMax: messageMax,
-		From: must(mail.OpenSource(t.Context(), must(mail.ParseSource("imap://"+addr)), "old", "secret"))}
+		From: must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))}
 	defer im.From.Close()
 	var got []string
 	for _, one := range must(im.Run(t.Context())) {
@@ -171,15 +171,15 @@ func TestImportSpecialUse(t *testing.T) {
 	r := newRig(t, nil)
 	from := must(r.store.Login(t.Context(), bob, password))
 	to := must(r.store.Login(t.Context(), alice, password))
-	if err := from.Rename(t.Context(), "Sent", "Envoyés & co"); err != nil {
+	if err := from.RenameMailbox(t.Context(), "Sent", "Envoyés & co"); err != nil {
 		t.Fatal(err)
 	}
-	_, _, err := from.Append(t.Context(), "Envoyés & co", coremail.NewMessage{Bytes: []byte(note)})
+	_, _, err := from.Append(t.Context(), "Envoyés & co", coremail.MessageToAppend{Bytes: []byte(note)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := must(mail.ParseSource("imap://" + r.listen(config.IMAP, near, 16)))
-	im := mail.Importer{From: must(mail.OpenSource(t.Context(), at, bob, password)), To: to,
+	at := must(mail.ParseImportURL("imap://" + r.listen(config.IMAP, near, 16)))
+	im := mail.Importer{From: must(mail.OpenImportSource(t.Context(), at, bob, password)), To: to,
 		MessageMax: messageMax}
 	defer im.From.Close()
 	if receipts := must(im.Run(t.Context())); len(messagesOf(r.imap(alice), "Sent")) != 1 {

@@ -47,7 +47,7 @@ func (f *inflater) Read(p []byte) (n int, err error) {
 			f.stored--
 		case f.literals != nil:
 			if b = f.readSymbol(f.literals); b > 255 {
-				f.readMatch(b)
+				f.readBackReference(b)
 				continue
 			}
 		case n > 0: // a block has ended
@@ -104,15 +104,15 @@ func (f *inflater) beginBlock() {
 	case 1:
 		f.literals, f.distances = fixedLiterals, fixedDistances
 	case 2:
-		f.readCodes()
+		f.readDynamicHuffmanCodes()
 	default:
 		f.fail(errDeflate)
 	}
 }
 
-// readMatch handles a literal/length symbol above 255. It either ends the block or reads the length and
+// readBackReference handles a literal/length symbol above 255. It either ends the block or reads the length and
 // distance of a back-reference (RFC 1951 §3.2.5).
-func (f *inflater) readMatch(symbol int) {
+func (f *inflater) readBackReference(symbol int) {
 	switch {
 	case symbol == 256:
 		f.literals, f.distances = nil, nil
@@ -140,8 +140,8 @@ func (f *inflater) readExtraBits(symbol, group int) int {
 	return (group+symbol%group)<<extra + f.readBits(extra)
 }
 
-// readCodes reads a block's dynamic Huffman codes (RFC 1951 §3.2.7).
-func (f *inflater) readCodes() {
+// readDynamicHuffmanCodes reads a block's dynamic Huffman codes (RFC 1951 §3.2.7).
+func (f *inflater) readDynamicHuffmanCodes() {
 	literals, distances, given := 257+f.readBits(5), 1+f.readBits(5), 4+f.readBits(4)
 	order := []int{16, 17, 18, 0, 8, 7, 9, 6, 10, 5, 11, 4, 12, 3, 13, 2, 14, 1, 15}
 	first := make([]int, len(order))
@@ -154,11 +154,11 @@ func (f *inflater) readCodes() {
 		case symbol < 16:
 			lengths = append(lengths, symbol)
 		case symbol == 17:
-			lengths = append(lengths, repeatLength(0, 3+f.readBits(3))...)
+			lengths = append(lengths, repeatCodeLength(0, 3+f.readBits(3))...)
 		case symbol == 18:
-			lengths = append(lengths, repeatLength(0, 11+f.readBits(7))...)
+			lengths = append(lengths, repeatCodeLength(0, 11+f.readBits(7))...)
 		case len(lengths) > 0:
-			lengths = append(lengths, repeatLength(lengths[len(lengths)-1], 3+f.readBits(2))...)
+			lengths = append(lengths, repeatCodeLength(lengths[len(lengths)-1], 3+f.readBits(2))...)
 		default:
 			f.fail(errDeflate)
 		}
@@ -170,16 +170,17 @@ func (f *inflater) readCodes() {
 	f.literals, f.distances = newHuffmanCode(lengths[:literals]), newHuffmanCode(lengths[literals:])
 }
 
-func repeatLength(length, times int) []int { return slices.Repeat([]int{length}, times) }
+func repeatCodeLength(length, times int) []int { return slices.Repeat([]int{length}, times) }
 
 // huffmanCode is a canonical Huffman code (RFC 1951 §3.2.2). Element n lists, in order, the symbols with an
 // n-bit code word.
 type huffmanCode [16][]uint16
 
 var (
-	fixedLiterals = newHuffmanCode(slices.Concat(repeatLength(8, 144), repeatLength(9, 112), repeatLength(7, 24),
-		repeatLength(8, 8)))
-	fixedDistances = newHuffmanCode(repeatLength(5, 30))
+	fixedLiterals = newHuffmanCode(slices.Concat(repeatCodeLength(8, 144), repeatCodeLength(9, 112),
+		repeatCodeLength(7, 24),
+		repeatCodeLength(8, 8)))
+	fixedDistances = newHuffmanCode(repeatCodeLength(5, 30))
 )
 
 // newHuffmanCode builds a code from the code length of each symbol. A zero length marks an unused symbol.

@@ -19,21 +19,21 @@ import (
 func (s *Server) newLMTP() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
 		via := "from " + addressLiteral(remoteIP(c.Conn())) + " by " + s.Host + " with LMTP"
-		return &lmtpSession{localDelivery: localDelivery{server: s, via: via}, conn: c.Conn()}, nil
+		return &lmtpSession{localTransaction: localTransaction{server: s, via: via}, conn: c.Conn()}, nil
 	})
 	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
 	return server
 }
 
-// lmtpListener accepts only clients that are allowed to deliver mail. It rejects other clients without
+// lmtpAllowlistListener accepts only clients that are allowed to deliver mail. It rejects other clients without
 // reading from them.
-type lmtpListener struct {
+type lmtpAllowlistListener struct {
 	net.Listener
 	server *Server
 }
 
 // Accept implements net.Listener.
-func (l lmtpListener) Accept() (net.Conn, error) {
+func (l lmtpAllowlistListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil || isLocalConn(c) {
@@ -63,20 +63,20 @@ func addressLiteral(a netip.Addr) string {
 // lmtpSession implements smtp.LMTPSession. During a transaction, its connection cannot be evicted to make
 // room for new connections.
 type lmtpSession struct {
-	localDelivery
+	localTransaction
 	conn net.Conn
 }
 
 // Mail implements smtp.Session.
 func (l *lmtpSession) Mail(from string, o *smtp.MailOptions) error {
 	inbound.SetIdle(l.conn, false)
-	return l.localDelivery.Mail(from, o)
+	return l.localTransaction.Mail(from, o)
 }
 
 // Reset implements smtp.Session.
 func (l *lmtpSession) Reset() {
 	inbound.SetIdle(l.conn, true)
-	l.localDelivery.Reset()
+	l.localTransaction.Reset()
 }
 
 // LMTPData implements smtp.LMTPSession.

@@ -64,7 +64,7 @@ func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address
 // checkPassword authenticates a user, subject to the per-client and per-account limits on failed logins.
 func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, password string) (
 	account *mail.Account, err error) {
-	network := inbound.Network(c.RemoteAddr()).String()
+	network := inbound.ClientNetwork(c.RemoteAddr()).String()
 	verify := func(client string) (err error) {
 		account, err = s.Store.Login(limit.WithClient(ctx, limit.Client{Address: client}), address, password)
 		return err
@@ -74,7 +74,7 @@ func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, passwor
 		return account, err
 	}
 	err = s.clientLimiter.attemptLogin(ctx, network, func() error {
-		user, _, err := s.failureKey(limit.WithClient(ctx, limit.Client{Address: network}), address)
+		user, _, err := s.loginFailureKey(limit.WithClient(ctx, limit.Client{Address: network}), address)
 		switch {
 		case err != nil:
 			return err
@@ -95,7 +95,7 @@ func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, passwor
 // account is rate limited as a separate client, so users cannot lock each other out. All nonexistent
 // addresses share a single client's portion of the password hashing queue, which they could otherwise fill.
 func (s *Server) checkLocalPassword(ctx context.Context, address string, verify func(client string) error) error {
-	user, exists, err := s.failureKey(ctx, address)
+	user, exists, err := s.loginFailureKey(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -110,9 +110,9 @@ func (s *Server) checkLocalPassword(ctx context.Context, address string, verify 
 	})
 }
 
-// failureKey returns the key under which failed logins for an email address are counted. Nonexistent
+// loginFailureKey returns the key under which failed logins for an email address are counted. Nonexistent
 // addresses also get a key, so that rate limiting does not reveal which accounts exist.
-func (s *Server) failureKey(ctx context.Context, address string) (user string, exists bool, err error) {
+func (s *Server) loginFailureKey(ctx context.Context, address string) (user string, exists bool, err error) {
 	if err = s.Prepare(ctx); err == nil {
 		user, err = s.Store.UserID(ctx, address)
 	}
@@ -146,30 +146,30 @@ func (f *knownNetworks) recordLogin(user, network string) {
 	f.byUser[user] = list[max(0, len(list)-knownNetworksMax):]
 }
 
-// loginLimiter limits the rate of failed logins per client. It is safe for concurrent use.
-type loginLimiter struct {
+// failedLoginLimiter limits the rate of failed logins per client. It is safe for concurrent use.
+type failedLoginLimiter struct {
 	failures *limit.Limiter
 	mu       sync.Mutex
-	clients  map[string]*clientLogins // clients with a login in progress
+	clients  map[string]*concurrentLoginSlots // clients with a login in progress
 }
 
-// clientLogins limits one client to failuresMax concurrent password checks.
-type clientLogins struct {
+// concurrentLoginSlots limits one client to failuresMax concurrent password checks.
+type concurrentLoginSlots struct {
 	running chan struct{}
 	logins  int // running or waiting
 }
 
-// newLoginLimiter returns a limiter that allows a burst of failed logins, and then one per failureInterval.
-func newLoginLimiter(env rt.Env, burst int) *loginLimiter {
-	return &loginLimiter{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureInterval),
-		clients: map[string]*clientLogins{}}
+// newFailedLoginLimiter returns a limiter that allows a burst of failed logins, and then one per failureInterval.
+func newFailedLoginLimiter(env rt.Env, burst int) *failedLoginLimiter {
+	return &failedLoginLimiter{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureInterval),
+		clients: map[string]*concurrentLoginSlots{}}
 }
 
 // attemptLogin runs a password check unless the client has exceeded its limit of failures. Concurrent checks
 // are all counted, so they lengthen the client's subsequent wait.
-func (g *loginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
-	t := g.addLogins(client, 1)
-	defer g.addLogins(client, -1)
+func (g *failedLoginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
+	t := g.adjustLoginCount(client, 1)
+	defer g.adjustLoginCount(client, -1)
 	select {
 	case t.running <- struct{}{}:
 		defer func() { <-t.running }()
@@ -188,13 +188,13 @@ func (g *loginLimiter) attemptLogin(ctx context.Context, client string, check fu
 	return err
 }
 
-// addLogins adjusts the number of a client's logins in progress and returns the client's state.
-func (g *loginLimiter) addLogins(client string, logins int) *clientLogins {
+// adjustLoginCount adjusts the number of a client's logins in progress and returns the client's state.
+func (g *failedLoginLimiter) adjustLoginCount(client string, logins int) *concurrentLoginSlots {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	t := g.clients[client]
 	if t == nil {
-		t = &clientLogins{running: make(chan struct{}, failuresMax)}
+		t = &concurrentLoginSlots{running: make(chan struct{}, failuresMax)}
 		g.clients[client] = t
 	}
 	if t.logins += logins; t.logins == 0 {

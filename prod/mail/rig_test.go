@@ -74,8 +74,8 @@ type rig struct {
 func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.ClientFrom(ctx)) }
 
 // importMailKey creates the access key of mail, with a known secret.
-func importMailKey(t *testing.T, d *daemon.Daemon) daemon.Credentials {
-	key := daemon.Credentials{KeyID: admin.MailKey, Secret: "secret-of-the-mail-key"}
+func importMailKey(t *testing.T, d *daemon.Daemon) daemon.DevCredentials {
+	key := daemon.DevCredentials{KeyID: admin.MailKeyID, Secret: "secret-of-the-mail-key"}
 	socket := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return net.Dial("unix", filepath.Join(d.DataDir(), "admin.sock"))
@@ -115,7 +115,7 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Cleanup(func() {
 		r.server.Stop(context.Background())
 		http.DefaultClient.CloseIdleConnections()
-		d.StopNow()
+		d.StopWithShortTimeout()
 	})
 	return r
 }
@@ -164,7 +164,7 @@ func (r *rig) listen(protocol, from string, places int) string {
 	l := disguised{must(net.Listen("tcp", "127.0.0.1:0")),
 		net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(from), 1))}
 	r.server.Serve(protocol, &inbound.Listener{Listener: l,
-		Limiter: inbound.NewConnLimiter(inbound.Options{Max: places})})
+		Limiter: inbound.NewConnLimiter(inbound.LimiterOptions{Max: places})})
 	return l.Addr().String()
 }
 
@@ -184,7 +184,7 @@ func (r *rig) imap(user string) *imapclient.Client {
 	if err := c.Login(user, password).Wait(); err != nil {
 		r.Fatal(err)
 	}
-	delete(c.Caps(), imap.CapIMAP4rev2) // as OpenSource does
+	delete(c.Caps(), imap.CapIMAP4rev2) // as OpenImportSource does
 	return c
 }
 

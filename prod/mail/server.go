@@ -49,16 +49,16 @@ type Server struct {
 	imap          *imap.Server
 	lmtp          *smtp.Server
 	submission    *smtp.Server
-	clientLimiter *loginLimiter    // failed logins per client
-	memory        *limit.Semaphore // budget for messages in transit, in bytes
-	relaySlots    *limit.Semaphore // concurrent relay transactions
+	clientLimiter *failedLoginLimiter // failed logins per client
+	memory        *limit.Semaphore    // budget for messages in transit, in bytes
+	relaySlots    *limit.Semaphore    // concurrent relay transactions
 
 	sessions   *rt.Group // accept loops and IMAP connections
 	background *rt.Group // the store's background maintenance
 	stopping   context.Context
 	stop       context.CancelFunc
 
-	accountLimiter *loginLimiter // failed remote logins per account
+	accountLimiter *failedLoginLimiter // failed remote logins per account
 	knownNetworks  knownNetworks
 }
 
@@ -70,8 +70,8 @@ func New(c Config) *Server {
 	if c.Audit == nil {
 		c.Audit = func(audit.Entry) {}
 	}
-	s := &Server{Config: c, clientLimiter: newLoginLimiter(c.Env, failuresMax),
-		accountLimiter: newLoginLimiter(c.Env, accountFailuresMax), relaySlots: limit.NewSemaphore(c.Env,
+	s := &Server{Config: c, clientLimiter: newFailedLoginLimiter(c.Env, failuresMax),
+		accountLimiter: newFailedLoginLimiter(c.Env, accountFailuresMax), relaySlots: limit.NewSemaphore(c.Env,
 			relayTransactionsMax),
 		memory:     limit.NewSemaphore(c.Env, max(memoryMin, memoryMessages*c.Store.MessageMax())),
 		background: rt.NewGroup(c.Env, c.Env.Background())}
@@ -91,7 +91,7 @@ func (s *Server) Serve(protocol string, l net.Listener) {
 		l := retryListener{l, s}
 		switch protocol {
 		case config.LMTP:
-			return s.lmtp.Serve(smtpListener{lmtpListener{l, s}, s.stopping})
+			return s.lmtp.Serve(smtpListener{lmtpAllowlistListener{l, s}, s.stopping})
 		case config.Submission:
 			return s.submission.Serve(smtpListener{l, s.stopping})
 		case config.Submissions:

@@ -36,18 +36,18 @@ const (
 // newSMTP returns an SMTP server with the settings shared by LMTP and submission.
 func (s *Server) newSMTP(backend smtp.BackendFunc) *smtp.Server {
 	server := smtp.NewServer(backend)
-	server.Domain, server.ErrorLog = s.Host, log.New(smtpLog{s.Env}, "", 0)
+	server.Domain, server.ErrorLog = s.Host, log.New(smtpLogWriter{s.Env}, "", 0)
 	server.MaxRecipients, server.MaxMessageBytes = recipientsMax, s.Store.MessageMax()
 	server.ReadTimeout, server.WriteTimeout = clientTimeout, time.Minute
 	server.EnableSMTPUTF8 = true
 	return server
 }
 
-// smtpLog forwards go-smtp's log output, which mostly reports broken connections, to the node's logger.
-type smtpLog struct{ rt.Logger }
+// smtpLogWriter forwards go-smtp's log output, which mostly reports broken connections, to the node's logger.
+type smtpLogWriter struct{ rt.Logger }
 
-// Write implements io.Writer.
-func (l smtpLog) Write(p []byte) (int, error) {
+// Write logs one line from go-smtp: a panic as an error, and anything else at debug level.
+func (l smtpLogWriter) Write(p []byte) (int, error) {
 	if text := strings.TrimSpace(string(p)); strings.HasPrefix(text, "panic") {
 		l.Error("SMTP session failed", "err", text)
 	} else {
@@ -56,7 +56,7 @@ func (l smtpLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// smtpListener wraps each accepted connection in an smtpConn.
+// smtpListener wraps each accepted connection in an interruptibleSMTPConn.
 type smtpListener struct {
 	net.Listener
 	stopping context.Context
@@ -68,19 +68,20 @@ func (l smtpListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &smtpConn{c, l.stopping}, nil
+	return &interruptibleSMTPConn{c, l.stopping}, nil
 }
 
-// smtpConn is a connection whose reads fail once the server is stopping, while replies can still be written.
-type smtpConn struct {
+// interruptibleSMTPConn is a connection whose reads fail once the server is stopping, while replies can still
+// be written.
+type interruptibleSMTPConn struct {
 	net.Conn
 	stopping context.Context
 }
 
 // Read implements net.Conn. It never returns io.EOF, which go-smtp would treat as the end of a BDAT chunk. A
 // TLS layer above it still returns io.EOF if the client closes TLS cleanly.
-func (c *smtpConn) Read(p []byte) (n int, err error) {
-	err = runCancelable(c.stopping, c.SetReadDeadline, func() (err error) {
+func (c *interruptibleSMTPConn) Read(p []byte) (n int, err error) {
+	err = runCancelableIO(c.stopping, c.SetReadDeadline, func() (err error) {
 		n, err = c.Conn.Read(p)
 		return err
 	})
@@ -91,7 +92,7 @@ func (c *smtpConn) Read(p []byte) (n int, err error) {
 }
 
 // NetConn returns the underlying connection, for inbound.SetIdle.
-func (c *smtpConn) NetConn() net.Conn { return c.Conn }
+func (c *interruptibleSMTPConn) NetConn() net.Conn { return c.Conn }
 
 // smtpError returns an SMTP error reply. subject and detail are the last two components of its enhanced
 // status code (RFC 3463).
@@ -120,9 +121,9 @@ func (s *Server) toSMTPError(err error) error {
 	return smtpError(code, status[1], status[2], "temporarily unable to accept the message: try again later")
 }
 
-// runCommand runs a command's work as a task of the node, so that a broken invariant is detected, and limits
+// runAsNodeTask runs a command's work as a task of the node, so that a broken invariant is detected, and limits
 // it to storeTimeout.
-func (s *Server) runCommand(f func(context.Context) error) error {
+func (s *Server) runAsNodeTask(f func(context.Context) error) error {
 	ctx, cancel := s.Env.WithTimeout(s.Env.Background(), storeTimeout)
 	defer cancel()
 	g := rt.NewGroup(s.Env, ctx)
@@ -156,5 +157,5 @@ func (s *Server) receiveMessage(client limit.Client, r io.Reader, handle func(co
 	}
 	message := bytes.Join(pieces, nil)
 	clear(pieces)
-	return s.runCommand(func(ctx context.Context) error { return handle(ctx, message) })
+	return s.runAsNodeTask(func(ctx context.Context) error { return handle(ctx, message) })
 }

@@ -146,7 +146,7 @@ func TestSubmissionRequiresOwnAddress(t *testing.T) {
 	s.say("RCPT TO:<"+bob+">", 250)
 	account := must(r.store.Login(t.Context(), alice, password))
 	defer account.Close()
-	must(account.Rekey(t.Context(), "another password"))
+	must(account.RotateRootKey(t.Context(), "another password"))
 	s.say("DATA", 354)
 	s.say(text+".", 530) // the password has ended since MAIL
 }

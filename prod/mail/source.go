@@ -28,9 +28,9 @@ type ImportSource struct {
 	stop   func() bool
 }
 
-// ParseSource validates the URL of an import source and adds the default port. imaps:// uses implicit TLS,
+// ParseImportURL validates the URL of an import source and adds the default port. imaps:// uses implicit TLS,
 // and imap:// requires STARTTLS except on loopback.
-func ParseSource(text string) (*url.URL, error) {
+func ParseImportURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != config.IMAP && u.Scheme != config.IMAPS || u.Hostname() == "" ||
 		len(u.Path+u.RawQuery) > 1 {
@@ -44,9 +44,9 @@ func ParseSource(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// OpenSource connects and logs in to a URL returned by ParseSource. The connection stays open until Close is
+// OpenImportSource connects and logs in to a URL returned by ParseImportURL. The connection stays open until Close is
 // called or ctx is done.
-func OpenSource(ctx context.Context, u *url.URL, user, password string) (*ImportSource, error) {
+func OpenImportSource(ctx context.Context, u *url.URL, user, password string) (*ImportSource, error) {
 	dial := imapclient.DialStartTLS
 	if u.Scheme == config.IMAPS {
 		dial = imapclient.DialTLS
@@ -109,7 +109,8 @@ func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 		if has(imap.MailboxAttrNoSelect) || has(imap.MailboxAttrNonExistent) {
 			continue
 		}
-		m := sourceMailbox{sourceName: l.Mailbox, localName: localName(strings.TrimPrefix(l.Mailbox, prefix), l.Delim),
+		m := sourceMailbox{sourceName: l.Mailbox, localName: localMailboxName(strings.TrimPrefix(l.Mailbox, prefix),
+			l.Delim),
 			subscribed: !extended || has(imap.MailboxAttrSubscribed)}
 		if i := slices.IndexFunc(specialUses, has); i >= 0 {
 			m.specialUse = string(specialUses[i])
@@ -120,9 +121,9 @@ func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 	return list, err
 }
 
-// localName converts a mailbox name to the local hierarchy delimiter. Where the local delimiter occurs as an
+// localMailboxName converts a mailbox name to the local hierarchy delimiter. Where the local delimiter occurs as an
 // ordinary character, it is replaced by a hyphen.
-func localName(name string, separator rune) string {
+func localMailboxName(name string, separator rune) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == separator:
@@ -198,7 +199,7 @@ func (s *ImportSource) fetchMessages(list []sourceMessage, maxSize int64) (map[i
 		BodySection: []*imap.FetchItemBodySection{{Peek: true}}})
 	found := map[imap.UID][]byte{}
 	for m := fetch.Next(); m != nil; m = fetch.Next() {
-		uid, body, err := readMessage(m, maxSize)
+		uid, body, err := readFetchResponse(m, maxSize)
 		if err != nil {
 			return nil, errors.Join(err, fetch.Close())
 		}
@@ -209,8 +210,8 @@ func (s *ImportSource) fetchMessages(list []sourceMessage, maxSize int64) (map[i
 	return found, fetch.Close()
 }
 
-// readMessage reads one FETCH response. body is nil if the response has no body section.
-func readMessage(m *imapclient.FetchMessageData, maxSize int64) (uid imap.UID, body []byte, err error) {
+// readFetchResponse reads one FETCH response. body is nil if the response has no body section.
+func readFetchResponse(m *imapclient.FetchMessageData, maxSize int64) (uid imap.UID, body []byte, err error) {
 	for item := m.Next(); item != nil && err == nil; item = m.Next() {
 		switch item := item.(type) {
 		case imapclient.FetchItemDataUID:

@@ -32,7 +32,7 @@ const headerMax = 256 << 10
 func (s *Server) newSubmission() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
 		via := "by " + s.Host + " with ESMTPA" // omit the user's IP address for privacy
-		return &submissionSession{server: s, conn: c.Conn(), local: localDelivery{server: s, via: via},
+		return &submissionSession{server: s, conn: c.Conn(), local: localTransaction{server: s, via: via},
 			relay: relayTransaction{Relay: s.Relay, host: s.Host, slots: s.relaySlots}}, nil
 	})
 	server.TLSConfig, server.MaxLineLength = s.TLS, lineMax
@@ -40,17 +40,18 @@ func (s *Server) newSubmission() *smtp.Server {
 	return server
 }
 
-// submissionSession implements smtp.AuthSession.
+// submissionSession is the SMTP session of a user who sends mail. It requires a login, checks that the user
+// owns the sender addresses, and passes messages to the relay or, without one, delivers them locally.
 type submissionSession struct {
 	server   *Server
 	conn     net.Conn
 	account  *mail.Account // nil before login
 	password string
-	local    localDelivery // used if no relay is configured
+	local    localTransaction // used if no relay is configured
 	relay    relayTransaction
 }
 
-// AuthMechanisms implements smtp.AuthSession.
+// AuthMechanisms returns PLAIN and LOGIN, or no mechanism if the client is remote and does not use TLS.
 func (u *submissionSession) AuthMechanisms() []string {
 	if !isSecureConn(u.conn) {
 		return nil
@@ -77,7 +78,7 @@ func (u *submissionSession) Auth(mechanism string) (sasl.Server, error) {
 }
 
 func (u *submissionSession) logIn(address, password string) error {
-	err := u.server.runCommand(func(ctx context.Context) (err error) {
+	err := u.server.runAsNodeTask(func(ctx context.Context) (err error) {
 		u.account, err = u.server.logIn(ctx, config.Submission, u.conn, address, password)
 		return err
 	})
@@ -97,7 +98,8 @@ type saslLogin struct {
 	address []byte
 }
 
-// Next implements sasl.Server.
+// Next implements sasl.Server. It prompts for the user name and then the password, and logs in once it has
+// both.
 func (l *saslLogin) Next(response []byte) (challenge []byte, done bool, err error) {
 	switch {
 	case l.address != nil:
@@ -122,9 +124,9 @@ func (u *submissionSession) Mail(from string, o *smtp.MailOptions) error {
 	if err := u.checkLogin(); err != nil {
 		return err
 	}
-	err := u.server.runCommand(func(ctx context.Context) error {
+	err := u.server.runAsNodeTask(func(ctx context.Context) error {
 		if from != "" {
-			if err := u.checkOwner(ctx, from); err != nil {
+			if err := u.checkOwnsAddress(ctx, from); err != nil {
 				return err
 			}
 		}
@@ -136,8 +138,8 @@ func (u *submissionSession) Mail(from string, o *smtp.MailOptions) error {
 	return u.server.toSMTPError(err)
 }
 
-// checkOwner rejects an address that does not belong to the authenticated user.
-func (u *submissionSession) checkOwner(ctx context.Context, address string) error {
+// checkOwnsAddress rejects an address that does not belong to the authenticated user.
+func (u *submissionSession) checkOwnsAddress(ctx context.Context, address string) error {
 	if err := checkAddress(address); err != nil {
 		return err
 	}
@@ -206,7 +208,7 @@ func (u *submissionSession) checkOriginators(ctx context.Context, message []byte
 			strings.Join(originatorFields, ", "))
 	}
 	for _, author := range list {
-		if err := u.checkOwner(ctx, author.Address); err != nil {
+		if err := u.checkOwnsAddress(ctx, author.Address); err != nil {
 			return err
 		}
 	}

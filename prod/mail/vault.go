@@ -45,8 +45,8 @@ func NewVault(env rt.Env) *Vault {
 	return &Vault{limit.NewSemaphore(env, hashConcurrency+hashQueueMax), limit.NewSemaphore(env, hashConcurrency)}
 }
 
-// privateKey derives the HPKE key pair from a user's root key.
-func privateKey(root []byte) (hpke.PrivateKey, error) {
+// derivePrivateKey derives the HPKE key pair from a user's root key.
+func derivePrivateKey(root []byte) (hpke.PrivateKey, error) {
 	seed, err := hkdf.Key(sha256.New, root, nil, "granary mail key pair", keySize)
 	if err != nil {
 		return nil, err
@@ -54,16 +54,16 @@ func privateKey(root []byte) (hpke.PrivateKey, error) {
 	return hpke.MLKEM768X25519().NewPrivateKey(seed)
 }
 
-// PublicKey implements mail.Vault.
+// PublicKey derives the HPKE key pair from a user's root key and returns its public key.
 func (*Vault) PublicKey(root []byte) ([]byte, error) {
-	private, err := privateKey(root)
+	private, err := derivePrivateKey(root)
 	if err != nil {
 		return nil, err
 	}
 	return private.PublicKey().Bytes(), nil
 }
 
-// Wrap implements mail.Vault.
+// Wrap encrypts key to a user's public key with HPKE. Unwrap needs the same info.
 func (*Vault) Wrap(public, info, key []byte) ([]byte, error) {
 	to, err := hpke.MLKEM768X25519().NewPublicKey(public)
 	if err != nil {
@@ -72,17 +72,17 @@ func (*Vault) Wrap(public, info, key []byte) ([]byte, error) {
 	return hpke.Seal(to, hpke.HKDFSHA256(), hpke.AES256GCM(), info, key)
 }
 
-// Unwrap implements mail.Vault.
+// Unwrap decrypts the output of Wrap with the private key derived from the user's root key.
 func (*Vault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
-	private, err := privateKey(root)
+	private, err := derivePrivateKey(root)
 	if err != nil {
 		return nil, err
 	}
 	return hpke.Open(private, hpke.HKDFSHA256(), hpke.AES256GCM(), info, wrapped)
 }
 
-// DeriveKey implements mail.Vault. The client identified by ctx (see package limit) can occupy at most half
-// of the queue, and clients are served in turn.
+// DeriveKey derives a key from a password with Argon2id. Calls are queued to bound memory use: the client
+// identified by ctx (see package limit) can occupy at most half of the queue, and clients are served in turn.
 func (v *Vault) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
 	client := limit.ClientFrom(ctx)
 	if !v.admitted.TryAcquireShare(client, 1) {
@@ -96,7 +96,7 @@ func (v *Vault) DeriveKey(ctx context.Context, password string, salt []byte) ([]
 	return argon2.IDKey([]byte(password), salt, argonPasses, argonMemoryKiB, argonLanes, keySize), nil
 }
 
-// Cipher implements mail.Vault.
+// Cipher returns AES-256-GCM with the given key. A key that is not 32 bytes long is an invariant violation.
 func (*Vault) Cipher(key []byte) cipher.AEAD {
 	block, err := aes.NewCipher(key)
 	if err != nil || len(key) != keySize {

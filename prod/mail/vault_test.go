@@ -75,7 +75,8 @@ func TestConcurrentFailedLoginsAreLimited(t *testing.T) {
 	for _, failure := range []error{mail.ErrPassword, errLoginQueueFull} {
 		synctest.Test(t, func(t *testing.T) {
 			var tried atomic.Int64
-			g, answer := newLoginLimiter(sched.New(rt.NodeID{}, sched.Options{}), failuresMax), make(chan struct{})
+			g, answer := newFailedLoginLimiter(sched.New(rt.NodeID{}, sched.Options{}), failuresMax),
+				make(chan struct{})
 			for range 100 {
 				go g.attemptLogin(t.Context(), "client", func() error {
 					tried.Add(1)
@@ -106,13 +107,13 @@ func TestMessageMemoryIsBounded(t *testing.T) {
 	if err := s.receiveMessage(limit.Client{}, message(), second); !errors.As(err, &answer) || answer.Code != 452 {
 		t.Errorf("two at a time: %v", err)
 	}
-	if err := second(nil, nil); err != nil || s.memory.InUse() != 0 {
-		t.Errorf("alone: %v, and %d bytes stay in use", err, s.memory.InUse())
+	if err := second(nil, nil); err != nil || s.memory.UnitsInUse() != 0 {
+		t.Errorf("alone: %v, and %d bytes stay in use", err, s.memory.UnitsInUse())
 	}
 }
 
 func TestLocalName(t *testing.T) {
-	if got := localName("Work.2024/25", '.'); got != "Work/2024-25" {
+	if got := localMailboxName("Work.2024/25", '.'); got != "Work/2024-25" {
 		t.Error(got)
 	}
 }

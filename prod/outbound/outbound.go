@@ -15,9 +15,9 @@ const (
 	headerBytesMax = 64 << 10         // size of a response header
 )
 
-// New returns an HTTP client for event notifications and bucket replication. It does not follow redirects,
+// NewHTTPClient returns an HTTP client for event notifications and bucket replication. It does not follow redirects,
 // decompress responses or store cookies. It honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
-func New() *http.Client {
+func NewHTTPClient() *http.Client {
 	return &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment,

@@ -22,7 +22,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 		http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
 	}))
 	defer s.Close()
-	var c outbound.Client = New()
+	var c outbound.Client = NewHTTPClient()
 	req, err := http.NewRequestWithContext(t.Context(), "POST", s.URL, http.NoBody)
 	if err != nil {
 		t.Fatal(err)

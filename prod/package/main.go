@@ -30,7 +30,7 @@ func main() {
 		os.Exit(2)
 	}
 	for _, program := range os.Args[1:] {
-		path, err := makePackage(program)
+		path, err := writeDebForBinary(program)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "package:", err)
 			os.Exit(1)
@@ -39,9 +39,9 @@ func main() {
 	}
 }
 
-// makePackage writes the package for a binary into the binary's directory and returns its path.
-func makePackage(program string) (path string, err error) {
-	b, err := readBuild(program)
+// writeDebForBinary writes the package for a binary into the binary's directory and returns its path.
+func writeDebForBinary(program string) (path string, err error) {
+	b, err := readBuildInfo(program)
 	if err != nil {
 		return "", err
 	}
@@ -64,8 +64,8 @@ type buildInfo struct {
 	time    time.Time // commit time
 }
 
-// readBuild reads the version, architecture and commit time from a binary.
-func readBuild(program string) (b buildInfo, err error) {
+// readBuildInfo reads the version, architecture and commit time from a binary.
+func readBuildInfo(program string) (b buildInfo, err error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
 		return b, err
@@ -116,7 +116,7 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	for _, page := range append(pages, "docs/README.md") {
 		addFromDisk("usr/share/doc/granary/"+strings.TrimPrefix(page, "docs/"), page, 0o644)
 	}
-	manual, readErr := gzipBytes([]byte(cli.Manual()))
+	manual, readErr := gzipBytes([]byte(cli.ManPage()))
 	add("usr/share/man/man1/granary.1.gz", 0o644, manual, readErr)
 	return list, err
 }

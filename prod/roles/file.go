@@ -25,8 +25,8 @@ const (
 	errorsMax = 50
 )
 
-// File is a parsed cluster description.
-type File struct {
+// ClusterDescription is a parsed cluster description.
+type ClusterDescription struct {
 	Params layout.Params
 	Nodes  []Node // in file order
 }
@@ -39,20 +39,20 @@ type Node struct {
 }
 
 // Roles returns the layout roles of the nodes. Node IDs are derived from the names.
-func (f *File) Roles() []layout.Role {
+func (f *ClusterDescription) Roles() []layout.Role {
 	list := make([]layout.Role, len(f.Nodes))
 	for i, n := range f.Nodes {
-		list[i] = layout.Role{Node: layout.NamedNode(n.Name), Zone: layout.ZoneOf(n.Zone),
+		list[i] = layout.Role{Node: layout.NodeIDFromName(n.Name), Zone: layout.NormalizeZoneName(n.Zone),
 			Capacity: n.Capacity}
 	}
 	return list
 }
 
-// Names maps node IDs to node names.
-func (f *File) Names() map[rt.NodeID]string {
+// NodeNames maps node IDs to node names.
+func (f *ClusterDescription) NodeNames() map[rt.NodeID]string {
 	names := map[rt.NodeID]string{}
 	for _, n := range f.Nodes {
-		names[layout.NamedNode(n.Name)] = n.Name
+		names[layout.NodeIDFromName(n.Name)] = n.Name
 	}
 	return names
 }
@@ -60,7 +60,7 @@ func (f *File) Names() map[rt.NodeID]string {
 // Parse parses a cluster description. path is used only in error messages.
 //
 // Errors: all errors in the file, joined, up to a limit.
-func Parse(path string, raw []byte) (*File, error) {
+func Parse(path string, raw []byte) (*ClusterDescription, error) {
 	if len(raw) > FileMax {
 		return nil, fmt.Errorf("%s: the file has %d bytes, but the maximum is %d", path, len(raw), FileMax)
 	}
@@ -75,7 +75,7 @@ func Parse(path string, raw []byte) (*File, error) {
 		return nil, p.joinErrors()
 	}
 	p.keys = keyPositions(raw)
-	f := &File{Params: layout.DefaultParams()}
+	f := &ClusterDescription{Params: layout.DefaultParams()}
 	p.parseParams(values, &f.Params)
 	p.parseNodes(values, f)
 	p.checkUnknownKeys()
@@ -234,7 +234,7 @@ func decodeTolerance(v any) (Tolerance, error) {
 	return ParseTolerance(fmt.Sprint(v))
 }
 
-func (p *parser) parseNodes(values map[string]any, f *File) {
+func (p *parser) parseNodes(values map[string]any, f *ClusterDescription) {
 	list, ok := values["node"].([]any)
 	if _, any := values["node"]; !ok && any {
 		p.addError(p.positionOf("node"), "node: expected one [[node]] table per node")

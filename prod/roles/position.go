@@ -11,7 +11,7 @@ import (
 // keyPositions maps the dotted keys of a valid TOML document to their positions. The tables of an array are
 // numbered.
 func keyPositions(raw []byte) map[string]position {
-	w := &keyScanner{keys: map[string]position{}, count: map[string]int{}}
+	w := &keyPositionScanner{keys: map[string]position{}, count: map[string]int{}}
 	for i, c := range raw {
 		if c == '\n' {
 			w.lines = append(w.lines, i+1)
@@ -25,7 +25,7 @@ func keyPositions(raw []byte) map[string]position {
 			name, _ := w.recordKey("", e)
 			prefix = name + "."
 		case unstable.ArrayTable:
-			prefix = w.recordElement(w.recordKey("", e)) + "."
+			prefix = w.recordArrayTable(w.recordKey("", e)) + "."
 		case unstable.KeyValue:
 			w.recordValue(prefix, e)
 		}
@@ -33,7 +33,7 @@ func keyPositions(raw []byte) map[string]position {
 	return w.keys
 }
 
-type keyScanner struct {
+type keyPositionScanner struct {
 	p     unstable.Parser
 	lines []int // start offsets of lines 2, 3, …
 	keys  map[string]position
@@ -42,7 +42,7 @@ type keyScanner struct {
 
 // recordKey records the position of an expression's key, and returns its dotted name and position. A dot
 // inside a quoted part is replaced with a question mark, which occurs in no valid key.
-func (w *keyScanner) recordKey(prefix string, e *unstable.Node) (name string, at position) {
+func (w *keyPositionScanner) recordKey(prefix string, e *unstable.Node) (name string, at position) {
 	name = prefix
 	for it := e.Key(); it.Next(); {
 		n := it.Node()
@@ -59,15 +59,15 @@ func (w *keyScanner) recordKey(prefix string, e *unstable.Node) (name string, at
 	return name, at
 }
 
-// recordElement records the next table of an array and returns its numbered name.
-func (w *keyScanner) recordElement(name string, at position) string {
+// recordArrayTable records the next table of an array and returns its numbered name.
+func (w *keyPositionScanner) recordArrayTable(name string, at position) string {
 	name, w.count[name] = fmt.Sprintf("%s.%d", name, w.count[name]), w.count[name]+1
 	w.keys[name] = at
 	return name
 }
 
 // recordValue records the key of a key-value expression and the keys of any inline tables in its value.
-func (w *keyScanner) recordValue(prefix string, e *unstable.Node) {
+func (w *keyPositionScanner) recordValue(prefix string, e *unstable.Node) {
 	name, at := w.recordKey(prefix, e)
 	switch v := e.Value(); v.Kind {
 	case unstable.InlineTable:
@@ -75,19 +75,19 @@ func (w *keyScanner) recordValue(prefix string, e *unstable.Node) {
 	case unstable.Array:
 		for it := v.Children(); it.Next(); {
 			if table := it.Node(); table.Kind == unstable.InlineTable {
-				w.recordInlineTable(w.recordElement(name, at), table)
+				w.recordInlineTable(w.recordArrayTable(name, at), table)
 			}
 		}
 	}
 }
 
-func (w *keyScanner) recordInlineTable(name string, table *unstable.Node) {
+func (w *keyPositionScanner) recordInlineTable(name string, table *unstable.Node) {
 	for it := table.Children(); it.Next(); {
 		w.recordValue(name+".", it.Node())
 	}
 }
 
-func (w *keyScanner) positionAt(offset int) position {
+func (w *keyPositionScanner) positionAt(offset int) position {
 	i, found := slices.BinarySearch(w.lines, offset)
 	if found {
 		i++

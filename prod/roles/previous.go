@@ -12,7 +12,7 @@ import (
 	"granary/core/rt"
 )
 
-// previousLayout holds the fields of an admin.Simulation that ParsePrevious reads.
+// previousLayout holds the fields of an admin.LayoutSimulation that ParsePreviousLayout reads.
 type previousLayout struct {
 	Version uint64 `json:"version"` // 0 counts as 1
 	Split   uint8  `json:"split"`
@@ -24,12 +24,13 @@ type previousLayout struct {
 	Table [][]string `json:"table"`
 }
 
-// ParsePrevious parses the JSON output of a layout simulation, and returns it as a layout version with the
+// ParsePreviousLayout parses the JSON output of a layout simulation, and returns it as a layout version with the
 // names of its nodes. f is the new cluster description, and path is used only in error messages. The version
 // can be the starting point for computing a new layout, but must not be stored in a cluster.
 //
 // Errors: only the first error is returned.
-func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.NodeID]string, error) {
+func ParsePreviousLayout(path string, raw []byte, f *ClusterDescription) (*layout.Version, map[rt.NodeID]string,
+	error) {
 	var t previousLayout
 	if err := json.Unmarshal(raw, &t); err != nil {
 		offset := int64(0)
@@ -52,18 +53,18 @@ func ParsePrevious(path string, raw []byte, f *File) (*layout.Version, map[rt.No
 	}
 	names := map[rt.NodeID]string{}
 	for _, n := range t.Nodes {
-		names[layout.NamedNode(n.Name)] = n.Name
+		names[layout.NodeIDFromName(n.Name)] = n.Name
 	}
 	for _, row := range t.Table {
 		for _, name := range row {
-			names[layout.NamedNode(name)] = name
+			names[layout.NodeIDFromName(name)] = name
 		}
 	}
 	return v, names, nil
 }
 
 // toVersion converts the partition table to a layout version.
-func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
+func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, error) {
 	if len(t.Table) == 0 {
 		return nil, errors.New("table: missing or empty")
 	}
@@ -98,7 +99,7 @@ func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 	for p, row := range t.Table {
 		var entries []uint16
 		for _, name := range row {
-			entries = append(entries, index[layout.NamedNode(name)])
+			entries = append(entries, index[layout.NodeIDFromName(name)])
 		}
 		slices.Sort(entries)
 		if len(entries) != v.Params.Replicas || len(slices.Compact(slices.Clone(entries))) != len(entries) {
@@ -108,7 +109,7 @@ func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 		v.Table = append(v.Table, entries...)
 	}
 	v.Size = uint64(layout.CapacityMax)
-	for i, load := range v.Loads() {
+	for i, load := range v.PartitionCounts() {
 		if load > 0 {
 			v.Size = min(v.Size, v.Roles[i].Capacity/uint64(load))
 		}
@@ -120,7 +121,7 @@ func (t *previousLayout) toVersion(f *File) (*layout.Version, error) {
 const versionMax = 1 << 62
 
 // isOtherCluster reports whether the new description has nodes, none of which appears in the partition table.
-func (t *previousLayout) isOtherCluster(f *File) bool {
+func (t *previousLayout) isOtherCluster(f *ClusterDescription) bool {
 	if len(f.Nodes) == 0 {
 		return false
 	}
@@ -135,26 +136,26 @@ func (t *previousLayout) isOtherCluster(f *File) bool {
 }
 
 // collectRoles returns a role for every node in Table or Nodes, sorted by node ID.
-func (t *previousLayout) collectRoles(f *File) []layout.Role {
+func (t *previousLayout) collectRoles(f *ClusterDescription) []layout.Role {
 	known := map[string]layout.Role{}
 	for _, n := range f.Nodes {
-		known[n.Name] = layout.Role{Zone: layout.ZoneOf(n.Zone), Capacity: n.Capacity}
+		known[n.Name] = layout.Role{Zone: layout.NormalizeZoneName(n.Zone), Capacity: n.Capacity}
 	}
 	in := map[rt.NodeID]layout.Role{}
 	for _, n := range t.Nodes {
-		known[n.Name] = layout.Role{Zone: layout.ZoneOf(n.Zone), Capacity: n.Capacity}
-		in[layout.NamedNode(n.Name)] = known[n.Name]
+		known[n.Name] = layout.Role{Zone: layout.NormalizeZoneName(n.Zone), Capacity: n.Capacity}
+		in[layout.NodeIDFromName(n.Name)] = known[n.Name]
 	}
 	for _, row := range t.Table {
 		for _, name := range row {
 			r, ok := known[name]
 			if !ok {
-				r = layout.Role{Zone: layout.ZoneOf(name)}
+				r = layout.Role{Zone: layout.NormalizeZoneName(name)}
 			}
 			if r.Capacity == 0 { // unknown, or now a gateway: assume that its old capacity was sufficient
 				r.Capacity = layout.CapacityMax
 			}
-			in[layout.NamedNode(name)] = r
+			in[layout.NodeIDFromName(name)] = r
 		}
 	}
 	roles := make([]layout.Role, 0, len(in))

@@ -14,7 +14,7 @@ import (
 	"granary/core/layout/plan"
 )
 
-func talk(t testing.TB) *File {
+func talk(t testing.TB) *ClusterDescription {
 	t.Helper()
 	const path = "testdata/talk.toml"
 	raw, err := os.ReadFile(path)
@@ -40,7 +40,7 @@ func TestParse(t *testing.T) {
 node = [{name = "a", zone = "x", capacity = 5}, {name = "b", zone = "y", capacity = "1Ki"},
 	{name = "c", zone = "y", capacity = 20e12}]`
 	f, err := Parse("-", []byte(small))
-	want := &File{Params: layout.Params{Replicas: 3, Partitions: 256, Tolerance: 100},
+	want := &ClusterDescription{Params: layout.Params{Replicas: 3, Partitions: 256, Tolerance: 100},
 		Nodes: []Node{{"a", "x", 5}, {"b", "y", 1024}, {"c", "y", 20e12}}}
 	if d := cmp.Diff(want, f); d != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, d)
@@ -134,7 +134,7 @@ func TestTolerance(t *testing.T) {
 // layout moves no data.
 func TestPrevious(t *testing.T) {
 	f := talk(t)
-	report, err := plan.Make(plan.Input{Roles: f.Roles(), Params: f.Params, Names: f.Names()})
+	report, err := plan.BuildReport(plan.ReportInput{Roles: f.Roles(), Params: f.Params, Names: f.NodeNames()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,11 +143,11 @@ func TestPrevious(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	back, names, err := ParsePrevious("p", printed, &File{})
+	back, names, err := ParsePreviousLayout("p", printed, &ClusterDescription{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d := cmp.Diff(f.Names(), names); d != "" {
+	if d := cmp.Diff(f.NodeNames(), names); d != "" {
 		t.Errorf("names (-want +got):\n%s", d)
 	}
 	equal := cmp.Comparer(func(a, b []string) bool { return slices.Equal(a, b) }) // nil or empty
@@ -158,7 +158,7 @@ func TestPrevious(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	back, _, err = ParsePrevious("p", bare, f)
+	back, _, err = ParsePreviousLayout("p", bare, f)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,11 +166,11 @@ func TestPrevious(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if moves := next.Moves(back); moves != 0 || next.Number != 2 {
+	if moves := next.CountMovesFrom(back); moves != 0 || next.Number != 2 {
 		t.Errorf("version %d moves %d replicas", next.Number, moves)
 	}
-	smaller := &File{Params: f.Params, Nodes: f.Nodes[:6]}
-	if back, _, err = ParsePrevious("p", bare, smaller); err != nil || len(back.Roles) != 7 {
+	smaller := &ClusterDescription{Params: f.Params, Nodes: f.Nodes[:6]}
+	if back, _, err = ParsePreviousLayout("p", bare, smaller); err != nil || len(back.Roles) != 7 {
 		t.Errorf("with a node that has gone: %v, %d roles", err, len(back.Roles))
 	}
 }
@@ -182,19 +182,20 @@ func TestPreviousDoubled(t *testing.T) {
 	simulate := func(partitions int, prev *layout.Version) *plan.Report {
 		t.Helper()
 		f.Params.Partitions = partitions
-		r, err := plan.Make(plan.Input{Roles: f.Roles(), Params: f.Params, Names: f.Names(), Previous: prev})
+		r, err := plan.BuildReport(plan.ReportInput{Roles: f.Roles(), Params: f.Params, Names: f.NodeNames(),
+			Previous: prev})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r
 	}
-	read := func(s admin.Simulation) *layout.Version {
+	read := func(s admin.LayoutSimulation) *layout.Version {
 		t.Helper()
 		printed, err := json.Marshal(s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		v, _, err := ParsePrevious("p", printed, f)
+		v, _, err := ParsePreviousLayout("p", printed, f)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,16 +235,17 @@ func TestPreviousErrors(t *testing.T) {
 		`{"table":[["a"]],"version":-1}`:  "p:1:",
 		`{"table":[["a"]],"nodes":[{"name":"a","zone":"","capacity":1}]}`: "zone \"\"",
 	} {
-		v, _, err := ParsePrevious("p", []byte(text), &File{})
+		v, _, err := ParsePreviousLayout("p", []byte(text), &ClusterDescription{})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %+v, %v, want %q", text, v, err, want)
 		}
 	}
-	_, _, err := ParsePrevious("p", []byte(`{"table":[["a"]]}`), talk(t))
+	_, _, err := ParsePreviousLayout("p", []byte(`{"table":[["a"]]}`), talk(t))
 	if err == nil || !strings.Contains(err.Error(), "belongs to another cluster") {
 		t.Errorf("a table of other nodes: %v", err)
 	}
-	_, _, err = ParsePrevious("p", []byte(`{"table":[["a"]],"version":18446744073709551615}`), &File{})
+	_, _, err = ParsePreviousLayout("p", []byte(`{"table":[["a"]],"version":18446744073709551615}`),
+		&ClusterDescription{})
 	if err == nil || !strings.Contains(err.Error(), "version: 18446744073709551615: must be at most") {
 		t.Errorf("a version out of range: %v", err)
 	}
@@ -276,10 +278,10 @@ func FuzzParse(f *testing.F) {
 //fuzz:others
 func FuzzPrevious(f *testing.F) {
 	f.Add([]byte(`{"table":[["a","b"],["b","c"]],"nodes":[{"name":"a","zone":"x","capacity":5}]}`))
-	file := &File{Params: layout.Params{Replicas: 2, Partitions: 4},
+	file := &ClusterDescription{Params: layout.Params{Replicas: 2, Partitions: 4},
 		Nodes: []Node{{"a", "x", 10}, {"b", "y", 10}}}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		v, _, err := ParsePrevious("p", raw, file)
+		v, _, err := ParsePreviousLayout("p", raw, file)
 		if err != nil || v.Params.Partitions > 64 {
 			return
 		}

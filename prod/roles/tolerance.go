@@ -8,7 +8,8 @@ import (
 	"granary/core/layout"
 )
 
-// Tolerance is a fraction of the usable capacity, in ten-thousandths.
+// Tolerance is the fraction of the usable capacity that a new layout may give up in order to move less data,
+// in ten-thousandths.
 type Tolerance int
 
 // ParseTolerance parses a percentage such as "1%" or "0.25%", or a fraction such as "0.01". It rejects values

@@ -21,7 +21,8 @@ type Options struct {
 	Fatal func(rt.Broken)
 }
 
-// Env implements rt.Env.
+// Env implements rt.Env for production, with goroutines, the system clocks and the operating system's random
+// source.
 type Env struct {
 	rt.Logger
 	rt.Meter
@@ -44,10 +45,10 @@ func New(self rt.NodeID, opts Options) *Env {
 	e := &Env{Logger: opts.Logger, Meter: opts.Meter, self: self, start: time.Now(), fatal: opts.Fatal,
 		streams: map[string]*rand.Rand{}}
 	if e.Logger == nil {
-		e.Logger = discard{}
+		e.Logger = nopTelemetry{}
 	}
 	if e.Meter == nil {
-		e.Meter = discard{}
+		e.Meter = nopTelemetry{}
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	return e
@@ -70,16 +71,17 @@ func (e *Env) Stop(d time.Duration) bool {
 	}
 }
 
-// Self implements rt.Env.
+// Self returns this node's ID.
 func (e *Env) Self() rt.NodeID { return e.self }
 
-// Now implements rt.Env.
+// Now returns the monotonic time elapsed since the Env was created.
 func (e *Env) Now() time.Duration { return time.Since(e.start) }
 
-// Wall implements rt.Env.
+// Wall returns the wall-clock time in UTC.
 func (e *Env) Wall() time.Time { return time.Now().UTC() }
 
-// Rand implements rt.Env.
+// Rand returns the random number generator of the named stream, seeding it from the operating system on first
+// use. It is safe for concurrent use.
 func (e *Env) Rand(stream string) *rand.Rand {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -105,7 +107,7 @@ func (l *lockedSource) Uint64() uint64 {
 	return l.src.Uint64()
 }
 
-// Secret implements rt.Env.
+// Secret returns n cryptographically secure random bytes.
 func (e *Env) Secret(n int) []byte {
 	b := make([]byte, n)
 	crand.Read(b)
@@ -124,7 +126,7 @@ func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Background implements rt.Env.
+// Background returns the root context of the node's tasks, which Stop cancels.
 func (e *Env) Background() context.Context { return e.ctx }
 
 // WithCancel implements rt.Env.
@@ -137,7 +139,7 @@ func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context
 	return context.WithTimeout(ctx, d)
 }
 
-// Remaining implements rt.Env.
+// Remaining returns the time left until the deadline of ctx, or false if it has no deadline.
 func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -146,12 +148,12 @@ func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
 	return max(time.Until(end), 0), true
 }
 
-// Charge implements rt.Env.
+// Charge implements rt.Env. It is a no-op: only the simulator models the cost of CPU work.
 func (e *Env) Charge(rt.Work, int) {}
 
-// Watch must be deferred. It reports an rt.Broken panic to Options.Fatal, and then re-raises any panic. HTTP
+// ReportFatalPanic must be deferred. It reports an rt.Broken panic to Options.Fatal, and then re-raises any panic. HTTP
 // handlers, whose goroutines are not tasks, also use it.
-func (e *Env) Watch() {
+func (e *Env) ReportFatalPanic() {
 	v := recover()
 	if v == nil {
 		return
@@ -165,19 +167,20 @@ func (e *Env) Watch() {
 // NewLock implements rt.Env.
 func (e *Env) NewLock() rt.Locker { return new(sync.Mutex) }
 
-// NewWaiter implements rt.Env.
+// NewWaiter returns an rt.Waiter, on which one task blocks until another wakes it.
 func (e *Env) NewWaiter() rt.Waiter { return &waiter{ch: make(chan struct{}, 1)} }
 
 // NewPool implements rt.Env.
 func (e *Env) NewPool() rt.Pool { return new(sync.Pool) }
 
-// Buggify implements rt.Env.
+// Buggify implements rt.Env. It always returns false: faults are injected only in simulation.
 func (e *Env) Buggify(string, float64) bool { return false }
 
-// Sometimes implements rt.Env.
+// Sometimes implements rt.Env. It is a no-op: only the simulator records which rare states were reached.
 func (e *Env) Sometimes(string, bool) {}
 
-// Always implements rt.Env.
+// Always implements rt.Env. If cond is false, it logs and counts an invariant violation, but does not stop
+// the node.
 func (e *Env) Always(cond bool, what string) {
 	if !cond {
 		e.Count("always_violated_total", 1, "what", what)
@@ -240,12 +243,12 @@ func (w *waiter) Unpark() {
 	}
 }
 
-type discard struct{}
+type nopTelemetry struct{}
 
-func (discard) Debug(string, ...any)               {}
-func (discard) Info(string, ...any)                {}
-func (discard) Warn(string, ...any)                {}
-func (discard) Error(string, ...any)               {}
-func (discard) Count(string, float64, ...string)   {}
-func (discard) Gauge(string, float64, ...string)   {}
-func (discard) Observe(string, float64, ...string) {}
+func (nopTelemetry) Debug(string, ...any)               {}
+func (nopTelemetry) Info(string, ...any)                {}
+func (nopTelemetry) Warn(string, ...any)                {}
+func (nopTelemetry) Error(string, ...any)               {}
+func (nopTelemetry) Count(string, float64, ...string)   {}
+func (nopTelemetry) Gauge(string, float64, ...string)   {}
+func (nopTelemetry) Observe(string, float64, ...string) {}

@@ -26,7 +26,7 @@ func TestBrokenReachesFatal(t *testing.T) {
 	env := New(rt.NodeID{1}, Options{Fatal: func(b rt.Broken) { got = b }})
 	func() {
 		defer func() { recover() }()
-		defer env.Watch()
+		defer env.ReportFatalPanic()
 		rt.Break("%d is not %d", 1, 2)
 	}()
 	if got.What != "1 is not 2" {

@@ -44,7 +44,7 @@ func growStack(use bool) {
 
 func (e *Env) runTask(f func()) {
 	defer e.tasks.Done()
-	defer e.Watch()
+	defer e.ReportFatalPanic()
 	f()
 }
 

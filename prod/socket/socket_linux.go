@@ -14,24 +14,25 @@ import (
 // the thread during a raw call.
 const syscallBytesMax = 256 << 10
 
-// Wrap returns a connection that behaves like c but uses raw system calls. It returns c itself if c is not a
+// WithRawSyscalls returns a connection that behaves like c but uses raw system calls. It returns c itself if c is not a
 // TCP connection.
-func Wrap(c net.Conn) net.Conn {
+func WithRawSyscalls(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
-			return &conn{tcp, raw}
+			return &rawSyscallConn{tcp, raw}
 		}
 	}
 	return c
 }
 
-type conn struct {
+type rawSyscallConn struct {
 	*net.TCPConn
 	raw syscall.RawConn
 }
 
-// Read implements net.Conn.
-func (c *conn) Read(p []byte) (n int, err error) {
+// Read reads from the socket with a raw system call, which bypasses the Go scheduler. If no data is
+// available, it waits in the network poller.
+func (c *rawSyscallConn) Read(p []byte) (n int, err error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
@@ -46,8 +47,9 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Write implements net.Conn.
-func (c *conn) Write(p []byte) (n int, err error) {
+// Write sends all of p with raw system calls, which bypass the Go scheduler. While the send buffer is full,
+// it waits in the network poller.
+func (c *rawSyscallConn) Write(p []byte) (n int, err error) {
 	var errno syscall.Errno
 	err = c.raw.Write(func(fd uintptr) bool {
 		for errno = 0; n < len(p) && errno == 0; {
@@ -76,7 +78,7 @@ func rawSyscall(trap, fd uintptr, p []byte) (int, syscall.Errno) {
 
 // opError converts a poller error or an errno to the error that package net would return. net/http inspects
 // its Op field.
-func (c *conn) opError(op string, pollErr error, errno syscall.Errno) error {
+func (c *rawSyscallConn) opError(op string, pollErr error, errno syscall.Errno) error {
 	if e, ok := pollErr.(*net.OpError); ok {
 		e.Op = op
 	}

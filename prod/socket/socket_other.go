@@ -4,6 +4,7 @@ package socket
 
 import "net"
 
-// Wrap returns c unchanged. The race detector needs to observe system calls, and only Linux has stable system
+// WithRawSyscalls returns c unchanged. The race detector needs to observe system calls, and only Linux has
+// stable system
 // call numbers.
-func Wrap(c net.Conn) net.Conn { return c }
+func WithRawSyscalls(c net.Conn) net.Conn { return c }

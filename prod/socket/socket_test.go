@@ -20,7 +20,7 @@ func pipe() (a, b net.Conn, stop func(), err error) {
 	if a, err = net.Dial("tcp", l.Addr().String()); err == nil {
 		b, err = l.Accept()
 	}
-	return Wrap(a), Wrap(b), func() { a.Close(); b.Close() }, err
+	return WithRawSyscalls(a), WithRawSyscalls(b), func() { a.Close(); b.Close() }, err
 }
 
 func TestConformance(t *testing.T) { nettest.TestConn(t, pipe) }

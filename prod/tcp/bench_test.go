@@ -54,7 +54,7 @@ func benchPair(b *testing.B) (a *rpc.Endpoint, to rt.NodeID) {
 		})
 	rpc.HandleBody(eps[1], benchGet,
 		func(_ context.Context, _ rt.NodeID, req *message, _ io.Reader) (*message, rpc.Body, error) {
-			return req, rpc.Bytes(block), nil
+			return req, rpc.BytesBody(block), nil
 		})
 	eps[0].Start()
 	eps[1].Start()
@@ -119,7 +119,7 @@ func benchBody(b *testing.B, m rpc.Method[message, message], send, receive bool)
 	for b.Loop() {
 		var body rpc.Body
 		if send {
-			body = rpc.Bytes(block)
+			body = rpc.BytesBody(block)
 		}
 		_, r, err := m.CallBody(ctx, ep, to, small(), body)
 		if err != nil {

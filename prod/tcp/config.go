@@ -10,7 +10,7 @@ import (
 
 // Config configures a Transport. All fields except Identity have usable zero values.
 type Config struct {
-	// Identity is the node's key, as returned by LoadOrCreateKey. It is required.
+	// Identity is the node's key, as returned by LoadOrCreateNodeKey. It is required.
 	Identity rpc.Identity
 	// Listen is the host:port at which to accept connections. If empty, the transport only dials.
 	Listen string

@@ -12,8 +12,8 @@ import (
 	"granary/prod/point"
 )
 
-// conn implements rpc.Conn.
-type conn struct {
+// peerConn is an authenticated TLS connection to another node. It implements rpc.Conn.
+type peerConn struct {
 	t     *Transport
 	raw   *corkedConn
 	tls   *tls.Conn
@@ -23,14 +23,14 @@ type conn struct {
 	closed atomic.Bool
 }
 
-// Peer implements rpc.Conn.
-func (c *conn) Peer() rt.NodeID { return c.peer }
+// Peer returns the ID of the node at the other end, as authenticated by the TLS handshake.
+func (c *peerConn) Peer() rt.NodeID { return c.peer }
 
-// Class implements rpc.Conn.
-func (c *conn) Class() rpc.Class { return c.class }
+// Class returns whether the connection carries metadata or bulk traffic, as negotiated with ALPN.
+func (c *peerConn) Class() rpc.Class { return c.class }
 
 // Read implements rpc.Conn.
-func (c *conn) Read(p []byte) (int, error) {
+func (c *peerConn) Read(p []byte) (int, error) {
 	n, err := c.tls.Read(p)
 	if err := point.Pass("tcp/read"); err != nil {
 		return 0, err
@@ -39,7 +39,7 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 // Write implements rpc.Conn. It coalesces several TLS records into one system call.
-func (c *conn) Write(p []byte) (int, error) {
+func (c *peerConn) Write(p []byte) (int, error) {
 	if err := point.Pass("tcp/write"); err != nil {
 		return 0, err
 	}
@@ -53,7 +53,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *conn) writeCorked(p []byte) (int, error) {
+func (c *peerConn) writeCorked(p []byte) (int, error) {
 	if len(p) <= recordMax {
 		return c.tls.Write(p)
 	}
@@ -69,7 +69,7 @@ func (c *conn) writeCorked(p []byte) (int, error) {
 const closeTimeout = time.Second
 
 // Close implements rpc.Conn. It returns immediately and interrupts a blocked Write.
-func (c *conn) Close() error {
+func (c *peerConn) Close() error {
 	if !c.t.untrackConn(c) {
 		return nil
 	}

@@ -13,6 +13,6 @@
 // use a congestion control algorithm without pacing, because BBR would spread a burst over a round trip.
 //
 // Tests built with failpoint-toolexec can use the failpoints write (before a Write sends), read (after a Read
-// receives), and key-created, key-synced and key-renamed (between the durable steps of LoadOrCreateKey). Each
+// receives), and key-created, key-synced and key-renamed (between the durable steps of LoadOrCreateNodeKey). Each
 // injects the error named by its value.
 package tcp

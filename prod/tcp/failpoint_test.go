@@ -32,14 +32,14 @@ func TestKeyCrash(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "node.key")
 		enable(t, step)
 		injected := "failpoint tcp/" + step + ": here"
-		if _, err := LoadOrCreateKey(path, nil); err == nil || !strings.Contains(err.Error(), injected) {
+		if _, err := LoadOrCreateNodeKey(path, nil); err == nil || !strings.Contains(err.Error(), injected) {
 			t.Errorf("%s: %v, want the injected error", step, err)
 		}
-		first, err := LoadOrCreateKey(path, nil)
+		first, err := LoadOrCreateNodeKey(path, nil)
 		if err != nil {
 			t.Fatalf("%s: %v", step, err)
 		}
-		if again, err := LoadOrCreateKey(path, nil); err != nil || again != first {
+		if again, err := LoadOrCreateNodeKey(path, nil); err != nil || again != first {
 			t.Errorf("%s: another key was loaded, %v", step, err)
 		}
 	}

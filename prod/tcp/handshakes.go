@@ -23,7 +23,7 @@ type handshakeLimiter struct {
 
 func newHandshakeLimiter(cfg Config) *handshakeLimiter {
 	newLimiter := func(name string) *inbound.ConnLimiter {
-		return inbound.NewConnLimiter(inbound.Options{Listener: name, Max: cfg.HandshakesMax, Log: cfg.Log,
+		return inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: cfg.HandshakesMax, Log: cfg.Log,
 			Meter: cfg.Meter})
 	}
 	return &handshakeLimiter{members: newLimiter("members"), others: newLimiter("strangers"),
@@ -31,9 +31,9 @@ func newHandshakeLimiter(cfg Config) *handshakeLimiter {
 }
 
 // acquireSlot returns a handshake slot for an incoming connection, or nil if none is available.
-func (h *handshakeLimiter) acquireSlot(c net.Conn) *inbound.Slot {
+func (h *handshakeLimiter) acquireSlot(c net.Conn) *inbound.ConnSlot {
 	h.mu.Lock()
-	_, known := h.known[inbound.Network(c.RemoteAddr())]
+	_, known := h.known[inbound.ClientNetwork(c.RemoteAddr())]
 	h.mu.Unlock()
 	if known {
 		return h.members.Acquire(c)
@@ -41,8 +41,8 @@ func (h *handshakeLimiter) acquireSlot(c net.Conn) *inbound.Slot {
 	return h.others.Acquire(c)
 }
 
-// recordMember remembers the address of a cluster member, evicting an arbitrary one if the set is full.
-func (h *handshakeLimiter) recordMember(from net.Addr) {
+// recordMemberAddress remembers the address of a cluster member, evicting an arbitrary one if the set is full.
+func (h *handshakeLimiter) recordMemberAddress(from net.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for old := range h.known {
@@ -51,5 +51,5 @@ func (h *handshakeLimiter) recordMember(from net.Addr) {
 		}
 		delete(h.known, old)
 	}
-	h.known[inbound.Network(from)] = struct{}{}
+	h.known[inbound.ClientNetwork(from)] = struct{}{}
 }

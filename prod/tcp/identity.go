@@ -14,8 +14,8 @@ import (
 	"granary/core/rt"
 )
 
-// IDOf returns the node ID of an identity, which is its public key.
-func IDOf(id rpc.Identity) rt.NodeID {
+// NodeIDOf returns the node ID of an identity, which is its public key.
+func NodeIDOf(id rpc.Identity) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }
 
@@ -40,9 +40,9 @@ func newCertificate(id rpc.Identity) (tls.Certificate, error) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
-// baseConfig returns the TLS settings shared by clients and servers. There is no certificate chain to verify:
+// baseTLSConfig returns the TLS settings shared by clients and servers. There is no certificate chain to verify:
 // verify checks the peer's public key, and TLS proves that the peer holds the private key.
-func baseConfig(cert tls.Certificate, verify func(tls.ConnectionState) error) *tls.Config {
+func baseTLSConfig(cert tls.Certificate, verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		Certificates:                []tls.Certificate{cert},
 		MinVersion:                  tls.VersionTLS13,

@@ -23,10 +23,10 @@ const (
 	encryptedKeyType = "GRANARY ENCRYPTED KEY"
 )
 
-// LoadOrCreateKey reads the node's key from path. If the file does not exist, it generates a key and stores
+// LoadOrCreateNodeKey reads the node's key from path. If the file does not exist, it generates a key and stores
 // it durably. It rejects a file that other users can access. If dataKey is not nil, the file is encrypted
 // with it, and a plaintext key file supplied by the operator is rewritten in encrypted form.
-func LoadOrCreateKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
+func LoadOrCreateNodeKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
 	id, plain, err := loadKey(path, dataKey)
 	switch {
 	case err == nil && (!plain || dataKey == nil):
@@ -40,17 +40,17 @@ func LoadOrCreateKey(path string, dataKey *encryption.Key) (rpc.Identity, error)
 	if err := storeKey(path, id, dataKey); err != nil {
 		return rpc.Identity{}, fmt.Errorf("tcp: store node key: %w", err)
 	}
-	return LoadKey(path, dataKey)
+	return LoadNodeKey(path, dataKey)
 }
 
-// LoadKey reads the node's key from path, decrypting it with dataKey if necessary. It rejects a file that
+// LoadNodeKey reads the node's key from path, decrypting it with dataKey if necessary. It rejects a file that
 // other users can access.
-func LoadKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
+func LoadNodeKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
 	id, _, err := loadKey(path, dataKey)
 	return id, err
 }
 
-// loadKey is like LoadKey, but also reports whether the file is unencrypted.
+// loadKey is like LoadNodeKey, but also reports whether the file is unencrypted.
 func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -75,7 +75,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 			return id, false, fmt.Errorf("tcp: node key %s is encrypted, but the data directory has no "+
 				"ENCRYPTION file: restore that file", path)
 		}
-		if der, err = dataKey.Derive(keyPurpose).Decrypt(nil, der, nil); err != nil {
+		if der, err = dataKey.DeriveSubkey(keyPurpose).Decrypt(nil, der, nil); err != nil {
 			return id, false, fmt.Errorf("tcp: node key %s: %w", path, err)
 		}
 	}
@@ -101,8 +101,8 @@ func storeKey(path string, id rpc.Identity, dataKey *encryption.Key) error {
 	}
 	block := &pem.Block{Type: keyType, Bytes: der}
 	if dataKey != nil {
-		block = &pem.Block{Type: encryptedKeyType, Bytes: dataKey.Derive(keyPurpose).Encrypt(nil, der, nil)}
+		block = &pem.Block{Type: encryptedKeyType, Bytes: dataKey.DeriveSubkey(keyPurpose).Encrypt(nil, der, nil)}
 	}
-	return durable.Write(path, pem.EncodeToMemory(block),
+	return durable.WriteFile(path, pem.EncodeToMemory(block),
 		func(step string) error { return point.Pass("tcp/key-" + step) })
 }

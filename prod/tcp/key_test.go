@@ -11,7 +11,7 @@ import (
 
 func TestKeyIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "node.key")
-	first, err := LoadOrCreateKey(path, nil)
+	first, err := LoadOrCreateNodeKey(path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,11 +25,11 @@ func TestKeyIsKept(t *testing.T) {
 	if mode := info.Mode().Perm(); mode != 0o600 {
 		t.Errorf("mode %04o, want 0600", mode)
 	}
-	again, err := LoadOrCreateKey(path, nil)
+	again, err := LoadOrCreateNodeKey(path, nil)
 	if err != nil || again != first {
 		t.Errorf("loaded %t the same key, %v", again == first, err)
 	}
-	other, err := LoadOrCreateKey(filepath.Join(t.TempDir(), "node.key"), nil)
+	other, err := LoadOrCreateNodeKey(filepath.Join(t.TempDir(), "node.key"), nil)
 	if err != nil || other == first {
 		t.Errorf("two nodes have one key: %t, %v", other == first, err)
 	}
@@ -38,7 +38,7 @@ func TestKeyIsKept(t *testing.T) {
 // An unusable key file is an error. Generating a new key instead would change the node's identity.
 func TestBadKeysAreRefused(t *testing.T) {
 	good := filepath.Join(t.TempDir(), "good")
-	if _, err := LoadOrCreateKey(good, nil); err != nil {
+	if _, err := LoadOrCreateNodeKey(good, nil); err != nil {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(good)
@@ -59,8 +59,8 @@ func TestBadKeysAreRefused(t *testing.T) {
 		if err := os.WriteFile(path, tt.content, tt.mode); err != nil {
 			t.Fatal(err)
 		}
-		if id, err := LoadOrCreateKey(path, nil); err == nil {
-			t.Errorf("%s: loaded %v", name, IDOf(id))
+		if id, err := LoadOrCreateNodeKey(path, nil); err == nil {
+			t.Errorf("%s: loaded %v", name, NodeIDOf(id))
 		}
 		if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, tt.content) {
 			t.Errorf("%s: the file was changed", name)
@@ -71,20 +71,20 @@ func TestBadKeysAreRefused(t *testing.T) {
 // TestEncryptedKey checks that a plaintext key placed in an encrypted data directory is kept as the node's
 // key and rewritten in encrypted form.
 func TestEncryptedKey(t *testing.T) {
-	path, under := filepath.Join(t.TempDir(), "node.key"), encryption.New(make([]byte, encryption.SecretSize))
-	first, err := LoadOrCreateKey(path, nil)
+	path, under := filepath.Join(t.TempDir(), "node.key"), encryption.NewKey(make([]byte, encryption.SecretSize))
+	first, err := LoadOrCreateNodeKey(path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if id, err := LoadOrCreateKey(path, under); err != nil || id != first {
+		if id, err := LoadOrCreateNodeKey(path, under); err != nil || id != first {
 			t.Errorf("the node has another key: %v", err)
 		}
-		if _, err := LoadKey(path, nil); err == nil {
+		if _, err := LoadNodeKey(path, nil); err == nil {
 			t.Error("the file is still plain")
 		}
 	}
-	if _, err := LoadOrCreateKey(path, under.Derive("something else")); err == nil {
+	if _, err := LoadOrCreateNodeKey(path, under.DeriveSubkey("something else")); err == nil {
 		t.Error("another key decrypts it")
 	}
 }

@@ -33,7 +33,7 @@ func TestSocketOptions(t *testing.T) {
 		if parallel {
 			want = parallelControl
 		}
-		control, noDelay := options(t, c.(*conn).raw.Conn)
+		control, noDelay := options(t, c.(*peerConn).raw.Conn)
 		if control != want || noDelay == 0 {
 			t.Errorf("parallel %t: congestion control %q, no delay %d; want %q, 1",
 				parallel, control, noDelay, want)

@@ -54,12 +54,12 @@ func TestInvalidClientsAreDisconnected(t *testing.T) {
 		t.Fatal(err)
 	}
 	any := func(tls.ConnectionState) error { return nil }
-	http := baseConfig(cert, any)
+	http := baseTLSConfig(cert, any)
 	http.NextProtos = []string{"h2"}
-	silent := baseConfig(cert, any)
-	bare := baseConfig(cert, any)
+	silent := baseTLSConfig(cert, any)
+	bare := baseTLSConfig(cert, any)
 	bare.Certificates, bare.NextProtos = nil, protocols[:]
-	old := baseConfig(cert, any)
+	old := baseTLSConfig(cert, any)
 	old.MinVersion, old.MaxVersion, old.NextProtos = tls.VersionTLS12, tls.VersionTLS12, protocols[:]
 	for name, cfg := range map[string]*tls.Config{
 		"h2": http, "no ALPN": silent, "no certificate": bare, "TLS 1.2": old,
@@ -159,7 +159,7 @@ func TestUnknownAddressesCannotBlockMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := baseConfig(cert, func(tls.ConnectionState) error { return nil })
+	cfg := baseTLSConfig(cert, func(tls.ConnectionState) error { return nil })
 	cfg.NextProtos = protocols[:1]
 	verdict := make([]byte, 1)
 	if _, err := io.ReadFull(tls.Client(again, cfg), verdict); err != nil || verdict[0] != admissionByte {

@@ -19,7 +19,7 @@ import (
 	"granary/prod/socket"
 )
 
-// Transport implements rpc.Transport.
+// Transport implements rpc.Transport with mutually authenticated TLS over TCP.
 type Transport struct {
 	cfg        Config
 	self       rt.NodeID
@@ -27,14 +27,14 @@ type Transport struct {
 	listener   net.Listener // nil if the transport only dials
 	admit      atomic.Pointer[func(rt.NodeID) bool]
 	handshakes *handshakeLimiter
-	accepted   chan *conn
+	accepted   chan *peerConn
 	ctx        context.Context // canceled by Close
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup
 
 	mu     sync.Mutex
 	closed bool
-	conns  map[*conn]struct{}
+	conns  map[*peerConn]struct{}
 }
 
 var _ rpc.Transport = (*Transport)(nil)
@@ -51,8 +51,9 @@ func Listen(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, self: IDOf(cfg.Identity), cert: cert,
-		handshakes: newHandshakeLimiter(cfg), accepted: make(chan *conn, acceptQueueLen), conns: map[*conn]struct{}{},
+		cfg: cfg, self: NodeIDOf(cfg.Identity), cert: cert,
+		handshakes: newHandshakeLimiter(cfg), accepted: make(chan *peerConn, acceptQueueLen),
+		conns: map[*peerConn]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if cfg.Listen == "" {
@@ -73,7 +74,8 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: keepIdle, Interval: keep
 // Self implements rpc.Transport.
 func (t *Transport) Self() rt.NodeID { return t.self }
 
-// Addr implements rpc.Transport.
+// Addr returns the address that other nodes dial: the advertised address, or else the listen address. It is
+// empty if there is neither.
 func (t *Transport) Addr() string {
 	switch {
 	case t.cfg.Advertise != "":
@@ -84,7 +86,7 @@ func (t *Transport) Addr() string {
 	return ""
 }
 
-// Admit implements rpc.Transport.
+// Admit sets the function that decides, during each incoming handshake, whether a peer may connect.
 func (t *Transport) Admit(f func(peer rt.NodeID) bool) { t.admit.Store(&f) }
 
 func (t *Transport) isAdmitted(peer rt.NodeID) bool {
@@ -119,10 +121,10 @@ func (t *Transport) acceptLoop() {
 }
 
 // serveIncoming performs the handshake of an incoming connection and queues it for Accept.
-func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.Slot) {
+func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.ConnSlot) {
 	defer t.tasks.Done()
 	defer slot.Release()
-	cfg := baseConfig(t.cert, func(s tls.ConnectionState) error {
+	cfg := baseTLSConfig(t.cert, func(s tls.ConnectionState) error {
 		peer, _, err := peerIdentity(s)
 		if err == nil && !t.isAdmitted(peer) {
 			err = fmt.Errorf("%w: %s is not admitted", rpc.ErrIdentity, peer.Short())
@@ -148,10 +150,10 @@ func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.Slot) {
 // handshake performs the TLS handshake on raw and registers the connection. It closes raw on failure.
 func (t *Transport) handshake(
 	ctx context.Context, raw net.Conn, cfg *tls.Config, side func(net.Conn, *tls.Config) *tls.Conn,
-) (*conn, error) {
+) (*peerConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
 	defer cancel()
-	c := &conn{t: t, raw: &corkedConn{Conn: socket.Wrap(raw)}}
+	c := &peerConn{t: t, raw: &corkedConn{Conn: socket.WithRawSyscalls(raw)}}
 	c.tls = side(c.raw, cfg)
 	err := c.tls.HandshakeContext(ctx)
 	if err == nil {
@@ -164,11 +166,11 @@ func (t *Transport) handshake(
 		raw.Close()
 		return nil, err
 	}
-	t.handshakes.recordMember(raw.RemoteAddr())
+	t.handshakes.recordMemberAddress(raw.RemoteAddr())
 	return c, nil
 }
 
-// Accept implements rpc.Transport.
+// Accept returns the next incoming connection that has completed its handshake and been admitted.
 func (t *Transport) Accept(ctx context.Context) (rpc.Conn, error) {
 	select {
 	case c := <-t.accepted:
@@ -180,7 +182,8 @@ func (t *Transport) Accept(ctx context.Context) (rpc.Conn, error) {
 	}
 }
 
-// Dial implements rpc.Transport.
+// Dial connects to a peer, verifies its key, and waits until the peer has admitted this node. It returns
+// rpc.ErrIdentity if either side rejects the other's key, and rpc.ErrUnreachable for network errors.
 func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	c, err := t.dial(ctx, to)
 	switch {
@@ -198,7 +201,7 @@ func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	return nil, fmt.Errorf("%w: %w", rpc.ErrUnreachable, err)
 }
 
-func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
+func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) {
 	cert := t.cert
 	if to.As != nil {
 		var err error
@@ -217,7 +220,7 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := baseConfig(cert, func(s tls.ConnectionState) error {
+	cfg := baseTLSConfig(cert, func(s tls.ConnectionState) error {
 		peer, class, err := peerIdentity(s)
 		if err == nil && (peer != to.Peer || class != to.Class) {
 			err = fmt.Errorf("%w: %s identified itself as %s", rpc.ErrIdentity, to.Addr, peer.Short())
@@ -237,7 +240,7 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*conn, error) {
 }
 
 // awaitAdmission waits for the server's admissionByte.
-func (c *conn) awaitAdmission(ctx context.Context) error {
+func (c *peerConn) awaitAdmission(ctx context.Context) error {
 	c.tls.SetReadDeadline(time.Now().Add(c.t.cfg.HandshakeTimeout))
 	stop := context.AfterFunc(ctx, func() { c.tls.SetReadDeadline(time.Unix(1, 0)) })
 	var verdict [1]byte
@@ -258,7 +261,7 @@ func refusedByPeer(err error) bool {
 	return errors.As(err, &op) && op.Op == "remote error"
 }
 
-func (t *Transport) trackConn(c *conn) error {
+func (t *Transport) trackConn(c *peerConn) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -268,7 +271,7 @@ func (t *Transport) trackConn(c *conn) error {
 	return nil
 }
 
-func (t *Transport) untrackConn(c *conn) bool {
+func (t *Transport) untrackConn(c *peerConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, open := t.conns[c]

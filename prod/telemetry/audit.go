@@ -22,8 +22,8 @@ type AuditLog struct {
 	log *Log
 }
 
-// OpenAudit opens the audit log file or connects to syslog. Later write errors are reported to log.
-func OpenAudit(c config.Audit, log *Log) (*AuditLog, error) {
+// OpenAuditLog opens the audit log file or connects to syslog. Later write errors are reported to log.
+func OpenAuditLog(c config.Audit, log *Log) (*AuditLog, error) {
 	if c.File == config.Syslog {
 		out, err := syslog.New(syslog.LOG_AUTHPRIV|syslog.LOG_INFO, "granary")
 		if err != nil {

@@ -137,9 +137,9 @@ func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
 	return suppressed, true
 }
 
-// Flush logs the number of suppressed lines that have not been reported yet. Call it before the process
+// ReportSuppressed logs the number of suppressed lines that have not been reported yet. Call it before the process
 // exits.
-func (l *Log) Flush() {
+func (l *Log) ReportSuppressed() {
 	l.mu.Lock()
 	total := 0
 	for _, a := range l.kinds {

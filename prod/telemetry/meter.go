@@ -31,7 +31,7 @@ type Meter struct {
 	log      rt.Logger
 
 	mu       sync.RWMutex
-	metrics  map[string]*metric
+	metrics  map[string]*metricFamily
 	reported map[string]bool // metrics whose misuse has been logged
 }
 
@@ -45,8 +45,8 @@ const (
 	histogram metricKind = "histogram"
 )
 
-// metric holds all series of one metric name.
-type metric struct {
+// metricFamily holds all series of one metric name.
+type metricFamily struct {
 	kind   metricKind
 	labels []string
 	vec    interface {
@@ -59,7 +59,7 @@ type metric struct {
 
 // NewMeter returns a Meter that includes the process and Go runtime metrics. Misuse is reported to log.
 func NewMeter(log rt.Logger) *Meter {
-	m := &Meter{registry: prometheus.NewRegistry(), log: log, metrics: map[string]*metric{},
+	m := &Meter{registry: prometheus.NewRegistry(), log: log, metrics: map[string]*metricFamily{},
 		reported: map[string]bool{}}
 	m.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -71,21 +71,22 @@ func (m *Meter) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
-// Func registers a gauge that calls f on each scrape. Registering a name twice is logged as misuse.
-func (m *Meter) Func(name, help string, f func() float64) {
+// RegisterGaugeFunc registers a gauge that calls f on each scrape. Registering a name twice is logged as misuse.
+func (m *Meter) RegisterGaugeFunc(name, help string, f func() float64) {
 	g := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, f)
 	if err := m.registry.Register(g); err != nil {
 		m.reportMisuse(name, err.Error())
 	}
 }
 
-// Column describes one gauge registered with Table.
-type Column struct{ Name, Help string }
+// GaugeColumn describes one gauge registered with Table.
+type GaugeColumn struct{ Name, Help string }
 
-// Table registers one gauge per column, all with the same label. On each scrape, rows yields each label value
+// RegisterGaugeTable registers one gauge per column, all with the same label. On each scrape, rows yields
+// each label value
 // with one number per column, so a series disappears together with its subject. Only the first seriesMax rows
 // are exported.
-func (m *Meter) Table(label string, columns []Column, rows iter.Seq2[string, []float64]) {
+func (m *Meter) RegisterGaugeTable(label string, columns []GaugeColumn, rows iter.Seq2[string, []float64]) {
 	t := tableCollector{m: m, name: columns[0].Name, rows: rows}
 	for _, c := range columns {
 		t.columns = append(t.columns, prometheus.NewDesc(prefix+c.Name, c.Help, []string{label}, nil))
@@ -110,7 +111,8 @@ func (t tableCollector) Describe(to chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector.
+// Collect implements prometheus.Collector. It emits one gauge sample per row and column, for at most
+// seriesMax rows.
 func (t tableCollector) Collect(to chan<- prometheus.Metric) {
 	n := 0
 	for value, numbers := range t.rows {
@@ -130,27 +132,27 @@ func (m *Meter) Count(name string, delta float64, labels ...string) {
 		m.reportMisuse(name, fmt.Sprintf("invalid counter increment %v", delta))
 		return
 	}
-	if s, ok := m.findSeries(name, counter, labels).(prometheus.Counter); ok {
+	if s, ok := m.findOrCreateSeries(name, counter, labels).(prometheus.Counter); ok {
 		s.Add(delta)
 	}
 }
 
 // Gauge implements rt.Meter.
 func (m *Meter) Gauge(name string, value float64, labels ...string) {
-	if s, ok := m.findSeries(name, gauge, labels).(prometheus.Gauge); ok {
+	if s, ok := m.findOrCreateSeries(name, gauge, labels).(prometheus.Gauge); ok {
 		s.Set(value)
 	}
 }
 
 // Observe implements rt.Meter.
 func (m *Meter) Observe(name string, value float64, labels ...string) {
-	if s, ok := m.findSeries(name, histogram, labels).(prometheus.Observer); ok {
+	if s, ok := m.findOrCreateSeries(name, histogram, labels).(prometheus.Observer); ok {
 		s.Observe(value)
 	}
 }
 
-// findSeries returns the series for the given labels, creating it if needed. It returns nil after misuse.
-func (m *Meter) findSeries(name string, kind metricKind, labels []string) any {
+// findOrCreateSeries returns the series for the given labels, creating it if needed. It returns nil after misuse.
+func (m *Meter) findOrCreateSeries(name string, kind metricKind, labels []string) any {
 	m.mu.RLock()
 	x := m.metrics[name]
 	m.mu.RUnlock()
@@ -162,7 +164,7 @@ func (m *Meter) findSeries(name string, kind metricKind, labels []string) any {
 	if x.kind != kind || !x.hasLabelNames(labels) {
 		m.reportMisuse(name, fmt.Sprintf("is a %s with labels %q and was used as a %s with %q", x.kind, x.labels,
 			kind,
-			alternateElements(labels, 0)))
+			everyOtherElement(labels, 0)))
 		return nil
 	}
 	var buf [128]byte
@@ -176,7 +178,7 @@ func (m *Meter) findSeries(name string, kind metricKind, labels []string) any {
 	if s != nil {
 		return s
 	}
-	s, err := x.addSeries(string(key), alternateElements(labels, 1))
+	s, err := x.addSeries(string(key), everyOtherElement(labels, 1))
 	if err != nil {
 		m.reportMisuse(name, err.Error())
 		return nil
@@ -185,7 +187,7 @@ func (m *Meter) findSeries(name string, kind metricKind, labels []string) any {
 }
 
 // hasLabelNames reports whether the name-value pairs in labels match the metric's label names, in order.
-func (x *metric) hasLabelNames(labels []string) bool {
+func (x *metricFamily) hasLabelNames(labels []string) bool {
 	if len(labels) != 2*len(x.labels) {
 		return false
 	}
@@ -198,7 +200,7 @@ func (x *metric) hasLabelNames(labels []string) bool {
 }
 
 // addSeries creates the series with the given label values, unless it exists.
-func (x *metric) addSeries(key string, values []string) (s any, err error) {
+func (x *metricFamily) addSeries(key string, values []string) (s any, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if s := x.series[key]; s != nil {
@@ -226,7 +228,7 @@ func (x *metric) addSeries(key string, values []string) (s any, err error) {
 }
 
 // createMetric registers a metric. It returns nil after misuse.
-func (m *Meter) createMetric(name string, kind metricKind, labels []string) *metric {
+func (m *Meter) createMetric(name string, kind metricKind, labels []string) *metricFamily {
 	if len(labels)%2 != 0 {
 		m.reportMisuse(name, "a label has no value")
 		return nil
@@ -240,7 +242,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 		m.reportMisuseLocked(name, fmt.Sprintf("exceeds the limit of %d metrics", metricsMax))
 		return nil
 	}
-	x := &metric{kind: kind, labels: alternateElements(labels, 0), series: map[string]any{}}
+	x := &metricFamily{kind: kind, labels: everyOtherElement(labels, 0), series: map[string]any{}}
 	full, help := prefix+name, strings.ReplaceAll(name, "_", " ")
 	switch kind {
 	case counter:
@@ -271,7 +273,7 @@ func histogramBuckets(name string) []float64 {
 	return prometheus.ExponentialBuckets(1, 2, 13)
 }
 
-func alternateElements(list []string, from int) []string {
+func everyOtherElement(list []string, from int) []string {
 	out := make([]string, 0, len(list)/2)
 	for i := from; i < len(list); i += 2 {
 		out = append(out, list[i])

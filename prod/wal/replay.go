@@ -25,7 +25,7 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 		if err != nil {
 			return err
 		}
-		s := segment{id, n}
+		s := segmentID{id, n}
 		first, next := s.readRecord(b, 0)
 		switch {
 		case first == nil:
@@ -47,7 +47,7 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 
 // replayRecords calls f for each record in the segment's file content b, starting at offset, and returns the
 // end offset. A valid record after an invalid one is ErrDamaged.
-func (s segment) replayRecords(b []byte, offset int64, f func(record []byte) error) (end int64, err error) {
+func (s segmentID) replayRecords(b []byte, offset int64, f func(record []byte) error) (end int64, err error) {
 	for {
 		payload, next := s.readRecord(b, offset)
 		if payload == nil {
@@ -70,7 +70,7 @@ func (s segment) replayRecords(b []byte, offset int64, f func(record []byte) err
 
 // readRecord returns the payload of the record at offset and the offset of the next record. payload is nil if
 // there is no valid record.
-func (s segment) readRecord(b []byte, offset int64) (payload []byte, next int64) {
+func (s segmentID) readRecord(b []byte, offset int64) (payload []byte, next int64) {
 	if int64(len(b)) < offset+headerSize {
 		return nil, 0
 	}

@@ -27,11 +27,11 @@ var (
 	zeros      [zerosSize]byte
 )
 
-// segment identifies a segment by its log ID and its number. Numbers start at 1.
-type segment struct{ log, number uint64 }
+// segmentID identifies a segment by its log ID and its number. Numbers start at 1.
+type segmentID struct{ log, number uint64 }
 
 // headerChecksum returns the checksum of the record header at offset. Source: CRC-32C, RFC 3720.
-func (s segment) headerChecksum(offset int64, length, sum uint32) uint32 {
+func (s segmentID) headerChecksum(offset int64, length, sum uint32) uint32 {
 	var b [32]byte
 	binary.LittleEndian.PutUint64(b[0:], s.log)
 	binary.LittleEndian.PutUint64(b[8:], s.number)
@@ -43,7 +43,7 @@ func (s segment) headerChecksum(offset int64, length, sum uint32) uint32 {
 
 // appendRecord appends a record to b, which will be written at offset base of the segment's file. The payload
 // function appends the record's content.
-func (s segment) appendRecord(b []byte, base int64, payload func([]byte) []byte) []byte {
+func (s segmentID) appendRecord(b []byte, base int64, payload func([]byte) []byte) []byte {
 	start := len(b)
 	b = payload(append(b, zeros[:headerSize]...))
 	header, body := b[start:], b[start+headerSize:]
@@ -59,12 +59,12 @@ func segmentPath(path string, number uint64) string {
 	return path + "-log" + string('0'+rune(number%2))
 }
 
-// Files returns the paths of a log's files.
-func Files(path string) []string { return []string{segmentPath(path, 0), segmentPath(path, 1)} }
+// FilePaths returns the paths of a log's files.
+func FilePaths(path string) []string { return []string{segmentPath(path, 0), segmentPath(path, 1)} }
 
 // Log is a write-ahead log that is open for appending. It is not safe for concurrent use.
 type Log struct {
-	segment
+	segmentID
 	sync     bool
 	files    [2]*os.File // indexed by segment number modulo 2
 	sizes    [2]int64    // file sizes, in bytes
@@ -79,11 +79,11 @@ const bufferMax = 1 << 20
 // Create starts an empty log with the given id, which must not have been used before. It replaces any
 // existing log files for path. If sync is false, Append does not wait for the disk.
 func Create(path string, id uint64, sync bool) (*Log, error) {
-	if err := Remove(path); err != nil {
+	if err := RemoveFiles(path); err != nil {
 		return nil, err
 	}
-	l := &Log{segment: segment{id, 1}, sync: sync}
-	for i, name := range Files(path) {
+	l := &Log{segmentID: segmentID{id, 1}, sync: sync}
+	for i, name := range FilePaths(path) {
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return nil, errors.Join(err, l.Close())
@@ -154,8 +154,8 @@ func (l *Log) Rotate() {
 	l.prevSize, l.used = l.used, 0
 }
 
-// Segment returns the number of the current segment, and its size in bytes.
-func (l *Log) Segment() (number uint64, size int64) { return l.number, l.used }
+// CurrentSegment returns the number of the current segment, and its size in bytes.
+func (l *Log) CurrentSegment() (number uint64, size int64) { return l.number, l.used }
 
 // Close closes the log files without removing them.
 func (l *Log) Close() (err error) {
@@ -167,9 +167,9 @@ func (l *Log) Close() (err error) {
 	return err
 }
 
-// Remove deletes the files of a log. It ignores missing files.
-func Remove(path string) (err error) {
-	for _, name := range Files(path) {
+// RemoveFiles deletes the files of a log. It ignores missing files.
+func RemoveFiles(path string) (err error) {
+	for _, name := range FilePaths(path) {
 		if e := os.Remove(name); e != nil && !errors.Is(e, os.ErrNotExist) {
 			err = errors.Join(err, e)
 		}

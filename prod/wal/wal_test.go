@@ -77,9 +77,9 @@ func TestReplayReturnsAllRecords(t *testing.T) {
 func TestOnlyLastRecordMayBeTorn(t *testing.T) {
 	path, l := create(t, 7)
 	add(t, l, "first", "second")
-	_, before := l.Segment()
+	_, before := l.CurrentSegment()
 	add(t, l, strings.Repeat("third", 8))
-	_, after := l.Segment()
+	_, after := l.CurrentSegment()
 	file := segmentPath(path, 1)
 	whole, err := os.ReadFile(file)
 	if err != nil {
@@ -153,7 +153,7 @@ func TestStaleRecordsAreIgnored(t *testing.T) {
 // as corruption.
 func TestShortFirstRecord(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "store")
-	short := segment{7, 2}.appendRecord(nil, 0, func(b []byte) []byte { return append(b, "short"...) })
+	short := segmentID{7, 2}.appendRecord(nil, 0, func(b []byte) []byte { return append(b, "short"...) })
 	if err := os.WriteFile(segmentPath(path, 2), short, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func TestLargeAndRemove(t *testing.T) {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
 	for range 2 {
-		if err := Remove(path); err != nil {
+		if err := RemoveFiles(path); err != nil {
 			t.Error(err)
 		}
 	}
@@ -280,7 +280,7 @@ func TestLargeAndRemove(t *testing.T) {
 //
 //fuzz:others
 func FuzzReplay(f *testing.F) {
-	s := segment{7, 1}
+	s := segmentID{7, 1}
 	two := s.appendRecord(s.appendRecord(nil, 0, func(b []byte) []byte { return append(b, "first"...) }), 0,
 		func(b []byte) []byte { return append(b, "second"...) })
 	f.Add(two)
@@ -302,7 +302,7 @@ func BenchmarkAppend(b *testing.B) {
 	_, l := create(b, 1)
 	record := make([]byte, 5000)
 	for b.Loop() {
-		if _, used := l.Segment(); used > 8<<20 {
+		if _, used := l.CurrentSegment(); used > 8<<20 {
 			l.Rotate()
 		}
 		if err := l.Append(func(b []byte) []byte { return append(b, record...) }); err != nil {

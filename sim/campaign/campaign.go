@@ -8,7 +8,8 @@ import (
 	"granary/sim/fault"
 )
 
-// Summary aggregates the results of a campaign.
+// Summary aggregates the results of a campaign, which is a simulation of many seeds: totals, failed seeds,
+// and the faults and rare states reached.
 type Summary struct {
 	Seeds     int
 	Failed    []uint64

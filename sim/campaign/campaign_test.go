@@ -29,7 +29,7 @@ func TestSeeds(t *testing.T) {
 				results <- r
 				if r.Failed() {
 					var b strings.Builder
-					r.Report(&b)
+					r.WriteReport(&b)
 					t.Error(b.String())
 				}
 				if seed < replayed {
@@ -74,7 +74,7 @@ func TestCorpus(t *testing.T) {
 			}
 			if r := Run(p, Options{}); r.Failed() {
 				var b strings.Builder
-				r.Report(&b)
+				r.WriteReport(&b)
 				t.Error(b.String())
 			}
 		})
@@ -107,7 +107,7 @@ func small() Options { return Options{Ops: 40, Span: 15 * time.Second} }
 // TestPlanRoundTrips checks that a plan can be written and parsed back, and then runs exactly like its seed.
 func TestPlanRoundTrips(t *testing.T) {
 	for seed := range uint64(5) {
-		p := Draw(seed, small())
+		p := DrawPlan(seed, small())
 		q, err := ReadPlan([]byte("# a comment\n\n" + p.String()))
 		if err != nil {
 			t.Fatal(err)
@@ -141,7 +141,7 @@ func TestPlanRoundTrips(t *testing.T) {
 func TestPlanPartsAreIndependent(t *testing.T) {
 	calm, full := small(), small()
 	calm.NoFaults = true
-	a, b := Draw(7, calm), Draw(7, full)
+	a, b := DrawPlan(7, calm), DrawPlan(7, full)
 	if len(a.Faults) > 0 || len(b.Faults) == 0 {
 		t.Fatalf("%d and %d faults", len(a.Faults), len(b.Faults))
 	}
@@ -179,10 +179,10 @@ func TestRareStatesExist(t *testing.T) {
 func TestPowerCutsExcludeNoSync(t *testing.T) {
 	lazy := 0
 	for seed := range uint64(100) {
-		if Draw(seed, Options{}).Config.NoSync {
+		if DrawPlan(seed, Options{}).Config.NoSync {
 			lazy++
 		}
-		if Draw(seed, Options{Always: []fault.Kind{fault.LostStore, fault.Crash}}).Config.NoSync {
+		if DrawPlan(seed, Options{Always: []fault.Kind{fault.LostStore, fault.Crash}}).Config.NoSync {
 			t.Errorf("seed %d cuts the power of disks that sync nothing", seed)
 		}
 	}

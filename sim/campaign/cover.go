@@ -5,21 +5,22 @@ import (
 	"slices"
 )
 
-// coverDepth is the number of seeds in a cover that should reach each goal. Code changes alter the course of
-// a seed, and the second seed lets most covers survive them.
-const coverDepth = 2
+// seedsPerGoal is the number of seeds chosen by CoveringSeeds that should reach each rare state or fault
+// kind. Code changes alter the course of a seed, and the second seed makes it likely that the goal is still
+// reached.
+const seedsPerGoal = 2
 
 // coverageGoals returns the rare states and fault kinds that a campaign must reach, named as in Missing.
 func (t *Summary) coverageGoals() []string {
-	return (&Summary{Mail: t.Mail}).Missing()
+	return (&Summary{Mail: t.Mail}).UnreachedGoals()
 }
 
-// Cover returns a small sorted subset of the campaign's seeds that reaches each rare state and each kind of
+// CoveringSeeds returns a small sorted subset of the campaign's seeds that reaches each rare state and each kind of
 // fault twice, or as often as the whole campaign did if that is less. It is a greedy set cover.
-func (t *Summary) Cover() (seeds []uint64) {
+func (t *Summary) CoveringSeeds() (seeds []uint64) {
 	need := map[string]int{}
 	for _, goal := range t.coverageGoals() {
-		need[goal] = coverDepth
+		need[goal] = seedsPerGoal
 	}
 	candidates := slices.Sorted(maps.Keys(t.reachedBy))
 	for {
@@ -50,7 +51,7 @@ func (r *Result) reachedGoals() []string {
 	names := slices.Sorted(maps.Keys(r.Sometimes))
 	for _, kind := range slices.Sorted(maps.Keys(r.Faults)) {
 		if r.Faults[kind] > 0 {
-			names = append(names, faultGoal(kind))
+			names = append(names, faultGoalName(kind))
 		}
 	}
 	return names

@@ -22,7 +22,7 @@ func TestCover(t *testing.T) {
 		}
 		total.Add(r)
 	}
-	if got, want := total.Cover(), []uint64{1, 3, 5}; !slices.Equal(got, want) {
+	if got, want := total.CoveringSeeds(), []uint64{1, 3, 5}; !slices.Equal(got, want) {
 		t.Errorf("cover %v, want %v", got, want)
 	}
 }

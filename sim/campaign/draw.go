@@ -12,33 +12,33 @@ import (
 	"granary/sim/workload/items"
 )
 
-// lateKinds are the operation kinds that must succeed after healing. They exclude operations that the client
-// cancels and operations that need an existing or sufficiently large object.
+// lateKinds are the operation kinds of Plan.Late, which must succeed after healing. They exclude operations
+// that the client cancels and operations that need an existing or sufficiently large object.
 var lateKinds = []workload.Kind{workload.Put, workload.Get, workload.Head, workload.Delete,
 	workload.DeleteMany, workload.List, workload.Multipart}
 
-// lateID is the ID of the first operation in Plan.Late.
-const lateID = 1 << 20
+// firstLateOpID is the ID of the first operation in Plan.Late.
+const firstLateOpID = 1 << 20
 
-// conditionalID is the ID of the first operation of the conditional-write clients.
-const conditionalID = 1 << 21
+// firstConditionalOpID is the ID of the first operation of the conditional-write clients.
+const firstConditionalOpID = 1 << 21
 
-// versionsID is the ID of the first operation in Plan.Versions.
-const versionsID = 1 << 22
+// firstVersionsOpID is the ID of the first operation in Plan.Versions.
+const firstVersionsOpID = 1 << 22
 
-// Draw generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
+// DrawPlan generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
 // operations. Half of the seeds check safety only. In the other half, the victims have permanent faults and
 // the remaining nodes must serve requests without them; see [Run].
-func Draw(seed uint64, o Options) *Plan {
+func DrawPlan(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
 	if o.Mail {
 		p.drawMail(stream, o)
-		p.drawLiveness(stream(livenessStream), o)
+		p.drawTimingAndBackgroundWork(stream(livenessStream), o)
 		return p
 	}
 	p.Config.drawNodes(stream(1))
-	p.Config.drawEnvironment(stream(2))
+	p.Config.drawSimulatorSettings(stream(2))
 	p.Config.PauseAntiEntropy = p.Config.PauseAntiEntropy || o.PauseAntiEntropy
 	p.Config.NoSync = p.Config.NoSync && !slices.ContainsFunc(o.Always, fault.Kind.CutsPower)
 	p.Config.drawGCAge(stream(7), o.FastGC)
@@ -49,10 +49,10 @@ func Draw(seed uint64, o Options) *Plan {
 	span := o.workloadSpan()
 	if !o.NoFaults {
 		r := stream(3)
-		scope := fault.Scope{Topology: t, Length: span, NoSync: p.Config.NoSync,
+		scope := fault.Constraints{Topology: t, Length: span, NoSync: p.Config.NoSync,
 			Permanent: r.IntN(2) == 0, Always: o.Always}
 		victims := scope.DrawVictims(r)
-		p.Faults = fault.Draw(r, scope, victims)
+		p.Faults = fault.DrawPlan(r, scope, victims)
 		if scope.Permanent {
 			p.Config.Victims = victims
 		}
@@ -63,26 +63,26 @@ func Draw(seed uint64, o Options) *Plan {
 		ops = 300 + r.IntN(151)
 	}
 	if !o.Items {
-		p.Ops = workload.New(r.Uint64(), workload.Options{Ops: ops, Nodes: len(p.Config.Nodes), Span: span,
+		p.Ops = workload.DrawPlan(r.Uint64(), workload.Options{Ops: ops, Nodes: len(p.Config.Nodes), Span: span,
 			Large: 2}).Ops
-		p.Late = workload.New(r.Uint64(), workload.Options{Ops: 30, Nodes: len(p.Config.Nodes),
-			Span: 5 * time.Second, Large: -1, Kinds: lateKinds, First: lateID}).Ops
+		p.Late = workload.DrawPlan(r.Uint64(), workload.Options{Ops: 30, Nodes: len(p.Config.Nodes),
+			Span: 5 * time.Second, Large: -1, Kinds: lateKinds, First: firstLateOpID}).Ops
 		clients := 0
 		for _, op := range p.Ops {
 			clients = max(clients, op.Client+1)
 		}
-		p.Ops = append(p.Ops, workload.Conditional(stream(8), len(p.Config.Nodes), span, clients,
-			conditionalID)...)
+		p.Ops = append(p.Ops, workload.DrawConditionalOps(stream(8), len(p.Config.Nodes), span, clients,
+			firstConditionalOpID)...)
 	}
 	if r := stream(9); !o.Items && (r.IntN(3) == 0 || o.Versions || o.Locks) {
-		p.Versions = workload.Versions(r, len(p.Config.Nodes), span, versionsID, r.IntN(2) == 0 || o.Locks)
+		p.Versions = workload.DrawVersionOps(r, len(p.Config.Nodes), span, firstVersionsOpID, r.IntN(2) == 0 || o.Locks)
 	}
 	r = stream(6)
-	levels := []check.Level{"", "", "", "", check.Monotonic, check.Monotonic, check.Eventual}
+	levels := []check.ConsistencyLevel{"", "", "", "", check.Monotonic, check.Monotonic, check.Eventual}
 	p.Config.Level = levels[r.IntN(len(levels))]
-	workload.DrawLevels(r, p.Ops)
-	p.Items = items.Draw(stream(5), o.itemOps(ops), span)
-	p.drawLiveness(stream(livenessStream), o)
+	workload.DrawReadConsistency(r, p.Ops)
+	p.Items = items.DrawSteps(stream(5), o.k2vOpCount(ops), span)
+	p.drawTimingAndBackgroundWork(stream(livenessStream), o)
 	return p
 }
 
@@ -112,7 +112,7 @@ func (o *Options) workloadSpan() time.Duration {
 	return time.Minute
 }
 
-func (o *Options) itemOps(ops int) int {
+func (o *Options) k2vOpCount(ops int) int {
 	switch {
 	case o.Items:
 		return ops
@@ -122,8 +122,8 @@ func (o *Options) itemOps(ops int) int {
 	return 100
 }
 
-// drawGCAge draws the minimum age of closed timestamps. In most seeds it is shorter than the fault phase, so
-// that tombstones are collected under faults.
+// drawGCAge draws how old a tombstone must be before it can be garbage-collected. In most seeds that is
+// shorter than the fault phase, so that tombstones are collected under faults.
 func (c *Config) drawGCAge(r *rand.Rand, always bool) {
 	if r.IntN(3) > 0 || always {
 		c.GCAge = time.Duration(5+r.IntN(20)) * time.Second
@@ -149,8 +149,8 @@ func (c *Config) drawNodes(r *rand.Rand) {
 	}
 }
 
-// drawEnvironment draws the behavior of the scheduler, the disks and the network.
-func (c *Config) drawEnvironment(r *rand.Rand) {
+// drawSimulatorSettings draws the behavior of the scheduler, the disks and the network.
+func (c *Config) drawSimulatorSettings(r *rand.Rand) {
 	c.Shuffle = r.IntN(2) == 0
 	c.Yield = []int{0, 1, 20, 100}[r.IntN(4)]
 	c.Buggify = r.IntN(2) == 0

@@ -24,7 +24,7 @@ func TestLayoutChanges(t *testing.T) {
 		total.Add(r)
 		if r.Failed() {
 			var b strings.Builder
-			r.Report(&b)
+			r.WriteReport(&b)
 			t.Error(b.String())
 		}
 	}

@@ -36,20 +36,20 @@ const scrubRoundsMax = 3
 // node, which loses the request to scrub, so the round is repeated until no node has restarted during it.
 func scrubAndSettle(w *world.World, duration time.Duration) error {
 	for range scrubRoundsMax {
-		before := processes(w)
+		before := machineEnvs(w)
 		startScrubs(w)
 		if err := w.Sched.Run(duration); err != nil {
 			return err
 		}
-		if slices.Equal(before, processes(w)) {
+		if slices.Equal(before, machineEnvs(w)) {
 			return nil
 		}
 	}
 	return fmt.Errorf("nodes still restart after %d scrubs without faults", scrubRoundsMax)
 }
 
-// processes returns the environment of each machine's latest process. A restart replaces it.
-func processes(w *world.World) (envs []*sched.Env) {
+// machineEnvs returns the environment of each machine's latest process. A restart replaces it.
+func machineEnvs(w *world.World) (envs []*sched.Env) {
 	for _, m := range w.Machines {
 		envs = append(envs, m.Env)
 	}

@@ -23,20 +23,21 @@ const (
 	// livenessInterval is the interval between checks of whether background work has finished.
 	livenessInterval = 10 * time.Second
 
-	// livenessStream is the random stream of drawLiveness.
+	// livenessStream is the random stream of drawTimingAndBackgroundWork.
 	livenessStream = 20
 
 	// expiringBucket is the name of the bucket with lifecycle rules.
 	expiringBucket = "expiring"
-	// expiringID is the ID of the first operation in Plan.Expiring.
-	expiringID = 1 << 23
+	// firstExpiringOpID is the ID of the first operation in Plan.Expiring.
+	firstExpiringOpID = 1 << 23
 	// shortDay is the length of a lifecycle day in plans with lifecycle rules. It is short so that objects
 	// expire during the fault phase.
-	shortDay = lifecycle.Day(15 * time.Second)
+	shortDay = lifecycle.DayLength(15 * time.Second)
 )
 
-// drawLiveness draws the nodes' startup timing and the cluster's background work.
-func (p *Plan) drawLiveness(r *rand.Rand, o Options) {
+// drawTimingAndBackgroundWork draws the bounds on the nodes' initial clock values and startup delays, and
+// whether the plan has a webhook and a bucket with lifecycle rules.
+func (p *Plan) drawTimingAndBackgroundWork(r *rand.Rand, o Options) {
 	c := &p.Config
 	c.ClockStart = []time.Duration{time.Second, time.Minute, time.Hour, 10_000 * time.Hour}[r.IntN(4)]
 	c.StartTime = []time.Duration{time.Millisecond, 100 * time.Millisecond, 2 * time.Second}[r.IntN(3)]
@@ -45,7 +46,7 @@ func (p *Plan) drawLiveness(r *rand.Rand, o Options) {
 	}
 	c.Webhook = r.IntN(3) == 0 || o.Background
 	if r.IntN(4) == 0 || o.Background {
-		p.Expiring = workload.Expiring(r, len(c.Nodes), o.workloadSpan(), expiringID)
+		p.Expiring = workload.DrawExpiringOps(r, len(c.Nodes), o.workloadSpan(), firstExpiringOpID)
 	}
 }
 
@@ -56,15 +57,15 @@ func (r *simulation) configureBackgroundWork() error {
 			return err
 		}
 	}
-	r.webhook = webhook{random: r.w.Sched.Rand("webhook"), events: check.EventLog{}}
+	r.webhook = flakyWebhook{random: r.w.Sched.Rand("webhook"), events: check.EventLog{}}
 	if !r.plan.Config.Webhook {
 		return nil
 	}
 	r.w.Outside[webhookHost] = &r.webhook
-	for _, c := range r.bucketClients() {
+	for _, c := range r.bucketClientConfigs() {
 		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-			_, err := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
-				return &bucket.Notification{URL: "http://" + webhookHost + "/"}
+			_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
+				return &bucket.NotificationConfig{URL: "http://" + webhookHost + "/"}
 			})
 			return err
 		})
@@ -91,30 +92,30 @@ func (r *simulation) createExpiringBucket() (err error) {
 		}))
 }
 
-// expiringClients returns the client configuration for the bucket with lifecycle rules.
-func (r *simulation) expiringClients() workload.Config {
+// expiringClientConfig returns the client configuration for the bucket with lifecycle rules.
+func (r *simulation) expiringClientConfig() workload.Config {
 	c := r.clientConfig()
 	c.Bucket, c.Key = expiringBucket, auth.KeyID(r.expiringKey.ID)
 	c.Secret = auth.Secret(r.expiringKey.Secret)
 	return c
 }
 
-// bucketClients returns a client configuration for each bucket of the plan.
-func (r *simulation) bucketClients() []workload.Config {
+// bucketClientConfigs returns a client configuration for each bucket of the plan.
+func (r *simulation) bucketClientConfigs() []workload.Config {
 	all := []workload.Config{r.clientConfig()}
 	if len(r.plan.Versions) > 0 {
-		all = append(all, r.versionsClients())
+		all = append(all, r.versionsClientConfig())
 	}
 	if len(r.plan.Expiring) > 0 {
-		all = append(all, r.expiringClients())
+		all = append(all, r.expiringClientConfig())
 	}
 	return all
 }
 
 // listContents lists a bucket's versions and uploads, running the simulation until the listing completes.
-func (r *simulation) listContents(c workload.Config) (contents *check.Contents, err error) {
+func (r *simulation) listContents(c workload.Config) (contents *check.BucketContents, err error) {
 	err = r.w.Do(phaseTimeout, func(context.Context) (err error) {
-		if contents, err = workload.NewInspector(c).Contents(); err == nil {
+		if contents, err = workload.NewBucketInspector(c).Contents(); err == nil {
 			contents.Versioned = len(r.plan.Versions) > 0
 		}
 		return err
@@ -145,11 +146,11 @@ func (r *simulation) awaitExpiration() error {
 	r.w.Env.Sometimes("lifecycle rules had objects to expire", slices.ContainsFunc(r.expiring.Ops,
 		func(op check.VersionOp) bool { return op.Kind == check.Put && op.Outcome == check.OK }))
 	return r.pollUntilClean(func() ([]check.Violation, error) {
-		contents, err := r.listContents(r.expiringClients())
+		contents, err := r.listContents(r.expiringClientConfig())
 		if err != nil {
 			return nil, err
 		}
-		return check.Expired(contents, workload.ExpiringPrefix, &r.expiring), nil
+		return check.LifecycleExpired(contents, workload.ExpiringPrefix, &r.expiring), nil
 	})
 }
 
@@ -157,23 +158,24 @@ func (r *simulation) awaitExpiration() error {
 // the bucket's listings.
 func (r *simulation) awaitUsageAndEvents() error {
 	return r.pollUntilClean(func() (all []check.Violation, _ error) {
-		for _, c := range r.bucketClients() {
+		for _, c := range r.bucketClientConfigs() {
 			contents, err := r.listContents(c)
 			if err != nil {
 				return nil, err
 			}
-			usage, err := r.w.Usage(c.Bucket)
+			usage, err := r.w.BucketUsage(c.Bucket)
 			if err != nil {
 				return nil, err
 			}
-			all = slices.Concat(all, check.Usage(contents, usage), r.checkEvents(contents))
+			all = slices.Concat(all, check.UsageMatchesListings(contents, usage), r.checkEvents(contents))
 		}
 		return all, nil
 	})
 }
 
-// checkEvents compares the events of a bucket with its contents and with the history of its clients.
-func (r *simulation) checkEvents(c *check.Contents) []check.Violation {
+// checkEvents compares the event notifications that the webhook received for a bucket with the bucket's
+// contents and its clients' history. It returns a violation for each missing or wrong event.
+func (r *simulation) checkEvents(c *check.BucketContents) []check.Violation {
 	if !r.plan.Config.Webhook {
 		return nil
 	}
@@ -181,17 +183,17 @@ func (r *simulation) checkEvents(c *check.Contents) []check.Violation {
 	r.w.Env.Sometimes("a webhook mirrored a bucket with versions",
 		c.Bucket == versionsBucket && len(events) > 0)
 	var missing []check.Violation
-	wrong := check.Mirror(c, events)
+	wrong := check.EventsReproduceBucket(c, events)
 	var uncertain map[string]bool
 	switch c.Bucket {
 	case versionsBucket:
-		missing, uncertain = check.DeliveredVersions(c, events, r.Versions), r.Versions.UncertainKeys()
-		wrong = append(wrong, check.Phantoms(c, events, r.Versions)...)
+		missing, uncertain = check.VersionEventsDelivered(c, events, r.Versions), r.Versions.UncertainKeys()
+		wrong = append(wrong, check.PhantomVersions(c, events, r.Versions)...)
 	case expiringBucket: // lifecycle rules also delete versions that no client has seen
-		missing, uncertain = check.DeliveredVersions(c, events, &r.expiring), r.expiring.UncertainKeys()
+		missing, uncertain = check.VersionEventsDelivered(c, events, &r.expiring), r.expiring.UncertainKeys()
 	default:
-		missing, uncertain = check.Delivered(c, events, r.History), r.History.UncertainKeys()
-		wrong = append(wrong, check.Phantoms(c, events, &check.VersionHistory{})...)
+		missing, uncertain = check.EventsDelivered(c, events, r.History), r.History.UncertainKeys()
+		wrong = append(wrong, check.PhantomVersions(c, events, &check.VersionHistory{})...)
 	}
 	// A write that was not acknowledged may be on one replica only. If that replica loses rows, the write
 	// can survive without its event, or the event without the write.
@@ -204,19 +206,20 @@ func (r *simulation) checkEvents(c *check.Contents) []check.Violation {
 // destroysRows is the set of fault kinds that make a replica lose stored rows.
 var destroysRows = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true}
 
-// retention is a version with the retention date that the store reports for it.
-type retention struct {
+// retainedVersion is a version with the retention date that the store reports for it.
+type retainedVersion struct {
 	version check.ListedVersion
 	until   time.Time
 }
 
-// awaitRetentions checks that every retained version can be deleted after its date. It deletes those that are
-// due, skips to the last date, and deletes the others.
-func (r *simulation) awaitRetentions() error {
+// checkRetentionsExpire checks that every version under object lock retention can be deleted once its date
+// has passed. It releases all legal holds, deletes the versions already due, advances virtual time to the
+// last date, and deletes the rest.
+func (r *simulation) checkRetentionsExpire() error {
 	if !slices.ContainsFunc(r.plan.Versions, func(op workload.Op) bool { return op.Retain != 0 }) {
 		return nil
 	}
-	contents, err := r.listContents(r.versionsClients())
+	contents, err := r.listContents(r.versionsClientConfig())
 	if err != nil {
 		return err
 	}
@@ -224,7 +227,7 @@ func (r *simulation) awaitRetentions() error {
 	if err != nil {
 		return fmt.Errorf("release the legal holds: %w", err)
 	}
-	var due, later []retention
+	var due, later []retainedVersion
 	now := r.w.Env.Wall()
 	last := now
 	for _, one := range all {
@@ -244,9 +247,9 @@ func (r *simulation) awaitRetentions() error {
 }
 
 // releaseHolds removes all legal holds, and returns the versions that have a retention.
-func (r *simulation) releaseHolds(c *check.Contents) (all []retention, err error) {
+func (r *simulation) releaseHolds(c *check.BucketContents) (all []retainedVersion, err error) {
 	err = r.w.Do(phaseTimeout, func(context.Context) error {
-		inspector := workload.NewInspector(r.versionsClients())
+		inspector := workload.NewBucketInspector(r.versionsClientConfig())
 		for _, v := range c.Versions {
 			if v.Marker {
 				continue
@@ -256,7 +259,7 @@ func (r *simulation) releaseHolds(c *check.Contents) (all []retention, err error
 				return err
 			}
 			if !until.IsZero() {
-				all = append(all, retention{v, until})
+				all = append(all, retainedVersion{v, until})
 			}
 		}
 		return nil
@@ -265,14 +268,14 @@ func (r *simulation) releaseHolds(c *check.Contents) (all []retention, err error
 }
 
 // deleteRetained deletes versions whose retention has expired, retrying while the store denies the deletion.
-func (r *simulation) deleteRetained(c *check.Contents, pending []retention) error {
-	inspector := workload.NewInspector(r.versionsClients())
+func (r *simulation) deleteRetained(c *check.BucketContents, pending []retainedVersion) error {
+	inspector := workload.NewBucketInspector(r.versionsClientConfig())
 	return r.pollUntilClean(func() (left []check.Violation, err error) {
 		err = r.w.Do(phaseTimeout, func(context.Context) error {
-			pending = slices.DeleteFunc(pending, func(one retention) bool {
+			pending = slices.DeleteFunc(pending, func(one retainedVersion) bool {
 				err := inspector.DeleteVersion(one.version)
 				if r.w.Env.Sometimes("a retention ended", err == nil); err != nil {
-					left = append(left, c.Violation(check.StillRetained, one.version.Key,
+					left = append(left, c.NewViolation(check.StillRetained, one.version.Key,
 						"%v after the date: %v", r.w.Env.Wall().Sub(one.until), err))
 				}
 				return err == nil

@@ -21,7 +21,7 @@ const (
 func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	c, span := &p.Config, cmp.Or(o.Span, mailSpan)
 	c.drawNodes(stream(1))
-	c.drawEnvironment(stream(2))
+	c.drawSimulatorSettings(stream(2))
 	c.drawGCAge(stream(7), o.FastGC)
 	r := stream(10)
 	c.Mail, c.Zones, c.Nodes, c.Gateways = true, 3, []string{"a1", "b1", "c1"}, nil
@@ -29,7 +29,7 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 		c.Nodes = append(c.Nodes, "a2")
 	}
 	c.Buggify, c.NoSync, c.PauseAntiEntropy = r.IntN(3) > 0, false, o.PauseAntiEntropy
-	p.Mail = messages.Draw(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
+	p.Mail = messages.DrawSteps(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
 	if o.NoFaults {
 		return
 	}
@@ -38,11 +38,12 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 		panic(err) // unreachable: the values are drawn within bounds
 	}
 	c.MailFaults = []int{0, 5, 15, 40}[r.IntN(4)]
-	scope := fault.Scope{Topology: t, Length: span, Always: o.Always}
-	p.Faults = fault.Draw(r, scope, scope.DrawVictims(r))
+	scope := fault.Constraints{Topology: t, Length: span, Always: o.Always}
+	p.Faults = fault.DrawPlan(r, scope, scope.DrawVictims(r))
 }
 
-// runMail runs a mail plan. The plan's faults occur on the first day.
+// runMail runs the mail clients of a plan one simulated day at a time, and then checks the final state of the
+// mailboxes. The plan's faults occur on the first day.
 func (r *simulation) runMail() error {
 	clients, err := messages.Start(messages.Config{World: r.w, Steps: r.plan.Mail,
 		Faults: r.plan.Config.MailFaults, History: r.Mail})
@@ -56,7 +57,7 @@ func (r *simulation) runMail() error {
 		if err := r.pauseUntil(r.startedAt + time.Duration(day)*24*time.Hour); err != nil {
 			return err
 		}
-		if err := clients.Work(day); err != nil {
+		if err := clients.RunDay(day); err != nil {
 			return fmt.Errorf("workload of day %d: %w", day, err)
 		}
 		if err := r.healAll(); err != nil {
@@ -68,7 +69,7 @@ func (r *simulation) runMail() error {
 			return err
 		}
 	}
-	if r.Violations, err = clients.End(); err != nil {
+	if r.Violations, err = clients.Verify(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 func TestMailSeeds(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= 4; seed++ {
-		p := Draw(seed, Options{Mail: true})
+		p := DrawPlan(seed, Options{Mail: true})
 		q, err := ReadPlan([]byte(p.String()))
 		if err != nil {
 			t.Fatal(err)
@@ -26,7 +26,7 @@ func TestMailSeeds(t *testing.T) {
 		r := Run(q, Options{})
 		if r.Failed() {
 			var b strings.Builder
-			r.Report(&b)
+			r.WriteReport(&b)
 			t.Error(b.String())
 		}
 		if !slices.ContainsFunc(r.Mail.Ops, func(op *check.MailOp) bool {

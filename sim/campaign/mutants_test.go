@@ -151,7 +151,7 @@ func TestShrink(t *testing.T) {
 	t.Parallel()
 	p := mutant{name: "quorum of one"}.plan(t)
 	p.Mutants = []string{"quorum of one"}
-	noise := Draw(0, small())
+	noise := DrawPlan(0, small())
 	p.Items = noise.Items
 	for _, op := range noise.Ops {
 		op.ID, op.Client, op.Node = op.ID+100, op.Client+3, op.Node%len(p.Config.Nodes)

@@ -64,13 +64,14 @@ type Config struct {
 	Compress         bool          `json:"compress,omitempty"`
 	EncodeSelf       bool          `json:"encodeself,omitempty"`
 	PauseAntiEntropy bool          `json:"resting,omitempty"` // anti-entropy is paused until all faults are healed
-	GCAge            time.Duration `json:"keep,omitempty"`    // minimum age of closed timestamps; 0 means a minute
+	// minimum age of a tombstone before it is collected; 0 means a minute
+	GCAge time.Duration `json:"keep,omitempty"`
 	// per mille of requests that get no reset when their node is killed
 	Silent int           `json:"silent,omitempty"`
 	Settle time.Duration `json:"settle,omitempty"` // time from healing to verification; 0 means a minute
 	// the bucket's consistency level; empty means read-after-write
-	Level check.Level `json:"level,omitempty"`
-	Mail  bool        `json:"mail,omitempty"` // every node has a mail server
+	Level check.ConsistencyLevel `json:"level,omitempty"`
+	Mail  bool                   `json:"mail,omitempty"` // every node has a mail server
 	// ClockStart bounds the value at which a node's monotonic clock starts.
 	ClockStart time.Duration `json:"clockstart,omitempty"`
 	// StartTime bounds the random startup delay of a node.
@@ -90,7 +91,7 @@ func (c *Config) buildTopology() (netsim.Topology, error) {
 	if c.Zones < 1 || c.Zones > 26 {
 		return netsim.Topology{}, fmt.Errorf("%d zones, want 1 to 26", c.Zones)
 	}
-	t := netsim.Regular("drawn", c.Zones, 0, between, netsim.Path{Delay: c.IntraZoneDelay})
+	t := netsim.UniformTopology("drawn", c.Zones, 0, between, netsim.Path{Delay: c.IntraZoneDelay})
 	for _, name := range c.Nodes {
 		if len(name) < 2 {
 			return t, fmt.Errorf("node %q, want a name such as a1", name)
@@ -104,27 +105,27 @@ func (c *Config) buildTopology() (netsim.Topology, error) {
 func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	c := &p.Config
 	t, err := c.buildTopology()
-	w := world.Default(p.Seed, t)
+	w := world.DefaultOptions(p.Seed, t)
 	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
 	w.Sched.Sites = []string{"mail early checkpoint"}
 	w.Net.Observe = o.Observe
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf
-	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GC{
-		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: readMax, Interval: gcInterval}
+	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GCConfig{
+		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: downloadDurationMax, Interval: gcInterval}
 	w.PingInterval = pingInterval
 	w.Sched.ClockStartMax, w.StartTimeMax = c.ClockStart, c.StartTime
 	if len(p.Expiring) > 0 {
 		w.LifecycleDay = shortDay
 	}
 	if c.SSD {
-		w.Disk = disk.SSD()
+		w.Disk = disk.SSDTiming()
 	}
 	return w, err
 }
 
-// nonVictims returns the indexes of the nodes that are not victims.
-func (c *Config) nonVictims() (at []int) {
+// nonVictimIndexes returns the indexes of the nodes that are not victims.
+func (c *Config) nonVictimIndexes() (at []int) {
 	for i, name := range c.Nodes {
 		if !slices.Contains(c.Victims, name) {
 			at = append(at, i)
@@ -140,8 +141,8 @@ const pingInterval = 1500 * time.Millisecond
 const (
 	// gcInterval is the mean interval between garbage collection passes.
 	gcInterval = 8 * time.Second
-	// readMax is the maximum duration of a download.
-	readMax = 30 * time.Second
+	// downloadDurationMax is the maximum duration of a download.
+	downloadDurationMax = 30 * time.Second
 )
 
 // planHeader is the first line of every plan file.
@@ -264,8 +265,8 @@ func decodeStrict(text string, into any) error {
 	return d.Decode(into)
 }
 
-// objectPlan wraps operations in a workload plan, deriving the number of clients from their client IDs.
-func objectPlan(ops []workload.Op) workload.Plan {
+// newWorkloadPlan wraps operations in a workload plan, deriving the number of clients from their client IDs.
+func newWorkloadPlan(ops []workload.Op) workload.Plan {
 	plan := workload.Plan{Ops: ops}
 	for _, op := range ops {
 		plan.Clients = max(plan.Clients, op.Client+1)
@@ -273,7 +274,7 @@ func objectPlan(ops []workload.Op) workload.Plan {
 	return plan
 }
 
-// clone returns a deep copy of the plan's operation, fault and node lists.
+// clone returns a copy of the plan whose operation, fault and node lists can be modified without affecting p.
 func (p *Plan) clone() *Plan {
 	q := *p
 	q.Faults, q.Ops, q.Late = slices.Clone(p.Faults), slices.Clone(p.Ops), slices.Clone(p.Late)

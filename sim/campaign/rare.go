@@ -93,9 +93,9 @@ func (t *Summary) requiredStates() []string {
 	return RareStates
 }
 
-// Reached formats the number of seeds that reached each rare state, including required states that no seed
+// FormatRareStates formats the number of seeds that reached each rare state, including required states that no seed
 // reached.
-func (t *Summary) Reached() string {
+func (t *Summary) FormatRareStates() string {
 	var b strings.Builder
 	names := append(slices.Sorted(maps.Keys(t.Sometimes)), t.requiredStates()...)
 	slices.Sort(names)
@@ -105,15 +105,16 @@ func (t *Summary) Reached() string {
 	return b.String()
 }
 
-// faultGoal returns the name under which a fault kind appears among the coverage goals.
-func faultGoal(k fault.Kind) string { return "fault " + string(k) }
+// faultGoalName returns the name, such as "fault crash", under which a fault kind is listed among the states
+// that a campaign must reach.
+func faultGoalName(k fault.Kind) string { return "fault " + string(k) }
 
-// Missing lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
+// UnreachedGoals lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
 // mail campaign it lists only the unreached states in MailRareStates.
-func (t *Summary) Missing() (names []string) {
+func (t *Summary) UnreachedGoals() (names []string) {
 	for _, f := range fault.Kinds() {
 		if t.Faults[f.Kind] == 0 && !t.Mail {
-			names = append(names, faultGoal(f.Kind))
+			names = append(names, faultGoalName(f.Kind))
 		}
 	}
 	for _, name := range t.requiredStates() {

@@ -11,11 +11,11 @@ import (
 	"granary/sim/trace"
 )
 
-// reportLines bounds the operations that a report shows for a key.
-const reportLines = 40
+// reportOpsMax bounds the operations that a report shows for a key.
+const reportOpsMax = 40
 
-// Report writes a readable report of the failure, with the command that replays it.
-func (r *Result) Report(w io.Writer) {
+// WriteReport writes a readable report of the failure, with the command that replays it.
+func (r *Result) WriteReport(w io.Writer) {
 	fmt.Fprintf(w, "seed %d FAILED: %d nodes, %d operations, %v of virtual time\n", r.Seed,
 		len(r.Plan.Config.Nodes), r.Ops, r.Virtual)
 	if r.Err != nil {
@@ -28,14 +28,14 @@ func (r *Result) Report(w io.Writer) {
 		}
 		fmt.Fprintf(w, "  %v\n", v)
 	}
-	for i, key := range r.Keys() {
+	for i, key := range r.ViolatedKeys() {
 		if i == 2 {
 			break
 		}
-		lines := slices.Concat(r.History.Lines(key), r.Items.Lines(key), r.Mail.Lines(key))
-		fmt.Fprintf(w, "  history of %q (the last %d of %d):\n", key, min(reportLines, len(lines)),
+		lines := slices.Concat(r.History.FormatKeyOps(key), r.Items.FormatKeyOps(key), r.Mail.FormatMailboxOps(key))
+		fmt.Fprintf(w, "  history of %q (the last %d of %d):\n", key, min(reportOpsMax, len(lines)),
 			len(lines))
-		for _, l := range lines[max(0, len(lines)-reportLines):] {
+		for _, l := range lines[max(0, len(lines)-reportOpsMax):] {
 			fmt.Fprintf(w, "    %s\n", l)
 		}
 	}
@@ -53,7 +53,7 @@ func (r *Result) Report(w io.Writer) {
 	fmt.Fprintf(w, "replay: %s\n", replay)
 }
 
-// ReportFile is one file of a failure report.
+// ReportFile is the name and content of one file in the report on a failed simulation; see ReportFiles.
 type ReportFile struct {
 	Name string
 	Text []byte
@@ -63,19 +63,20 @@ type ReportFile struct {
 // replay command, the plan, the nodes' log, porcupine's visualization of the first violated key, a space-time
 // diagram of the messages and a Perfetto trace. For a mail plan, the history replaces the last three.
 func ReportFiles(p *Plan) []ReportFile {
-	logs := trace.NewTail(logLines)
-	space := trace.NewDiagram(p.Config.Nodes)
-	r := Run(p, Options{Log: logs.Add, Observe: space.Add})
+	logs := trace.NewLogTail(reportLogLinesMax)
+	space := trace.NewSpaceTimeDiagram(p.Config.Nodes)
+	r := Run(p, Options{Log: logs.Add, Observe: space.AddNetEvent})
 	var report bytes.Buffer
-	r.Report(&report)
+	r.WriteReport(&report)
 	fmt.Fprintln(&report, "or:     go run ./sim/cmd/sim -plan failing.plan")
 	files := []ReportFile{{"report.txt", report.Bytes()}, {"failing.plan", []byte(p.String())},
 		{"nodes.log", []byte(logs.String())}}
 	if p.Config.Mail {
 		return append(files, ReportFile{"history.txt", []byte(r.Mail.String())})
 	}
-	for _, key := range r.Keys() {
-		if page, err := check.HTML(r.History, key); err == nil { // fails for K2V items and for violations without a key
+	for _, key := range r.ViolatedKeys() {
+		// fails for K2V items and for violations without a key
+		if page, err := check.RenderKeyHistory(r.History, key); err == nil {
 			files = append(files, ReportFile{"history.html", page})
 			break
 		}
@@ -85,15 +86,15 @@ func ReportFiles(p *Plan) []ReportFile {
 		if e.For > 0 {
 			end = r.startedAt + e.At + e.For
 		}
-		space.Mark(trace.Span{Group: "faults", Track: e.On, Name: e.String(), From: r.startedAt + e.At, To: end})
+		space.AddSpan(trace.Span{Group: "faults", Track: e.On, Name: e.String(), From: r.startedAt + e.At, To: end})
 	}
 	from, to := r.diagramWindow()
 	files = append(files, ReportFile{"space-time.svg", space.SVG(r.History, r.Violations, from, to)})
-	if timeline, err := trace.Timeline(r.History, r.Violations, space.Spans(), r.Virtual); err == nil {
+	if timeline, err := trace.RenderTimeline(r.History, r.Violations, space.Spans(), r.Virtual); err == nil {
 		files = append(files, ReportFile{"trace.json", timeline})
 	}
 	return files
 }
 
-// logLines is the maximum number of log lines in a report.
-const logLines = 200_000
+// reportLogLinesMax is the maximum number of log lines in a report.
+const reportLogLinesMax = 200_000

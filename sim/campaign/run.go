@@ -1,7 +1,11 @@
-// Package campaign generates, runs and shrinks whole-cluster simulations. A seed yields a [Plan]: a cluster
-// of 3 to 7 nodes, client workloads and faults, as data that can be saved, loaded, shrunk and replayed. After
-// all faults are healed, every acknowledged object is read back, and package check verifies the clients'
-// histories.
+// Package campaign generates, runs and shrinks whole-cluster simulations; a campaign is a run of many seeds.
+// A seed yields a [Plan]: a cluster of 3 to 7 nodes, client workloads and faults, as data that can be saved,
+// loaded, shrunk and replayed. After all faults are healed, every acknowledged object is read back, and
+// package check verifies the clients' histories.
+//
+// Victims are the nodes of a plan that may lose data or fail permanently. A rare state is a condition that
+// the code reports with env.Sometimes. The coverage goals of a campaign are the required rare states and the
+// fault kinds, each of which some seed must reach.
 package campaign
 
 import (
@@ -55,7 +59,8 @@ const (
 	versionsBucket = "versions"
 )
 
-// Options control plan generation and recording. Regular campaigns use the zero value.
+// Options control which plan is generated from a seed, and which logs and events a run records. Regular
+// campaigns use the zero value.
 type Options struct {
 	Ops              int           // operations on objects; 0: 300 to 450
 	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute
@@ -84,9 +89,9 @@ type Result struct {
 	Events    uint64
 	Virtual   time.Duration
 	Ops       int
-	Responses workload.Stats
+	Responses workload.ResponseCounts
 	// VersionResponses counts the responses to the clients of the versioned bucket.
-	VersionResponses workload.Stats
+	VersionResponses workload.ResponseCounts
 	Faults           map[fault.Kind]int
 	Sometimes        map[string]int
 	Violations       []check.Violation
@@ -105,7 +110,7 @@ type Result struct {
 func (r *Result) Failed() bool { return r.Err != nil || len(r.Violations) > 0 }
 
 // RunSeed generates and runs the plan for a seed. The result is a pure function of the seed and the options.
-func RunSeed(seed uint64, o Options) *Result { return Run(Draw(seed, o), o) }
+func RunSeed(seed uint64, o Options) *Result { return Run(DrawPlan(seed, o), o) }
 
 // Run executes a plan in three phases.
 //
@@ -132,8 +137,8 @@ func Run(p *Plan, o Options) *Result {
 	defer w.Close()
 	run := &simulation{Result: r, w: w, plan: p}
 	r.Err = run.runPhases()
-	r.Hash, r.Events, r.Virtual = w.Sched.Hash(), w.Sched.EventCount(), w.Sched.Now()
-	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.Sometimes(), w.Sched.Events(), w.Sched.Checkpoints()
+	r.Hash, r.Events, r.Virtual = w.Sched.TraceHash(), w.Sched.EventCount(), w.Sched.Now()
+	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.RareStateCounts(), w.Sched.RecordedEvents(), w.Sched.HashCheckpoints()
 	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops)
 	return r
 }
@@ -144,7 +149,7 @@ type simulation struct {
 	w      *world.World
 	plan   *Plan
 	faults *fault.Injector
-	items  *items.Run
+	items  *items.Workload
 	key    bucket.Key
 	since  int64 // event number at the start of the last phase
 
@@ -152,7 +157,7 @@ type simulation struct {
 
 	expiringKey bucket.Key // access key of the bucket with lifecycle rules
 	expiring    check.VersionHistory
-	webhook     webhook
+	webhook     flakyWebhook
 }
 
 func (r *simulation) runPhases() error {
@@ -182,9 +187,9 @@ func (r *simulation) runPhases() error {
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
 	}
-	r.faults.Heal()
+	r.faults.HealTemporary()
 	r.webhook.healed = true
-	if err := r.checkWithoutVictims(); err != nil {
+	if err := r.checkWhileVictimsDown(); err != nil {
 		return fmt.Errorf("without %v: %w", r.plan.Config.Victims, err)
 	}
 	if err := r.healAll(); err != nil {
@@ -193,7 +198,7 @@ func (r *simulation) runPhases() error {
 	if err := scrubAndSettle(r.w, r.settleDuration()); err != nil {
 		return err
 	}
-	if err := r.verifyHealed(); err != nil {
+	if err := r.verifyAfterHealing(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
 	return r.checkHistory()
@@ -203,9 +208,9 @@ func (r *simulation) runPhases() error {
 func (r *simulation) healAll() error {
 	r.faults.HealAll()
 	r.w.ResumeAntiEntropy()
-	settled := func() bool { return !r.faults.Busy() && r.w.Settled() }
+	settled := func() bool { return !r.faults.OperatorBusy() && r.w.LayoutSettled() }
 	if err := r.w.Sched.RunUntil(phaseTimeout, settled); err != nil {
-		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.MigrationProgress(), err)
+		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.DescribeMigration(), err)
 	}
 	return nil
 }
@@ -235,12 +240,12 @@ func (r *simulation) enableVersioning() (err error) {
 		return err
 	}
 	return errors.Join(r.w.SetVersioning(bucketName, bucket.Versioned),
-		r.w.SetVersioning(versionsBucket, bucket.Versioned), r.w.SetObjectLock(versionsBucket))
+		r.w.SetVersioning(versionsBucket, bucket.Versioned), r.w.EnableObjectLock(versionsBucket))
 }
 
-// clockError returns the error that the plan's faults may cause in the cluster's median clock. If most clocks
+// medianClockErrorMax returns the error that the plan's faults may cause in the cluster's median clock. If most clocks
 // are wrong when a version is locked, the cluster cannot know the true time until the retention date.
-func (p *Plan) clockError() time.Duration {
+func (p *Plan) medianClockErrorMax() time.Duration {
 	wrong := map[string]bool{}
 	for _, e := range p.Faults {
 		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps {
@@ -253,8 +258,8 @@ func (p *Plan) clockError() time.Duration {
 	return hlc.SkewMax
 }
 
-// versionsClients returns the client configuration for the versioned bucket.
-func (r *simulation) versionsClients() workload.Config {
+// versionsClientConfig returns the client configuration for the versioned bucket.
+func (r *simulation) versionsClientConfig() workload.Config {
 	c := r.clientConfig()
 	c.Bucket, c.Key = versionsBucket, auth.KeyID(r.versionsKey.ID)
 	c.Secret = auth.Secret(r.versionsKey.Secret)
@@ -285,32 +290,32 @@ func (r *simulation) runWorkload(context.Context) error {
 	g.Go("objects", func(context.Context) error {
 		c := r.clientConfig()
 		c.Until = r.startedAt + workloadDuration
-		r.Responses = workload.Run(c, objectPlan(r.plan.Ops))
+		r.Responses = workload.Run(c, newWorkloadPlan(r.plan.Ops))
 		return nil
 	})
-	g.Go("items", func(context.Context) error { r.items.Do(); return nil })
+	g.Go("items", func(context.Context) error { r.items.RunClients(); return nil })
 	g.Go("versions", func(context.Context) error {
 		if len(r.plan.Versions) > 0 {
-			c := r.versionsClients()
+			c := r.versionsClientConfig()
 			c.Until = r.startedAt + workloadDuration
-			r.VersionResponses = workload.RunVersions(c, r.Versions, objectPlan(r.plan.Versions))
+			r.VersionResponses = workload.RunVersions(c, r.Versions, newWorkloadPlan(r.plan.Versions))
 		}
 		return nil
 	})
 	if len(r.plan.Expiring) > 0 {
 		g.Go("expiring", func(context.Context) error {
-			c := r.expiringClients()
+			c := r.expiringClientConfig()
 			c.Until = r.startedAt + workloadDuration
-			workload.RunVersions(c, &r.expiring, objectPlan(r.plan.Expiring))
+			workload.RunVersions(c, &r.expiring, newWorkloadPlan(r.plan.Expiring))
 			return nil
 		})
 	}
 	return g.Wait()
 }
 
-// checkWithoutVictims checks availability and durability while the victims' permanent faults are still
-// active.
-func (r *simulation) checkWithoutVictims() error {
+// checkWhileVictimsDown checks that the healthy nodes serve all requests and return every acknowledged write
+// while the victims, the nodes with permanent faults, have not recovered.
+func (r *simulation) checkWhileVictimsDown() error {
 	if len(r.plan.Config.Victims) == 0 || len(r.plan.Ops) == 0 {
 		return nil
 	}
@@ -322,15 +327,15 @@ func (r *simulation) checkWithoutVictims() error {
 		return nil
 	}
 	c := r.clientConfig()
-	c.Reachable = r.plan.Config.nonVictims()
+	c.Reachable = r.plan.Config.nonVictimIndexes()
 	var since int64
 	err := r.w.Do(phaseTimeout, func(context.Context) error {
 		since = r.History.Tick()
-		workload.Run(c, objectPlan(r.plan.Late))
-		workload.Verify(c)
+		workload.Run(c, newWorkloadPlan(r.plan.Late))
+		workload.ReadBackAll(c)
 		return nil
 	})
-	r.Violations = append(r.Violations, check.Available(r.History, since)...)
+	r.Violations = append(r.Violations, check.OpsSucceed(r.History, since)...)
 	r.Violations = append(r.Violations, check.Durable(r.History, since)...)
 	return err
 }
@@ -342,7 +347,7 @@ func (r *simulation) migrationNeedsVictims() bool {
 	var newest membership.Status
 	var set layout.QuorumSet
 	inSync := map[rt.NodeID]bool{}
-	for _, i := range r.plan.Config.nonVictims() {
+	for _, i := range r.plan.Config.nonVictimIndexes() {
 		m := r.w.Machines[i]
 		if m.Down() {
 			continue
@@ -367,28 +372,28 @@ func (r *simulation) migrationNeedsVictims() bool {
 	return false
 }
 
-// verifyHealed compares the replicas, reads back all data and waits for background work to finish.
-func (r *simulation) verifyHealed() error {
+// verifyAfterHealing compares the replicas, reads back all data and waits for background work to finish.
+func (r *simulation) verifyAfterHealing() error {
 	differ, err := r.awaitConvergence() // first, because the verification triggers read repair
 	if err != nil {
 		return err
 	}
 	r.Violations = append(r.Violations, differ...)
 	err = r.w.Do(phaseTimeout, func(context.Context) error {
-		r.since, _ = workload.Verify(r.clientConfig())
+		r.since, _ = workload.ReadBackAll(r.clientConfig())
 		if len(r.plan.Versions) > 0 {
-			since := workload.VerifyVersions(r.versionsClients(), r.Versions)
-			r.Violations = append(r.Violations, check.Versions(r.Versions, since)...)
-			r.Violations = append(r.Violations, check.Locked(r.Versions, r.plan.clockError())...)
+			since := workload.ReadBackVersions(r.versionsClientConfig(), r.Versions)
+			r.Violations = append(r.Violations, check.VersionLifetimes(r.Versions, since)...)
+			r.Violations = append(r.Violations, check.ObjectLocksHold(r.Versions, r.plan.medianClockErrorMax())...)
 		}
-		lost, err := r.items.End()
+		lost, err := r.items.Verify()
 		r.Violations = append(r.Violations, lost...)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitRetentions}
+	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.checkRetentionsExpire}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -401,11 +406,11 @@ func (r *simulation) verifyHealed() error {
 // only if it persists for several rounds of anti-entropy.
 func (r *simulation) awaitConvergence() (left []check.Violation, err error) {
 	for attempt := 0; ; attempt++ {
-		replicas, err := r.w.Replicas()
+		replicas, err := r.w.ReplicaSnapshots()
 		if err != nil {
 			return nil, err
 		}
-		left = check.Converged(replicas)
+		left = check.ReplicasConverged(replicas)
 		if len(left) == 0 || attempt == convergenceChecksMax {
 			return left, nil
 		}
@@ -419,11 +424,11 @@ func (r *simulation) awaitConvergence() (left []check.Violation, err error) {
 // store is empty, corrupt rows are repaired, and an old image contains all data that was synced.
 var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true}
 
-// checkIntegrity runs "granary check" on every node and then checks for leaks. Nodes whose blocks a fault has
-// damaged are exempt from the former, because the blocks may not have been repaired; corrupt rows are no
-// excuse.
+// checkIntegrity runs "granary check" on every node and then checks for leaked rows and blocks. It ignores
+// the findings on nodes whose blocks a fault has damaged, because those blocks may not have been repaired
+// yet.
 func (r *simulation) checkIntegrity() error {
-	found, err := r.w.Check()
+	found, err := r.w.CheckIntegrity()
 	for _, v := range found {
 		harmed := slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool {
 			return e.Kind.Destructive() && !staysConsistent[e.Kind] && v.Key == "store of "+e.On
@@ -443,18 +448,18 @@ func (r *simulation) checkIntegrity() error {
 func (r *simulation) checkHistory() error {
 	verdict, err := check.CrossCheck(r.History, stepBudget)
 	r.Violations = slices.Concat(r.Violations, verdict.Violations, check.Durable(r.History, r.since),
-		check.Available(r.History, r.since), check.Items(r.Items))
+		check.OpsSucceed(r.History, r.since), check.K2VItems(r.Items))
 	r.Unknown = len(verdict.Report.Unknown)
 	if err != nil {
 		return err
 	}
-	back, unknown, err := check.Registers(r.History, stepBudget)
+	back, unknown, err := check.MonotonicReads(r.History, stepBudget)
 	r.Violations = append(r.Violations, back...)
 	r.Unknown += unknown
 	if err != nil {
 		return err
 	}
-	broken, unknown := check.Conditions(r.History, stepBudget)
+	broken, unknown := check.ConditionalWrites(r.History, stepBudget)
 	r.Violations = append(r.Violations, broken...)
 	r.Unknown += unknown
 	if len(verdict.Report.Illegal) > 0 && len(verdict.Violations) == 0 {
@@ -484,8 +489,8 @@ func (r *Result) diagramWindow() (from, to time.Duration) {
 	return max(from-time.Second, to-30*time.Second, 0), to + time.Second
 }
 
-// Keys returns the keys with violations, sorted.
-func (r *Result) Keys() []string {
+// ViolatedKeys returns the keys with violations, sorted.
+func (r *Result) ViolatedKeys() []string {
 	keys := map[string]bool{}
 	for _, v := range r.Violations {
 		keys[v.Key] = true

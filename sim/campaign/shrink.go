@@ -12,8 +12,9 @@ import (
 // ErrPlanPasses is returned by Shrink for a plan that does not fail.
 var ErrPlanPasses = errors.New("the plan does not fail")
 
-// partsMax exceeds the length of any list in a plan.
-const partsMax = 1 << 20
+// shrinkChunksMax bounds the number of chunks into which Shrink splits a list. It exceeds the length of any
+// list in a plan.
+const shrinkChunksMax = 1 << 20
 
 // shrinker minimizes a failing plan by delta debugging.
 type shrinker struct {
@@ -39,7 +40,7 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 	if len(first.Violations) > 0 {
 		s.kind = first.Violations[0].Kind
 	}
-	for size := -1; s.runsLeft > 0 && (size != s.best.size() || s.parts < partsMax); s.parts *= 8 {
+	for size := -1; s.runsLeft > 0 && (size != s.best.size() || s.parts < shrinkChunksMax); s.parts *= 8 {
 		size = s.best.size()
 		minimizeList(s, "faults", s.best.Faults, func(q *Plan, part []int) { q.Faults = selectIndexes(q.Faults, part) })
 		s.dropOperations()
@@ -57,11 +58,12 @@ func (p *Plan) operationCount() int {
 	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail)
 }
 
-// dropOperations minimizes each list of client operations.
+// dropOperations removes as many client operations from the smallest failing plan as it can while the plan
+// still fails.
 func (s *shrinker) dropOperations() {
 	minimizeList(s, "items", s.best.Items, func(q *Plan, part []int) {
 		kept := selectIndexes(q.Items, part)
-		carryPauses(part, func(i, j int) bool { return q.Items[i].Client == q.Items[j].Client },
+		carryOverPauses(part, func(i, j int) bool { return q.Items[i].Client == q.Items[j].Client },
 			func(i, j int) { kept[i].Pause += q.Items[j].Pause })
 		q.Items = kept
 	})
@@ -73,16 +75,16 @@ func (s *shrinker) dropOperations() {
 	minimizeList(s, "late operations", s.best.Late, func(q *Plan, part []int) { q.Late = selectIndexes(q.Late, part) })
 	minimizeList(s, "operations", s.best.Ops, func(q *Plan, part []int) {
 		kept := selectIndexes(q.Ops, part)
-		carryPauses(part, func(i, j int) bool { return q.Ops[i].Client == q.Ops[j].Client },
+		carryOverPauses(part, func(i, j int) bool { return q.Ops[i].Client == q.Ops[j].Client },
 			func(i, j int) { kept[i].Pause += q.Ops[j].Pause })
 		q.Ops = kept
 	})
 }
 
-// carryPauses preserves the timing of the kept operations by adding each dropped operation's pause to the
+// carryOverPauses preserves the timing of the kept operations by adding each dropped operation's pause to the
 // same client's next operation. For the i-th kept line it calls add(i, j) for every dropped line j of that
 // client since its previous kept line.
-func carryPauses(part []int, same func(i, j int) bool, add func(i, j int)) {
+func carryOverPauses(part []int, same func(i, j int) bool, add func(i, j int)) {
 	for i, at := range part {
 		for j := at - 1; j >= 0; j-- {
 			if !same(at, j) {
@@ -115,12 +117,13 @@ func (s *shrinker) dropNodes() {
 		}
 		q.Faults = slices.DeleteFunc(q.Faults, func(e fault.Event) bool { return e.On == name })
 		if len(q.Config.Nodes) >= 3 && s.stillFails(q) {
-			s.acceptPlan(q, "a node")
+			s.setSmallestPlan(q, "a node")
 		}
 	}
 }
 
-// simplifyConfig tries to reset each optional setting of the cluster.
+// simplifyConfig resets each optional cluster setting of the smallest failing plan to its default, and keeps
+// the change if the plan still fails.
 func (s *shrinker) simplifyConfig() {
 	for _, f := range []func(c *Config){
 		func(c *Config) { c.Shuffle = false }, func(c *Config) { c.Yield = 0 },
@@ -134,15 +137,15 @@ func (s *shrinker) simplifyConfig() {
 	} {
 		q := s.best.clone()
 		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.stillFails(q) {
-			s.acceptPlan(q, "an option")
+			s.setSmallestPlan(q, "an option")
 		}
 	}
 }
 
 func (c *Config) equal(o *Config) bool { return fmt.Sprint(*c) == fmt.Sprint(*o) }
 
-// minimizeList tries to drop chunks of one list of the best plan: the whole list, then halves, quarters and
-// finally single lines.
+// minimizeList removes elements from one list of the smallest failing plan for as long as the plan still
+// fails. It tries dropping the whole list, then halves, quarters and finally single elements.
 func minimizeList[T any](s *shrinker, what string, list []T, cut func(q *Plan, part []int)) {
 	kept := make([]int, len(list))
 	for i := range kept {
@@ -156,7 +159,7 @@ func minimizeList[T any](s *shrinker, what string, list []T, cut func(q *Plan, p
 			return false
 		}
 		kept = part
-		s.acceptPlan(q, what)
+		s.setSmallestPlan(q, what)
 		return true
 	}
 	if len(kept) > 0 && try(nil) {
@@ -202,7 +205,7 @@ func (s *shrinker) stillFails(p *Plan) bool {
 	return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Kind == s.kind })
 }
 
-func (s *shrinker) acceptPlan(p *Plan, what string) {
+func (s *shrinker) setSmallestPlan(p *Plan, what string) {
 	s.best = p
 	if s.report != nil {
 		s.report(fmt.Sprintf("without some %s: %d faults, %d operations, %d nodes; %d runs left", what,

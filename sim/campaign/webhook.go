@@ -11,16 +11,17 @@ import (
 // webhookHost is the host name of the webhook of all buckets.
 const webhookHost = "webhook"
 
-// webhook records the event notifications of all buckets. Until it is healed, it rejects some deliveries and
+// flakyWebhook records the event notifications of all buckets. Until it is healed, it rejects some deliveries and
 // drops the connection after accepting others.
-type webhook struct {
+type flakyWebhook struct {
 	random *rand.Rand
 	healed bool
 	events check.EventLog // by bucket, in the order of arrival
 }
 
-// ServeHTTP implements http.Handler.
-func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP records the events of one delivery. Until the webhook is healed, it rejects one delivery in eight
+// with status 503, and drops the connection after recording another one in eight.
+func (h *flakyWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const refuse, disconnect, outcomes = 0, 1, 8
 	outcome := h.random.IntN(outcomes)
 	if !h.healed && outcome == refuse {

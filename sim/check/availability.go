@@ -2,28 +2,28 @@ package check
 
 import "slices"
 
-// Stuck means that an operation failed after all faults had been healed.
-const Stuck ViolationKind = "operation failed although all was healed"
+// FailedAfterHealing means that an operation failed after all faults had been healed.
+const FailedAfterHealing ViolationKind = "operation failed although all was healed"
 
-// Available checks that every operation called after event number since succeeded: reads got a response,
+// OpsSucceed checks that every operation called after event number since succeeded: reads got a response,
 // possibly "not found", and writes were acknowledged.
 //
 // The one exception is at the monotonic level. If two writes to a key overlap while a replica is
 // unresponsive, one may end with an unknown outcome: it cannot be retried with a new timestamp, because the
 // unresponsive replica may have stored it.
-func Available(h *History, since int64) (all []Violation) {
+func OpsSucceed(h *History, since int64) (all []Violation) {
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Call > since && op.Outcome != OK && !(op.Level == Monotonic && h.mayBlockOnReplica(op)) {
-			all = append(all, Violation{Kind: Stuck, Key: op.Key, Op: i, By: -1, Text: op.String()})
+		if op.Call > since && op.Outcome != OK && !(op.Level == Monotonic && h.isContendedUnknownWrite(op)) {
+			all = append(all, Violation{Kind: FailedAfterHealing, Key: op.Key, Op: i, By: -1, Text: op.String()})
 		}
 	}
 	return all
 }
 
-// mayBlockOnReplica reports whether op is a write with an unknown outcome that overlaps another write to its
+// isContendedUnknownWrite reports whether op is a write with an unknown outcome that overlaps another write to its
 // key. At the monotonic level such a write may have to wait for an unresponsive replica.
-func (h *History) mayBlockOnReplica(op *Op) bool {
+func (h *History) isContendedUnknownWrite(op *Op) bool {
 	return op.Kind.isWrite() && op.Outcome == Unknown && slices.ContainsFunc(h.Ops, func(w Op) bool {
 		return w.Kind.isWrite() && w.Call != op.Call && w.Key == op.Key && w.Call < op.Return &&
 			op.Call < w.Return

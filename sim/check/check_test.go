@@ -24,7 +24,7 @@ func play(t *testing.T, story string) *History {
 	}
 	for _, line := range strings.Split(strings.TrimSpace(story), "\n") {
 		f := strings.Fields(line)
-		kind, known := map[string]Kind{"put": Put, "copy": Put, "delete": Delete, "get": Get, "head": Head,
+		kind, known := map[string]OpKind{"put": Put, "copy": Put, "delete": Delete, "get": Get, "head": Head,
 			"list": List}[f[1]]
 		if known {
 			op := Op{Client: int(f[0][0] - '0'), Kind: kind, Key: f[2], Size: -1}
@@ -40,7 +40,7 @@ func play(t *testing.T, story string) *History {
 				if len(f) > 3 {
 					op.Listing.Delimiter = f[3]
 				}
-				op.Listing.Pages = []Page{{}}
+				op.Listing.Pages = []ListPage{{}}
 			}
 			open[f[0]] = h.Begin(0, op)
 			continue
@@ -59,7 +59,7 @@ func play(t *testing.T, story string) *History {
 				case item == "...":
 					p.Truncated = true
 				case entry:
-					p.Entries = append(p.Entries, Entry{Key: name, ETag: "e" + v[1:], Size: int64(value(v))})
+					p.Entries = append(p.Entries, ListEntry{Key: name, ETag: "e" + v[1:], Size: int64(value(v))})
 				default:
 					p.Prefixes = append(p.Prefixes, name)
 				}
@@ -148,7 +148,7 @@ func TestEachViolationKindIsDetected(t *testing.T) {
 				t.Errorf("faults (-want +got):\n%s%v", d, v.Violations)
 			}
 			for _, key := range v.Report.Illegal {
-				page, err := HTML(h, key)
+				page, err := RenderKeyHistory(h, key)
 				if err != nil || !bytes.Contains(page, []byte("<html")) {
 					t.Errorf("no picture of %q: %v", key, err)
 				}
@@ -159,15 +159,15 @@ func TestEachViolationKindIsDetected(t *testing.T) {
 
 func TestPagesOfAListing(t *testing.T) {
 	h := play(t, "1 put a v1\n1 ok\n1 put b v2\n1 ok\n1 put c v3\n1 ok\n1 put d v4\n1 ok")
-	pages := func(second ...Entry) []Page {
-		p := []Page{
-			{Call: h.Tick(), Return: h.Tick(), Entries: []Entry{{"a", "e1", 1}, {"b", "e2", 2}},
+	pages := func(second ...ListEntry) []ListPage {
+		p := []ListPage{
+			{Call: h.Tick(), Return: h.Tick(), Entries: []ListEntry{{"a", "e1", 1}, {"b", "e2", 2}},
 				Truncated: true},
 			{Call: h.Tick(), Return: h.Tick(), Entries: second},
 		}
 		return p
 	}
-	list := func(p []Page, maxLines int) []Violation {
+	list := func(p []ListPage, maxLines int) []Violation {
 		g := &History{Ops: append([]Op(nil), h.Ops...), events: h.events}
 		i := g.Begin(0, Op{Kind: List, Size: -1, Listing: &Listing{Pages: p, Max: maxLines}})
 		g.End(0, i, OK)
@@ -177,7 +177,7 @@ func TestPagesOfAListing(t *testing.T) {
 		}
 		return v.Violations
 	}
-	c, d := Entry{"c", "e3", 3}, Entry{"d", "e4", 4}
+	c, d := ListEntry{"c", "e3", 3}, ListEntry{"d", "e4", 4}
 	if v := list(pages(c, d), 2); len(v) > 0 {
 		t.Error(v)
 	}
@@ -217,18 +217,18 @@ func TestHTMLOfLongHistory(t *testing.T) {
 	i := h.Begin(0, Op{Kind: Get, Key: "a", Value: 1, Size: -1})
 	h.End(0, i, OK)
 	h.Ops[0].Kind, h.Ops[0].Value, h.Ops[0].Outcome = Put, 1, OK
-	v := Direct(h)
+	v := ReadAfterWriteDirect(h)
 	if len(v) == 0 {
 		t.Fatal("the planted stale read passes")
 	}
-	page, err := HTML(h, "a")
+	page, err := RenderKeyHistory(h, "a")
 	if err != nil || len(page) > 400_000 {
 		t.Errorf("%d bytes, %v", len(page), err)
 	}
 	if !bytes.Contains(page, []byte(string(v[0].Kind))) {
 		t.Error("the picture does not name the fault")
 	}
-	if _, err := HTML(h, "nobody"); err == nil {
+	if _, err := RenderKeyHistory(h, "nobody"); err == nil {
 		t.Error("a picture of nothing")
 	}
 }
@@ -236,8 +236,8 @@ func TestHTMLOfLongHistory(t *testing.T) {
 // Replicas have diverged if one lacks a row, has a different version of it or lacks its parts. Equal replicas
 // pass in any order of comparison.
 func TestConverged(t *testing.T) {
-	replica := func(node string, rows map[string]uint64) Replica {
-		return Replica{Partition: "0", Node: node, Rows: rows}
+	replica := func(node string, rows map[string]uint64) ReplicaSnapshot {
+		return ReplicaSnapshot{Partition: "0", Node: node, Rows: rows}
 	}
 	full := map[string]uint64{"a": 1, "b": 2}
 	for name, tt := range map[string]struct {
@@ -250,8 +250,8 @@ func TestConverged(t *testing.T) {
 		"more":  {map[string]uint64{"a": 1, "b": 2, "c": 3}, "x lacks row \"c\""},
 		"other": {map[string]uint64{"a": 1, "b": 3}, "1 rows, for example row \"b\" is not the same"},
 	} {
-		elsewhere := Replica{Partition: "1", Node: "x"}
-		got := Converged([]Replica{elsewhere, replica("x", full), replica("y", tt.other)})
+		elsewhere := ReplicaSnapshot{Partition: "1", Node: "x"}
+		got := ReplicasConverged([]ReplicaSnapshot{elsewhere, replica("x", full), replica("y", tt.other)})
 		if (len(got) > 0) != (tt.want != "") || len(got) > 0 && !strings.Contains(got[0].Text, tt.want) {
 			t.Errorf("%s: %v, want %q", name, got, tt.want)
 		}

@@ -13,14 +13,14 @@ import (
 // ETag.
 const WasAbsent = "absent"
 
-// Conditions checks the keys that are written only conditionally. Each such key must behave as a linearizable
+// ConditionalWrites checks the keys that are written only conditionally. Each such key must behave as a linearizable
 // register, even for reads at the default consistency level. The register's state is an ETag, or "" for no
 // object, and a conditional write takes effect if and only if its condition holds at some point between its
 // call and its return.
 //
 // Conditions returns the violations and the number of keys on which the budget ran out. The budget is in
 // model steps per key; 0 means BudgetDefault.
-func Conditions(h *History, budget int) (all []Violation, unknown int) {
+func ConditionalWrites(h *History, budget int) (all []Violation, unknown int) {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
@@ -29,7 +29,7 @@ func Conditions(h *History, budget int) (all []Violation, unknown int) {
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		plain[op.Key] = plain[op.Key] || op.Kind.isWrite() && op.Condition == "" && op.Outcome != Failed
-		if !op.constrainsRegister() {
+		if !op.constrainsConditionalKey() {
 			continue
 		}
 		ret := op.Return
@@ -59,9 +59,9 @@ func Conditions(h *History, budget int) (all []Violation, unknown int) {
 	return all, unknown
 }
 
-// constrainsRegister reports whether the operation's result constrains the state of a conditionally written
+// constrainsConditionalKey reports whether the operation's result constrains the state of a conditionally written
 // key.
-func (op *Op) constrainsRegister() bool {
+func (op *Op) constrainsConditionalKey() bool {
 	switch {
 	case op.Kind.isWrite():
 		return op.Outcome != Failed || op.ConditionFailed
@@ -80,15 +80,15 @@ func conditionalModel(steps *int) porcupine.Model {
 			if *steps--; *steps < 0 {
 				return false, state
 			}
-			return applyConditional(state.(string), input.(*Op))
+			return stepConditionalModel(state.(string), input.(*Op))
 		},
 		DescribeOperation: func(input, _ any) string { return input.(*Op).String() },
 	}
 }
 
-// applyConditional applies op to a register whose current ETag is now. It reports whether op's result is
+// stepConditionalModel applies op to a register whose current ETag is now. It reports whether op's result is
 // legal in that state, and returns the next state.
-func applyConditional(now string, op *Op) (ok bool, next string) {
+func stepConditionalModel(now string, op *Op) (ok bool, next string) {
 	if op.Kind.isRead() {
 		return op.ETag == now, now // an absent object has an empty ETag
 	}

@@ -30,7 +30,7 @@ func TestConditions(t *testing.T) {
 			op.Key = "k"
 			h.End(0, h.Begin(0, op), op.Outcome)
 		}
-		got, left := Conditions(h, 0)
+		got, left := ConditionalWrites(h, 0)
 		if (len(got) == 0) != tc.good || left > 0 {
 			t.Errorf("%s: %v, %d without a verdict", tc.name, got, left)
 		}

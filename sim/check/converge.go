@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// Replica is the content of one node's replica of a partition, or of the global tables. It maps the key of
+// ReplicaSnapshot is the content of one node's replica of a partition, or of the global tables. It maps the key of
 // each row to a hash of the row with its parts.
-type Replica struct {
+type ReplicaSnapshot struct {
 	Partition string
 	Node      string
 	Rows      map[string]uint64
 }
 
-// Converged checks that all replicas of each partition have identical rows and parts. The cluster must have
+// ReplicasConverged checks that all replicas of each partition have identical rows and parts. The cluster must have
 // been healed and left idle long enough for anti-entropy to finish.
-func Converged(replicas []Replica) []Violation {
-	first := map[string]Replica{}
+func ReplicasConverged(replicas []ReplicaSnapshot) []Violation {
+	first := map[string]ReplicaSnapshot{}
 	var all []Violation
 	for _, r := range replicas {
 		f, ok := first[r.Partition]
@@ -25,7 +25,7 @@ func Converged(replicas []Replica) []Violation {
 			first[r.Partition] = r
 			continue
 		}
-		if diff := describeDiff(f, r); diff != "" {
+		if diff := describeReplicaDiff(f, r); diff != "" {
 			all = append(all, Violation{Kind: Diverged, Op: -1, By: -1, Key: "partition " + r.Partition,
 				Text: fmt.Sprintf("%s and %s differ: %s", f.Node, r.Node, diff)})
 		}
@@ -34,8 +34,8 @@ func Converged(replicas []Replica) []Violation {
 	return all
 }
 
-// describeDiff returns the number of differing rows and an example, or "" if the replicas are equal.
-func describeDiff(a, b Replica) string {
+// describeReplicaDiff returns the number of differing rows and an example, or "" if the replicas are equal.
+func describeReplicaDiff(a, b ReplicaSnapshot) string {
 	n, named := 0, ""
 	for _, key := range slices.Sorted(maps.Keys(a.Rows)) {
 		theirs, ok := b.Rows[key]

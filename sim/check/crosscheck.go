@@ -5,21 +5,22 @@ import (
 	"slices"
 )
 
-// Verdict holds the results of the two consistency checkers for one history.
-type Verdict struct {
+// CrossCheckResult holds the results of the two consistency checkers for one history.
+type CrossCheckResult struct {
 	Violations []Violation // found by Direct
-	Report     Report      // result of Porcupine
+	Report     ModelReport // result of Porcupine
 }
 
-// CrossCheck runs [Direct] and [Porcupine] and verifies that they agree on every key. Keys on which Porcupine
+// CrossCheck runs [ReadAfterWriteDirect] and [ReadAfterWriteModel] and verifies that they agree on every key.
+// Keys on which Porcupine
 // exhausted its budget are listed in the report and not compared.
 //
 // Errors: the checkers disagree, which indicates a bug in this package. The verdict still holds both results.
-func CrossCheck(h *History, budget int) (Verdict, error) {
-	v := Verdict{Violations: Direct(h), Report: Porcupine(h, budget)}
+func CrossCheck(h *History, budget int) (CrossCheckResult, error) {
+	v := CrossCheckResult{Violations: ReadAfterWriteDirect(h), Report: ReadAfterWriteModel(h, budget)}
 	var broken []string
 	for _, x := range v.Violations {
-		if x.concernsRegister() && !slices.Contains(v.Report.Unknown, x.Key) {
+		if x.isPerKeyReadViolation() && !slices.Contains(v.Report.Unknown, x.Key) {
 			broken = append(broken, x.Key)
 		}
 	}

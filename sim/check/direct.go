@@ -7,12 +7,12 @@ import (
 	"sort"
 )
 
-// Direct checks a history against the regular-register rule in the package documentation and returns all
+// ReadAfterWriteDirect checks a history against the regular-register rule in the package documentation and returns all
 // violations, ordered by operation. It covers reads, their content and listings. [Durable] checks that reads
 // succeed at all.
 //
 // Cost: O(n log n) for reads and writes, and O(k log n) per listing of k keys; about 1 µs per operation.
-func Direct(h *History) []Violation {
+func ReadAfterWriteDirect(h *History) []Violation {
 	b := newKeyedHistory(h)
 	all := b.addListings()
 	for _, key := range b.keys {
@@ -33,15 +33,16 @@ type writeIndex struct {
 	latest  []int // latest[i] is the write in acked[:i+1] with the latest call
 	byValue map[ValueID][]int
 	byETag  map[string][]int
-	absent  prefixMax
-	present prefixMax
+	absent  latestReturnIndex
+	present latestReturnIndex
 	copies  []int // writes whose values are unknown
 }
 
-// prefixMax holds writes ordered by call and, for each prefix, the latest return among them.
-type prefixMax struct{ calls, rets []int64 }
+// latestReturnIndex finds the latest return among the writes called before a given event number. calls is
+// sorted, and rets[i] is the latest return of the first i+1 writes.
+type latestReturnIndex struct{ calls, rets []int64 }
 
-func (p *prefixMax) add(w *write) {
+func (p *latestReturnIndex) add(w *keyWrite) {
 	ret := w.ret
 	if n := len(p.rets); n > 0 {
 		ret = max(ret, p.rets[n-1])
@@ -50,7 +51,7 @@ func (p *prefixMax) add(w *write) {
 }
 
 // maxReturnBefore returns the latest return among the writes called before t, or -1 if there is none.
-func (p *prefixMax) maxReturnBefore(t int64) int64 {
+func (p *latestReturnIndex) maxReturnBefore(t int64) int64 {
 	n := sort.Search(len(p.calls), func(i int) bool { return p.calls[i] >= t })
 	if n == 0 {
 		return -1
@@ -58,16 +59,16 @@ func (p *prefixMax) maxReturnBefore(t int64) int64 {
 	return p.rets[n-1]
 }
 
-// getIndex returns the register's write index, building it on first use. All writes must have been added by
+// lazyWriteIndex returns the register's write index, building it on first use. All writes must have been added by
 // then.
-func (r *register) getIndex() *writeIndex {
+func (r *keyHistory) lazyWriteIndex() *writeIndex {
 	if r.index == nil {
 		r.index = newWriteIndex(r)
 	}
 	return r.index
 }
 
-func newWriteIndex(r *register) *writeIndex {
+func newWriteIndex(r *keyHistory) *writeIndex {
 	x := &writeIndex{byValue: map[ValueID][]int{}, byETag: map[string][]int{}}
 	for i := range r.writes {
 		w := &r.writes[i]
@@ -99,7 +100,7 @@ func newWriteIndex(r *register) *writeIndex {
 // supersedingWrite returns the write with the latest call among those acknowledged before t. For a read
 // called at t, every write acknowledged before that call is superseded. No write is superseded for eventual
 // reads. The implicit initial deletion counts as acknowledged, so a result always exists.
-func (x *writeIndex) supersedingWrite(r *register, t int64, level Level) *write {
+func (x *writeIndex) supersedingWrite(r *keyHistory, t int64, level ConsistencyLevel) *keyWrite {
 	if level == Eventual {
 		return &r.writes[0]
 	}
@@ -107,9 +108,10 @@ func (x *writeIndex) supersedingWrite(r *register, t int64, level Level) *write 
 	return &r.writes[x.latest[max(n, 1)-1]]
 }
 
-// latestCandidateReturn returns the latest return among the writes that explain s and were called before s
-// returned, or -1 if there is none.
-func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *register, s *observation) int64 {
+// latestCandidateReturn returns the latest acknowledgement, as an event number, among the writes that could
+// have produced the state read by s and were called before s returned. It returns -1 if there is no such
+// write.
+func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *keyHistory, s *keyObservation) int64 {
 	switch s.effect {
 	case absence:
 		return x.absent.maxReturnBefore(s.ret)
@@ -122,7 +124,7 @@ func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *register, s *obse
 	}
 	for _, list := range [][]int{named, x.copies} {
 		for _, i := range list {
-			if w := &r.writes[i]; w.call < s.ret && b.explains(w, s) {
+			if w := &r.writes[i]; w.call < s.ret && b.couldProduce(w, s) {
 				best = max(best, w.ret)
 			}
 		}
@@ -130,9 +132,10 @@ func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *register, s *obse
 	return best
 }
 
-// checkRegister returns the violations among the observations of one key.
-func (b *keyedHistory) checkRegister(r *register) []Violation {
-	x := r.getIndex()
+// checkRegister returns a violation for each read or listing of one key that saw a superseded write, or a
+// state that no write produced.
+func (b *keyedHistory) checkRegister(r *keyHistory) []Violation {
+	x := r.lazyWriteIndex()
 	observed := map[ValueID]bool{}
 	for i := range r.observations {
 		for _, v := range b.candidateValues(&r.observations[i]) {
@@ -161,8 +164,10 @@ func (b *keyedHistory) checkRegister(r *register) []Violation {
 	return all
 }
 
-// describeSuperseded fills in v for an observation of a write that had already been superseded.
-func (b *keyedHistory) describeSuperseded(v *Violation, s *observation, superseding *write, observed map[ValueID]bool) {
+// describeSuperseded sets the kind (Stale, Lost or Resurrected) and text of v for a read that returned a
+// write which had already been overwritten or deleted.
+func (b *keyedHistory) describeSuperseded(v *Violation, s *keyObservation, superseding *keyWrite,
+	observed map[ValueID]bool) {
 	v.By = superseding.op
 	switch {
 	case superseding.effect == absence:
@@ -176,9 +181,10 @@ func (b *keyedHistory) describeSuperseded(v *Violation, s *observation, supersed
 		b.h.Ops[superseding.op])
 }
 
-// describeUnexplained fills in v for an observation that no write explains. This never applies to absence,
-// because every key starts with an implicit deletion.
-func (b *keyedHistory) describeUnexplained(v *Violation, r *register, s *observation) {
+// describeUnexplained sets the kind (NeverWritten, FailedWriteSeen or FutureRead) and text of v for a read of
+// a value that no eligible write produced. This never applies to absence, because every key starts with an
+// implicit deletion.
+func (b *keyedHistory) describeUnexplained(v *Violation, r *keyHistory, s *keyObservation) {
 	v.Kind, v.Text = NeverWritten, "saw "+b.observationText(s)+", which was never written"
 	for _, value := range b.candidateValues(s) {
 		first, known := b.origin[value]
@@ -199,7 +205,7 @@ func (b *keyedHistory) describeUnexplained(v *Violation, r *register, s *observa
 	}
 }
 
-func (b *keyedHistory) observationText(s *observation) string {
+func (b *keyedHistory) observationText(s *keyObservation) string {
 	switch {
 	case s.effect == absence:
 		return "absence"
@@ -212,7 +218,7 @@ func (b *keyedHistory) observationText(s *observation) string {
 }
 
 // listViolationKind maps the kind of a read violation to its counterpart for listings.
-func listViolationKind(f ViolationKind, s *observation) ViolationKind {
+func listViolationKind(f ViolationKind, s *keyObservation) ViolationKind {
 	switch {
 	case s.effect == absence:
 		return ListMissing

@@ -38,10 +38,10 @@
 //
 // # The checkers
 //
-//  1. [Direct] checks each read against the rule in O(log n). It finds the latest call among the writes
+//  1. [ReadAfterWriteDirect] checks each read against the rule in O(log n). It finds the latest call among the writes
 //     acknowledged before R; a candidate is superseded if and only if it was acknowledged before that call.
 //     It also compares bytes, sizes and ETags, and checks listings.
-//  2. [Porcupine] checks the same guarantee with a sequential model whose state is the set of writes that a
+//  2. [ReadAfterWriteModel] checks the same guarantee with a sequential model whose state is the set of writes that a
 //     read may currently return. A call adds its write, an acknowledgement removes the writes that were
 //     already acknowledged at its call, and a read must find its value in the set. Calls and acknowledgements
 //     are points in time, and each read is shrunk to a point of its interval at which it is legal, if there
@@ -49,10 +49,10 @@
 //     therefore never branches, and a hot key costs no more than any other.
 //  3. [CrossCheck] requires these two checkers to agree on every key.
 //  4. [Durable] requires every key with an acknowledged write to be readable at the end.
-//  5. [Available] requires every operation to succeed once all faults are healed.
-//  6. [Converged] requires all replicas of a partition to be equal at the end.
-//  7. [Versions] requires each acknowledged version to be readable by its ID until it is deleted by that ID.
-//  8. [Locked] requires a locked version to be readable until its lock expires, regardless of deletions.
+//  5. [OpsSucceed] requires every operation to succeed once all faults are healed.
+//  6. [ReplicasConverged] requires all replicas of a partition to be equal at the end.
+//  7. [VersionLifetimes] requires each acknowledged version to be readable by its ID until it is deleted by that ID.
+//  8. [ObjectLocksHold] requires a locked version to be readable until its lock expires, regardless of deletions.
 //
 // A listing is checked as a read of every key in its range. An entry is a read of that ETag and size during
 // the interval of its page. A key that appears on no page is a read of absence, during the interval from the

@@ -3,7 +3,7 @@ package check
 import "fmt"
 
 // Durable checks that every key with an acknowledged put was read successfully by a Get called at or after
-// event number since, and that no such Get of those keys failed. [Direct] checks the results: a read that
+// event number since, and that no such Get of those keys failed. [ReadAfterWriteDirect] checks the results: a read that
 // follows all other operations is legal only if it returns the acknowledged write, byte for byte.
 func Durable(h *History, since int64) []Violation {
 	read, failed := map[string]bool{}, map[string]int{}

@@ -14,19 +14,19 @@ import (
 
 // Violation kinds for event notifications.
 const (
-	// Undelivered means that the webhook received no event for an acknowledged write.
+	// Undelivered means that the webhook received no event notification for an acknowledged write.
 	Undelivered ViolationKind = "change not delivered"
 	// MirrorDiffers means that applying the events in sequencer order does not reproduce the bucket.
 	MirrorDiffers ViolationKind = "mirror differs from the bucket"
-	// PhantomVersion means that an event refers to a version ID that never existed; see [Phantoms].
+	// PhantomVersion means that an event refers to a version ID that never existed; see [PhantomVersions].
 	PhantomVersion ViolationKind = "event names a version that never existed"
 )
 
-// nullVersion is the id of a version that was written while versioning was not enabled.
+// nullVersion is the version ID of an object that was written while versioning was not enabled.
 const nullVersion = "null"
 
-// Event is a notification that a webhook has received: the creation or removal of an object or version.
-type Event struct {
+// NotificationEvent is a notification that a webhook has received: the creation or removal of an object or version.
+type NotificationEvent struct {
 	Name      string // for example bucket.EventPut
 	Key       string
 	Version   string // empty in a bucket without versioning
@@ -34,27 +34,27 @@ type Event struct {
 	Sequencer string
 }
 
-func (e Event) createsObject() bool { return strings.HasPrefix(e.Name, "ObjectCreated:") }
+func (e NotificationEvent) createsObject() bool { return strings.HasPrefix(e.Name, "ObjectCreated:") }
 
-// Delivered checks that there is an event for each acknowledged write of a history.
-func Delivered(c *Contents, events []Event, h *History) (all []Violation) {
+// EventsDelivered checks that there is an event for each acknowledged write of a history.
+func EventsDelivered(c *BucketContents, events []NotificationEvent, h *History) (all []Violation) {
 	for i, op := range h.Ops {
 		if !op.Kind.isWrite() || op.Outcome != OK {
 			continue
 		}
-		announces := func(e Event) bool {
+		announces := func(e NotificationEvent) bool {
 			return e.Key == op.Key && e.createsObject() == (op.Kind == Put) &&
 				(op.Kind == Delete || op.ETag == "" || e.ETag == op.ETag)
 		}
 		if !slices.ContainsFunc(events, announces) {
-			all = append(all, c.Violation(Undelivered, op.Key, "no event for #%d %v", i, op))
+			all = append(all, c.NewViolation(Undelivered, op.Key, "no event for #%d %v", i, op))
 		}
 	}
 	return all
 }
 
-// DeliveredVersions checks that there is an event for each acknowledged creation or deletion of a version.
-func DeliveredVersions(c *Contents, events []Event, h *VersionHistory) (all []Violation) {
+// VersionEventsDelivered checks that there is an event for each acknowledged creation or deletion of a version.
+func VersionEventsDelivered(c *BucketContents, events []NotificationEvent, h *VersionHistory) (all []Violation) {
 	for i, op := range h.Ops {
 		if !op.Kind.isWrite() || op.Outcome != OK {
 			continue
@@ -65,31 +65,31 @@ func DeliveredVersions(c *Contents, events []Event, h *VersionHistory) (all []Vi
 		} else if c.Versioned && !op.ByID {
 			name = bucket.EventMarker
 		}
-		announces := func(e Event) bool {
+		announces := func(e NotificationEvent) bool {
 			return e.Name == name && e.Key == op.Key && e.Version == op.Version
 		}
 		if !slices.ContainsFunc(events, announces) {
-			all = append(all, c.Violation(Undelivered, op.Key, "no %s of version %q for #%d", name,
+			all = append(all, c.NewViolation(Undelivered, op.Key, "no %s of version %q for #%d", name,
 				op.Version, i))
 		}
 	}
 	return all
 }
 
-// Mirror applies events as the operator's guide advises: it keeps a sequencer for each version of each key,
-// and ignores events whose sequencer is not greater. The result must equal the bucket, and the current
-// version of each key must have the greatest sequencer. events are in the order of their arrival.
-func Mirror(c *Contents, events []Event) (all []Violation) {
-	mirror := map[string]Event{}
+// EventsReproduceBucket checks that a mirror built from event notifications equals the bucket. As the
+// operator's guide advises, the mirror keeps the event with the greatest sequencer for each version of each
+// key. The current version of a key must have the key's greatest sequencer. events are in order of arrival.
+func EventsReproduceBucket(c *BucketContents, events []NotificationEvent) (all []Violation) {
+	mirror := map[string]NotificationEvent{}
 	for _, e := range events {
-		name := versionName(e.Key, cmp.Or(e.Version, nullVersion))
+		name := versionMapKey(e.Key, cmp.Or(e.Version, nullVersion))
 		if e.Sequencer > mirror[name].Sequencer {
 			mirror[name] = e
 		}
 	}
-	var current Event // a listing has the current version of each key first
+	var current NotificationEvent // a listing has the current version of each key first
 	for _, v := range c.Versions {
-		name := versionName(v.Key, v.Version)
+		name := versionMapKey(v.Key, v.Version)
 		e, ok := mirror[name]
 		delete(mirror, name)
 		if v.Latest {
@@ -97,51 +97,52 @@ func Mirror(c *Contents, events []Event) (all []Violation) {
 		}
 		switch {
 		case !ok:
-			all = append(all, c.Violation(MirrorDiffers, v.Key, "lists %+v, for which there is no event", v))
+			all = append(all, c.NewViolation(MirrorDiffers, v.Key, "lists %+v, for which there is no event", v))
 		case v.Marker && e.Name != bucket.EventMarker, !v.Marker && (!e.createsObject() || e.ETag != v.ETag):
-			all = append(all, c.Violation(MirrorDiffers, v.Key, "lists %+v, and the last event is %+v", v, e))
+			all = append(all, c.NewViolation(MirrorDiffers, v.Key, "lists %+v, and the last event is %+v", v, e))
 		case !v.Latest && current.Key == v.Key && e.Sequencer >= current.Sequencer:
-			all = append(all, c.Violation(MirrorDiffers, v.Key, "%+v is not before the current version's %+v",
+			all = append(all, c.NewViolation(MirrorDiffers, v.Key, "%+v is not before the current version's %+v",
 				e, current))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(mirror)) {
 		if e := mirror[name]; e.Name != bucket.EventDeleted {
-			all = append(all, c.Violation(MirrorDiffers, e.Key, "does not list %s, and the last event is %+v",
+			all = append(all, c.NewViolation(MirrorDiffers, e.Key, "does not list %s, and the last event is %+v",
 				cmp.Or(e.Version, "the object"), e))
 		}
 	}
 	return all
 }
 
-// Phantoms checks that each version id in an event is still in the bucket, or was acknowledged to a client.
-// That holds for all real versions if only the clients of h delete versions, since they delete no others.
+// PhantomVersions reports event notifications whose version ID is neither in the bucket nor was ever
+// acknowledged to a client. It assumes that only the clients of h delete versions, and only acknowledged
+// ones.
 //
-// The operator's guide makes one exception: a write may be retried under another id after the first one was
-// announced. The first id must then have a deletion event, and the same write a later event under a real id.
-func Phantoms(c *Contents, events []Event, h *VersionHistory) (all []Violation) {
+// The operator's guide makes one exception: a write may be retried under another ID after the first ID was
+// announced. The first ID must then have a deletion event, and the same write a later event under a real ID.
+func PhantomVersions(c *BucketContents, events []NotificationEvent, h *VersionHistory) (all []Violation) {
 	known := map[string]bool{}
 	for _, v := range c.Versions {
-		known[versionName(v.Key, v.Version)] = true
+		known[versionMapKey(v.Key, v.Version)] = true
 	}
 	for _, op := range h.Ops {
 		if op.Kind.isWrite() && op.Outcome == OK {
-			known[versionName(op.Key, op.Version)] = true
+			known[versionMapKey(op.Key, op.Version)] = true
 		}
 	}
 	for _, e := range events {
-		if e.Version == "" || known[versionName(e.Key, e.Version)] {
+		if e.Version == "" || known[versionMapKey(e.Key, e.Version)] {
 			continue
 		}
-		retracts := func(o Event) bool {
+		retracts := func(o NotificationEvent) bool {
 			return o.Key == e.Key && o.Version == e.Version && o.Name == bucket.EventDeleted
 		}
-		retries := func(o Event) bool { // a retraction does not identify the content
-			return o.Key == e.Key && known[versionName(o.Key, o.Version)] && o.Sequencer > e.Sequencer &&
+		retries := func(o NotificationEvent) bool { // a retraction does not identify the content
+			return o.Key == e.Key && known[versionMapKey(o.Key, o.Version)] && o.Sequencer > e.Sequencer &&
 				(retracts(e) || o.Name == e.Name && o.ETag == e.ETag)
 		}
 		if !slices.ContainsFunc(events, retracts) || !slices.ContainsFunc(events, retries) {
-			all = append(all, c.Violation(PhantomVersion, e.Key, "%+v", e))
+			all = append(all, c.NewViolation(PhantomVersion, e.Key, "%+v", e))
 		}
 	}
 	return all
@@ -170,7 +171,7 @@ func (h *VersionHistory) UncertainKeys() map[string]bool {
 }
 
 // EventLog holds the events that a webhook has received, by bucket name.
-type EventLog map[string][]Event
+type EventLog map[string][]NotificationEvent
 
 // Record appends the events of one S3 notification message. If the message is malformed, events that precede
 // the fault may already have been appended.
@@ -193,7 +194,7 @@ func (l EventLog) Record(body io.Reader) error {
 		if err != nil {
 			return err
 		}
-		l[bucket] = append(l[bucket], Event{Name: record.EventName, Key: key, Version: object.VersionID,
+		l[bucket] = append(l[bucket], NotificationEvent{Name: record.EventName, Key: key, Version: object.VersionID,
 			ETag: object.ETag, Sequencer: object.Sequencer})
 	}
 	return nil

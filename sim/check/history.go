@@ -12,12 +12,12 @@ type ValueID uint64
 // String returns the id as it is shown in reports.
 func (v ValueID) String() string { return fmt.Sprintf("v%d", uint64(v)) }
 
-// Kind is the type of a client operation.
-type Kind uint8
+// OpKind is the type of a client operation.
+type OpKind uint8
 
 // Operation kinds. The zero value is invalid.
 const (
-	Put Kind = iota + 1 // stores a value: PutObject, CopyObject, CompleteMultipartUpload
+	Put OpKind = iota + 1 // stores a value: PutObject, CopyObject, CompleteMultipartUpload
 	Delete
 	Get
 	Head
@@ -26,12 +26,12 @@ const (
 )
 
 // String returns the kind's name.
-func (k Kind) String() string {
+func (k OpKind) String() string {
 	return [...]string{"none", "put", "delete", "get", "head", "list", "lock"}[min(k, 6)]
 }
 
-func (k Kind) isWrite() bool { return k == Put || k == Delete }
-func (k Kind) isRead() bool  { return k == Get || k == Head }
+func (k OpKind) isWrite() bool { return k == Put || k == Delete }
+func (k OpKind) isRead() bool  { return k == Get || k == Head }
 
 // Outcome is the client's knowledge of whether an operation took effect.
 type Outcome uint8
@@ -47,15 +47,15 @@ const (
 // String returns the outcome's name.
 func (o Outcome) String() string { return [...]string{"unknown", "ok", "failed"}[min(o, 2)] }
 
-// Level is the consistency level of an operation.
-type Level string
+// ConsistencyLevel is the consistency level of an operation.
+type ConsistencyLevel string
 
 // Consistency levels, spelled as in the store's API. The empty string means ReadAfterWrite.
 const (
-	ReadAfterWrite Level = "read-after-write" // never returns a version superseded before the call
-	// also never returns a version older than an earlier read did; see [Registers]
-	Monotonic Level = "monotonic"
-	Eventual  Level = "eventual" // may return any version ever written, or absence
+	ReadAfterWrite ConsistencyLevel = "read-after-write" // never returns a version superseded before the call
+	// also never returns a version older than an earlier read did; see [MonotonicReads]
+	Monotonic ConsistencyLevel = "monotonic"
+	Eventual  ConsistencyLevel = "eventual" // may return any version ever written, or absence
 )
 
 // Never is the Return of an operation that has not returned.
@@ -68,7 +68,7 @@ const Never = math.MaxInt64
 // may share event numbers.
 type Op struct {
 	Client int
-	Kind   Kind
+	Kind   OpKind
 	Key    string
 	// Value is the content that a Put wrote or a read returned. If it is zero in a read that found an object,
 	// the ETag identifies the content.
@@ -86,7 +86,7 @@ type Op struct {
 	// a valid response.
 	Mismatch string
 	Outcome  Outcome
-	Level    Level
+	Level    ConsistencyLevel
 	// Condition is the precondition of a write: WasAbsent, the required ETag, or empty for none.
 	// ConditionFailed is set if the store rejected the write because of it.
 	Condition       string
@@ -104,19 +104,19 @@ type Listing struct {
 	Prefix, Delimiter string
 	After             string // start-after key; only greater names are listed
 	Max               int    // maximum entries per page; 0 if unknown
-	Pages             []Page
+	Pages             []ListPage
 }
 
-// Page is one response of a paginated listing, with its own event numbers.
-type Page struct {
+// ListPage is one response of a paginated listing, with its own event numbers.
+type ListPage struct {
 	Call, Return int64
-	Entries      []Entry
+	Entries      []ListEntry
 	Prefixes     []string
 	Truncated    bool
 }
 
-// Entry is one object in a listing.
-type Entry struct {
+// ListEntry is one object in a listing.
+type ListEntry struct {
 	Key, ETag string
 	Size      int64
 }
@@ -159,7 +159,7 @@ type History struct {
 	events int64
 }
 
-// Tick returns the next event number.
+// Tick allocates the next event number, a logical timestamp that orders the calls and returns of the history.
 func (h *History) Tick() int64 {
 	h.events++
 	return h.events
@@ -178,8 +178,9 @@ func (h *History) End(now time.Duration, i int, o Outcome) {
 	op.Return, op.ReturnedAt, op.Outcome = h.Tick(), now, o
 }
 
-// Lines formats the operations on a key, including listings that cover it, in call order.
-func (h *History) Lines(key string) []string {
+// FormatKeyOps returns one line of text for each operation on a key, including listings that cover it, in
+// call order.
+func (h *History) FormatKeyOps(key string) []string {
 	var lines []string
 	for i := range h.Ops {
 		op := &h.Ops[i]
@@ -190,8 +191,8 @@ func (h *History) Lines(key string) []string {
 	return lines
 }
 
-// Count returns how many operations have the outcome.
-func (h *History) Count(o Outcome) int {
+// CountOutcome returns the number of operations in the history with outcome o.
+func (h *History) CountOutcome(o Outcome) int {
 	n := 0
 	for i := range h.Ops {
 		if h.Ops[i].Outcome == o {

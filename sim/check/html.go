@@ -15,12 +15,12 @@ const (
 	visualizeBudget   = 200_000
 )
 
-// HTML renders the operations on a key around its first violation as a self-contained page, showing each
+// RenderKeyHistory renders the operations on a key around its first violation as a self-contained page, showing each
 // client's operations and how far the model could follow them. A key without a violation is rendered from the
 // start.
 //
 // Errors: the history has no operation on the key.
-func HTML(h *History, key string) ([]byte, error) {
+func RenderKeyHistory(h *History, key string) ([]byte, error) {
 	b := newKeyedHistory(h)
 	violations := b.addListings()
 	r := b.registers[key]
@@ -34,8 +34,8 @@ func HTML(h *History, key string) ([]byte, error) {
 	if at >= 0 {
 		end = h.Ops[violations[at].Op].Return
 	}
-	part := r.windowBefore(end)
-	_, info := b.searchRegister(part, displayIntervals, visualizeBudget, true)
+	part := r.excerptBefore(end)
+	_, info := b.searchRegularModel(part, displayIntervals, visualizeBudget, true)
 	if at >= 0 {
 		op := &h.Ops[violations[at].Op]
 		info.AddAnnotations([]porcupine.Annotation{{
@@ -51,9 +51,9 @@ func HTML(h *History, key string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// windowBefore returns the part of the register that is relevant to reads shortly before event end. Earlier
-// writes are kept if those reads may still return them.
-func (r *register) windowBefore(end int64) *register {
+// excerptBefore returns a copy of the key's history with at most visualizeOpsMax operations around event
+// number end, for visualization. Earlier writes are kept if the remaining reads may still return them.
+func (r *keyHistory) excerptBefore(end int64) *keyHistory {
 	type point struct {
 		call, ret int64
 	}
@@ -79,8 +79,8 @@ func (r *register) windowBefore(end int64) *register {
 	if last < len(all) {
 		after = all[last].call
 	}
-	part := &register{key: r.key, failed: r.failed, writes: slices.Clone(r.writes[:1])}
-	bar := r.getIndex().supersedingWrite(r, first, ReadAfterWrite).call
+	part := &keyHistory{key: r.key, failed: r.failed, writes: slices.Clone(r.writes[:1])}
+	bar := r.lazyWriteIndex().supersedingWrite(r, first, ReadAfterWrite).call
 	for _, w := range r.writes[1:] {
 		if w.ret >= bar && w.call < after {
 			part.writes = append(part.writes, w)

@@ -81,7 +81,7 @@ type ItemHistory struct {
 	last   int64
 }
 
-// Tick returns the next event number.
+// Tick allocates the next event number, a logical timestamp that orders the calls and returns of the history.
 func (h *ItemHistory) Tick() int64 {
 	h.last++
 	return h.last
@@ -100,8 +100,8 @@ func (h *ItemHistory) End(now time.Duration, i int, o Outcome) {
 	op.Return, op.ReturnedAt, op.Outcome = h.Tick(), now, o
 }
 
-// Lines describes the operations on a key, for reports.
-func (h *ItemHistory) Lines(key string) (lines []string) {
+// FormatKeyOps returns one line of text for each operation on a K2V item, for failure reports.
+func (h *ItemHistory) FormatKeyOps(key string) (lines []string) {
 	for _, op := range h.Ops {
 		if op.Key == key {
 			lines = append(lines, op.String())
@@ -120,7 +120,7 @@ type itemChecker struct {
 	violations []Violation
 }
 
-// Items checks the operations on K2V items, key by key. It relies on values being unique and treats causality
+// K2VItems checks the operations on K2V items, key by key. It relies on values being unique and treats causality
 // tokens as version vectors. The causal past of a value consists of the values that its writer had read, and
 // their causal pasts. For a read R and a write w acknowledged before R was called, it reports:
 //
@@ -137,7 +137,7 @@ type itemChecker struct {
 // collected deletion, and the token disappears with the last value. Deletions have no identity, so a deletion
 // returned by a read may be any deletion called earlier. A sweep deletes every value acknowledged before its
 // call, and may delete any value whose write was called before the sweep returned.
-func Items(h *ItemHistory) []Violation {
+func K2VItems(h *ItemHistory) []Violation {
 	keys := map[string]*itemChecker{}
 	var order []string
 	for i := range h.Ops {
@@ -177,8 +177,9 @@ func (j *itemChecker) addViolation(f ViolationKind, op *ItemOp, format string, a
 		Text: fmt.Sprintf(format, args...) + "; " + op.String()})
 }
 
-// causalPast returns all values that s covers: the values read and their causal pasts. If swept is set, it
-// includes values that a sweep may have deleted.
+// causalPast returns the set of K2V values that the token of s covers: the values read with it and,
+// transitively, the values that their writers had read. If swept is set, it includes values that a
+// DeleteBatch may have deleted.
 func (j *itemChecker) causalPast(s CausalContext, swept bool) map[string]bool {
 	all := map[string]bool{}
 	for _, v := range s.Values {
@@ -204,7 +205,8 @@ func (j *itemChecker) causalPast(s CausalContext, swept bool) map[string]bool {
 	return all
 }
 
-// causalPastOfValue returns the causal past of a value, memoized.
+// causalPastOfValue returns the K2V values that the writer of v had read, directly or transitively. The
+// result is memoized.
 func (j *itemChecker) causalPastOfValue(v string, swept bool) map[string]bool {
 	pasts := j.pasts[swept]
 	if p, ok := pasts[v]; ok {
@@ -229,7 +231,7 @@ func withCollectedDeletion(s CausalContext, r *ItemOp) CausalContext {
 
 func (j *itemChecker) checkRead(r *ItemOp) {
 	if r.Poll && r.NoChange {
-		j.checkEmptyPoll(r)
+		j.checkTimedOutPoll(r)
 		return
 	}
 	past := j.causalPast(withCollectedDeletion(r.Got, r), true)
@@ -252,7 +254,7 @@ func (j *itemChecker) checkRead(r *ItemOp) {
 			j.addViolation(ItemLost, r, "%q is missing, written by %v", w.Value, w)
 		}
 		for _, token := range []string{w.From.Token, w.Got.Token} {
-			if c, _ := k2v.ParseToken(token); c.NewerThan(seen) && r.Got.Token != "" {
+			if c, _ := k2v.ParseToken(token); c.HasWritesNotIn(seen) && r.Got.Token != "" {
 				j.addViolation(ItemTokenStale, r, "its token does not cover that of %v", w)
 			}
 		}
@@ -265,7 +267,8 @@ func (j *itemChecker) checkRead(r *ItemOp) {
 	}
 }
 
-// checkConditionalWrites checks that each successful conditional write had seen the writes it had to.
+// checkConditionalWrites reports a successful conditional write that had not seen a value acknowledged before
+// its call, and two successful conditional writes of which neither had seen the other.
 func (j *itemChecker) checkConditionalWrites() {
 	var done []*ItemOp
 	pasts := map[*ItemOp]map[string]bool{}
@@ -292,7 +295,7 @@ func (j *itemChecker) checkConditionalWrites() {
 // pollSlack is the time within which polls must observe an acknowledged write.
 const pollSlack = 15 * time.Second
 
-func (j *itemChecker) checkEmptyPoll(r *ItemOp) {
+func (j *itemChecker) checkTimedOutPoll(r *ItemOp) {
 	past := j.causalPast(withCollectedDeletion(r.From, r), true)
 	for _, w := range j.ops {
 		if w.Write && w.Outcome == OK && w.Value != "" && !past[w.Value] &&
@@ -302,7 +305,8 @@ func (j *itemChecker) checkEmptyPoll(r *ItemOp) {
 	}
 }
 
-// checkFinalReads checks that the final reads through all nodes agree.
+// checkFinalReads checks that all nodes return the same values and causality token for the item at the end of
+// the run.
 func (j *itemChecker) checkFinalReads() {
 	var first *ItemOp
 	for _, op := range j.ops {
@@ -326,7 +330,7 @@ func (h *ItemHistory) checkRangePolls() (all []Violation) {
 			continue
 		}
 		last, _ := k2v.ParseToken(op.Got.Token)
-		if told := h.Polled[op.Key]; last.WithoutAllNodes().NewerThan(told) {
+		if told := h.Polled[op.Key]; last.WithoutAllNodes().HasWritesNotIn(told) {
 			all = append(all, Violation{Kind: PollMissed, Key: op.Key, Op: -1, By: -1,
 				Text: fmt.Sprintf("polls of its range returned context %v, the item has %v", told, last)})
 		}

@@ -35,7 +35,7 @@ func (s *itemStory) read(values ...string) CausalContext {
 }
 
 func TestItems(t *testing.T) {
-	token := func(n, at uint64) string { return k2v.Token(crdt.Context{{Node: n, Time: at}}) }
+	token := func(n, at uint64) string { return k2v.EncodeToken(crdt.Context{{Node: n, Time: at}}) }
 	for name, c := range map[string]struct {
 		tell func(s *itemStory)
 		want ViolationKind // empty: none
@@ -154,7 +154,7 @@ func TestItems(t *testing.T) {
 			s.write("a", CausalContext{})
 			s.h.Polled = map[string]crdt.Context{"k": {{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"},
-				Token: k2v.Token(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
+				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
 		}, ""},
 		"a poll missed a change": {func(s *itemStory) {
 			s.write("a", CausalContext{})
@@ -165,12 +165,12 @@ func TestItems(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := &itemStory{}
 			c.tell(s)
-			found := Items(&s.h)
+			found := K2VItems(&s.h)
 			switch {
 			case c.want == "" && len(found) > 0:
-				t.Errorf("found %v in %q", found, s.h.Lines("k"))
+				t.Errorf("found %v in %q", found, s.h.FormatKeyOps("k"))
 			case c.want != "" && (len(found) == 0 || found[0].Kind != c.want):
-				t.Errorf("found %v, want %v in %q", found, c.want, s.h.Lines("k"))
+				t.Errorf("found %v, want %v in %q", found, c.want, s.h.FormatKeyOps("k"))
 			}
 		})
 	}

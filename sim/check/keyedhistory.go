@@ -6,58 +6,58 @@ import (
 	"strings"
 )
 
-// effect classifies the state that a write produces or a read observes.
-type effect uint8
+// keyStateKind classifies the state that a write produces or a read observes.
+type keyStateKind uint8
 
 const (
-	absence        effect = iota + 1 // the key has no object
-	content                          // the key has a specific value
-	unknownContent                   // the key has an object with an unidentified value
+	absence        keyStateKind = iota + 1 // the key has no object
+	content                                // the key has a specific value
+	unknownContent                         // the key has an object with an unidentified value
 )
 
-// write is a put or delete that may have taken effect on a key.
-type write struct {
+// keyWrite is a put or delete that may have taken effect on a key.
+type keyWrite struct {
 	op        int // index in the history; -1 for the implicit initial deletion
 	call, ret int64
-	effect    effect // unknownContent for a copy of which only the source key is known
+	effect    keyStateKind // unknownContent for a copy of which only the source key is known
 	value     ValueID
 	etag      string
 	from      string // source key, for a copy
 }
 
-// observation is the state of one key as seen by one read. The content is identified by value or, if that is
+// keyObservation is the state of one key as seen by one read. The content is identified by value or, if that is
 // zero, by etag.
-type observation struct {
+type keyObservation struct {
 	op        int
 	call, ret int64
-	effect    effect
+	effect    keyStateKind
 	value     ValueID
 	etag      string
 	list      bool
-	level     Level
+	level     ConsistencyLevel
 }
 
-// register is the history of one key.
-type register struct {
+// keyHistory holds the writes and reads of one key, which the checkers treat as a register.
+type keyHistory struct {
 	key          string
-	writes       []write // ordered by call
-	observations []observation
+	writes       []keyWrite // ordered by call
+	observations []keyObservation
 	failed       map[ValueID]int // index of each definitely failed put, by value
 	index        *writeIndex
 }
 
-// keyedHistory is a History split into one register per key.
+// keyedHistory is a History whose reads and writes are grouped by object key.
 type keyedHistory struct {
 	h         *History
 	keys      []string // sorted; all keys in the history
-	registers map[string]*register
+	registers map[string]*keyHistory
 	byETag    map[string][]ValueID // small values may share an ETag
 	origin    map[ValueID]int      // index of the first put of each value
 }
 
 // newKeyedHistory groups the reads and writes of h by key. Listings are added separately by addListings.
 func newKeyedHistory(h *History) *keyedHistory {
-	b := &keyedHistory{h: h, registers: map[string]*register{}, byETag: map[string][]ValueID{},
+	b := &keyedHistory{h: h, registers: map[string]*keyHistory{}, byETag: map[string][]ValueID{},
 		origin: map[ValueID]int{}}
 	for i := range h.Ops {
 		op := &h.Ops[i]
@@ -82,18 +82,19 @@ func newKeyedHistory(h *History) *keyedHistory {
 	}
 	for _, key := range b.keys {
 		r := b.registers[key]
-		slices.SortFunc(r.writes, func(x, y write) int { return cmp.Compare(x.call, y.call) })
+		slices.SortFunc(r.writes, func(x, y keyWrite) int { return cmp.Compare(x.call, y.call) })
 	}
 	slices.Sort(b.keys)
 	return b
 }
 
-// registerFor returns the register of a key, creating it if necessary.
-func (b *keyedHistory) registerFor(key string) *register {
+// registerFor returns the history of one key. If there is none yet, it creates one that holds the implicit
+// initial deletion.
+func (b *keyedHistory) registerFor(key string) *keyHistory {
 	r := b.registers[key]
 	if r == nil {
-		r = &register{key: key, failed: map[ValueID]int{}}
-		r.writes = []write{{op: -1, effect: absence}}
+		r = &keyHistory{key: key, failed: map[ValueID]int{}}
+		r.writes = []keyWrite{{op: -1, effect: absence}}
 		b.registers[key] = r
 		b.keys = append(b.keys, key)
 	}
@@ -108,7 +109,7 @@ func (b *keyedHistory) addWrite(i int, op *Op) {
 		}
 		return
 	}
-	w := write{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
+	w := keyWrite{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
 		from: op.CopySource}
 	if op.Outcome == Unknown {
 		w.ret = Never
@@ -123,7 +124,7 @@ func (b *keyedHistory) addWrite(i int, op *Op) {
 }
 
 func (b *keyedHistory) addRead(i int, op *Op) {
-	s := observation{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
+	s := keyObservation{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
 		level: op.Level}
 	if op.Absent {
 		s.effect = absence
@@ -142,16 +143,18 @@ func (b *keyedHistory) etagOf(v ValueID) string {
 	return ""
 }
 
-// candidateValues returns the values that an observation of content may refer to.
-func (b *keyedHistory) candidateValues(s *observation) []ValueID {
+// candidateValues returns the IDs of the written values that a read may have seen: the ID it reported or,
+// without one, all values with its ETag.
+func (b *keyedHistory) candidateValues(s *keyObservation) []ValueID {
 	if s.value != 0 {
 		return []ValueID{s.value}
 	}
 	return b.byETag[s.etag]
 }
 
-// explains reports whether w could have produced the state that s observed.
-func (b *keyedHistory) explains(w *write, s *observation) bool {
+// couldProduce reports whether the write w could have produced the value or absence that the read s observed.
+// It ignores their timing.
+func (b *keyedHistory) couldProduce(w *keyWrite, s *keyObservation) bool {
 	switch {
 	case s.effect == absence || w.effect == absence:
 		return s.effect == w.effect
@@ -173,9 +176,9 @@ func (l *Listing) coversKey(key string) bool {
 	return strings.HasPrefix(key, l.Prefix) && key > l.After
 }
 
-// rollUp returns the common prefix that represents key in the listing, or the key itself if it is listed
+// listedName returns the common prefix that represents key in the listing, or the key itself if it is listed
 // individually.
-func (l *Listing) rollUp(key string) (name string, common bool) {
+func (l *Listing) listedName(key string) (name string, common bool) {
 	if l.Delimiter == "" {
 		return key, false
 	}

@@ -13,8 +13,8 @@ type BlockRef struct {
 	Owner block.Owner
 }
 
-// Inventory lists the objects, block references and blocks stored on one node.
-type Inventory struct {
+// NodeInventory lists the objects, block references and blocks stored on one node.
+type NodeInventory struct {
 	Node    string
 	Needs   map[block.Owner][]block.Hash // blocks that its objects and open uploads need
 	Orphans []string                     // orphaned rows
@@ -35,7 +35,7 @@ type Inventory struct {
 //   - each bucket's usage equals a recount.
 //
 // The cluster must have been healed and given time for garbage collection and orphan scans.
-func Leaks(nodes []Inventory) []Violation {
+func Leaks(nodes []NodeInventory) []Violation {
 	needed := map[BlockRef]string{} // for each reference, a node that needs it
 	for _, n := range nodes {
 		for owner, hashes := range n.Needs { //det:ok a set

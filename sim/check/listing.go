@@ -12,7 +12,7 @@ type listItem struct {
 	name   string
 	common bool
 	page   int
-	entry  Entry
+	entry  ListEntry
 }
 
 // addListings converts every listing into observations of the keys it covers, to be checked together with
@@ -63,7 +63,7 @@ func (l *Listing) mergePages() (all []listItem, bad string) {
 		all = append(all, lines...)
 	}
 	for i := range all {
-		if bad := l.checkPlacement(&all[i]); bad != "" {
+		if bad := l.validateItem(&all[i]); bad != "" {
 			return nil, bad
 		}
 		if i > 0 && all[i-1].name >= all[i].name {
@@ -84,16 +84,16 @@ func strictlyAscending(n int, name func(int) string) bool {
 	return true
 }
 
-// checkPlacement returns the reason why an item is inconsistent with the listing's prefix, start key or
+// validateItem returns the reason why an item is inconsistent with the listing's prefix, start key or
 // delimiter, or "" if it is valid.
-func (l *Listing) checkPlacement(it *listItem) string {
+func (l *Listing) validateItem(it *listItem) string {
 	if !strings.HasPrefix(it.name, l.Prefix) {
 		return fmt.Sprintf("%q lacks the prefix %q", it.name, l.Prefix)
 	}
 	if it.name <= l.After && !(it.common && strings.HasPrefix(l.After, it.name)) {
 		return fmt.Sprintf("%q is not after %q", it.name, l.After)
 	}
-	name, common := l.rollUp(it.name)
+	name, common := l.listedName(it.name)
 	if common != it.common || name != it.name {
 		return fmt.Sprintf("%q does not go with the delimiter %q: it should be %q", it.name, l.Delimiter,
 			name)
@@ -110,7 +110,7 @@ func (b *keyedHistory) addListedEntries(op int, l *Listing, items []listItem) []
 			continue
 		}
 		p := &l.Pages[it.page]
-		s := observation{op: op, call: p.Call, ret: p.Return, effect: content, etag: it.entry.ETag, list: true,
+		s := keyObservation{op: op, call: p.Call, ret: p.Return, effect: content, etag: it.entry.ETag, list: true,
 			level: b.h.Ops[op].Level}
 		if v := b.candidateValues(&s); len(v) > 0 && !slices.ContainsFunc(v, func(v ValueID) bool {
 			size := b.h.Ops[b.origin[v]].Size
@@ -134,7 +134,7 @@ func (b *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, uni
 		if !strings.HasPrefix(key, l.Prefix) {
 			break
 		}
-		name, common := l.rollUp(key)
+		name, common := l.listedName(key)
 		at := sort.Search(len(items), func(i int) bool { return items[i].name >= name })
 		shown := at < len(items) && items[at].name == name
 		switch {
@@ -144,7 +144,7 @@ func (b *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, uni
 			alive[name] = alive[name] || b.mayExist(key, p.Call, p.Return, b.h.Ops[op].Level)
 		case shown, common && strings.HasPrefix(l.After, name):
 		default:
-			if s, covered := l.absenceBefore(items, at); covered {
+			if s, covered := l.impliedAbsence(items, at); covered {
 				s.op, s.level = op, b.h.Ops[op].Level
 				r := b.registers[key]
 				r.observations = append(r.observations, s)
@@ -161,9 +161,9 @@ func (b *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, uni
 	return all
 }
 
-// absenceBefore returns the observation of absence for a key that would sort just before items[at]. covered
+// impliedAbsence returns the observation of absence for a key that would sort just before items[at]. covered
 // is false for keys past the end of a truncated listing.
-func (l *Listing) absenceBefore(items []listItem, at int) (s observation, covered bool) {
+func (l *Listing) impliedAbsence(items []listItem, at int) (s keyObservation, covered bool) {
 	first, last := 0, len(l.Pages)-1
 	if at > 0 {
 		first = items[at-1].page
@@ -173,12 +173,12 @@ func (l *Listing) absenceBefore(items []listItem, at int) (s observation, covere
 	} else if l.Pages[last].Truncated {
 		return s, false
 	}
-	return observation{call: l.Pages[first].Call, ret: l.Pages[last].Return, effect: absence, list: true}, true
+	return keyObservation{call: l.Pages[first].Call, ret: l.Pages[last].Return, effect: absence, list: true}, true
 }
 
 // mayExist reports whether a read of key during [call, ret] could legally find an object.
-func (b *keyedHistory) mayExist(key string, call, ret int64, level Level) bool {
+func (b *keyedHistory) mayExist(key string, call, ret int64, level ConsistencyLevel) bool {
 	r := b.registers[key]
-	x := r.getIndex()
+	x := r.lazyWriteIndex()
 	return x.present.maxReturnBefore(ret) >= x.supersedingWrite(r, call, level).call
 }

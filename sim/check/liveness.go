@@ -17,8 +17,8 @@ const (
 	WrongUsage ViolationKind = "usage differs from a recount"
 )
 
-// Contents is the state of a bucket according to its listings.
-type Contents struct {
+// BucketContents is the state of a bucket according to its listings.
+type BucketContents struct {
 	Bucket    string
 	Versioned bool
 	// Versions includes delete markers. A bucket without versioning has one entry for each object.
@@ -27,24 +27,24 @@ type Contents struct {
 	Uploads []string
 }
 
-// Violation returns a violation that concerns a key of the bucket, or the whole bucket if key is empty.
-func (c *Contents) Violation(f ViolationKind, key, format string, args ...any) Violation {
+// NewViolation returns a violation that concerns a key of the bucket, or the whole bucket if key is empty.
+func (c *BucketContents) NewViolation(f ViolationKind, key, format string, args ...any) Violation {
 	return Violation{Kind: f, Key: key, Op: -1, By: -1,
 		Text: fmt.Sprintf("bucket %s: ", c.Bucket) + fmt.Sprintf(format, args...)}
 }
 
-// Expired checks a bucket whose lifecycle rules expire all keys under prefix. No version or upload may remain
+// LifecycleExpired checks a bucket whose lifecycle rules expire all keys under prefix. No version or upload may remain
 // under the prefix, and every other key with an acknowledged write must still exist. Clients must not delete
 // those other keys.
-func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
+func LifecycleExpired(c *BucketContents, prefix string, h *VersionHistory) (all []Violation) {
 	for _, v := range c.Versions {
 		if strings.HasPrefix(v.Key, prefix) {
-			all = append(all, c.Violation(NotExpired, v.Key, "still lists %+v", v))
+			all = append(all, c.NewViolation(NotExpired, v.Key, "still lists %+v", v))
 		}
 	}
 	for _, key := range c.Uploads {
 		if strings.HasPrefix(key, prefix) {
-			all = append(all, c.Violation(NotExpired, key, "still lists an upload"))
+			all = append(all, c.NewViolation(NotExpired, key, "still lists an upload"))
 		}
 	}
 	for i, op := range h.Ops {
@@ -53,7 +53,7 @@ func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
 		}
 		current := func(v ListedVersion) bool { return v.Key == op.Key && v.Latest && !v.Marker }
 		if !slices.ContainsFunc(c.Versions, current) {
-			all = append(all, c.Violation(Lost, op.Key, "no rule matches the key of #%d, yet it is gone", i))
+			all = append(all, c.NewViolation(Lost, op.Key, "no rule matches the key of #%d, yet it is gone", i))
 		}
 	}
 	return all
@@ -62,9 +62,10 @@ func Expired(c *Contents, prefix string, h *VersionHistory) (all []Violation) {
 // UsageCounts holds the usage counters of a bucket.
 type UsageCounts struct{ Objects, Versions, Bytes, Uploads int64 }
 
-// Usage compares the usage that the store reports for a bucket with a recount of its listings. [Leaks] only
+// UsageMatchesListings compares the usage that the store reports for a bucket with a recount of its listings.
+// [Leaks] only
 // compares each replica's counters with its own rows, which misses rows that contradict each other.
-func Usage(c *Contents, reported UsageCounts) []Violation {
+func UsageMatchesListings(c *BucketContents, reported UsageCounts) []Violation {
 	want := UsageCounts{Uploads: int64(len(c.Uploads))}
 	for _, v := range c.Versions {
 		want.Bytes += v.Size
@@ -76,7 +77,7 @@ func Usage(c *Contents, reported UsageCounts) []Violation {
 		}
 	}
 	if reported != want {
-		return []Violation{c.Violation(WrongUsage, "", "reports %+v, and lists %+v", reported, want)}
+		return []Violation{c.NewViolation(WrongUsage, "", "reports %+v, and lists %+v", reported, want)}
 	}
 	return nil
 }

@@ -12,9 +12,9 @@ type ackedLock struct {
 	until        time.Duration
 }
 
-// Locked checks that each version stays readable by its ID until its acknowledged lock expires, regardless of
+// ObjectLocksHold checks that each version stays readable by its ID until its acknowledged lock expires, regardless of
 // deletions. slack is how much earlier, in true time, a lock may expire.
-func Locked(h *VersionHistory, slack time.Duration) (all []Violation) {
+func ObjectLocksHold(h *VersionHistory, slack time.Duration) (all []Violation) {
 	var locks []ackedLock
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.Outcome == OK && op.Until > 0 {

@@ -30,14 +30,14 @@ func TestLocked(t *testing.T) {
 		var h VersionHistory
 		h.End(h.Begin(held), OK, 0)
 		h.End(h.Begin(c.op), OK, c.at)
-		if got := Locked(&h, time.Second); (len(got) == 0) != c.ok {
+		if got := ObjectLocksHold(&h, time.Second); (len(got) == 0) != c.ok {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}
 	var h VersionHistory
 	h.End(h.Begin(VersionOp{Kind: Lock, Key: "k", Version: "v", Until: math.MaxInt64}), OK, 0)
 	h.End(h.Begin(VersionOp{Kind: Get, Key: "k", Version: "v"}), OK, 1000*time.Hour)
-	if len(Locked(&h, 0)) != 1 {
+	if len(ObjectLocksHold(&h, 0)) != 1 {
 		t.Error("a version on hold is gone, and nobody notices")
 	}
 }

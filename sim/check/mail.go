@@ -33,7 +33,7 @@ const (
 	MailExposed ViolationKind = "mail in clear"
 )
 
-// mailChecker collects the violations of a mail history.
+// mailChecker checks the operations of a MailHistory against the mail invariants and collects the violations.
 type mailChecker struct {
 	ops        []*MailOp
 	violations []Violation
@@ -46,14 +46,14 @@ func Mail(h *MailHistory) []Violation {
 	j.checkUIDs()
 	j.checkUIDValidity()
 	j.checkConditionalStores()
-	j.checkRetained()
+	j.checkNoMessageLost()
 	j.checkMailboxesExist()
 	for i, op := range j.ops {
 		if op.Kind == MailView {
-			j.checkNoGhosts(i)
+			j.checkNoUnexpectedMessages(i)
 		}
 		if op.Kind == MailView && op.Fresh {
-			j.checkComplete(i)
+			j.checkViewHasAckedMessages(i)
 			j.checkFlags(i)
 		}
 		if op.Final {
@@ -143,8 +143,8 @@ func (j *mailChecker) checkUIDValidity() {
 	}
 }
 
-// checkConverged checks invariant 5: the final view or cache at index i must equal the first final view of
-// its mailbox.
+// checkConverged checks that the final view or client cache recorded by operation i equals the first final
+// view of the same mailbox (mail invariant 5).
 func (j *mailChecker) checkConverged(i int) {
 	op := j.ops[i]
 	at := slices.IndexFunc(j.ops, func(v *MailOp) bool {

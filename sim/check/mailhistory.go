@@ -50,7 +50,8 @@ type MailOp struct {
 	Fresh bool
 	// Final marks a view or cache taken at the end of the run, after an idle period.
 	Final bool
-	// Session identifies the open mailbox that produced a view; 0 if there is none.
+	// Session identifies the client's selection of the mailbox in which a view was returned; 0 if there is
+	// none.
 	Session    int
 	UIDNext    uint32   // for a view
 	ModSeq     uint64   // for a view, its HIGHESTMODSEQ
@@ -89,13 +90,13 @@ type MailHistory struct {
 	events int64
 }
 
-// Tick returns the next event number.
+// Tick allocates the next event number, a logical timestamp that orders the calls and returns of the history.
 func (h *MailHistory) Tick() int64 {
 	h.events++
 	return h.events
 }
 
-// String describes all operations.
+// String formats all operations, one numbered line each, in start order.
 func (h *MailHistory) String() string {
 	var b strings.Builder
 	for i, op := range h.Ops {
@@ -104,8 +105,8 @@ func (h *MailHistory) String() string {
 	return b.String()
 }
 
-// Lines formats the operations on mailboxes with the given name.
-func (h *MailHistory) Lines(name string) (lines []string) {
+// FormatMailboxOps formats the operations on mailboxes with the given name.
+func (h *MailHistory) FormatMailboxOps(name string) (lines []string) {
 	for i, op := range h.Ops {
 		if op.Name == name {
 			lines = append(lines, fmt.Sprintf("#%d %v", i, op))

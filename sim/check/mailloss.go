@@ -2,9 +2,10 @@ package check
 
 import "slices"
 
-// checkComplete checks invariant 1 for the fresh view at index i. The view must contain every acknowledged
-// copy of each message, minus one for each of its UIDs that a client has started to remove.
-func (j *mailChecker) checkComplete(i int) {
+// checkViewHasAckedMessages checks that the freshly synchronized mailbox view of operation i has lost no
+// message (mail invariant 1). The view must contain every acknowledged copy of each message, minus one for
+// each of its UIDs that a client has started to remove.
+func (j *mailChecker) checkViewHasAckedMessages(i int) {
 	view := j.ops[i]
 	var texts []int
 	want, removed := map[int]int{}, map[uint32]bool{}
@@ -41,9 +42,9 @@ func (j *mailChecker) mayBeEmptied(add, view *MailOp) bool {
 	})
 }
 
-// checkNoGhosts checks that the view at index i contains only messages that were added and, if it is fresh,
+// checkNoUnexpectedMessages checks that the view at index i contains only messages that were added and, if it is fresh,
 // no expunged UID.
-func (j *mailChecker) checkNoGhosts(i int) {
+func (j *mailChecker) checkNoUnexpectedMessages(i int) {
 	view := j.ops[i]
 	added := map[int]bool{}
 	for _, op := range j.ops {
@@ -67,17 +68,17 @@ func (j *mailChecker) checkNoGhosts(i int) {
 	}
 }
 
-// checkRetained checks invariant 1 across all mailboxes, which covers interrupted moves and restores. Every
+// checkNoMessageLost checks invariant 1 across all mailboxes, which covers interrupted moves and restores. Every
 // acknowledged message must be in some mailbox at the end, unless it may have been deleted with no later
 // restore.
-func (j *mailChecker) checkRetained() {
+func (j *mailChecker) checkNoMessageLost() {
 	for i, add := range j.ops {
 		if add.Kind != MailAdd || add.Return == Never {
 			continue
 		}
 		for _, m := range add.Messages {
 			there := func(op *MailOp) bool { return op.Kind == MailView && op.Final && op.countCopies(m.Text) > 0 }
-			gone := func(op *MailOp) bool { return j.mayDelete(op, m.Text) && !j.wasRestored(op, m.Text) }
+			gone := func(op *MailOp) bool { return j.mayHaveDeleted(op, m.Text) && !j.wasRestored(op, m.Text) }
 			if !j.anyOp(there) && !j.anyOp(gone) {
 				j.addViolation(MailLost, i, "text %d is in no mailbox at the end", m.Text)
 			}
@@ -85,9 +86,9 @@ func (j *mailChecker) checkRetained() {
 	}
 }
 
-// mayDelete reports whether op may have deleted the given content. A mailbox deletion may affect any message
+// mayHaveDeleted reports whether op may have deleted the given content. A mailbox deletion may affect any message
 // ever added to a name that is renamed or deleted.
-func (j *mailChecker) mayDelete(op *MailOp, text int) bool {
+func (j *mailChecker) mayHaveDeleted(op *MailOp, text int) bool {
 	if op.Kind == MailExpunge {
 		return op.countCopies(text) > 0
 	}

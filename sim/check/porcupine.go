@@ -13,23 +13,25 @@ import (
 // BudgetDefault is the default number of model steps per key. Legal campaign histories stay below it.
 const BudgetDefault = 1_000_000
 
-// Report is the result of [Porcupine]. Keys in neither list are legal.
-type Report struct {
+// ModelReport lists the keys that [ReadAfterWriteModel] found inconsistent or could not decide. Keys in
+// neither list are consistent.
+type ModelReport struct {
 	Keys    int      // number of keys checked
 	Illegal []string // sorted
 	Unknown []string // sorted; the budget ran out before a verdict
 }
 
-// Porcupine checks the same per-key guarantee as [Direct], using a sequential model and the porcupine
+// ReadAfterWriteModel checks the same per-key guarantee as [ReadAfterWriteDirect], using a sequential model
+// and the porcupine
 // linearizability checker. The budget is in model steps per key; 0 means BudgetDefault.
 //
 // Cost: about 3 µs per step, times the number of concurrent writes. A write takes two steps and a read one.
-func Porcupine(h *History, budget int) Report {
+func ReadAfterWriteModel(h *History, budget int) ModelReport {
 	b := newKeyedHistory(h)
 	b.addListings()
-	rep := Report{Keys: len(b.keys)}
+	rep := ModelReport{Keys: len(b.keys)}
 	for _, key := range b.keys {
-		switch verdict, _ := b.searchRegister(b.registers[key], pointIntervals, budget, false); verdict {
+		switch verdict, _ := b.searchRegularModel(b.registers[key], pointIntervals, budget, false); verdict {
 		case porcupine.Illegal:
 			rep.Illegal = append(rep.Illegal, key)
 		case porcupine.Unknown:
@@ -48,12 +50,13 @@ const (
 	displayIntervals                     // reads keep their intervals and writes span call to return, for visualization
 )
 
-// modelStep is the input of one step of the sequential model.
+// modelStep is one input to the porcupine model of a key: the call of a write, its acknowledgement, or a
+// read.
 type modelStep struct {
 	kind    stepKind
-	w       int          // index of the write in its register
-	s       *observation // for reads only
-	outcome Outcome      // for calls only; used in the visualization
+	w       int             // index of the write in its register
+	s       *keyObservation // for reads only
+	outcome Outcome         // for calls only; used in the visualization
 }
 
 type stepKind uint8
@@ -64,29 +67,29 @@ const (
 	stepRead
 )
 
-// candidate is a write that a read may currently return.
-type candidate struct {
+// readableWrite is a write that a read may currently return.
+type readableWrite struct {
 	w          int
 	acked      bool
 	supersedes []int // writes acknowledged before this write's call; its acknowledgement removes them
 }
 
-// modelState is the set of candidate writes, ordered by w. It is immutable.
-type modelState []candidate
+// modelState is the set of writes that a read may currently return, ordered by write index. It is immutable.
+type modelState []readableWrite
 
 // regularModel returns the sequential specification of a regular register for one key. Every step fails once
 // *steps is exhausted.
-func (b *keyedHistory) regularModel(r *register, steps *int) porcupine.Model {
+func (b *keyedHistory) regularModel(r *keyHistory, steps *int) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return modelState{{w: 0, acked: true}} },
 		StepContext: func(_ context.Context, state, input, _ any) (bool, any) {
 			if *steps--; *steps < 0 {
 				return false, state
 			}
-			return b.applyStep(r, state.(modelState), input.(modelStep))
+			return b.stepRegularModel(r, state.(modelState), input.(modelStep))
 		},
 		Equal: func(x, y any) bool {
-			return slices.EqualFunc(x.(modelState), y.(modelState), func(m, n candidate) bool {
+			return slices.EqualFunc(x.(modelState), y.(modelState), func(m, n readableWrite) bool {
 				return m.w == n.w && m.acked == n.acked && slices.Equal(m.supersedes, n.supersedes)
 			})
 		},
@@ -102,21 +105,21 @@ func (b *keyedHistory) regularModel(r *register, steps *int) porcupine.Model {
 	}
 }
 
-// applyStep reports whether a step is legal in state now, and returns the next state.
-func (b *keyedHistory) applyStep(r *register, now modelState, in modelStep) (bool, any) {
+// stepRegularModel reports whether a step is legal in state now, and returns the next state.
+func (b *keyedHistory) stepRegularModel(r *keyHistory, now modelState, in modelStep) (bool, any) {
 	switch in.kind {
 	case stepCall:
-		m := candidate{w: in.w}
+		m := readableWrite{w: in.w}
 		for _, n := range now {
 			if n.acked {
 				m.supersedes = append(m.supersedes, n.w)
 			}
 		}
 		next := append(slices.Clone(now), m)
-		slices.SortFunc(next, func(x, y candidate) int { return cmp.Compare(x.w, y.w) })
+		slices.SortFunc(next, func(x, y readableWrite) int { return cmp.Compare(x.w, y.w) })
 		return true, next
 	case stepAck:
-		at := slices.IndexFunc(now, func(m candidate) bool { return m.w == in.w })
+		at := slices.IndexFunc(now, func(m readableWrite) bool { return m.w == in.w })
 		if at < 0 {
 			return false, now
 		}
@@ -124,7 +127,7 @@ func (b *keyedHistory) applyStep(r *register, now modelState, in modelStep) (boo
 		for _, m := range now {
 			switch {
 			case m.w == in.w:
-				next = append(next, candidate{w: m.w, acked: true})
+				next = append(next, readableWrite{w: m.w, acked: true})
 			case !slices.Contains(now[at].supersedes, m.w):
 				next = append(next, m)
 			}
@@ -132,21 +135,22 @@ func (b *keyedHistory) applyStep(r *register, now modelState, in modelStep) (boo
 		return true, next
 	}
 	if in.s.level == Eventual { // any earlier write
-		written := func(w write) bool { return w.call < in.s.ret && b.explains(&w, in.s) }
+		written := func(w keyWrite) bool { return w.call < in.s.ret && b.couldProduce(&w, in.s) }
 		return slices.ContainsFunc(r.writes, written), now
 	}
-	ok := slices.ContainsFunc(now, func(m candidate) bool { return b.explains(&r.writes[m.w], in.s) })
+	ok := slices.ContainsFunc(now, func(m readableWrite) bool { return b.couldProduce(&r.writes[m.w], in.s) })
 	return ok, now
 }
 
-// searchRegister runs porcupine on one key. The linearization info is set only if verbose is, for
+// searchRegularModel runs porcupine on one key. The linearization info is set only if verbose is, for
 // visualization.
-func (b *keyedHistory) searchRegister(r *register, f intervalMode, budget int, verbose bool) (porcupine.CheckResult,
+func (b *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget int,
+	verbose bool) (porcupine.CheckResult,
 	porcupine.LinearizationInfo) {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
-	m, ops := b.regularModel(r, &budget), b.buildOperations(r, f)
+	m, ops := b.regularModel(r, &budget), b.porcupineOperations(r, f)
 	var info porcupine.LinearizationInfo
 	verdict := porcupine.Ok
 	if verbose {
@@ -160,9 +164,9 @@ func (b *keyedHistory) searchRegister(r *register, f intervalMode, budget int, v
 	return verdict, info
 }
 
-// buildOperations converts a key's history into porcupine operations. Event numbers are doubled to leave room
+// porcupineOperations converts a key's history into porcupine operations. Event numbers are doubled to leave room
 // for a point just after each event. The package documentation explains why reads can be shrunk to points.
-func (b *keyedHistory) buildOperations(r *register, f intervalMode) []porcupine.Operation {
+func (b *keyedHistory) porcupineOperations(r *keyHistory, f intervalMode) []porcupine.Operation {
 	var ops []porcupine.Operation
 	add := func(op int, in modelStep, call, ret int64) {
 		client := 0
@@ -187,7 +191,7 @@ func (b *keyedHistory) buildOperations(r *register, f intervalMode) []porcupine.
 		s := &r.observations[i]
 		from, to := 2*s.call, 2*s.ret
 		if f == pointIntervals {
-			from = b.legalPoint(r, s)
+			from = b.readLinearizationPoint(r, s)
 			to = from
 		}
 		add(s.op, modelStep{kind: stepRead, s: s}, from, to)
@@ -195,22 +199,23 @@ func (b *keyedHistory) buildOperations(r *register, f intervalMode) []porcupine.
 	return ops
 }
 
-// legalPoint returns a point at which the observation is legal, if its interval has one: either its call or
-// just after the call of a write that explains it.
-func (b *keyedHistory) legalPoint(r *register, s *observation) int64 {
+// readLinearizationPoint picks the instant at which the model treats a read as happening, in doubled event
+// numbers: just after the call of the first write within the read's interval that could have produced its
+// result, or otherwise the read's own call.
+func (b *keyedHistory) readLinearizationPoint(r *keyHistory, s *keyObservation) int64 {
 	for i := range r.writes { // ordered by call
 		w := &r.writes[i]
 		if w.call > s.ret {
 			break
 		}
-		if w.call > s.call && b.explains(w, s) {
+		if w.call > s.call && b.couldProduce(w, s) {
 			return 2*w.call + 1
 		}
 	}
 	return 2 * s.call
 }
 
-func (b *keyedHistory) describeStep(r *register, in modelStep) string {
+func (b *keyedHistory) describeStep(r *keyHistory, in modelStep) string {
 	switch in.kind {
 	case stepCall:
 		s := b.writeText(&r.writes[in.w]) + " called"
@@ -228,7 +233,7 @@ func (b *keyedHistory) describeStep(r *register, in modelStep) string {
 	return fmt.Sprintf("%s: %s", kind, b.observationText(in.s))
 }
 
-func (b *keyedHistory) describeState(r *register, now modelState) string {
+func (b *keyedHistory) describeState(r *keyHistory, now modelState) string {
 	var parts []string
 	for _, m := range now {
 		s := b.writeText(&r.writes[m.w])
@@ -240,7 +245,7 @@ func (b *keyedHistory) describeState(r *register, now modelState) string {
 	return "{" + strings.Join(parts, ", ") + "}"
 }
 
-func (b *keyedHistory) writeText(w *write) string {
+func (b *keyedHistory) writeText(w *keyWrite) string {
 	switch {
 	case w.op < 0:
 		return "nothing"

@@ -124,7 +124,7 @@ func TestCheckersAgreeWithBruteForce(t *testing.T) {
 		h := randomHistory(r, 2+r.IntN(9))
 		v, err := CrossCheck(h, 0)
 		if err != nil {
-			t.Fatalf("seed %d: %v\n%s", seed, err, strings.Join(h.Lines("k"), "\n"))
+			t.Fatalf("seed %d: %v\n%s", seed, err, strings.Join(h.FormatKeyOps("k"), "\n"))
 		}
 		broken := map[int]bool{}
 		for _, x := range v.Violations {
@@ -137,16 +137,17 @@ func TestCheckersAgreeWithBruteForce(t *testing.T) {
 			}
 			if passes := slowPasses(h, op); passes == broken[i] {
 				t.Fatalf("seed %d: read #%d passes %v, broken %v\n%s",
-					seed, i, passes, broken[i], strings.Join(h.Lines("k"), "\n"))
+					seed, i, passes, broken[i], strings.Join(h.FormatKeyOps("k"), "\n"))
 			}
 		}
 		b := newKeyedHistory(h)
 		for _, key := range b.keys {
 			want := len(broken) == 0
 			for _, f := range []intervalMode{pointIntervals, readIntervals, displayIntervals} {
-				if verdict, _ := b.searchRegister(b.registers[key], f, 0, false); (verdict == porcupine.Ok) != want {
+				if verdict, _ := b.searchRegularModel(b.registers[key], f, 0,
+					false); (verdict == porcupine.Ok) != want {
 					t.Fatalf("seed %d: form %d says %s, the rule %v\n%s",
-						seed, f, verdict, want, strings.Join(h.Lines("k"), "\n"))
+						seed, f, verdict, want, strings.Join(h.FormatKeyOps("k"), "\n"))
 				}
 			}
 		}
@@ -176,7 +177,7 @@ func regular(r *rand.Rand, clients, ops, keys int) *History {
 			return []ValueID{0}
 		}
 		var all []ValueID
-		bar := reg.getIndex().supersedingWrite(reg, op.Call, op.Level)
+		bar := reg.lazyWriteIndex().supersedingWrite(reg, op.Call, op.Level)
 		for _, w := range reg.writes {
 			if w.ret >= bar.call {
 				all = append(all, w.value)
@@ -226,7 +227,7 @@ func TestLongLegalHistories(t *testing.T) {
 // TestBudget: a key whose budget is used up is neither legal nor illegal.
 func TestBudget(t *testing.T) {
 	h := regular(rand.New(rand.NewPCG(1, 2)), 4, 100, 1)
-	if rep := Porcupine(h, 10); len(rep.Unknown) != 1 || len(rep.Illegal) != 0 {
+	if rep := ReadAfterWriteModel(h, 10); len(rep.Unknown) != 1 || len(rep.Illegal) != 0 {
 		t.Errorf("10 steps gave %+v", rep)
 	}
 }
@@ -260,7 +261,7 @@ func BenchmarkDirect(b *testing.B) {
 	h := hot(20, 10_000)
 	b.ResetTimer()
 	for range b.N {
-		if v := Direct(h); len(v) > 0 {
+		if v := ReadAfterWriteDirect(h); len(v) > 0 {
 			b.Fatal(v[0])
 		}
 	}
@@ -270,7 +271,7 @@ func BenchmarkPorcupine(b *testing.B) {
 	h := hot(20, 10_000)
 	b.ResetTimer()
 	for range b.N {
-		if r := Porcupine(h, 0); len(r.Illegal)+len(r.Unknown) > 0 {
+		if r := ReadAfterWriteModel(h, 0); len(r.Illegal)+len(r.Unknown) > 0 {
 			b.Fatal(r)
 		}
 	}

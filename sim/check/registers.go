@@ -9,7 +9,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Registers checks the monotonic consistency level: each key that is written only at that level must behave
+// MonotonicReads checks the monotonic consistency level: each key that is written only at that level must behave
 // as a linearizable register for monotonic reads. A write that is retried with a new timestamp counts as the
 // same write. Registers returns the violations, ordered by operation, and the number of keys on which
 // porcupine exhausted its budget. The budget is in model steps per key; 0 means BudgetDefault.
@@ -23,15 +23,15 @@ import (
 // Errors: the direct checker found a violation that porcupine did not, which indicates a bug in this package.
 //
 // Source: Gibbons and Korach, Testing Shared Memories, 1997 (zones).
-func Registers(h *History, budget int) (all []Violation, unknown int, err error) {
+func MonotonicReads(h *History, budget int) (all []Violation, unknown int, err error) {
 	b := newKeyedHistory(h)
 	b.addListings()
 	for _, key := range b.keys {
-		r := b.registers[key].monotonicSubset(h)
+		r := b.registers[key].onlyMonotonicReads(h)
 		if r == nil {
 			continue
 		}
-		direct := b.checkZones(r)
+		direct := b.checkIntervalConflicts(r)
 		all = append(all, direct...)
 		switch verdict := b.searchLinearization(r, budget); {
 		case verdict == porcupine.Unknown:
@@ -47,10 +47,10 @@ func Registers(h *History, budget int) (all []Violation, unknown int, err error)
 	return all, unknown, err
 }
 
-// monotonicSubset returns the register restricted to monotonic reads. It returns nil if any write has another
-// level or no read is monotonic.
-func (r *register) monotonicSubset(h *History) *register {
-	m := &register{key: r.key, writes: r.writes}
+// onlyMonotonicReads returns a copy of the key's history with all writes but only the reads at the monotonic
+// level. It returns nil if any write has another level or no read is monotonic.
+func (r *keyHistory) onlyMonotonicReads(h *History) *keyHistory {
+	m := &keyHistory{key: r.key, writes: r.writes}
 	for _, w := range r.writes {
 		if w.op >= 0 && h.Ops[w.op].Level != Monotonic {
 			return nil
@@ -67,30 +67,31 @@ func (r *register) monotonicSubset(h *History) *register {
 	return m
 }
 
-// zone is an interval during which a register is known to have held one write, in the sense of Gibbons and
-// Korach. If from < to, the register held the write throughout; otherwise it held the write at some moment
-// between to and from.
-type zone struct {
-	from, to int64        // first return and last call of the write and of the reads that returned it
-	w        int          // index of the write, if it is known
-	op       int          // the operation with the latest call
-	s        *observation // a read that may have returned any of several writes
+// valueInterval is a range of event numbers during which a key is known to have held one write; Gibbons and
+// Korach call it a zone. If from < to, the key held the write throughout; otherwise it held the write at some
+// moment between to and from.
+type valueInterval struct {
+	from, to int64           // first return and last call of the write and of the reads that returned it
+	w        int             // index of the write, if it is known
+	op       int             // the operation with the latest call
+	s        *keyObservation // a read that may have returned any of several writes
 }
 
-func (z zone) isForward() bool { return z.from < z.to }
+func (z valueInterval) heldThroughout() bool { return z.from < z.to }
 
-// checkZones returns a violation for each conflict between the zones of a register.
-func (b *keyedHistory) checkZones(r *register) (all []Violation) {
-	var long, short []zone
-	for _, z := range b.zonesOf(r) {
-		if z.isForward() {
+// checkIntervalConflicts returns a violation if a key must have held one write throughout an interval, yet is
+// known to have held another within it. Such a history is not linearizable.
+func (b *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
+	var long, short []valueInterval
+	for _, z := range b.valueIntervals(r) {
+		if z.heldThroughout() {
 			long = append(long, z)
 		} else {
-			short = append(short, zone{from: z.to, to: z.from, op: z.op, s: z.s})
+			short = append(short, valueInterval{from: z.to, to: z.from, op: z.op, s: z.s})
 		}
 	}
-	slices.SortFunc(long, func(x, y zone) int { return cmp.Compare(x.from, y.from) })
-	fail := func(held, other zone) {
+	slices.SortFunc(long, func(x, y valueInterval) int { return cmp.Compare(x.from, y.from) })
+	fail := func(held, other valueInterval) {
 		all = append(all, Violation{Kind: NonMonotonic, Key: r.key, Op: held.op, By: other.op,
 			Text: fmt.Sprintf("%s was there from %d to %d: in between was #%d",
 				b.writeText(&r.writes[held.w]), held.from, held.to, other.op)})
@@ -102,27 +103,28 @@ func (b *keyedHistory) checkZones(r *register) (all []Violation) {
 		}
 	}
 	for _, z := range short {
-		at, _ := slices.BinarySearchFunc(long, z, func(l, z zone) int { return cmp.Compare(l.from, z.from) })
-		if at > 0 && z.to < long[at-1].to && (z.s == nil || !b.explains(&r.writes[long[at-1].w], z.s)) {
+		at, _ := slices.BinarySearchFunc(long, z, func(l, z valueInterval) int { return cmp.Compare(l.from, z.from) })
+		if at > 0 && z.to < long[at-1].to && (z.s == nil || !b.couldProduce(&r.writes[long[at-1].w], z.s)) {
 			fail(long[at-1], z)
 		}
 	}
 	return all
 }
 
-// zonesOf returns the zones of all writes that were acknowledged or identified by a read, plus a zone for
-// each read that could have returned any of several writes.
-func (b *keyedHistory) zonesOf(r *register) []zone {
-	of := make([]zone, len(r.writes))
+// valueIntervals returns, for each write that was acknowledged or identified by a read, the interval during
+// which the key is known to have held it. Each read that could have returned any of several writes gets its
+// own interval.
+func (b *keyedHistory) valueIntervals(r *keyHistory) []valueInterval {
+	of := make([]valueInterval, len(r.writes))
 	for i, w := range r.writes {
-		of[i] = zone{from: w.ret, to: w.call, w: i, op: w.op}
+		of[i] = valueInterval{from: w.ret, to: w.call, w: i, op: w.op}
 	}
-	var all []zone
+	var all []valueInterval
 	for i := range r.observations {
 		s := &r.observations[i]
 		w := b.uniqueWriter(r, s)
 		if w < 0 {
-			all = append(all, zone{from: s.ret, to: s.call, op: s.op, s: s})
+			all = append(all, valueInterval{from: s.ret, to: s.call, op: s.op, s: s})
 			continue
 		}
 		of[w].from = min(of[w].from, s.ret)
@@ -140,10 +142,10 @@ func (b *keyedHistory) zonesOf(r *register) []zone {
 
 // uniqueWriter returns the index of the only write that explains an observation, or -1 if there is not
 // exactly one.
-func (b *keyedHistory) uniqueWriter(r *register, s *observation) int {
+func (b *keyedHistory) uniqueWriter(r *keyHistory, s *keyObservation) int {
 	found := -1
 	for i := range r.writes {
-		if b.explains(&r.writes[i], s) {
+		if b.couldProduce(&r.writes[i], s) {
 			if found >= 0 || r.writes[i].op < 0 {
 				return -1
 			}
@@ -153,15 +155,16 @@ func (b *keyedHistory) uniqueWriter(r *register, s *observation) int {
 	return found
 }
 
-// searchLinearization searches for a linearization of a register's writes and reads.
-func (b *keyedHistory) searchLinearization(r *register, budget int) porcupine.CheckResult {
+// searchLinearization uses porcupine to decide whether the reads and writes of one key are linearizable. It
+// returns porcupine.Unknown after budget model steps.
+func (b *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.CheckResult {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
 	var ops []porcupine.Operation
 	for i := 1; i < len(r.writes); i++ {
 		w := &r.writes[i]
-		seen := func(s observation) bool { return b.explains(w, &s) }
+		seen := func(s keyObservation) bool { return b.couldProduce(w, &s) }
 		if w.ret < Never || slices.ContainsFunc(r.observations, seen) { // otherwise the write can be ordered last
 			ops = append(ops, porcupine.Operation{Input: i, Call: w.call, Return: w.ret})
 		}
@@ -170,7 +173,7 @@ func (b *keyedHistory) searchLinearization(r *register, budget int) porcupine.Ch
 		s := &r.observations[i]
 		ops = append(ops, porcupine.Operation{Input: s, Call: s.call, Return: s.ret})
 	}
-	if porcupine.CheckOperations(b.registerModel(r, &budget), ops) {
+	if porcupine.CheckOperations(b.atomicRegisterModel(r, &budget), ops) {
 		return porcupine.Ok
 	}
 	if budget < 0 {
@@ -179,17 +182,17 @@ func (b *keyedHistory) searchLinearization(r *register, budget int) porcupine.Ch
 	return porcupine.Illegal
 }
 
-// registerModel returns the model of an atomic register whose state is the index of a write. Every step fails
+// atomicRegisterModel returns the model of an atomic register whose state is the index of a write. Every step fails
 // once *steps is exhausted.
-func (b *keyedHistory) registerModel(r *register, steps *int) porcupine.Model {
+func (b *keyedHistory) atomicRegisterModel(r *keyHistory, steps *int) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return 0 },
 		StepContext: func(_ context.Context, state, input, _ any) (bool, any) {
 			if *steps--; *steps < 0 {
 				return false, state
 			}
-			if s, ok := input.(*observation); ok {
-				return b.explains(&r.writes[state.(int)], s), state
+			if s, ok := input.(*keyObservation); ok {
+				return b.couldProduce(&r.writes[state.(int)], s), state
 			}
 			return true, input
 		},

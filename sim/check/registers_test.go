@@ -7,7 +7,7 @@ import (
 )
 
 // at sets the level of all operations, or of reads only.
-func (h *History) at(level Level, readsOnly bool) *History {
+func (h *History) at(level ConsistencyLevel, readsOnly bool) *History {
 	for i := range h.Ops {
 		if !readsOnly || !h.Ops[i].Kind.isWrite() {
 			h.Ops[i].Level = level
@@ -40,7 +40,7 @@ func TestRegistersDetectsViolations(t *testing.T) {
 		"a listing that misses it": {"1 put k v1\n2 get k\n2 ok v1\n3 list -\n3 ok\n1 ok", "no order"},
 	} {
 		h := play(t, tt.story).at(Monotonic, false)
-		got, unknown, err := Registers(h, 0)
+		got, unknown, err := MonotonicReads(h, 0)
 		switch {
 		case err != nil || unknown > 0:
 			t.Errorf("%s: %d unknown, %v", name, unknown, err)
@@ -50,11 +50,11 @@ func TestRegistersDetectsViolations(t *testing.T) {
 			!strings.Contains(got[0].String(), tt.want)):
 			t.Errorf("%s: %v, want %q", name, got, tt.want)
 		}
-		if got, _, _ := Registers(h.at("", true), 0); len(got) > 0 {
+		if got, _, _ := MonotonicReads(h.at("", true), 0); len(got) > 0 {
 			t.Errorf("%s: reads of another level are judged: %v", name, got)
 		}
 		h.at(Monotonic, true).Ops[0].Level = ""
-		if got, _, _ := Registers(h, 0); len(got) > 0 {
+		if got, _, _ := MonotonicReads(h, 0); len(got) > 0 {
 			t.Errorf("%s: a write of another level, and it is judged: %v", name, got)
 		}
 	}
@@ -96,10 +96,10 @@ func TestRegistersAgree(t *testing.T) {
 	good, bad := 0, 0
 	for seed := range uint64(3000) {
 		h := guessed(rand.New(rand.NewPCG(seed, 3)), 8)
-		got, unknown, err := Registers(h, 0)
+		got, unknown, err := MonotonicReads(h, 0)
 		if err != nil || unknown > 0 || len(got) > 0 && got[0].Op < 0 {
 			t.Fatalf("seed %d: %d unknown, %v, %v\n%s", seed, unknown, err, got,
-				strings.Join(h.Lines("k"), "\n"))
+				strings.Join(h.FormatKeyOps("k"), "\n"))
 		}
 		if len(got) > 0 {
 			bad++
@@ -148,11 +148,11 @@ func TestAvailable(t *testing.T) {
 		"1 put k v1\n2 get k\n2 failed\n1 ok\n1 get k\n1 ok v1": 1,
 		"1 put k v1\n2 get k\n1 unknown\n2 failed":              2,
 	} {
-		if got := Available(play(t, story).at(Monotonic, false), 0); len(got) != want {
+		if got := OpsSucceed(play(t, story).at(Monotonic, false), 0); len(got) != want {
 			t.Errorf("%q: %v", story, got)
 		}
-		if story := play(t, story); len(Available(story, 0)) == 0 {
-			t.Errorf("nothing failed at another level: %v", story.Lines("k"))
+		if story := play(t, story); len(OpsSucceed(story, 0)) == 0 {
+			t.Errorf("nothing failed at another level: %v", story.FormatKeyOps("k"))
 		}
 	}
 }

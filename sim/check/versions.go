@@ -10,7 +10,7 @@ import (
 // VersionOp is a client operation on a versioned bucket. Call and Return are event numbers within its
 // VersionHistory.
 type VersionOp struct {
-	Kind Kind // Put, Delete, Get of a version, Head of a key, List of all, Lock of a version
+	Kind OpKind // Put, Delete, Get of a version, Head of a key, List of all, Lock of a version
 	Key  string
 	// Version is the version ID that a Get or Delete requested, a write created or a Head found; it is empty
 	// if there is no object. ByID distinguishes deleting a specific version from creating a delete marker.
@@ -66,7 +66,7 @@ func (h *VersionHistory) End(i int, o Outcome, now time.Duration) {
 	h.Ops[i].Return, h.Ops[i].Outcome, h.Ops[i].ReturnedAt = h.events, o, now
 }
 
-// NextEvent returns the number of the next event, without consuming it.
+// NextEvent returns the logical timestamp that the next call or return will get, without allocating it.
 func (h *VersionHistory) NextEvent() int64 { return h.events + 1 }
 
 // versionLifetime bounds, in event numbers, the existence of an acknowledged version.
@@ -87,25 +87,25 @@ type versionChecker struct {
 	violations []Violation
 }
 
-func versionName(key, version string) string { return key + "\x00" + version }
+func versionMapKey(key, version string) string { return key + "\x00" + version }
 
 func (j *versionChecker) addViolation(f ViolationKind, key, version, format string, args ...any) {
 	j.violations = append(j.violations, Violation{Kind: f, Key: key, Op: -1, By: -1,
 		Text: fmt.Sprintf("version %q ", version) + fmt.Sprintf(format, args...)})
 }
 
-// Versions checks that each acknowledged version is listed and readable by its ID until it is deleted by that
+// VersionLifetimes checks that each acknowledged version is listed and readable by its ID until it is deleted by that
 // ID. Once the deletion has been acknowledged or observed by any reader, no read may return the version, by
 // ID or by key. A write, deletion or lock that definitely failed must never be visible. From event number
 // since on, reads and listings must succeed, and each key's current state must be its latest version.
-func Versions(h *VersionHistory, since int64) []Violation {
+func VersionLifetimes(h *VersionHistory, since int64) []Violation {
 	j := &versionChecker{lifetimes: map[string]*versionLifetime{}, ops: h.Ops}
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Outcome != OK || op.ByID || !op.Kind.isWrite() {
 			continue
 		}
-		name := versionName(op.Key, op.Version)
+		name := versionMapKey(op.Key, op.Version)
 		if op.Version == "" || j.lifetimes[name] != nil {
 			j.addViolation(WrongBytes, op.Key, op.Version, "was acknowledged as a new one by #%d", i)
 		}
@@ -114,13 +114,13 @@ func Versions(h *VersionHistory, since int64) []Violation {
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if l := j.lifetimes[versionName(op.Key, op.Version)]; l != nil && op.ByID && op.Outcome != Failed {
+		if l := j.lifetimes[versionMapKey(op.Key, op.Version)]; l != nil && op.ByID && op.Outcome != Failed {
 			if l.deleteCalledAt = min(l.deleteCalledAt, op.Call); op.Outcome == OK {
 				l.deletedAt = min(l.deletedAt, op.Return)
 			}
 		}
 	}
-	j.noteSeenDeletions()
+	j.applyObservedDeletions()
 	for i := range h.Ops {
 		switch op := &h.Ops[i]; {
 		case op.Kind.isWrite(), op.Kind == Lock:
@@ -143,8 +143,8 @@ func Versions(h *VersionHistory, since int64) []Violation {
 	return j.violations
 }
 
-// noteSeenDeletions ends each version's lifetime at the first read that observed its deletion.
-func (j *versionChecker) noteSeenDeletions() {
+// applyObservedDeletions ends each version's lifetime at the first read that observed its deletion.
+func (j *versionChecker) applyObservedDeletions() {
 	for name, l := range j.lifetimes { //det:ok each is changed by itself
 		key, version, _ := strings.Cut(name, "\x00")
 		for i := range j.ops {
@@ -157,9 +157,10 @@ func (j *versionChecker) noteSeenDeletions() {
 	}
 }
 
-// checkHead checks a read of a key's current version. final is set if no write is in progress.
+// checkHead reports a read of a key's current version that returned a deleted version. If final is set, no
+// write is in progress, and the version must also be the latest in the most recent listing.
 func (j *versionChecker) checkHead(i int, op *VersionOp, final bool) {
-	if l := j.lifetimes[versionName(op.Key, op.Version)]; l != nil && l.deletedAt < op.Call {
+	if l := j.lifetimes[versionMapKey(op.Key, op.Version)]; l != nil && l.deletedAt < op.Call {
 		j.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is the present state in #%d", i)
 	} else if latest := j.latest[op.Key]; final && latest != op.Version {
 		j.addViolation(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
@@ -200,7 +201,7 @@ func (j *versionChecker) checkUnackedMarkers(i int, list *VersionOp) {
 		}
 	}
 	for _, v := range list.Listed {
-		if !v.Marker || j.lifetimes[versionName(v.Key, v.Version)] != nil {
+		if !v.Marker || j.lifetimes[versionMapKey(v.Key, v.Version)] != nil {
 			continue
 		}
 		if unknown[v.Key]--; unknown[v.Key] < 0 {
@@ -210,9 +211,10 @@ func (j *versionChecker) checkUnackedMarkers(i int, list *VersionOp) {
 	}
 }
 
-// checkGet checks a read of a specific version.
+// checkGet reports a read by version ID that missed an acknowledged version, found a deleted one, or returned
+// the wrong content.
 func (j *versionChecker) checkGet(i int, op *VersionOp) {
-	l := j.lifetimes[versionName(op.Key, op.Version)]
+	l := j.lifetimes[versionMapKey(op.Key, op.Version)]
 	there := op.Value != 0 || op.Marker
 	switch {
 	case l == nil:
@@ -225,12 +227,13 @@ func (j *versionChecker) checkGet(i int, op *VersionOp) {
 	}
 }
 
-// checkList checks a listing of all versions.
+// checkList reports a listing of versions that omits an acknowledged version, includes a deleted one, repeats
+// one, or does not start each key with exactly one latest version.
 func (j *versionChecker) checkList(i int, op *VersionOp) {
 	listed, latest := map[string]bool{}, map[string]int{}
 	j.latest = map[string]string{}
 	for _, v := range op.Listed {
-		name := versionName(v.Key, v.Version)
+		name := versionMapKey(v.Key, v.Version)
 		if l := j.lifetimes[name]; l != nil && l.deletedAt < op.Call {
 			j.addViolation(ListGhost, v.Key, v.Version, "was deleted by its id, and is listed in #%d", i)
 		}

@@ -57,7 +57,7 @@ func TestVersions(t *testing.T) {
 		for _, op := range append([]VersionOp{put}, c.then...) {
 			h.End(h.Begin(op), cmp.Or(op.Outcome, OK), 0)
 		}
-		got := Versions(&h, 0)
+		got := VersionLifetimes(&h, 0)
 		if c.fault == "" && len(got) > 0 || c.fault != "" && (len(got) != 1 || got[0].Kind != c.fault ||
 			!strings.Contains(got[0].Text, c.text)) {
 			t.Errorf("%s: %v, want %q: %s", c.name, got, c.fault, c.text)
@@ -75,11 +75,11 @@ func TestInterruptedDeletion(t *testing.T) {
 		h.End(h.Begin(VersionOp{Kind: Delete, Key: "k", Version: "v", ByID: true}), Unknown, 0)
 		h.End(h.Begin(current), OK, 0)
 		h.End(h.Begin(seen), OK, 0)
-		if got := Versions(&h, Never); len(got) > 0 {
+		if got := VersionLifetimes(&h, Never); len(got) > 0 {
 			t.Errorf("%v: %v", seen.Kind, got)
 		}
 		h.End(h.Begin(current), OK, 0)
-		if got := Versions(&h, Never); len(got) != 1 || got[0].Kind != Resurrected {
+		if got := VersionLifetimes(&h, Never); len(got) != 1 || got[0].Kind != Resurrected {
 			t.Errorf("%v, and then the key: %v, want %q", seen.Kind, got, Resurrected)
 		}
 	}

@@ -64,10 +64,11 @@ func (v Violation) String() string {
 	return fmt.Sprintf("%s: key %q, operation #%d: %s", v.Kind, v.Key, v.Op, v.Text)
 }
 
-// concernsRegister reports whether v violates the per-key guarantee that Porcupine also checks.
-func (v Violation) concernsRegister() bool {
+// isPerKeyReadViolation reports whether v violates the per-key guarantee that Porcupine also checks.
+func (v Violation) isPerKeyReadViolation() bool {
 	switch v.Kind {
-	case NonMonotonic, WrongBytes, LockViolated, ListMalformed, Unreadable, Diverged, Inconsistent, Stuck, Leaked:
+	case NonMonotonic, WrongBytes, LockViolated, ListMalformed, Unreadable, Diverged, Inconsistent,
+		FailedAfterHealing, Leaked:
 		return false
 	}
 	return v.Key != ""

@@ -33,7 +33,7 @@ type Disk struct {
 func Open(env rt.Env, image *Image) (*Disk, error) {
 	d := newDisk(env, image)
 	upTo := image.changes
-	if err := d.syncStep(); err != nil {
+	if err := d.sleepForSync(); err != nil {
 		return nil, fmt.Errorf("open disk: %w", err)
 	}
 	if !image.NoSync {
@@ -57,7 +57,8 @@ func newDisk(env rt.Env, image *Image) *Disk {
 	}
 }
 
-// Write implements block.Disk.
+// Write stores a block as a real disk would, in virtual time: it writes and syncs a temporary file, renames
+// it and syncs the directory. After a failed sync, all writes fail until the disk is reopened.
 func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("write %s: %w", h, err)
@@ -86,7 +87,7 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 		d.image.used -= size
 		return err
 	}
-	d.image.linkInode(h, n)
+	d.image.setCachedInode(h, n)
 	if cut := d.image.Interrupt; cut != nil {
 		d.image.Interrupt = nil
 		cut()
@@ -120,7 +121,8 @@ func (d *Disk) writeTempFile(data []byte) (*inode, error) {
 	return n, d.simulateIO(0) // rename
 }
 
-// Read implements block.Disk.
+// Read appends the content of block h to dst after the simulated seek and transfer time. It returns
+// block.ErrNotFound for a missing file, and block.ErrDisk for a bad sector or dead disk.
 func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return dst, fmt.Errorf("read %s: %w", h, err)
@@ -145,7 +147,8 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 	return append(dst, data...), nil
 }
 
-// Remove implements block.Disk.
+// Remove deletes the file of block h, if it exists. It does not sync the directory, so a power cut may undo
+// the removal.
 func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 	if err := d.acquireSlot(ctx, d.writes); err != nil {
 		return fmt.Errorf("remove %s: %w", h, err)
@@ -155,12 +158,12 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
 	if d.image.lookupInode(h) != nil {
-		d.image.linkInode(h, nil)
+		d.image.setCachedInode(h, nil)
 	}
 	return nil
 }
 
-// List implements block.Disk.
+// List returns up to limit block hashes greater than after, in ascending order, after one simulated seek.
 func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return nil, fmt.Errorf("list after %s: %w", after, err)
@@ -172,16 +175,16 @@ func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.H
 	return d.image.listFiles(after, limit), nil
 }
 
-// Usage implements block.Disk.
-func (d *Disk) Usage(ctx context.Context) (block.Usage, error) {
+// Usage returns the disk's capacity and free space in bytes. It takes no virtual time.
+func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 	if err := ctx.Err(); err != nil {
-		return block.Usage{}, fmt.Errorf("usage: %w", err)
+		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
-	if err := d.checkAlive(); err != nil {
-		return block.Usage{}, fmt.Errorf("usage: %w", err)
+	if err := d.checkUsable(); err != nil {
+		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
 	total := d.image.capacityBytes()
-	return block.Usage{Total: total, Free: max(0, total-d.image.used) / PageSize * PageSize}, nil
+	return block.DiskUsage{Total: total, Free: max(0, total-d.image.used) / PageSize * PageSize}, nil
 }
 
 // acquireSlot blocks until the concurrency limit admits another operation.
@@ -211,9 +214,9 @@ func (d *Disk) simulateIO(n int) error {
 // sync simulates one fsync of a Write, including an injected failure. The caller marks the data as durable.
 func (d *Disk) sync() error {
 	if d.image.NoSync {
-		return d.checkAlive()
+		return d.checkUsable()
 	}
-	err := d.syncStep()
+	err := d.sleepForSync()
 	if err == nil && d.image.failSync > 0 {
 		if d.image.failSync--; d.image.failSync == 0 {
 			err = fmt.Errorf("%w: sync failed", block.ErrDisk)
@@ -229,7 +232,7 @@ func (d *Disk) sync() error {
 	return d.writeErr
 }
 
-func (d *Disk) syncStep() error {
+func (d *Disk) sleepForSync() error {
 	cost := time.Duration(0)
 	if sync := d.image.Timing.Sync; sync != nil {
 		cost = sync(d.env.Rand("disk"))
@@ -244,16 +247,16 @@ func (d *Disk) applySlowdown(t time.Duration) time.Duration {
 // sleepIO sleeps for t, and for at least a nanosecond. Like real disk I/O it cannot be cancelled; only the
 // death of the node interrupts it.
 func (d *Disk) sleepIO(t time.Duration) error {
-	if err := d.checkAlive(); err != nil {
+	if err := d.checkUsable(); err != nil {
 		return err
 	}
 	if err := d.env.Sleep(d.env.Background(), t); err != nil {
 		return err
 	}
-	return d.checkAlive()
+	return d.checkUsable()
 }
 
-func (d *Disk) checkAlive() error {
+func (d *Disk) checkUsable() error {
 	switch {
 	case d.image.boots != d.boot:
 		return fmt.Errorf("%w: reopened by a later incarnation of the node", block.ErrDisk)

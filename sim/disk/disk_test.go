@@ -34,7 +34,7 @@ func newMachine(t *testing.T) *machine {
 
 // boot runs f on a node whose power is cut after the given time, if that is not 0. It reports whether the
 // power was cut before f ended.
-func (m *machine) boot(after time.Duration, f disktest.Task) (cut bool) {
+func (m *machine) boot(after time.Duration, f disktest.DiskTask) (cut bool) {
 	m.t.Helper()
 	m.seed++
 	s := sched.New(sched.Options{Seed: m.seed, Shuffle: true, YieldPerMille: 100})
@@ -61,25 +61,25 @@ func (m *machine) boot(after time.Duration, f disktest.Task) (cut bool) {
 	if err := s.RunUntil(time.Hour, func() bool { return done || cut }); err != nil {
 		m.t.Fatal(err)
 	}
-	m.image.HealSync()
+	m.image.CancelSyncFailure()
 	return cut
 }
 
-func (m *machine) run(f disktest.Task) { m.boot(0, f) }
+func (m *machine) run(f disktest.DiskTask) { m.boot(0, f) }
 
 // crash cuts the power after n steps of 15 µs, so that several cuts fall into every step of the disk.
-func (m *machine) crash(n int, f disktest.Task) bool {
+func (m *machine) crash(n int, f disktest.DiskTask) bool {
 	return m.boot(time.Duration(n+1)*15*time.Microsecond, f)
 }
 
 func TestConformance(t *testing.T) {
-	disktest.Run(t, func(t *testing.T) disktest.Machine {
+	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 		m := newMachine(t)
-		return disktest.Machine{
+		return disktest.DiskHarness{
 			Run:      m.run,
 			Crash:    m.crash,
-			Fill:     func() { m.image.Capacity = m.image.Used() },
-			FailSync: m.image.FailSync,
+			Fill:     func() { m.image.Capacity = m.image.UsedBytes() },
+			FailSync: m.image.FailNthSync,
 		}
 	})
 }
@@ -132,8 +132,8 @@ func TestSpaceOfTornWrite(t *testing.T) {
 			_ = d.Write(ctx, block.Hash{1}, make([]byte, 50_000))
 		})
 		m.do(func(ctx context.Context, d *Disk) error { return d.Remove(ctx, block.Hash{1}) })
-		if m.image.Used() != 0 {
-			t.Fatalf("crash at %d: %d bytes in use", n, m.image.Used())
+		if m.image.UsedBytes() != 0 {
+			t.Fatalf("crash at %d: %d bytes in use", n, m.image.UsedBytes())
 		}
 	}
 }
@@ -232,7 +232,7 @@ func TestRenameMayRevert(t *testing.T) {
 		m := newMachine(t)
 		m.seed = seed * 1000
 		m.do(write(block.Hash{1}, "old"))
-		m.image.linkInode(block.Hash{1}, &inode{data: []byte("new"), synced: true})
+		m.image.setCachedInode(block.Hash{1}, &inode{data: []byte("new"), synced: true})
 		m.image.PowerCut(sched.New(sched.Options{Seed: seed}).Rand("power"))
 		found[string(m.image.Peek(block.Hash{1}))]++
 	}
@@ -246,10 +246,10 @@ func TestRenameMayRevert(t *testing.T) {
 func TestDirSyncCoversOnlyEarlierRenames(t *testing.T) {
 	m := NewImage()
 	before, after := block.Hash{7, 1}, block.Hash{7, 2}
-	m.linkInode(before, &inode{synced: true})
+	m.setCachedInode(before, &inode{synced: true})
 	upTo := m.changes
-	m.linkInode(after, &inode{synced: true})
-	m.linkInode(before, nil)
+	m.setCachedInode(after, &inode{synced: true})
+	m.setCachedInode(before, nil)
 	m.syncDir(7, upTo)
 	if f := m.findFile(before); f.durable == nil || len(f.pending) != 1 {
 		t.Fatalf("the earlier rename: %+v", f)
@@ -330,7 +330,7 @@ func TestSameSeedSameRun(t *testing.T) {
 // crashedRun lets five tasks overwrite files of one folder until the power is cut, and describes the outcome.
 func crashedRun(t *testing.T, seed uint64) string {
 	image := NewImage()
-	image.Timing = SSD()
+	image.Timing = SSDTiming()
 	s := sched.New(sched.Options{Seed: seed, Shuffle: true, YieldPerMille: 50})
 	defer s.Stop()
 	env := s.NewEnv(rt.NodeID{1}, "node")
@@ -358,14 +358,14 @@ func crashedRun(t *testing.T, seed uint64) string {
 		}
 		left += fmt.Sprint(v, got, " ")
 	}
-	return fmt.Sprintf("%x %v %+v %s", s.Hash(), image.Files(), loss, left)
+	return fmt.Sprintf("%x %v %+v %s", s.TraceHash(), image.Files(), loss, left)
 }
 
 func BenchmarkWriteRead(b *testing.B) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
 	image := NewImage()
-	image.Timing = SSD()
+	image.Timing = SSDTiming()
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	done := false
 	env.Go("bench", func() {
@@ -428,15 +428,15 @@ func TestRestore(t *testing.T) {
 		m.do(func(ctx context.Context, d *Disk) error { return d.Write(ctx, h, []byte("data")) })
 	}
 	put(old)
-	used := m.image.Used()
+	used := m.image.UsedBytes()
 	m.image.Capacity = used
-	image := m.image.Copy()
+	image := m.image.CopyDurable()
 	m.image.Capacity = 0
 	put(late)
 	m.image.Slow = 7
 	m.image.Restore(image)
-	if m.image.Peek(old) == nil || m.image.Peek(late) != nil || m.image.Used() != used {
-		t.Errorf("it holds %v, in %d bytes, want %v in %d", m.image.Files(), m.image.Used(), old, used)
+	if m.image.Peek(old) == nil || m.image.Peek(late) != nil || m.image.UsedBytes() != used {
+		t.Errorf("it holds %v, in %d bytes, want %v in %d", m.image.Files(), m.image.UsedBytes(), old, used)
 	}
 	if m.image.Capacity != 0 || m.image.Slow != 7 {
 		t.Errorf("capacity %d, %d times as slow, want 0 and 7", m.image.Capacity, m.image.Slow)

@@ -17,8 +17,8 @@ type Timing struct {
 	BytesPerSecond int64
 }
 
-// SSD returns the timing of an ordinary solid-state drive.
-func SSD() Timing {
+// SSDTiming returns the timing of an ordinary solid-state drive.
+func SSDTiming() Timing {
 	return Timing{
 		Seek:           uniformDuration(20*time.Microsecond, 120*time.Microsecond),
 		Sync:           uniformDuration(150*time.Microsecond, time.Millisecond),
@@ -30,15 +30,15 @@ func uniformDuration(low, high time.Duration) func(*rand.Rand) time.Duration {
 	return func(r *rand.Rand) time.Duration { return low + time.Duration(r.Int64N(int64(high-low))) }
 }
 
-// FailSync makes the nth upcoming sync of a Write fail, counting from 0. The node's Disk then rejects every
+// FailNthSync makes the nth upcoming sync of a Write fail, counting from 0. The node's Disk then rejects every
 // later Write.
-func (m *Image) FailSync(n int) { m.failSync = n + 1 }
+func (m *Image) FailNthSync(n int) { m.failSync = n + 1 }
 
-// HealSync cancels a FailSync that has not taken effect yet.
-func (m *Image) HealSync() { m.failSync = 0 }
+// CancelSyncFailure cancels a FailNthSync that has not taken effect yet.
+func (m *Image) CancelSyncFailure() { m.failSync = 0 }
 
-// PickFile returns a random visible file; ok is false if there is none.
-func (m *Image) PickFile(r *rand.Rand) (h block.Hash, ok bool) {
+// RandomFile returns a random visible file; ok is false if there is none.
+func (m *Image) RandomFile(r *rand.Rand) (h block.Hash, ok bool) {
 	files := m.Files()
 	if len(files) == 0 {
 		return h, false
@@ -73,7 +73,7 @@ func (m *Image) BreakSector(h block.Hash) bool {
 // misdirectPage simulates a misdirected write: one page of the new inode n lands in a random existing file
 // and is zeroed in n. It returns false if there is no other file.
 func (m *Image) misdirectPage(r *rand.Rand, n *inode) bool {
-	h, ok := m.PickFile(r)
+	h, ok := m.RandomFile(r)
 	if !ok || len(n.data) == 0 {
 		return false
 	}

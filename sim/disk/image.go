@@ -31,11 +31,11 @@ type Image struct {
 	// is a hook for cutting the power at the worst moment.
 	Interrupt func()
 
-	files    *btree.BTreeG[*file]
-	dirty    [256][]*file // files with unsynced changes, by directory, oldest change first
-	changes  uint64       // renames and removals so far
-	used     int64        // bytes of visible and temporary files, in whole pages
-	failSync int          // countdown to the sync that fails (1: the next sync); 0 if disabled
+	files    *btree.BTreeG[*dirEntry]
+	dirty    [256][]*dirEntry // files with unsynced changes, by directory, oldest change first
+	changes  uint64           // renames and removals so far
+	used     int64            // bytes of visible and temporary files, in whole pages
+	failSync int              // countdown to the sync that fails (1: the next sync); 0 if disabled
 	boots    int
 }
 
@@ -46,9 +46,9 @@ type inode struct {
 	badSector bool // has a sector that cannot be read
 }
 
-// file is a directory entry. It stays in Image.files while it has a cached inode, a durable inode or pending
+// dirEntry is a directory entry. It stays in Image.files while it has a cached inode, a durable inode or pending
 // changes.
-type file struct {
+type dirEntry struct {
 	hash    block.Hash
 	cached  *inode      // visible content; nil: no file
 	durable *inode      // content after a power cut that loses every pending change
@@ -63,19 +63,19 @@ type dirChange struct {
 
 // NewImage returns an empty disk.
 func NewImage() *Image {
-	less := func(a, b *file) bool { return a.hash.Compare(b.hash) < 0 }
+	less := func(a, b *dirEntry) bool { return a.hash.Compare(b.hash) < 0 }
 	return &Image{files: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-// Copy returns an independent disk with the durable files of m, like a backup taken at this moment. Faults
+// CopyDurable returns an independent disk with the durable files of m, like a backup taken at this moment. Faults
 // are not copied.
-func (m *Image) Copy() *Image {
+func (m *Image) CopyDurable() *Image {
 	c := NewImage()
 	c.Timing, c.Capacity, c.NoSync = m.Timing, m.Capacity, m.NoSync
-	m.files.Scan(func(f *file) bool {
+	m.files.Scan(func(f *dirEntry) bool {
 		if f.durable != nil {
 			n := *f.durable
-			c.files.Set(&file{hash: f.hash, cached: &n, durable: &n})
+			c.files.Set(&dirEntry{hash: f.hash, cached: &n, durable: &n})
 			c.used += allocatedBytes(len(n.data))
 		}
 		return true
@@ -86,12 +86,12 @@ func (m *Image) Copy() *Image {
 // Restore replaces all files with the durable files of from. Timing, capacity and injected faults are
 // unchanged. The node that used the image must be dead.
 func (m *Image) Restore(from *Image) {
-	c := from.Copy()
+	c := from.CopyDurable()
 	m.files, m.dirty, m.used = c.files, c.dirty, c.used
 }
 
-func (m *Image) findFile(h block.Hash) *file {
-	f, _ := m.files.Get(&file{hash: h})
+func (m *Image) findFile(h block.Hash) *dirEntry {
+	f, _ := m.files.Get(&dirEntry{hash: h})
 	return f
 }
 
@@ -103,11 +103,11 @@ func (m *Image) lookupInode(h block.Hash) *inode {
 	return nil
 }
 
-// linkInode points the name h at an inode, in the page cache only. A nil inode removes the file.
-func (m *Image) linkInode(h block.Hash, to *inode) {
+// setCachedInode points the name h at an inode, in the page cache only. A nil inode removes the file.
+func (m *Image) setCachedInode(h block.Hash, to *inode) {
 	f := m.findFile(h)
 	if f == nil {
-		f = &file{hash: h}
+		f = &dirEntry{hash: h}
 		m.files.Set(f)
 	}
 	if len(f.pending) == 0 {
@@ -142,22 +142,22 @@ func (m *Image) syncDir(dir byte, upTo uint64) {
 	m.dirty[dir] = remaining
 }
 
-func (m *Image) dropIfUnused(f *file) {
+func (m *Image) dropIfUnused(f *dirEntry) {
 	if f.cached == nil && f.durable == nil && len(f.pending) == 0 {
 		m.files.Delete(f)
 	}
 }
 
-// Loss summarizes the damage done by a power cut.
-type Loss struct {
+// PowerCutDamage summarizes the damage done by a power cut.
+type PowerCutDamage struct {
 	Changes int // renames and removals undone
 	Torn    int // unsynced files that were torn
 }
 
 // PowerCut discards a random part, drawn from r, of the data that is not durable. The node that used the
 // image must be dead.
-func (m *Image) PowerCut(r *rand.Rand) Loss {
-	var loss Loss
+func (m *Image) PowerCut(r *rand.Rand) PowerCutDamage {
+	var loss PowerCutDamage
 	for dir := range m.dirty {
 		for _, f := range m.dirty[dir] {
 			kept := r.IntN(len(f.pending) + 1)
@@ -170,7 +170,7 @@ func (m *Image) PowerCut(r *rand.Rand) Loss {
 		}
 		m.dirty[dir] = nil
 	}
-	m.files.Scan(func(f *file) bool {
+	m.files.Scan(func(f *dirEntry) bool {
 		if !f.cached.synced {
 			f.cached.data, f.cached.synced = tearContent(r, f.cached.data), true
 			loss.Torn++
@@ -205,7 +205,7 @@ func tearContent(r *rand.Rand, data []byte) []byte {
 // recomputeUsed sets used to the space occupied by the visible files.
 func (m *Image) recomputeUsed() {
 	m.used = 0
-	m.files.Scan(func(f *file) bool {
+	m.files.Scan(func(f *dirEntry) bool {
 		if f.cached != nil {
 			m.used += allocatedBytes(len(f.cached.data))
 		}
@@ -223,8 +223,8 @@ func (m *Image) capacityBytes() int64 {
 	return m.Capacity
 }
 
-// Used returns the number of used bytes.
-func (m *Image) Used() int64 { return m.used }
+// UsedBytes returns the number of used bytes.
+func (m *Image) UsedBytes() int64 { return m.used }
 
 // Files lists the visible files, in ascending order.
 func (m *Image) Files() []block.Hash { return m.listFiles(block.Hash{}, m.files.Len()) }
@@ -240,7 +240,7 @@ func (m *Image) Peek(h block.Hash) []byte {
 
 func (m *Image) listFiles(after block.Hash, limit int) []block.Hash {
 	var page []block.Hash
-	m.files.Ascend(&file{hash: after}, func(f *file) bool {
+	m.files.Ascend(&dirEntry{hash: after}, func(f *dirEntry) bool {
 		if len(page) >= limit {
 			return false
 		}

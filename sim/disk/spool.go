@@ -7,8 +7,8 @@ import (
 	"granary/core/store/block"
 )
 
-// Spool implements block.Spool. Spool files consume neither time nor space, but cannot be created on a full
-// disk.
+// Spool creates an in-memory temporary file for block.SpoolFileFactory. Spool files consume neither time nor
+// space, but cannot be created on a full or dead disk.
 func (m *Image) Spool() (block.SpoolFile, error) {
 	switch {
 	case m.Dead:
@@ -21,7 +21,7 @@ func (m *Image) Spool() (block.SpoolFile, error) {
 
 type spoolFile struct{ data []byte }
 
-// WriteAt implements io.WriterAt.
+// WriteAt copies p to offset off, growing the file with zeros if necessary.
 func (f *spoolFile) WriteAt(p []byte, off int64) (int, error) {
 	if more := off + int64(len(p)) - int64(len(f.data)); more > 0 {
 		f.data = append(f.data, make([]byte, more)...)
@@ -38,5 +38,5 @@ func (f *spoolFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// Close implements io.Closer.
+// Close does nothing, because the file exists only in memory.
 func (f *spoolFile) Close() error { return nil }

@@ -9,8 +9,9 @@ import (
 	"granary/netsim"
 )
 
-// Scope constrains the generation of a fault plan.
-type Scope struct {
+// Constraints describe the cluster and the time span for which a fault plan is generated, and which faults it
+// must or must not contain.
+type Constraints struct {
 	Topology netsim.Topology
 	Length   time.Duration // duration of the plan
 	// NoSync indicates that disk syncs have no effect, which rules out power cuts.
@@ -22,7 +23,7 @@ type Scope struct {
 }
 
 // DrawVictims picks the nodes that may suffer destructive or permanent faults.
-func (s Scope) DrawVictims(r *rand.Rand) (names []string) {
+func (s Constraints) DrawVictims(r *rand.Rand) (names []string) {
 	t := s.Topology
 	zone := t.Zones[r.IntN(len(t.Zones))].Name
 	lone := t.Nodes[r.IntN(len(t.Nodes))].Name
@@ -34,8 +35,8 @@ func (s Scope) DrawVictims(r *rand.Rand) (names []string) {
 	return names
 }
 
-// Draw generates a random fault plan, sorted by time.
-func Draw(r *rand.Rand, s Scope, victims []string) []Event {
+// DrawPlan generates a random fault plan, sorted by time.
+func DrawPlan(r *rand.Rand, s Constraints, victims []string) []Event {
 	var allowed []KindInfo
 	for _, f := range kinds {
 		drawn := r.IntN(3) == 0
@@ -53,9 +54,9 @@ func Draw(r *rand.Rand, s Scope, victims []string) []Event {
 	}
 	var plan []Event
 	if r.IntN(6) == 0 {
-		plan = s.drawSwizzle(r)
+		plan = s.drawStaggeredIsolations(r)
 	}
-	drained := s.drawDrainable(r, victims)
+	drained := s.drawDrainableNodes(r, victims)
 	pause := time.Duration(1+r.IntN(8)) * time.Second
 	for at := jitter(r, pause); at < s.Length; at += jitter(r, pause) {
 		f := allowed[r.IntN(len(allowed))]
@@ -71,16 +72,16 @@ func Draw(r *rand.Rand, s Scope, victims []string) []Event {
 		plan = append(plan, e)
 	}
 	if s.Permanent {
-		plan = append(plan, s.drawPermanent(r, victims)...)
+		plan = append(plan, s.drawPermanentFaults(r, victims)...)
 	}
 	slices.SortStableFunc(plan, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	return plan
 }
 
-// drawDrainable picks the nodes that may be drained temporarily. At least one node per zone, and at least
+// drawDrainableNodes picks the nodes that may be drained temporarily. At least one node per zone, and at least
 // three in total, remain storage nodes. If victims can fail permanently, the remaining storage nodes include
 // more non-victims than there are victims.
-func (s Scope) drawDrainable(r *rand.Rand, victims []string) (names []string) {
+func (s Constraints) drawDrainableNodes(r *rand.Rand, victims []string) (names []string) {
 	steady, others, zones := 0, 0, map[string]bool{}
 	for _, i := range r.Perm(len(s.Topology.Nodes)) {
 		n := s.Topology.Nodes[i]
@@ -102,7 +103,7 @@ func jitter(r *rand.Rand, mean time.Duration) time.Duration {
 }
 
 // drawTarget picks the target and the amount of a fault.
-func (s Scope) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []string) {
+func (s Constraints) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []string) {
 	t := s.Topology
 	a, b := r.IntN(len(t.Zones)), 1+r.IntN(max(1, len(t.Zones)-1))
 	machine, victim := t.Nodes[r.IntN(len(t.Nodes))].Name, victims[r.IntN(len(victims))]
@@ -126,8 +127,8 @@ func (s Scope) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []string) 
 	}
 }
 
-// drawSwizzle generates events that isolate machines one by one and reconnect them in a different order.
-func (s Scope) drawSwizzle(r *rand.Rand) (plan []Event) {
+// drawStaggeredIsolations generates events that isolate machines one by one and reconnect them in a different order.
+func (s Constraints) drawStaggeredIsolations(r *rand.Rand) (plan []Event) {
 	at, end := jitter(r, s.Length/2), time.Duration(0)
 	for _, i := range r.Perm(len(s.Topology.Nodes))[:1+r.IntN(len(s.Topology.Nodes))] {
 		plan = append(plan, Event{At: at, Kind: Isolate, On: s.Topology.Nodes[i].Name})
@@ -141,8 +142,8 @@ func (s Scope) drawSwizzle(r *rand.Rand) (plan []Event) {
 	return plan
 }
 
-// drawPermanent generates permanent faults on the victims, which the store must tolerate.
-func (s Scope) drawPermanent(r *rand.Rand, victims []string) (plan []Event) {
+// drawPermanentFaults generates permanent faults on the victims, which the store must tolerate.
+func (s Constraints) drawPermanentFaults(r *rand.Rand, victims []string) (plan []Event) {
 	lasting := []Kind{Crash, Kill, Pause, Isolate, DeadDisk, FullDisk, SlowDisk, ClockSkew}
 	if s.NoSync {
 		lasting = lasting[1:]
@@ -174,7 +175,7 @@ func (s Scope) drawPermanent(r *rand.Rand, victims []string) (plan []Event) {
 	return plan
 }
 
-func (s Scope) zoneOf(node string) string {
+func (s Constraints) zoneOf(node string) string {
 	for _, n := range s.Topology.Nodes {
 		if n.Name == node {
 			return n.Zone

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Event is one entry of a fault plan.
+// Event is one planned fault: its kind, target, start time, duration and magnitude.
 type Event struct {
 	At   time.Duration // offset from the start of the plan
 	Kind Kind

@@ -17,7 +17,7 @@ import (
 // formed returns a cluster of three machines a1, b1, c1 in three zones.
 func formed(t *testing.T) *world.World {
 	t.Helper()
-	w, err := world.New(world.Default(1, netsim.Regular("three", 3, 1,
+	w, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("three", 3, 1,
 		netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestFaultsOverlap(t *testing.T) {
 	if ok, _ := w.Net.Model().Reaches("b1", "c1"); ok || !w.Machines[0].Down() {
 		t.Error("the later fault ended the earlier one")
 	}
-	in.Heal()
+	in.HealTemporary()
 	run(t, w, 5*time.Second)
 	if ok, _ := w.Net.Model().Reaches("b1", "c1"); !ok || w.Machines[0].Down() || !w.Machines[2].Down() {
 		t.Error("Heal heals all but what is for good")
@@ -151,11 +151,11 @@ func TestFaultsOverlap(t *testing.T) {
 }
 
 func TestFormatAndParse(t *testing.T) {
-	topology := netsim.Regular("three", 3, 2, netsim.Path{}, netsim.Path{})
+	topology := netsim.UniformTopology("three", 3, 2, netsim.Path{}, netsim.Path{})
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		s := Scope{Topology: topology, Length: time.Minute, Permanent: seed%2 == 0}
-		for _, e := range Draw(r, s, s.DrawVictims(r)) {
+		s := Constraints{Topology: topology, Length: time.Minute, Permanent: seed%2 == 0}
+		for _, e := range DrawPlan(r, s, s.DrawVictims(r)) {
 			got, err := Parse(e.String())
 			if err != nil {
 				t.Fatal(err)
@@ -190,14 +190,14 @@ func TestDrawnWithinBounds(t *testing.T) {
 	seen, someDrained := map[Kind]int{}, false
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		s := Scope{Topology: netsim.Regular("some", 1+int(seed%3), 3, netsim.Path{}, netsim.Path{}),
+		s := Constraints{Topology: netsim.UniformTopology("some", 1+int(seed%3), 3, netsim.Path{}, netsim.Path{}),
 			Length: time.Minute, NoSync: seed%4 == 0, Permanent: seed%2 == 0}
 		victims := s.DrawVictims(r)
 		if want := 1; len(victims) != want && s.zoneOf(victims[0]) != s.zoneOf(victims[len(victims)-1]) {
 			t.Fatalf("victims %v", victims)
 		}
 		drained := map[string]bool{}
-		for _, e := range Draw(r, s, victims) {
+		for _, e := range DrawPlan(r, s, victims) {
 			f, _ := e.Kind.lookupInfo()
 			seen[e.Kind]++
 			if e.Kind == LayoutChange && e.Amount == 0 {

@@ -50,8 +50,9 @@ func Start(w *world.World, plan []Event) *Injector {
 // Counts returns the number of faults of each kind that have happened.
 func (in *Injector) Counts() map[Kind]int { return in.counts }
 
-// Busy reports whether an operator is still reacting to a fault.
-func (in *Injector) Busy() bool { return in.operatorTasks > 0 }
+// OperatorBusy reports whether a simulated operator command started by a fault, such as a layout change or a
+// rejoin, is still running.
+func (in *Injector) OperatorBusy() bool { return in.operatorTasks > 0 }
 
 // beginFault starts a fault. The fault is skipped if healing has begun, if its target does not exist, or if
 // too many stores would be lost at once.
@@ -65,12 +66,12 @@ func (in *Injector) beginFault(e Event) {
 		in.counts[e.Kind]++
 	}
 	in.applyOnset(a)
-	in.reconcile()
+	in.applyActiveFaults()
 	if e.For > 0 {
 		in.w.Sched.After(e.For, func() { in.expireFault(a) })
 	}
 	if period := in.tickInterval(a); period > 0 {
-		in.w.Sched.After(period, func() { in.tickFault(a, period) })
+		in.w.Sched.After(period, func() { in.advanceIntermittentFault(a, period) })
 	}
 }
 
@@ -115,11 +116,11 @@ func (in *Injector) endFault(a *activeFault) {
 	}
 	in.active = slices.Delete(in.active, i, i+1)
 	in.applyRecovery(a)
-	in.reconcile()
+	in.applyActiveFaults()
 }
 
-// Heal ends all temporary faults and prevents further faults from starting. Permanent faults remain.
-func (in *Injector) Heal() {
+// HealTemporary ends all temporary faults and prevents further faults from starting. Permanent faults remain.
+func (in *Injector) HealTemporary() {
 	in.healed = true
 	for _, a := range slices.Clone(in.active) {
 		if a.For > 0 {
@@ -149,7 +150,7 @@ func (in *Injector) tickInterval(a *activeFault) time.Duration {
 	return 0
 }
 
-func (in *Injector) tickFault(a *activeFault, period time.Duration) {
+func (in *Injector) advanceIntermittentFault(a *activeFault, period time.Duration) {
 	if !slices.Contains(in.active, a) {
 		return
 	}
@@ -166,11 +167,12 @@ func (in *Injector) tickFault(a *activeFault, period time.Duration) {
 			a.down = in.w.Machines[order[n]].Name
 		}
 	}
-	in.reconcile()
-	in.w.Sched.After(period, func() { in.tickFault(a, period) })
+	in.applyActiveFaults()
+	in.w.Sched.After(period, func() { in.advanceIntermittentFault(a, period) })
 }
 
-// randFor returns the random stream of a fault at its current tick.
+// randFor returns a random generator determined by the seed, the fault and the number of times the fault has
+// changed state.
 func (in *Injector) randFor(a *activeFault) *rand.Rand {
 	return in.w.Sched.Rand(fmt.Sprintf("fault %v tick %d", a.Event, a.ticks))
 }
@@ -197,15 +199,15 @@ func (in *Injector) applyOnset(a *activeFault) {
 	case TornWrite:
 		m.Disk.Interrupt = func() { in.w.Crash(m) }
 	case SyncFailure:
-		m.Disk.FailSync(int(a.Amount))
+		m.Disk.FailNthSync(int(a.Amount))
 	case FullDisk:
-		m.Disk.Capacity = m.Disk.Used() + a.Amount*disk.PageSize
+		m.Disk.Capacity = m.Disk.UsedBytes() + a.Amount*disk.PageSize
 	case MisdirectedWrite:
 		m.Disk.MisdirectNext += int(a.Amount)
 	case BitRot, BadSector:
 		r := in.randFor(a)
 		for range a.Amount {
-			if h, ok := m.Disk.PickFile(r); ok && a.Kind == BitRot {
+			if h, ok := m.Disk.RandomFile(r); ok && a.Kind == BitRot {
 				m.Disk.FlipBit(h, r.Uint64())
 			} else if ok {
 				m.Disk.BreakSector(h)
@@ -227,8 +229,8 @@ func (in *Injector) applyOnset(a *activeFault) {
 		in.recovering = m
 		in.w.Kill(m)
 	case LayoutChange:
-		in.runOperator(a, "stage", func(ctx context.Context, c *membership.Cluster) error {
-			return c.Stage(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
+		in.runOperatorCommand(a, "stage", func(ctx context.Context, c *membership.Cluster) error {
+			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
 				Capacity: uint64(a.Amount) << 30})
 		})
 	case Rollback:
@@ -262,7 +264,7 @@ func (in *Injector) canLoseStore(m *world.Machine) bool {
 	}
 	for _, n := range newest.Nodes {
 		role, ok := read.Role(n.ID)
-		if ok && role.Stores() && n.ID != m.ID && (n.Since > read.Number || read.Number > n.Synced) {
+		if ok && role.IsStorageNode() && n.ID != m.ID && (n.Since > read.Number || read.Number > n.Synced) {
 			return false
 		}
 	}
@@ -276,7 +278,7 @@ func (in *Injector) applyRecovery(a *activeFault) {
 	case TornWrite:
 		m.Disk.Interrupt = nil
 	case SyncFailure:
-		m.Disk.HealSync()
+		m.Disk.CancelSyncFailure()
 		in.w.Kill(m) // the disk rejects writes until it is reopened
 	case FullDisk:
 		m.Disk.Capacity = 0
@@ -289,7 +291,7 @@ func (in *Injector) applyRecovery(a *activeFault) {
 			break // the layout has changed meanwhile
 		}
 		in.w.LoseStore(m)
-		in.runAsync(func(ctx context.Context) error { return in.w.Rejoin(ctx, m) }, func(err error) {
+		in.startOperatorTask(func(ctx context.Context) error { return in.w.Rejoin(ctx, m) }, func(err error) {
 			in.failOnError(a, err)
 		})
 	case Rollback:
@@ -301,18 +303,19 @@ func (in *Injector) applyRecovery(a *activeFault) {
 		in.w.Kill(m)
 		in.w.RollBack(m, a.image)
 	case LayoutChange:
-		in.runOperator(a, "apply", func(ctx context.Context, c *membership.Cluster) error {
+		in.runOperatorCommand(a, "apply", func(ctx context.Context, c *membership.Cluster) error {
 			before := c.LayoutNumber()
-			after, err := c.Apply(ctx)
+			after, err := c.ApplyStaged(ctx)
 			in.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
 			return err
 		})
 	}
 }
 
-// runOperator simulates an operator's command on a random running machine. The command may fail, for example
+// runOperatorCommand simulates an operator's command on a random running machine. The command may fail, for example
 // if the machine is partitioned or a layout migration is in progress.
-func (in *Injector) runOperator(a *activeFault, command string, f func(context.Context, *membership.Cluster) error) {
+func (in *Injector) runOperatorCommand(a *activeFault, command string,
+	f func(context.Context, *membership.Cluster) error) {
 	var up []*world.Machine
 	for _, m := range in.w.Machines {
 		if !m.Down() {
@@ -324,15 +327,15 @@ func (in *Injector) runOperator(a *activeFault, command string, f func(context.C
 	}
 	r := in.w.Sched.Rand(fmt.Sprintf("fault %v %s", a.Event, command))
 	at := up[r.IntN(len(up))]
-	in.runAsync(func(ctx context.Context) error { return in.w.WithCluster(ctx, at, f) }, func(err error) {
+	in.startOperatorTask(func(ctx context.Context) error { return in.w.WithCluster(ctx, at, f) }, func(err error) {
 		if err != nil {
 			in.w.Env.Info("an operator failed", "fault", a.Event.String(), "at", at.Name, "error", err)
 		}
 	})
 }
 
-// runAsync runs f in an operator task and passes its result to onDone.
-func (in *Injector) runAsync(f func(ctx context.Context) error, onDone func(error)) {
+// startOperatorTask runs f in an operator task and passes its result to onDone.
+func (in *Injector) startOperatorTask(f func(ctx context.Context) error, onDone func(error)) {
 	in.operatorTasks++
 	in.w.Env.Go("fault", func() {
 		onDone(f(in.w.Env.Background()))
@@ -340,17 +343,17 @@ func (in *Injector) runAsync(f func(ctx context.Context) error, onDone func(erro
 	})
 }
 
-// reconcile updates the network and all machines to match the active faults.
-func (in *Injector) reconcile() {
-	in.reconcileNetwork()
+// applyActiveFaults updates the network and all machines to match the active faults.
+func (in *Injector) applyActiveFaults() {
+	in.applyNetworkFaults()
 	for _, m := range in.w.Machines {
-		in.reconcileMachine(m)
+		in.applyMachineFaults(m)
 	}
 }
 
-func (in *Injector) reconcileNetwork() {
+func (in *Injector) applyNetworkFaults() {
 	model := in.w.Net.Model()
-	model.Clear()
+	model.ClearFaults()
 	for _, a := range in.active {
 		switch {
 		case a.Kind == Isolate, a.Kind == Partition, a.Kind == Flap && !a.off:
@@ -371,7 +374,7 @@ type machineState struct {
 	dead, syncFails            bool
 }
 
-func (in *Injector) desiredState(m *world.Machine) (f machineState) {
+func (in *Injector) machineStateFromFaults(m *world.Machine) (f machineState) {
 	f.slow = 1
 	for _, a := range in.active {
 		if a.Kind == ZoneLoss && a.On == m.Zone {
@@ -403,8 +406,8 @@ func (in *Injector) desiredState(m *world.Machine) (f machineState) {
 	return f
 }
 
-func (in *Injector) reconcileMachine(m *world.Machine) {
-	f := in.desiredState(m)
+func (in *Injector) applyMachineFaults(m *world.Machine) {
+	f := in.machineStateFromFaults(m)
 	m.SetWallOffset(f.skew)
 	m.Disk.Slow, m.Disk.Dead = f.slow, f.dead
 	m.FailSync(f.syncFails)
@@ -414,7 +417,7 @@ func (in *Injector) reconcileMachine(m *world.Machine) {
 	case f.killed:
 		in.w.Kill(m)
 	default:
-		in.w.Start(m)
+		in.w.BootIfDown(m)
 	}
 	m.SetPaused(f.paused)
 }
@@ -427,7 +430,7 @@ func (in *Injector) pathDegradation(from, to string) (x netsim.Degradation) {
 		case a.Kind == Latency:
 			x.Delay += time.Duration(a.Amount)
 		case a.Kind == PacketLoss:
-			x.Loss = min(x.Loss+netsim.Loss(a.Amount), netsim.TotalLoss)
+			x.Loss = min(x.Loss+netsim.LossRate(a.Amount), netsim.TotalLoss)
 		}
 	}
 	return x

@@ -12,8 +12,8 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Row summarizes a table row as stored on one replica.
-type Row struct {
+// RowSummary summarizes a table row as stored on one replica.
+type RowSummary struct {
 	Prefix    layout.Prefix // layout prefix of the row's partition key
 	Global    bool          // the row is in a global table
 	Key       string        // table, partition key and sort key
@@ -24,14 +24,14 @@ type Row struct {
 // ForEachRow calls f for every replicated row of a node, in storage order.
 //
 // Cost: a full scan in a single transaction.
-func ForEachRow(rows *replica.Store, f func(Row)) error {
+func ForEachRow(rows *replica.Store, f func(RowSummary)) error {
 	return rows.KV().View(func(r kv.Reader) (failed error) {
 		r.Ascend([]byte{rowkey.First}, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
-			s, at, err := rows.Registry().Locate(bytes.Clone(k))
+			s, at, err := rows.Registry().ParseKey(bytes.Clone(k))
 			if err != nil || s.Derived() {
 				return true
 			}
-			row := Row{Prefix: rowkey.Prefix(k), Global: s.Global(), Key: string(k[rowkey.GroupLen-1:])}
+			row := RowSummary{Prefix: rowkey.Prefix(k), Global: s.Global(), Key: string(k[rowkey.GroupLen-1:])}
 			if row.Sum, failed = hashRow(r, s, at, k, stored); failed == nil {
 				row.Tombstone, failed = isTombstone(r, s, k, stored)
 			}
@@ -52,10 +52,10 @@ func isTombstone(r kv.Reader, s replica.Schema, key, stored []byte) (bool, error
 	if err != nil {
 		return false, err
 	}
-	if _, dead, err := s.Age(row); !dead || err != nil {
+	if _, dead, err := s.NewestStamp(row); !dead || err != nil {
 		return false, err
 	}
-	kept, err := s.Retain(r, key)
+	kept, err := s.RetainsTombstone(r, key)
 	return !kept, err
 }
 
@@ -66,9 +66,9 @@ func hashRow(r kv.Reader, s replica.Schema, at replica.Address, key, stored []by
 		return 0, err
 	}
 	of := replica.NewReader(r, at.PK)
-	all := merkle.OfRow(key, row, false)
+	all := merkle.DigestOfRow(key, row, false)
 	_, err = s.Parts(of, at, row, func(part replica.Row) {
-		all = all.AddVersion(merkle.OfRow(of.KeyOf(part.Table, part.Sort), part.Value, false))
+		all = all.Add(merkle.DigestOfRow(of.KeyOf(part.Table, part.Sort), part.Value, false))
 	})
 	return all.Sum[0], err
 }

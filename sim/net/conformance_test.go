@@ -41,7 +41,7 @@ func suite(t *testing.T, topo netsim.Topology, so sched.Options) rpctest.World {
 		Run:   func(f func()) { w.run(a, f) },
 		Cut: func(on bool) {
 			if !on {
-				w.net.Model().Clear()
+				w.net.Model().ClearFaults()
 			} else if err := w.net.Model().Cut("a", "b"); err != nil {
 				t.Fatal(err)
 			}

@@ -28,7 +28,7 @@ type Conn struct {
 
 // newConnPair creates both ends of the connection that d has established. The accepting node sees its end
 // only once the dialer's final handshake flight has arrived.
-func (n *Net) newConnPair(d *dial) *Conn {
+func (n *Net) newConnPair(d *dialAttempt) *Conn {
 	n.conns++
 	make := func(t *Transport, peer rt.NodeID) *Conn {
 		return &Conn{
@@ -38,21 +38,21 @@ func (n *Net) newConnPair(d *dial) *Conn {
 	}
 	a, b := make(d.t, d.peer.self), make(d.peer, d.key)
 	a.remote, b.remote = b, a
-	a.out = n.newFlow(a, b, proofBytes, d.roundTrip)
+	a.out = n.newFlow(a, b, clientFinishedBytes, d.roundTrip)
 	b.out = n.newFlow(b, a, 0, d.roundTrip)
 	a.in, b.in = b.out, a.out
 	a.out.reverse, b.out.reverse = b.out, a.out
-	netsim.Join(a.out.stream, b.out.stream)
+	netsim.PairStreams(a.out.stream, b.out.stream)
 	a.t.conns = append(a.t.conns, a)
 	n.recordEvent(Event{Kind: Open, Conn: a.number, From: a.t.node, To: b.t.node})
-	a.out.sendPrefix()
+	a.out.sendHandshakeTail()
 	return a
 }
 
-// Peer implements rpc.Conn.
+// Peer returns the authenticated ID of the node at the other end.
 func (c *Conn) Peer() rt.NodeID { return c.peer }
 
-// Class implements rpc.Conn.
+// Class returns the traffic class for which the connection was dialed.
 func (c *Conn) Class() rpc.Class { return c.class }
 
 // Read implements rpc.Conn. After a reset it returns any data already received, then ErrReset.
@@ -98,7 +98,7 @@ func (c *Conn) Write(p []byte) (int, error) {
 		c.blocked = true
 		err := c.writer.Park(c.t.env.Background())
 		c.blocked = false
-		c.out.stream.Watch(false)
+		c.out.stream.WatchAcks(false)
 		if err != nil {
 			return done, c.opError("write", err)
 		}
@@ -117,11 +117,11 @@ func (c *Conn) Close() error {
 	if c.broken == nil {
 		c.out.sendFIN()
 	}
-	c.wakeAll()
+	c.wakeReaderAndWriter()
 	return nil
 }
 
-func (c *Conn) wakeAll() {
+func (c *Conn) wakeReaderAndWriter() {
 	c.reader.Unpark()
 	c.writer.Unpark()
 }
@@ -159,7 +159,7 @@ func (c *Conn) acceptsPackets() bool {
 
 // sendReset sends a TCP reset to the remote end.
 func (c *Conn) sendReset() {
-	c.t.net.sendPacket(c.t.node, c.remote.t.node, bareBytes, c.remote.handleReset)
+	c.t.net.sendPacket(c.t.node, c.remote.t.node, emptyPacketBytes, c.remote.handleReset)
 }
 
 // handleReset marks the connection as broken when a reset arrives.
@@ -168,7 +168,7 @@ func (c *Conn) handleReset() {
 		return
 	}
 	c.broken = ErrReset
-	c.out.stream.Halt()
+	c.out.stream.HaltSender()
 	c.t.net.recordEvent(Event{Kind: Reset, Conn: c.number, From: c.t.node, To: c.remote.t.node})
-	c.wakeAll()
+	c.wakeReaderAndWriter()
 }

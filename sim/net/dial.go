@@ -10,10 +10,10 @@ import (
 	"granary/sim/sched"
 )
 
-// dial is a connection attempt. It consists of request/response rounds, each retransmitted until answered.
+// dialAttempt is a connection attempt. It consists of request/response rounds, each retransmitted until answered.
 // Round 0 is the TCP handshake. Both sides verify the peer's key in the last round, which for the acceptor is
 // half a round trip earlier than in TLS 1.3, so that Dial can report a rejection without extra delay.
-type dial struct {
+type dialAttempt struct {
 	t      *Transport
 	target rpc.Target
 	key    rt.NodeID // identity presented by the dialer
@@ -35,7 +35,7 @@ type dial struct {
 // unanswered.
 func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, error) {
 	t.env.Now()
-	d := &dial{t: t, target: target, key: t.self, waiter: t.env.NewWaiter()}
+	d := &dialAttempt{t: t, target: target, key: t.self, waiter: t.env.NewWaiter()}
 	if t.closed {
 		return nil, d.dialError(rpc.ErrClosed, "this end is closed")
 	}
@@ -45,7 +45,7 @@ func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, erro
 	}
 	d.host = host
 	if target.As != nil {
-		d.key = PeerOf(*target.As)
+		d.key = NodeIDOf(*target.As)
 	}
 	d.sendRequest()
 	err := d.waiter.Park(ctx)
@@ -60,15 +60,17 @@ func (t *Transport) Dial(ctx context.Context, target rpc.Target) (rpc.Conn, erro
 	return nil, err
 }
 
-func (d *dial) dialError(kind error, reason string) error {
+func (d *dialAttempt) dialError(kind error, reason string) error {
 	return fmt.Errorf("dial %s at %s: %w: %s", d.target.Peer.Short(), d.target.Addr, kind, reason)
 }
 
 // finished reports whether the attempt has completed or been abandoned.
-func (d *dial) finished() bool { return d.returned || d.conn != nil || d.err != nil || !d.t.alive() }
+func (d *dialAttempt) finished() bool {
+	return d.returned || d.conn != nil || d.err != nil || !d.t.alive()
+}
 
 // sendRequest sends the current round's request and schedules its retransmission.
-func (d *dial) sendRequest() {
+func (d *dialAttempt) sendRequest() {
 	n := d.t.net
 	if d.finished() {
 		return
@@ -80,15 +82,15 @@ func (d *dial) sendRequest() {
 	d.sentAt = n.sched.Now()
 	d.timer = n.sched.After(n.opts.DialTimeout<<d.tries, d.sendRequest)
 	d.tries++
-	size, round := bareBytes, d.round
+	size, round := emptyPacketBytes, d.round
 	if round > 0 {
-		size = helloBytes
+		size = clientHelloBytes
 	}
 	n.sendPacket(d.t.node, d.host, size, func() { d.handleRequest(round) })
 }
 
 // handleRequest processes a handshake request on the accepting side.
-func (d *dial) handleRequest(round int) {
+func (d *dialAttempt) handleRequest(round int) {
 	n := d.t.net
 	p := n.transports[d.host]
 	if p == nil || !p.alive() && !p.refuses || round > 0 && p.env.Paused() {
@@ -104,7 +106,7 @@ func (d *dial) handleRequest(round int) {
 	case p.admit == nil || !p.admit(d.key):
 		refusal = d.dialError(rpc.ErrIdentity, "it does not admit "+d.key.Short())
 	}
-	size := bareBytes
+	size := emptyPacketBytes
 	if round > 0 {
 		size = serverHelloBytes
 	}
@@ -112,7 +114,7 @@ func (d *dial) handleRequest(round int) {
 }
 
 // handleResponse processes a handshake response on the dialing side. Duplicates within a round are ignored.
-func (d *dial) handleResponse(round int, p *Transport, refusal error) {
+func (d *dialAttempt) handleResponse(round int, p *Transport, refusal error) {
 	if d.finished() || round != d.round {
 		return
 	}
@@ -138,7 +140,7 @@ func (d *dial) handleResponse(round int, p *Transport, refusal error) {
 	}
 }
 
-func (d *dial) complete(c *Conn, err error) {
+func (d *dialAttempt) complete(c *Conn, err error) {
 	d.conn, d.err = c, err
 	d.waiter.Unpark()
 }

@@ -43,20 +43,20 @@ func (n *Net) newFlow(from, to *Conn, prefix int64, roundTrip time.Duration) *fl
 	return f
 }
 
-// sendPrefix sends the handshake bytes that precede the payload.
-func (f *flow) sendPrefix() {
+// sendHandshakeTail sends the dialer's last TLS handshake flight, which precedes the payload in the stream.
+func (f *flow) sendHandshakeTail() {
 	f.stream.Send(f.net.sched.Now(), int(f.prefix))
-	f.poll()
+	f.wakeAndRearm()
 }
 
 // readableBytes returns the number of payload bytes that have arrived but have not been read.
 func (f *flow) readableBytes() int64 {
-	return max(0, min(f.stream.Arrived()-f.prefix, f.written)-f.consumed)
+	return max(0, min(f.stream.ArrivedBytes()-f.prefix, f.written)-f.consumed)
 }
 
 // atEOF reports whether the whole payload has been read and the FIN has arrived.
 func (f *flow) atEOF() bool {
-	return f.fin && f.consumed == f.written && f.stream.Arrived() == f.prefix+f.written+1
+	return f.fin && f.consumed == f.written && f.stream.ArrivedBytes() == f.prefix+f.written+1
 }
 
 // read fills p with bytes that have arrived.
@@ -73,19 +73,19 @@ func (f *flow) read(p []byte) int {
 	}
 	f.consumed += int64(len(p))
 	f.stream.Consume(f.net.sched.Now(), len(p))
-	f.poll()
+	f.wakeAndRearm()
 	return len(p)
 }
 
 // writableBytes returns how many of n bytes fit into the send buffer. If the buffer is nearly full, it
 // returns 0 and asks the stream to signal when space frees up.
 func (f *flow) writableBytes(n int) int {
-	f.stream.Step(f.net.sched.Now())
-	f.poll()
+	f.stream.AdvanceTo(f.net.sched.Now())
+	f.wakeAndRearm()
 	free := f.freeSpace()
 	if free < min(int64(n), f.wakeThreshold()) {
-		f.stream.Watch(true)
-		f.poll()
+		f.stream.WatchAcks(true)
+		f.wakeAndRearm()
 		return 0
 	}
 	return int(min(int64(n), free))
@@ -94,11 +94,11 @@ func (f *flow) writableBytes(n int) int {
 // sendBufferSize returns the current size of the auto-tuned send buffer.
 func (f *flow) sendBufferSize() int64 {
 	tcp := &f.net.opts.TCP
-	return min(f.net.opts.SendBuffer, 2*max(f.stream.Window(), int64(tcp.InitialWindow*tcp.Segment)))
+	return min(f.net.opts.SendBuffer, 2*max(f.stream.CongestionWindow(), int64(tcp.InitialWindow*tcp.Segment)))
 }
 
 // freeSpace returns the unused bytes of the send buffer. It is negative if the buffer has shrunk.
-func (f *flow) freeSpace() int64 { return f.sendBufferSize() - f.stream.Unacked() }
+func (f *flow) freeSpace() int64 { return f.sendBufferSize() - f.stream.UnackedBytes() }
 
 // wakeThreshold returns the free space at which a blocked writer is woken.
 func (f *flow) wakeThreshold() int64 { return (f.sendBufferSize() + 3) / 4 }
@@ -112,30 +112,30 @@ func (f *flow) write(p []byte) {
 	f.chunks = append(f.chunks, append([]byte(nil), p...))
 	f.written += int64(len(p))
 	f.stream.Send(f.net.sched.Now(), len(p))
-	f.poll()
+	f.wakeAndRearm()
 }
 
 // sendFIN appends the end-of-stream marker.
 func (f *flow) sendFIN() {
 	f.fin = true
 	f.stream.Send(f.net.sched.Now(), 1)
-	f.poll()
+	f.wakeAndRearm()
 }
 
 // onTimer advances the stream, first halting it if the sender is dead or its linger time has expired.
 func (f *flow) onTimer() {
 	c := f.from
 	if !c.t.alive() || c.closed && f.net.sched.Now()-c.closedAt > f.net.opts.Linger {
-		f.stream.Halt()
+		f.stream.HaltSender()
 	}
-	f.stream.Step(f.net.sched.Now())
-	f.poll()
+	f.stream.AdvanceTo(f.net.sched.Now())
+	f.wakeAndRearm()
 }
 
-// poll wakes the reader and the writer if they can make progress, and rearms the timers. It never blocks or
+// wakeAndRearm wakes the reader and the writer if they can make progress, and rearms the timers. It never blocks or
 // yields.
-func (f *flow) poll() {
-	if arrived := f.stream.Arrived(); arrived > f.delivered {
+func (f *flow) wakeAndRearm() {
+	if arrived := f.stream.ArrivedBytes(); arrived > f.delivered {
 		f.onArrival(arrived)
 	}
 	if f.freeSpace() >= f.wakeThreshold() {
@@ -147,7 +147,7 @@ func (f *flow) poll() {
 
 // armTimer schedules the timer for the stream's next event.
 func (f *flow) armTimer() {
-	due, ok := f.stream.Due()
+	due, ok := f.stream.NextEventTime()
 	switch {
 	case !ok:
 		f.timer.Stop()

@@ -16,7 +16,7 @@ import (
 
 // Options configure the network stack of the simulated hosts. Start from DefaultOptions.
 type Options struct {
-	TCP netsim.TCP
+	TCP netsim.TCPParams
 	// SendBuffer is the maximum number of unacknowledged bytes per direction; beyond it Write blocks. As in
 	// Linux, the buffer is auto-tuned to twice the congestion window, up to this limit. On a slow path, data
 	// is therefore queued for about two round trips rather than behind megabytes.
@@ -77,30 +77,30 @@ func (o Options) Validate() error {
 // certificates on both sides. The dialling side sends the first and the third flight; the third one travels
 // ahead of its data.
 const (
-	bareBytes        = 60
-	helloBytes       = 360
-	serverHelloBytes = 1000
-	proofBytes       = 800
+	emptyPacketBytes    = 60
+	clientHelloBytes    = 360
+	serverHelloBytes    = 1000
+	clientFinishedBytes = 800
 )
 
 // ErrReset is returned by Read and Write after the peer has reset the connection.
 var ErrReset = errors.New("connection reset")
 
-// Kind identifies the type of a network Event.
-type Kind string
+// EventKind identifies the type of a network Event.
+type EventKind string
 
 // Network event kinds.
 const (
-	Open    Kind = "net/open"    // a Dial succeeded
-	Send    Kind = "net/send"    // Write handed bytes to the stream
-	Deliver Kind = "net/deliver" // bytes became readable at the receiver
-	Close   Kind = "net/close"   // one end was closed
-	Reset   Kind = "net/reset"   // one end received a reset
+	Open    EventKind = "net/open"    // a Dial succeeded
+	Send    EventKind = "net/send"    // Write handed bytes to the stream
+	Deliver EventKind = "net/deliver" // bytes became readable at the receiver
+	Close   EventKind = "net/close"   // one end was closed
+	Reset   EventKind = "net/reset"   // one end received a reset
 )
 
 // Event records an open, send, delivery, close or reset on a connection.
 type Event struct {
-	Kind     Kind
+	Kind     EventKind
 	At       time.Duration
 	Conn     uint64 // connections are numbered from 1
 	From, To string // sender and receiver; for Open, Close and Reset, the local and remote node
@@ -137,8 +137,8 @@ func New(s *sched.Sched, m *netsim.Model, o Options) (*Net, error) {
 // Model returns the underlying network model, through which faults are injected and healed.
 func (n *Net) Model() *netsim.Model { return n.model }
 
-// PeerOf returns the node ID (the public key) of an identity.
-func PeerOf(id rpc.Identity) rt.NodeID {
+// NodeIDOf returns the node ID (the public key) of an identity.
+func NodeIDOf(id rpc.Identity) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }
 
@@ -170,7 +170,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // recordEvent adds an event to the trace hash and passes it to the observer.
 func (n *Net) recordEvent(e Event) {
 	e.At = n.sched.Now()
-	n.sched.Fold(string(e.Kind),
+	n.sched.AddToTrace(string(e.Kind),
 		uint64(e.At), e.Conn, n.nameDigest(e.From), n.nameDigest(e.To), uint64(e.Bytes), uint64(e.Digest))
 	if n.opts.Observe != nil {
 		n.opts.Observe(e)

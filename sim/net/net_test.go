@@ -52,7 +52,7 @@ func newWorld(t testing.TB, topo netsim.Topology, so sched.Options, no Options) 
 
 // flatWorld returns a world with two zones of one node, 50 ms apart, and default options.
 func flatWorld(t *testing.T) *world {
-	topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
+	topo := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
 	return newWorld(t, topo, sched.Options{Seed: 1}, DefaultOptions())
 }
 
@@ -65,7 +65,7 @@ func identity(name string) (id rpc.Identity) {
 func (w *world) boot(name string) *node {
 	w.t.Helper()
 	id := identity(name)
-	env := w.s.NewEnv(PeerOf(id), name)
+	env := w.s.NewEnv(NodeIDOf(id), name)
 	tr, err := w.net.NewTransport(env, name, id)
 	if err != nil {
 		w.t.Fatal(err)
@@ -182,7 +182,7 @@ func TestPeerIdentityIsVerified(t *testing.T) {
 		}, rpc.ErrIdentity, 200 * ms},
 		{"a token", func(w *world, t *rpc.Target) {
 			t.As = &token
-			w.nodes["b1"].Admit(func(id rt.NodeID) bool { return id == PeerOf(token) })
+			w.nodes["b1"].Admit(func(id rt.NodeID) bool { return id == NodeIDOf(token) })
 		}, nil, 200 * ms},
 		{"no such address", func(_ *world, t *rpc.Target) { t.Addr = "moon" }, rpc.ErrUnreachable, 0},
 		{"closed over there", func(w *world, _ *rpc.Target) {
@@ -221,7 +221,7 @@ func TestDialWithTokenIdentity(t *testing.T) {
 		a.Dial(a.env.Background(), target)
 	})
 	w.run(b, func() {
-		if c, err := b.Accept(b.env.Background()); err != nil || c.Peer() != PeerOf(token) {
+		if c, err := b.Accept(b.env.Background()); err != nil || c.Peer() != NodeIDOf(token) {
 			t.Errorf("accepted %v, %v", c, err)
 		}
 	})
@@ -250,7 +250,7 @@ func TestDialAfterHeal(t *testing.T) {
 	w := flatWorld(t)
 	a := w.nodes["a1"]
 	w.net.Model().Cut("a", "b")
-	w.s.After(2*time.Second, w.net.Model().Clear)
+	w.s.After(2*time.Second, w.net.Model().ClearFaults)
 	w.run(a, func() {
 		// SYNs at 0, 1, 3 s.
 		if _, err := a.Dial(a.env.Background(), w.target("b1")); err != nil || w.s.Now() != 3200*ms {
@@ -326,7 +326,7 @@ func TestCloseWakesReadAndWrite(t *testing.T) {
 // If the peer does not read, Write accepts as much as the peer's receive buffer and the send buffer hold,
 // then waits.
 func TestWriteIsBounded(t *testing.T) {
-	topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
+	topo := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
 	o := DefaultOptions()
 	o.SendBuffer, o.TCP.Receive = 100_000, 50_000
 	w := newWorld(t, topo, sched.Options{Seed: 1}, o)
@@ -362,7 +362,7 @@ func TestPartitionStallsWithoutError(t *testing.T) {
 	w.s.Run(time.Second)
 	w.net.Model().Cut("a1", "b1")
 	start := w.s.Now()
-	w.s.After(5*time.Second, w.net.Model().Clear)
+	w.s.After(5*time.Second, w.net.Model().ClearFaults)
 	w.nodes["a1"].env.Go("write", func() { a.Write([]byte("late")) })
 	w.run(n, func() {
 		p := make([]byte, 10)
@@ -495,7 +495,7 @@ func TestTransportClose(t *testing.T) {
 }
 
 func TestBacklogIsBounded(t *testing.T) {
-	topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
+	topo := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: 50 * ms}, netsim.Path{})
 	o := DefaultOptions()
 	o.Backlog = 3
 	w := newWorld(t, topo, sched.Options{Seed: 1}, o)
@@ -542,7 +542,7 @@ func TestKilledProcess(t *testing.T) {
 	idle, _ := w.pair("a1", "b1")
 	from := w.s.Now()
 	b.env.Kill()
-	w.net.ProcessKilled("b1")
+	w.net.MarkProcessKilled("b1")
 	for _, c := range []rpc.Conn{conn, idle} {
 		w.run(a, func() {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, ErrReset) || w.s.Now() != from+50*ms {
@@ -556,7 +556,7 @@ func TestKilledProcess(t *testing.T) {
 			t.Errorf("dial: %v after %v", err, w.s.Now()-from)
 		}
 	})
-	w.net.PowerOff("b1")
+	w.net.MarkPoweredOff("b1")
 	w.run(a, func() {
 		_, err := a.Dial(w.within(a, 5*time.Second), w.target("b1"))
 		if !errors.Is(err, context.DeadlineExceeded) {

@@ -141,7 +141,7 @@ func (st *storm) fault() {
 		name := names[r.IntN(4)]
 		st.nodes[name].env.Kill()
 		if r.IntN(2) == 0 {
-			st.net.ProcessKilled(name)
+			st.net.MarkProcessKilled(name)
 		}
 		st.s.After(time.Duration(r.IntN(8000))*ms, func() {
 			if st.nodes[name].env.Dead() {
@@ -149,13 +149,13 @@ func (st *storm) fault() {
 			}
 		})
 	default:
-		model.Clear()
+		model.ClearFaults()
 	}
 	st.s.After(time.Duration(r.IntN(4000))*ms, st.fault)
 }
 
 func runStorm(t *testing.T, seed uint64) *storm {
-	topo := netsim.Regular("storm", 2, 2, netsim.Path{Delay: 50 * ms, Jitter: 10 * ms, Loss: 1000},
+	topo := netsim.UniformTopology("storm", 2, 2, netsim.Path{Delay: 50 * ms, Jitter: 10 * ms, Loss: 1000},
 		netsim.Path{Delay: 250 * time.Microsecond, Bandwidth: 1e9})
 	topo.Zones[0].Up = 50e6
 	o := DefaultOptions()
@@ -190,11 +190,11 @@ func TestStreamIntegrityUnderFaults(t *testing.T) {
 // Equal seeds give equal runs.
 func TestSameSeedSameTrace(t *testing.T) {
 	first, second, other := runStorm(t, 5), runStorm(t, 5), runStorm(t, 6)
-	if first.s.Hash() != second.s.Hash() || first.s.EventCount() != second.s.EventCount() {
+	if first.s.TraceHash() != second.s.TraceHash() || first.s.EventCount() != second.s.EventCount() {
 		t.Errorf("hash %x after %d events, then %x after %d",
-			first.s.Hash(), first.s.EventCount(), second.s.Hash(), second.s.EventCount())
+			first.s.TraceHash(), first.s.EventCount(), second.s.TraceHash(), second.s.EventCount())
 	}
-	if first.s.Hash() == other.s.Hash() {
+	if first.s.TraceHash() == other.s.TraceHash() {
 		t.Error("another seed, the same hash")
 	}
 }
@@ -202,7 +202,7 @@ func TestSameSeedSameTrace(t *testing.T) {
 // Setting Options.Observe does not change the run.
 func TestObserverDoesNotAffectRun(t *testing.T) {
 	run := func(f func(Event)) uint64 {
-		topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms, Jitter: 9 * ms}, netsim.Path{})
+		topo := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: 50 * ms, Jitter: 9 * ms}, netsim.Path{})
 		o := DefaultOptions()
 		o.Observe = f
 		w := newWorld(t, topo, sched.Options{Seed: 3}, o)
@@ -210,9 +210,9 @@ func TestObserverDoesNotAffectRun(t *testing.T) {
 		w.nodes["b1"].env.Go("read", func() { io.ReadAll(b) })
 		w.run(w.nodes["a1"], func() { a.Write(make([]byte, 100_000)); a.Close() })
 		w.s.Run(time.Minute)
-		return w.s.Hash()
+		return w.s.TraceHash()
 	}
-	kinds, sent, delivered := map[Kind]int{}, int64(0), int64(0)
+	kinds, sent, delivered := map[EventKind]int{}, int64(0), int64(0)
 	with := run(func(e Event) {
 		kinds[e.Kind]++
 		switch e.Kind {
@@ -225,13 +225,13 @@ func TestObserverDoesNotAffectRun(t *testing.T) {
 	if without := run(nil); with != without {
 		t.Errorf("hash %x observed, %x not", with, without)
 	}
-	if sent != 100_000 || delivered != 100_000+proofBytes+1 || kinds[Open] != 1 || kinds[Close] != 1 {
+	if sent != 100_000 || delivered != 100_000+clientFinishedBytes+1 || kinds[Open] != 1 || kinds[Close] != 1 {
 		t.Errorf("sent %d, delivered %d, %v", sent, delivered, kinds)
 	}
 }
 
 func BenchmarkEcho(b *testing.B) {
-	topo := netsim.Regular("flat", 2, 1, netsim.Path{Delay: 50 * ms, Jitter: 10 * ms}, netsim.Path{})
+	topo := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: 50 * ms, Jitter: 10 * ms}, netsim.Path{})
 	w := newWorld(b, topo, sched.Options{Seed: 1}, DefaultOptions())
 	x, y := w.pair("a1", "b1")
 	w.nodes["b1"].env.Go("echo", func() {

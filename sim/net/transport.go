@@ -43,14 +43,14 @@ func (n *Net) NewTransport(env *sched.Env, node string, id rpc.Identity) (*Trans
 	if old := n.transports[node]; old != nil && old.alive() && !old.closed {
 		return nil, fmt.Errorf("transport of %q: the node is running and already has a transport", node)
 	}
-	t := &Transport{net: n, env: env, node: node, addr: addr, self: PeerOf(id)}
+	t := &Transport{net: n, env: env, node: node, addr: addr, self: NodeIDOf(id)}
 	n.transports[node] = t
 	return t, nil
 }
 
-// ProcessKilled records that a dead node's host is still running, so that its connections are reset
+// MarkProcessKilled records that a dead node's host is still running, so that its connections are reset
 // immediately and new connections are refused. Without this call, the host of a dead node drops all packets.
-func (n *Net) ProcessKilled(node string) {
+func (n *Net) MarkProcessKilled(node string) {
 	t := n.transports[node]
 	if t == nil || t.alive() {
 		return
@@ -58,14 +58,14 @@ func (n *Net) ProcessKilled(node string) {
 	t.refuses = true
 	for _, c := range t.conns {
 		if !c.closed && c.broken == nil {
-			c.out.stream.Halt()
+			c.out.stream.HaltSender()
 			c.sendReset()
 		}
 	}
 }
 
-// PowerOff records that a dead node's host has lost power and drops all packets.
-func (n *Net) PowerOff(node string) {
+// MarkPoweredOff records that a dead node's host has lost power and drops all packets.
+func (n *Net) MarkPoweredOff(node string) {
 	if t := n.transports[node]; t != nil {
 		t.refuses = false
 	}
@@ -73,16 +73,17 @@ func (n *Net) PowerOff(node string) {
 
 func (t *Transport) alive() bool { return !t.env.Dead() }
 
-// Self implements rpc.Transport.
+// Self returns the ID of the node that owns the transport.
 func (t *Transport) Self() rt.NodeID { return t.self }
 
-// Addr implements rpc.Transport.
+// Addr returns the address at which other nodes dial this node.
 func (t *Transport) Addr() string { return t.addr }
 
-// Admit implements rpc.Transport.
+// Admit sets the function that decides which peers may connect. Until it is called, all peers are rejected.
 func (t *Transport) Admit(f func(peer rt.NodeID) bool) { t.admit = f }
 
-// Accept implements rpc.Transport.
+// Accept blocks until an incoming connection has completed its handshake, ctx is done or the transport is
+// closed.
 func (t *Transport) Accept(ctx context.Context) (rpc.Conn, error) {
 	t.env.Now()
 	for len(t.pending) == 0 {
@@ -126,7 +127,7 @@ func (t *Transport) removeConn(c *Conn) {
 	t.conns, t.pending = slices.DeleteFunc(t.conns, is), slices.DeleteFunc(t.pending, is)
 }
 
-// Close implements rpc.Transport.
+// Close closes all connections of the transport, makes Accept fail and refuses new connections.
 func (t *Transport) Close() error {
 	t.env.Now()
 	if t.closed || !t.alive() {

@@ -34,7 +34,8 @@ type client struct {
 	env     rt.Env
 }
 
-// Do implements outbound.Client.
+// Do calls the handler registered for the URL's host, with a delay of oneWayDelay before and after. It fails
+// if there is no such handler.
 func (c client) Do(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		defer r.Body.Close()
@@ -47,18 +48,18 @@ func (c client) Do(r *http.Request) (*http.Response, error) {
 	if server == nil {
 		return nil, fmt.Errorf("no server answers at %s", r.URL.Host)
 	}
-	resp, err := Serve(ctx, server, r)
+	resp, err := CallHandler(ctx, server, r)
 	if err != nil {
 		return nil, err
 	}
 	return resp, c.env.Sleep(ctx, oneWayDelay)
 }
 
-// Serve passes a client request to h in the calling task, with ctx as the request's context, and returns the
+// CallHandler passes a client request to h in the calling task, with ctx as the request's context, and returns the
 // response.
 //
 // Errors: ErrBroken.
-func Serve(ctx context.Context, h http.Handler, r *http.Request) (resp *http.Response, err error) {
+func CallHandler(ctx context.Context, h http.Handler, r *http.Request) (resp *http.Response, err error) {
 	in := r.Clone(ctx) // convert to a server-side request
 	in.RequestURI, in.RemoteAddr = r.URL.RequestURI(), "192.0.2.1:1"
 	in.Host = cmp.Or(in.Host, r.URL.Host)

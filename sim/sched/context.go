@@ -14,7 +14,7 @@ type simCtx struct {
 	env             *Env
 	ancestor        *simCtx // nearest enclosing simCtx; nil for a root
 	err             error
-	done            signal        // backs Done, which only third-party libraries use
+	done            lazyDoneChan  // backs Done, which only third-party libraries use
 	deadline        time.Duration // virtual time since the start of the run
 	hasDeadline     bool
 	timer           Timer
@@ -50,8 +50,8 @@ func (c *simCtx) Err() error { return c.err }
 // Done returns a channel for libraries that select on it; core never does.
 func (c *simCtx) Done() signalChan { return c.done.channel(c.err != nil) }
 
-// findCtx returns the innermost simCtx in ctx's chain, or nil if there is none.
-func findCtx(ctx context.Context) *simCtx {
+// findSimCtx returns the innermost simCtx in ctx's chain, or nil if there is none.
+func findSimCtx(ctx context.Context) *simCtx {
 	if ctx == nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func findCtx(ctx context.Context) *simCtx {
 }
 
 func (e *Env) newCtx(parent context.Context) *simCtx {
-	c := &simCtx{Context: parent, env: e, ancestor: findCtx(parent)}
+	c := &simCtx{Context: parent, env: e, ancestor: findSimCtx(parent)}
 	up := c.ancestor
 	if up == nil {
 		return c
@@ -87,7 +87,7 @@ func (c *simCtx) cancel(err error) {
 	}
 	c.err = err
 	c.timer.Stop()
-	c.done.raise()
+	c.done.closeIfAllocated()
 	if up := c.ancestor; up != nil && up.err == nil {
 		c.unlinkFrom(up)
 	}

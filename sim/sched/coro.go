@@ -115,7 +115,7 @@ func (s *Sched) runTask(t *task) {
 	defer func() {
 		if v := recover(); v != nil {
 			t.done = true
-			s.taskFailed(t, v)
+			s.failWithPanic(t, v)
 		}
 	}()
 	t.f()
@@ -163,10 +163,10 @@ func exitTask() { runtime.Goexit() }
 // signalChan is the return type of context.Context.Done.
 type signalChan = <-chan struct{}
 
-// signal is a lazily allocated channel that is closed at most once.
-type signal struct{ ch chan struct{} }
+// lazyDoneChan is a lazily allocated channel that is closed at most once.
+type lazyDoneChan struct{ ch chan struct{} }
 
-func (s *signal) channel(raised bool) signalChan {
+func (s *lazyDoneChan) channel(raised bool) signalChan {
 	if s.ch == nil {
 		s.ch = make(chan struct{})
 		if raised {
@@ -176,7 +176,7 @@ func (s *signal) channel(raised bool) signalChan {
 	return s.ch
 }
 
-func (s *signal) raise() {
+func (s *lazyDoneChan) closeIfAllocated() {
 	if s.ch != nil {
 		close(s.ch)
 	}

@@ -3,7 +3,7 @@
 //
 // A run is a pure function of its seed and the code. All randomness is derived from the seed through named
 // streams. Virtual time advances only when every task is blocked. Ties are broken by creation order or by a
-// seeded shuffle. The trace hash covers every task switch, every timer and all values passed to [Sched.Fold],
+// seeded shuffle. The trace hash covers every task switch, every timer and all values passed to [Sched.AddToTrace],
 // so the same seed and commit produce the same hash on every machine and with any GOMAXPROCS.
 //
 // Tasks are iter.Pull coroutines. Killing a node first marks it dead, so that its deferred functions have no

@@ -38,7 +38,7 @@ func (s *Sched) NewEnv(id rt.NodeID, name string) *Env {
 		streams: map[string]*rand.Rand{}}
 	if limit := s.opts.ClockStartMax; limit > 0 {
 		e.boot -= 1 +
-			time.Duration(s.deriveStream(fmt.Sprintf("clock/%s/%d", name, e.incarnation)).Int64N(int64(limit)))
+			time.Duration(s.deriveRand(fmt.Sprintf("clock/%s/%d", name, e.incarnation)).Int64N(int64(limit)))
 	}
 	s.incarnations[name]++
 	e.root = &simCtx{env: e}
@@ -107,19 +107,19 @@ func (e *Env) Resume() {
 // Paused reports whether the node is paused.
 func (e *Env) Paused() bool { return e.paused && !e.dead }
 
-// enterTask is called at the start of every blocking runtime call. It returns the current task, or terminates
+// enterBlockingCall is called at the start of every blocking runtime call. It returns the current task, or terminates
 // the task if its node is dead.
-func (e *Env) enterTask() *task {
-	t := e.enterCall()
+func (e *Env) enterBlockingCall() *task {
+	t := e.enterRuntimeCall()
 	if t == nil {
 		rt.Break("node %s: a wait outside any task", e.name)
 	}
 	return t
 }
 
-// enterCall is like enterTask, for calls that the scheduler may also make between tasks. In that case it
+// enterRuntimeCall is like enterBlockingCall, for calls that the scheduler may also make between tasks. In that case it
 // returns nil.
-func (e *Env) enterCall() *task {
+func (e *Env) enterRuntimeCall() *task {
 	t := e.s.cur
 	if t != nil && t.env.dead {
 		exitTask()
@@ -146,36 +146,39 @@ func (e *Env) maybeYield() {
 	}
 }
 
-// Self implements rt.Env.
+// Self returns the ID of the simulated node.
 func (e *Env) Self() rt.NodeID { return e.id }
 
-// Now implements rt.Env.
+// Now returns the node's monotonic clock, in virtual time. It may yield to another task.
 func (e *Env) Now() time.Duration {
-	e.enterCall()
+	e.enterRuntimeCall()
 	e.maybeYield()
 	return e.s.now - e.boot
 }
 
-// Wall implements rt.Env.
+// Wall returns the node's wall clock: the run's epoch plus virtual time plus the node's clock offset. It may
+// yield to another task.
 func (e *Env) Wall() time.Time {
-	e.enterCall()
+	e.enterRuntimeCall()
 	e.maybeYield()
 	return e.s.opts.Epoch.Add(e.s.now + e.wallOffset)
 }
 
-// Rand implements rt.Env.
+// Rand returns the node's random generator with the given name, derived from the seed, the node and its
+// incarnation. It may yield to another task.
 func (e *Env) Rand(stream string) *rand.Rand {
-	e.enterCall()
+	e.enterRuntimeCall()
 	e.maybeYield()
 	r := e.streams[stream]
 	if r == nil {
-		r = e.s.deriveStream(fmt.Sprintf("node/%s/%d/%s", e.name, e.incarnation, stream))
+		r = e.s.deriveRand(fmt.Sprintf("node/%s/%d/%s", e.name, e.incarnation, stream))
 		e.streams[stream] = r
 	}
 	return r
 }
 
-// Secret implements rt.Env.
+// Secret returns n pseudorandom bytes derived from the seed. They are reproducible, not cryptographically
+// secure.
 func (e *Env) Secret(n int) []byte {
 	r := e.Rand("secret")
 	b := make([]byte, (n+7)/8*8)
@@ -185,7 +188,8 @@ func (e *Env) Secret(n int) []byte {
 	return b[:n]
 }
 
-// Sleep implements rt.Env.
+// Sleep blocks the task for d of virtual time, at least a nanosecond. It returns the error of ctx if ctx is
+// done first.
 func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
 	w := waiter{env: e}
 	if err := w.ParkFor(ctx, max(d, 1)); err != rt.ErrTimeout {
@@ -194,12 +198,13 @@ func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// Background implements rt.Env.
+// Background returns the node's root context, which is cancelled when the node is killed.
 func (e *Env) Background() context.Context { return e.root }
 
-// WithCancel implements rt.Env.
+// WithCancel returns a cancellable child of ctx whose cancellation wakes waiting tasks in a deterministic
+// order.
 func (e *Env) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
-	e.enterCall()
+	e.enterRuntimeCall()
 	c := e.newCtx(ctx)
 	return c, func() {
 		if !e.dead {
@@ -208,9 +213,9 @@ func (e *Env) WithCancel(ctx context.Context) (context.Context, context.CancelFu
 	}
 }
 
-// WithTimeout implements rt.Env.
+// WithTimeout returns a child of ctx that is cancelled after d of virtual time.
 func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	e.enterCall()
+	e.enterRuntimeCall()
 	c := e.newCtx(ctx)
 	if end := rt.AddDurations(e.s.now, max(d, 0)); c.err == nil && (!c.hasDeadline || end < c.deadline) {
 		c.deadline, c.hasDeadline = end, true
@@ -224,19 +229,19 @@ func (e *Env) WithTimeout(ctx context.Context, d time.Duration) (context.Context
 	}
 }
 
-// Remaining implements rt.Env.
+// Remaining returns the virtual time until the deadline of ctx, or false if it has none.
 func (e *Env) Remaining(ctx context.Context) (time.Duration, bool) {
-	c := findCtx(ctx)
+	c := findSimCtx(ctx)
 	if c == nil || !c.hasDeadline {
 		return 0, false
 	}
 	return max(c.deadline-e.s.now, 0), true
 }
 
-// Charge implements rt.Env by queueing the work on the core that becomes idle first. Outside a task it takes
-// no time.
+// Charge blocks the task for the virtual time that a CPU core needs to hash or compress the given number of
+// bytes. The work queues on the core that becomes idle first. Outside a task it takes no time.
 func (e *Env) Charge(w rt.Work, bytes int) {
-	t := e.enterCall()
+	t := e.enterRuntimeCall()
 	if t == nil {
 		return
 	}
@@ -262,22 +267,22 @@ func (e *Env) Charge(w rt.Work, bytes int) {
 	_ = wait.ParkFor(rt.Forever, e.coreFreeAt[first]-e.s.now)
 }
 
-// Spawn implements rt.Env.
+// Spawn starts f as a new task of the node. It does nothing if the node is dead.
 func (e *Env) Spawn(name string, f func()) {
-	e.enterCall()
+	e.enterRuntimeCall()
 	if e.dead {
 		return
 	}
 	e.s.spawnTask(e, name, f)
 }
 
-// NewLock implements rt.Env.
+// NewLock returns a lock for short critical sections. A task that blocks while holding it fails the run.
 func (e *Env) NewLock() rt.Locker { return &locker{env: e} }
 
-// NewWaiter implements rt.Env.
+// NewWaiter returns a waiter on which one task at a time can block until another task wakes it.
 func (e *Env) NewWaiter() rt.Waiter { return &waiter{env: e} }
 
-// NewPool implements rt.Env.
+// NewPool returns a deterministic pool that reuses the most recently returned value first.
 func (e *Env) NewPool() rt.Pool { return new(pool) }
 
 // poolMax is the maximum number of values in a pool.
@@ -299,33 +304,35 @@ func (p *pool) Put(v any) {
 	}
 }
 
-// Buggify implements rt.Env.
+// Buggify reports whether the caller should inject the named misbehavior now. If Options.Buggify is set, each
+// name is enabled for about a quarter of the seeds, and then triggers with probability p.
 func (e *Env) Buggify(name string, p float64) bool {
-	e.enterCall()
+	e.enterRuntimeCall()
 	if !e.s.opts.Buggify {
 		return false
 	}
 	on, known := e.s.sites[name]
 	if !known {
-		on = e.s.deriveStream("buggify/"+name).IntN(4) == 0 || slices.Contains(e.s.opts.Sites, name)
+		on = e.s.deriveRand("buggify/"+name).IntN(4) == 0 || slices.Contains(e.s.opts.Sites, name)
 		e.s.sites[name] = on
 	}
 	return on && e.Rand("buggify/"+name).Float64() < p
 }
 
-// Sometimes implements rt.Env.
+// Sometimes counts an occurrence of the named rare state if cond is true, so that campaigns can check their
+// coverage.
 func (e *Env) Sometimes(name string, cond bool) {
 	if cond && !e.dead {
 		e.s.sometimes[name]++
 	}
 }
 
-// Always implements rt.Env.
+// Always asserts an invariant: it fails the run if cond is false, unless the node is dead.
 func (e *Env) Always(cond bool, what string) {
 	if !cond && !e.dead {
 		e.s.Fail(fmt.Errorf("node %s: always violated: %s", e.name, what))
 	}
 }
 
-// Mutant implements rt.Env.
+// Mutant reports whether Options.Mutants enables the deliberate bug with the given name.
 func (e *Env) Mutant(name string) bool { return e.s.mutantEnabled(name) }

@@ -37,16 +37,16 @@ func (e *Env) emitLog(level, msg string, kv []any) {
 	e.s.opts.Log(l)
 }
 
-// Debug implements rt.Logger.
+// Debug passes a debug-level line to Options.Log, if that is set.
 func (e *Env) Debug(msg string, kv ...any) { e.emitLog("debug", msg, kv) }
 
-// Info implements rt.Logger.
+// Info passes an info-level line to Options.Log, if that is set.
 func (e *Env) Info(msg string, kv ...any) { e.emitLog("info", msg, kv) }
 
-// Warn implements rt.Logger.
+// Warn passes a warning to Options.Log, if that is set.
 func (e *Env) Warn(msg string, kv ...any) { e.emitLog("warn", msg, kv) }
 
-// Error implements rt.Logger.
+// Error passes an error-level line to Options.Log, if that is set. It does not fail the run.
 func (e *Env) Error(msg string, kv ...any) { e.emitLog("error", msg, kv) }
 
 // Count implements rt.Meter by adding to a run-wide counter.

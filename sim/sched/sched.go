@@ -41,7 +41,7 @@ type Options struct {
 	// Log, if not nil, receives every log line.
 	Log func(LogLine)
 	// Window selects the trace events numbered [Window[0], Window[1]) for detailed recording; see
-	// Sched.Events.
+	// Sched.RecordedEvents.
 	Window [2]uint64
 }
 
@@ -60,7 +60,7 @@ type Sched struct {
 	incarnations  map[string]int // number of incarnations, by node name
 	order         *rand.Rand
 	yields        *rand.Rand
-	trace         trace
+	trace         traceHasher
 	failure       error
 	stopped       bool
 	sometimes     map[string]int
@@ -71,7 +71,7 @@ type Sched struct {
 
 // New returns a scheduler at virtual time 0.
 func New(opts Options) *Sched {
-	if !Mutated && strings.Join(opts.Mutants, "") != "" {
+	if !MutantsBuilt && strings.Join(opts.Mutants, "") != "" {
 		panic("sched: this build has no mutants; sim/cmd/mutants makes one that has")
 	}
 	opts.StepsMax = cmp.Or(opts.StepsMax, 10_000_000)
@@ -81,9 +81,9 @@ func New(opts Options) *Sched {
 	s := &Sched{opts: opts, mutants: opts.Mutants, incarnations: map[string]int{},
 		sometimes: map[string]int{}, sites: map[string]bool{},
 		counters: map[string]float64{}}
-	s.order = s.deriveStream("sched/order")
-	s.yields = s.deriveStream("sched/yield")
-	s.trace = trace{window: opts.Window}
+	s.order = s.deriveRand("sched/order")
+	s.yields = s.deriveRand("sched/yield")
+	s.trace = traceHasher{window: opts.Window}
 	return s
 }
 
@@ -94,10 +94,10 @@ func (s *Sched) Now() time.Duration { return s.now }
 func (s *Sched) Seed() uint64 { return s.opts.Seed }
 
 // Rand returns a random stream of the run, independent of any node.
-func (s *Sched) Rand(name string) *rand.Rand { return s.deriveStream("run/" + name) }
+func (s *Sched) Rand(name string) *rand.Rand { return s.deriveRand("run/" + name) }
 
-// deriveStream derives an independent random generator from the seed and a stream name.
-func (s *Sched) deriveStream(name string) *rand.Rand {
+// deriveRand derives an independent random generator from the seed and a stream name.
+func (s *Sched) deriveRand(name string) *rand.Rand {
 	h := mixHash(mixHash(14695981039346656037, s.opts.Seed), uint64(len(name)))
 	for i := range len(name) {
 		h = mixHash(h, uint64(name[i]))
@@ -132,9 +132,9 @@ func (s *Sched) RunUntil(limit time.Duration, done func() bool) error {
 			return s.failure
 		}
 		if len(s.timers) == 0 {
-			return fmt.Errorf("%w at %v\n%s", ErrStalled, s.now, s.Waiting())
+			return fmt.Errorf("%w at %v\n%s", ErrStalled, s.now, s.DescribeTasks())
 		}
-		return fmt.Errorf("sched: not done after %v of virtual time\n%s", limit, s.Waiting())
+		return fmt.Errorf("sched: not done after %v of virtual time\n%s", limit, s.DescribeTasks())
 	}
 	return s.failure
 }
@@ -144,7 +144,7 @@ func (s *Sched) step(end time.Duration) bool {
 	if s.failure != nil || s.stopped {
 		return false
 	}
-	if t := s.nextReady(); t != nil {
+	if t := s.popReadyTask(); t != nil {
 		s.resumeTask(t)
 		return true
 	}
@@ -158,7 +158,7 @@ func (s *Sched) step(end time.Duration) bool {
 	return true
 }
 
-func (s *Sched) nextReady() *task {
+func (s *Sched) popReadyTask() *task {
 	n := s.ready.len()
 	if n == 0 {
 		return nil
@@ -235,14 +235,14 @@ func (t *Timer) Stop() bool {
 	return true
 }
 
-// Sometimes returns how often each rare state was reached, by name.
-func (s *Sched) Sometimes() map[string]int { return s.sometimes }
+// RareStateCounts returns how often each rare state was reached, by name.
+func (s *Sched) RareStateCounts() map[string]int { return s.sometimes }
 
 // Counter returns the sum of a counter over all nodes and labels.
 func (s *Sched) Counter(name string) float64 { return s.counters[name] }
 
-// Waiting lists all live tasks, one per line, with their state and the time at which they last blocked.
-func (s *Sched) Waiting() string {
+// DescribeTasks lists all live tasks, one per line, with their state and the time at which they last blocked.
+func (s *Sched) DescribeTasks() string {
 	var b strings.Builder
 	for _, e := range s.envs {
 		for t := e.tasks.first; t != nil; t = t.next {
@@ -256,22 +256,22 @@ func (s *Sched) Waiting() string {
 	return b.String()
 }
 
-// Hash returns the current trace hash.
-func (s *Sched) Hash() uint64 { return s.trace.hash }
+// TraceHash returns the hash of all events so far. Two runs with equal hashes behaved identically.
+func (s *Sched) TraceHash() uint64 { return s.trace.hash }
 
-// Fold mixes an event, given as a constant kind and its values, into the trace hash.
-func (s *Sched) Fold(kind string, values ...uint64) { s.trace.addEvent(s, kind, values...) }
+// AddToTrace mixes an event, given as a constant kind and its values, into the trace hash.
+func (s *Sched) AddToTrace(kind string, values ...uint64) { s.trace.addEvent(s, kind, values...) }
 
 // EventCount returns the number of trace events so far.
 func (s *Sched) EventCount() uint64 { return s.trace.count }
 
-// Checkpoints returns the value of the trace hash after every 1,024 events.
-func (s *Sched) Checkpoints() []uint64 { return s.trace.checkpoints }
+// HashCheckpoints returns the value of the trace hash after every 1,024 events.
+func (s *Sched) HashCheckpoints() []uint64 { return s.trace.checkpoints }
 
-// Events returns the trace events recorded for Options.Window.
-func (s *Sched) Events() []string { return s.trace.events }
+// RecordedEvents returns the trace events recorded for Options.Window.
+func (s *Sched) RecordedEvents() []string { return s.trace.events }
 
-func (s *Sched) taskFailed(t *task, v any) {
+func (s *Sched) failWithPanic(t *task, v any) {
 	stack := string(debug.Stack())
 	if err, ok := v.(error); ok {
 		s.Fail(fmt.Errorf("task %s/%s: %w\n%s", t.env.name, t.name, err, stack))

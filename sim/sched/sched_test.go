@@ -94,10 +94,10 @@ func TestSameSeedSameHash(t *testing.T) {
 		if errA != nil || errB != nil {
 			t.Fatal(errA, errB)
 		}
-		if a.Hash() != b.Hash() {
+		if a.TraceHash() != b.TraceHash() {
 			t.Errorf("seed %d: %s", seed, divergence(opts, a, b))
 		}
-		hashes[a.Hash()] = true
+		hashes[a.TraceHash()] = true
 	}
 	if len(hashes) != 20 {
 		t.Errorf("%d distinct hashes for 20 seeds", len(hashes))
@@ -107,13 +107,14 @@ func TestSameSeedSameHash(t *testing.T) {
 // divergence describes the first event that differs between two runs of one seed.
 func divergence(opts Options, a, b *Sched) string {
 	i := 0
-	for i < len(a.Checkpoints()) && i < len(b.Checkpoints()) && a.Checkpoints()[i] == b.Checkpoints()[i] {
+	for i < len(a.HashCheckpoints()) && i < len(b.HashCheckpoints()) &&
+		a.HashCheckpoints()[i] == b.HashCheckpoints()[i] {
 		i++
 	}
 	opts.Window = [2]uint64{uint64(i) * CheckpointInterval, uint64(i+1) * CheckpointInterval}
 	x, _ := runStorm(opts)
 	y, _ := runStorm(opts)
-	return FirstDifference(x.Events(), y.Events())
+	return FirstDifference(x.RecordedEvents(), y.RecordedEvents())
 }
 
 const childVar = "GRANARY_SCHED_CHILD"
@@ -123,7 +124,7 @@ const childVar = "GRANARY_SCHED_CHILD"
 func TestSameHashAcrossProcesses(t *testing.T) {
 	if os.Getenv(childVar) != "" {
 		s, err := runStorm(Options{Seed: 42, Shuffle: true, YieldPerMille: 50})
-		fmt.Printf("hash %016x events %d %v\n", s.Hash(), s.EventCount(), err)
+		fmt.Printf("hash %016x events %d %v\n", s.TraceHash(), s.EventCount(), err)
 		return
 	}
 	var outs []string
@@ -157,11 +158,11 @@ func TestMapOrderChangesTraceHash(t *testing.T) {
 				m[i] = true
 			}
 			for i := range m {
-				s.Fold("visit", uint64(i))
+				s.AddToTrace("visit", uint64(i))
 			}
 		})
 		s.Run(time.Second)
-		return s.Hash()
+		return s.TraceHash()
 	}
 	first := run()
 	for range 20 {

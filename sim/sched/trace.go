@@ -9,8 +9,8 @@ import (
 // CheckpointInterval is the number of events between two checkpoints of the trace hash.
 const CheckpointInterval = 1024
 
-// trace is the running hash over all events of a run.
-type trace struct {
+// traceHasher is the running hash over all events of a run.
+type traceHasher struct {
 	hash        uint64
 	count       uint64
 	checkpoints []uint64
@@ -25,7 +25,7 @@ func mixHash(h, x uint64) uint64 {
 	return h ^ bits.RotateLeft64(h, 29)
 }
 
-func (t *trace) addEvent(s *Sched, kind string, values ...uint64) {
+func (t *traceHasher) addEvent(s *Sched, kind string, values ...uint64) {
 	h := mixHash(t.hash, uint64(len(kind))<<32|uint64(len(values)))
 	for i := range len(kind) {
 		h = mixHash(h, uint64(kind[i]))
@@ -35,7 +35,7 @@ func (t *trace) addEvent(s *Sched, kind string, values ...uint64) {
 	}
 	t.hash = h
 	if t.count >= t.window[0] && t.count < t.window[1] {
-		t.recordEvent(s, kind, values)
+		t.recordEventDetails(s, kind, values)
 	}
 	t.count++
 	if t.count%CheckpointInterval == 0 {
@@ -43,9 +43,9 @@ func (t *trace) addEvent(s *Sched, kind string, values ...uint64) {
 	}
 }
 
-// recordEvent stores a detailed description of an event. It copies values so that the slice does not escape
+// recordEventDetails stores a detailed description of an event. It copies values so that the slice does not escape
 // to the heap for events that are not recorded.
-func (t *trace) recordEvent(s *Sched, kind string, values []uint64) {
+func (t *traceHasher) recordEventDetails(s *Sched, kind string, values []uint64) {
 	kept := append([]uint64(nil), values...)
 	who, stack := "scheduler", ""
 	if s.cur != nil {

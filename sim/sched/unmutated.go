@@ -2,5 +2,5 @@
 
 package sched
 
-// Mutated reports whether this build includes mutants (deliberately injected bugs); see sim/cmd/mutants.
-const Mutated = false
+// MutantsBuilt reports whether this build includes mutants (deliberately injected bugs); see sim/cmd/mutants.
+const MutantsBuilt = false

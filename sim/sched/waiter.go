@@ -7,7 +7,8 @@ import (
 	"granary/core/rt"
 )
 
-// waiter implements rt.Waiter.
+// waiter blocks one task at a time until it is unparked, its timeout expires or its context is done. It
+// implements rt.Waiter.
 type waiter struct {
 	env        *Env
 	token      bool
@@ -18,14 +19,15 @@ type waiter struct {
 	prev, next *waiter // links in ctx's list of waiters
 }
 
-// Park implements rt.Waiter.
+// Park blocks the task until Unpark is called or ctx is done. It returns immediately if an earlier Unpark is
+// still pending.
 func (w *waiter) Park(ctx context.Context) error { return w.park(ctx, -1) }
 
-// ParkFor implements rt.Waiter.
+// ParkFor is like Park, but returns rt.ErrTimeout after d of virtual time.
 func (w *waiter) ParkFor(ctx context.Context, d time.Duration) error { return w.park(ctx, max(d, 0)) }
 
 func (w *waiter) park(ctx context.Context, d time.Duration) error {
-	t := w.env.enterTask()
+	t := w.env.enterBlockingCall()
 	if t.locks > 0 {
 		rt.Break("task %s/%s waits while it holds a lock", t.env.name, t.name)
 	}
@@ -36,7 +38,7 @@ func (w *waiter) park(ctx context.Context, d time.Duration) error {
 		w.token = false
 		return nil
 	}
-	c := findCtx(ctx)
+	c := findSimCtx(ctx)
 	if c != nil && c.err != nil {
 		return c.err
 	}
@@ -55,12 +57,12 @@ func (w *waiter) park(ctx context.Context, d time.Duration) error {
 	return w.result
 }
 
-// Unpark implements rt.Waiter.
+// Unpark wakes the parked task. If no task is parked, the next Park returns immediately.
 func (w *waiter) Unpark() {
 	if w.env.dead {
 		return
 	}
-	w.env.enterCall()
+	w.env.enterRuntimeCall()
 	if w.task == nil {
 		w.token = true
 		return
@@ -110,7 +112,8 @@ func (w *waiter) unlinkFromCtx() {
 	w.ctx, w.prev, w.next = nil, nil, nil
 }
 
-// locker implements rt.Locker.
+// locker is an rt.Locker that never has to block, because only one task runs at a time. It records its holder
+// to detect misuse.
 type locker struct {
 	env    *Env
 	holder *task
@@ -119,7 +122,7 @@ type locker struct {
 // Lock implements rt.Locker. It never blocks: contention would mean that the holder is parked with the lock
 // held, which park forbids.
 func (l *locker) Lock() {
-	t := l.env.enterCall()
+	t := l.env.enterRuntimeCall()
 	if l.holder != nil {
 		rt.Break("lock taken twice: by %s, held by %s", taskName(t), l.holder.name)
 	}

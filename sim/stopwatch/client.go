@@ -31,8 +31,8 @@ func NewClient(w *world.World, machine int, key bucket.Key) *Client {
 	}
 }
 
-// Lap holds the measured latencies of one request.
-type Lap struct {
+// RequestTiming holds the measured latencies of one request.
+type RequestTiming struct {
 	Total time.Duration // time until the response was complete
 	First time.Duration // time to the first byte of the response body; equals Total if there is no body
 	// time from the last byte of the request body to the end of the response; equals Total if there is no
@@ -41,10 +41,10 @@ type Lap struct {
 	Bytes int64 // size of the response body
 }
 
-// Do sends a request with a body of size random bytes, or no body if size is 0, and reads the whole response.
+// TimeRequest sends a request with a body of size random bytes, or no body if size is 0, and reads the whole response.
 //
 // Errors: *wire.Error, or an error that quotes the response if its status is not 2xx.
-func (c *Client) Do(method, target string, size int64) (Lap, error) {
+func (c *Client) TimeRequest(method, target string, size int64) (RequestTiming, error) {
 	req := wire.Request{Method: method, Target: target, Length: size}
 	now := c.world.Sched.Now
 	start, sent := now(), now()
@@ -53,10 +53,10 @@ func (c *Client) Do(method, target string, size int64) (Lap, error) {
 	}
 	resp, err := c.s3.Do(c.machine, req)
 	if err != nil {
-		return Lap{}, fmt.Errorf("%s %s: %w", method, target, err)
+		return RequestTiming{}, fmt.Errorf("%s %s: %w", method, target, err)
 	}
 	defer resp.Close()
-	lap := Lap{}
+	lap := RequestTiming{}
 	buf := make([]byte, 64<<10)
 	var text []byte
 	for {
@@ -89,7 +89,7 @@ type randomBody struct {
 	onEOF     func()
 }
 
-// Read implements io.Reader.
+// Read fills p with random bytes, and calls onEOF when it returns the last of them.
 func (b *randomBody) Read(p []byte) (int, error) {
 	if b.remaining == 0 {
 		return 0, io.EOF

@@ -1,5 +1,5 @@
 // Package stopwatch measures the latency of S3 requests to a simulated cluster, in virtual time.
 //
 // A [Client] sends signed requests, one at a time and without network delay, to the production HTTP handler
-// of one machine of a [world.World]. Each request yields a [Lap].
+// of one machine of a [world.World]. Each request yields a [RequestTiming].
 package stopwatch

@@ -34,13 +34,13 @@ type Cluster struct {
 	roundTrip time.Duration
 }
 
-// Flat returns a topology of n zones with one host each, and a fixed round-trip time between them.
-func Flat(n int, roundTrip time.Duration) netsim.Topology {
-	return netsim.Regular("flat", n, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
+// FlatTopology returns a topology of n zones with one host each, and a fixed round-trip time between them.
+func FlatTopology(n int, roundTrip time.Duration) netsim.Topology {
+	return netsim.UniformTopology("flat", n, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
 }
 
-// Seeded returns scheduler options in which the seed also selects how tasks are interleaved.
-func Seeded(seed uint64, mutants ...string) sched.Options {
+// SchedOptions returns scheduler options in which the seed also selects how tasks are interleaved.
+func SchedOptions(seed uint64, mutants ...string) sched.Options {
 	return sched.Options{Seed: seed, Shuffle: seed%2 == 1, YieldPerMille: int(seed%3) * 30, Mutants: mutants}
 }
 
@@ -52,26 +52,26 @@ func New(t testing.TB, topo netsim.Topology, roundTrip time.Duration, so sched.O
 	t.Cleanup(c.Sched.Stop)
 	var err error
 	c.Model, err = netsim.NewModel(topo)
-	c.check(err)
+	c.failOnError(err)
 	c.net, err = simnet.New(c.Sched, c.Model, no)
-	c.check(err)
+	c.failOnError(err)
 	for _, spec := range topo.Nodes {
 		h := &Host{Name: spec.Name, cluster: c}
 		copy(h.identity.Seed[:], h.Name)
-		h.ID = simnet.PeerOf(h.identity)
+		h.ID = simnet.NodeIDOf(h.identity)
 		c.Hosts = append(c.Hosts, h)
 	}
-	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.Majority(1, c.hostIDs())}}
+	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, c.hostIDs())}}
 	return c
 }
 
 // Run advances virtual time by d.
 func (c *Cluster) Run(d time.Duration) {
 	c.T.Helper()
-	c.check(c.Sched.Run(d))
+	c.failOnError(c.Sched.Run(d))
 }
 
-func (c *Cluster) check(err error) {
+func (c *Cluster) failOnError(err error) {
 	c.T.Helper()
 	if err != nil {
 		c.T.Fatal(err)
@@ -95,7 +95,7 @@ type Host struct {
 	Clock    *hlc.Clock
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group
-	Quorum   *quorum.Engine
+	Quorum   *quorum.RoundRunner
 	Jobs     *job.Registry
 
 	cluster  *Cluster
@@ -110,7 +110,7 @@ func (h *Host) Boot(start func()) {
 	c.T.Helper()
 	h.Env = c.Sched.NewEnv(h.ID, h.Name)
 	tr, err := c.net.NewTransport(h.Env, h.Name, h.identity)
-	c.check(err)
+	c.failOnError(err)
 	h.addr = tr.Addr()
 	tr.Admit(func(rt.NodeID) bool { return true })
 	h.runTask("boot", func(ctx context.Context) {
@@ -145,7 +145,7 @@ func (h *Host) runTask(name string, f func(context.Context)) {
 	h.cluster.T.Helper()
 	done := false
 	h.Env.Go(name, func() { f(h.Env.Background()); done = true })
-	h.cluster.check(h.cluster.Sched.RunUntil(time.Hour, func() bool { return done }))
+	h.cluster.failOnError(h.cluster.Sched.RunUntil(time.Hour, func() bool { return done }))
 }
 
 // Crash kills the host's process and then calls cutPower, which should drop the unsynced writes of its disks.
@@ -153,17 +153,17 @@ func (h *Host) Crash(cutPower func()) {
 	h.cluster.T.Helper()
 	done := false
 	h.cluster.Sched.After(0, func() { h.Env.Kill(); cutPower(); done = true })
-	h.cluster.check(h.cluster.Sched.RunUntil(time.Minute, func() bool { return done }))
+	h.cluster.failOnError(h.cluster.Sched.RunUntil(time.Minute, func() bool { return done }))
 }
 
 // Topology is a host's view of the cluster. It implements the Topology interfaces of packages table, repair
 // and block; a test embeds it to override single methods.
 type Topology struct{ *Host }
 
-// View returns the cluster's View.
+// View returns Cluster.View, the same replica set for every partition.
 func (t Topology) View(layout.Prefix) (migration.View, error) { return t.cluster.View, nil }
 
-// GlobalView returns the cluster's View.
+// GlobalView returns Cluster.View, since global tables have the same replicas as all partitions.
 func (t Topology) GlobalView() (migration.View, error) { return t.cluster.View, nil }
 
 // EachView calls f once, for all partitions.
@@ -171,7 +171,8 @@ func (t Topology) EachView(f func(first, last layout.Prefix, v migration.View)) 
 	f(0, 0xffff, t.cluster.View)
 }
 
-// HedgeDelay returns three round-trip times.
+// HedgeDelay returns three times the cluster's round-trip time as the wait before a request is also sent to
+// another replica.
 func (t Topology) HedgeDelay([]rt.NodeID) time.Duration { return 3 * t.cluster.roundTrip }
 
 // FetchDocument has no effect, since all hosts share one view.
@@ -183,7 +184,7 @@ func (t Topology) DataHolders() []rt.NodeID { return t.cluster.hostIDs() }
 // SameZone reports whether id is this host; each host is a zone.
 func (t Topology) SameZone(id rt.NodeID) bool { return id == t.ID }
 
-// Describe returns the short form of a node ID.
+// Describe returns the abbreviated node ID, for messages.
 func (t Topology) Describe(id rt.NodeID) string { return id.Short() }
 
 // Nearest returns a copy of ids with this host first.

@@ -14,12 +14,12 @@ import (
 // messagesMax is the maximum number of messages in a Diagram; later messages are not recorded.
 const messagesMax = 400_000
 
-// Diagram collects the messages between nodes for a space-time diagram. Each node is a horizontal line, with
+// SpaceTimeDiagram collects the messages between nodes for a space-time diagram. Each node is a horizontal line, with
 // time running from left to right. Delivered messages are slanted lines, and lost messages are crosses.
-type Diagram struct {
+type SpaceTimeDiagram struct {
 	nodes    []string
 	messages []message
-	flows    map[flowID]*flow
+	flows    map[flowID]*messageMatcher
 	spans    []Span
 }
 
@@ -38,27 +38,28 @@ type flowID struct {
 	from string
 }
 
-// flow matches sent messages with delivered ones.
-type flow struct {
+// messageMatcher counts the bytes sent and delivered in one direction of a connection, to determine when each
+// message arrives.
+type messageMatcher struct {
 	sent, delivered int64
 	inFlight        []int // indexes of undelivered messages, oldest first
 }
 
-// proofBytes is the size of the handshake flight that precedes the dialer's data; see package net.
-const proofBytes = 800
+// clientFinishedBytes is the size of the handshake flight that precedes the dialer's data; see package net.
+const clientFinishedBytes = 800
 
-// NewDiagram returns an empty diagram that shows the nodes in the given order.
-func NewDiagram(nodes []string) *Diagram {
-	return &Diagram{nodes: nodes, flows: map[flowID]*flow{}}
+// NewSpaceTimeDiagram returns an empty diagram that shows the nodes in the given order.
+func NewSpaceTimeDiagram(nodes []string) *SpaceTimeDiagram {
+	return &SpaceTimeDiagram{nodes: nodes, flows: map[flowID]*messageMatcher{}}
 }
 
-// Add records a network event. It can be used as net.Options.Observe.
-func (s *Diagram) Add(e net.Event) {
+// AddNetEvent records a network event. It can be used as net.Options.Observe.
+func (s *SpaceTimeDiagram) AddNetEvent(e net.Event) {
 	id := flowID{e.Conn, e.From}
 	switch e.Kind {
 	case net.Open:
-		s.flows[id] = &flow{delivered: -proofBytes}
-		s.flows[flowID{e.Conn, e.To}] = &flow{}
+		s.flows[id] = &messageMatcher{delivered: -clientFinishedBytes}
+		s.flows[flowID{e.Conn, e.To}] = &messageMatcher{}
 	case net.Send:
 		f := s.flows[id]
 		if f == nil || len(s.messages) >= messagesMax {
@@ -82,12 +83,12 @@ func (s *Diagram) Add(e net.Event) {
 	}
 }
 
-// Mark adds a span, such as a fault, to the diagram. The span's track is a node name, a zone (the first
+// AddSpan adds a span, such as a fault, to the diagram. The span's track is a node name, a zone (the first
 // letter of its nodes' names) or "*" for all nodes.
-func (s *Diagram) Mark(span Span) { s.spans = append(s.spans, span) }
+func (s *SpaceTimeDiagram) AddSpan(span Span) { s.spans = append(s.spans, span) }
 
-// Spans returns the marked spans.
-func (s *Diagram) Spans() []Span { return s.spans }
+// Spans returns the time intervals added with AddSpan, in the order they were added.
+func (s *SpaceTimeDiagram) Spans() []Span { return s.spans }
 
 // Sizes of the diagram, in pixels.
 const (
@@ -100,13 +101,13 @@ const (
 // canvas accumulates the SVG of a Diagram for one time range.
 type canvas struct {
 	strings.Builder
-	diagram  *Diagram
+	diagram  *SpaceTimeDiagram
 	from, to time.Duration
 	clients  []int
 }
 
 // SVG renders the time range from from to to, including the client operations on keys that have violations.
-func (s *Diagram) SVG(h *check.History, violations []check.Violation, from, to time.Duration) []byte {
+func (s *SpaceTimeDiagram) SVG(h *check.History, violations []check.Violation, from, to time.Duration) []byte {
 	p := &canvas{diagram: s, from: from, to: max(to, from+time.Millisecond)}
 	height := clientsHeight + rowHeight*len(s.nodes) + 40
 	fmt.Fprintf(p, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" `+

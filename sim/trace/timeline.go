@@ -15,10 +15,10 @@ type Span struct {
 	From, To     time.Duration
 }
 
-// event is an entry of a trace file. Times are in microseconds.
+// chromeTraceEvent is an entry of a trace file. Times are in microseconds.
 //
 // Source: "Trace Event Format", as read by Chrome and Perfetto.
-type event struct {
+type chromeTraceEvent struct {
 	Name  string            `json:"name"`
 	Phase string            `json:"ph"`
 	At    float64           `json:"ts"`
@@ -28,20 +28,20 @@ type event struct {
 	Args  map[string]string `json:"args,omitempty"`
 }
 
-// timeline collects events; groups and tracks are numbered in order of appearance.
-type timeline struct {
-	events []event
+// timelineBuilder collects events; groups and tracks are numbered in order of appearance.
+type timelineBuilder struct {
+	events []chromeTraceEvent
 	groups map[string]int
 	tracks map[[2]string]int
 }
 
-// Timeline renders a history and additional spans in Trace Event Format, with one track per client and per
+// RenderTimeline renders a history and additional spans in Trace Event Format, with one track per client and per
 // span track. Operations that violate consistency are annotated with the violation. Operations that never
 // returned extend to end.
 //
 // Errors: JSON encoding errors, which no history can cause.
-func Timeline(h *check.History, violations []check.Violation, spans []Span, end time.Duration) ([]byte, error) {
-	t := &timeline{groups: map[string]int{}, tracks: map[[2]string]int{}}
+func RenderTimeline(h *check.History, violations []check.Violation, spans []Span, end time.Duration) ([]byte, error) {
+	t := &timelineBuilder{groups: map[string]int{}, tracks: map[[2]string]int{}}
 	for _, s := range spans {
 		t.addSpan(s, nil)
 	}
@@ -67,18 +67,18 @@ func Timeline(h *check.History, violations []check.Violation, spans []Span, end 
 }
 
 // addSpan appends a span to its track.
-func (t *timeline) addSpan(s Span, args map[string]string) {
+func (t *timelineBuilder) addSpan(s Span, args map[string]string) {
 	group, track := t.trackIDs(s)
 	at, length := toMicroseconds(s.From), toMicroseconds(max(s.To-s.From, 0))
-	t.events = append(t.events, event{Name: s.Name, Phase: "X", At: at, For: length, Group: group,
+	t.events = append(t.events, chromeTraceEvent{Name: s.Name, Phase: "X", At: at, For: length, Group: group,
 		Track: track,
 		Args:  args})
 }
 
 // trackIDs returns the numeric IDs of a span's group and track, emitting name metadata on first use.
-func (t *timeline) trackIDs(s Span) (group, track int) {
+func (t *timelineBuilder) trackIDs(s Span) (group, track int) {
 	name := func(what, text string) {
-		t.events = append(t.events, event{Name: what, Phase: "M", Group: group, Track: track,
+		t.events = append(t.events, chromeTraceEvent{Name: what, Phase: "M", Group: group, Track: track,
 			Args: map[string]string{"name": text}})
 	}
 	group, known := t.groups[s.Group]

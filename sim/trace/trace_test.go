@@ -13,7 +13,7 @@ import (
 )
 
 func TestTail(t *testing.T) {
-	tail := NewTail(3)
+	tail := NewLogTail(3)
 	for i := range 5 {
 		if got, want := strings.Count(tail.String(), "\n"), min(i, 3); got != want {
 			t.Errorf("%d lines after %d", got, i)
@@ -38,18 +38,19 @@ func TestTimeline(t *testing.T) {
 	get := h.Begin(4*time.Millisecond, check.Op{Client: 2, Kind: check.Get, Key: "a", Absent: true, Size: -1})
 	h.End(5*time.Millisecond, get, check.OK)
 	h.Begin(6*time.Millisecond, check.Op{Client: 1, Kind: check.Delete, Key: "a", Size: -1})
-	text, err := Timeline(h, check.Direct(h), []Span{{"nodes", "n1", "up", 0, 2 * time.Millisecond}},
+	text, err := RenderTimeline(h, check.ReadAfterWriteDirect(h),
+		[]Span{{"nodes", "n1", "up", 0, 2 * time.Millisecond}},
 		10*time.Millisecond)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got struct {
-		TraceEvents []event `json:"traceEvents"`
+		TraceEvents []chromeTraceEvent `json:"traceEvents"`
 	}
 	if err := json.Unmarshal(text, &got); err != nil {
 		t.Fatal(err)
 	}
-	spans := map[string]event{}
+	spans := map[string]chromeTraceEvent{}
 	for _, e := range got.TraceEvents {
 		if e.Phase == "X" {
 			spans[e.Name] = e
@@ -74,16 +75,17 @@ func TestTimeline(t *testing.T) {
 // TestDiagram checks that delivered messages are drawn as lines and lost messages as crosses, faults on the
 // affected nodes, and operations on a key with a violation above the nodes.
 func TestDiagram(t *testing.T) {
-	s := NewDiagram([]string{"a1", "b1"})
+	s := NewSpaceTimeDiagram([]string{"a1", "b1"})
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
-	s.Add(net.Event{Kind: net.Open, Conn: 1, From: "a1", To: "b1", At: at(0)})
-	s.Add(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 100, At: at(1)})
-	s.Add(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 77, At: at(2)})
-	s.Add(net.Event{Kind: net.Deliver, Conn: 1, From: "a1", To: "b1", Bytes: proofBytes + 150, At: at(50)})
-	s.Mark(Span{Track: "b", Name: "partition b", From: 0, To: at(90)})
+	s.AddNetEvent(net.Event{Kind: net.Open, Conn: 1, From: "a1", To: "b1", At: at(0)})
+	s.AddNetEvent(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 100, At: at(1)})
+	s.AddNetEvent(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 77, At: at(2)})
+	s.AddNetEvent(net.Event{Kind: net.Deliver, Conn: 1, From: "a1", To: "b1", Bytes: clientFinishedBytes + 150,
+		At: at(50)})
+	s.AddSpan(Span{Track: "b", Name: "partition b", From: 0, To: at(90)})
 	h := &check.History{}
 	h.End(at(4), h.Begin(at(3), check.Op{Kind: check.Get, Key: "k", Value: 9, Size: -1}), check.OK)
-	svg := string(s.SVG(h, check.Direct(h), 0, at(100)))
+	svg := string(s.SVG(h, check.ReadAfterWriteDirect(h), 0, at(100)))
 	for text, want := range map[string]int{"100 bytes, 1ms to 50ms": 1, "77 bytes to b1 never came": 1,
 		"77 bytes, ": 0, "<title>partition b</title>": 1, "crimson": 1, "NaN": 0} {
 		if got := strings.Count(svg, text); got != want {

@@ -37,7 +37,7 @@ func (r *runner) deleteMany(op *Op) {
 		at[key] = r.beginOp(op, check.Op{Kind: check.Delete, Key: key, Size: -1, Note: "delete-many"})
 	}
 	doc.WriteString("</Delete>")
-	ans := r.roundTrip(op, request{method: http.MethodPost, query: "delete="}.withText(doc.String()))
+	ans := r.roundTrip(op, request{method: http.MethodPost, query: "delete="}.withTextBody(doc.String()))
 	var x struct {
 		Deleted []struct{ Key string }
 		Error   []struct{ Key, Code string }
@@ -83,7 +83,7 @@ func (r *runner) listObjects(op *Op) {
 }
 
 // listPage reads one page of a listing.
-func (r *runner) listPage(op *Op, token string) (page check.Page, next string, ok bool) {
+func (r *runner) listPage(op *Op, token string) (page check.ListPage, next string, ok bool) {
 	query := ""
 	for _, p := range [][2]string{
 		{"continuation-token", token}, {"delimiter", op.Delim}, {"encoding-type", "url"}, {"list-type", "2"},
@@ -110,7 +110,7 @@ func (r *runner) listPage(op *Op, token string) (page check.Page, next string, o
 		return page, "", false
 	}
 	for _, c := range x.Contents {
-		page.Entries = append(page.Entries, check.Entry{Key: unescapeKey(c.Key), ETag: unquoteETag(c.ETag),
+		page.Entries = append(page.Entries, check.ListEntry{Key: unescapeKey(c.Key), ETag: unquoteETag(c.ETag),
 			Size: c.Size})
 	}
 	for _, c := range x.CommonPrefixes {
@@ -138,11 +138,11 @@ func (r *runner) multipartUpload(op *Op) {
 		if id != "" {
 			r.roundTrip(op, request{method: http.MethodDelete, key: op.Key, query: query})
 		}
-		r.endOp(r.beginOp(op, op.historyOp()), check.Failed)
+		r.endOp(r.beginOp(op, op.putHistoryOp()), check.Failed)
 		return
 	}
-	i := r.beginOp(op, op.historyOp())
-	ans := r.roundTrip(op, request{method: http.MethodPost, key: op.Key, query: query}.withText(parts))
+	i := r.beginOp(op, op.putHistoryOp())
+	ans := r.roundTrip(op, request{method: http.MethodPost, key: op.Key, query: query}.withTextBody(parts))
 	if ans.outcome == check.OK {
 		var x struct{ ETag string }
 		decodeXML(ans.xmlBody, &x)
@@ -162,11 +162,12 @@ func (r *runner) uploadParts(op *Op) (id, document string, ok bool) {
 	}
 	var doc strings.Builder
 	doc.WriteString("<CompleteMultipartUpload>")
-	v := op.writtenValue()
+	v := op.writtenContent()
 	for n := range op.Parts {
 		off, end := v.partRange(n, op.Parts)
 		query := fmt.Sprintf("partNumber=%d&uploadId=%s", n+1, auth.EscapeQuery(x.UploadId))
-		part := r.roundTrip(op, request{method: http.MethodPut, key: op.Key, query: query, signed: "none"}.withValue(v,
+		part := r.roundTrip(op, request{method: http.MethodPut, key: op.Key, query: query,
+			signed: "none"}.withContentBody(v,
 			off, end))
 		if part.outcome != check.OK {
 			return x.UploadId, "", false

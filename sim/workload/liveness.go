@@ -13,12 +13,12 @@ import (
 // BeginUpload creates a multipart upload, and never completes or aborts it.
 const BeginUpload Kind = "begin-upload"
 
-// ExpiringPrefix is the prefix of the keys written by [Expiring] that a lifecycle rule must expire.
+// ExpiringPrefix is the prefix of the keys written by [DrawExpiringOps] that a lifecycle rule must expire.
 const ExpiringPrefix = "tmp/"
 
-// Expiring draws operations for a bucket with lifecycle rules, to be run by [RunVersions]. Keys outside
+// DrawExpiringOps draws operations for a bucket with lifecycle rules, to be run by [RunVersions]. Keys outside
 // ExpiringPrefix are never deleted. The ids of the operations begin with first.
-func Expiring(r *rand.Rand, nodes int, span time.Duration, first uint64) (ops []Op) {
+func DrawExpiringOps(r *rand.Rand, nodes int, span time.Duration, first uint64) (ops []Op) {
 	const clients, count = 2, 16
 	kinds := []Kind{Put, Put, Put, Put, Create, Delete, BeginUpload}
 	for i := range count {
@@ -36,15 +36,15 @@ func Expiring(r *rand.Rand, nodes int, span time.Duration, first uint64) (ops []
 	return ops
 }
 
-// Inspector examines a bucket of a healed cluster. Its requests are not part of any history. Its methods must
+// BucketInspector examines a bucket of a healed cluster. Its requests are not part of any history. Its methods must
 // be called from a task of Config.Env.
-type Inspector struct{ r *runner }
+type BucketInspector struct{ r *runner }
 
-// NewInspector returns an inspector of c.Bucket.
-func NewInspector(c Config) Inspector { return Inspector{newRunner(c)} }
+// NewBucketInspector returns an inspector of c.Bucket.
+func NewBucketInspector(c Config) BucketInspector { return BucketInspector{newRunner(c)} }
 
 // doRequest sends a request and returns an error unless it succeeds.
-func (in Inspector) doRequest(a request) (response, error) {
+func (in BucketInspector) doRequest(a request) (response, error) {
 	ans := in.r.roundTrip(&Op{}, a)
 	if ans.outcome != check.OK {
 		return ans, fmt.Errorf("%s /%s/%s?%s: %s %s", a.method, in.r.c.Bucket, a.key, a.query, ans.name,
@@ -54,7 +54,7 @@ func (in Inspector) doRequest(a request) (response, error) {
 }
 
 // Contents lists the versions and uploads of the bucket. It does not set Versioned.
-func (in Inspector) Contents() (*check.Contents, error) {
+func (in BucketInspector) Contents() (*check.BucketContents, error) {
 	lister := &versionRunner{runner: in.r, h: &check.VersionHistory{}}
 	lister.listVersions(&Op{Kind: List, Max: 1000})
 	listing := lister.h.Ops[0]
@@ -73,12 +73,12 @@ func (in Inspector) Contents() (*check.Contents, error) {
 		return nil, fmt.Errorf("the uploads of bucket %s are not one page: %.200s", in.r.c.Bucket,
 			ans.xmlBody)
 	}
-	return &check.Contents{Bucket: in.r.c.Bucket, Versions: listing.Listed, Uploads: uploads.Keys}, nil
+	return &check.BucketContents{Bucket: in.r.c.Bucket, Versions: listing.Listed, Uploads: uploads.Keys}, nil
 }
 
 // ReleaseHold removes the legal hold of a version, if it has one. It returns the version's retention date,
 // which is zero if it has no retention.
-func (in Inspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, err error) {
+func (in BucketInspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, err error) {
 	id := "versionId=" + auth.EscapeQuery(v.Version)
 	ans, err := in.doRequest(request{method: http.MethodHead, key: v.Key, query: id})
 	if err != nil {
@@ -86,7 +86,7 @@ func (in Inspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, e
 	}
 	if ans.Header.Get("X-Amz-Object-Lock-Legal-Hold") == "ON" {
 		_, err = in.doRequest(request{method: http.MethodPut, key: v.Key, query: "legal-hold=&" + id}.
-			withText("<LegalHold><Status>OFF</Status></LegalHold>"))
+			withTextBody("<LegalHold><Status>OFF</Status></LegalHold>"))
 	}
 	if date := ans.Header.Get("X-Amz-Object-Lock-Retain-Until-Date"); date != "" && err == nil {
 		return time.Parse(time.RFC3339, date)
@@ -95,7 +95,7 @@ func (in Inspector) ReleaseHold(v check.ListedVersion) (retainUntil time.Time, e
 }
 
 // DeleteVersion deletes a version by its id, without bypassing a retention.
-func (in Inspector) DeleteVersion(v check.ListedVersion) error {
+func (in BucketInspector) DeleteVersion(v check.ListedVersion) error {
 	_, err := in.doRequest(request{method: http.MethodDelete, key: v.Key,
 		query: "versionId=" + auth.EscapeQuery(v.Version)})
 	return err

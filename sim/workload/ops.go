@@ -16,25 +16,25 @@ import (
 // errAbandoned is returned by a request body that the client abandons midway.
 var errAbandoned = errors.New("workload: the client gave up")
 
-// writtenValue returns the content that the operation writes.
-func (op *Op) writtenValue() value {
-	v := value{id: op.ID, size: op.Size}
+// writtenContent returns the content that the operation writes.
+func (op *Op) writtenContent() objectContent {
+	v := objectContent{id: op.ID, size: op.Size}
 	if op.Parts > 1 {
 		v.size += int64(op.Parts-1) * partSize
 	}
 	return v
 }
 
-// historyOp returns the history entry for a put of the operation's value.
-func (op *Op) historyOp() check.Op {
-	v := op.writtenValue()
+// putHistoryOp returns the history entry for a put of the operation's value.
+func (op *Op) putHistoryOp() check.Op {
+	v := op.writtenContent()
 	return check.Op{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Size: v.size,
 		ETag: v.etag(op.Parts),
 		Note: string(op.Kind)}
 }
 
-// withValue returns the request with bytes [off, end) of v as its body.
-func (a request) withValue(v value, off, end int64) request {
+// withContentBody returns the request with bytes [off, end) of v as its body.
+func (a request) withContentBody(v objectContent, off, end int64) request {
 	a.size = end - off
 	a.body = func() io.Reader { return v.reader(off, end) }
 	if a.signed == "hash" {
@@ -46,14 +46,15 @@ func (a request) withValue(v value, off, end int64) request {
 }
 
 func (r *runner) putObject(op *Op) {
-	v := op.writtenValue()
-	a := request{method: http.MethodPut, key: op.Key, signed: op.Signed, expect: op.Expect}.withValue(v, 0, v.size)
+	v := op.writtenContent()
+	a := request{method: http.MethodPut, key: op.Key, signed: op.Signed, expect: op.Expect}.withContentBody(v, 0,
+		v.size)
 	a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)},
 		"Content-Type": {"application/x-granary"}}
-	rec := op.historyOp()
+	rec := op.putHistoryOp()
 	rec.Condition = r.setCondition(op, a.header)
 	if op.Kind == Abandon {
-		a.body = func() io.Reader { return &valueReader{v: v, end: op.Offset, endErr: errAbandoned} }
+		a.body = func() io.Reader { return &contentReader{v: v, end: op.Offset, endErr: errAbandoned} }
 	}
 	i := r.beginOp(op, rec)
 	ans := r.roundTrip(op, a)
@@ -128,7 +129,7 @@ func (r *runner) getObject(op *Op) {
 	if ans.Status == http.StatusOK {
 		off = 0
 	}
-	v := &verifier{v: value{id: valueIDOf(ans.Header)}, off: off}
+	v := &contentVerifier{v: objectContent{id: valueIDOf(ans.Header)}, off: off}
 	n, err := io.Copy(v, ans.Body)
 	if err == nil && ans.Length >= 0 && n != ans.Length {
 		v.mismatch = fmt.Sprintf("%d bytes came, %d were announced", n, ans.Length)
@@ -145,11 +146,12 @@ func (r *runner) headObject(op *Op) {
 	if ans.Response != nil {
 		ans.Close()
 	}
-	r.recordRead(op, i, ans, &verifier{})
+	r.recordRead(op, i, ans, &contentVerifier{})
 }
 
-// recordRead records the return of a Get or Head. v is used only if the response has an object.
-func (r *runner) recordRead(op *Op, i int, ans response, v *verifier) {
+// recordRead records the result of a Get or Head as operation i of the history. v is used only if the
+// response has an object.
+func (r *runner) recordRead(op *Op, i int, ans response, v *contentVerifier) {
 	rec := &r.h.Ops[i]
 	rec.Note = strings.TrimSpace(rec.Note + " " + ans.name)
 	outcome := check.Failed

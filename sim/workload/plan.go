@@ -42,15 +42,16 @@ type Op struct {
 	Keys   []string      `json:"keys,omitempty"` // for DeleteMany
 	From   string        `json:"from,omitempty"` // for Copy: the source key
 	Size   int64         `json:"size,omitempty"`
-	Parts  int           `json:"parts,omitempty"`  // for Multipart; all parts but the last have the minimum size
-	Offset int64         `json:"offset,omitempty"` // Range: first byte; Abandon: where the body ends
-	Length int64         `json:"length,omitempty"` // for Range
-	Signed string        `json:"signed,omitempty"` // how a body is signed: hash, none, chunks
-	Expect bool          `json:"expect,omitempty"` // wait for 100 Continue
-	Prefix string        `json:"prefix,omitempty"` // for List
-	Delim  string        `json:"delim,omitempty"`  // for List
-	Max    int           `json:"max,omitempty"`    // for List: the page size
-	Level  check.Level   `json:"level,omitempty"`  // for reads; empty means the bucket's level
+	// for Multipart; all parts but the last have the minimum size
+	Parts  int                    `json:"parts,omitempty"`
+	Offset int64                  `json:"offset,omitempty"` // Range: first byte; Abandon: where the body ends
+	Length int64                  `json:"length,omitempty"` // for Range
+	Signed string                 `json:"signed,omitempty"` // how a body is signed: hash, none, chunks
+	Expect bool                   `json:"expect,omitempty"` // wait for 100 Continue
+	Prefix string                 `json:"prefix,omitempty"` // for List
+	Delim  string                 `json:"delim,omitempty"`  // for List
+	Max    int                    `json:"max,omitempty"`    // for List: the page size
+	Level  check.ConsistencyLevel `json:"level,omitempty"`  // for reads; empty means the bucket's level
 	// Retain is the retention period for the version that the operation writes or locks. A negative value
 	// requests a legal hold.
 	Retain time.Duration `json:"retain,omitempty"`
@@ -83,9 +84,9 @@ const partSize = 5 << 20
 // conditionalPrefix is the prefix of the keys that are only written conditionally.
 const conditionalPrefix = "if/"
 
-// Conditional draws operations for clients that contend for a few keys with conditional writes. Operation IDs
+// DrawConditionalOps draws operations for clients that contend for a few keys with conditional writes. Operation IDs
 // start at first, and client numbers at client.
-func Conditional(r *rand.Rand, nodes int, span time.Duration, client int, first uint64) (ops []Op) {
+func DrawConditionalOps(r *rand.Rand, nodes int, span time.Duration, client int, first uint64) (ops []Op) {
 	clients, keys := 2+r.IntN(4), 1+r.IntN(3)
 	kinds := []Kind{Create, Create, Replace, Replace, Replace, Remove, Get, Head}
 	n := 30 + r.IntN(30)
@@ -119,8 +120,8 @@ func (o Options) withDefaults(r *rand.Rand) Options {
 	return o
 }
 
-// planner holds the parameters from which one plan's operations are drawn.
-type planner struct {
+// planGenerator holds the parameters from which one plan's operations are drawn.
+type planGenerator struct {
 	r       *rand.Rand
 	o       Options
 	kinds   []Kind // each kind repeated according to its weight
@@ -132,11 +133,11 @@ type planner struct {
 	nodes   []int // the node of each client, -1 for any
 }
 
-// New draws a plan from a seed. It first draws the operation mix, the number of hot keys and their share of
+// DrawPlan draws a plan from a seed. It first draws the operation mix, the number of hot keys and their share of
 // the traffic, so that plans differ in character and not just in order.
-func New(seed uint64, o Options) Plan {
+func DrawPlan(seed uint64, o Options) Plan {
 	r := rand.New(rand.NewPCG(seed, 0x706c616e))
-	p := &planner{r: r, o: o.withDefaults(r)}
+	p := &planGenerator{r: r, o: o.withDefaults(r)}
 	weights := []struct {
 		kind Kind
 		most int
@@ -144,11 +145,11 @@ func New(seed uint64, o Options) Plan {
 		{Delete, 6}, {DeleteMany, 2}, {Range, 4}, {Head, 4}, {List, 5},
 		{Copy, 3}, {Multipart, 3}, {Abort, 1}, {Abandon, 2},
 	}
-	p.addKind(Put, 3+r.IntN(8))
-	p.addKind(Get, 3+r.IntN(8))
+	p.addWeightedKind(Put, 3+r.IntN(8))
+	p.addWeightedKind(Get, 3+r.IntN(8))
 	for _, w := range weights {
 		if r.IntN(4) > 0 {
-			p.addKind(w.kind, 1+r.IntN(w.most))
+			p.addWeightedKind(w.kind, 1+r.IntN(w.most))
 		}
 	}
 	if o.Kinds != nil {
@@ -173,8 +174,9 @@ func New(seed uint64, o Options) Plan {
 // isRead reports whether operations of this kind are read-only.
 func (k Kind) isRead() bool { return k == Get || k == Range || k == Head || k == List }
 
-// DrawLevels gives some of the reads their own consistency level.
-func DrawLevels(r *rand.Rand, ops []Op) {
+// DrawReadConsistency makes one read in eight eventual and one in eight monotonic, at random, by modifying
+// ops. The others keep the bucket's consistency level.
+func DrawReadConsistency(r *rand.Rand, ops []Op) {
 	for i := range ops {
 		n := r.IntN(8)
 		switch {
@@ -187,14 +189,14 @@ func DrawLevels(r *rand.Rand, ops []Op) {
 	}
 }
 
-func (p *planner) addKind(k Kind, n int) {
+func (p *planGenerator) addWeightedKind(k Kind, n int) {
 	for range n {
 		p.kinds = append(p.kinds, k)
 	}
 }
 
 // drawOp draws one operation with the given ID.
-func (p *planner) drawOp(id uint64) Op {
+func (p *planGenerator) drawOp(id uint64) Op {
 	r := p.r
 	op := Op{ID: id, Client: r.IntN(p.o.Clients), Kind: p.kinds[r.IntN(len(p.kinds))]}
 	if op.Node = p.nodes[op.Client]; op.Node < 0 {
@@ -241,7 +243,7 @@ func (p *planner) drawOp(id uint64) Op {
 	return op
 }
 
-func (p *planner) drawListing(op *Op) {
+func (p *planGenerator) drawListing(op *Op) {
 	op.Key = ""
 	op.Max = []int{1, 2, 3, 10, 1000}[p.r.IntN(5)]
 	if p.r.IntN(2) == 0 {
@@ -258,7 +260,7 @@ func (p *planner) drawListing(op *Op) {
 }
 
 // drawKey draws a hot key or a key from the long tail.
-func (p *planner) drawKey() string {
+func (p *planGenerator) drawKey() string {
 	if p.r.IntN(10) < p.hotness {
 		return fmt.Sprintf("hot-%d", p.r.IntN(p.hot))
 	}
@@ -267,11 +269,11 @@ func (p *planner) drawKey() string {
 	return fmt.Sprintf("tail/%d/%d%s", n%p.folders, n, odd)
 }
 
-func (p *planner) drawCopyKey() string { return fmt.Sprint(copyPrefix, p.r.IntN(5)) }
+func (p *planGenerator) drawCopyKey() string { return fmt.Sprint(copyPrefix, p.r.IntN(5)) }
 
 // drawSize draws an object size: usually tiny or near the inline or block size limit, occasionally several
 // blocks.
-func (p *planner) drawSize() int64 {
+func (p *planGenerator) drawSize() int64 {
 	r := p.r
 	if r.IntN(1000) < p.o.Large {
 		return 3*p.o.Block + r.Int64N(2*p.o.Block)

@@ -16,7 +16,7 @@ import (
 	"granary/sim/workload/wire"
 )
 
-// idHeader is the metadata header with the id of the value.
+// idHeader is the user metadata header that stores the ID from which an object's content was generated.
 const idHeader = "X-Amz-Meta-Granary-Value"
 
 // responseSizeMax is the maximum size in bytes of a response body that is buffered in memory.
@@ -64,15 +64,15 @@ func (r *runner) sendRequest(op *Op, a request) response {
 		}
 		resp, err := client.Do(env, h, req, r.c.Timeout)
 		if err != nil {
-			return failedResponse(err)
+			return transportErrorResponse(err)
 		}
 		return response{Response: resp, name: strconv.Itoa(resp.Status)}
 	}
 	return response{outcome: check.Failed, name: "refused"}
 }
 
-// failedResponse converts a transport error into a response without an HTTP status.
-func failedResponse(err error) response {
+// transportErrorResponse converts a transport error into a response without an HTTP status.
+func transportErrorResponse(err error) response {
 	var e *wire.Error
 	a := response{name: "reset"}
 	if errors.As(err, &e) && !e.RequestSent {
@@ -94,7 +94,7 @@ func (r *runner) roundTrip(op *Op, a request) response {
 		var err error
 		ans.xmlBody, err = io.ReadAll(io.LimitReader(ans.Body, responseSizeMax))
 		ans.Close()
-		ans.outcome = writeOutcome(ans.Status, ans.xmlBody)
+		ans.outcome = classifyWriteResponse(ans.Status, ans.xmlBody)
 		if err != nil && ans.outcome == check.OK {
 			ans.outcome, ans.name = check.Unknown, ans.name+" cut off"
 		}
@@ -114,11 +114,11 @@ func (r *runner) countResponse(op *Op, a response) {
 	if a.Response != nil {
 		status = a.Status
 	}
-	r.c.Sched.Fold("s3 answer", op.ID, uint64(status), uint64(a.outcome))
+	r.c.Sched.AddToTrace("s3 answer", op.ID, uint64(status), uint64(a.outcome))
 }
 
-// writeOutcome classifies the response to a write as acknowledged, failed or unknown.
-func writeOutcome(status int, document []byte) check.Outcome {
+// classifyWriteResponse classifies the response to a write as acknowledged, failed or unknown.
+func classifyWriteResponse(status int, document []byte) check.Outcome {
 	code := errorCode(document)
 	switch {
 	case status < 300 && code == "":
@@ -167,8 +167,8 @@ func (r *runner) newRequest(a request) (req wire.Request, payload string) {
 	return req, auth.PayloadHash(mode, a.sum)
 }
 
-// withText returns the request with s as its body.
-func (a request) withText(s string) request {
+// withTextBody returns the request with s as its body.
+func (a request) withTextBody(s string) request {
 	a.body = func() io.Reader { return strings.NewReader(s) }
 	a.size, a.sum = int64(len(s)), sha256.Sum256([]byte(s))
 	return a

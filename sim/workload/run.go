@@ -32,7 +32,7 @@ type Config struct {
 	// list, modulo its length.
 	Reachable []int
 	Bucket    string
-	Level     check.Level // consistency level of the bucket
+	Level     check.ConsistencyLevel // consistency level of the bucket
 	Region    string
 	Key       auth.KeyID
 	Secret    auth.Secret
@@ -46,11 +46,11 @@ type Config struct {
 	History *check.History
 }
 
-// Stats counts responses by operation kind and result, such as "put 200" or "get refused".
-type Stats map[string]int
+// ResponseCounts counts responses by operation kind and result, such as "put 200" or "get refused".
+type ResponseCounts map[string]int
 
 // String lists the counts, sorted by name.
-func (s Stats) String() string {
+func (s ResponseCounts) String() string {
 	text := ""
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		text += fmt.Sprintf("%s: %d\n", name, s[name])
@@ -60,20 +60,20 @@ func (s Stats) String() string {
 
 // Run executes a plan and returns when every client has finished. It must be called from a task of c.Env,
 // after the bucket has been created.
-func Run(c Config, p Plan) Stats {
+func Run(c Config, p Plan) ResponseCounts {
 	r := newRunner(c)
-	r.runClients("client", p, r.execute)
+	r.runClients("client", p, r.executeOp)
 	return r.stats
 }
 
-// Verify reads every key of the history completely, each through a different node, and lists the bucket
+// ReadBackAll reads every key of the history completely, each through a different node, and lists the bucket
 // through every node. The level is at least read-after-write. It records the reads, and returns the event
 // number before them, for [check.Durable]. It must be called from a task of c.Env, after all faults are
 // healed.
-func Verify(c Config) (since int64, s Stats) {
+func ReadBackAll(c Config) (since int64, s ResponseCounts) {
 	r := newRunner(c)
 	since = c.History.Tick()
-	level := check.Level("")
+	level := check.ConsistencyLevel("")
 	if c.Level == check.Eventual {
 		level = check.ReadAfterWrite
 	}
@@ -103,7 +103,7 @@ type runner struct {
 	c      Config
 	h      *check.History
 	client wire.S3Client
-	stats  Stats
+	stats  ResponseCounts
 	etags  map[string]string // last observed ETag of each conditionally written key
 }
 
@@ -116,7 +116,7 @@ func newRunner(c Config) *runner {
 		}
 	}
 	return &runner{
-		c: c, h: c.History, stats: Stats{}, etags: map[string]string{},
+		c: c, h: c.History, stats: ResponseCounts{}, etags: map[string]string{},
 		client: wire.S3Client{
 			Client: wire.Client{Sched: c.Sched, Env: c.Env, Link: c.Link},
 			Signer: auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: "s3"},
@@ -155,7 +155,7 @@ func (r *runner) runClients(name string, p Plan, do func(*Op)) {
 	})
 }
 
-func (r *runner) execute(op *Op) {
+func (r *runner) executeOp(op *Op) {
 	switch op.Kind {
 	case Put, Abandon, Create, Replace:
 		r.putObject(op)

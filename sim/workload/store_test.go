@@ -81,7 +81,7 @@ func (n *testNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, 400, err.Error())
 		return
 	}
-	body, err := io.ReadAll(auth.NewBody(r.Body, who.Payload, spec))
+	body, err := io.ReadAll(auth.NewBodyVerifier(r.Body, who.Payload, spec))
 	if err != nil {
 		fail(w, 400, "IncompleteBody")
 		return

@@ -26,10 +26,10 @@ const (
 	RemoveNewest Kind = "remove-newest"
 )
 
-// Versions draws client operations for a versioned bucket. The clients write a few keys, and read, list and
+// DrawVersionOps draws client operations for a versioned bucket. The clients write a few keys, and read, list and
 // delete the resulting versions. If locks is set, they also apply retentions and legal holds. Operation IDs
 // start at first.
-func Versions(r *rand.Rand, nodes int, span time.Duration, first uint64, locks bool) (ops []Op) {
+func DrawVersionOps(r *rand.Rand, nodes int, span time.Duration, first uint64, locks bool) (ops []Op) {
 	clients, keys, n := 2+r.IntN(4), 1+r.IntN(4), 40+r.IntN(60)
 	kinds := []Kind{Put, Put, Put, Put, Create, Delete, RemoveVersion, RemoveVersion, RemoveVersion,
 		GetVersion, GetVersion, List, RemoveNewest, CompareVersion, CompareVersion}
@@ -72,16 +72,17 @@ type versionRunner struct {
 	removed versionRef
 }
 
-// RunVersions is like Run, for a plan drawn by Versions.
-func RunVersions(c Config, h *check.VersionHistory, p Plan) Stats {
+// RunVersions executes a plan of operations on object versions, records them in h and returns when every
+// client has finished. It must be called from a task of c.Env.
+func RunVersions(c Config, h *check.VersionHistory, p Plan) ResponseCounts {
 	r := &versionRunner{runner: newRunner(c), h: h}
-	r.runClients("versions", p, r.execute)
+	r.runClients("versions", p, r.executeOp)
 	return r.stats
 }
 
-// VerifyVersions reads every acknowledged version and lists all versions, after all faults have been healed.
-// It returns the event number at which it started, for check.Versions.
-func VerifyVersions(c Config, h *check.VersionHistory) (since int64) {
+// ReadBackVersions reads every acknowledged version and lists all versions, after all faults have been healed.
+// It returns the event number at which it started, for check.VersionLifetimes.
+func ReadBackVersions(c Config, h *check.VersionHistory) (since int64) {
 	r := &versionRunner{runner: newRunner(c), h: h}
 	since = h.NextEvent()
 	var all []versionRef
@@ -105,14 +106,14 @@ func VerifyVersions(c Config, h *check.VersionHistory) (since int64) {
 	for i, v := range all {
 		if !keys[v.key] {
 			keys[v.key] = true
-			r.readCurrent(&Op{Node: i % len(r.c.Reachable), Kind: Head, Key: v.key})
+			r.readCurrentVersion(&Op{Node: i % len(r.c.Reachable), Kind: Head, Key: v.key})
 		}
 	}
 	return since
 }
 
-// readCurrent records which version of a key is current.
-func (r *versionRunner) readCurrent(op *Op) {
+// readCurrentVersion records which version of a key is current.
+func (r *versionRunner) readCurrentVersion(op *Op) {
 	i := r.h.Begin(check.VersionOp{Kind: check.Head, Key: op.Key})
 	ans := r.roundTrip(op, request{method: http.MethodGet, key: op.Key})
 	outcome := check.Failed
@@ -124,7 +125,7 @@ func (r *versionRunner) readCurrent(op *Op) {
 	r.h.End(i, outcome, r.c.Sched.Now())
 }
 
-func (r *versionRunner) execute(op *Op) {
+func (r *versionRunner) executeOp(op *Op) {
 	if slices.Contains([]Kind{GetVersion, RemoveVersion, RemoveNewest, LockVersion}, op.Kind) {
 		if len(r.created) == 0 {
 			return
@@ -140,7 +141,7 @@ func (r *versionRunner) execute(op *Op) {
 				v = r.created[len(r.created)-1]
 			}
 			r.removed = v
-			r.writeVersion(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
+			r.mutateVersion(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
 				request{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
 					header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}}})
 		}
@@ -152,16 +153,16 @@ func (r *versionRunner) execute(op *Op) {
 	case CompareVersion:
 		if v := r.removed; v.key != "" {
 			r.readVersion(op, v)
-			r.readCurrent(&Op{ID: op.ID, Client: op.Client, Node: op.Node, Kind: Head, Key: v.key})
+			r.readCurrentVersion(&Op{ID: op.ID, Client: op.Client, Node: op.Node, Kind: Head, Key: v.key})
 		}
 	case BeginUpload:
 		r.roundTrip(op, request{method: http.MethodPost, key: op.Key, query: "uploads="})
 	case Delete:
-		r.writeVersion(op, check.VersionOp{Kind: check.Delete, Key: op.Key, Marker: true},
+		r.mutateVersion(op, check.VersionOp{Kind: check.Delete, Key: op.Key, Marker: true},
 			request{method: http.MethodDelete, key: op.Key})
 	default:
-		v := op.writtenValue()
-		a := request{method: http.MethodPut, key: op.Key, signed: op.Signed}.withValue(v, 0, v.size)
+		v := op.writtenContent()
+		a := request{method: http.MethodPut, key: op.Key, signed: op.Signed}.withContentBody(v, 0, v.size)
 		a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)}}
 		r.setCondition(op, a.header)
 		until, date := r.lockExpiry(op)
@@ -172,7 +173,7 @@ func (r *versionRunner) execute(op *Op) {
 		case op.Retain < 0:
 			a.header.Set("X-Amz-Object-Lock-Legal-Hold", "ON")
 		}
-		r.writeVersion(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
+		r.mutateVersion(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
 			Locks: locksOf(a.header)}, a)
 	}
 }
@@ -210,14 +211,14 @@ func (r *versionRunner) lockVersion(op *Op, v versionRef) {
 		what, document = "retention", "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>"+date+
 			"</RetainUntilDate></Retention>"
 	}
-	r.writeVersion(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until,
+	r.mutateVersion(op, check.VersionOp{Kind: check.Lock, Key: v.key, Version: v.version, Until: until,
 		Locks: []string{lock}},
 		request{method: http.MethodPut, key: v.key, query: what + "=&versionId=" + auth.EscapeQuery(v.version)}.
-			withText(document))
+			withTextBody(document))
 }
 
-// writeVersion executes and records an operation that creates, deletes or locks a version.
-func (r *versionRunner) writeVersion(op *Op, rec check.VersionOp, a request) {
+// mutateVersion executes and records an operation that creates, deletes or locks a version.
+func (r *versionRunner) mutateVersion(op *Op, rec check.VersionOp, a request) {
 	i := r.h.Begin(rec)
 	ans := r.roundTrip(op, a)
 	done := &r.h.Ops[i]
@@ -240,7 +241,7 @@ func (r *versionRunner) readVersion(op *Op, v versionRef) {
 		defer ans.Close()
 		switch ans.Status {
 		case http.StatusOK:
-			content := &verifier{v: value{id: valueIDOf(ans.Header)}}
+			content := &contentVerifier{v: objectContent{id: valueIDOf(ans.Header)}}
 			n, err := io.Copy(content, ans.Body)
 			if err == nil && n == ans.Length {
 				rec := &r.h.Ops[i] // Ops may have been reallocated during the copy

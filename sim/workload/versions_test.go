@@ -23,7 +23,7 @@ func TestSlowRead(t *testing.T) {
 		Serve: func(int) (*sched.Env, http.Handler, bool) {
 			return node, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				content := make([]byte, 100_000)
-				value{id: 7}.fillAt(content, 0)
+				objectContent{id: 7}.fillAt(content, 0)
 				w.Header().Set(idHeader, "7")
 				w.Header().Set("Content-Length", "100000")
 				w.Write(content[:50_000])

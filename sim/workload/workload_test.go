@@ -24,7 +24,7 @@ import (
 type result struct {
 	h     *check.History
 	hash  uint64
-	stats Stats
+	stats ResponseCounts
 	since int64
 }
 
@@ -71,11 +71,11 @@ func simulate(t *testing.T, seed uint64, s *store, crash bool, tweak func(*Optio
 	})
 	done := false
 	c.Env.Go("workload", func() {
-		res.stats = Run(c, New(seed, o))
+		res.stats = Run(c, DrawPlan(seed, o))
 		running = false
 		c.Env.Sleep(rt.Forever, 10*time.Second)
-		var more Stats
-		res.since, more = Verify(c)
+		var more ResponseCounts
+		res.since, more = ReadBackAll(c)
 		for _, name := range slices.Sorted(maps.Keys(more)) {
 			res.stats[name] += more[name]
 		}
@@ -84,7 +84,7 @@ func simulate(t *testing.T, seed uint64, s *store, crash bool, tweak func(*Optio
 	if err := sim.RunUntil(time.Hour, func() bool { return done }); err != nil {
 		t.Fatal(err)
 	}
-	res.hash = sim.Hash()
+	res.hash = sim.TraceHash()
 	return res
 }
 
@@ -107,11 +107,11 @@ func judge(t *testing.T, res result) map[check.ViolationKind]int {
 // TestCorrectStorePasses checks that a correct store causes no violations, with or without crashes, and that
 // operations of every kind succeed.
 func TestCorrectStorePasses(t *testing.T) {
-	total := Stats{}
+	total := ResponseCounts{}
 	for seed := range uint64(8) {
 		res := simulate(t, seed, newStore(3), seed%3 > 0, nil)
 		if faults := judge(t, res); len(faults) > 0 {
-			t.Fatalf("seed %d: %v\n%v", seed, faults, check.Direct(res.h))
+			t.Fatalf("seed %d: %v\n%v", seed, faults, check.ReadAfterWriteDirect(res.h))
 		}
 		for name, n := range res.stats {
 			total[name] += n
@@ -180,7 +180,7 @@ func TestSameSeedSameRun(t *testing.T) {
 func TestLargeObjects(t *testing.T) {
 	res := simulate(t, 5, newStore(3), false, func(o *Options) { o.Ops, o.Large, o.Clients = 60, 300, 2 })
 	if faults := judge(t, res); len(faults) > 0 {
-		t.Fatal(faults, check.Direct(res.h))
+		t.Fatal(faults, check.ReadAfterWriteDirect(res.h))
 	}
 	parts, most := 0, int64(0)
 	for _, op := range res.h.Ops {
@@ -196,7 +196,7 @@ func TestLargeObjects(t *testing.T) {
 
 // TestPlanRoundTrips: a plan can be written as JSON and read back. Drawing it does not depend on running it.
 func TestPlanRoundTrips(t *testing.T) {
-	p := New(3, Options{})
+	p := DrawPlan(3, Options{})
 	text, err := json.Marshal(p)
 	if err != nil {
 		t.Fatal(err)
@@ -208,7 +208,7 @@ func TestPlanRoundTrips(t *testing.T) {
 	if d := cmp.Diff(p, q); d != "" {
 		t.Error(d)
 	}
-	if d := cmp.Diff(p, New(3, Options{})); d != "" {
+	if d := cmp.Diff(p, DrawPlan(3, Options{})); d != "" {
 		t.Errorf("one seed, two plans:\n%s", d)
 	}
 	ids := map[uint64]bool{}
@@ -224,14 +224,14 @@ func TestPlanRoundTrips(t *testing.T) {
 }
 
 func TestValueIsSelfVerifying(t *testing.T) {
-	v := value{id: 42, size: 10_000}
+	v := objectContent{id: 42, size: 10_000}
 	r := rand.New(rand.NewPCG(1, 1))
 	whole := make([]byte, v.size)
 	v.fillAt(whole, 0)
 	for range 200 {
 		off := r.Int64N(v.size)
 		n := r.Int64N(v.size - off)
-		c := &verifier{v: v, off: off}
+		c := &contentVerifier{v: v, off: off}
 		c.Write(whole[off : off+n])
 		if c.mismatch != "" || c.off != off+n {
 			t.Fatalf("[%d, %d): %s", off, off+n, c.mismatch)
@@ -242,15 +242,15 @@ func TestValueIsSelfVerifying(t *testing.T) {
 		bad := slices.Clone(whole[off : off+n])
 		at := r.Int64N(n)
 		bad[at] ^= 1 << r.IntN(8)
-		c = &verifier{v: v, off: off}
+		c = &contentVerifier{v: v, off: off}
 		c.Write(bad)
 		if c.mismatch == "" {
 			t.Fatalf("a flipped byte at %d of [%d, %d) passes", at, off, off+n)
 		}
 	}
 	other := make([]byte, 100)
-	value{id: 43, size: 100}.fillAt(other, 0)
-	c := &verifier{v: v}
+	objectContent{id: 43, size: 100}.fillAt(other, 0)
+	c := &contentVerifier{v: v}
 	c.Write(other)
 	if !strings.Contains(c.mismatch, "v43") {
 		t.Errorf("content of v43 for v42: %q", c.mismatch)

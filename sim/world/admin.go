@@ -9,19 +9,19 @@ import (
 	"granary/core/node"
 )
 
-// Admin serves a request with the admin API of m's node. It runs the simulation until the handler returns.
-func (w *World) Admin(m *Machine, resp http.ResponseWriter, r *http.Request) error {
-	return w.Do(time.Minute, func(ctx context.Context) error { return w.serveAdmin(ctx, m, resp, r) })
+// ServeAdmin serves a request with the admin API of m's node. It runs the simulation until the handler returns.
+func (w *World) ServeAdmin(m *Machine, resp http.ResponseWriter, r *http.Request) error {
+	return w.Do(time.Minute, func(ctx context.Context) error { return w.serveAdminInTask(ctx, m, resp, r) })
 }
 
-// serveAdmin is like Admin, but is called from a task outside the cluster.
-func (w *World) serveAdmin(ctx context.Context, m *Machine, resp http.ResponseWriter, r *http.Request) error {
+// serveAdminInTask is like Admin, but is called from a task outside the cluster.
+func (w *World) serveAdminInTask(ctx context.Context, m *Machine, resp http.ResponseWriter, r *http.Request) error {
 	facts := func(context.Context) admin.ProcessInfo {
 		return admin.ProcessInfo{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
 			S3Region: Region, MetadataFsync: true, BlocksFsync: true}
 	}
 	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-		n.Admin(admin.Config{ProcessInfo: facts, Ready: n.Ready}).Trusted().ServeHTTP(resp, r.WithContext(ctx))
+		n.Admin(admin.Config{ProcessInfo: facts, Ready: n.Ready}).WithoutAuth().ServeHTTP(resp, r.WithContext(ctx))
 		return nil
 	})
 }

@@ -24,7 +24,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		w.within(t, func(ctx context.Context) error {
 			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
 				rec, s := httptest.NewRecorder(), admin.StopCheck{}
-				err := w.serveAdmin(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))
+				err := w.serveAdminInTask(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))
 				if json.Unmarshal(rec.Body.Bytes(), &s); s.MayStop {
 					may = append(may, i)
 				}
@@ -73,7 +73,7 @@ func TestRevokedKeyLeavesBuckets(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	answerOf[admin.Key](c, "POST", "/v1/keys", `{"name":"ben"}`)
 	before := answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"ben","read":true}`)
-	answerOf[admin.Empty](c, "DELETE", "/v1/keys/ben", "")
+	answerOf[admin.EmptyResponse](c, "DELETE", "/v1/keys/ben", "")
 	w.mustRun(t, time.Second)
 	after := answerOf[admin.Bucket](c.from(2), "GET", "/v1/buckets/photos", "")
 	if len(before.Grants) != 2 || len(after.Grants) != 1 {

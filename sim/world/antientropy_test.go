@@ -16,7 +16,7 @@ func newBucket(t *testing.T, seed uint64, mutants ...string) (*World, *client) {
 	t.Helper()
 	topology := preset(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
-	return withBucket(t, Default(seed, topology), mutants...)
+	return withBucket(t, DefaultOptions(seed, topology), mutants...)
 }
 
 func oneOfEachZone(all []netsim.Node) (nodes []netsim.Node) {
@@ -39,11 +39,11 @@ func (w *World) mustRun(t *testing.T, d time.Duration) {
 
 func differences(t *testing.T, w *World) []check.Violation {
 	t.Helper()
-	replicas, err := w.Replicas()
+	replicas, err := w.ReplicaSnapshots()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return check.Converged(replicas)
+	return check.ReplicasConverged(replicas)
 }
 
 // A node is down while objects are written, replaced and deleted. Afterwards it catches up without any reads.
@@ -79,7 +79,7 @@ func TestCatchUpWithoutReads(t *testing.T) {
 // Only B, partitioned from A and C, stores X. A then receives X from B through anti-entropy, and B fails. A
 // and C form a quorum and return X, so anti-entropy must have copied the payload along with the row.
 func TestAntiEntropyCopiesPayloadWithRow(t *testing.T) {
-	for _, mutant := range sched.Variants("anti-entropy: row without its parts") {
+	for _, mutant := range sched.MutantsToTest("anti-entropy: row without its parts") {
 		w, c := newBucket(t, 1, mutant)
 		a, b, other := w.Machines[0], w.Machines[1], w.Machines[2]
 		model := w.Net.Model()
@@ -96,10 +96,10 @@ func TestAntiEntropyCopiesPayloadWithRow(t *testing.T) {
 			t.Fatalf("stored by one of three: %d", got.Code)
 		}
 		must(model.Isolate(other.Name))
-		must(model.Rejoin(b.Name))
+		must(model.EndIsolation(b.Name))
 		w.mustRun(t, 2*time.Minute) // A and B compare
 		w.Crash(b)
-		must(model.Rejoin(other.Name))
+		must(model.EndIsolation(other.Name))
 		w.mustRun(t, 30*time.Second) // until they are connected
 		c.at = 0
 		got := c.do("GET", "/photos/x", nil)

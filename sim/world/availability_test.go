@@ -19,7 +19,7 @@ import (
 // zone. Round trips take 100 ms, with jitter of up to 20 ms.
 func jittery(t *testing.T, seed uint64, mutants ...string) (*World, *client) {
 	t.Helper()
-	w, c := withBucket(t, Default(seed, preset(t, "3dc-100ms")), mutants...)
+	w, c := withBucket(t, DefaultOptions(seed, preset(t, "3dc-100ms")), mutants...)
 	for c.w.Machines[c.at].Zone == w.Machines[0].Zone {
 		c.at++
 	}
@@ -94,7 +94,7 @@ const answerMax = time.Second
 // TestBlockReadHedgesAroundPausedPeer pauses the nearest node that holds a block. The read must ask another
 // node after the hedge delay; with the mutant it does not.
 func TestBlockReadHedgesAroundPausedPeer(t *testing.T) {
-	for _, mutant := range sched.Variants("block: no hedged read") {
+	for _, mutant := range sched.MutantsToTest("block: no hedged read") {
 		took := stoppedPeer(t, mutant)
 		if quick := took < answerMax; quick != (mutant == "") {
 			t.Errorf("mutant %q: a read takes %v", mutant, took)
@@ -121,7 +121,7 @@ func stoppedPeer(t *testing.T, mutant string) (slowest time.Duration) {
 		c.expect(200, "GET", fmt.Sprint("/photos/block", i), nil)
 		slowest = max(slowest, w.Sched.Now()-from)
 	}
-	if mutant == "" && w.Sched.Sometimes()["block read hedged"] == 0 {
+	if mutant == "" && w.Sched.RareStateCounts()["block read hedged"] == 0 {
 		t.Error("no read was hedged")
 	}
 	return slowest
@@ -132,7 +132,8 @@ func stoppedPeer(t *testing.T, mutant string) (slowest time.Duration) {
 // once, by the probe timeout. After that no request waits for the node, although every new connection to it
 // hangs.
 func TestPausedReplicaDelaysUploadsOnce(t *testing.T) {
-	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: 4 * time.Millisecond},
+	w, c := withBucket(t, DefaultOptions(1, netsim.UniformTopology("near", 3, 1,
+		netsim.Path{Delay: 4 * time.Millisecond},
 		netsim.Path{})))
 	const clients = 2
 	load := func(d time.Duration, method string) []time.Duration {
@@ -157,7 +158,7 @@ func TestPausedReplicaDelaysUploadsOnce(t *testing.T) {
 	frozen := load(6*time.Second, "PUT")
 	others, slowest := frozen[len(frozen)-1-clients], slices.Max(frozen)
 	t.Logf("PUT: %v before; frozen: %d requests, %v, once %v", puts, len(frozen), others, slowest)
-	if w.Sched.Sometimes()["lagging block write ended"] == 0 {
+	if w.Sched.RareStateCounts()["lagging block write ended"] == 0 {
 		t.Error("the buffers were never used up")
 	}
 	if others > 2*puts || slowest > 250*time.Millisecond {
@@ -171,7 +172,8 @@ func TestPausedReplicaDelaysUploadsOnce(t *testing.T) {
 // TestSlowReplicaReceivesAllCopies checks that a replica with a slow disk still answers probes, so that
 // uploads wait for buffers and the replica receives all its copies.
 func TestSlowReplicaReceivesAllCopies(t *testing.T) {
-	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: 4 * time.Millisecond},
+	w, c := withBucket(t, DefaultOptions(1, netsim.UniformTopology("near", 3, 1,
+		netsim.Path{Delay: 4 * time.Millisecond},
 		netsim.Path{})))
 	w.mustRun(t, 5*time.Second)
 	w.Machines[2].Disk.Timing.BytesPerSecond = 1e6 // all buffers take 1.3 s
@@ -179,7 +181,7 @@ func TestSlowReplicaReceivesAllCopies(t *testing.T) {
 	w.during(t, 2, func() bool { return w.Sched.Now() >= end }, func(ctx context.Context, task, n int) error {
 		return c.succeeds(ctx, "PUT", fmt.Sprint("/photos/", task), fmt.Append(content(40_000), task, n))
 	})
-	seen := w.Sched.Sometimes()
+	seen := w.Sched.RareStateCounts()
 	waits, cancelled := seen["waited for a block buffer"], seen["lagging block write ended"]
 	if waits == 0 || cancelled > 0 {
 		t.Errorf("%d waits for a buffer, %d copies cancelled; want some, and none", waits, cancelled)

@@ -71,7 +71,7 @@ func benchWorld(b *testing.B, preset string) *benchClient {
 	if err != nil {
 		b.Fatal(err)
 	}
-	w, err := New(Default(1, topology))
+	w, err := New(DefaultOptions(1, topology))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -83,7 +83,7 @@ var catchUps = map[string]func(*testing.T, *catchingUp){
 // becomes readable.
 func TestCatchUpWithReadVersion(t *testing.T) {
 	for name, begin := range catchUps {
-		for _, mutant := range sched.Variants("migration: the newest version first") {
+		for _, mutant := range sched.MutantsToTest("migration: the newest version first") {
 			w, c := spareWorld(t, 1, mutant)
 			s := &catchingUp{w, w.Machines[1], w.Machines[0], w.Machines[2]}
 			m := &moving{client: c, text: map[int]string{}}
@@ -100,7 +100,7 @@ func TestCatchUpWithReadVersion(t *testing.T) {
 			}
 			if (len(m.wrong) > 0) != (mutant != "") {
 				t.Errorf("%s, mutant %q: %d reads failed: %.200s\n%s", name, mutant, len(m.wrong),
-					fmt.Sprint(m.wrong), w.MigrationProgress())
+					fmt.Sprint(m.wrong), w.DescribeMigration())
 			}
 		}
 	}

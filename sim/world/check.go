@@ -13,11 +13,11 @@ import (
 	"granary/sim/disk"
 )
 
-// Check runs the offline integrity check of "granary check" on every machine. It reads the current contents
+// CheckIntegrity runs the offline integrity check of "granary check" on every machine. It reads the current contents
 // of the metadata store and every block on disk, including data that is not yet durable.
-func (w *World) Check() (all []check.Violation, err error) {
+func (w *World) CheckIntegrity() (all []check.Violation, err error) {
 	for _, m := range w.Machines {
-		report, err := w.inspectStore(m.kv.Reader(), m)
+		report, err := w.runOfflineCheck(m.kv.Reader(), m)
 		if err != nil {
 			return all, fmt.Errorf("check of %s: %w", m.Name, err)
 		}
@@ -29,7 +29,7 @@ func (w *World) Check() (all []check.Violation, err error) {
 	return all, nil
 }
 
-func (w *World) inspectStore(r kv.Reader, m *Machine) (*node.Report, error) {
+func (w *World) runOfflineCheck(r kv.Reader, m *Machine) (*node.CheckReport, error) {
 	stopped := node.OfflineChecker{Env: w.Env, KV: r, Disk: readOnlyDisk{Image: m.Disk}, Content: true}
 	return stopped.Check(w.Env.Background())
 }
@@ -51,7 +51,7 @@ type readOnlyDisk struct {
 	*disk.Image
 }
 
-// Read implements block.Disk.
+// Read appends the content of block h to dst, or returns block.ErrNotFound.
 func (i readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	data := i.Peek(h)
 	if data == nil {
@@ -60,7 +60,7 @@ func (i readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte,
 	return append(dst, data...), nil
 }
 
-// List implements block.Disk.
+// List returns up to limit block hashes greater than after, in ascending order.
 func (i readOnlyDisk) List(_ context.Context, after block.Hash, limit int) ([]block.Hash, error) {
 	var page []block.Hash
 	for _, h := range i.Files() {
@@ -71,9 +71,9 @@ func (i readOnlyDisk) List(_ context.Context, after block.Hash, limit int) ([]bl
 	return page, nil
 }
 
-// MigrationProgress describes each running machine's view of all nodes' progress in the current layout
+// DescribeMigration describes each running machine's view of all nodes' progress in the current layout
 // migration, for error messages.
-func (w *World) MigrationProgress() (s string) {
+func (w *World) DescribeMigration() (s string) {
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue
@@ -87,7 +87,7 @@ func (w *World) MigrationProgress() (s string) {
 		for _, n := range st.Nodes {
 			s += fmt.Sprintf(" %s=%d/%d/%d", n.Member.Name, n.Synced, n.RegistersTransferred, n.ReadFenced)
 		}
-		for _, j := range m.Node.Jobs().All() {
+		for _, j := range m.Node.Jobs().States() {
 			if j.Name == "layout" {
 				s += fmt.Sprintf(" job %d/%d %s", j.Done, j.Total, j.Error)
 			}

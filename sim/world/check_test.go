@@ -60,10 +60,10 @@ func find(t *testing.T, r kv.Reader, prefix string) (key, value []byte) {
 }
 
 // rowOf returns the nth row of a table.
-func rowOf(t *testing.T, r kv.Reader, id replica.ID, n int) (key, value []byte) {
+func rowOf(t *testing.T, r kv.Reader, id replica.TableID, n int) (key, value []byte) {
 	t.Helper()
 	r.Ascend([]byte{rowkey.First}, nil, func(k, v []byte) bool {
-		if replica.ID(k[3]) == id {
+		if replica.TableID(k[3]) == id {
 			if n--; n < 0 {
 				key, value = bytes.Clone(k), bytes.Clone(v)
 			}
@@ -170,9 +170,9 @@ var damages = []struct {
 func TestCheckFindsInjectedDamage(t *testing.T) {
 	w := stocked(t)
 	m := w.Machines[0]
-	inspect := func(t *testing.T, image *memkv.Image) *node.Report {
+	inspect := func(t *testing.T, image *memkv.DiskImage) *node.CheckReport {
 		t.Helper()
-		report, err := w.inspectStore(image.Reader(), m)
+		report, err := w.runOfflineCheck(image.Reader(), m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -204,7 +204,7 @@ func TestCheckFindsInjectedDamage(t *testing.T) {
 	if report := inspect(t, m.kv); report.Faulty != 1 || !strings.Contains(report.Faults[0], h.String()) {
 		t.Errorf("after a bit of block %v flipped: %q", h, report.Faults)
 	}
-	all, err := w.Check()
+	all, err := w.CheckIntegrity()
 	if err != nil || len(all) != 1 || !strings.Contains(all[0].Key, m.Name) {
 		t.Errorf("%v, %v", all, err)
 	}
@@ -233,7 +233,7 @@ func TestCheckToleratesCrashLeftovers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	report, err := w.inspectStore(image.Reader(), m)
+	report, err := w.runOfflineCheck(image.Reader(), m)
 	if err != nil || report.Faulty != 0 || report.Blocks.Leftover != 1 || report.Blocks.Missing != 1 {
 		t.Errorf("%+v, %v", report, err)
 	}

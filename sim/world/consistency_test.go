@@ -75,7 +75,7 @@ func TestMonotonicListing(t *testing.T) {
 		}
 		// The zone is connected to the second one again, which copies the missed write only after it is
 		// asked.
-		check(model.Rejoin(zone(0)))
+		check(model.EndIsolation(zone(0)))
 		check(model.Isolate(zone(last)))
 		list := func(at int) bool {
 			c.at = at
@@ -88,7 +88,7 @@ func TestMonotonicListing(t *testing.T) {
 		if !list(0) {
 			t.Fatalf("%v: the zone that stored it does not list it", level)
 		}
-		check(model.Rejoin(zone(last)))
+		check(model.EndIsolation(zone(last)))
 		check(model.Isolate(zone(0)))
 		seen := list(last)
 		if level == table.Monotonic && !seen {

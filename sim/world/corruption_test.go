@@ -34,7 +34,7 @@ func overwriteWithoutThird(t *testing.T, w *World, c *client) Backup {
 // The only reachable replica of an acknowledged write has a flipped bit in the row's key. It must not report
 // the row as missing, or the quorum would return the third replica's older object.
 func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
-	for _, mutant := range sched.Variants("kv: keys are not verified") {
+	for _, mutant := range sched.MutantsToTest("kv: keys are not verified") {
 		w, c := newBucket(t, 1, mutant)
 		a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
 		overwriteWithoutThird(t, w, c)
@@ -51,7 +51,7 @@ func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
 		if mutant != "" {
 			continue
 		}
-		if w.Sched.Sometimes()["kv: a transaction met a damaged key"] == 0 {
+		if w.Sched.RareStateCounts()["kv: a transaction met a damaged key"] == 0 {
 			t.Error("no transaction met the damaged key")
 		}
 		w.mustRun(t, 15*time.Second)
@@ -87,7 +87,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		}
 		w.Boot(b)
 		w.mustRun(t, 15*time.Second)
-		if detected := w.Sched.Sometimes()["a store was set back"] > 0; detected != rolledBack {
+		if detected := w.Sched.RareStateCounts()["a store was set back"] > 0; detected != rolledBack {
 			t.Errorf("rolled back: %v; detected: %v", rolledBack, detected)
 		}
 		w.Crash(b)
@@ -104,7 +104,7 @@ func TestStatusWarnsOfUnreadableRows(t *testing.T) {
 	w, c := newBucket(t, 1)
 	a := w.Machines[0]
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))
-	a.kv.FlipBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
+	a.kv.FlipValueBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
 	w.within(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
 	})

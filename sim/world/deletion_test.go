@@ -33,7 +33,7 @@ func keptGone(t *testing.T, mutant string) (gone bool) {
 	w.Boot(knows)
 	err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(loses) })
 	if err != nil && mutant == "" {
-		t.Fatal(w.MigrationProgress())
+		t.Fatal(w.DescribeMigration())
 	}
 	for at := range w.Machines {
 		c.at = at
@@ -45,7 +45,7 @@ func keptGone(t *testing.T, mutant string) (gone bool) {
 // A tombstone is never dropped because of its age alone, while a replica may not have it. A store that lost
 // its data does not vote until it is in sync again.
 func TestDeletedObjectStaysDeleted(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: a syncing store votes") {
+	for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
 		if gone := keptGone(t, mutant); gone != (mutant == "") {
 			t.Errorf("with mutant %q: the object stays deleted: %v", mutant, gone)
 		}

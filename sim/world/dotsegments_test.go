@@ -32,7 +32,7 @@ func TestReadThroughDotSegments(t *testing.T) {
 	here.ok(e.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		source := *b.Source
 		source.AllowDotSegments = true
-		return s.SetSource(ctx, b, &source)
+		return s.SetImportSource(ctx, b, &source)
 	}))
 	e.w.mustRun(t, time.Second)
 	here.sees("/photos/a/../b", []byte("literal"))

@@ -26,7 +26,7 @@ func (w *World) Crash(m *Machine) {
 	m.poweredOff, m.restartPending = true, false
 	lose := func() {
 		m.Disk.PowerCut(w.Sched.Rand(fmt.Sprintf("world/power cut %d of %s", m.boots, m.Name)))
-		w.Net.PowerOff(m.Name)
+		w.Net.MarkPoweredOff(m.Name)
 	}
 	if m.Env.Dead() {
 		lose()
@@ -45,7 +45,7 @@ func (w *World) Kill(m *Machine) {
 
 func (w *World) killNode(m *Machine) {
 	if !m.Env.Dead() && m.pendingStop == nil {
-		w.scheduleStop(m, func() { w.Net.ProcessKilled(m.Name) })
+		w.scheduleStop(m, func() { w.Net.MarkProcessKilled(m.Name) })
 	}
 }
 
@@ -65,8 +65,8 @@ func (w *World) scheduleStop(m *Machine, after func()) {
 	w.Sched.After(0, m.pendingStop)
 }
 
-// Start boots a machine unless its node is running. It must not be called from a task.
-func (w *World) Start(m *Machine) {
+// BootIfDown boots a machine unless its node is running. It must not be called from a task.
+func (w *World) BootIfDown(m *Machine) {
 	if m.pendingStop != nil {
 		m.pendingStop()
 	}
@@ -95,7 +95,7 @@ func (m *Machine) FailSync(on bool) {
 
 // CorruptRow flips one bit of a row in the machine's store. It reports false if there is no row.
 func (m *Machine) CorruptRow(r *rand.Rand) bool {
-	return m.kv.FlipBitFrom([]byte{rowkey.First}, r.Uint64)
+	return m.kv.FlipValueBitFrom([]byte{rowkey.First}, r.Uint64)
 }
 
 // CorruptRowKey flips one bit in the key of a row in the machine's store. It reports false if there is no row.
@@ -127,17 +127,17 @@ func (w *World) LoseBlocks(m *Machine) {
 // The node must be down or stopping.
 func (w *World) LoseStore(m *Machine) {
 	w.LoseBlocks(m)
-	m.kv = memkv.NewImage()
+	m.kv = memkv.NewDiskImage()
 }
 
 // Backup is a snapshot of a machine's metadata store and disk, like a virtual machine image.
 type Backup struct {
-	kv   *memkv.Image
+	kv   *memkv.DiskImage
 	disk *disk.Image
 }
 
 // Backup returns a snapshot of the machine's durable data. It does not affect the node.
-func (m *Machine) Backup() Backup { return Backup{m.kv.Copy(), m.Disk.Copy()} }
+func (m *Machine) Backup() Backup { return Backup{m.kv.Copy(), m.Disk.CopyDurable()} }
 
 // RollBack restores a machine's metadata store and disk from b. The node must be down or stopping.
 func (w *World) RollBack(m *Machine, b Backup) {
@@ -195,7 +195,7 @@ func (w *World) superviseRestart(m *Machine, env *sched.Env) {
 	m.restartPending = true
 	w.Sched.After(time.Second, func() {
 		if m.Env == env && m.restartPending {
-			w.Start(m)
+			w.BootIfDown(m)
 		}
 	})
 }

@@ -15,9 +15,9 @@ func TestReportedFaultToleranceIsAccurate(t *testing.T) {
 	w, c := newBucket(t, 1)
 	c.expect(200, "PUT", "/photos/a", []byte("a"))
 	asked := w.Machines[0]
-	is := func(want outage.Survives, everything bool) {
+	is := func(want outage.SurvivableFailure, everything bool) {
 		t.Helper()
-		s := asked.Node.Cluster().Status().Needs.Survey()
+		s := asked.Node.Cluster().Status().Needs.FaultTolerance()
 		all := s.Now.Reads == s.Partitions && s.Now.Writes == s.Partitions
 		if s.Survives() != want || all != everything {
 			t.Errorf("survives the loss of %s; stopped now: %s; want %s", s.Survives(), s.Now.Text(s.Partitions),
@@ -29,7 +29,7 @@ func TestReportedFaultToleranceIsAccurate(t *testing.T) {
 		}
 		c.from(0).expect(status, "GET", "/photos/a", nil)
 		c.from(0).expect(status, "PUT", "/photos/b", []byte("b"))
-		if err := asked.Node.Serving(); (err != nil) != everything {
+		if err := asked.Node.CheckServing(); (err != nil) != everything {
 			t.Errorf("ready: %v", err)
 		}
 	}
@@ -40,8 +40,8 @@ func TestReportedFaultToleranceIsAccurate(t *testing.T) {
 	w.Crash(w.Machines[2])
 	w.mustRun(t, 2*table.LeaseDuration)
 	is(outage.Nothing, true)
-	w.Start(w.Machines[1])
-	w.Start(w.Machines[2])
+	w.BootIfDown(w.Machines[1])
+	w.BootIfDown(w.Machines[2])
 	w.mustRun(t, 30*time.Second)
 	is(outage.AnyZone, false)
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // unformed returns machines in as many zones, which run a program and are in no cluster.
-func unformed(t *testing.T, seed uint64, machines int, p membership.Program) *World {
+func unformed(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *World {
 	t.Helper()
-	w, err := New(Default(seed,
-		netsim.Regular("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
+	w, err := New(DefaultOptions(seed,
+		netsim.UniformTopology("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func warns(t *testing.T, w *World, at int, text string) bool {
 // grown lets a store of one node with objects take two more, the last one with a capacity.
 func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
 	t.Helper()
-	w := unformed(t, seed, 3, membership.Program{})
+	w := unformed(t, seed, 3, membership.BuildInfo{})
 	first, params := w.Machines[0], layout.DefaultParams()
 	params.Replicas = 1
 	w.within(t, func(ctx context.Context) error {
@@ -99,7 +99,7 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 			}))
 			w.Crash(w.Machines[seed%3])
 			w.mustRun(t, time.Second)
-			w.Start(w.Machines[seed%3])
+			w.BootIfDown(w.Machines[seed%3])
 			w.mustRun(t, 10*time.Second)
 		}
 		for n := 0; warns(t, w, 1, "only one replica"); n++ {
@@ -107,7 +107,7 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 			m.put(n%4, n+1)
 			m.get(n % filledObjects)
 			if w.mustRun(t, 50*time.Millisecond); n > 1000 {
-				t.Fatalf("seed %d: still one copy: %s", seed, w.MigrationProgress())
+				t.Fatalf("seed %d: still one copy: %s", seed, w.DescribeMigration())
 			}
 		}
 		w.Crash(w.Machines[0])
@@ -120,11 +120,11 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 
 // Encrypted data moves to nodes without encryption only after an operator confirms it.
 func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
-	w := unformed(t, 1, 3, membership.Program{})
+	w := unformed(t, 1, 3, membership.BuildInfo{})
 	first, params := w.Machines[0], layout.DefaultParams()
 	first.Encrypted, params.Replicas = true, 1
 	w.Crash(first)
-	w.Start(first)
+	w.BootIfDown(first)
 	w.mustRun(t, time.Second)
 	w.within(t, func(ctx context.Context) error {
 		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
@@ -136,7 +136,7 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 		w.within(t, func(ctx context.Context) error { return w.joinVia(ctx, m, first, w.initialRole(m)) })
 	}
 	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "has no key") {
-		t.Errorf("the data has moved, or the status does not say what to do: %s", w.MigrationProgress())
+		t.Errorf("the data has moved, or the status does not say what to do: %s", w.DescribeMigration())
 	}
 	var s admin.Status
 	if operator(t, w, 2, "GET", "/v1/status", "", &s); !s.Cluster.KeyMissing {
@@ -156,7 +156,7 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 func TestNoGrowthWithoutCapacity(t *testing.T) {
 	w, m := grown(t, 1, padding)
 	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have space") {
-		t.Errorf("a node got more than its capacity: %s", w.MigrationProgress())
+		t.Errorf("a node got more than its capacity: %s", w.DescribeMigration())
 	}
 	m.ok(w.stage(w.Machines[0], w.Machines[2], 1<<30))
 	w.mustSettle(t, 1)

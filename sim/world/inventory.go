@@ -17,15 +17,15 @@ import (
 // check.Leaks.
 //
 // Errors: read errors of the metadata stores.
-func (w *World) Inventories() ([]check.Inventory, error) {
-	var all []check.Inventory
+func (w *World) Inventories() ([]check.NodeInventory, error) {
+	var all []check.NodeInventory
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue
 		}
 		h, err := m.takeInventory(m.Node)
 		if w.opts.GC.WriteMax > 0 && err == nil {
-			err = inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.Row) {
+			err = inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
 				if s.Tombstone {
 					h.Orphans = append(h.Orphans, fmt.Sprintf("tombstone %.80x", s.Key))
 				}
@@ -39,9 +39,9 @@ func (w *World) Inventories() ([]check.Inventory, error) {
 	return all, nil
 }
 
-func (m *Machine) takeInventory(n *node.Node) (check.Inventory, error) {
-	mine, err := n.Objects().Holdings()
-	h := check.Inventory{Node: m.Name, Needs: mine.Needs, Orphans: mine.Orphans, Refs: map[check.BlockRef]bool{},
+func (m *Machine) takeInventory(n *node.Node) (check.NodeInventory, error) {
+	mine, err := n.Objects().Inventory()
+	h := check.NodeInventory{Node: m.Name, Needs: mine.Needs, Orphans: mine.Orphans, Refs: map[check.BlockRef]bool{},
 		IsReplica: func(h block.Hash) bool {
 			v, err := n.Cluster().View(layout.PrefixOf(h[:]))
 			return err == nil && slices.Contains(v.Targets(), m.ID)
@@ -50,8 +50,8 @@ func (m *Machine) takeInventory(n *node.Node) (check.Inventory, error) {
 		h.Miscounted, err = usageMismatches(n, mine.Usage)
 	}
 	for from, more := []byte(nil), true; more && err == nil; more = from != nil {
-		var page []block.Reference
-		page, from, err = n.Blocks().References(from, 1000)
+		var page []block.BlockRef
+		page, from, err = n.Blocks().ListReferences(from, 1000)
 		for _, r := range page {
 			h.Refs[check.BlockRef{Hash: r.Hash, Owner: r.Owner}] = true
 		}
@@ -64,7 +64,7 @@ func (m *Machine) takeInventory(n *node.Node) (check.Inventory, error) {
 
 // usageMismatches describes the buckets whose usage counters on n differ from a recount.
 func usageMismatches(n *node.Node, recount map[bucket.BucketID]object.Usage) (wrong []string, err error) {
-	all, err := n.Buckets().All()
+	all, err := n.Buckets().LocalBuckets()
 	if err != nil {
 		return nil, err
 	}

@@ -9,9 +9,9 @@ import (
 	"granary/sim/sched"
 )
 
-// K2VDoer returns an HTTP client that sends K2V requests to machine i without network delay, for tests and
+// K2VHTTPClient returns an HTTP client that sends K2V requests to machine i without network delay, for tests and
 // measurements.
-func (w *World) K2VDoer(i int) *Doer { return &Doer{w, i} }
+func (w *World) K2VHTTPClient(i int) *K2VHTTPClient { return &K2VHTTPClient{w, i} }
 
 // ServeK2V is like ServeS3, for the K2V endpoint.
 func (w *World) ServeK2V(i int) (*sched.Env, http.Handler, bool) {
@@ -22,15 +22,17 @@ func (w *World) ServeK2V(i int) (*sched.Env, http.Handler, bool) {
 	return m.Env, m.Node.K2V(), true
 }
 
-// Doer is a client.Doer that calls one machine's K2V handler directly. It must be used from tasks outside the
+// K2VHTTPClient is a client.HTTPDoer that calls one machine's K2V handler directly. It must be used from
+// tasks outside the
 // cluster.
-type Doer struct {
+type K2VHTTPClient struct {
 	w *World
 	i int
 }
 
-// Do implements client.Doer.
-func (d *Doer) Do(req *http.Request) (*http.Response, error) {
+// Do runs the request in a task of the machine's node and waits for the complete response. It fails if the
+// machine is down.
+func (d *K2VHTTPClient) Do(req *http.Request) (*http.Response, error) {
 	m := d.w.Machines[d.i]
 	if m.Down() {
 		return nil, fmt.Errorf("machine %s is down", m.Name)

@@ -33,7 +33,7 @@ import (
 
 // k2vClient returns a client of machine i.
 func k2vClient(w *World, i int, key bucket.Key) *k2v.Client {
-	return &k2v.Client{HTTP: w.K2VDoer(i), Endpoint: "http://sim", Bucket: "bucket", Region: Region,
+	return &k2v.Client{HTTP: w.K2VHTTPClient(i), Endpoint: "http://sim", Bucket: "bucket", Region: Region,
 		Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: w.Env.Wall}
 }
 
@@ -58,7 +58,7 @@ func TestK2VStory(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		story = k2vtest.Run(t, k2vtest.World{Ctx: ctx,
+		story = k2vtest.Run(t, k2vtest.Fixture{Ctx: ctx,
 			Client: k2vClient(w, 0, key), Reader: k2vClient(w, 0, reader), Writer: k2vClient(w, 0, writer),
 			Go: func(f func()) func() {
 				done := rt.NewFuture[struct{}](w.Env)
@@ -110,7 +110,7 @@ func TestK2VRoundTripBudgets(t *testing.T) {
 		}
 	}
 	err = w.Do(time.Hour, func(context.Context) error {
-		var token k2v.Token
+		var token k2v.CausalityToken
 		insert := func(v string) func() error {
 			return func() (err error) {
 				token, err = c.Insert(ctx, "pk", "sk", token,
@@ -124,17 +124,17 @@ func TestK2VRoundTripBudgets(t *testing.T) {
 		must("a chained InsertItem", 1, insert("2"))
 		must("ReadItem", 1, func() error { _, err := c.Read(ctx, "pk", "sk"); return err })
 		must("DeleteItem", 1, func() error { _, err := c.Insert(ctx, "pk", "gone", "", nil); return err })
-		var batch []k2v.Insertion
+		var batch []k2v.BatchWrite
 		var searches []k2v.Search
 		for i := range 100 {
 			pk := fmt.Sprint("pk", i)
-			batch = append(batch, k2v.Insertion{PK: pk, SK: "sk", Value: k2v.Value("x")})
+			batch = append(batch, k2v.BatchWrite{PK: pk, SK: "sk", Value: k2v.Value("x")})
 			searches = append(searches, k2v.Search{PK: pk})
 		}
 		must("InsertBatch", 1, func() error { return c.InsertBatch(ctx, batch) })
 		must("ReadBatch", 1, func() error { _, err := c.ReadBatch(ctx, searches); return err })
 		must("DeleteBatch", 2, func() error {
-			_, err := c.DeleteBatch(ctx, []k2v.Deletion{{PK: "pk1"}, {PK: "pk2", Prefix: "s"}})
+			_, err := c.DeleteBatch(ctx, []k2v.DeleteRange{{PK: "pk1"}, {PK: "pk2", Prefix: "s"}})
 			return err
 		})
 		must("ReadIndex", 1, func() error { _, err := c.ReadIndex(ctx, k2v.Search{}); return err })
@@ -162,12 +162,12 @@ func TestK2VRoundTripBudgets(t *testing.T) {
 // second write must get a later timestamp, so that a poll with a marker after the first write returns it.
 // Without the durable clock the poll misses it.
 func TestK2VClockSurvivesRestart(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: clock not restored") {
+	for _, mutant := range sched.MutantsToTest("k2v: clock not restored") {
 		topology, err := netsim.Preset("3dc-100ms-flat")
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := Default(3, topology)
+		o := DefaultOptions(3, topology)
 		if mutant != "" {
 			o.Sched.Mutants = []string{mutant}
 		}
@@ -219,13 +219,13 @@ func TestK2VClockSurvivesRestart(t *testing.T) {
 // replica misses the write and the notification. Anti-entropy brings the item, and the poll returns at once.
 // With the mutant the poll returns only at its next periodic check.
 func TestK2VAntiEntropyWakesPolls(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: changes wake no poll") {
+	for _, mutant := range sched.MutantsToTest("k2v: changes wake no poll") {
 		w, c := newBucket(t, 2, mutant)
 		writer, poller := k2vClient(w, 0, c.key), k2vClient(w, 2, c.key)
 		writer.Bucket, poller.Bucket = "photos", "photos"
 		late := w.Machines[2]
 		has := func() (found bool) {
-			if err := inventory.ForEachRow(late.Node.Tables().Store, func(s inventory.Row) {
+			if err := inventory.ForEachRow(late.Node.Tables().Store, func(s inventory.RowSummary) {
 				found = found || strings.Contains(s.Key, "late news")
 			}); err != nil {
 				t.Error(err)
@@ -254,7 +254,7 @@ func TestK2VAntiEntropyWakesPolls(t *testing.T) {
 			if has() {
 				t.Error("the replica missed nothing")
 			}
-			if err := w.Net.Model().Rejoin(late.Name); err != nil {
+			if err := w.Net.Model().EndIsolation(late.Name); err != nil {
 				return err
 			}
 			for !has() {
@@ -293,7 +293,7 @@ func TestK2VDeleteBatchKeepsConcurrentWrite(t *testing.T) {
 			}
 		}
 		done := rt.NewFuture[[]int](w.Env)
-		w.Env.Go("delete", func() { done.Set(c.DeleteBatch(ctx, []k2v.Deletion{{PK: "pk"}})) })
+		w.Env.Go("delete", func() { done.Set(c.DeleteBatch(ctx, []k2v.DeleteRange{{PK: "pk"}})) })
 		w.Env.Sleep(ctx, roundTrip*6/10) // the replicas' answers are in flight
 		if _, err := other.Insert(ctx, "pk", "sk", "", k2v.Value("written meanwhile")); err != nil {
 			return err
@@ -332,7 +332,7 @@ func TestK2VPollDefaultTimeout(t *testing.T) {
 		for _, ask := range [][3]string{{"GET", "/photos/pk?sort_key=sk&causality_token=AAAAAAAAAAA", ""},
 			{"SEARCH", "/photos/pk?poll_range", `{"seenMarker":"` + first.Marker + `"}`}} {
 			began := w.Sched.Now()
-			a, err := poller.Raw(ctx, ask[0], ask[1], nil, []byte(ask[2]))
+			a, err := poller.DoRaw(ctx, ask[0], ask[1], nil, []byte(ask[2]))
 			took := w.Sched.Now() - began
 			if err != nil || a.Status != 304 || took < 300*time.Second || took > 301*time.Second {
 				t.Errorf("%s: %d %s after %v, %v", ask[1], a.Status, a.Body, took, err)
@@ -361,9 +361,9 @@ func TestK2VIndexSkipsUnavailableBucket(t *testing.T) {
 		}
 		c := k2vClient(w, 0, key)
 		c.Bucket = stuck
-		many := make([]k2v.Insertion, 3000)
+		many := make([]k2v.BatchWrite, 3000)
 		for i := range many {
-			many[i] = k2v.Insertion{PK: fmt.Sprint("pk", i), SK: "x", Value: k2v.Value("x")}
+			many[i] = k2v.BatchWrite{PK: fmt.Sprint("pk", i), SK: "x", Value: k2v.Value("x")}
 		}
 		if err := c.InsertBatch(ctx, many); err != nil {
 			return err
@@ -430,7 +430,7 @@ func TestK2VRejectionAfterTimeoutIsUnknown(t *testing.T) {
 		k := k2vClient(w, 3, c.key) // of a gateway, whose nearest replica is the first machine
 		k.Bucket = "photos"
 		w.Machines[0].SetPaused(silent)
-		ahead := k2v.Token(items.Token(crdt.Context{{Node: 1, Time: 1 << 60}}))
+		ahead := k2v.CausalityToken(items.EncodeToken(crdt.Context{{Node: 1, Time: 1 << 60}}))
 		err := w.Do(time.Minute, func(ctx context.Context) error {
 			_, err := k.Insert(ctx, "pk", "sk", ahead, k2v.Value("x"))
 			return err
@@ -454,7 +454,7 @@ func TestK2VForgedTokens(t *testing.T) {
 	k.Bucket = "photos"
 	insert := func(sk string, seen crdt.Context) (next crdt.Context, refused bool) {
 		err := w.Do(time.Minute, func(ctx context.Context) error {
-			token, err := k.Insert(ctx, "pk", sk, k2v.Token(items.Token(seen)), k2v.Value("x"))
+			token, err := k.Insert(ctx, "pk", sk, k2v.CausalityToken(items.EncodeToken(seen)), k2v.Value("x"))
 			next, _ = items.ParseToken(string(token))
 			return err
 		})
@@ -520,8 +520,8 @@ func TestK2VSearchReservesMemory(t *testing.T) {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			err := insertPlain(ctx, n, b.ID)
 			ctx = items.WithMemoryReservation(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })
-			_, searched = n.Items().ReadBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
-			_, deleted := n.Items().DeleteBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
+			_, searched = n.K2VStore().ReadBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
+			_, deleted := n.K2VStore().DeleteBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
 			return errors.Join(err, deleted)
 		})
 	})

@@ -27,8 +27,8 @@ type collecting struct {
 func newCollecting(t *testing.T, mutant string) *collecting {
 	topology := preset(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes) // each has everything
-	o := Default(51, topology)
-	o.GC = table.GC{WriteMax: time.Minute, Interval: 40 * time.Second}
+	o := DefaultOptions(51, topology)
+	o.GC = table.GCConfig{WriteMax: time.Minute, Interval: 40 * time.Second}
 	w, err := formed(t, o, mutant)
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func (f *collecting) do(what string, request func(ctx context.Context) error) {
 	}
 }
 
-func (f *collecting) insert(at int, sk string, token k2v.Token, v k2v.Value) (next k2v.Token) {
+func (f *collecting) insert(at int, sk string, token k2v.CausalityToken, v k2v.Value) (next k2v.CausalityToken) {
 	f.Helper()
 	f.do("insert "+sk, func(ctx context.Context) (err error) {
 		next, err = f.clients[at].Insert(ctx, "pk", sk, token, v)
@@ -138,7 +138,7 @@ func (f *collecting) bring(pk []byte, rows []replica.Row) {
 // An item is written, read and deleted, and its tombstone is collected. Old copies that arrive later are
 // ignored, whether the item was written again meanwhile or not.
 func TestK2VCollectedItemStaysDeleted(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: a collected item begins again") {
+	for _, mutant := range sched.MutantsToTest("k2v: a collected item begins again") {
 		f := newCollecting(t, mutant)
 		token := f.insert(0, "sk", "", k2v.Value("old"))
 		pk, late := f.copies(f.Machines[0])
@@ -187,7 +187,7 @@ func (f *collecting) follow(c *k2v.Client, sk string) (stop func() (values []k2v
 // A client that polls again only after an item was deleted and its tombstone collected learns that its marker
 // has expired. A client that polls continuously receives the deletion, and its marker never expires.
 func TestK2VPollMarkerExpiresAfterGC(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: collected deletions are not reported") {
+	for _, mutant := range sched.MutantsToTest("k2v: collected deletions are not reported") {
 		f := newCollecting(t, mutant)
 		token := f.insert(0, "sk", "", k2v.Value("x"))
 		var seen k2v.RangeChanges

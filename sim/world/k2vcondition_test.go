@@ -38,7 +38,7 @@ func newConditions(t *testing.T, seed uint64, mutants ...string) *conditions {
 }
 
 // insert writes a value under a condition through a node, and returns the outcome.
-func (f *conditions) insert(at int, sk string, c k2v.Condition, v k2v.Value) (token k2v.Token, err error) {
+func (f *conditions) insert(at int, sk string, c k2v.Condition, v k2v.Value) (token k2v.CausalityToken, err error) {
 	if failed := f.Do(time.Minute, func(ctx context.Context) error {
 		token, err = f.clients[at].InsertIf(ctx, "pk", sk, c, v)
 		return nil
@@ -104,7 +104,7 @@ func TestK2VConditions(t *testing.T) {
 
 // TestK2VConditionalRetry loses the response to a conditional write and has the client resend it.
 func TestK2VConditionalRetry(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: a repeated conditional write is refused") {
+	for _, mutant := range sched.MutantsToTest("k2v: a repeated conditional write is refused") {
 		f := newConditions(t, 2, mutant)
 		c := k2v.Condition{Absent: true, Request: "one"}
 		first, err := f.insert(0, "a", c, k2v.Value("1"))
@@ -129,7 +129,7 @@ func TestK2VConditionalRetry(t *testing.T) {
 // TestK2VConditionalWriteVisibleWhenAcked delays the commit notification to replicas that have accepted a
 // conditional write. The client is acknowledged only once reads through other nodes return the value.
 func TestK2VConditionalWriteVisibleWhenAcked(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: a decided item is not stored") {
+	for _, mutant := range sched.MutantsToTest("k2v: a decided item is not stored") {
 		f := newConditions(t, 4, mutant)
 		f.mustRun(t, 10*time.Second)
 		f.Sched.After(roundTrip*7/4, func() {
@@ -147,7 +147,7 @@ func TestK2VConditionalWriteVisibleWhenAcked(t *testing.T) {
 // TestK2VUndecidedWriteKeepsBucketNonEmpty partitions the coordinator after two nodes have accepted a
 // conditional write. The write may have taken effect, so the bucket must not count as empty.
 func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: open items do not count") {
+	for _, mutant := range sched.MutantsToTest("k2v: open items do not count") {
 		f := newConditions(t, 5, mutant)
 		f.mustRun(t, 10*time.Second)
 		f.Env.Go("client", func() {
@@ -163,7 +163,7 @@ func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				empty, err := n.Items().Empty(ctx, b.ID)
+				empty, err := n.K2VStore().Empty(ctx, b.ID)
 				if empty != (mutant != "") {
 					t.Errorf("mutant %q: the bucket is empty: %v", mutant, empty)
 				}
@@ -186,17 +186,17 @@ func (w *World) delay(from, to string) {
 // node still has the tombstone and the last conditional write. The new write must not appear older, or that
 // node would treat it as superseded and let a second client succeed.
 func TestK2VConditionAfterCollection(t *testing.T) {
-	for _, mutant := range sched.Variants("conditional: creations follow nothing") {
+	for _, mutant := range sched.MutantsToTest("conditional: creations follow nothing") {
 		f := newCollecting(t, mutant)
 		for _, m := range f.Machines {
 			m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 		}
 		slow := f.Machines[1]
-		slow.Node.Jobs().Find(gc.Job).Pause()
-		insert := func(ctx context.Context, at int, c k2v.Condition) (k2v.Token, error) {
+		slow.Node.Jobs().Find(gc.JobName).Pause()
+		insert := func(ctx context.Context, at int, c k2v.Condition) (k2v.CausalityToken, error) {
 			return f.clients[at].InsertIf(ctx, "pk", "sk", c, k2v.Value("x"))
 		}
-		var token k2v.Token
+		var token k2v.CausalityToken
 		f.do("write and delete", func(ctx context.Context) (err error) {
 			if token, err = insert(ctx, 0, k2v.Condition{Absent: true}); err == nil {
 				_, err = f.clients[0].InsertIf(ctx, "pk", "sk", k2v.Condition{Token: token}, nil)
@@ -319,7 +319,7 @@ func (f *conditions) fight(seed uint64) (all []*addition) {
 			continue
 		}
 		f.Sched.After(begins, func() { f.Net.Model().Isolate(m.Name) })
-		f.Sched.After(begins+lasts, func() { f.Net.Model().Rejoin(m.Name) })
+		f.Sched.After(begins+lasts, func() { f.Net.Model().EndIsolation(m.Name) })
 	}
 	f.mustRun(f.T, 90*time.Second)
 	return all
@@ -356,7 +356,7 @@ func faults(all []*addition, left []string) (wrong []string) {
 // unconditional ones, and no entry may be lost. A write with an unknown outcome is retried, and the retry
 // succeeds if the original took effect.
 func TestK2VConditionalContentionUnderFaults(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: the nearest replica judges",
+	for _, mutant := range sched.MutantsToTest("k2v: the nearest replica judges",
 		"conditional: what is open is not finished") {
 		written, refused, unknown, wrong := 0, 0, 0, []string(nil)
 		for seed := range uint64(20) {

@@ -28,11 +28,11 @@ func TestK2VPollPages(t *testing.T) {
 		return n, err
 	}
 	err = w.Do(time.Hour, func(ctx context.Context) error {
-		list := make([]k2v.Insertion, 5000)
+		list := make([]k2v.BatchWrite, 5000)
 		for i := range list { // in another order than that of the keys
-			list[i] = k2v.Insertion{PK: "p", SK: fmt.Sprintf("%01000d", i*7%len(list)), Value: k2v.Value("v")}
+			list[i] = k2v.BatchWrite{PK: "p", SK: fmt.Sprintf("%01000d", i*7%len(list)), Value: k2v.Value("v")}
 		}
-		for _, some := range [][]k2v.Insertion{list, list[:2], nil} {
+		for _, some := range [][]k2v.BatchWrite{list, list[:2], nil} {
 			if len(some) > 0 {
 				if err := c.InsertBatch(ctx, some); err != nil {
 					return err

@@ -18,9 +18,9 @@ import (
 func (m *Machine) items() [][]byte { return m.rowsOf(replica.K2VItem) }
 
 // rowsOf returns the local keys of the rows of a table on the machine.
-func (m *Machine) rowsOf(id replica.ID) (keys [][]byte) {
+func (m *Machine) rowsOf(id replica.TableID) (keys [][]byte) {
 	m.kv.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
-		if replica.ID(k[3]) == id {
+		if replica.TableID(k[3]) == id {
 			keys = append(keys, slices.Clone(k))
 		}
 		return true
@@ -29,7 +29,7 @@ func (m *Machine) rowsOf(id replica.ID) (keys [][]byte) {
 }
 
 // indexed returns the index entry of a partition key, as a machine's node returns it.
-func indexed(ctx context.Context, c *k2v.Client, pk string) (p k2v.Partition, err error) {
+func indexed(ctx context.Context, c *k2v.Client, pk string) (p k2v.PartitionCounts, err error) {
 	page, err := c.ReadIndex(ctx, k2v.Search{})
 	for _, one := range page.Partitions {
 		if one.PK == pk {
@@ -42,8 +42,8 @@ func indexed(ctx context.Context, c *k2v.Client, pk string) (p k2v.Partition, er
 // Two items are corrupted on a replica that is cut off while more values are written into one of them. Their
 // old counts are then unknown. After the repair the replica counts them again, and updates the index.
 func TestK2VRepairedItemsAreRecounted(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: a repaired item is not counted again") {
-		o := Default(31, preset(t, "3dc-100ms-flat"))
+	for _, mutant := range sched.MutantsToTest("k2v: a repaired item is not counted again") {
+		o := DefaultOptions(31, preset(t, "3dc-100ms-flat"))
 		w, err := formed(t, o, mutant)
 		if err != nil {
 			t.Fatal(err)
@@ -78,14 +78,14 @@ func TestK2VRepairedItemsAreRecounted(t *testing.T) {
 		insert("1", "1")
 		for _, k := range late.items()[:2] {
 			draws := []uint64{0, 77} // the first record from the key on, and the bit
-			late.kv.FlipBitFrom(k, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
+			late.kv.FlipValueBitFrom(k, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
 		}
-		if err := w.Net.Model().Rejoin(late.Name); err != nil {
+		if err := w.Net.Model().EndIsolation(late.Name); err != nil {
 			t.Fatal(err)
 		}
 		late.Node.Tables().StartScrub()
 		w.mustRun(t, 3*time.Minute)
-		unsound, err := w.Check()
+		unsound, err := w.CheckIntegrity()
 		if err != nil || (len(unsound) > 0) != (mutant != "") {
 			t.Errorf("mutant %q: %v, %v", mutant, unsound, err)
 		}

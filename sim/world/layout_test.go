@@ -17,7 +17,7 @@ import (
 func operator(t *testing.T, w *World, at int, method, path, body string, out any) (int, string) {
 	t.Helper()
 	rec := httptest.NewRecorder()
-	err := w.Admin(w.Machines[at], rec, httptest.NewRequest(method, path, strings.NewReader(body)))
+	err := w.ServeAdmin(w.Machines[at], rec, httptest.NewRequest(method, path, strings.NewReader(body)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestLayoutByAdmin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w, err := New(Default(seed, topology))
+		w, err := New(DefaultOptions(seed, topology))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,7 +36,7 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 	soon = thief.from(0).do("GET", "/", nil).Code
 	w.mustRun(t, deleted+table.LeaseDuration-w.Sched.Now())
 	later = thief.from(0).do("GET", "/", nil).Code
-	c.ok(w.Net.Model().Rejoin(a.Name))
+	c.ok(w.Net.Model().EndIsolation(a.Name))
 	w.mustRun(t, 30*time.Second)
 	return soon, later, thief.from(0).do("GET", "/", nil).Code
 }
@@ -44,7 +44,7 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 // A revoked key remains valid for at most one lease period on any node. After that, a partitioned node denies
 // requests for keys and buckets until it reconnects.
 func TestRevocationReachesCutOffNode(t *testing.T) {
-	for _, mutant := range sched.Variants("global lease: endless") {
+	for _, mutant := range sched.MutantsToTest("global lease: endless") {
 		soon, later, back := revokedWhileCutOff(t, mutant)
 		if soon != 200 || back != 403 || later != 503 && mutant == "" || later != 200 && mutant != "" {
 			t.Errorf("mutant %q: at once %d, want 200; after the lease %d, want 503; back again %d, want 403",

@@ -29,11 +29,11 @@ func TestLifecycle(t *testing.T) {
 	}
 	w.mustRun(t, time.Second)
 	n := w.Machines[0].Node
-	buckets, err := n.Buckets().All()
+	buckets, err := n.Buckets().LocalBuckets()
 	if err != nil || len(buckets) != 1 {
 		t.Fatal(buckets, err)
 	}
-	first, ok := n.Cluster().FirstInSyncReplica(object.PrefixOf(buckets[0].ID))
+	first, ok := n.Cluster().FirstInSyncReplica(object.HashPrefixOf(buckets[0].ID))
 	down := slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID == first })
 	if !ok || down < 0 {
 		t.Fatal(first, ok)

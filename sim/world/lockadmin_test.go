@@ -42,7 +42,7 @@ func (h tokenHolder) request(status int, text, method, path, body string) {
 	config.ObjectLockDelay = lockDelay
 	h.ok(h.w.Do(time.Minute, func(ctx context.Context) error {
 		return h.w.RunOn(ctx, h.w.Machines[h.at], func(ctx context.Context, n *node.Node) error {
-			n.Admin(config).Guarded().ServeHTTP(rec, r.WithContext(ctx))
+			n.Admin(config).WithTokenAuth().ServeHTTP(rec, r.WithContext(ctx))
 			return nil
 		})
 	}))
@@ -74,7 +74,7 @@ func (c *client) warnedRequests() (ids []string) {
 func withLockedBucket(t *testing.T) (*World, *client) {
 	w, c := withBucket(t, threeSites(1))
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
-	c.ok(w.SetObjectLock("photos"))
+	c.ok(w.EnableObjectLock("photos"))
 	w.mustRun(t, 10*time.Second) // until the nodes have compared their clocks
 	return w, c
 }
@@ -85,7 +85,7 @@ func TestInvitationWaitsWithObjectLock(t *testing.T) {
 	thief, other := c.newTokenHolder("thief"), c.newTokenHolder("other")
 	thief.request(200, "granary-join-", "POST", "/v1/nodes", "")
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
-	c.ok(w.SetObjectLock("photos"))
+	c.ok(w.EnableObjectLock("photos"))
 	w.mustRun(t, 10*time.Second)
 
 	answerOf[admin.JoinToken](c, "POST", "/v1/nodes", "") // the local socket does not wait
@@ -95,7 +95,7 @@ func TestInvitationWaitsWithObjectLock(t *testing.T) {
 		t.Fatalf("status warns about the requests %v, want one", ids)
 	}
 	w.mustRun(t, lockDelay)
-	answerOf[admin.Empty](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
+	answerOf[admin.EmptyResponse](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
 	if ids := c.warnedRequests(); len(ids) != 0 {
 		t.Errorf("after the cancellation, status warns about %v", ids)
 	}
@@ -136,7 +136,7 @@ func TestWaitingPeriodIsUsedOnce(t *testing.T) {
 					context.Context) admin.ProcessInfo {
 					return admin.ProcessInfo{}
 				},
-					ObjectLockDelay: lockDelay}).Guarded().ServeHTTP(rec, r)
+					ObjectLockDelay: lockDelay}).WithTokenAuth().ServeHTTP(rec, r)
 				codes[rec.Code]++
 				return nil
 			})

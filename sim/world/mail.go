@@ -18,23 +18,23 @@ import (
 	"granary/sim/sched"
 )
 
-// Credentials of the mail user that NewMail creates.
+// Credentials of the mail user that NewMailWorld creates.
 const (
 	MailAddress  = "alice@example.org"
 	MailPassword = "correct horse"
 )
 
-// Mail is a World with mail servers, for tests. The servers run in World.Env rather than on the nodes, so
+// MailWorld is a World with mail servers, for tests. The servers run in World.Env rather than on the nodes, so
 // tasks of World.Do can call them and they survive node crashes.
-type Mail struct {
+type MailWorld struct {
 	*World
 	Key    bucket.Key    // access key shared by all servers
 	Stores []*mail.Store // one running server per machine
 }
 
-// NewMail returns a formed cluster with one mail server per machine and the user MailAddress. The caller must
+// NewMailWorld returns a formed cluster with one mail server per machine and the user MailAddress. The caller must
 // close it.
-func NewMail(o Options) (m *Mail, err error) {
+func NewMailWorld(o Options) (m *MailWorld, err error) {
 	w, err := New(o)
 	if err != nil {
 		return nil, err
@@ -47,12 +47,12 @@ func NewMail(o Options) (m *Mail, err error) {
 	if err := w.FormCluster(); err != nil {
 		return nil, err
 	}
-	m = &Mail{World: w}
+	m = &MailWorld{World: w}
 	if m.Key, err = w.MakeMailKey(); err != nil {
 		return nil, err
 	}
 	for i := range w.Machines {
-		m.Stores = append(m.Stores, w.RunMail(w.Env, w.MailConfig(w.Env, i, m.Key)))
+		m.Stores = append(m.Stores, w.StartMailServer(w.Env, w.MailConfig(w.Env, i, m.Key)))
 	}
 	return m, w.Do(time.Minute, func(ctx context.Context) error {
 		_, err := m.Stores[0].AddUser(ctx, MailAddress, MailPassword, 0)
@@ -60,10 +60,10 @@ func NewMail(o Options) (m *Mail, err error) {
 	})
 }
 
-// ThreeZones returns the options for three zones of one machine each, with the given round-trip time between
+// ThreeZoneOptions returns the options for three zones of one machine each, with the given round-trip time between
 // zones.
-func ThreeZones(seed uint64, roundTrip time.Duration) Options {
-	o := Default(seed, netsim.Regular("sites", 3, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{}))
+func ThreeZoneOptions(seed uint64, roundTrip time.Duration) Options {
+	o := DefaultOptions(seed, netsim.UniformTopology("sites", 3, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{}))
 	o.Net.TCP.InitialWindow, o.Net.TCP.KeepWindow = 1<<16, true // count protocol round trips without TCP slow start
 	return o
 }
@@ -83,15 +83,15 @@ func (w *World) MakeMailKey() (key bucket.Key, err error) {
 // MailConfig returns the configuration of a mail server that runs in env and sends its requests to machine i.
 // If env is that machine's Env, the server is part of the node: it shares the node's clock and dies with it.
 func (w *World) MailConfig(env *sched.Env, i int, key bucket.Key) mail.Config {
-	return mail.Config{Vault: Vault{},
+	return mail.Config{Vault: FakeVault{},
 		K2V: k2v.Client{HTTP: directClient{env, i, w.ServeK2V}, Endpoint: "http://sim", Region: Region,
 			Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: env.Wall},
 		S3: s3client.Bucket{Env: env, HTTP: directClient{env, i, w.ServeS3}, Endpoint: "http://sim", Region: Region,
 			Key: string(key.ID), Secret: string(key.Secret)}}
 }
 
-// RunMail creates a mail server and runs its background work until env dies.
-func (w *World) RunMail(env *sched.Env, c mail.Config) *mail.Store {
+// StartMailServer creates a mail server and runs its background work until env dies.
+func (w *World) StartMailServer(env *sched.Env, c mail.Config) *mail.Store {
 	s := mail.New(env, c)
 	env.Go("mail", func() {
 		if err := s.Run(env.Background()); env.Background().Err() == nil {
@@ -108,7 +108,7 @@ type directClient struct {
 	serve   func(int) (*sched.Env, http.Handler, bool)
 }
 
-// Do implements client.Doer and outbound.Client. Cancelling the request cancels the handler's context. The
+// Do implements client.HTTPDoer and outbound.Client. Cancelling the request cancels the handler's context. The
 // request fails if the node dies before responding.
 func (e directClient) Do(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
@@ -121,7 +121,7 @@ func (e directClient) Do(r *http.Request) (*http.Response, error) {
 	case !up:
 		return nil, fmt.Errorf("machine %d is down", e.machine)
 	case at == e.from:
-		answer, err := outside.Serve(r.Context(), handler, r)
+		answer, err := outside.CallHandler(r.Context(), handler, r)
 		if r.Context().Err() != nil {
 			return nil, r.Context().Err()
 		}
@@ -130,7 +130,7 @@ func (e directClient) Do(r *http.Request) (*http.Response, error) {
 	ctx, cancel := at.WithCancel(at.Background())
 	defer cancel()
 	done := rt.NewFuture[*http.Response](e.from)
-	at.Go("request", func() { done.Set(outside.Serve(ctx, handler, r)) })
+	at.Go("request", func() { done.Set(outside.CallHandler(ctx, handler, r)) })
 	e.from.Go("connection", func() {
 		_ = e.from.NewWaiter().Park(ctx) // until the request or the node ends
 		done.Set(nil, outside.ErrBroken)

@@ -13,7 +13,7 @@ import (
 
 // TestVault: a wrapped key is hidden, and only the right root and info unwrap it.
 func TestVault(t *testing.T) {
-	var v Vault
+	var v FakeVault
 	root, key := []byte("root"), bytes.Repeat([]byte("k"), 32)
 	public, _ := v.PublicKey(root)
 	wrapped, _ := v.Wrap(public, []byte("info"), key)
@@ -30,7 +30,7 @@ func TestVault(t *testing.T) {
 
 // TestMailConfig: requests reach both endpoints of a machine. They end with their context, and with the node.
 func TestMailConfig(t *testing.T) {
-	w, err := formed(t, ThreeZones(1, 100*time.Millisecond))
+	w, err := formed(t, ThreeZoneOptions(1, 100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,8 +55,8 @@ func TestMailConfig(t *testing.T) {
 		if _, err := c.K2V.Poll(short, "p", "s", "", time.Minute); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a poll beyond its deadline: %v", err)
 		}
-		if _ = w.Env.Sleep(ctx, time.Second); strings.Contains(w.Sched.Waiting(), "/request#") {
-			t.Errorf("the handler of a cancelled request still runs:\n%s", w.Sched.Waiting())
+		if _ = w.Env.Sleep(ctx, time.Second); strings.Contains(w.Sched.DescribeTasks(), "/request#") {
+			t.Errorf("the handler of a cancelled request still runs:\n%s", w.Sched.DescribeTasks())
 		}
 		w.Sched.After(time.Second, func() { w.Crash(w.Machines[1]) })
 		if _, err := c.K2V.Poll(ctx, "p", "s", "", time.Minute); !errors.Is(err, outside.ErrBroken) {

@@ -42,7 +42,7 @@ func (w *World) lacking(t *testing.T, m *Machine, key string) (lacking map[layou
 	all := map[layout.Prefix]bool{}
 	for _, o := range w.Machines {
 		has[o.ID] = map[layout.Prefix]bool{}
-		if err := inventory.ForEachRow(o.Node.Tables().Store, func(s inventory.Row) {
+		if err := inventory.ForEachRow(o.Node.Tables().Store, func(s inventory.RowSummary) {
 			if strings.Contains(s.Key, key) {
 				has[o.ID][s.Prefix], all[s.Prefix] = true, true
 			}
@@ -73,7 +73,7 @@ func (w *World) lacking(t *testing.T, m *Machine, key string) (lacking map[layou
 // new layout refuses them and splits the batch over several replica sets. Each item is acknowledged only
 // after its new replicas have it. The first item keeps its replicas, which must not count for the others.
 func TestK2VBatchAcrossLayoutChange(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: a batch goes to one replica set") {
+	for _, mutant := range sched.MutantsToTest("k2v: a batch goes to one replica set") {
 		for seed := range uint64(4) {
 			if short := batchAcrossAChange(t, seed, mutant); (short > 0) != (mutant != "") {
 				t.Errorf("seed %d, mutant %q: %d items were acknowledged before their replicas had them",
@@ -85,7 +85,7 @@ func TestK2VBatchAcrossLayoutChange(t *testing.T) {
 
 // stayingFirst moves an item to the front of a batch that stays on the first three machines in the staged
 // layout.
-func stayingFirst(t *testing.T, w *World, b bucket.BucketID, batch []k2v.Insertion) {
+func stayingFirst(t *testing.T, w *World, b bucket.BucketID, batch []k2v.BatchWrite) {
 	t.Helper()
 	st := w.Machines[1].Node.Cluster().Status()
 	next, err := layout.Assign(st.Roles, st.Params, st.Layout)
@@ -93,7 +93,7 @@ func stayingFirst(t *testing.T, w *World, b bucket.BucketID, batch []k2v.Inserti
 		t.Fatal(err)
 	}
 	old := st.Layout.StorageNodes()
-	i := slices.IndexFunc(batch, func(item k2v.Insertion) bool {
+	i := slices.IndexFunc(batch, func(item k2v.BatchWrite) bool {
 		hash := blake3.Sum256([]byte(item.PK))
 		set := next.QuorumSet(layout.PrefixOf(slices.Concat(b[:], hash[:])))
 		return !slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool { return !slices.Contains(old, id) })
@@ -119,9 +119,9 @@ func batchAcrossAChange(t *testing.T, seed uint64, mutant string) (short int) {
 		m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 	}
 	slowly(t, w, writer, time.Second, w.Machines[1:]...)
-	batch := make([]k2v.Insertion, 64)
+	batch := make([]k2v.BatchWrite, 64)
 	for i := range batch {
-		batch[i] = k2v.Insertion{PK: fmt.Sprint("pk", i), SK: "of the batch", Value: k2v.Value("x")}
+		batch[i] = k2v.BatchWrite{PK: fmt.Sprint("pk", i), SK: "of the batch", Value: k2v.Value("x")}
 	}
 	stayingFirst(t, w, w.bucketOf(t, "photos").ID, batch)
 	k := k2vClient(w, 0, c.key)
@@ -156,12 +156,12 @@ func batchAcrossAChange(t *testing.T, seed uint64, mutant string) (short int) {
 // copied it yet. A client writes there without a token, and then again with the returned token. An older
 // value, which the client never read, must stay.
 func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: written by a syncing store") {
+	for _, mutant := range sched.MutantsToTest("k2v: written by a syncing store") {
 		w, c := spareWorld(t, 1, mutant)
 		m, operator, deputy := w.Machines[0], w.Machines[1], w.Machines[3]
 		k := k2vClient(w, 0, c.key)
 		k.Bucket = "photos"
-		insert := func(token k2v.Token, v string) (next k2v.Token) {
+		insert := func(token k2v.CausalityToken, v string) (next k2v.CausalityToken) {
 			err := w.Do(time.Minute, func(ctx context.Context) (err error) {
 				next, err = k.Insert(ctx, "pk", "sk", token, k2v.Value(v))
 				return err
@@ -180,7 +180,7 @@ func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 			w.Env.Go("apply", func() {
 				if err := w.WithCluster(w.Env.Background(), operator, func(ctx context.Context,
 					c *membership.Cluster) error {
-					_, err := c.Apply(ctx)
+					_, err := c.ApplyStaged(ctx)
 					return err
 				}); err != nil {
 					t.Error(err)
@@ -213,7 +213,7 @@ func TestK2VSyncingStoreDoesNotWrite(t *testing.T) {
 // TestEmptyNeedsSyncedReplicas stores an item only on a machine that is down and on a machine that then loses
 // its store. The remaining nodes must not report the bucket as empty.
 func TestEmptyNeedsSyncedReplicas(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: a syncing store votes") {
+	for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
 		w, c := spareWorld(t, 1, mutant)
 		knows, lost, late := w.Machines[0], w.Machines[1], w.Machines[2]
 		k := k2vClient(w, 0, c.key)
@@ -231,7 +231,7 @@ func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 				return w.RunOn(ctx, w.Machines[3], func(ctx context.Context, n *node.Node) error {
 					b, err := n.Buckets().ByName(ctx, "photos")
 					if err == nil {
-						empty, err = n.Items().Empty(ctx, b.ID)
+						empty, err = n.K2VStore().Empty(ctx, b.ID)
 					}
 					return err
 				})
@@ -255,7 +255,7 @@ func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 // TestK2VSyncingStoreDoesNotCountForQuorum checks that a replacement store accepts writes but does not count
 // towards their quorum, because it lacks the write locks and fences of the lost store.
 func TestK2VSyncingStoreDoesNotCountForQuorum(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: a syncing store counts") {
+	for _, mutant := range sched.MutantsToTest("k2v: a syncing store counts") {
 		w, c := spareWorld(t, 1, mutant)
 		k := k2vClient(w, 0, c.key)
 		k.Bucket = "photos"

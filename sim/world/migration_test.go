@@ -32,10 +32,10 @@ func spareWorld(t *testing.T, seed uint64, mutants ...string) (*World, *client) 
 
 func makeSpare(t *testing.T, seed uint64, mutants ...string) (*World, *client, error) {
 	t.Helper()
-	topology := netsim.Regular("spare", 3, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
+	topology := netsim.UniformTopology("spare", 3, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(oneOfEachZone(topology.Nodes), topology.Nodes[1], topology.Nodes[3],
 		topology.Nodes[5])
-	o := Default(seed, topology)
+	o := DefaultOptions(seed, topology)
 	for _, n := range topology.Nodes[3:] {
 		o.Gateways = append(o.Gateways, n.Name)
 	}
@@ -56,9 +56,9 @@ func (w *World) operate(m *Machine, f func(context.Context, *membership.Cluster)
 func (w *World) stage(at, m *Machine, capacity int64) error {
 	return w.operate(at, func(ctx context.Context, c *membership.Cluster) error {
 		if capacity < 0 {
-			return c.Retire(ctx, m.ID)
+			return c.StageRoleRemoval(ctx, m.ID)
 		}
-		return c.Stage(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
+		return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
 			Capacity: uint64(capacity)})
 	})
 }
@@ -66,7 +66,7 @@ func (w *World) stage(at, m *Machine, capacity int64) error {
 // apply applies the staged layout.
 func (w *World) apply(at *Machine) error {
 	return w.operate(at, func(ctx context.Context, c *membership.Cluster) error {
-		_, err := c.Apply(ctx)
+		_, err := c.ApplyStaged(ctx)
 		return err
 	})
 }
@@ -78,7 +78,7 @@ func (w *World) settled(number uint64) bool {
 		if m.Down() {
 			continue
 		}
-		if l := m.Node.Cluster().Layouts(); l.Number() <= number || l.Migrating() {
+		if l := m.Node.Cluster().Layouts(); l.NewestNumber() <= number || l.Migrating() {
 			return false
 		}
 	}
@@ -89,7 +89,7 @@ func (w *World) settled(number uint64) bool {
 func (w *World) mustSettle(t *testing.T, number uint64) {
 	t.Helper()
 	if err := w.Sched.RunUntil(5*time.Minute, func() bool { return w.settled(number) }); err != nil {
-		t.Fatalf("not settled: %s", w.MigrationProgress())
+		t.Fatalf("not settled: %s", w.DescribeMigration())
 	}
 }
 
@@ -149,7 +149,7 @@ func addAndDrain(t *testing.T, seed uint64, mutant string) (wrong []string) {
 		m.get(n % 40)
 		m.get((n * 7) % 40)
 		if n > 1000 {
-			return []string{"not settled: " + w.MigrationProgress()}
+			return []string{"not settled: " + w.DescribeMigration()}
 		}
 	}
 	w.Crash(drained)
@@ -202,7 +202,7 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	w.mustSettle(t, before)
 	whole := func() bool { return synced(lags) && synced(added) }
 	if err := w.Sched.RunUntil(time.Minute, whole); err != nil {
-		t.Fatal(w.MigrationProgress())
+		t.Fatal(w.DescribeMigration())
 	}
 	w.Crash(replaced)
 	w.Crash(knows)
@@ -225,7 +225,7 @@ func TestReplacingNodePreservesQuorum(t *testing.T) {
 
 // A node counts as in sync only once it has the blocks that its rows reference.
 func TestInSyncRequiresBlocks(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: in sync without blocks") {
+	for _, mutant := range sched.MutantsToTest("migration: in sync without blocks") {
 		w, c := spareWorld(t, 1, mutant)
 		m := &moving{client: c, text: map[int]string{}}
 		for i := range 32 {
@@ -245,7 +245,7 @@ func TestInSyncRequiresBlocks(t *testing.T) {
 		fetching.Resume()
 		w.mustRun(t, time.Minute)
 		if !synced(added) {
-			t.Errorf("mutant %q: not in sync: %s", mutant, w.MigrationProgress())
+			t.Errorf("mutant %q: not in sync: %s", mutant, w.DescribeMigration())
 		}
 	}
 }
@@ -253,7 +253,7 @@ func TestInSyncRequiresBlocks(t *testing.T) {
 // A third node can fail while one node copies another's data, because the old node keeps serving until the
 // new node is in sync.
 func TestMigrationToleratesNodeFailure(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: no wait for stragglers") {
+	for _, mutant := range sched.MutantsToTest("migration: no wait for stragglers") {
 		w, c := spareWorld(t, 1, mutant)
 		m := &moving{client: c, text: map[int]string{}}
 		for i := range 32 {
@@ -277,7 +277,7 @@ func TestMigrationToleratesNodeFailure(t *testing.T) {
 		}
 		if (len(m.wrong) > 0) != (mutant != "") {
 			t.Errorf("mutant %q: %d requests failed: %.200s\n%s", mutant, len(m.wrong), fmt.Sprint(m.wrong),
-				w.MigrationProgress())
+				w.DescribeMigration())
 		}
 		added.Node.Jobs().Find(block.ResyncJob).Resume()
 		w.Boot(fails)
@@ -300,7 +300,7 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	keys(func(i int) { m.put(i, 1) })
 	w.mustRun(t, 10*time.Second)
 	drained, operator, fails, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
-	added.Node.Jobs().Find(block.ResyncJob).SetSpeed(2 * padding)
+	added.Node.Jobs().Find(block.ResyncJob).SetSpeedLimit(2 * padding)
 	before := operator.Node.Cluster().LayoutNumber()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, drained, -1),
 		w.apply(operator)); err != nil {
@@ -308,18 +308,18 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	}
 	amidst := func() bool {
 		p := operator.Node.Cluster().Status().Change
-		_, _, dropped := drained.Node.Cluster().Surplus()
+		_, _, dropped := drained.Node.Cluster().DroppableRanges()
 		return p != nil && p.Retired > p.Parts/4 && dropped > p.Parts/4
 	}
 	if err := w.Sched.RunUntil(5*time.Minute, amidst); err != nil {
-		t.Fatalf("never in its midst: %s", w.MigrationProgress())
+		t.Fatalf("never in its midst: %s", w.DescribeMigration())
 	}
 	had, _ := drained.rows(t)
 	w.mustRun(t, 2*time.Second)
 	has, stray := drained.rows(t)
 	p := operator.Node.Cluster().Status().Change
 	if p == nil || p.Retired == p.Parts {
-		t.Fatalf("the change is over too early to see anything: %s", w.MigrationProgress())
+		t.Fatalf("the change is over too early to see anything: %s", w.DescribeMigration())
 	}
 	t.Logf("%d of %d parts retired; the old node had %d rows of blocks, and has %d, %d of what it gave up",
 		p.Retired, p.Parts, had, has, stray)
@@ -345,13 +345,13 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 // rows counts the rows of a machine in partitions of nodes, and those of them that now belong to others.
 func (m *Machine) rows(t *testing.T) (all, stray int) {
 	t.Helper()
-	_, surplus, _ := m.Node.Cluster().Surplus()
-	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.Row) {
+	_, surplus, _ := m.Node.Cluster().DroppableRanges()
+	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
 		if s.Global {
 			return
 		}
 		all++
-		if slices.ContainsFunc(surplus, func(r migration.Range) bool {
+		if slices.ContainsFunc(surplus, func(r migration.PrefixRange) bool {
 			return r.First <= s.Prefix && s.Prefix <= r.Last
 		}) {
 			stray++
@@ -488,7 +488,7 @@ func synced(m *Machine) bool {
 // Eventually it holds all objects again.
 func TestLostStoreDoesNotVote(t *testing.T) {
 	for seed := range uint64(3) {
-		for _, mutant := range sched.Variants("migration: a syncing store votes") {
+		for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
 			w, c := spareWorld(t, seed, mutant)
 			a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
 			w.Crash(late)
@@ -517,7 +517,7 @@ func TestLostStoreDoesNotVote(t *testing.T) {
 			w.Boot(a)
 			w.mustRun(t, time.Second)
 			if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(b) }); err != nil {
-				t.Fatalf("seed %d: %s", seed, w.MigrationProgress())
+				t.Fatalf("seed %d: %s", seed, w.DescribeMigration())
 			}
 			w.Crash(a)
 			w.mustRun(t, 10*time.Second)
@@ -544,7 +544,7 @@ func TestMovedDataIsDeletedFromOldNode(t *testing.T) {
 	w.mustSettle(t, before)
 	w.mustRun(t, 30*time.Minute)
 	rows := 0
-	err := inventory.ForEachRow(drained.Node.Tables().Store, func(s inventory.Row) {
+	err := inventory.ForEachRow(drained.Node.Tables().Store, func(s inventory.RowSummary) {
 		if !s.Global {
 			rows++
 		}
@@ -589,7 +589,7 @@ func TestLostBlocksDoNotBlockMigration(t *testing.T) {
 		m.Node.Blocks().StartScrub()
 	}
 	w.mustRun(t, time.Minute)
-	if n, err := w.Machines[0].Node.Blocks().Missing(0, ^layout.Prefix(0)); err != nil || n == 0 {
+	if n, err := w.Machines[0].Node.Blocks().CountMissing(0, ^layout.Prefix(0)); err != nil || n == 0 {
 		t.Fatalf("%d blocks are missing, %v", n, err)
 	}
 	operator := w.Machines[1]

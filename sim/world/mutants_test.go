@@ -61,7 +61,7 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 		for i := range 20 {
 			if err := w.Do(time.Minute, func(ctx context.Context) error {
 				return w.RunOn(ctx, knows, func(ctx context.Context, n *node.Node) error {
-					_, err := n.Items().Insert(ctx, k2v.Write{Key: item(i)})
+					_, err := n.K2VStore().Insert(ctx, k2v.Write{Key: item(i)})
 					return err
 				})
 			}); err != nil {
@@ -93,7 +93,7 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 			goal, _ := lost.Node.Cluster().PendingMigration()
 			return goal.Version > before && !goal.Sync
 		}); err != nil {
-			t.Fatal(w.MigrationProgress())
+			t.Fatal(w.DescribeMigration())
 		}
 		w.Crash(knows)
 		w.mustRun(t, 5*time.Second)
@@ -101,7 +101,7 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 		for i := range 20 {
 			if err := w.Do(time.Minute, func(ctx context.Context) error {
 				return w.RunOn(ctx, late, func(ctx context.Context, n *node.Node) error {
-					_, err := n.Items().Read(ctx, item(i))
+					_, err := n.K2VStore().Read(ctx, item(i))
 					return err
 				})
 			}); errors.Is(err, k2v.ErrNoSuchItem) {
@@ -109,7 +109,7 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 			}
 		}
 		if (denied > 0) != (mutant != "") {
-			t.Errorf("mutant %q: %d of 20 acknowledged items were denied: %s", mutant, denied, w.MigrationProgress())
+			t.Errorf("mutant %q: %d of 20 acknowledged items were denied: %s", mutant, denied, w.DescribeMigration())
 		}
 	}
 }

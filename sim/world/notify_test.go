@@ -78,8 +78,8 @@ func TestNotifications(t *testing.T) {
 			hook := &told{states: map[string]map[string]string{}}
 			w.Outside["hook"] = hook
 			c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-				_, err := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
-					return &bucket.Notification{URL: "http://hook/"}
+				_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
+					return &bucket.NotificationConfig{URL: "http://hook/"}
 				})
 				return err
 			}))

@@ -74,7 +74,8 @@ func (s overloaded) Update(ctx context.Context, f func(kv.Writer) error) error {
 // being overloaded, does not yet use the new cluster document. A coordinator rejected in that window still
 // receives the new document, so no request fails during a migration.
 func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
-	o := Default(1, netsim.Regular("near", 3, 2, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{}))
+	o := DefaultOptions(1, netsim.UniformTopology("near", 3, 2, netsim.Path{Delay: 2 * time.Millisecond},
+		netsim.Path{}))
 	o.Gateways = []string{"a2", "b2", "c2"}
 	o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store { return overloaded{s, env} }
 	w, c := withBucket(t, o)
@@ -85,7 +86,7 @@ func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
 		t.Fatal(err)
 	}
 	apply := func(ctx context.Context, c *membership.Cluster) error {
-		_, err := c.Apply(ctx)
+		_, err := c.ApplyStaged(ctx)
 		return err
 	}
 	w.Env.Go("operator", func() {
@@ -112,7 +113,7 @@ func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
 		_, wrote := items.Insert(ctx, path, fmt.Sprint(round), "", []byte("meow"))
 		return errors.Join(err, wrote)
 	})
-	if w.Sched.Sometimes()["fence refused a write"] == 0 {
+	if w.Sched.RareStateCounts()["fence refused a write"] == 0 {
 		t.Error("no write was refused")
 	}
 }

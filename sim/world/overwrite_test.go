@@ -15,9 +15,9 @@ func oldOutlives(t *testing.T) bool {
 	t.Helper()
 	topology := preset(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
-	o := Default(5, topology)
+	o := DefaultOptions(5, topology)
 	o.PauseAntiEntropy = true // otherwise anti-entropy copies it soon
-	o.GC = table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
+	o.GC = table.GCConfig{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
 	w, c := withBucket(t, o)
 	old := bytes.Repeat([]byte("meow"), 50_000) // in blocks
 	c.expect(200, "PUT", "/photos/x", old)
@@ -27,7 +27,7 @@ func oldOutlives(t *testing.T) bool {
 	if got := c.from(2).do("PUT", "/photos/x", []byte("new")); got.Code != 503 {
 		t.Fatalf("a write of one replica: %d", got.Code)
 	}
-	c.ok(w.Net.Model().Rejoin(alone.Name))
+	c.ok(w.Net.Model().EndIsolation(alone.Name))
 	w.mustRun(t, 20*time.Minute)
 	w.Crash(alone)
 	w.mustRun(t, 5*time.Second)

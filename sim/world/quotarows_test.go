@@ -151,7 +151,7 @@ func TestQuotaChargesItems(t *testing.T) {
 		return ok && e.Code == "QuotaExceeded" && e.Status == 403
 	}
 	sortKey := func(i int) string { return fmt.Sprint(strings.Repeat("s", 900), i) }
-	var token k2v.Token
+	var token k2v.CausalityToken
 	for i := 0; ; i++ {
 		err := run(func(ctx context.Context) error {
 			seen, err := items.Insert(ctx, "pk", sortKey(i), "", k2v.Value{})
@@ -167,7 +167,7 @@ func TestQuotaChargesItems(t *testing.T) {
 		}
 	}
 	if err := run(func(ctx context.Context) error {
-		return items.InsertBatch(ctx, []k2v.Insertion{{PK: "pk", SK: sortKey(9), Value: k2v.Value{}}})
+		return items.InsertBatch(ctx, []k2v.BatchWrite{{PK: "pk", SK: sortKey(9), Value: k2v.Value{}}})
 	}); !denied(err) {
 		t.Errorf("batch at a full quota: %v", err)
 	}
@@ -177,8 +177,8 @@ func TestQuotaChargesItems(t *testing.T) {
 	c.ok(run(func(ctx context.Context) error {
 		var deletion k2v.Value
 		_, one := items.Insert(ctx, "pk", sortKey(0), token, deletion)
-		batch := items.InsertBatch(ctx, []k2v.Insertion{{PK: "pk", SK: sortKey(1), Value: deletion}})
-		_, all := items.DeleteBatch(ctx, []k2v.Deletion{{PK: "pk"}})
+		batch := items.InsertBatch(ctx, []k2v.BatchWrite{{PK: "pk", SK: sortKey(1), Value: deletion}})
+		_, all := items.DeleteBatch(ctx, []k2v.DeleteRange{{PK: "pk"}})
 		return errors.Join(one, batch, all)
 	}))
 	if u := answerOf[admin.Bucket](c, "GET", "/v1/buckets/photos", "").Usage; *u != (admin.Usage{}) {

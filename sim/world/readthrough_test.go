@@ -27,7 +27,7 @@ func importing(t *testing.T) (here, there *client, e *elsewhere) {
 	e = &elsewhere{w: w, fails: func(*http.Request) (int, bool) { return 0, false }}
 	w.Outside["old.example.org"] = e
 	here.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-		return s.SetSource(ctx, b, &bucket.Source{Endpoint: "http://old.example.org", Bucket: "there",
+		return s.SetImportSource(ctx, b, &bucket.ImportSource{Endpoint: "http://old.example.org", Bucket: "there",
 			Region: Region, Key: string(key.ID), Secret: key.Secret})
 	}))
 	return here, &client{t: t, w: w, key: key}, e
@@ -140,7 +140,7 @@ func TestReadThroughOff(t *testing.T) {
 	here.ok(here.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		again := *b.Source
 		again.Since = 0
-		if err := s.SetSource(ctx, b, &again); err != nil || again != *b.Source || again.Since == 0 {
+		if err := s.SetImportSource(ctx, b, &again); err != nil || again != *b.Source || again.Since == 0 {
 			t.Errorf("since %d, then %d: %v", b.Source.Since, again.Since, err)
 		}
 		_, err := s.ChangeGrant(ctx, "photos", there.key.ID, func(g *bucket.Grant) { g.Write = true })

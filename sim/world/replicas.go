@@ -11,12 +11,12 @@ import (
 	"granary/sim/inventory"
 )
 
-// Replicas returns every running node's rows, grouped by partition plus one group for the global tables, as
-// input to check.Converged.
+// ReplicaSnapshots returns every running node's rows, grouped by partition plus one group for the global tables, as
+// input to check.ReplicasConverged.
 //
 // Errors: read errors of the metadata stores, or a node whose digests do not match its rows.
-func (w *World) Replicas() ([]check.Replica, error) {
-	var all []check.Replica
+func (w *World) ReplicaSnapshots() ([]check.ReplicaSnapshot, error) {
+	var all []check.ReplicaSnapshot
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue
@@ -30,13 +30,13 @@ func (w *World) Replicas() ([]check.Replica, error) {
 	return all, nil
 }
 
-func (m *Machine) snapshotReplicas() ([]check.Replica, error) {
+func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
 	if err := m.Node.Tables().CheckDigests(); err != nil {
 		return nil, err
 	}
-	full := check.Replica{Partition: "of all nodes", Node: m.Name, Rows: map[string]uint64{}}
+	full := check.ReplicaSnapshot{Partition: "of all nodes", Node: m.Name, Rows: map[string]uint64{}}
 	rows := map[layout.Prefix]map[string]uint64{}
-	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.Row) {
+	err := inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
 		if s.Global {
 			full.Rows[s.Key] = s.Sum
 			return
@@ -46,12 +46,12 @@ func (m *Machine) snapshotReplicas() ([]check.Replica, error) {
 		}
 		rows[s.Prefix][s.Key] = s.Sum
 	})
-	all := []check.Replica{full}
+	all := []check.ReplicaSnapshot{full}
 	m.Node.Cluster().EachView(func(first, last layout.Prefix, v migration.View) {
 		if !slices.Contains(v.Targets(), m.ID) {
 			return
 		}
-		r := check.Replica{Partition: fmt.Sprintf("%04x to %04x", first, last), Node: m.Name,
+		r := check.ReplicaSnapshot{Partition: fmt.Sprintf("%04x to %04x", first, last), Node: m.Name,
 			Rows: map[string]uint64{}}
 		for at := int(first); at <= int(last); at++ {
 			maps.Copy(r.Rows, rows[layout.Prefix(at)])

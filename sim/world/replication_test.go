@@ -166,8 +166,8 @@ func TestBucketReplication(t *testing.T) {
 type letter struct{ io.Reader }
 
 // Sums implements object.Body.
-func (letter) Sums() (object.Sums, error) {
-	return object.Sums{ETag: "9dd4e461268c8034f5c8564e155c67a6"}, nil
+func (letter) Sums() (object.BodyDigests, error) {
+	return object.BodyDigests{ETag: "9dd4e461268c8034f5c8564e155c67a6"}, nil
 }
 
 // SSEC implements object.Body.
@@ -240,7 +240,7 @@ func TestReplicationPreservesParts(t *testing.T) {
 	}
 	w.mustRun(t, time.Second)
 	for _, m := range w.Machines {
-		w.Start(m)
+		w.BootIfDown(m)
 	}
 	w.mustRun(t, 20*time.Second)
 	e.settle(t)
@@ -274,7 +274,7 @@ func TestReplicationPreservesObjectLock(t *testing.T) {
 			if err := w.SetVersioning(name, bucket.Versioned); err != nil {
 				t.Fatal(err)
 			}
-			if err := w.SetObjectLock(name); err != nil {
+			if err := w.EnableObjectLock(name); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -352,7 +352,7 @@ func (e *elsewhere) change(c *client, steps int) {
 			trouble = []int{0, 20, 50}[r.IntN(3)]
 		case n < 18:
 			for _, m := range e.w.Machines {
-				e.w.Start(m)
+				e.w.BootIfDown(m)
 			}
 			e.w.mustRun(c.t, 20*time.Second)
 			down := r.IntN(3)
@@ -363,7 +363,7 @@ func (e *elsewhere) change(c *client, steps int) {
 	}
 	trouble = 0
 	for _, m := range e.w.Machines {
-		e.w.Start(m)
+		e.w.BootIfDown(m)
 	}
 	e.w.mustRun(c.t, 20*time.Second)
 }

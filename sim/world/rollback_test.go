@@ -44,7 +44,7 @@ func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) 
 	w.Boot(a)
 	w.mustRun(t, time.Second)
 	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(b) && synced(late) }); err != nil {
-		t.Fatalf("seed %d: %s", seed, w.MigrationProgress())
+		t.Fatalf("seed %d: %s", seed, w.DescribeMigration())
 	}
 	w.mustRun(t, 30*time.Second)
 	w.Crash(a)
@@ -61,7 +61,7 @@ func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) 
 // that store, and so detect the rollback. The machine gets a new store id, and answers no reads until it has
 // all acknowledged data again.
 func TestRolledBackStoreIsDetected(t *testing.T) {
-	for _, mutant := range sched.Variants("membership: a rolled-back store serves") {
+	for _, mutant := range sched.MutantsToTest("membership: a rolled-back store serves") {
 		for seed := range uint64(3) {
 			denied, there := rollBack(t, seed, mutant)
 			if (denied > 0) != (mutant != "") || there != 20 && mutant == "" {
@@ -117,7 +117,7 @@ func TestRollbackDetectedAfterPeerRestart(t *testing.T) {
 		}
 	}
 	if err := w.Sched.RunUntil(time.Minute, func() bool { return synced(b) }); err != nil {
-		t.Error(w.MigrationProgress())
+		t.Error(w.DescribeMigration())
 	}
 }
 
@@ -131,7 +131,7 @@ func TestStoppedNodeIsNotRestarted(t *testing.T) {
 		w.mustRun(t, 2*time.Second)
 		w.Kill(b)
 		w.RollBack(b, before)
-		w.Start(b)
+		w.BootIfDown(b)
 		ended := func() bool { return b.Env.Dead() }
 		if err := w.Sched.RunUntil(10*time.Second, ended); err != nil {
 			t.Fatal(err)

@@ -121,7 +121,7 @@ func (c *client) must(status int, rounds float64, method, target string, body []
 
 func flatWorld(t *testing.T, seed uint64) (*World, *client) {
 	t.Helper()
-	o := Default(seed, preset(t, "3dc-100ms-flat"))
+	o := DefaultOptions(seed, preset(t, "3dc-100ms-flat"))
 	o.Net.TCP.InitialWindow, o.Net.TCP.KeepWindow = 1<<16, true // count protocol round trips without TCP slow start
 	w, err := formed(t, o)
 	if err != nil {

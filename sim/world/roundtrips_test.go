@@ -154,7 +154,7 @@ func (r *roundTripTable) measureItems() {
 		return err
 	})
 	r.measureK2V("InsertBatch", func(ctx context.Context) error {
-		return c.InsertBatch(ctx, []k2v.Insertion{{PK: "pk", SK: "c", Value: k2v.Value("1")},
+		return c.InsertBatch(ctx, []k2v.BatchWrite{{PK: "pk", SK: "c", Value: k2v.Value("1")},
 			{PK: "other", SK: "c", Value: k2v.Value("1")}})
 	})
 	for i, label := range []string{"ReadBatch", "ReadBatch with `nearest`"} {
@@ -164,7 +164,7 @@ func (r *roundTripTable) measureItems() {
 		})
 	}
 	r.measureK2V("DeleteBatch", func(ctx context.Context) error {
-		_, err := c.DeleteBatch(ctx, []k2v.Deletion{{PK: "pk"}})
+		_, err := c.DeleteBatch(ctx, []k2v.DeleteRange{{PK: "pk"}})
 		return err
 	})
 }

@@ -21,7 +21,7 @@ type promise struct {
 // holds runs the scenario with the correct protocol, or with the mutant.
 func (p promise) holds(t *testing.T) {
 	t.Helper()
-	for _, mutant := range sched.Variants(p.mutant) {
+	for _, mutant := range sched.MutantsToTest(p.mutant) {
 		if kept := p.tell(t, mutant); kept != (mutant == "") {
 			t.Errorf("with mutant %q: the promise is kept: %v", mutant, kept)
 		}
@@ -56,7 +56,7 @@ var (
 		w.Machines[1].SetWallOffset(40 * time.Second)
 		c.ok(model.Isolate(a.Name))
 		c.from(1).expect(200, "PUT", "/photos/x", []byte("old"))
-		c.ok(model.Rejoin(a.Name))
+		c.ok(model.EndIsolation(a.Name))
 		gone := c.from(0)
 		gone.hangUp = 60 * time.Millisecond
 		gone.do("PUT", "/photos/x", []byte("new"))

@@ -161,7 +161,8 @@ func TestClocksCorrected(t *testing.T) {
 // TestTwoNodesKeepOwnClocks checks that in a two-node cluster, where no majority can identify the wrong
 // clock, each node uses its own, so that signatures stay valid on the correct node.
 func TestTwoNodesKeepOwnClocks(t *testing.T) {
-	o := Default(8, netsim.Regular("two", 2, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{}))
+	o := DefaultOptions(8, netsim.UniformTopology("two", 2, 1, netsim.Path{Delay: 10 * time.Millisecond},
+		netsim.Path{}))
 	o.Replicas = 2
 	w, err := formed(t, o)
 	if err != nil {

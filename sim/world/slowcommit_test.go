@@ -18,7 +18,7 @@ const stalledCommit = 50 * time.Second
 // first update that the test makes there.
 func stallCoordinator(t *testing.T) (*World, *client) {
 	t.Helper()
-	w, c := withBucket(t, Default(1, netsim.Regular("near", 3, 1, netsim.Path{Delay: time.Millisecond},
+	w, c := withBucket(t, DefaultOptions(1, netsim.UniformTopology("near", 3, 1, netsim.Path{Delay: time.Millisecond},
 		netsim.Path{})))
 	w.mustRun(t, 5*time.Second)
 	c.expect(200, "PUT", "/photos/first", content(40_000))
@@ -48,7 +48,7 @@ func TestStalledCommitHoldsNoUploadBuffer(t *testing.T) {
 	for i := range 50 {
 		c.expect(200, "PUT", fmt.Sprint("/photos/", i), fmt.Append(content(40_000), i))
 	}
-	if waits := w.Sched.Sometimes()["waited for a block buffer"]; waits > 0 {
+	if waits := w.Sched.RareStateCounts()["waited for a block buffer"]; waits > 0 {
 		t.Errorf("%d uploads waited for a buffer", waits)
 	}
 }

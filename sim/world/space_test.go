@@ -34,7 +34,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	}
 	for _, m := range w.Machines[:2] {
 		w.Crash(m)
-		w.Start(m)
+		w.BootIfDown(m)
 	}
 	w.mustRun(t, 30*time.Second)
 	c.expect(507, "PUT", "/photos/large", unique("large", size))
@@ -88,7 +88,7 @@ func TestRepairAtCapacity(t *testing.T) {
 	}
 	small.Disk.FlipBit(damaged, 9)
 	draws := []uint64{0, 300}
-	small.kv.FlipBitFrom(small.rowsOf(replica.Content)[0],
+	small.kv.FlipValueBitFrom(small.rowsOf(replica.Content)[0],
 		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	for _, want := range []int{2, 0} {
 		r := c.verify(`{"full":true}`)
@@ -129,7 +129,7 @@ func TestSpaceIsFreedAcrossRestarts(t *testing.T) {
 	c.expect(204, "DELETE", "/photos/k", nil)
 	for i := range 24 {
 		w.Kill(w.Machines[i%3])
-		w.Start(w.Machines[i%3])
+		w.BootIfDown(w.Machines[i%3])
 		w.mustRun(t, time.Minute)
 	}
 	if after := c.fullness(); after.Free < before.Free+990_000 {
@@ -147,7 +147,7 @@ func TestCapacityForecast(t *testing.T) {
 		w.mustRun(t, time.Hour)
 	}
 	w.Crash(w.Machines[0])
-	w.Start(w.Machines[0])
+	w.BootIfDown(w.Machines[0])
 	if f := c.fullness(); f.DaysLeft != 10 || !strings.Contains(fmt.Sprint(f.Warnings), "full within 10 days") {
 		t.Errorf("%+v, warnings %q", f.ClusterSpace, f.Warnings)
 	}

@@ -90,7 +90,7 @@ func (w *World) raceToCreate(create creator, name string, spread time.Duration,
 
 // zoneOptions returns the options of a world with one node in each of three zones.
 func zoneOptions(seed uint64, rtt time.Duration) Options {
-	o := Default(seed, netsim.Regular("three", 3, 1, netsim.Path{Delay: rtt / 2, Jitter: rtt / 20},
+	o := DefaultOptions(seed, netsim.UniformTopology("three", 3, 1, netsim.Path{Delay: rtt / 2, Jitter: rtt / 20},
 		netsim.Path{}))
 	o.CommitLatency = time.Millisecond
 	return o
@@ -148,7 +148,7 @@ func TestContentionWithFaultyReplica(t *testing.T) {
 func TestConditionalLosersAfterGC(t *testing.T) {
 	const rtt = time.Millisecond
 	o := zoneOptions(2, rtt)
-	o.GC = table.GC{WriteMax: time.Minute, Interval: 10 * time.Second}
+	o.GC = table.GCConfig{WriteMax: time.Minute, Interval: 10 * time.Second}
 	w, c := withBucket(t, o)
 	c.do("PUT", "/photos/old", nil)
 	c.do("DELETE", "/photos/old", nil)
@@ -158,7 +158,7 @@ func TestConditionalLosersAfterGC(t *testing.T) {
 		w.mustRun(t, 100*time.Millisecond)
 	}
 	for _, m := range w.Machines {
-		m.Node.Jobs().Find(gc.Job).Pause()
+		m.Node.Jobs().Find(gc.JobName).Pause()
 		m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 	}
 	if n := len(slices.DeleteFunc(slices.Clone(w.Machines), collected)); n != 1 && n != 2 {

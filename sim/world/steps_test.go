@@ -54,7 +54,7 @@ func TestReplacementStoreCopiesVotes(t *testing.T) {
 	w.mustRun(t, 30*time.Second)
 	full, err := operator.Node.Cluster().GlobalView()
 	if p := operator.Node.Cluster().Status().Change; err != nil || len(full.Live) != 1 || p == nil {
-		t.Fatalf("the global tables are not through, or all is: %+v %s", full, w.MigrationProgress())
+		t.Fatalf("the global tables are not through, or all is: %+v %s", full, w.DescribeMigration())
 	}
 	w.lose(t, lost, operator)
 	if _, voter := lost.votes(t); voter {
@@ -62,14 +62,14 @@ func TestReplacementStoreCopiesVotes(t *testing.T) {
 	}
 	votes := func() bool { _, voter := lost.votes(t); return voter }
 	if err := w.Sched.RunUntil(3*time.Minute, votes); err != nil {
-		t.Fatalf("never a voter again: %s", w.MigrationProgress())
+		t.Fatalf("never a voter again: %s", w.DescribeMigration())
 	}
 	has, _ := lost.votes(t)
 	want, _ := operator.votes(t)
 	for key := range want {
 		if !has[key] {
 			t.Errorf("the replacement store votes without register %.40q; it has %d of %d; %s", key,
-				len(has), len(want), w.MigrationProgress())
+				len(has), len(want), w.DescribeMigration())
 		}
 	}
 	if len(want) == 0 {
@@ -88,7 +88,7 @@ func TestPartitionsCompleteIncrementally(t *testing.T) {
 	w.mustRun(t, 10*time.Second)
 	operator, added := w.Machines[1], w.Machines[3]
 	moves := added.Node.Jobs().Find(rebalance.JobName)
-	moves.SetSpeed(2000)
+	moves.SetSpeedLimit(2000)
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, w.Machines[0], -1),
 		w.apply(operator)); err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestPartitionsCompleteIncrementally(t *testing.T) {
 		return s.Total > 0 && s.Done == s.Total
 	}
 	if err := w.Sched.RunUntil(10*time.Minute, came); err != nil {
-		t.Fatalf("%+v: %s", moves.State(), w.MigrationProgress())
+		t.Fatalf("%+v: %s", moves.State(), w.DescribeMigration())
 	}
 	t.Logf("%d of %d parts are retired when the last rows come, after %v", p.Retired, p.Parts, w.Env.Now())
 	if p.Retired < p.Parts/4 {
@@ -114,7 +114,7 @@ func TestPartitionsCompleteIncrementally(t *testing.T) {
 // ones fail. The old set has no read quorum any more, but two nodes of the new set have all data. Reads must
 // use the new set, and not wait for the straggler.
 func TestReadsSkipStragglers(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: endless wait for stragglers") {
+	for _, mutant := range sched.MutantsToTest("migration: endless wait for stragglers") {
 		w, c := spareWorld(t, 1, mutant)
 		m := &moving{client: c, text: map[int]string{}}
 		for i := range 40 {
@@ -129,7 +129,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 		}
 		w.mustRun(t, 3*time.Minute)
 		if !synced(added) || synced(lags) {
-			t.Fatal(w.MigrationProgress())
+			t.Fatal(w.DescribeMigration())
 		}
 		w.Crash(w.Machines[0])
 		w.Crash(w.Machines[2])
@@ -140,7 +140,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 		}
 		if (len(m.wrong) > 0) != (mutant != "") {
 			t.Errorf("mutant %q: %d of 40 reads failed: %.200s\n%s", mutant, len(m.wrong),
-				fmt.Sprint(m.wrong), w.MigrationProgress())
+				fmt.Sprint(m.wrong), w.DescribeMigration())
 		}
 	}
 }
@@ -164,7 +164,7 @@ func TestChosenLayoutSurvivesProposerCrash(t *testing.T) {
 	}
 	w.Env.Go("apply", func() {
 		_ = w.WithCluster(w.Env.Background(), operator, func(ctx context.Context, c *membership.Cluster) error {
-			_, err := c.Apply(ctx)
+			_, err := c.ApplyStaged(ctx)
 			return err
 		})
 	})

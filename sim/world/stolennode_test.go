@@ -26,8 +26,8 @@ type theft struct {
 
 func stolen(t *testing.T, seed uint64) *theft {
 	t.Helper()
-	topology := netsim.Regular("theft", 4, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
-	w, c := withBucket(t, Default(seed, topology))
+	topology := netsim.UniformTopology("theft", 4, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
+	w, c := withBucket(t, DefaultOptions(seed, topology))
 	s := &theft{World: w, client: c, t: t, thief: w.Machines[3], honest: w.Machines[:3]}
 	for i := range 20 {
 		c.expect(200, "PUT", fmt.Sprintf("/photos/%03d", i), content(padding))
@@ -36,7 +36,7 @@ func stolen(t *testing.T, seed uint64) *theft {
 }
 
 // removeNow removes the thief, as an operator at machine at does.
-func (s *theft) removeNow(at *Machine) (r membership.Removal, err error) {
+func (s *theft) removeNow(at *Machine) (r membership.RemovalResult, err error) {
 	err = s.operate(at, func(ctx context.Context, c *membership.Cluster) (err error) {
 		r, err = c.RemoveNow(ctx, s.thief.ID)
 		return err
@@ -45,7 +45,9 @@ func (s *theft) removeNow(at *Machine) (r membership.Removal, err error) {
 }
 
 // refused reports whether a machine refuses the thief's key.
-func (s *theft) refused(m *Machine) bool { return !m.Down() && !m.Node.Cluster().Admits(s.thief.ID) }
+func (s *theft) refused(m *Machine) bool {
+	return !m.Down() && !m.Node.Cluster().AllowsConnection(s.thief.ID)
+}
 
 // repaired runs until the honest machines have a layout without the thief, and hold all of its data.
 func (s *theft) repaired() {
@@ -57,7 +59,7 @@ func (s *theft) repaired() {
 		})
 	})
 	if err != nil {
-		s.t.Fatalf("the copies of the thief are not replaced: %s", s.MigrationProgress())
+		s.t.Fatalf("the copies of the thief are not replaced: %s", s.DescribeMigration())
 	}
 }
 

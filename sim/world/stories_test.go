@@ -23,7 +23,7 @@ func (w *World) within(t *testing.T, f func(ctx context.Context) error) {
 // A write that leaves another client's value in place returns no token. Such a token would cover a value that
 // the client never read, and its next write would delete that value.
 func TestK2VTokenNeverCoversUnreadSibling(t *testing.T) {
-	for _, mutant := range sched.Variants("k2v: token covers siblings") {
+	for _, mutant := range sched.MutantsToTest("k2v: token covers siblings") {
 		w, c := newBucket(t, 1, mutant)
 		ctx, values := w.Env.Background(), []k2v.Value(nil)
 		w.within(t, func(context.Context) error {
@@ -80,7 +80,7 @@ func TestK2VNewStoreUsesNewWriterID(t *testing.T) {
 	lost.SetWallOffset(0)
 	w.lose(t, lost, w.Machines[1])
 	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(lost) }); err != nil {
-		t.Fatal(w.MigrationProgress())
+		t.Fatal(w.DescribeMigration())
 	}
 	after := write("after")
 	if len(before) != 1 || len(after) != 1 || before[0] == after[0] {
@@ -106,7 +106,7 @@ func TestK2VFutureTokenIsRejected(t *testing.T) {
 		}
 		forged := slices.Clone(seen)
 		forged[0].Time = 1 << 63
-		_, err = k.Insert(ctx, "pk", "sk", k2v.Token(items.Token(forged)), k2v.Value("forged"))
+		_, err = k.Insert(ctx, "pk", "sk", k2v.CausalityToken(items.EncodeToken(forged)), k2v.Value("forged"))
 		var refused *k2v.Error
 		if !errors.As(err, &refused) || refused.Status != 400 {
 			t.Errorf("a token of the far future: %v", err)

@@ -32,7 +32,7 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 			f.Crash(m)
 		}
 		for _, m := range f.Machines {
-			f.Start(m)
+			f.BootIfDown(m)
 		}
 		f.mustRun(t, 10*time.Second)
 		pk, _ := f.copies(target)
@@ -48,7 +48,7 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				done, err := n.Tables().TakeOver(ctx, source.ID, []rowkey.Range{rowkey.Under(0, 0xffff)},
+				done, err := n.Tables().TakeOver(ctx, source.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 					migration.SourceRequirement{}, func(context.Context, int) error { return nil })
 				if err == nil && done.Sent == 0 {
 					err = fmt.Errorf("the replicas did not differ: %+v", done)

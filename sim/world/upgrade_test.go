@@ -12,19 +12,19 @@ import (
 )
 
 var (
-	oldProgram = membership.Program{Version: "old"}
-	newProgram = membership.Program{Version: "new", Level: membership.LevelMax}
+	oldProgram = membership.BuildInfo{Version: "old"}
+	newProgram = membership.BuildInfo{Version: "new", Level: membership.LevelMax}
 )
 
 // install restarts a machine with a program, while the client works through another one.
-func (m *moving) install(i int, p membership.Program) {
+func (m *moving) install(i int, p membership.BuildInfo) {
 	w, machine := m.w, m.w.Machines[i]
 	w.Kill(machine)
 	w.mustRun(m.t, time.Second)
 	m.at = (i + 1) % len(w.Machines)
 	m.put(0, int(w.Sched.Now()))
 	machine.Program = p
-	w.Start(machine)
+	w.BootIfDown(machine)
 	w.mustRun(m.t, 10*time.Second)
 	m.getAll()
 }

@@ -8,9 +8,9 @@ import (
 	"granary/sim/check"
 )
 
-// Usage returns a bucket's usage as reported by the first machine. It runs the simulation until the result is
+// BucketUsage returns a bucket's usage as reported by the first machine. It runs the simulation until the result is
 // available.
-func (w *World) Usage(name string) (usage check.UsageCounts, err error) {
+func (w *World) BucketUsage(name string) (usage check.UsageCounts, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, name)

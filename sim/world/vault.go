@@ -11,9 +11,9 @@ import (
 	"granary/core/rt"
 )
 
-// Vault is a fast, deterministic mail.Vault for simulations. It encrypts data and rejects a wrong key or
+// FakeVault is a fast, deterministic mail.Vault for simulations. It encrypts data and rejects a wrong key or
 // wrong associated data, but it is not secure: the public key suffices to unwrap.
-type Vault struct{}
+type FakeVault struct{}
 
 // nonceSize is the AES-GCM nonce size in bytes.
 const nonceSize = 12
@@ -27,17 +27,20 @@ func hashValues(values ...[]byte) []byte {
 	return h.Sum(nil)
 }
 
-// PublicKey implements mail.Vault.
-func (Vault) PublicKey(root []byte) ([]byte, error) { return hashValues([]byte("public"), root), nil }
+// PublicKey returns a hash of root as a stand-in for a public key.
+func (FakeVault) PublicKey(root []byte) ([]byte, error) {
+	return hashValues([]byte("public"), root), nil
+}
 
-// Wrap implements mail.Vault.
-func (v Vault) Wrap(public, info, key []byte) ([]byte, error) {
+// Wrap encrypts key with AES-GCM under a hash of the public key, with info as associated data. The nonce is
+// deterministic.
+func (v FakeVault) Wrap(public, info, key []byte) ([]byte, error) {
 	nonce := hashValues(info, key)[:nonceSize:nonceSize]
 	return v.Cipher(hashValues(public)).Seal(nonce, nonce, key, info), nil
 }
 
-// Unwrap implements mail.Vault.
-func (v Vault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
+// Unwrap decrypts a key encrypted by Wrap. It fails if root or info does not match.
+func (v FakeVault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
 	if len(wrapped) < nonceSize {
 		return nil, errors.New("the wrapped key is too short")
 	}
@@ -45,13 +48,13 @@ func (v Vault) Unwrap(root, info, wrapped []byte) ([]byte, error) {
 	return v.Cipher(hashValues(public)).Open(nil, wrapped[:nonceSize], wrapped[nonceSize:], info)
 }
 
-// DeriveKey implements mail.Vault.
-func (Vault) DeriveKey(_ context.Context, password string, salt []byte) ([]byte, error) {
+// DeriveKey returns a plain SHA-256 of password and salt, without the cost of a real password hash.
+func (FakeVault) DeriveKey(_ context.Context, password string, salt []byte) ([]byte, error) {
 	return hashValues([]byte(password), salt), nil
 }
 
 // Cipher implements mail.Vault: AES-256-GCM.
-func (Vault) Cipher(key []byte) cipher.AEAD {
+func (FakeVault) Cipher(key []byte) cipher.AEAD {
 	block, err := aes.NewCipher(key)
 	if err != nil || len(key) != 32 {
 		rt.Break("a key of %d bytes, want 32", len(key))

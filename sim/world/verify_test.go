@@ -28,7 +28,8 @@ import (
 
 // threeSites returns the options of the nodes a1, b1 and c1, in three zones near each other.
 func threeSites(seed uint64) Options {
-	return Default(seed, netsim.Regular("near", 3, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+	return DefaultOptions(seed, netsim.UniformTopology("near", 3, 1, netsim.Path{Delay: time.Millisecond},
+		netsim.Path{}))
 }
 
 // unique returns content that shares no block with that of another name.
@@ -101,12 +102,12 @@ func TestVerifyFindsDamage(t *testing.T) {
 	once, twice, all := c.store("once", 2<<20+5), c.store("twice", padding), c.store("thrice", padding)
 	r := c.verify("")
 	c.finds(r, "intact, 5 with 3 in 3")
-	if want := int64(100 + 2<<20 + 5 + 2*padding); r.Bytes != want || !r.Complete() {
+	if want := int64(100 + 2<<20 + 5 + 2*padding); r.Bytes != want || !r.CoversAllData() {
 		t.Errorf("%+v, want all %d bytes", r, want)
 	}
 
 	draws := []uint64{0, 300} // the first record from the key on, and the bit
-	m[2].kv.FlipBitFrom(m[2].rowsOf(replica.Content)[0],
+	m[2].kv.FlipValueBitFrom(m[2].rowsOf(replica.Content)[0],
 		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	m[1].Disk.FlipBit(once, 9)
 	m[0].Disk.BreakSector(twice)
@@ -151,7 +152,7 @@ func TestVerifyFindsMissedWrites(t *testing.T) {
 	}
 	lacks("0 missing, 3 unanswered")
 	w.mustRun(t, 2*time.Minute)
-	w.Start(w.Machines[2])
+	w.BootIfDown(w.Machines[2])
 	w.mustRun(t, 20*time.Second)
 	lacks("3 missing, 0 unanswered")
 	w.ResumeAntiEntropy()
@@ -194,7 +195,7 @@ func manyObjects(t *testing.T) (*World, *client) {
 		c.store(fmt.Sprintf("folder/%03d", i), manySize)
 	}
 	for _, job := range []string{verify.SpotJob, verify.FullJob} {
-		w.Machines[0].Node.Jobs().Find(job).SetSpeed(128 * manySize / 20)
+		w.Machines[0].Node.Jobs().Find(job).SetSpeedLimit(128 * manySize / 20)
 	}
 	return w, c
 }
@@ -213,7 +214,7 @@ func TestSpotCheck(t *testing.T) {
 	c.finds(c.from(1).verify(""), "intact, 600 with 3 in 3")
 	c.ok(w.WithBucket("photos", func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		for _, rank := range []uint64{0, 1, 99, 100, 377, 599, 607} {
-			key, err := w.Machines[0].Node.Objects().KeyAt(b.ID, rank)
+			key, err := w.Machines[0].Node.Objects().KeyAtRank(b.ID, rank)
 			if err != nil || string(key) != fmt.Sprintf("folder/%03d", rank%600) {
 				t.Errorf("rank %d: %q, %v", rank, key, err)
 			}
@@ -242,24 +243,24 @@ func TestFullVerification(t *testing.T) {
 	w.Crash(w.Machines[1])
 	w.Crash(w.Machines[2])
 	w.mustRun(t, 15*time.Minute)
-	w.Start(w.Machines[1])
-	w.Start(w.Machines[2])
+	w.BootIfDown(w.Machines[1])
+	w.BootIfDown(w.Machines[2])
 	w.mustRun(t, 3*time.Minute)
-	if r := c.verified(); r.Verdict != verify.Unknown || r.Complete() {
+	if r := c.verified(); r.Verdict != verify.Unknown || r.CoversAllData() {
 		t.Errorf("without a quorum: %+v", r)
 	}
 
 	begin()
-	answerOf[admin.Empty](c, "DELETE", "/v1/verify", "")
+	answerOf[admin.EmptyResponse](c, "DELETE", "/v1/verify", "")
 	begin()
 	w.mustRun(t, 30*time.Second)
 	w.Crash(w.Machines[0])
-	w.Start(w.Machines[0])
+	w.BootIfDown(w.Machines[0])
 	w.mustRun(t, time.Second)
 	if _, r := w.Machines[0].Node.Verifier().LocalReports(); !r.Running() || r.Objects == 0 {
 		t.Fatalf("after a crash: %+v", r)
 	}
-	if unsound, err := w.Check(); err != nil || len(unsound) > 0 {
+	if unsound, err := w.CheckIntegrity(); err != nil || len(unsound) > 0 {
 		t.Error(unsound, err)
 	}
 	r := c.verified()
@@ -291,11 +292,11 @@ func TestReportIsSigned(t *testing.T) {
 	c.store("k", 1)
 	raw, err := json.MarshalIndent(c.from(1).verify(""), "", " ")
 	c.ok(err)
-	if r, err := verify.Parse(raw); err != nil || r.Signer() != w.Machines[1].ID {
+	if r, err := verify.ParseSignedReport(raw); err != nil || r.Signer() != w.Machines[1].ID {
 		t.Errorf("%+v, %v", r, err)
 	}
 	changed := bytes.Replace(raw, []byte(`"sites": 3`), []byte(`"sites": 4`), 1)
-	if _, err := verify.Parse(changed); !errors.Is(err, verify.ErrSignature) {
+	if _, err := verify.ParseSignedReport(changed); !errors.Is(err, verify.ErrSignature) {
 		t.Errorf("changed: %v", err)
 	}
 }
@@ -338,7 +339,7 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 
 // Of the two nodes that have a block, only one gets a permit to stop, although the quorums allow both.
 func TestStopPermitsKeepLastCopy(t *testing.T) {
-	o := Default(9, netsim.Regular("near", 5, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+	o := DefaultOptions(9, netsim.UniformTopology("near", 5, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
 	o.Replicas = 5
 	w, c := withBucket(t, o)
 	h := c.store("k", padding)

@@ -118,7 +118,7 @@ func TestVersionIDFromStaleNode(t *testing.T) {
 	stale := w.Machines[2]
 	c.ok(w.Net.Model().Isolate(stale.Name))
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
-	c.ok(w.Net.Model().Rejoin(stale.Name))
+	c.ok(w.Net.Model().EndIsolation(stale.Name))
 	c.at = 2
 	put := c.expect(200, "PUT", "/photos/cat", []byte("meow")).Header().Get("X-Amz-Version-Id")
 	c.at = 0

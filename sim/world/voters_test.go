@@ -20,10 +20,10 @@ import (
 // nothing yet. It has a bucket, and a client of the third machine.
 func unevenWorld(t *testing.T, mutants ...string) (*World, *client) {
 	t.Helper()
-	topology := netsim.Regular("uneven", 4, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
+	topology := netsim.UniformTopology("uneven", 4, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	n := topology.Nodes
 	topology.Nodes = []netsim.Node{n[0], n[1], n[2], n[4], n[6], n[7]}
-	o := Default(1, topology)
+	o := DefaultOptions(1, topology)
 	o.Gateways = []string{n[6].Name, n[7].Name}
 	o.Sched.Mutants = mutants
 	w, err := New(o)
@@ -84,7 +84,7 @@ func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 	w.mustSettle(t, before)
 	whole := func() bool { return synced(b) && synced(w.Machines[3]) && synced(d) && synced(w.Machines[5]) }
 	if err := w.Sched.RunUntil(time.Minute, whole); err != nil {
-		t.Fatal(w.MigrationProgress())
+		t.Fatal(w.DescribeMigration())
 	}
 	w.Crash(b)
 	w.mustRun(t, 10*time.Second)
@@ -163,7 +163,7 @@ func split(t *testing.T, mutants ...string) (made int) {
 // A zone counts for a vote only if a majority of its nodes answers. Otherwise both sides of a partition
 // through a zone could decide.
 func TestSplitThroughAZone(t *testing.T) {
-	for _, mutant := range sched.Variants("voters: one node counts for its zone") {
+	for _, mutant := range sched.MutantsToTest("voters: one node counts for its zone") {
 		if made := split(t, mutant); (made > 1) != (mutant != "") {
 			t.Errorf("mutant %q: %d sides made a bucket of one name", mutant, made)
 		}

@@ -30,7 +30,8 @@ import (
 	"granary/sim/sched"
 )
 
-// Options configure a world. Start from Default.
+// Options configure a simulated cluster: its scheduler, network, disks and node settings. Start from
+// DefaultOptions.
 type Options struct {
 	Sched         sched.Options
 	Net           net.Options
@@ -49,17 +50,17 @@ type Options struct {
 	// PingInterval is the interval between pings on a connection; 0 uses the value of rpc.DefaultConfig.
 	PingInterval time.Duration
 	// GC configures tombstone garbage collection; the zero value disables it.
-	GC table.GC
+	GC table.GCConfig
 	// StartTimeMax bounds the random delay between process start and opening the node.
 	StartTimeMax time.Duration
 	// LifecycleDay is the length of a day for lifecycle rules; zero means a calendar day.
-	LifecycleDay lifecycle.Day
+	LifecycleDay lifecycle.DayLength
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
 
-// Default returns the options of a world with the topology's nodes, three replicas and fast disks.
-func Default(seed uint64, t netsim.Topology) Options {
+// DefaultOptions returns the options of a world with the topology's nodes, three replicas and fast disks.
+func DefaultOptions(seed uint64, t netsim.Topology) Options {
 	return Options{Sched: sched.Options{Seed: seed}, Net: net.DefaultOptions(), Topology: t, Replicas: 3,
 		Capacity: 1 << 40,
 		Disk:     disk.Timing{}}
@@ -71,12 +72,12 @@ type Machine struct {
 	Zone     string
 	ID       rt.NodeID
 	identity rpc.Identity
-	kv       *memkv.Image
+	kv       *memkv.DiskImage
 	Disk     *disk.Image
 	Env      *sched.Env // environment of the current or last incarnation
 	Node     *node.Node // nil while the machine is down
 	// Program is the software version that the machine runs from its next boot.
-	Program membership.Program
+	Program membership.BuildInfo
 	// Encrypted is whether the machine advertises encrypted disks from its next boot.
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
@@ -92,7 +93,7 @@ type Machine struct {
 // Region is the region of the S3 endpoints of every world.
 const Region = "sim"
 
-// World is a simulated cluster.
+// World is a simulated cluster: its machines, their network and the scheduler that runs them in virtual time.
 type World struct {
 	Sched    *sched.Sched
 	Net      *net.Net
@@ -118,10 +119,10 @@ func New(o Options) (*World, error) {
 	w := &World{Sched: s, Net: network, Env: s.NewEnv(rt.NodeID{}, "world"), opts: o,
 		Outside: outside.Servers{}}
 	for i, n := range o.Topology.Nodes {
-		m := &Machine{Name: n.Name, Zone: n.Zone, kv: memkv.NewImage(), Disk: disk.NewImage()}
+		m := &Machine{Name: n.Name, Zone: n.Zone, kv: memkv.NewDiskImage(), Disk: disk.NewImage()}
 		binary.BigEndian.PutUint64(m.identity.Seed[:], o.Sched.Seed)
 		m.identity.Seed[31] = byte(i + 1)
-		m.ID = net.PeerOf(m.identity)
+		m.ID = net.NodeIDOf(m.identity)
 		m.Program.Level = membership.LevelMax
 		m.Disk.Timing, m.Disk.NoSync = o.Disk, o.NoSync
 		w.Machines = append(w.Machines, m)
@@ -200,9 +201,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 
 // joinVia joins m to the cluster with a join token issued by via.
 func (w *World) joinVia(ctx context.Context, m, via *Machine, role layout.Role) error {
-	var token membership.Token
+	var token membership.JoinToken
 	err := w.RunOn(ctx, via, func(ctx context.Context, n *node.Node) (err error) {
-		token, err = n.Cluster().NewToken(ctx)
+		token, err = n.Cluster().NewJoinToken(ctx)
 		return err
 	})
 	if err != nil {
@@ -318,8 +319,8 @@ func (w *World) SetVersioning(name string, v bucket.Versioning) error {
 	})
 }
 
-// SetObjectLock enables object lock on a bucket, using WithBucket.
-func (w *World) SetObjectLock(name string) error {
+// EnableObjectLock enables object lock on a bucket, using WithBucket.
+func (w *World) EnableObjectLock(name string) error {
 	return w.WithBucket(name, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetObjectLock(ctx, b, bucket.ObjectLock{})
 	})
@@ -347,14 +348,14 @@ func (w *World) FormCluster() error {
 			return err
 		}
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
-			_, err := n.Cluster().Apply(ctx) // the first layout may lack nodes that joined late
+			_, err := n.Cluster().ApplyStaged(ctx) // the first layout may lack nodes that joined late
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
-	return w.Sched.RunUntil(10*time.Minute, func() bool { return w.formed() })
+	return w.Sched.RunUntil(10*time.Minute, func() bool { return w.firstLayoutInUse() })
 }
 
 // addMember makes machine i a cluster member. The first machine creates the cluster and, where allowed,
@@ -387,9 +388,9 @@ func (w *World) allUp() bool {
 	return !slices.ContainsFunc(w.Machines, (*Machine).Down)
 }
 
-// Settled reports whether all machines are up and in sync with the same layout, with no migration in
+// LayoutSettled reports whether all machines are up and in sync with the same layout, with no migration in
 // progress.
-func (w *World) Settled() bool {
+func (w *World) LayoutSettled() bool {
 	for _, m := range w.Machines {
 		if !m.InSync() || m.Node.Cluster().Layouts().Migrating() ||
 			m.Node.Cluster().LayoutNumber() != w.Machines[0].Node.Cluster().LayoutNumber() {
@@ -399,9 +400,9 @@ func (w *World) Settled() bool {
 	return true
 }
 
-// formed reports whether every node uses a layout that includes all storage nodes, with no migration in
+// firstLayoutInUse reports whether every node uses a layout that includes all storage nodes, with no migration in
 // progress.
-func (w *World) formed() bool {
+func (w *World) firstLayoutInUse() bool {
 	for _, m := range w.Machines {
 		if m.Down() {
 			return false

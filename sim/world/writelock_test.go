@@ -22,7 +22,7 @@ import (
 // plain is a body without checksums.
 type plain struct{ io.Reader }
 
-func (plain) Sums() (object.Sums, error) { return object.Sums{ETag: "etag"}, nil }
+func (plain) Sums() (object.BodyDigests, error) { return object.BodyDigests{ETag: "etag"}, nil }
 
 func (plain) SSEC() *ssec.Key { return nil }
 
@@ -34,7 +34,7 @@ func putPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
 }
 
 func insertPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
-	_, err := n.Items().Insert(ctx, k2v.Write{Key: k2v.Key{Bucket: b, PK: "pk", SK: "sk"},
+	_, err := n.K2VStore().Insert(ctx, k2v.Write{Key: k2v.Key{Bucket: b, PK: "pk", SK: "sk"},
 		Value: k2v.Value{Bytes: []byte("content")}})
 	return err
 }
@@ -42,7 +42,7 @@ func insertPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
 // threeZones returns a world of three zones with round trips of 100 ms.
 func threeZones(t *testing.T, mutants ...string) *World {
 	t.Helper()
-	w, err := formed(t, Default(7, preset(t, "3dc-100ms-flat")), mutants...)
+	w, err := formed(t, DefaultOptions(7, preset(t, "3dc-100ms-flat")), mutants...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestBucketDeletionAbortsUploads(t *testing.T) {
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		if err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			if id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.Lock{}); err != nil {
+			if id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.LockState{}); err != nil {
 				return err
 			}
 			return part(ctx, n)

@@ -65,8 +65,8 @@ func (c *IMAP) Append(mailbox string, message []byte) error {
 	return err
 }
 
-// Idle sends IDLE and waits for the server's continuation request.
-func (c *IMAP) Idle() error {
+// StartIdle sends IDLE and waits for the server's continuation request.
+func (c *IMAP) StartIdle() error {
 	if err := c.sendLine("t IDLE"); err != nil {
 		return err
 	}
@@ -77,14 +77,14 @@ func (c *IMAP) Idle() error {
 	return err
 }
 
-// Done ends IDLE.
-func (c *IMAP) Done() error {
+// EndIdle sends DONE and waits for the IDLE command to complete.
+func (c *IMAP) EndIdle() error {
 	_, err := c.exchange("DONE")
 	return err
 }
 
-// Compress turns on COMPRESS=DEFLATE.
-func (c *IMAP) Compress() (err error) {
+// EnableCompression turns on COMPRESS=DEFLATE.
+func (c *IMAP) EnableCompression() (err error) {
 	if _, err := c.Do("COMPRESS DEFLATE"); err != nil {
 		return err
 	}
@@ -93,7 +93,8 @@ func (c *IMAP) Compress() (err error) {
 	return err
 }
 
-// sendLine writes a line.
+// sendLine resets the connection's deadline and sends a line terminated by CRLF, compressed if COMPRESS is
+// active.
 func (c *IMAP) sendLine(line string) error {
 	if err := c.SetDeadline(time.Now().Add(commandTimeout)); err != nil {
 		return err

@@ -14,8 +14,9 @@ type LMTP struct {
 	text *textproto.Conn
 }
 
-// Hello reads the greeting and sends LHLO. It closes the connection if it fails.
-func Hello(conn net.Conn) (*LMTP, error) {
+// NewLMTP starts an LMTP session on conn by reading the greeting and sending LHLO. It closes the connection
+// if it fails.
+func NewLMTP(conn net.Conn) (*LMTP, error) {
 	c := &LMTP{Conn: conn, text: textproto.NewConn(conn)}
 	err := c.exchange("", 220)
 	if err == nil {
@@ -37,7 +38,7 @@ func (c *LMTP) Deliver(to string, message []byte) error {
 	return c.exchange(string(message)+".\r\n", 250)
 }
 
-// exchange sends a text, and reads one reply for each code.
+// exchange sends text to the server and reads one reply for each of codes, which must be its status code.
 func (c *LMTP) exchange(text string, codes ...int) error {
 	err := c.SetDeadline(time.Now().Add(commandTimeout))
 	if err == nil {

@@ -31,7 +31,7 @@ import (
 )
 
 //go:embed known.txt
-var known string
+var knownDifferences string
 
 const (
 	enmime         = "github.com/jhillyerd/enmime/v2@v2.5.0"
@@ -41,7 +41,7 @@ const (
 // Main runs the mail-compare subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {
 	verbose := h.Flags.Bool("v", false, "print known differences too")
-	if err := h.Parse(); err != nil {
+	if err := h.ParseFlags(); err != nil {
 		return err
 	}
 	files := h.Flags.Args()
@@ -110,11 +110,11 @@ func compareAll(session *client.IMAP, files []string, verbose bool) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", file, err)
 			}
-			if asked++; theirs == q.ours {
+			if asked++; theirs == q.granaryResult {
 				continue
 			}
 			different++
-			listed := isKnown(filepath.Base(file), q.item)
+			listed := isKnownDifference(filepath.Base(file), q.item)
 			if !listed {
 				unknown++
 			}
@@ -130,9 +130,10 @@ func compareAll(session *client.IMAP, files []string, verbose bool) error {
 	return nil
 }
 
-// isKnown reports whether known.txt has a line with the name of a file and an item.
-func isKnown(name, item string) bool {
-	for line := range strings.Lines(known) {
+// isKnownDifference reports whether known.txt lists a difference from Dovecot for the given message file and
+// FETCH item.
+func isKnownDifference(name, item string) bool {
+	for line := range strings.Lines(knownDifferences) {
 		if words := strings.Fields(line); slices.Index(words, name) == 0 && slices.Contains(words, item) {
 			return true
 		}
@@ -143,9 +144,9 @@ func isKnown(name, item string) bool {
 // printDifference prints both servers' results, starting shortly before their first difference.
 func printDifference(name string, q query, theirs string) {
 	same := 0
-	for same < min(len(theirs), len(q.ours)) && theirs[same] == q.ours[same] {
+	for same < min(len(theirs), len(q.granaryResult)) && theirs[same] == q.granaryResult[same] {
 		same++
 	}
 	from := max(0, same-30)
-	fmt.Printf("%s %s\n  Dovecot %.110q\n  granary %.110q\n", name, q.item, theirs[from:], q.ours[from:])
+	fmt.Printf("%s %s\n  Dovecot %.110q\n  granary %.110q\n", name, q.item, theirs[from:], q.granaryResult[from:])
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // query is a FETCH item or SEARCH key, together with granary's result for it.
-type query struct{ item, ours string }
+type query struct{ item, granaryResult string }
 
 // searchHit stands for the result of a SEARCH that matches the message.
 const searchHit = "found"
@@ -28,9 +28,9 @@ func queriesFor(message []byte) []query {
 		{"BODY", quoteLiterals(string(root.AppendStructure(nil, mime.StructureOptions{})))},
 		{"BODYSTRUCTURE", quoteLiterals(string(root.AppendStructure(nil, mime.StructureOptions{Extended: true})))},
 		{"BODY.PEEK[HEADER.FIELDS (subject TO Content-Type)]",
-			string(mime.AppendFields(nil, header, names, false))},
+			string(mime.AppendMatchingFields(nil, header, names, false))},
 		{"BODY.PEEK[HEADER.FIELDS.NOT (subject TO Content-Type)]",
-			string(mime.AppendFields(nil, header, names, true))},
+			string(mime.AppendMatchingFields(nil, header, names, true))},
 		{"PREVIEW", mime.Preview(message, root)},
 	}
 	if date, ok := mime.SentDate(header); ok {
@@ -48,16 +48,16 @@ func sectionQueries(message []byte, root *mime.Part, path []int) []query {
 	var list []query
 	numbers := strings.ReplaceAll(strings.Trim(fmt.Sprint(path), "[]"), " ", ".")
 	for s, name := range specifiers {
-		offset, n, _ := root.Section(path, mime.Specifier(s))
+		offset, n, _ := root.SectionRange(path, mime.Specifier(s))
 		section := message[offset : offset+n]
 		if name != "MIME" || len(path) > 0 {
 			item := "BODY.PEEK[" + strings.Trim(numbers+"."+name, ".") + "]"
 			list = append(list, query{item, string(section)})
 		}
 	}
-	for i, more := 1, root.Find(path) != nil; more; i++ {
+	for i, more := 1, root.FindPart(path) != nil; more; i++ {
 		below := append(slices.Clone(path), i)
-		list, more = append(list, sectionQueries(message, root, below)...), root.Find(below) != nil
+		list, more = append(list, sectionQueries(message, root, below)...), root.FindPart(below) != nil
 	}
 	return list
 }
@@ -91,11 +91,11 @@ func (q query) askDovecot(session *client.IMAP) (string, error) {
 	return value, err
 }
 
-var literal = regexp.MustCompile(`\{(\d+)\}\r\n`)
+var literalPattern = regexp.MustCompile(`\{(\d+)\}\r\n`)
 
 // quoteLiterals replaces the literals in a list with quoted strings, which are equivalent for a client.
 func quoteLiterals(list string) string {
-	at := literal.FindStringSubmatchIndex(list)
+	at := literalPattern.FindStringSubmatchIndex(list)
 	if at == nil {
 		return list
 	}

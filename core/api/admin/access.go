@@ -7,7 +7,7 @@ import (
 	"granary/core/store/bucket"
 )
 
-func (h *Handler) setPolicy(r request, in Policy) (Bucket, error) {
+func (h *Handler) setPolicy(r request, in SetPolicyRequest) (Bucket, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return Bucket{}, err
@@ -41,13 +41,13 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	req := policy.Request{Key: string(id), Action: policy.Action(in.Action), Object: in.Object, TLS: in.TLS,
 		Time: h.Env.Wall()}
 	switch {
-	case req.Action.Permissions() == 0:
+	case req.Action.GrantedBy() == 0:
 		e := badRequest("%.80q is not a known bucket or object action", in.Action)
 		e.Hint = "use a policy action name, such as s3:GetObject, s3:PutObject, s3:DeleteObject or s3:ListBucket"
 		return AccessDecision{}, e
-	case req.Action.OnObject() && in.Object == "":
+	case req.Action.IsObjectAction() && in.Object == "":
 		return AccessDecision{}, badRequest("%s is an object action: specify the object as %s/KEY", in.Action, b.Name)
-	case !req.Action.OnObject() && in.Object != "":
+	case !req.Action.IsObjectAction() && in.Object != "":
 		return AccessDecision{}, badRequest("%s is a bucket action and does not take an object", in.Action)
 	}
 	if in.From != "" {
@@ -58,19 +58,19 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	if in.Prefix != "" {
 		req.Param = func(name string) (string, bool) { return in.Prefix, name == "prefix" }
 	}
-	d := b.Decide(req)
+	d := b.Authorize(req)
 	out := AccessDecision{Allowed: d.Allowed, Rule: d.Rule}
 	if !d.Allowed {
-		out.Warning = warnOfVersionAccess(&b, req)
+		out.Warning = versionAccessWarning(&b, req)
 	}
 	return out, nil
 }
 
-// warnOfVersionAccess returns a warning if a denied request would be allowed with a version ID. As in AWS,
+// versionAccessWarning returns a warning if a denied request would be allowed with a version ID. As in AWS,
 // versioned access is a separate action that a Deny of s3:GetObject does not cover.
-func warnOfVersionAccess(b *bucket.Bucket, denied policy.Request) string {
-	denied.Action = denied.Action.OnVersion()
-	d := b.Decide(denied)
+func versionAccessWarning(b *bucket.Bucket, denied policy.Request) string {
+	denied.Action = denied.Action.WithVersionID()
+	d := b.Authorize(denied)
 	if !d.Allowed {
 		return ""
 	}

@@ -56,7 +56,7 @@ func TestGuardedRequiresToken(t *testing.T) {
 		r.RemoteAddr = c.from
 		r.Header.Set("Authorization", c.header)
 		rec := httptest.NewRecorder()
-		newWorld().api.Guarded().ServeHTTP(rec, r)
+		newWorld().api.WithTokenAuth().ServeHTTP(rec, r)
 		if rec.Code != c.want {
 			t.Errorf("%s from %s with %q: %d, want %d: %s", c.path, c.from, c.header, rec.Code, c.want,
 				rec.Body)
@@ -71,7 +71,7 @@ func TestGuardedRequiresToken(t *testing.T) {
 		}
 		r.Header.Set(header, value)
 		rec := httptest.NewRecorder()
-		if newWorld().api.Guarded().ServeHTTP(rec, r); rec.Code != 401 {
+		if newWorld().api.WithTokenAuth().ServeHTTP(rec, r); rec.Code != 401 {
 			t.Errorf("metrics for others, %s %s: %d, want 401", header, value, rec.Code)
 		}
 	}
@@ -168,7 +168,7 @@ func TestWarnings(t *testing.T) {
 		},
 		"staged but not applied": func(w *world) {
 			live(w)
-			w.cluster.status.Pending = []layout.Change{{Node: other}}
+			w.cluster.status.Pending = []layout.RoleChange{{Node: other}}
 		},
 	} {
 		w := newWorld()
@@ -394,7 +394,7 @@ func TestMembership(t *testing.T) {
 
 // TestErrorCodes checks the code of every error response.
 func TestErrorCodes(t *testing.T) {
-	token := membership.Token{Addr: "a:1", Node: other, Secret: make([]byte, 32)}.String()
+	token := membership.JoinToken{Addr: "a:1", Node: other, Secret: make([]byte, 32)}.String()
 	join := `{"token":"` + token + `"}`
 	dev := func(w *world) { w.facts.Dev = true }
 	fails := func(err error) func(*world) {
@@ -457,7 +457,7 @@ func TestErrorCodes(t *testing.T) {
 		{"GET", "/v1/keys/GKX", "", nil, 404, "no_such_key"},
 		{"DELETE", "/v1/keys/GKX", "", nil, 404, "no_such_key"},
 		{"POST", "/v1/keys", `{"secret":"sixteencharacters"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/keys", `{"name":"` + strings.Repeat("x", nameMax+1) + `"}`, nil, 400, "bad_request"},
+		{"POST", "/v1/keys", `{"name":"` + strings.Repeat("x", keyNameMax+1) + `"}`, nil, 400, "bad_request"},
 		{"POST", "/v1/keys/import", `{"id":"GKB"}`, nil, 400, "bad_request"},
 		{"POST", "/v1/keys/import", `{"id":"GKB","secret":"short"}`, nil, 400, "bad_request"},
 		{"POST", "/v1/keys/import", `{"id":"G/B","secret":"sixteencharacters"}`, nil, 400, "bad_request"},
@@ -580,7 +580,7 @@ type panicking struct {
 	value any
 }
 
-func (p panicking) All() ([]bucket.Bucket, error) { panic(p.value) }
+func (p panicking) LocalBuckets() ([]bucket.Bucket, error) { panic(p.value) }
 
 // FuzzBodies sends bodies to every operation that takes one; all answers must be JSON.
 //

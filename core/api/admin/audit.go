@@ -11,7 +11,7 @@ import (
 // auditEntry returns the audit log entry for a request. e is nil if the request succeeded.
 func auditEntry(r *http.Request, verified bool, e *Error) audit.Entry {
 	e = cmp.Or(e, &Error{Status: http.StatusOK})
-	return audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: bearerOf(r).Name,
+	return audit.Entry{API: "admin", From: cmp.Or(r.RemoteAddr, "@"), Key: requestToken(r).Name,
 		Verified: verified, Operation: r.Method + " " + r.URL.RequestURI(), Status: e.Status, Error: e.Code}
 }
 
@@ -31,11 +31,11 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	}
 	e := auditEntry(r, true, failure)
 	switch in := in.(type) {
-	case NewToken:
+	case CreateTokenRequest:
 		e.Name, e.Scope = in.Name, in.Scope
-	case NewLink:
+	case SignInLinkRequest:
 		e.Scope = in.Scope
-	case NewKey:
+	case CreateKeyRequest:
 		key, _ := out.(Key)
 		e.Name, e.Grantee = in.Name, cmp.Or(key.ID, in.ID)
 		var rights []string
@@ -46,17 +46,17 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 			rights = append(rights, "enable-object-lock")
 		}
 		e.Permissions = strings.Join(rights, ",")
-	case MaxRetention:
+	case SetMaxRetentionRequest:
 		if in.Days != nil {
 			e.MaxRetentionDays = *in.Days
 		}
-	case NewBucket:
+	case CreateBucketRequest:
 		b, _ := out.(Bucket)
 		e.Bucket, e.Grantee, e.Permissions = in.Name, cmp.Or(b.Owner, in.Owner), "read,write,owner"
 	case Grant:
 		id, _ := h.resolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
-		e.Grantee, e.Permissions = cmp.Or(string(id), in.Key), listPermissions(in)
-	case Policy:
+		e.Grantee, e.Permissions = cmp.Or(string(id), in.Key), formatPermissions(in)
+	case SetPolicyRequest:
 		if failure == nil {
 			e.Policy = string(in.Policy)
 		}
@@ -64,8 +64,8 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	h.Audit(e)
 }
 
-// listPermissions returns the permissions of a grant as a comma-separated list.
-func listPermissions(g Grant) string {
+// formatPermissions returns the permissions of a grant as a comma-separated list.
+func formatPermissions(g Grant) string {
 	var names []string
 	for i, has := range [...]bool{g.Read, g.Write, g.Owner} {
 		if has {

@@ -29,7 +29,7 @@ func (h *Handler) createBackup(r request, _ noBody) (Backup, error) {
 	if err != nil {
 		return Backup{}, err
 	}
-	all, err := h.Buckets.Backup(r.ctx)
+	all, err := h.Buckets.BackupConfig(r.ctx)
 	out := Backup{Layout: l, Entries: []BackupEntry{}}
 	for _, one := range all {
 		out.Entries = append(out.Entries, BackupEntry{Key: string(one.Key), Bucket: one.Bucket, Row: one.Row})
@@ -37,11 +37,11 @@ func (h *Handler) createBackup(r request, _ noBody) (Backup, error) {
 	return out, err
 }
 
-func (h *Handler) restoreEntry(r request, in BackupEntry) (RestoreResult, error) {
+func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, error) {
 	if (in.Key == "") == (in.Bucket == "") {
 		return RestoreResult{}, badRequest("specify either a key or a bucket")
 	}
-	target, err := h.Buckets.Restore(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
+	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
 		Row: in.Row})
 	if err != nil || target == nil {
 		return RestoreResult{}, err

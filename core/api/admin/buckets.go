@@ -18,7 +18,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.IsPublic(),
 		PublicAccessBlock: b.PublicAccessBlock,
 		Lifecycle:         b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
-	out.ReadThrough, out.Website = sourceOf(b.Source), websiteOf(b.Website)
+	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
 	if b.Replication != nil {
 		to := replicationTargetOf(b.Replication)
@@ -32,7 +32,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 }
 
 func (h *Handler) listBuckets(request, noBody) ([]Bucket, error) {
-	all, err := h.Buckets.All()
+	all, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (h *Handler) listBuckets(request, noBody) ([]Bucket, error) {
 	return list, nil
 }
 
-func (h *Handler) createBucket(r request, in NewBucket) (Bucket, error) {
+func (h *Handler) createBucket(r request, in CreateBucketRequest) (Bucket, error) {
 	if err := bucket.CheckName(in.Name); err != nil {
 		return Bucket{}, err
 	}
@@ -76,15 +76,15 @@ func (h *Handler) bucketInfo(r request, _ noBody) (Bucket, error) {
 	if err != nil {
 		return Bucket{}, err
 	}
-	return h.withUsage(r.ctx, b), nil
+	return h.describeBucketWithUsage(r.ctx, b), nil
 }
 
-func (h *Handler) deleteBucket(r request, _ noBody) (Empty, error) {
+func (h *Handler) deleteBucket(r request, _ noBody) (EmptyResponse, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
-	return Empty{}, h.Buckets.Delete(r.ctx, b)
+	return EmptyResponse{}, h.Buckets.Delete(r.ctx, b)
 }
 
 func (h *Handler) setCORS(r request, in CORS) (Bucket, error) {
@@ -99,7 +99,7 @@ func (h *Handler) setCORS(r request, in CORS) (Bucket, error) {
 	return bucketOf(b), nil
 }
 
-func (h *Handler) setConsistency(r request, in Consistency) (Bucket, error) {
+func (h *Handler) setConsistency(r request, in SetConsistencyRequest) (Bucket, error) {
 	level, err := table.ParseConsistency(in.Level)
 	if err != nil {
 		return Bucket{}, err
@@ -154,17 +154,17 @@ func (h *Handler) updateGrant(r request, id bucket.KeyID, in Grant, change func(
 
 // Length limits for the IDs and secrets of imported access keys and for key names, in bytes.
 const (
-	keyIDMin  = 3
-	keyIDMax  = 128
-	secretMin = 16
-	secretMax = 128
-	nameMax   = 128
+	keyIDMin   = 3
+	keyIDMax   = 128
+	secretMin  = 16
+	secretMax  = 128
+	keyNameMax = 128
 )
 
-// checkKey validates the name, ID and secret of a new access key.
-func checkKey(in NewKey) error {
-	if len(in.Name) > nameMax {
-		return badRequest("the name is %d bytes long; the maximum is %d", len(in.Name), nameMax)
+// validateNewKey validates the name, ID and secret of a new access key.
+func validateNewKey(in CreateKeyRequest) error {
+	if len(in.Name) > keyNameMax {
+		return badRequest("the name is %d bytes long; the maximum is %d", len(in.Name), keyNameMax)
 	}
 	if in.ID == "" && in.Secret == "" {
 		return nil
@@ -214,11 +214,11 @@ func (h *Handler) listKeys(request, noBody) ([]Key, error) {
 	return list, nil
 }
 
-func (h *Handler) createKey(r request, in NewKey) (Key, error) {
+func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if in.ID != "" || in.Secret != "" {
 		return Key{}, badRequest("the node generates the ID and secret of a new key; use import to supply your own")
 	}
-	if err := checkKey(in); err != nil {
+	if err := validateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	expires, err := h.expiryAfter(in.ValidSeconds)
@@ -233,11 +233,11 @@ func (h *Handler) createKey(r request, in NewKey) (Key, error) {
 	return h.keyWithSecret(k), nil
 }
 
-func (h *Handler) importKey(r request, in NewKey) (Key, error) {
+func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 	if in.ID == "" || in.Secret == "" {
 		return Key{}, badRequest("importing a key requires an ID and a secret")
 	}
-	if err := checkKey(in); err != nil {
+	if err := validateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	expires, err := h.expiryAfter(in.ValidSeconds)
@@ -320,7 +320,7 @@ func (h *Handler) describeKey(r request, as func(bucket.Key) Key) (Key, error) {
 		return Key{}, err
 	}
 	out := as(k)
-	all, err := h.Buckets.All()
+	all, err := h.Buckets.LocalBuckets()
 	for _, b := range all {
 		if _, ok := b.Grant(k.ID); ok {
 			out.Buckets = append(out.Buckets, b.Name)
@@ -344,13 +344,13 @@ func (h *Handler) rotateKey(r request, in RotateKeyRequest) (Key, error) {
 	return h.keyWithSecret(k), nil
 }
 
-func (h *Handler) deleteKey(r request, _ noBody) (Empty, error) {
+func (h *Handler) deleteKey(r request, _ noBody) (EmptyResponse, error) {
 	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
 	if err := h.checkMailKeyUnused(id); err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
-	return Empty{}, h.Buckets.DeleteKey(r.ctx, id)
+	return EmptyResponse{}, h.Buckets.DeleteKey(r.ctx, id)
 }

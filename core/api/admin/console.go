@@ -15,8 +15,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Console holds the origins at which browsers reach a node's web console and S3 endpoint.
-type Console struct {
+// ConsoleOrigins holds the origins at which browsers reach a node's web console and S3 endpoint.
+type ConsoleOrigins struct {
 	URL string `json:"url"`
 	S3  string `json:"s3_url"`
 }
@@ -34,12 +34,12 @@ func (h *Handler) addConsoleRoutes() {
 	h.addHandler(ScopeNone, "POST /v1/session", h.signIn)
 	addRoute(h, ScopeRead, "GET /v1/session", h.currentToken)
 	addRoute(h, ScopeRead, "DELETE /v1/session", h.signOut)
-	addRoute(h, ScopeAdmin, "POST /v1/sessions", h.createLink)
+	addRoute(h, ScopeAdmin, "POST /v1/sessions", h.createSignInLink)
 	addRoute(h, ScopeAdmin, "DELETE /v1/sessions", h.signOutAll)
 	addRoute(h, ScopeRead, "GET /v1/bucket-search", h.searchBuckets)
 	addRoute(h, ScopeKeys, "GET /v1/buckets/{name}/presign", h.presignURL)
 	addRoute(h, ScopeRead, "GET /v1/traffic",
-		func(request, noBody) ([]audit.MinuteStats, error) { return h.Recent.Traffic(), nil })
+		func(request, noBody) ([]audit.MinuteStats, error) { return h.Recent.TrafficByMinute(), nil })
 	// Denied requests need the keys scope: a client that swaps its key ID and secret sends the secret as the
 	// ID.
 	addRoute(h, ScopeKeys, "GET /v1/refusals",
@@ -48,7 +48,7 @@ func (h *Handler) addConsoleRoutes() {
 
 func (h *Handler) searchBuckets(r request, _ noBody) (page BucketPage, err error) {
 	q := r.http.URL.Query()
-	found, err := h.Buckets.Search(bucket.Search{From: q.Get("from"), Text: q.Get("text"),
+	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.Get("from"), Text: q.Get("text"),
 		Key: bucket.KeyID(q.Get("key")), Limit: pageSize + 1})
 	if err != nil {
 		return page, err
@@ -59,7 +59,7 @@ func (h *Handler) searchBuckets(r request, _ noBody) (page BucketPage, err error
 	page.Buckets = make([]Bucket, len(found))
 	return page, rt.Each(r.ctx, h.Env, "usage of bucket", pageSize, len(found),
 		func(ctx context.Context, i int) error {
-			page.Buckets[i] = h.withUsage(ctx, found[i])
+			page.Buckets[i] = h.describeBucketWithUsage(ctx, found[i])
 			return nil
 		})
 }
@@ -67,27 +67,27 @@ func (h *Handler) searchBuckets(r request, _ noBody) (page BucketPage, err error
 // presignURL signs one S3 request with an access key. This grants no extra privilege, because the caller's
 // scope can already read the key's secret. The arguments are query parameters so that they appear in the
 // audit log.
-func (h *Handler) presignURL(r request, _ noBody) (Link, error) {
+func (h *Handler) presignURL(r request, _ noBody) (ExpiringURL, error) {
 	q := r.http.URL.Query()
 	signed, err := buildS3Request(r.http.PathValue("name"), q)
 	if err != nil {
-		return Link{}, err
+		return ExpiringURL{}, err
 	}
 	seconds, err := strconv.ParseUint(cmp.Or(q.Get("seconds"), "60"), 10, 32)
 	valid := time.Duration(seconds) * time.Second
 	if err != nil || valid == 0 || valid > auth.ExpiresMax {
-		return Link{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"),
+		return ExpiringURL{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"),
 			auth.ExpiresMax.Seconds())
 	}
 	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Get("key")))
 	if err != nil {
-		return Link{}, err
+		return ExpiringURL{}, err
 	}
 	signer, now := auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret),
 		Region: h.ProcessInfo(r.ctx).S3Region, Service: "s3"}, h.Env.Wall()
 	_, signed.Host, _ = strings.Cut(h.Console.S3, "://")
 	query, err := signer.Presign(&signed, now, valid)
-	return Link{h.Console.S3 + signed.Path + "?" + query, now.Add(valid)}, err
+	return ExpiringURL{h.Console.S3 + signed.Path + "?" + query, now.Add(valid)}, err
 }
 
 // buildS3Request returns the S3 request to presign for an object operation or listing. It never returns a

@@ -8,8 +8,8 @@ import (
 	"granary/core/store/table/repair"
 )
 
-// damageWarnings returns warnings if this node's metadata is corrupt or may have been rolled back.
-func (h *Handler) damageWarnings(f ProcessInfo, c membership.Status) (list []string) {
+// corruptionWarnings returns warnings if this node's metadata is corrupt or may have been rolled back.
+func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list []string) {
 	if f.MetadataFaults > 0 {
 		list = append(list, fmt.Sprintf("the metadata store of this node is damaged (faults: %d): check the "+
 			"disk; if this warning persists, stop the node and run granary check", f.MetadataFaults))
@@ -22,8 +22,9 @@ func (h *Handler) damageWarnings(f ProcessInfo, c membership.Status) (list []str
 			}
 		}
 	}
-	// Connected peers confirm within one round trip, so only disconnected peers are reported.
-	unconfirmed := namesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
+	// Connected peers confirm within one round trip that this node's store was not rolled back, so only
+	// disconnected peers are reported.
+	unconfirmed := nodeNamesWhere(c, func(n membership.NodeStatus) bool { return n.Unconfirmed && !n.Connected })
 	if len(unconfirmed) > 0 {
 		list = append(list, fmt.Sprintf("since it started, this node has not been confirmed by %s: if its data "+
 			"directory was rolled back, it may serve stale data until they are back online",

@@ -17,12 +17,13 @@ import (
 )
 
 const (
-	// DefaultObjectLockDelay is the waiting period if Config.ObjectLockDelay is zero.
+	// DefaultObjectLockDelay is how long a dangerous admin request, such as removing a node, must wait while
+	// any bucket has object lock. It applies if Config.ObjectLockDelay is zero.
 	DefaultObjectLockDelay = 24 * time.Hour
 	// usablePeriods is how long a delayed request stays usable after its wait ends, in waiting periods.
 	usablePeriods = 7
-	// delayedMax limits the delayed requests in a cluster, and thus the status warnings about them.
-	delayedMax = 32
+	// delayedRequestsMax limits the delayed requests in a cluster, and thus the status warnings about them.
+	delayedRequestsMax = 32
 	// shortIDLen is the length of the delayed request IDs shown to operators.
 	shortIDLen = 12
 )
@@ -30,7 +31,8 @@ const (
 // localHint is the remedy for a request that is not allowed over the network.
 const localHint = "run the command on a node's own machine, without --admin"
 
-// protectedOperation identifies an admin operation that is subject to the object lock waiting period.
+// protectedOperation identifies a dangerous admin operation, such as removing a node. While any bucket has
+// object lock, a token must announce the operation and wait before it can run it.
 type protectedOperation struct {
 	// text describes the operation. It completes the phrase "a request to" in warnings.
 	text string
@@ -39,7 +41,9 @@ type protectedOperation struct {
 	arguments any
 }
 
-func (h *Handler) lockDelay() time.Duration { return cmp.Or(h.ObjectLockDelay, DefaultObjectLockDelay) }
+func (h *Handler) waitingPeriod() time.Duration {
+	return cmp.Or(h.ObjectLockDelay, DefaultObjectLockDelay)
+}
 
 // runProtected runs an operation that adds a node, reduces redundancy or weakens object lock. While any
 // bucket has object lock, a token's first such request only starts a waiting period, after which the same
@@ -48,11 +52,11 @@ func (h *Handler) lockDelay() time.Duration { return cmp.Or(h.ObjectLockDelay, D
 // The waiting period is consumed only after run succeeds, so that a failure does not cost another period. If
 // consuming it fails, runProtected fails too, and the caller must not reveal the result of run.
 func (h *Handler) runProtected(r request, op protectedOperation, run func() error) error {
-	token := bearerOf(r.http)
+	token := requestToken(r.http)
 	if token.Name == "" {
 		return run()
 	}
-	locked, err := h.anyBucketLocked(r)
+	locked, err := h.anyBucketHasObjectLock(r)
 	if err != nil {
 		return err
 	}
@@ -65,12 +69,12 @@ func (h *Handler) runProtected(r request, op protectedOperation, run func() erro
 			Message: "a bucket has object lock, so a console session cannot " + op.text}
 	}
 	identity := fmt.Appendf(nil, "%q %d %q %v", token.Name, token.Created.UnixMilli(), op.text, op.arguments)
-	delayed, err := h.findOrDelay(r, bucket.DelayedRequest{ID: fmt.Sprintf("%x", sha256.Sum256(identity)),
+	delayed, err := h.findOrStartWaitingPeriod(r, bucket.DelayedRequest{ID: fmt.Sprintf("%x", sha256.Sum256(identity)),
 		Token: token.Name, Operation: op.text})
 	if err != nil {
 		return err
 	}
-	if d := h.describeDelayed(delayed); !d.Ready {
+	if d := h.describeDelayedRequest(delayed); !d.Ready {
 		return &Error{Status: http.StatusConflict, Code: "waiting_period",
 			Message: fmt.Sprintf("a bucket has object lock, so the request %s to %s must wait until %s", d.ID,
 				op.text, d.NotBefore.Format(time.RFC3339)),
@@ -96,20 +100,21 @@ func (h *Handler) runProtected(r request, op protectedOperation, run func() erro
 	return nil
 }
 
-// anyBucketLocked reports whether any bucket has object lock enabled. It fails if the node cannot reach a
+// anyBucketHasObjectLock reports whether any bucket has object lock enabled. It fails if the node cannot reach a
 // quorum.
-func (h *Handler) anyBucketLocked(r request) (bool, error) {
+func (h *Handler) anyBucketHasObjectLock(r request) (bool, error) {
 	if h.Cluster.Status().Layout != nil { // there is no quorum before the first layout
 		if err := h.Buckets.AwaitLease(r.ctx); err != nil {
 			return false, err
 		}
 	}
-	all, err := h.Buckets.All()
+	all, err := h.Buckets.LocalBuckets()
 	return slices.ContainsFunc(all, func(b bucket.Bucket) bool { return b.ObjectLock != nil }), err
 }
 
-// findOrDelay returns the stored request with the ID of d. If there is none, it starts d's waiting period.
-func (h *Handler) findOrDelay(r request, d bucket.DelayedRequest) (bucket.DelayedRequest, error) {
+// findOrStartWaitingPeriod returns the stored delayed request with the ID of d. If there is none, it stores
+// d, which starts its waiting period.
+func (h *Handler) findOrStartWaitingPeriod(r request, d bucket.DelayedRequest) (bucket.DelayedRequest, error) {
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
 		return d, err
@@ -117,13 +122,13 @@ func (h *Handler) findOrDelay(r request, d bucket.DelayedRequest) (bucket.Delaye
 	if i := slices.IndexFunc(all, func(o bucket.DelayedRequest) bool { return o.ID == d.ID }); i >= 0 {
 		return all[i], nil
 	}
-	if len(all) >= delayedMax {
+	if len(all) >= delayedRequestsMax {
 		return d, &Error{Status: http.StatusTooManyRequests, Code: "too_many_requests",
 			Message: fmt.Sprintf("%d requests are already waiting", len(all)),
 			Hint:    "cancel some (see granary object-lock status), or " + localHint}
 	}
-	ready := h.Env.Wall().Add(h.lockDelay())
-	d.Ready, d.Expires = ready.UnixMilli(), ready.Add(usablePeriods*h.lockDelay()).UnixMilli()
+	ready := h.Env.Wall().Add(h.waitingPeriod())
+	d.Ready, d.Expires = ready.UnixMilli(), ready.Add(usablePeriods*h.waitingPeriod()).UnixMilli()
 	if d.Reading, err = h.Cluster.RetentionEnd(ready); err != nil {
 		return d, fmt.Errorf("%w: start of the waiting period: %w", quorum.ErrUnavailable, err)
 	}
@@ -132,20 +137,21 @@ func (h *Handler) findOrDelay(r request, d bucket.DelayedRequest) (bucket.Delaye
 	return d, h.Buckets.PutDelayedRequest(r.ctx, d)
 }
 
-func (h *Handler) describeDelayed(d bucket.DelayedRequest) DelayedRequest {
+func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest {
 	return DelayedRequest{ID: fmt.Sprintf("%.*s", shortIDLen, d.ID), Token: d.Token, Operation: d.Operation,
 		NotBefore: time.UnixMilli(d.Ready).UTC(), Expires: time.UnixMilli(d.Expires).UTC(),
 		Ready: h.Env.Wall().UnixMilli() >= d.Ready && h.Cluster.RetentionTime() >= d.Reading}
 }
 
-// delayWarnings returns a warning for each delayed request.
-func (h *Handler) delayWarnings() (warnings []string) {
+// delayedRequestWarnings returns a status warning for each admin request that is waiting because of object
+// lock, so that an operator can cancel an unexpected one.
+func (h *Handler) delayedRequestWarnings() (warnings []string) {
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
 		return []string{"cannot read the admin requests delayed by object lock: " + err.Error()}
 	}
 	for _, stored := range all {
-		d := h.describeDelayed(stored)
+		d := h.describeDelayedRequest(stored)
 		warnings = append(warnings, fmt.Sprintf("token %s has asked to %s, which puts locked data at risk, "+
 			"and may do so from %s: if this is unexpected, run granary object-lock cancel %s and delete the "+
 			"token", d.Token, d.Operation, d.NotBefore.Format(time.RFC3339), d.ID))
@@ -153,13 +159,15 @@ func (h *Handler) delayWarnings() (warnings []string) {
 	return warnings
 }
 
-// nodeOperation returns a protected operation on a node. text must contain a %s for the node's name.
-func nodeOperation(text string, n membership.NodeStatus) protectedOperation {
-	return protectedOperation{text: fmt.Sprintf(text, nameOf(n)), arguments: n.ID.String()}
+// protectedNodeOperation describes an operation on a node for runProtected. text must contain a %s for the
+// node's name.
+func protectedNodeOperation(text string, n membership.NodeStatus) protectedOperation {
+	return protectedOperation{text: fmt.Sprintf(text, displayName(n)), arguments: n.ID.String()}
 }
 
-// adoptProtected applies a layout. It is subject to the waiting period unless preservesRedundancy holds.
-func (h *Handler) adoptProtected(r request, c membership.Status, next *layout.Version) error {
+// applyProtectedLayout applies a layout. Unless it keeps the same storage nodes and redundancy (see
+// preservesRedundancy), it must first pass the object lock waiting period.
+func (h *Handler) applyProtectedLayout(r request, c membership.Status, next *layout.Version) error {
 	adopt := func() error { return h.Cluster.ApplyVersion(r.ctx, next) }
 	if c.Layout == nil || preservesRedundancy(c.Layout, next) {
 		return adopt()
@@ -167,7 +175,7 @@ func (h *Handler) adoptProtected(r request, c membership.Status, next *layout.Ve
 	var names, roles []string
 	for _, role := range next.Roles {
 		roles = append(roles, fmt.Sprintf("%s %q %d", role.Node.String(), role.Zone, role.Capacity))
-		if role.Stores() {
+		if role.IsStorageNode() {
 			names = append(names, cmp.Or(nodeName(c, role.Node), role.Node.Short()))
 		}
 	}
@@ -181,7 +189,7 @@ func (h *Handler) adoptProtected(r request, c membership.Status, next *layout.Ve
 // can put all replicas of a partition in one physical location.
 func preservesRedundancy(live, next *layout.Version) bool {
 	storage := func(v *layout.Version) []layout.Role {
-		return slices.DeleteFunc(slices.Clone(v.Roles), func(r layout.Role) bool { return !r.Stores() })
+		return slices.DeleteFunc(slices.Clone(v.Roles), func(r layout.Role) bool { return !r.IsStorageNode() })
 	}
 	sameNodeAndZone := func(a, b layout.Role) bool { return a.Node == b.Node && a.Zone == b.Zone }
 	return next.Params.Replicas >= live.Params.Replicas && next.Params.MinZones == live.Params.MinZones &&

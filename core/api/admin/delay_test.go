@@ -12,7 +12,7 @@ import (
 func TestSessionCannotInviteWithObjectLock(t *testing.T) {
 	w := newWorld()
 	w.buckets.buckets[0].ObjectLock = &bucket.ObjectLock{}
-	w.api.sessions.list = []session{{token: bucket.Token{Name: "console", Scope: "admin"},
+	w.api.sessions.list = []session{{token: bucket.AdminToken{Name: "console", Scope: "admin"},
 		hash: sha256.Sum256([]byte("secret")), expiry: SessionLifetime}}
 	if code := w.ask("POST", "/v1/nodes", "secret"); code != http.StatusConflict {
 		t.Errorf("status %d, want 409", code)

@@ -133,8 +133,8 @@ func errDevStore() *Error {
 			"cluster and keep its data"}
 }
 
-// errNotAvailable returns the error for a request that needs a component missing from the Config. predicate
+// errMissingComponent returns the error for a request that needs a component missing from the Config. predicate
 // completes the sentence "this node".
-func errNotAvailable(predicate string) *Error {
+func errMissingComponent(predicate string) *Error {
 	return &Error{Status: http.StatusNotFound, Code: "not_here", Message: "this node " + predicate}
 }

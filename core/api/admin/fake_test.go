@@ -68,18 +68,18 @@ func (e *testEnv) Count(string, float64, ...string) {}
 func (e *testEnv) logged(text string) bool {
 	return strings.Contains(strings.Join(e.lines, "\n"), text)
 }
-func (f *fakeBuckets) All() ([]bucket.Bucket, error)    { return f.buckets, f.err }
-func (f *fakeBuckets) Keys() ([]bucket.Key, error)      { return f.keys, f.err }
-func (f *fakeCluster) Status() membership.Status        { return f.status }
-func (f *fakeCluster) Sync(context.Context) error       { return f.err }
-func (f *fakeCluster) History() []migration.PastVersion { return f.past }
+func (f *fakeBuckets) LocalBuckets() ([]bucket.Bucket, error) { return f.buckets, f.err }
+func (f *fakeBuckets) Keys() ([]bucket.Key, error)            { return f.keys, f.err }
+func (f *fakeCluster) Status() membership.Status              { return f.status }
+func (f *fakeCluster) SyncWithVoters(context.Context) error   { return f.err }
+func (f *fakeCluster) LayoutHistory() []migration.PastVersion { return f.past }
 
 // fakeBuckets keeps buckets and keys in memory.
 type fakeBuckets struct {
 	Buckets // nil: the other methods are tested with real nodes
 	buckets []bucket.Bucket
 	keys    []bucket.Key
-	tokens  []bucket.Token
+	tokens  []bucket.AdminToken
 	secrets int   // that were drawn for notifications
 	stale   error // returned by AwaitLease
 	err     error // returned by all other methods
@@ -139,7 +139,7 @@ func (f *fakeBuckets) SetQuota(_ context.Context, b bucket.Bucket, change func(*
 }
 
 func (f *fakeBuckets) SetNotification(_ context.Context, b bucket.Bucket,
-	change func(*bucket.Notification) *bucket.Notification) (*bucket.Notification, error) {
+	change func(*bucket.NotificationConfig) *bucket.NotificationConfig) (*bucket.NotificationConfig, error) {
 	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
 	n := change(f.buckets[i].Notification)
 	if n != nil && n.Secret == "" {
@@ -221,19 +221,19 @@ func (f *fakeBuckets) Restore(_ context.Context, one bucket.BackupEntry) (*bucke
 
 func (f *fakeBuckets) AwaitLease(context.Context) error { return f.stale }
 
-func (f *fakeBuckets) Tokens() ([]bucket.Token, error) { return f.tokens, f.err }
+func (f *fakeBuckets) Tokens() ([]bucket.AdminToken, error) { return f.tokens, f.err }
 
 // Token implements Buckets. The secret of a token is its name.
-func (f *fakeBuckets) Token(secret string) (bucket.Token, error) {
+func (f *fakeBuckets) Token(secret string) (bucket.AdminToken, error) {
 	for _, t := range f.tokens {
 		if t.Name == secret {
 			return t, nil
 		}
 	}
-	return bucket.Token{}, bucket.ErrNoSuchToken
+	return bucket.AdminToken{}, bucket.ErrNoSuchToken
 }
 
-func (f *fakeBuckets) CreateToken(_ context.Context, t bucket.Token) (bucket.Token, string, error) {
+func (f *fakeBuckets) CreateToken(_ context.Context, t bucket.AdminToken) (bucket.AdminToken, string, error) {
 	t.Created = epoch
 	f.tokens = append(f.tokens, t)
 	return t, t.Name, f.err
@@ -241,7 +241,7 @@ func (f *fakeBuckets) CreateToken(_ context.Context, t bucket.Token) (bucket.Tok
 
 func (f *fakeBuckets) DeleteToken(_ context.Context, name string) error {
 	_, err := f.Token(name)
-	f.tokens = slices.DeleteFunc(f.tokens, func(t bucket.Token) bool { return t.Name == name })
+	f.tokens = slices.DeleteFunc(f.tokens, func(t bucket.AdminToken) bool { return t.Name == name })
 	return err
 }
 
@@ -259,7 +259,7 @@ type fakeCluster struct {
 	params  layout.Params
 	role    layout.Role
 	removed rt.NodeID
-	removal membership.Removal
+	removal membership.RemovalResult
 	lost    []rt.NodeID
 	retired rt.NodeID
 	to      uint64
@@ -286,7 +286,7 @@ func (f *fakeCluster) want(change func(*layout.Role)) {
 	}
 	slices.SortFunc(f.status.Roles, func(a, b layout.Role) int { return a.Node.Compare(b.Node) })
 	if f.status.Layout != nil {
-		f.status.Pending = layout.Changes(f.status.Layout.Roles, f.status.Roles)
+		f.status.Pending = layout.DiffRoles(f.status.Layout.Roles, f.status.Roles)
 	}
 }
 
@@ -301,12 +301,12 @@ func (f *fakeCluster) StageParams(_ context.Context, change func(*layout.Params)
 	return f.err
 }
 
-func (f *fakeCluster) Retire(_ context.Context, n rt.NodeID) error {
+func (f *fakeCluster) StageRoleRemoval(_ context.Context, n rt.NodeID) error {
 	f.retired = n
 	return f.err
 }
 
-func (f *fakeCluster) Revert(_ context.Context, to uint64) error {
+func (f *fakeCluster) StageRevert(_ context.Context, to uint64) error {
 	f.to = to
 	return f.err
 }
@@ -316,31 +316,31 @@ func (f *fakeCluster) Bootstrap(_ context.Context, p layout.Params, r layout.Rol
 	return f.err
 }
 
-func (f *fakeCluster) JoinWith(_ context.Context, _ membership.Token, r layout.Role) error {
+func (f *fakeCluster) JoinWith(_ context.Context, _ membership.JoinToken, r layout.Role) error {
 	f.role, f.status.ID = r, make([]byte, 16)
 	return f.err
 }
 
-func (f *fakeCluster) NewToken(context.Context) (membership.Token, error) {
-	return membership.Token{Addr: "a:1", Node: self, Secret: make([]byte, 32)}, f.err
+func (f *fakeCluster) NewJoinToken(context.Context) (membership.JoinToken, error) {
+	return membership.JoinToken{Addr: "a:1", Node: self, Secret: make([]byte, 32)}, f.err
 }
 
-func (f *fakeCluster) Stage(_ context.Context, r layout.Role) error {
+func (f *fakeCluster) StageRole(_ context.Context, r layout.Role) error {
 	f.role = r
 	return f.err
 }
 
-func (f *fakeCluster) AcceptLoss(_ context.Context, n rt.NodeID) error {
+func (f *fakeCluster) MarkNodeLost(_ context.Context, n rt.NodeID) error {
 	f.lost = append(f.lost, n)
 	return f.err
 }
 
-func (f *fakeCluster) Remove(_ context.Context, n rt.NodeID) error {
+func (f *fakeCluster) RemoveEmptyMember(_ context.Context, n rt.NodeID) error {
 	f.removed = n
 	return f.err
 }
 
-func (f *fakeCluster) RemoveNow(_ context.Context, n rt.NodeID) (membership.Removal, error) {
+func (f *fakeCluster) RemoveNow(_ context.Context, n rt.NodeID) (membership.RemovalResult, error) {
 	f.removed = n
 	return f.removal, f.err
 }
@@ -378,8 +378,8 @@ func (f *fakeBlocks) MarkLost(_ context.Context, list []block.Hash) ([]error, er
 // fakeRows counts the scrubs that were begun.
 type fakeRows struct{ started, collected int }
 
-func (f *fakeRows) StartScrub()                      { f.started++ }
-func (f *fakeRows) CollectNow(context.Context) error { f.collected++; return nil }
+func (f *fakeRows) StartScrub()                             { f.started++ }
+func (f *fakeRows) ExpediteClusterGC(context.Context) error { f.collected++; return nil }
 
 func (f *fakeBlocks) StartScrub()                              { f.started++ }
 func (f *fakeBlocks) ScrubStatus() (now, last block.ScrubPass) { return f.now, f.last }
@@ -409,9 +409,9 @@ func newWorld() *world {
 		cluster: &fakeCluster{status: membership.Status{ID: make([]byte, 16), Founder: self,
 			Params: layout.Params{Replicas: 2, Partitions: 8},
 			Nodes: []membership.NodeStatus{
-				{ID: self, Member: membership.Member{Name: "here", Addr: "h:1"}, Zone: "paris",
+				{ID: self, Member: membership.MemberInfo{Name: "here", Addr: "h:1"}, Zone: "paris",
 					Capacity: 99e9, Connected: true},
-				{ID: other, Member: membership.Member{Name: "there", Addr: "t:1"}, Zone: "lyon",
+				{ID: other, Member: membership.MemberInfo{Name: "there", Addr: "t:1"}, Zone: "lyon",
 					Capacity: 99e9, Connected: true},
 			}}}}
 	w.buckets.Create(context.Background(), "photos", "GKA")
@@ -423,7 +423,7 @@ func newWorld() *world {
 			io.WriteString(w, "metrics!")
 		})})
 	for _, scope := range Scopes {
-		w.buckets.CreateToken(context.Background(), bucket.Token{Name: "for " + scope, Scope: scope})
+		w.buckets.CreateToken(context.Background(), bucket.AdminToken{Name: "for " + scope, Scope: scope})
 	}
 	return w
 }
@@ -432,7 +432,7 @@ func newWorld() *world {
 func (w *world) do(t *testing.T, method, path, body string, out any) (int, string) {
 	t.Helper()
 	rec := httptest.NewRecorder()
-	w.api.Trusted().ServeHTTP(rec, httptest.NewRequest(method, path, strings.NewReader(body)))
+	w.api.WithoutAuth().ServeHTTP(rec, httptest.NewRequest(method, path, strings.NewReader(body)))
 	text := rec.Body.String()
 	if out != nil {
 		if err := json.Unmarshal([]byte(text), out); err != nil {

@@ -27,9 +27,9 @@ func (h *Handler) faultTolerance(f ProcessInfo, c membership.Status) (*FaultTole
 		return projectedFaultTolerance(c), nil
 	}
 	if names := connectingNodes(f, c); len(names) > 0 {
-		return &FaultTolerance{Text: "not known yet; still connecting to " + listNames(names)}, nil
+		return &FaultTolerance{Text: "not known yet; still connecting to " + joinNames(names)}, nil
 	}
-	survey := c.Needs.Survey()
+	survey := c.Needs.FaultTolerance()
 	s := &FaultTolerance{Survives: string(survey.Survives()), Text: survey.Text(nodeNamer(c)),
 		Stopped: !survey.Now.IsZero()}
 	for _, l := range survey.Losses {
@@ -39,16 +39,16 @@ func (h *Handler) faultTolerance(f ProcessInfo, c membership.Status) (*FaultTole
 			s.NeededNodes = append(s.NeededNodes, l.Node.String())
 		}
 	}
-	all := outage.Effect{Reads: survey.Partitions, Writes: survey.Partitions, Changes: true}
+	all := outage.FailedRequests{Reads: survey.Partitions, Writes: survey.Partitions, Changes: true}
 	if survey.Now.Reads+survey.Now.Writes == 0 || survey.Now == all {
 		return s, nil
 	}
-	buckets, err := h.Buckets.All()
+	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return nil, err
 	}
 	buckets = slices.DeleteFunc(buckets, func(b bucket.Bucket) bool {
-		e := c.Needs.Stopped(object.PrefixOf(b.ID))
+		e := c.Needs.CurrentFailuresAt(object.HashPrefixOf(b.ID))
 		return e.Reads+e.Writes == 0
 	})
 	for _, b := range buckets {
@@ -61,14 +61,14 @@ func (h *Handler) faultTolerance(f ProcessInfo, c membership.Status) (*FaultTole
 // node still to join is in a separate zone.
 func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	roles, zones := slices.Clone(c.Roles), map[layout.ZoneName]bool{}
-	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.Stores() })
+	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.IsStorageNode() })
 	for _, r := range roles {
 		zones[r.Zone] = true
 	}
 	missing := max(0, c.Params.Replicas-len(roles), c.Params.MinZones-len(zones))
 	for i := range missing {
 		name := fmt.Sprintf("new zone %d", i+1)
-		roles = append(roles, layout.Role{Node: layout.NamedNode(name), Zone: layout.ZoneName(name),
+		roles = append(roles, layout.Role{Node: layout.NodeIDFromName(name), Zone: layout.ZoneName(name),
 			Capacity: layout.CapacityMax})
 	}
 	s := &FaultTolerance{Survives: string(outage.Nothing), Text: "nothing yet"}
@@ -76,7 +76,7 @@ func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	if err != nil {
 		return s
 	}
-	then := outage.ForLayout(v).Survey().Text(nodeNamer(c))
+	then := outage.ForLayout(v).FaultTolerance().Text(nodeNamer(c))
 	switch missing {
 	case 0:
 		s.Text += "; soon: " + then
@@ -94,16 +94,16 @@ func connectingNodes(f ProcessInfo, c membership.Status) (names []string) {
 	if f.Uptime >= ConnectGracePeriod {
 		return nil
 	}
-	return namesWhere(c, func(n membership.NodeStatus) bool { return isStorageNode(n) && !n.Connected })
+	return nodeNamesWhere(c, func(n membership.NodeStatus) bool { return isStorageNode(n) && !n.Connected })
 }
 
 // isStorageNode reports whether a node is assigned partitions and is neither lost nor removed.
 func isStorageNode(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Lost && !n.Removed }
 
-func namesWhere(c membership.Status, match func(membership.NodeStatus) bool) (names []string) {
+func nodeNamesWhere(c membership.Status, match func(membership.NodeStatus) bool) (names []string) {
 	for _, n := range c.Nodes {
 		if match(n) {
-			names = append(names, nameOf(n))
+			names = append(names, displayName(n))
 		}
 	}
 	return names
@@ -114,11 +114,11 @@ func nodeNamer(c membership.Status) func(rt.NodeID) string {
 	return func(id rt.NodeID) string {
 		for _, n := range c.Nodes {
 			if n.ID == id {
-				return nameOf(n)
+				return displayName(n)
 			}
 		}
 		return id.Short()
 	}
 }
 
-func listNames(names []string) string { return outage.JoinList(names, " and ") }
+func joinNames(names []string) string { return outage.JoinList(names, " and ") }

@@ -24,7 +24,7 @@ func clusterOf(t *testing.T, replicas int, zones ...string) *world {
 	for i, zone := range zones {
 		id := rt.NodeID{byte(i + 1)}
 		s.Nodes = append(s.Nodes, membership.NodeStatus{ID: id, Zone: layout.ZoneName(zone),
-			Member:   membership.Member{Name: fmt.Sprintf("%s-%d", zone, i+1)},
+			Member:   membership.MemberInfo{Name: fmt.Sprintf("%s-%d", zone, i+1)},
 			Capacity: 1 << 40, Connected: true, Partitions: s.Params.Partitions, Synced: 1})
 	}
 	w.cluster.want(nil)
@@ -40,7 +40,7 @@ func clusterOf(t *testing.T, replicas int, zones ...string) *world {
 func (w *world) change(i int, f func(*membership.NodeStatus)) {
 	s := &w.cluster.status
 	f(&s.Nodes[i])
-	state := migration.NewState(migration.Layouts{Layout: s.Layout, Stable: 1}, w.progressOf, nil)
+	state := migration.NewRoutingState(migration.Layouts{Layout: s.Layout, Stable: 1}, w.progressOf, nil)
 	is := func(has func(membership.NodeStatus) bool) func(rt.NodeID) bool {
 		return func(id rt.NodeID) bool {
 			return slices.ContainsFunc(s.Nodes, func(n membership.NodeStatus) bool {
@@ -48,7 +48,7 @@ func (w *world) change(i int, f func(*membership.NodeStatus)) {
 			})
 		}
 	}
-	s.Needs = state.Requirements(is(func(n membership.NodeStatus) bool { return n.Connected }),
+	s.Needs = state.QuorumRequirements(is(func(n membership.NodeStatus) bool { return n.Connected }),
 		is(func(n membership.NodeStatus) bool { return n.Disks&membership.DisksFull == 0 }))
 }
 

@@ -35,7 +35,7 @@ func FuzzGuard(f *testing.F) {
 		}
 		r.Header.Set("Authorization", authorization)
 		r.Header.Set(forwardingHeaders[int(header)%len(forwardingHeaders)], via)
-		w.api.Guarded().ServeHTTP(rec, r)
+		w.api.WithTokenAuth().ServeHTTP(rec, r)
 		if rec.Code == http.StatusUnauthorized {
 			return
 		}

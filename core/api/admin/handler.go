@@ -35,7 +35,7 @@ func New(c Config) *Handler {
 		h.GarbageBytes = func() int64 { return 0 }
 	}
 	if h.Recent == nil {
-		h.Recent = audit.NewRecent(c.Env)
+		h.Recent = audit.NewRecentRequests(c.Env)
 	}
 	h.sessions = sessionStore{env: c.Env, lock: c.Env.NewLock()}
 	h.addRoutes()
@@ -79,8 +79,8 @@ func (h *Handler) addRoutes() {
 	addRoute(h, ScopeRead, "GET /v1/buckets/{name}/copy", h.replicationStatus)
 	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/copy", h.setReplication)
 	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/copy", h.disableReplication)
-	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/read-through", h.setSource)
-	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/read-through", h.clearSource)
+	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/read-through", h.setImportSource)
+	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/read-through", h.clearImportSource)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/site", h.setWebsite)
 	addRoute(h, ScopeRead, "GET /v1/keys", h.listKeys)
 	addRoute(h, ScopeKeys, "POST /v1/keys", h.createKey)
@@ -96,7 +96,7 @@ func (h *Handler) addRoutes() {
 	addRoute(h, ScopeAdmin, "POST /v1/layout/params", h.stageParams)
 	addRoute(h, ScopeAdmin, "POST /v1/layout/revert", h.revertLayout)
 	addRoute(h, ScopeRead, "GET /v1/layout/history", h.layoutHistory)
-	addRoute(h, ScopeRead, "GET /v1/layout/plan", h.planNext)
+	addRoute(h, ScopeRead, "GET /v1/layout/plan", h.planStagedLayout)
 	addRoute(h, ScopeRead, "GET /v1/layout/explain", h.explainLayout)
 	addRoute(h, ScopeRead, "GET /v1/layout/explain/{node}", h.explainLayout)
 	addRoute(h, ScopeRead, "POST /v1/layout/simulate", h.simulateLayout)
@@ -114,15 +114,15 @@ func (h *Handler) addRoutes() {
 	addRoute(h, ScopeAdmin, "POST /v1/jobs/{name}/speed", h.setJobSpeed)
 	addRoute(h, ScopeRead, "GET /v1/nodes", h.listNodes)
 	addRoute(h, ScopeAdmin, "DELETE /v1/nodes/{node}", h.removeNode)
-	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/remove-now", h.removeNow)
-	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", h.acceptLoss)
+	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/remove-now", h.removeNodeNow)
+	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", h.acceptNodeLoss)
 	addRoute(h, ScopeAdmin, "POST /v1/nodes", h.inviteNode)
 	addRoute(h, ScopeAdmin, "POST /v1/upgrade/finish", h.finishUpgrade)
 	addRoute(h, ScopeRead, "GET /v1/tokens", h.listTokens)
 	addRoute(h, ScopeAdmin, "POST /v1/tokens", h.createToken)
 	addRoute(h, ScopeAdmin, "DELETE /v1/tokens/{name}", h.deleteToken)
 	addRoute(h, ScopeAdmin, "GET /v1/backup", h.createBackup)
-	addRoute(h, ScopeAdmin, "POST /v1/backup", h.restoreEntry)
+	addRoute(h, ScopeAdmin, "POST /v1/backup", h.restoreBackupEntry)
 	addRoute(h, ScopeAdmin, "POST /v1/init", h.initCluster)
 	addRoute(h, ScopeAdmin, "POST /v1/join", h.joinCluster)
 }
@@ -133,8 +133,8 @@ func (h *Handler) addHealthRoutes() {
 	addRoute(h, ScopeRead, "GET /v1/verify", h.getIntegrity)
 	addRoute(h, ScopeAdmin, "POST /v1/verify", h.beginVerification)
 	addRoute(h, ScopeAdmin, "DELETE /v1/verify", h.cancelVerification)
-	addRoute(h, ScopeRead, "GET /v1/stop-check", h.stopCheck)
-	addRoute(h, ScopeAdmin, "POST /v1/stop-check", h.stopCheck)
+	addRoute(h, ScopeRead, "GET /v1/stop-check", h.handleStopCheck)
+	addRoute(h, ScopeAdmin, "POST /v1/stop-check", h.handleStopCheck)
 	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/restart", h.restartNode)
 }
 

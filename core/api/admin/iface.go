@@ -42,48 +42,50 @@ type Cluster interface {
 	// Bootstrap creates a new cluster with this node as its first member.
 	Bootstrap(context.Context, layout.Params, layout.Role) error
 	// JoinWith makes this node a member of the cluster that issued the token.
-	JoinWith(context.Context, membership.Token, layout.Role) error
-	// NewToken issues a join token for one new node.
-	NewToken(context.Context) (membership.Token, error)
-	// Stage stages a new or changed role for the next layout.
-	Stage(context.Context, layout.Role) error
+	JoinWith(context.Context, membership.JoinToken, layout.Role) error
+	// NewJoinToken issues a join token for one new node.
+	NewJoinToken(context.Context) (membership.JoinToken, error)
+	// StageRole stages a new or changed role for the next layout.
+	StageRole(context.Context, layout.Role) error
 	// StageParams changes the parameters of the next layout.
 	StageParams(context.Context, func(*layout.Params)) error
-	// Retire removes a node's role in the next layout.
-	Retire(context.Context, rt.NodeID) error
-	// Revert stages the roles and parameters of an earlier layout version; 0 means the live version.
-	Revert(context.Context, uint64) error
-	// History returns the most recent layout versions, oldest first.
-	History() []migration.PastVersion
-	// Sync refreshes this node's view of the cluster from a majority of the storage nodes.
-	Sync(context.Context) error
+	// StageRoleRemoval removes a node's role in the next layout.
+	StageRoleRemoval(context.Context, rt.NodeID) error
+	// StageRevert stages the roles and parameters of an earlier layout version; 0 means the live version.
+	StageRevert(context.Context, uint64) error
+	// LayoutHistory returns the most recent layout versions, oldest first.
+	LayoutHistory() []migration.PastVersion
+	// SyncWithVoters refreshes this node's view of the cluster from a majority of the storage nodes.
+	SyncWithVoters(context.Context) error
 	// ApplyVersion makes a version the live layout, provided that it derives from the current live and staged
 	// layouts.
 	ApplyVersion(context.Context, *layout.Version) error
 	// FinishUpgrade raises the cluster's feature level to the level of this binary, and returns the new
 	// level.
 	FinishUpgrade(context.Context) (membership.FeatureLevel, error)
-	// RequireLevel returns an error if the cluster's feature level is below the given level.
-	RequireLevel(membership.FeatureLevel) error
-	// AcceptLoss marks a node as permanently lost, along with any data that only this node held.
-	AcceptLoss(context.Context, rt.NodeID) error
-	// Remove permanently removes a node from the cluster.
-	Remove(context.Context, rt.NodeID) error
+	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
+	RequireFeatureLevel(membership.FeatureLevel) error
+	// MarkNodeLost marks a node as permanently lost, along with any data that only this node held.
+	MarkNodeLost(context.Context, rt.NodeID) error
+	// RemoveEmptyMember permanently removes a node from the cluster.
+	RemoveEmptyMember(context.Context, rt.NodeID) error
 	// RemoveNow permanently removes a node that still stores data and may still be running, such as a stolen
 	// machine.
-	RemoveNow(context.Context, rt.NodeID) (membership.Removal, error)
-	// RetentionTime returns the reading of the compliance clock that a majority of the nodes has reached.
+	RemoveNow(context.Context, rt.NodeID) (membership.RemovalResult, error)
+	// RetentionTime returns the value that the compliance clock, which times object lock retention
+	// independently of wall clocks, has reached on a majority of the nodes.
 	RetentionTime() time.Duration
-	// RetentionEnd returns a reading that the compliance clock cannot reach before the given date.
+	// RetentionEnd converts a date to a value of the compliance clock (see RetentionTime) that the clock
+	// cannot reach before that date.
 	RetentionEnd(time.Time) (time.Duration, error)
 }
 
 // Buckets provides the operations on buckets, access keys and admin tokens. *bucket.Store implements it.
 type Buckets interface {
-	// All lists the buckets, ordered by name.
-	All() ([]bucket.Bucket, error)
+	// LocalBuckets lists the buckets, ordered by name.
+	LocalBuckets() ([]bucket.Bucket, error)
 	// Search lists the buckets that match a query.
-	Search(bucket.Search) ([]bucket.Bucket, error)
+	Search(bucket.SearchQuery) ([]bucket.Bucket, error)
 	// ByName looks up a bucket by name.
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// Create creates a bucket and grants its owner all permissions.
@@ -100,9 +102,9 @@ type Buckets interface {
 	SetQuota(context.Context, bucket.Bucket, func(*bucket.Quota)) (bucket.Quota, error)
 	// SetNotification changes a bucket's event notification configuration and returns the new configuration.
 	SetNotification(ctx context.Context, b bucket.Bucket,
-		change func(now *bucket.Notification) *bucket.Notification) (*bucket.Notification, error)
-	// SetSource sets the import source from which a bucket reads missing objects; nil disables read-through.
-	SetSource(context.Context, bucket.Bucket, *bucket.Source) error
+		change func(now *bucket.NotificationConfig) *bucket.NotificationConfig) (*bucket.NotificationConfig, error)
+	// SetImportSource sets the import source from which a bucket reads missing objects; nil disables read-through.
+	SetImportSource(context.Context, bucket.Bucket, *bucket.ImportSource) error
 	// SetWebsite configures static website hosting for a bucket; nil disables it.
 	SetWebsite(context.Context, bucket.Bucket, *website.Config) error
 	// SetMaxRetention sets the maximum retention of a bucket, in days; 0 removes it.
@@ -134,31 +136,32 @@ type Buckets interface {
 	RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key, error)
 	// DeleteKey revokes an access key, and removes its grants.
 	DeleteKey(context.Context, bucket.KeyID) error
-	// Backup returns all access keys and buckets, for a backup.
-	Backup(context.Context) ([]bucket.BackupEntry, error)
-	// Restore restores an access key or bucket from a backup, and returns the bucket's former replication
+	// BackupConfig returns all access keys and buckets, for a backup.
+	BackupConfig(context.Context) ([]bucket.BackupEntry, error)
+	// RestoreEntry restores an access key or bucket from a backup, and returns the bucket's former replication
 	// target.
-	Restore(context.Context, bucket.BackupEntry) (*bucket.ReplicationTarget, error)
+	RestoreEntry(context.Context, bucket.BackupEntry) (*bucket.ReplicationTarget, error)
 	// AwaitLease blocks until this node has seen all bucket and key changes older than a few seconds.
 	AwaitLease(context.Context) error
 	// Tokens lists the admin tokens.
-	Tokens() ([]bucket.Token, error)
+	Tokens() ([]bucket.AdminToken, error)
 	// Token looks up an admin token by its secret in this node's local state.
-	Token(secret string) (bucket.Token, error)
+	Token(secret string) (bucket.AdminToken, error)
 	// CreateToken creates an admin token and returns it with its secret.
-	CreateToken(context.Context, bucket.Token) (bucket.Token, string, error)
+	CreateToken(context.Context, bucket.AdminToken) (bucket.AdminToken, string, error)
 	// DeleteToken revokes an admin token.
 	DeleteToken(ctx context.Context, name string) error
 }
 
-// UsageSource reports the usage of buckets. *quota.Enforcer implements it.
+// UsageSource reports the object and byte counts of buckets. *quota.Enforcer implements it.
 type UsageSource interface {
 	// Usage returns the object and byte counts of a bucket.
 	Usage(context.Context, bucket.BucketID) (quota.Usage, error)
 }
 
-// Blocks provides the operations on a node's block store. *block.Store implements it.
-type Blocks interface {
+// BlockMaintainer scrubs a node's block store, and lists and marks its lost blocks. *block.Store implements
+// it.
+type BlockMaintainer interface {
 	// StartScrub starts a scrub now, unless one is running.
 	StartScrub()
 	// ScrubStatus returns the current or latest scrub pass, and the last completed pass that read block
@@ -173,23 +176,25 @@ type Blocks interface {
 	MarkLost(context.Context, []block.Hash) ([]error, error)
 }
 
-// Rows provides the maintenance operations on a node's metadata tables. *table.Tables implements it.
-type Rows interface {
+// TableMaintainer starts scrubs and garbage collection of a node's metadata tables. *table.Tables implements
+// it.
+type TableMaintainer interface {
 	// StartScrub starts reading all rows to detect corrupt ones.
 	StartScrub()
-	// CollectNow makes all nodes reclaim the space of overwritten and deleted data within minutes.
-	CollectNow(context.Context) error
+	// ExpediteClusterGC makes all nodes reclaim the space of overwritten and deleted data within minutes.
+	ExpediteClusterGC(context.Context) error
 }
 
-// Objects provides the object operations of the API. *object.Store implements it.
-type Objects interface {
+// LifecyclePreviewer counts the data that lifecycle rules would delete, without deleting it. *object.Store
+// implements it.
+type LifecyclePreviewer interface {
 	// PreviewExpiration counts the data that a bucket's lifecycle rules would delete, in one page of the
 	// bucket.
 	PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
 }
 
-// Webhooks reports on the delivery of event notifications. *notification.Worker implements it.
-type Webhooks interface {
+// WebhookStatusSource reports on the delivery of event notifications. *notification.Worker implements it.
+type WebhookStatusSource interface {
 	// Status returns the backlog and last error of a bucket's webhook.
 	Status(context.Context, bucket.BucketID) (notification.DeliveryStatus, error)
 }
@@ -213,15 +218,15 @@ type Config struct {
 	// ready.
 	Ready func() error
 	// Blocks is the node's block store. If nil, there are no blocks to scrub.
-	Blocks Blocks
+	Blocks BlockMaintainer
 	// Rows is the node's metadata tables. If nil, the API cannot scrub rows or reclaim space.
-	Rows Rows
+	Rows TableMaintainer
 	// Usage reports bucket usage. If nil, responses omit usage.
 	Usage UsageSource
 	// Objects is the cluster's object store. If nil, lifecycle previews are empty.
-	Objects Objects
+	Objects LifecyclePreviewer
 	// Webhooks reports on event notification delivery. It may be nil.
-	Webhooks Webhooks
+	Webhooks WebhookStatusSource
 	// Replicator configures and reports on bucket replication. It is nil if the node does not replicate
 	// buckets.
 	Replicator Replicator
@@ -230,7 +235,7 @@ type Config struct {
 	Health   *health.Monitor
 	Verifier *verify.Verifier
 	// Permits coordinates rolling restarts. If nil, no stop permits are issued and no node can be restarted.
-	Permits *restart.Permits
+	Permits *restart.Coordinator
 	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space. If nil, the
 	// size is 0.
 	GarbageBytes func() int64
@@ -241,10 +246,10 @@ type Config struct {
 	// Audit, if not nil, receives an entry for every request except health probes and metrics.
 	Audit audit.Sink
 	// Recent holds the recent requests of all endpoints. If nil, an empty record is used.
-	Recent *audit.Recent
+	Recent *audit.RecentRequests
 	// Console holds the origins at which browsers reach the node. An empty URL means that no console is
 	// served.
-	Console Console
+	Console ConsoleOrigins
 	// Mail gives access to the mail server's buckets. If nil, such requests fail.
 	Mail MailGateway
 	// ObjectLockDelay is how long a token must wait for a protected operation while any bucket has object
@@ -270,7 +275,7 @@ type ProcessInfo struct {
 	K2VListen string // bound address, with the same TLS settings as S3; empty if disabled
 	K2VPlain  bool
 	Web       string // website URL, with BUCKET in place of the bucket name; empty if disabled
-	Mail      Mail
+	Mail      MailConfig
 	S3Region  string
 	S3Domains []string
 

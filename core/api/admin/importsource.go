@@ -17,7 +17,7 @@ type ImportSource struct {
 	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
 }
 
-func sourceOf(s *bucket.Source) *ImportSource {
+func importSourceOf(s *bucket.ImportSource) *ImportSource {
 	if s == nil {
 		return nil
 	}
@@ -25,21 +25,21 @@ func sourceOf(s *bucket.Source) *ImportSource {
 		AllowDotSegments: s.AllowDotSegments}
 }
 
-func (h *Handler) setSource(r request, in ImportSource) (Empty, error) {
-	return Empty{}, h.changeSource(r, (*bucket.Source)(&in))
+func (h *Handler) setImportSource(r request, in ImportSource) (EmptyResponse, error) {
+	return EmptyResponse{}, h.updateImportSource(r, (*bucket.ImportSource)(&in))
 }
 
-func (h *Handler) clearSource(r request, _ noBody) (Empty, error) {
-	return Empty{}, h.changeSource(r, nil)
+func (h *Handler) clearImportSource(r request, _ noBody) (EmptyResponse, error) {
+	return EmptyResponse{}, h.updateImportSource(r, nil)
 }
 
-func (h *Handler) changeSource(r request, s *bucket.Source) error {
-	if err := h.Cluster.RequireLevel(membership.LevelReadThrough); err != nil {
+func (h *Handler) updateImportSource(r request, s *bucket.ImportSource) error {
+	if err := h.Cluster.RequireFeatureLevel(membership.LevelReadThrough); err != nil {
 		return err
 	}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return err
 	}
-	return h.Buckets.SetSource(r.ctx, b, s)
+	return h.Buckets.SetImportSource(r.ctx, b, s)
 }

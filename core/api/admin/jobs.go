@@ -28,8 +28,8 @@ type Job struct {
 	Cause  string `json:"cause,omitempty"` // why the job is not making progress
 }
 
-// JobSpeed is a request to change the rate limit of a job.
-type JobSpeed struct {
+// SetJobSpeedRequest is a request to change the rate limit of a job.
+type SetJobSpeedRequest struct {
 	BytesPerSecond int64 `json:"bytes_per_second"` // 0: no limit
 }
 
@@ -42,7 +42,7 @@ func jobOf(s job.State) Job {
 func (h *Handler) listJobs(request, noBody) ([]Job, error) {
 	list := []Job{}
 	if h.Jobs != nil {
-		for _, s := range h.Jobs.All() {
+		for _, s := range h.Jobs.States() {
 			list = append(list, jobOf(s))
 		}
 	}
@@ -55,12 +55,12 @@ func (h *Handler) resumeJob(r request, _ noBody) (Job, error) {
 	return h.updateJob(r, (*job.Job).Resume)
 }
 
-func (h *Handler) setJobSpeed(r request, in JobSpeed) (Job, error) {
+func (h *Handler) setJobSpeed(r request, in SetJobSpeedRequest) (Job, error) {
 	if in.BytesPerSecond < 0 {
 		return Job{}, &Error{Status: http.StatusBadRequest, Code: "bad_speed",
 			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond)}
 	}
-	return h.updateJob(r, func(j *job.Job) { j.SetSpeed(in.BytesPerSecond) })
+	return h.updateJob(r, func(j *job.Job) { j.SetSpeedLimit(in.BytesPerSecond) })
 }
 
 func (h *Handler) updateJob(r request, f func(*job.Job)) (Job, error) {

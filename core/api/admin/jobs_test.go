@@ -11,9 +11,9 @@ import (
 
 func TestJobs(t *testing.T) {
 	w := newWorld()
-	scrub := w.jobs.New("scrub", "blocks")
+	scrub := w.jobs.NewJob("scrub", "blocks")
 	scrub.BeginPass(10)
-	scrub.Add(3)
+	scrub.AddDone(3)
 	var list []Job
 	w.must(t, "GET", "/v1/jobs", "", &list)
 	if len(list) != 1 || list[0].Name != "scrub" || list[0].Unit != "blocks" || list[0].Done != 3 ||
@@ -62,7 +62,7 @@ func TestStatusNamesNodeBlockingGC(t *testing.T) {
 	var s Status
 	w.must(t, "GET", "/v1/status", "", &s)
 	before := len(s.Warnings)
-	w.jobs.New(gc.Job, "prefixes").SetError(errors.New("node-c does not answer"))
+	w.jobs.NewJob(gc.JobName, "prefixes").SetError(errors.New("node-c does not answer"))
 	w.must(t, "GET", "/v1/status", "", &s)
 	if len(s.Warnings) != before+1 || !strings.Contains(s.Warnings[before], "node-c") {
 		t.Errorf("%q", s.Warnings)

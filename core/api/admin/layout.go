@@ -16,7 +16,7 @@ func (h *Handler) getLayout(request, noBody) (Layout, error) {
 	l := Layout{Params: paramsOf(c.Params), Roles: []Role{}, Staged: changesOf(c, c.Pending),
 		Missing: c.Missing}
 	if c.Layout != nil {
-		l.Version, l.Usable, l.Params = c.Layout.Number, c.Layout.Usable(), paramsOf(c.Layout.Params)
+		l.Version, l.Usable, l.Params = c.Layout.Number, c.Layout.UsableCapacity(), paramsOf(c.Layout.Params)
 		for _, r := range c.Layout.Roles {
 			l.Roles = append(l.Roles, roleOf(c, r))
 		}
@@ -43,7 +43,7 @@ func roleOf(c membership.Status, r layout.Role) Role {
 	return role
 }
 
-func changesOf(c membership.Status, changes []layout.Change) []RoleChange {
+func changesOf(c membership.Status, changes []layout.RoleChange) []RoleChange {
 	list := []RoleChange{}
 	for _, p := range changes {
 		change := RoleChange{Node: p.Node.String(), Name: nodeName(c, p.Node)}
@@ -70,7 +70,7 @@ func nodeName(c membership.Status, id rt.NodeID) string {
 	return ""
 }
 
-func (h *Handler) assignRole(r request, in AssignRequest) (Layout, error) {
+func (h *Handler) assignRole(r request, in AssignRoleRequest) (Layout, error) {
 	c, err := h.statusForStaging(r)
 	if err != nil {
 		return Layout{}, err
@@ -92,8 +92,8 @@ func (h *Handler) assignRole(r request, in AssignRequest) (Layout, error) {
 	if err := checkZone(in.Zone); err != nil {
 		return Layout{}, err
 	}
-	role := layout.Role{Node: n.ID, Zone: layout.ZoneOf(in.Zone), Capacity: in.Capacity, Tags: in.Tags}
-	if err := h.Cluster.Stage(r.ctx, role); err != nil {
+	role := layout.Role{Node: n.ID, Zone: layout.NormalizeZoneName(in.Zone), Capacity: in.Capacity, Tags: in.Tags}
+	if err := h.Cluster.StageRole(r.ctx, role); err != nil {
 		return Layout{}, err
 	}
 	return h.getLayout(r, noBody{})
@@ -108,17 +108,17 @@ func (h *Handler) retireNode(r request, in RetireRequest) (Layout, error) {
 	if err != nil {
 		return Layout{}, err
 	}
-	if err := h.Cluster.Retire(r.ctx, n.ID); err != nil {
+	if err := h.Cluster.StageRoleRemoval(r.ctx, n.ID); err != nil {
 		return Layout{}, err
 	}
 	return h.getLayout(r, noBody{})
 }
 
-func (h *Handler) stageParams(r request, in NewParams) (Layout, error) {
+func (h *Handler) stageParams(r request, in StageParamsRequest) (Layout, error) {
 	if _, err := h.statusForStaging(r); err != nil {
 		return Layout{}, err
 	}
-	if in == (NewParams{}) {
+	if in == (StageParamsRequest{}) {
 		e := badRequest("no parameter specified")
 		e.Hint = "specify replicas, min_zones, min_regions, partitions or tolerance; the others stay unchanged"
 		return Layout{}, e
@@ -130,7 +130,7 @@ func (h *Handler) stageParams(r request, in NewParams) (Layout, error) {
 }
 
 // ApplyTo returns p with the parameters that are set in the request replaced.
-func (in NewParams) ApplyTo(p layout.Params) layout.Params {
+func (in StageParamsRequest) ApplyTo(p layout.Params) layout.Params {
 	for _, f := range []struct{ from, to *int }{{in.Replicas, &p.Replicas}, {in.MinZones, &p.MinZones},
 		{in.MinRegions, &p.MinRegions}, {in.Partitions, &p.Partitions}, {in.Tolerance, &p.Tolerance}} {
 		if f.from != nil {
@@ -144,7 +144,7 @@ func (h *Handler) revertLayout(r request, in RevertRequest) (Layout, error) {
 	if _, err := h.statusForStaging(r); err != nil {
 		return Layout{}, err
 	}
-	if err := h.Cluster.Revert(r.ctx, in.To); err != nil {
+	if err := h.Cluster.StageRevert(r.ctx, in.To); err != nil {
 		return Layout{}, err
 	}
 	return h.getLayout(r, noBody{})
@@ -164,7 +164,7 @@ func (h *Handler) layoutHistory(request, noBody) ([]LayoutHistoryEntry, error) {
 		return nil, membership.ErrNoCluster
 	}
 	list := []LayoutHistoryEntry{}
-	for _, v := range h.Cluster.History() {
+	for _, v := range h.Cluster.LayoutHistory() {
 		list = append(list, LayoutHistoryEntry{Version: v.Number, Hash: v.Hash.String(), Made: v.Made.Time(),
 			Live: c.Layout != nil && v.Number == c.Layout.Number, Params: paramsOf(v.Params),
 			Changes: changesOf(c, v.Changes), Usable: v.Usable, Moves: v.Moves})

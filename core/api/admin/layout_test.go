@@ -14,7 +14,7 @@ import (
 func TestLayout(t *testing.T) {
 	w := newWorld()
 	role := layout.Role{Node: other, Zone: "lyon", Capacity: 5}
-	w.cluster.status.Pending = []layout.Change{{Node: other, From: nil, To: &role}}
+	w.cluster.status.Pending = []layout.RoleChange{{Node: other, From: nil, To: &role}}
 	var l Layout
 	w.must(t, "GET", "/v1/layout", "", &l)
 	want := []RoleChange{{Node: other.String(), Name: "there",
@@ -59,7 +59,7 @@ func TestLayoutHistory(t *testing.T) {
 	role := layout.Role{Node: other, Zone: "lyon", Capacity: 5}
 	w.cluster.past = []migration.PastVersion{{Number: 1, Hash: layout.Hash{0xab}, Made: hlc.At(epoch),
 		Params: layout.Params{Replicas: 2, Partitions: 8}, Usable: 80, Moves: 16,
-		Changes: []layout.Change{{Node: other, To: &role}}}}
+		Changes: []layout.RoleChange{{Node: other, To: &role}}}}
 	var list []LayoutHistoryEntry
 	w.must(t, "GET", "/v1/layout/history", "", &list)
 	to := Role{Node: other.String(), Name: "there", Zone: "lyon", Capacity: 5}

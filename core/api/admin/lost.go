@@ -70,7 +70,7 @@ func (h *Handler) lostBlocks(r request, _ noBody) (LostBlocks, error) {
 	if err != nil {
 		return out, err
 	}
-	buckets, err := h.Buckets.All()
+	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return out, err
 	}
@@ -116,7 +116,7 @@ func (h *Handler) markBlocksLost(r request, in MarkLostRequest) (MarkLostResult,
 	return out, err
 }
 
-// markLost marks blocks lost, and adds the outcome for each to out.
+// markLost marks blocks as permanently lost, and records each block in out as either marked or refused.
 func (h *Handler) markLost(r request, list []block.Hash, out *MarkLostResult) error {
 	causes, err := h.Blocks.MarkLost(r.ctx, list)
 	if err != nil {

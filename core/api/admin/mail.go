@@ -12,19 +12,19 @@ import (
 	"granary/core/store/bucket"
 )
 
-// MailKey is the ID of the access key that owns the mail server's buckets.
-const MailKey = bucket.MailKey
+// MailKeyID is the ID of the access key that owns the mail server's buckets.
+const MailKeyID = bucket.MailKey
 
-// MailPath is the path prefix for proxied requests to the mail buckets. It is followed by s3 or k2v, and then
+// MailProxyPath is the path prefix for proxied requests to the mail buckets. It is followed by s3 or k2v, and then
 // by the path at that endpoint.
-const MailPath = "/v1/mail/"
+const MailProxyPath = "/v1/mail/"
 
-// MailHeader marks responses under MailPath that come from S3 or K2V. Responses without it are admin API
+// MailProxyHeader marks responses under MailProxyPath that come from S3 or K2V. Responses without it are admin API
 // errors.
-const MailHeader = "X-Granary-Mail"
+const MailProxyHeader = "X-Granary-Mail"
 
-// Mail describes the configuration of a node's mail server.
-type Mail struct {
+// MailConfig describes the configuration of a node's mail server.
+type MailConfig struct {
 	Host string `json:"host"`
 	// Listen maps each protocol (imap, imaps, lmtp, submission, submissions) to its listen address.
 	Listen             map[string]string `json:"listen,omitempty"`
@@ -42,11 +42,11 @@ type MailGateway interface {
 }
 
 func (h *Handler) addMailRoutes() {
-	addRoute(h, ScopeRead, "GET /v1/mail", func(r request, _ noBody) (Mail, error) {
+	addRoute(h, ScopeRead, "GET /v1/mail", func(r request, _ noBody) (MailConfig, error) {
 		return h.ProcessInfo(r.ctx).Mail, nil
 	})
 	for _, host := range []string{"s3", "k2v"} {
-		h.addHandler(ScopeAdmin, MailPath+host+"/", func(w http.ResponseWriter, r *http.Request) {
+		h.addHandler(ScopeAdmin, MailProxyPath+host+"/", func(w http.ResponseWriter, r *http.Request) {
 			h.proxyMail(w, r, host)
 		})
 	}
@@ -62,21 +62,21 @@ func (h *Handler) proxyMail(w http.ResponseWriter, r *http.Request, host string)
 	defer resp.Body.Close()
 	h.auditRequest(r, true, &Error{Status: resp.StatusCode})
 	maps.Copy(w.Header(), resp.Header)
-	w.Header().Set(MailHeader, host)
+	w.Header().Set(MailProxyHeader, host)
 	w.WriteHeader(resp.StatusCode)
-	if _, err := io.Copy(w, h.guardBody(r, ScopeAdmin, resp.Body)); err != nil {
+	if _, err := io.Copy(w, h.reauthorizeOnRead(r, ScopeAdmin, resp.Body)); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }
 
 func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, error) {
 	if h.Mail == nil {
-		return nil, errNotAvailable("has no mail server")
+		return nil, errMissingComponent("has no mail server")
 	}
 	if err := h.Mail.Prepare(r.Context()); err != nil {
 		return nil, err
 	}
-	target, err := url.Parse("http://" + host + strings.TrimPrefix(r.URL.RequestURI(), MailPath+host))
+	target, err := url.Parse("http://" + host + strings.TrimPrefix(r.URL.RequestURI(), MailProxyPath+host))
 	if err != nil || target.Host != host {
 		return nil, badRequest("the path is malformed")
 	}
@@ -88,14 +88,14 @@ func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, e
 // checkMailKeyUnused returns an error if id is the mail access key and still owns buckets. Deleting the key
 // would lock users out of their mail.
 func (h *Handler) checkMailKeyUnused(id bucket.KeyID) error {
-	if id != MailKey {
+	if id != MailKeyID {
 		return nil
 	}
-	all, err := h.Buckets.All()
+	all, err := h.Buckets.LocalBuckets()
 	if err != nil || !slices.ContainsFunc(all, func(b bucket.Bucket) bool { return b.Owner == id }) {
 		return err
 	}
 	return &Error{Status: http.StatusConflict, Code: "mail_key",
 		Message: "the mail server needs this key for its buckets",
-		Hint:    "if its secret has leaked, run granary key rotate " + MailKey}
+		Hint:    "if its secret has leaked, run granary key rotate " + MailKeyID}
 }

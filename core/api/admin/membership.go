@@ -15,8 +15,8 @@ import (
 	"granary/core/layout"
 )
 
-// prefixMin is the minimum length of a node ID prefix that is accepted in place of the full ID.
-const prefixMin = 4
+// nodeIDPrefixMin is the minimum length of a node ID prefix that is accepted in place of the full ID.
+const nodeIDPrefixMin = 4
 
 func (h *Handler) listNodes(r request, _ noBody) ([]Node, error) {
 	list := h.describeNodes(h.ProcessInfo(r.ctx), h.Cluster.Status())
@@ -38,7 +38,7 @@ func DuplicateNameWarnings(nodes []Node) (warnings []string) {
 		if len(ids[name]) > 1 {
 			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their IDs: "+
 				"give each a unique name under [node] in its granary.toml, and restart it",
-				listNames(ids[name]), name))
+				joinNames(ids[name]), name))
 		}
 	}
 	return warnings
@@ -50,7 +50,7 @@ func (h *Handler) findNode(c membership.Status, nameOrID string) (membership.Nod
 	var found []membership.NodeStatus
 	for _, n := range c.Nodes {
 		id := n.ID.String()
-		isPrefix := len(nameOrID) >= prefixMin && strings.HasPrefix(id, strings.ToLower(nameOrID))
+		isPrefix := len(nameOrID) >= nodeIDPrefixMin && strings.HasPrefix(id, strings.ToLower(nameOrID))
 		if nameOrID == id || n.Member.Name == nameOrID || isPrefix {
 			found = append(found, n)
 		}
@@ -70,23 +70,23 @@ func (h *Handler) findNode(c membership.Status, nameOrID string) (membership.Nod
 		Hint:    "use a longer prefix of the node's ID: see granary status"}
 }
 
-func (h *Handler) removeNode(r request, _ noBody) (Empty, error) {
+func (h *Handler) removeNode(r request, _ noBody) (EmptyResponse, error) {
 	n, err := h.findNode(h.Cluster.Status(), r.http.PathValue("node"))
 	if err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
-	return Empty{}, h.runProtected(r, nodeOperation("remove node %s", n),
-		func() error { return h.Cluster.Remove(r.ctx, n.ID) })
+	return EmptyResponse{}, h.runProtected(r, protectedNodeOperation("remove node %s", n),
+		func() error { return h.Cluster.RemoveEmptyMember(r.ctx, n.ID) })
 }
 
-func (h *Handler) removeNow(r request, _ noBody) (RemovalResult, error) {
+func (h *Handler) removeNodeNow(r request, _ noBody) (RemovalResult, error) {
 	status := h.Cluster.Status()
 	n, err := h.findNode(status, r.http.PathValue("node"))
 	if err != nil {
 		return RemovalResult{}, err
 	}
-	var removal membership.Removal
-	err = h.runProtected(r, nodeOperation("remove node %s with its copies", n), func() (err error) {
+	var removal membership.RemovalResult
+	err = h.runProtected(r, protectedNodeOperation("remove node %s with its copies", n), func() (err error) {
 		removal, err = h.Cluster.RemoveNow(r.ctx, n.ID)
 		return err
 	})
@@ -96,7 +96,7 @@ func (h *Handler) removeNow(r request, _ noBody) (RemovalResult, error) {
 	out := RemovalResult{NotNotified: []string{}, Layout: removal.Layout}
 	for _, other := range status.Nodes {
 		if slices.Contains(removal.Unnotified, other.ID) {
-			out.NotNotified = append(out.NotNotified, nameOf(other))
+			out.NotNotified = append(out.NotNotified, displayName(other))
 		}
 	}
 	switch {
@@ -112,28 +112,28 @@ func (h *Handler) removeNow(r request, _ noBody) (RemovalResult, error) {
 	return out, nil
 }
 
-func (h *Handler) acceptLoss(r request, in AcceptLossRequest) (Empty, error) {
+func (h *Handler) acceptNodeLoss(r request, in AcceptLossRequest) (EmptyResponse, error) {
 	n, err := h.findNode(h.Cluster.Status(), r.http.PathValue("node"))
 	if err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
 	if !in.Yes {
-		e := badRequest("data held only by node %s would be lost permanently: confirmation is required", nameOf(n))
+		e := badRequest("data held only by node %s would be lost permanently: confirmation is required", displayName(n))
 		e.Hint = "losing one node of three does not require this: run granary layout remove, then granary " +
 			"layout apply"
-		return Empty{}, e
+		return EmptyResponse{}, e
 	}
-	return Empty{}, h.runProtected(r, nodeOperation("accept the loss of node %s", n),
-		func() error { return h.Cluster.AcceptLoss(r.ctx, n.ID) })
+	return EmptyResponse{}, h.runProtected(r, protectedNodeOperation("accept the loss of node %s", n),
+		func() error { return h.Cluster.MarkNodeLost(r.ctx, n.ID) })
 }
 
 func (h *Handler) inviteNode(r request, _ noBody) (JoinToken, error) {
 	if h.ProcessInfo(r.ctx).Dev {
 		return JoinToken{}, errDevStore()
 	}
-	var t membership.Token
+	var t membership.JoinToken
 	err := h.runProtected(r, protectedOperation{text: "invite a machine"}, func() (err error) {
-		t, err = h.Cluster.NewToken(r.ctx)
+		t, err = h.Cluster.NewJoinToken(r.ctx)
 		return err
 	})
 	if err != nil {
@@ -142,22 +142,23 @@ func (h *Handler) inviteNode(r request, _ noBody) (JoinToken, error) {
 	return JoinToken{Token: t.String(), Address: t.Addr, Expires: h.Env.Wall().Add(membership.TokenTTL)}, nil
 }
 
-// zoneMax is the maximum length of a zone name, in bytes.
-const zoneMax = 64
+// zoneNameMax is the maximum length of a zone name, in bytes.
+const zoneNameMax = 64
 
 // checkZone checks that a zone name is a short line of UTF-8 without control characters or surrounding
 // whitespace.
 func checkZone(zone string) error {
-	if len(zone) > zoneMax || !utf8.ValidString(zone) || strings.TrimSpace(zone) != zone ||
+	if len(zone) > zoneNameMax || !utf8.ValidString(zone) || strings.TrimSpace(zone) != zone ||
 		strings.ContainsFunc(zone, unicode.IsControl) {
 		return badRequest("zone %.80q: want at most %d bytes of text, without control characters or surrounding "+
-			"whitespace", zone, zoneMax)
+			"whitespace", zone, zoneNameMax)
 	}
 	return nil
 }
 
-// offeredRole returns this node's role from the request, with the configured zone and capacity as defaults.
-func (h *Handler) offeredRole(r request, o RoleOffer) (layout.Role, error) {
+// initialRole returns the zone and capacity with which this node creates or joins a cluster. Values missing
+// from the request come from the configuration.
+func (h *Handler) initialRole(r request, o InitialRole) (layout.Role, error) {
 	f := h.ProcessInfo(r.ctx)
 	switch {
 	case f.Dev:
@@ -181,11 +182,11 @@ func (h *Handler) offeredRole(r request, o RoleOffer) (layout.Role, error) {
 			return layout.Role{}, e
 		}
 	}
-	return layout.Role{Node: h.Env.Self(), Zone: layout.ZoneOf(o.Zone), Capacity: o.Capacity}, nil
+	return layout.Role{Node: h.Env.Self(), Zone: layout.NormalizeZoneName(o.Zone), Capacity: o.Capacity}, nil
 }
 
 func (h *Handler) initCluster(r request, in InitRequest) (Status, error) {
-	role, err := h.offeredRole(r, in.RoleOffer)
+	role, err := h.initialRole(r, in.InitialRole)
 	if err != nil {
 		return Status{}, err
 	}
@@ -211,7 +212,7 @@ func (h *Handler) finishJoin(r request) (Status, error) {
 }
 
 func (h *Handler) joinCluster(r request, in JoinRequest) (Status, error) {
-	role, err := h.offeredRole(r, in.RoleOffer)
+	role, err := h.initialRole(r, in.InitialRole)
 	if err != nil {
 		return Status{}, err
 	}

@@ -2,7 +2,7 @@ package admin
 
 import "granary/core/store/bucket"
 
-func notificationOf(n *bucket.Notification) Notification {
+func notificationOf(n *bucket.NotificationConfig) Notification {
 	return Notification{URL: n.URL, Events: n.Events, Prefix: n.Prefix, Suffix: n.Suffix}
 }
 
@@ -20,9 +20,9 @@ func (h *Handler) notificationStatus(r request, _ noBody) (Notification, error) 
 }
 
 // setNotification enables event notifications for a bucket. The response includes the secret that signs them.
-func (h *Handler) setNotification(r request, in NewNotification) (Notification, error) {
-	n, err := h.changeNotification(r, func(current *bucket.Notification) *bucket.Notification {
-		next := &bucket.Notification{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix}
+func (h *Handler) setNotification(r request, in SetNotificationRequest) (Notification, error) {
+	n, err := h.changeNotification(r, func(current *bucket.NotificationConfig) *bucket.NotificationConfig {
+		next := &bucket.NotificationConfig{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix}
 		// a different receiver must not learn the old secret
 		if current != nil && current.URL == in.URL && !in.NewSecret {
 			next.Secret = current.Secret
@@ -37,13 +37,13 @@ func (h *Handler) setNotification(r request, in NewNotification) (Notification, 
 	return out, nil
 }
 
-func (h *Handler) deleteNotification(r request, _ noBody) (Empty, error) {
-	_, err := h.changeNotification(r, func(*bucket.Notification) *bucket.Notification { return nil })
-	return Empty{}, err
+func (h *Handler) deleteNotification(r request, _ noBody) (EmptyResponse, error) {
+	_, err := h.changeNotification(r, func(*bucket.NotificationConfig) *bucket.NotificationConfig { return nil })
+	return EmptyResponse{}, err
 }
 
-func (h *Handler) changeNotification(r request, change func(*bucket.Notification) *bucket.Notification) (
-	*bucket.Notification, error) {
+func (h *Handler) changeNotification(r request, change func(*bucket.NotificationConfig) *bucket.NotificationConfig) (
+	*bucket.NotificationConfig, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return nil, err

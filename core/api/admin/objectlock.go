@@ -30,63 +30,63 @@ type DelayedRequest struct {
 	Ready bool `json:"ready"`
 }
 
-// MaxRetention is a request to set a maximum retention. 0 removes a bucket's maximum, or restores the
+// SetMaxRetentionRequest is a request to set a maximum retention. 0 removes a bucket's maximum, or restores the
 // cluster's default.
-type MaxRetention struct {
+type SetMaxRetentionRequest struct {
 	Days *int `json:"max_retention_days"`
 }
 
 func (h *Handler) addObjectLockRoutes() {
 	addRoute(h, ScopeRead, "GET /v1/object-lock", h.objectLockStatus)
 	addRoute(h, ScopeAdmin, "PUT /v1/object-lock", h.setClusterMaxRetention)
-	addRoute(h, ScopeAdmin, "DELETE /v1/object-lock/requests/{id}", h.cancelDelayed)
+	addRoute(h, ScopeAdmin, "DELETE /v1/object-lock/requests/{id}", h.cancelDelayedRequest)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/max-retention", h.setMaxRetention)
 }
 
 func (h *Handler) objectLockStatus(request, noBody) (s ObjectLockStatus, err error) {
-	s = ObjectLockStatus{DelaySeconds: int64(h.lockDelay() / time.Second), Requests: []DelayedRequest{}}
+	s = ObjectLockStatus{DelaySeconds: int64(h.waitingPeriod() / time.Second), Requests: []DelayedRequest{}}
 	if s.MaxRetentionDays, err = h.Buckets.ClusterMaxRetention(); err != nil {
 		return s, err
 	}
 	all, err := h.Buckets.DelayedRequests()
 	for _, d := range all {
-		s.Requests = append(s.Requests, h.describeDelayed(d))
+		s.Requests = append(s.Requests, h.describeDelayedRequest(d))
 	}
 	return s, err
 }
 
-// cancelDelayed deletes every delayed request with the given short ID. There can be several, because a token
+// cancelDelayedRequest deletes every delayed request with the given short ID. There can be several, because a token
 // holder could search for two requests with colliding short IDs.
-func (h *Handler) cancelDelayed(r request, _ noBody) (Empty, error) {
+func (h *Handler) cancelDelayedRequest(r request, _ noBody) (EmptyResponse, error) {
 	if err := h.Buckets.AwaitLease(r.ctx); err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
 	id, found := r.http.PathValue("id"), false
 	for _, d := range all {
-		if h.describeDelayed(d).ID != id {
+		if h.describeDelayedRequest(d).ID != id {
 			continue
 		}
 		if err := h.Buckets.DeleteDelayedRequest(r.ctx, d.ID); err != nil {
-			return Empty{}, err
+			return EmptyResponse{}, err
 		}
 		found = true
 	}
 	if !found {
-		return Empty{}, &Error{Status: http.StatusNotFound, Code: "no_such_request",
+		return EmptyResponse{}, &Error{Status: http.StatusNotFound, Code: "no_such_request",
 			Message: fmt.Sprintf("no delayed request has the id %.40q", id),
 			Hint:    "see granary object-lock status"}
 	}
-	return Empty{}, nil
+	return EmptyResponse{}, nil
 }
 
 // setClusterMaxRetention sets the cluster's maximum retention. Lowering it takes effect immediately. Raising
 // it is a protected operation, because the maximum bounds how long a token holder, who can create keys, can
 // tie up disk space.
-func (h *Handler) setClusterMaxRetention(r request, in MaxRetention) (ObjectLockStatus, error) {
+func (h *Handler) setClusterMaxRetention(r request, in SetMaxRetentionRequest) (ObjectLockStatus, error) {
 	if in.Days == nil {
 		return ObjectLockStatus{}, badRequest("no max_retention_days given")
 	}
@@ -108,7 +108,7 @@ func (h *Handler) setClusterMaxRetention(r request, in MaxRetention) (ObjectLock
 	return h.objectLockStatus(r, noBody{})
 }
 
-func (h *Handler) setMaxRetention(r request, in MaxRetention) (Bucket, error) {
+func (h *Handler) setMaxRetention(r request, in SetMaxRetentionRequest) (Bucket, error) {
 	if in.Days == nil {
 		return Bucket{}, badRequest("no max_retention_days given")
 	}

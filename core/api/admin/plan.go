@@ -13,9 +13,9 @@ import (
 	"granary/core/rt"
 )
 
-// planNext returns the plan for the next layout version without applying it.
-func (h *Handler) planNext(r request, _ noBody) (Plan, error) {
-	bandwidth, err := queryBytes(r, "bandwidth")
+// planStagedLayout returns the plan for the next layout version without applying it.
+func (h *Handler) planStagedLayout(r request, _ noBody) (Plan, error) {
+	bandwidth, err := parseByteCountParam(r, "bandwidth")
 	if err != nil {
 		return Plan{}, err
 	}
@@ -23,7 +23,7 @@ func (h *Handler) planNext(r request, _ noBody) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	in := h.measuredInput(r, c)
+	in := h.plannerInputWithDataSize(r, c)
 	in.AnyBandwidth = bandwidth
 	report, err := makePlan(r, in)
 	if err != nil {
@@ -33,9 +33,9 @@ func (h *Handler) planNext(r request, _ noBody) (Plan, error) {
 }
 
 // makePlan runs the layout planner, and interrupts it when the request times out or the client disconnects.
-func makePlan(r request, in plan.Input) (*plan.Report, error) {
+func makePlan(r request, in plan.ReportInput) (*plan.Report, error) {
 	in.Interrupt = r.ctx.Err
-	return plan.Make(in)
+	return plan.BuildReport(in)
 }
 
 // statusForPlanning returns the cluster status, or an error if the node is not in a cluster.
@@ -54,8 +54,8 @@ func noStagedChanges(c membership.Status) bool {
 
 // plannerInput returns the planner's input for the staged layout. The bandwidth of each node is the observed
 // rate at which the local node, self, sends to it.
-func plannerInput(self rt.NodeID, c membership.Status) plan.Input {
-	in := plan.Input{Previous: c.Layout, Roles: c.Roles, Params: c.Params, Names: uniqueNodeNames(c),
+func plannerInput(self rt.NodeID, c membership.Status) plan.ReportInput {
+	in := plan.ReportInput{Previous: c.Layout, Roles: c.Roles, Params: c.Params, Names: uniqueNodeNames(c),
 		Bandwidth: map[rt.NodeID]uint64{}}
 	fastest := uint64(0)
 	for _, n := range c.Nodes {
@@ -72,12 +72,12 @@ func plannerInput(self rt.NodeID, c membership.Status) plan.Input {
 	return in
 }
 
-// measuredInput is plannerInput plus the measured size of the stored data, if any, so that the planner
+// plannerInputWithDataSize is plannerInput plus the measured size of the stored data, if any, so that the planner
 // rejects a layout that is too small to hold the data.
-func (h *Handler) measuredInput(r request, c membership.Status) plan.Input {
+func (h *Handler) plannerInputWithDataSize(r request, c membership.Status) plan.ReportInput {
 	in := plannerInput(h.Env.Self(), c)
-	if s, err := h.surveyHealth(r.ctx); err == nil && c.Layout != nil && s.PartitionBytes() > 0 {
-		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.PartitionBytes())}, c.Layout.Params.Partitions)
+	if s, err := h.surveyHealth(r.ctx); err == nil && c.Layout != nil && s.EstimatePartitionBytes() > 0 {
+		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.EstimatePartitionBytes())}, c.Layout.Params.Partitions)
 	}
 	return in
 }
@@ -104,8 +104,8 @@ func uniqueNodeNames(c membership.Status) map[rt.NodeID]string {
 	return names
 }
 
-// queryBytes parses a query parameter as a number of bytes. It returns 0 if the parameter is absent.
-func queryBytes(r request, name string) (uint64, error) {
+// parseByteCountParam parses a query parameter as a number of bytes. It returns 0 if the parameter is absent.
+func parseByteCountParam(r request, name string) (uint64, error) {
 	text := r.http.URL.Query().Get(name)
 	if text == "" {
 		return 0, nil
@@ -118,14 +118,14 @@ func queryBytes(r request, name string) (uint64, error) {
 }
 
 func (h *Handler) applyLayout(r request, in ApplyRequest) (ApplyResult, error) {
-	if err := h.Cluster.Sync(r.ctx); err != nil {
+	if err := h.Cluster.SyncWithVoters(r.ctx); err != nil {
 		return ApplyResult{}, err
 	}
 	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return ApplyResult{}, err
 	}
-	report, err := makePlan(r, h.measuredInput(r, c))
+	report, err := makePlan(r, h.plannerInputWithDataSize(r, c))
 	if err != nil {
 		return ApplyResult{}, err
 	}
@@ -135,16 +135,16 @@ func (h *Handler) applyLayout(r request, in ApplyRequest) (ApplyResult, error) {
 	if noStagedChanges(c) {
 		return ApplyResult{Version: c.Layout.Number, Unchanged: true}, nil
 	}
-	if c.Layout == nil && refusedFor(report, plan.TooFewNodes, plan.TooFewZones) {
+	if c.Layout == nil && planRefusedFor(report, plan.TooFewNodes, plan.TooFewZones) {
 		return ApplyResult{}, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
 	}
 	if err := in.checkPlan(report); err != nil {
 		return ApplyResult{}, err
 	}
-	return ApplyResult{Version: report.Number}, h.adoptProtected(r, c, report.Next)
+	return ApplyResult{Version: report.Number}, h.applyProtectedLayout(r, c, report.Next)
 }
 
-func refusedFor(r *plan.Report, codes ...plan.Code) bool {
+func planRefusedFor(r *plan.Report, codes ...plan.NoticeCode) bool {
 	return slices.ContainsFunc(r.Refusals, func(n plan.Notice) bool { return slices.Contains(codes, n.Code) })
 }
 
@@ -228,13 +228,13 @@ func (h *Handler) explainLayout(r request, _ noBody) (LayoutExplanation, error) 
 }
 
 // simulateLayout returns the layout that would result from the requested changes, without staging them.
-func (h *Handler) simulateLayout(r request, in SimulateRequest) (Simulation, error) {
+func (h *Handler) simulateLayout(r request, in SimulateRequest) (LayoutSimulation, error) {
 	c, err := h.statusForPlanning(r)
 	if err != nil {
-		return Simulation{}, err
+		return LayoutSimulation{}, err
 	}
 	if len(in.Add) > newNodesMax {
-		return Simulation{}, badRequest("%d nodes to add: want at most %d", len(in.Add), newNodesMax)
+		return LayoutSimulation{}, badRequest("%d nodes to add: want at most %d", len(in.Add), newNodesMax)
 	}
 	input := plannerInput(h.Env.Self(), c)
 	input.AnyBandwidth = in.Bandwidth
@@ -243,18 +243,18 @@ func (h *Handler) simulateLayout(r request, in SimulateRequest) (Simulation, err
 	}
 	input.Roles = slices.Clone(input.Roles)
 	input.Params = in.ApplyTo(input.Params)
-	for _, change := range []func(membership.Status, *plan.Input, SimulateRequest) error{h.simulateRemove,
+	for _, change := range []func(membership.Status, *plan.ReportInput, SimulateRequest) error{h.simulateRemove,
 		h.simulateResize, h.simulateAdd} {
 		if err := change(c, &input, in); err != nil {
-			return Simulation{}, err
+			return LayoutSimulation{}, err
 		}
 	}
 	report, err := makePlan(r, input)
 	if err != nil {
-		return Simulation{}, err
+		return LayoutSimulation{}, err
 	}
 	if err := CheckFeasible(report); err != nil {
-		return Simulation{}, err
+		return LayoutSimulation{}, err
 	}
 	return SimulationOf(report), nil
 }
@@ -273,7 +273,7 @@ func (h *Handler) findRole(c membership.Status, roles []layout.Role, nameOrID st
 	return i, nil
 }
 
-func (h *Handler) simulateRemove(c membership.Status, to *plan.Input, in SimulateRequest) error {
+func (h *Handler) simulateRemove(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
 	for _, nameOrID := range in.Remove {
 		i, err := h.findRole(c, to.Roles, nameOrID)
 		if err != nil {
@@ -284,7 +284,7 @@ func (h *Handler) simulateRemove(c membership.Status, to *plan.Input, in Simulat
 	return nil
 }
 
-func (h *Handler) simulateResize(c membership.Status, to *plan.Input, in SimulateRequest) error {
+func (h *Handler) simulateResize(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
 	for _, resized := range in.Resize {
 		i, err := h.findRole(c, to.Roles, resized.Node)
 		if err != nil {
@@ -295,15 +295,15 @@ func (h *Handler) simulateResize(c membership.Status, to *plan.Input, in Simulat
 	return nil
 }
 
-func (h *Handler) simulateAdd(c membership.Status, to *plan.Input, in SimulateRequest) error {
+func (h *Handler) simulateAdd(c membership.Status, to *plan.ReportInput, in SimulateRequest) error {
 	for _, added := range in.Add {
-		id := layout.NamedNode(added.Name)
+		id := layout.NodeIDFromName(added.Name)
 		if n, err := h.findNode(c, added.Name); err == nil { // an existing member without a role
 			id = n.ID
 		} else {
 			to.Encrypted = append(to.Encrypted, id) // assume that a new node gets an encryption key
 		}
-		role := layout.Role{Node: id, Zone: layout.ZoneOf(added.Zone), Capacity: added.Capacity}
+		role := layout.Role{Node: id, Zone: layout.NormalizeZoneName(added.Zone), Capacity: added.Capacity}
 		if added.Name == "" {
 			return badRequest("a node to add has no name")
 		}
@@ -323,8 +323,8 @@ func (h *Handler) simulateAdd(c membership.Status, to *plan.Input, in SimulateRe
 
 // SimulationOf converts a planner report to a Simulation, including the partition table. The report's layout
 // must be feasible.
-func SimulationOf(r *plan.Report) Simulation {
-	s := Simulation{Usable: r.Usable.After, Bound: r.Usable.Bound, PartitionSize: r.Usable.PartitionSize,
+func SimulationOf(r *plan.Report) LayoutSimulation {
+	s := LayoutSimulation{Usable: r.Usable.After, Bound: r.Usable.Bound, PartitionSize: r.Usable.PartitionSize,
 		Limiting: r.Limit.Limiting, Prices: map[string]float64{}, Version: r.Number, Split: r.Next.Split,
 		Params: paramsOf(r.Next.Params), Report: r}
 	if r.Usable.Before > 0 {

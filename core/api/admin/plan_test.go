@@ -148,8 +148,8 @@ func TestExplain(t *testing.T) {
 func TestSimulate(t *testing.T) {
 	w := halved()
 	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
-		membership.NodeStatus{ID: [32]byte{3}, Member: membership.Member{Name: "idle"}, Zone: "nice"})
-	for body, want := range map[string]Simulation{
+		membership.NodeStatus{ID: [32]byte{3}, Member: membership.MemberInfo{Name: "idle"}, Zone: "nice"})
+	for body, want := range map[string]LayoutSimulation{
 		`{}`:              {Usable: 99e9},
 		`{"staged":true}`: {Usable: 49.5e9},
 		`{"resize":[{"node":"there","capacity_bytes":8000}]}`:                  {Usable: 8000},
@@ -158,7 +158,7 @@ func TestSimulate(t *testing.T) {
 		`{"add":[{"name":"new","zone":"nice","capacity_bytes":99000000000}],"min_zones":2,"partitions":16}`: {
 			Usable: 144e9, Moves: 10},
 	} {
-		var s Simulation
+		var s LayoutSimulation
 		w.must(t, "POST", "/v1/layout/simulate", body, &s)
 		if s.Usable != want.Usable || want.Moves != 0 && s.Moves != want.Moves {
 			t.Errorf("%s: usable %d, %d moves, want %d, %d", body, s.Usable, s.Moves, want.Usable, want.Moves)
@@ -180,7 +180,7 @@ func TestSimulateEncrypted(t *testing.T) {
 		w.cluster.status.Nodes[i].Member.Encrypted = true
 	}
 	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
-		membership.NodeStatus{ID: [32]byte{3}, Member: membership.Member{Name: "idle"}, Zone: "nice"})
+		membership.NodeStatus{ID: [32]byte{3}, Member: membership.MemberInfo{Name: "idle"}, Zone: "nice"})
 	for name, ends := range map[string]bool{"idle": true, "new": false} {
 		code, text := w.do(t, "POST", "/v1/layout/simulate",
 			`{"add":[{"name":"`+name+`","zone":"nice","capacity_bytes":99000000000}]}`, nil)

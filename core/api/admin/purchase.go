@@ -10,46 +10,47 @@ import (
 
 // planPurchase returns the cheapest additional capacity that reaches a target usable size. It does not stage
 // any change.
-func (h *Handler) planPurchase(r request, in PurchaseRequest) (plan.Order, error) {
+func (h *Handler) planPurchase(r request, in PurchaseRequest) (plan.ExpansionPlan, error) {
 	c, err := h.statusForPlanning(r)
 	if err != nil {
-		return plan.Order{}, err
+		return plan.ExpansionPlan{}, err
 	}
 	input := plannerInput(h.Env.Self(), c)
 	if c.Layout != nil && !in.Staged {
 		input.Roles, input.Params = c.Layout.Roles, c.Layout.Params
 	}
-	return in.Order(input)
+	return in.ComputeOrder(input)
 }
 
-// Order computes the capacity to buy for a cluster. It uses the Roles, Params and Names of the input.
+// ComputeOrder computes the cheapest capacity to buy in each zone to reach the target usable size. It uses
+// the Roles, Params and Names of the input.
 //
 // Errors: *Error if the target is unreachable or a number is invalid.
-func (in PurchaseRequest) Order(cluster plan.Input) (plan.Order, error) {
-	p := plan.Purchase{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: in.Target,
+func (in PurchaseRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
+	p := plan.ExpansionRequest{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: in.Target,
 		Prices: map[layout.ZoneName]float64{}, NewNodes: map[layout.ZoneName]int{}, AnyNodeMax: in.NodeMax,
 		Unit: in.Unit}
 	for zone, price := range in.Prices { //det:ok into another map
-		p.Prices[layout.ZoneOf(zone)] = price
+		p.Prices[layout.NormalizeZoneName(zone)] = price
 	}
 	total := 0
 	for zone, n := range in.NewNodes { //det:ok into another map
 		if n < 0 || n > newNodesMax {
-			return plan.Order{}, badRequest("%d new nodes in %.80s: want 0 to %d", n, zone, newNodesMax)
+			return plan.ExpansionPlan{}, badRequest("%d new nodes in %.80s: want 0 to %d", n, zone, newNodesMax)
 		}
-		p.NewNodes[layout.ZoneOf(zone)] = n
+		p.NewNodes[layout.NormalizeZoneName(zone)] = n
 		total += n
 	}
 	if total > newNodesMax {
-		return plan.Order{}, badRequest("%d new nodes in all zones: want at most %d", total, newNodesMax)
+		return plan.ExpansionPlan{}, badRequest("%d new nodes in all zones: want at most %d", total, newNodesMax)
 	}
-	order, err := plan.Buy(p)
+	order, err := plan.CheapestExpansion(p)
 	switch {
 	case errors.Is(err, plan.ErrUnreachable):
-		return plan.Order{}, &Error{Status: http.StatusConflict, Code: "unreachable_target",
+		return plan.ExpansionPlan{}, &Error{Status: http.StatusConflict, Code: "unreachable_target",
 			Message: err.Error(), Hint: "see granary layout explain for the limiting nodes and zones"}
 	case err != nil:
-		return plan.Order{}, badRequest("%v", err)
+		return plan.ExpansionPlan{}, badRequest("%v", err)
 	}
 	return *order, nil
 }

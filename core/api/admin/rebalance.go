@@ -12,7 +12,7 @@ import (
 // rebalanceLayout computes a better balanced layout from the live roles and parameters, ignoring staged
 // changes, and applies it unless the request is a dry run. It moves at most the requested budget of data.
 func (h *Handler) rebalanceLayout(r request, in RebalanceRequest) (RebalanceResult, error) {
-	if err := h.Cluster.Sync(r.ctx); err != nil {
+	if err := h.Cluster.SyncWithVoters(r.ctx); err != nil {
 		return RebalanceResult{}, err
 	}
 	c, err := h.statusForPlanning(r)
@@ -44,7 +44,7 @@ func (h *Handler) rebalanceLayout(r request, in RebalanceRequest) (RebalanceResu
 	switch {
 	case in.Version != 0 && in.Version != report.Number:
 		return RebalanceResult{}, errVersionMismatch(report, in.Version)
-	case next.Moves(c.Layout) == 0:
+	case next.CountMovesFrom(c.Layout) == 0:
 		done.ApplyResult = ApplyResult{Version: c.Layout.Number, Unchanged: true}
 		return done, nil
 	case in.DryRun:
@@ -53,7 +53,7 @@ func (h *Handler) rebalanceLayout(r request, in RebalanceRequest) (RebalanceResu
 	if err := in.checkPlan(report); err != nil {
 		return RebalanceResult{}, err
 	}
-	return done, h.adoptProtected(r, c, next)
+	return done, h.applyProtectedLayout(r, c, next)
 }
 
 // errVersionMismatch returns the error for a plan with a version number other than the requested one.

@@ -20,7 +20,7 @@ func uneven(t *testing.T) *world {
 	for i := range 12 {
 		zone := layout.ZoneName([]string{"lyon", "paris"}[i%2])
 		s.Nodes = append(s.Nodes, membership.NodeStatus{ID: [32]byte{byte(i + 1)}, Zone: zone, Capacity: 1e12,
-			Member: membership.Member{Name: fmt.Sprint("n", i)}, Connected: true})
+			Member: membership.MemberInfo{Name: fmt.Sprint("n", i)}, Connected: true})
 	}
 	w.cluster.want(nil)
 	v := &layout.Version{Number: 1, Params: s.Params, Roles: s.Roles, Algorithm: layout.Algorithm}
@@ -52,7 +52,7 @@ func TestRebalance(t *testing.T) {
 	}
 	w.must(t, "POST", "/v1/layout/rebalance", fmt.Sprintf(`{"budget_bytes":%d,"yes":true}`, budget), &done)
 	v := w.cluster.adopted
-	if v == nil || v.Number != 2 || v.Roles[0].Capacity != 1e12 || v.Moves(w.cluster.status.Layout) != moves {
+	if v == nil || v.Number != 2 || v.Roles[0].Capacity != 1e12 || v.CountMovesFrom(w.cluster.status.Layout) != moves {
 		t.Errorf("adopted %+v", v)
 	}
 }

@@ -8,14 +8,15 @@ type ReclaimRequest struct {
 	Yes bool `json:"yes"`
 }
 
-func (h *Handler) reclaimNow(r request, in ReclaimRequest) (Empty, error) {
+func (h *Handler) reclaimNow(r request, in ReclaimRequest) (EmptyResponse, error) {
 	if h.Rows == nil {
-		return Empty{}, &Error{Status: http.StatusNotFound, Code: "no_rows",
+		return EmptyResponse{}, &Error{Status: http.StatusNotFound, Code: "no_rows",
 			Message: "this node stores no metadata"}
 	}
 	if !in.Yes {
-		return Empty{}, badRequest("for 15 minutes, uploads and downloads that take longer than a minute would " +
-			"fail: confirmation is required")
+		return EmptyResponse{},
+			badRequest("for 15 minutes, uploads and downloads that take longer than a minute would " +
+				"fail: confirmation is required")
 	}
-	return Empty{}, h.Rows.CollectNow(r.ctx)
+	return EmptyResponse{}, h.Rows.ExpediteClusterGC(r.ctx)
 }

@@ -87,13 +87,13 @@ func (h *Handler) setReplication(r request, in ReplicationTarget) (ReplicationTa
 	return replicationTargetOf(to), h.updateReplication(r, to)
 }
 
-func (h *Handler) disableReplication(r request, _ noBody) (Empty, error) {
-	return Empty{}, h.updateReplication(r, nil)
+func (h *Handler) disableReplication(r request, _ noBody) (EmptyResponse, error) {
+	return EmptyResponse{}, h.updateReplication(r, nil)
 }
 
 func (h *Handler) updateReplication(r request, to *bucket.ReplicationTarget) error {
 	if h.Replicator == nil {
-		return errNotAvailable("does not replicate buckets")
+		return errMissingComponent("does not replicate buckets")
 	}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {

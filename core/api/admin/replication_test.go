@@ -71,7 +71,7 @@ func TestReplicationStatusHidesKeys(t *testing.T) {
 		w.must(t, "POST", "/v1/tokens", `{"name":"`+scope+`","scope":"`+scope+`"}`, &token)
 		r, rec := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer "+token.Secret)
-		w.api.Guarded().ServeHTTP(rec, r)
+		w.api.WithTokenAuth().ServeHTTP(rec, r)
 		if text := rec.Body.String(); !strings.Contains(text, `"waiting":1`) ||
 			!strings.Contains(text, `"error"`) || strings.Contains(text, "salaries") != sees {
 			t.Errorf("scope %s: %s", scope, text)

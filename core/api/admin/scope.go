@@ -42,46 +42,47 @@ func ParseScope(name string) (Scope, error) {
 	return ScopeMetrics + Scope(i), nil
 }
 
-// Trusted returns a handler that serves all requests without a token, for listeners that only the node's
+// WithoutAuth returns a handler that serves all requests without a token, for listeners that only the node's
 // owner can reach.
-func (h *Handler) Trusted() http.Handler { return h.mux }
+func (h *Handler) WithoutAuth() http.Handler { return h.mux }
 
-// Guarded returns a handler that requires a bearer token with the scope of the route. Programs on the same
+// WithTokenAuth returns a handler that requires a bearer token with the scope of the route. Programs on the same
 // machine can read metrics without a token.
-func (h *Handler) Guarded() http.Handler {
+func (h *Handler) WithTokenAuth() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := h.mux.Handler(r)
 		needed := cmp.Or(h.scopes[pattern], ScopeAdmin)
 		token, err := h.authorize(r, needed)
-		if r = withBearer(r, token); err != nil {
+		if r = withRequestToken(r, token); err != nil {
 			h.denyRequest(w, r, toError(err))
 			return
 		}
 		if r.ContentLength != 0 {
-			r.Body = h.guardBody(r, needed, r.Body)
+			r.Body = h.reauthorizeOnRead(r, needed, r.Body)
 		}
 		h.mux.ServeHTTP(w, r)
 	})
 }
 
-// guardBody wraps a body so that reads fail with an *Error once the request's token is no longer valid.
+// reauthorizeOnRead wraps a body so that reads fail with an *Error once the request's token is no longer valid.
 // Otherwise a client could start a request and complete it long after its token was revoked.
-func (h *Handler) guardBody(r *http.Request, needed Scope, body io.ReadCloser) io.ReadCloser {
-	if bearerOf(r).Name == "" {
+func (h *Handler) reauthorizeOnRead(r *http.Request, needed Scope, body io.ReadCloser) io.ReadCloser {
+	if requestToken(r).Name == "" {
 		return body
 	}
-	return guardedBody{body, h, r, needed}
+	return reauthorizingBody{body, h, r, needed}
 }
 
-type guardedBody struct {
+type reauthorizingBody struct {
 	io.ReadCloser
 	h      *Handler
 	r      *http.Request
 	needed Scope
 }
 
-// Read implements io.Reader.
-func (b guardedBody) Read(p []byte) (int, error) {
+// Read reads from the body and then checks the request's token again. If the token is no longer valid, it
+// discards the data and returns an *Error.
+func (b reauthorizingBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if _, refused := b.h.authorize(b.r, b.needed); refused != nil {
 		return 0, toError(refused)
@@ -91,30 +92,30 @@ func (b guardedBody) Read(p []byte) (int, error) {
 
 // denyRequest records a rejected request in the audit log and writes the error response.
 func (h *Handler) denyRequest(w http.ResponseWriter, r *http.Request, e *Error) {
-	h.auditRequest(r, bearerOf(r).Name != "", e)
+	h.auditRequest(r, requestToken(r).Name != "", e)
 	if e.Status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	writeJSON(w, nil, e)
 }
 
-// bearerKey is the context key for the token of a request.
-type bearerKey struct{}
+// tokenContextKey is the context key for the token of a request.
+type tokenContextKey struct{}
 
-func withBearer(r *http.Request, t bucket.Token) *http.Request {
-	return r.WithContext(context.WithValue(r.Context(), bearerKey{}, t))
+func withRequestToken(r *http.Request, t bucket.AdminToken) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), tokenContextKey{}, t))
 }
 
-// bearerOf returns the token that authorized a request, or the zero Token if none was required.
-func bearerOf(r *http.Request) bucket.Token {
-	t, _ := r.Context().Value(bearerKey{}).(bucket.Token)
+// requestToken returns the token that authorized a request, or the zero Token if none was required.
+func requestToken(r *http.Request) bucket.AdminToken {
+	t, _ := r.Context().Value(tokenContextKey{}).(bucket.AdminToken)
 	return t
 }
 
 // hasScope reports whether an authorized request has at least the given scope. Requests over the local socket
 // have every scope.
 func hasScope(r *http.Request, needed Scope) bool {
-	t, guarded := r.Context().Value(bearerKey{}).(bucket.Token)
+	t, guarded := r.Context().Value(tokenContextKey{}).(bucket.AdminToken)
 	has, _ := ParseScope(t.Scope)
 	return !guarded || has >= needed
 }
@@ -130,7 +131,7 @@ func bearerSecret(r *http.Request) string {
 }
 
 // authorize looks up the token of a request and checks that it has the required scope.
-func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.Token, err error) {
+func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken, err error) {
 	if needed == ScopeNone || needed == ScopeMetrics && isLocalRequest(r) {
 		return t, nil
 	}
@@ -148,7 +149,7 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.Token, err 
 		}
 	}
 	if errors.Is(err, bucket.ErrNoSuchToken) {
-		return bucket.Token{}, errUnauthorized()
+		return bucket.AdminToken{}, errUnauthorized()
 	}
 	if err != nil {
 		return t, err

@@ -26,7 +26,7 @@ func (w *world) ask(method, path, token string) int {
 	r.RemoteAddr = "192.0.2.1:9"
 	r.Header.Set("Authorization", "Bearer "+token)
 	rec := httptest.NewRecorder()
-	w.api.Guarded().ServeHTTP(rec, r)
+	w.api.WithTokenAuth().ServeHTTP(rec, r)
 	return rec.Code
 }
 
@@ -123,7 +123,7 @@ func TestRevocationAbortsRequestsInFlight(t *testing.T) {
 		defer func() { aborted = recover() }()
 		rec = httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer for admin")
-		w.api.Guarded().ServeHTTP(rec, r)
+		w.api.WithTokenAuth().ServeHTTP(rec, r)
 		return rec, nil
 	}
 	w := newWorld()
@@ -134,7 +134,7 @@ func TestRevocationAbortsRequestsInFlight(t *testing.T) {
 	}
 	w = newWorld()
 	w.api.Mail = lateMail{w}
-	rec, aborted := serve(w, httptest.NewRequest("GET", MailPath+"s3/bucket/key", nil))
+	rec, aborted := serve(w, httptest.NewRequest("GET", MailProxyPath+"s3/bucket/key", nil))
 	if aborted != http.ErrAbortHandler || rec.Body.Len() > 0 {
 		t.Errorf("a late answer: %q, %v", rec.Body, aborted)
 	}

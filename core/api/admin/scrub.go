@@ -19,7 +19,8 @@ type ScrubStatus struct {
 type ScrubPass struct {
 	Began time.Time  `json:"began"`
 	Ended *time.Time `json:"ended,omitempty"` // absent while the pass is running
-	// NamesOnly is set if the pass compared only file names, because the set of disks changed.
+	// NamesOnly is set if the pass only checked which block files exist, without reading them. Such a pass
+	// runs when the set of disks changes.
 	NamesOnly bool        `json:"names_only,omitempty"`
 	Missing   int64       `json:"missing"` // blocks that had no file
 	Healed    int64       `json:"healed"`  // corrupt and missing blocks that have since been fetched
@@ -32,7 +33,7 @@ type ScrubDisk struct {
 	Checked int64  `json:"checked"` // blocks read and found intact
 	Bytes   int64  `json:"bytes"`   // size of the checked blocks
 	Bad     int64  `json:"bad"`
-	Unknown int64  `json:"unknown"` // files without a block record
+	Unknown int64  `json:"unknown"` // files on the disk that the metadata store has no record of
 	Removed int64  `json:"removed"` // unknown files that were removed
 	Adopted int64  `json:"adopted"` // unknown files that were needed, and recorded as present
 	Moved   int64  `json:"moved"`   // blocks moved to another disk
@@ -59,7 +60,7 @@ func (h *Handler) startScrub(r request, _ noBody) (ScrubStatus, error) {
 }
 
 func scrubPassOf(p block.ScrubPass) *ScrubPass {
-	if p.Began == 0 || len(p.Disks) == 0 { // no pass has run yet
+	if p.Began == 0 || len(p.Disks) == 0 { // no scrub has run yet
 		return nil
 	}
 	out := &ScrubPass{Began: time.UnixMilli(p.Began).UTC(), NamesOnly: p.Names, Missing: p.Missing,

@@ -14,21 +14,21 @@ import (
 
 // Limits for console sessions.
 const (
-	// LinkLifetime is how long a single-use sign-in link stays valid.
-	LinkLifetime = 10 * time.Minute
+	// SignInLinkLifetime is how long a single-use sign-in link stays valid.
+	SignInLinkLifetime = 10 * time.Minute
 	// SessionLifetime is how long a console session lasts after sign-in.
 	SessionLifetime = 12 * time.Hour
 	// sessionsMax limits the total number of links and sessions. The oldest is evicted first.
 	sessionsMax = 64
 )
 
-// NewLink is a request for a console sign-in link.
-type NewLink struct {
+// SignInLinkRequest is a request for a console sign-in link.
+type SignInLinkRequest struct {
 	Scope string `json:"scope"`
 }
 
-// Link is an expiring URL that carries its own authorization: a sign-in link or a presigned URL.
-type Link struct {
+// ExpiringURL is an expiring URL that carries its own authorization: a sign-in link or a presigned URL.
+type ExpiringURL struct {
 	URL     string    `json:"url"`
 	Expires time.Time `json:"expires"`
 }
@@ -36,7 +36,7 @@ type Link struct {
 // session is a console token that is kept only in this node's memory, so that operators can sign in even when
 // the cluster has no quorum.
 type session struct {
-	token  bucket.Token
+	token  bucket.AdminToken
 	hash   [sha256.Size]byte // hash of the secret
 	isLink bool              // the secret can only be exchanged for a session
 	expiry time.Duration
@@ -53,7 +53,7 @@ type sessionStore struct {
 func (s *sessionStore) add(scope string, link bool, valid time.Duration) Token {
 	secret := base64.RawURLEncoding.EncodeToString(s.env.Secret(32))
 	hash, now := sha256.Sum256([]byte(secret)), s.env.Wall()
-	t := bucket.Token{Name: fmt.Sprintf("console-%.3x", hash), Scope: scope, Created: now,
+	t := bucket.AdminToken{Name: fmt.Sprintf("console-%.3x", hash), Scope: scope, Created: now,
 		Expires: now.Add(valid)}
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -64,7 +64,7 @@ func (s *sessionStore) add(scope string, link bool, valid time.Duration) Token {
 }
 
 // find returns the session or sign-in link for a secret. Finding a link consumes it.
-func (s *sessionStore) find(secret string, link bool) (t bucket.Token, ok bool) {
+func (s *sessionStore) find(secret string, link bool) (t bucket.AdminToken, ok bool) {
 	hash := sha256.Sum256([]byte(secret))
 	s.removeIf(func(one session) bool {
 		if s.env.Now() >= one.expiry {
@@ -85,25 +85,25 @@ func (s *sessionStore) removeIf(match func(session) bool) {
 	s.list = slices.DeleteFunc(s.list, match)
 }
 
-// createLink creates a sign-in link. Requests with a token are rejected, because the session would outlive
+// createSignInLink creates a sign-in link. Requests with a token are rejected, because the session would outlive
 // the token's revocation.
-func (h *Handler) createLink(r request, in NewLink) (Link, error) {
-	if bearerOf(r.http).Name != "" {
-		return Link{}, &Error{Status: http.StatusConflict, Code: "not_local",
+func (h *Handler) createSignInLink(r request, in SignInLinkRequest) (ExpiringURL, error) {
+	if requestToken(r.http).Name != "" {
+		return ExpiringURL{}, &Error{Status: http.StatusConflict, Code: "not_local",
 			Message: "sign-in links can be created only on the node's own machine",
 			Hint:    "run granary console on that machine, or enter your token on the console's sign-in page"}
 	}
 	if scope, err := ParseScope(in.Scope); err != nil || scope < ScopeRead {
-		return Link{}, badRequest("scope %.40q: want read, keys or admin", in.Scope)
+		return ExpiringURL{}, badRequest("scope %.40q: want read, keys or admin", in.Scope)
 	}
 	if h.Console.URL == "" {
-		return Link{}, &Error{Status: http.StatusConflict, Code: "no_console",
+		return ExpiringURL{}, &Error{Status: http.StatusConflict, Code: "no_console",
 			Message: "the console is not enabled on this node",
 			Hint:    `write listen = "127.0.0.1:3903" under [admin] in its granary.toml, and restart it`}
 	}
-	t := h.sessions.add(in.Scope, true, LinkLifetime)
+	t := h.sessions.add(in.Scope, true, SignInLinkLifetime)
 	// browsers do not send the fragment to the server
-	return Link{h.Console.URL + "/#sign-in?code=" + t.Secret, t.Expires}, nil
+	return ExpiringURL{h.Console.URL + "/#sign-in?code=" + t.Secret, t.Expires}, nil
 }
 
 // signIn exchanges the code of a sign-in link, sent as a bearer token, for a session. It does not read the
@@ -116,21 +116,21 @@ func (h *Handler) signIn(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	t := h.sessions.add(link.Scope, false, SessionLifetime)
-	h.auditRequest(withBearer(r, bucket.Token{Name: t.Name}), true, nil)
+	h.auditRequest(withRequestToken(r, bucket.AdminToken{Name: t.Name}), true, nil)
 	writeJSON(w, t, nil)
 }
 
 func (h *Handler) currentToken(r request, _ noBody) (Token, error) {
-	return tokenOf(bearerOf(r.http)), nil
+	return tokenOf(requestToken(r.http)), nil
 }
 
-func (h *Handler) signOut(r request, _ noBody) (Empty, error) {
+func (h *Handler) signOut(r request, _ noBody) (EmptyResponse, error) {
 	hash := sha256.Sum256([]byte(bearerSecret(r.http)))
 	h.sessions.removeIf(func(s session) bool { return s.hash == hash })
-	return Empty{}, nil
+	return EmptyResponse{}, nil
 }
 
-func (h *Handler) signOutAll(request, noBody) (Empty, error) {
+func (h *Handler) signOutAll(request, noBody) (EmptyResponse, error) {
 	h.sessions.removeIf(func(session) bool { return true })
-	return Empty{}, nil
+	return EmptyResponse{}, nil
 }

@@ -12,7 +12,7 @@ import (
 	"granary/core/store/bucket"
 )
 
-func (f *fakeBuckets) Search(bucket.Search) ([]bucket.Bucket, error) { return f.All() }
+func (f *fakeBuckets) Search(bucket.SearchQuery) ([]bucket.Bucket, error) { return f.LocalBuckets() }
 
 // sessionEnv has a clock that tests move, and secrets that differ.
 type sessionEnv struct {
@@ -33,16 +33,16 @@ func (e *sessionEnv) Secret(n int) []byte {
 func TestSessions(t *testing.T) {
 	w, env := newWorld(), &sessionEnv{}
 	w.api.sessions.env, w.buckets.stale = env, quorum.ErrUnavailable
-	w.api.Console = Console{URL: "http://here", S3: "http://s3"}
+	w.api.Console = ConsoleOrigins{URL: "http://here", S3: "http://s3"}
 	link := func(scope string) string {
-		var l Link
+		var l ExpiringURL
 		w.must(t, "POST", "/v1/sessions", `{"scope":"`+scope+`"}`, &l)
 		return strings.TrimPrefix(l.URL, "http://here/#sign-in?code=")
 	}
 	signIn := func(code string) string {
 		r, rec, made := httptest.NewRequest("POST", "/v1/session", nil), httptest.NewRecorder(), Token{}
 		r.Header.Set("Authorization", "Bearer "+code)
-		w.api.Guarded().ServeHTTP(rec, r)
+		w.api.WithTokenAuth().ServeHTTP(rec, r)
 		if err := json.Unmarshal(rec.Body.Bytes(), &made); err != nil || made.Secret == "" {
 			t.Fatalf("sign in: %s", rec.Body)
 		}
@@ -64,7 +64,7 @@ func TestSessions(t *testing.T) {
 	want(409, "POST", "/v1/sessions", root, "a session makes a link")
 	want(200, "DELETE", "/v1/session", root, "signing out")
 	want(401, "GET", "/v1/status", root, "signed out")
-	env.now += LinkLifetime
+	env.now += SignInLinkLifetime
 	want(401, "POST", "/v1/session", late, "an old link")
 	want(200, "GET", "/v1/status", reader, "a session")
 	env.now += SessionLifetime

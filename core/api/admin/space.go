@@ -37,31 +37,31 @@ type UsageEntry struct {
 }
 
 const (
-	// warnDays is the forecast time until a node is full, in days, at which the status starts to warn.
-	warnDays = 14
+	// diskFullWarningDays is the forecast time until a node is full, in days, at which the status starts to warn.
+	diskFullWarningDays = 14
 	// A usage report queries usageConcurrency buckets at a time, and takes at most usageReportTimeout.
 	usageConcurrency   = 64
 	usageReportTimeout = 20 * time.Second
 )
 
-func (h *Handler) surveyHealth(ctx context.Context) (health.Survey, error) {
+func (h *Handler) surveyHealth(ctx context.Context) (health.ClusterSurvey, error) {
 	if h.Health == nil {
-		return health.Survey{}, errNotAvailable("does not measure usage or health")
+		return health.ClusterSurvey{}, errMissingComponent("does not measure usage or health")
 	}
 	return h.Health.Survey(ctx)
 }
 
-// surveyedStatus returns the cluster status, including the blocks missing on each node if a health monitor is
+// statusWithMissingBlocks returns the cluster status, including the blocks missing on each node if a health monitor is
 // configured.
-func (h *Handler) surveyedStatus(ctx context.Context) membership.Status {
+func (h *Handler) statusWithMissingBlocks(ctx context.Context) membership.Status {
 	if h.Health != nil {
 		return h.Health.Status(ctx)
 	}
 	return h.Cluster.Status()
 }
 
-// addHealth adds space usage, data integrity and the related warnings to a status.
-func (h *Handler) addHealth(ctx context.Context, to *Status) error {
+// addHealthToStatus adds space usage, data integrity and the related warnings to a status.
+func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	s, err := h.surveyHealth(ctx)
 	if h.Health == nil || errors.Is(err, membership.ErrNoLayout) {
 		return nil
@@ -81,7 +81,7 @@ func (h *Handler) addHealth(ctx context.Context, to *Status) error {
 func spaceWarnings(s *health.ClusterSpace) []string {
 	list := []string{}
 	for _, n := range s.Nodes {
-		if n.Percent < health.WarnPercent && (n.DaysLeft == 0 || n.DaysLeft > warnDays) {
+		if n.Percent < health.WarnPercent && (n.DaysLeft == 0 || n.DaysLeft > diskFullWarningDays) {
 			continue
 		}
 		text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
@@ -112,7 +112,7 @@ func (h *Handler) usageReport(r request, _ noBody) (out UsageReport, err error) 
 	}
 	out.ClusterSpace = s.Space()
 	out.Warnings = spaceWarnings(out.ClusterSpace)
-	buckets, err := h.Buckets.All()
+	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return out, err
 	}
@@ -148,7 +148,7 @@ func (h *Handler) bucketUsages(ctx context.Context, buckets []bucket.Bucket) ([]
 	defer cancel()
 	list := make([]UsageEntry, len(buckets))
 	return list, rt.Each(ctx, h.Env, "usage", usageConcurrency, len(list), func(ctx context.Context, i int) error {
-		b := h.withUsage(ctx, buckets[i])
+		b := h.describeBucketWithUsage(ctx, buckets[i])
 		list[i] = UsageEntry{ID: b.ID, Name: b.Name, Quota: b.Quota, Error: b.UsageError}
 		if u := b.Usage; u != nil {
 			list[i].Objects, list[i].Bytes = u.Objects, u.ChargedBytes

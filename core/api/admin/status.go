@@ -12,7 +12,7 @@ import (
 )
 
 func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
-	f, c := h.ProcessInfo(r.ctx), h.surveyedStatus(r.ctx)
+	f, c := h.ProcessInfo(r.ctx), h.statusWithMissingBlocks(r.ctx)
 	scheme := "http"
 	if f.S3TLS {
 		scheme = "https"
@@ -21,20 +21,20 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console, Mail: f.Mail.Listen,
 		Node: LocalNode{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
 			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
-		Web: f.Web, S3: S3{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
-		Storage: Storage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
+		Web: f.Web, S3: S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
+		Storage: DiskUsage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
 			GarbageBytes: h.GarbageBytes(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
 			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted},
 		Nodes: h.describeNodes(f, c), Warnings: append(statusWarnings(f, c), h.peerDiskWarnings(c)...),
 	}
 	s.Warnings = append(s.Warnings, DuplicateNameWarnings(s.Nodes)...)
-	s.Warnings = append(s.Warnings, h.delayWarnings()...)
-	s.Warnings = append(s.Warnings, h.damageWarnings(f, c)...)
+	s.Warnings = append(s.Warnings, h.delayedRequestWarnings()...)
+	s.Warnings = append(s.Warnings, h.corruptionWarnings(f, c)...)
 	var err error
 	if s.FaultTolerance, err = h.faultTolerance(f, c); err != nil {
 		return s, err
 	}
-	if err := h.addHealth(r.ctx, &s); err != nil {
+	if err := h.addHealthToStatus(r.ctx, &s); err != nil {
 		return s, err
 	}
 	if h.Blocks != nil {
@@ -48,7 +48,7 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 		}
 	}
 	if h.Jobs != nil {
-		if j := h.Jobs.Find(gc.Job); j != nil && j.State().Error != "" {
+		if j := h.Jobs.Find(gc.JobName); j != nil && j.State().Error != "" {
 			s.Warnings = append(s.Warnings,
 				"the space of overwritten and deleted data is not being reclaimed: "+j.State().Error)
 		}
@@ -76,7 +76,7 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 			live := c.Layout.Params
 			s.Cluster.Replicas, s.Cluster.MinZones = live.Replicas, live.MinZones
 			s.Cluster.Partitions = live.Partitions
-			s.Cluster.Layout, s.Cluster.Usable = c.Layout.Number, c.Layout.Usable()
+			s.Cluster.Layout, s.Cluster.Usable = c.Layout.Number, c.Layout.UsableCapacity()
 			s.Cluster.Migration = migrationProgress(c)
 		}
 	}
@@ -140,9 +140,9 @@ func statusWarnings(f ProcessInfo, c membership.Status) []string {
 		}
 		zones[string(n.Zone)] = true
 		warn(encrypted && !n.Member.Encrypted && !n.Lost, "node %s stores data without encryption while other "+
-			"nodes encrypt it, so requests for server-side encryption are rejected", nameOf(n))
+			"nodes encrypt it, so requests for server-side encryption are rejected", displayName(n))
 		warn(!starting && !n.Connected && !n.Lost, "node %s (zone %s) is offline: bring it back online; if it "+
-			"is permanently lost, %s", nameOf(n), n.Zone, replacementRemedy(c, n))
+			"is permanently lost, %s", displayName(n), n.Zone, replacementRemedy(c, n))
 	}
 	if !starting {
 		warnUnderReplicated(c, warn)
@@ -153,7 +153,9 @@ func statusWarnings(f ProcessInfo, c membership.Status) []string {
 		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
 		c.ClockOffset.Round(time.Millisecond))
 	warn(replicas > 1 && len(zones) == 1, "all nodes are in one zone: losing that zone loses all data")
-	joined := c.Growth != nil && c.Growth.Missing < 2 // applying the staged roles would only spread the single replica
+	// with new nodes waiting for the switch to three replicas, applying the staged roles would only spread
+	// the single replica
+	joined := c.Growth != nil && c.Growth.Missing < 2
 	warn(!joined && (len(c.Pending) > 0 || c.PendingParams), "layout changes are staged but not applied: "+
 		"see granary layout plan")
 	return list
@@ -168,11 +170,11 @@ func (h *Handler) peerDiskWarnings(c membership.Status) (list []string) {
 		if n.Disks&membership.DisksFull != 0 {
 			list = append(list, fmt.Sprintf("a disk of node %s is full, so the node rejects new data: free up "+
 				"space or enlarge the disk; to place less data on it, run granary layout assign %[1]s "+
-				"--capacity SIZE and granary layout apply", nameOf(n)))
+				"--capacity SIZE and granary layout apply", displayName(n)))
 		}
 		if n.Disks&membership.DisksFailed != 0 {
 			list = append(list, fmt.Sprintf("a disk of node %s failed: run granary status on that node for details",
-				nameOf(n)))
+				displayName(n)))
 		}
 	}
 	return list
@@ -196,7 +198,7 @@ func migrationProgress(c membership.Status) *MigrationProgress {
 		list := []string{}
 		for _, n := range c.Nodes {
 			if slices.Contains(ids, n.ID) {
-				list = append(list, nameOf(n))
+				list = append(list, displayName(n))
 			}
 		}
 		return list
@@ -225,10 +227,10 @@ func warnUnderReplicated(c membership.Status, warn func(cond bool, format string
 	}
 	for _, n := range c.Nodes {
 		warn(n.Lost && !n.Removed, "node %s is marked lost: remove it with granary node remove once no layout "+
-			"uses it", nameOf(n))
+			"uses it", displayName(n))
 		warn(c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number,
 			"node %s is still syncing and does not serve as a replica until it has finished: see granary job "+
-				"list on that node", nameOf(n))
+				"list on that node", displayName(n))
 	}
 }
 
@@ -253,13 +255,13 @@ func underReplicationRemedy(c membership.Status) string {
 func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided != "" { // without a quorum no new layout can replace it
 		return fmt.Sprintf("granary node accept-loss %s lets the cluster continue without it and the data that "+
-			"only it held", nameOf(n))
+			"only it held", displayName(n))
 	}
 	return fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
-		"layout apply", nameOf(n))
+		"layout apply", displayName(n))
 }
 
-func nameOf(n membership.NodeStatus) string {
+func displayName(n membership.NodeStatus) string {
 	if n.Member.Name != "" {
 		return n.Member.Name
 	}

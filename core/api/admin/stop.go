@@ -12,10 +12,11 @@ import (
 	"granary/core/service/restart"
 )
 
-// stopCheck reports whether a node, or all nodes of a zone, can stop now without failing requests. It
-// defaults to the local node. A POST also reserves stop permits if the check passes.
-func (h *Handler) stopCheck(r request, _ noBody) (StopCheck, error) {
-	c, query := h.surveyedStatus(r.ctx), r.http.URL.Query()
+// handleStopCheck reports whether a node, or all nodes of a zone, can stop now without failing requests. It
+// defaults to the local node. If the check passes, a POST also reserves stop permits, which keep conflicting
+// nodes from stopping.
+func (h *Handler) handleStopCheck(r request, _ noBody) (StopCheck, error) {
+	c, query := h.statusWithMissingBlocks(r.ctx), r.http.URL.Query()
 	nodes, err := h.nodesToStop(c, query.Get("node"), query.Get("zone"))
 	if err != nil {
 		return StopCheck{}, err
@@ -30,13 +31,13 @@ func (h *Handler) stopCheck(r request, _ noBody) (StopCheck, error) {
 
 // restartNode restarts a node if both the local node and the target node consider it safe to stop.
 func (h *Handler) restartNode(r request, _ noBody) (StopCheck, error) {
-	c := h.surveyedStatus(r.ctx)
+	c := h.statusWithMissingBlocks(r.ctx)
 	nodes, err := h.nodesToStop(c, r.http.PathValue("node"), "")
 	if err != nil {
 		return StopCheck{}, err
 	}
 	if h.Permits == nil {
-		return StopCheck{}, errNotAvailable("cannot restart nodes")
+		return StopCheck{}, errMissingComponent("cannot restart nodes")
 	}
 	out := h.checkStop(r, c, nodes)
 	if !out.MayStop {
@@ -60,7 +61,7 @@ func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []r
 		return []rt.NodeID{h.Env.Self()}, nil
 	}
 	for _, n := range c.Nodes {
-		if n.Zone == layout.ZoneOf(zone) && !n.Removed {
+		if n.Zone == layout.NormalizeZoneName(zone) && !n.Removed {
 			nodes = append(nodes, n.ID)
 		}
 	}
@@ -74,32 +75,33 @@ func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []r
 // checkStop reports whether the given nodes can stop safely, assuming that no other node stops.
 func (h *Handler) checkStop(r request, c membership.Status, nodes []rt.NodeID) StopCheck {
 	stopping := func(id rt.NodeID) bool { return slices.Contains(nodes, id) }
-	out := StopCheck{Nodes: namesWhere(c, func(n membership.NodeStatus) bool { return stopping(n.ID) })}
+	out := StopCheck{Nodes: nodeNamesWhere(c, func(n membership.NodeStatus) bool { return stopping(n.ID) })}
 	switch names := connectingNodes(h.ProcessInfo(r.ctx), c); {
 	case len(names) > 0:
-		out.Impact, out.Until = "it is not yet known which requests", "this node is connected to "+listNames(names)
+		out.Impact, out.Until = "it is not yet known which requests", "this node is connected to "+joinNames(names)
 		return out
 	case c.Layout == nil:
 		out.MayStop = true // no requests are served and no data is stored yet
 		return out
 	}
-	effect := c.Needs.Without(stopping)
+	effect := c.Needs.FailuresWithout(stopping)
 	if out.MayStop = effect.IsZero(); !out.MayStop {
 		out.Impact, out.Until = effect.Text(len(c.Needs.Partitions)), stopPrecondition(c, stopping)
 	}
 	return out
 }
 
-// withPermitDecision returns a passed check, updated with the outcome of the request for stop permits.
-func (s StopCheck) withPermitDecision(c membership.Status, d restart.Decision) StopCheck {
+// withPermitDecision updates a successful check with the outcome of the request for stop permits, which keep
+// other nodes from stopping at the same time. MayStop becomes false if they were denied.
+func (s StopCheck) withPermitDecision(c membership.Status, d restart.StopDecision) StopCheck {
 	if s.MayStop = d.Stops.IsZero(); s.MayStop {
 		return s
 	}
 	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), "all nodes are connected to each other"
-	others := namesWhere(c, func(n membership.NodeStatus) bool { return slices.Contains(d.Others, n.ID) })
+	others := nodeNamesWhere(c, func(n membership.NodeStatus) bool { return slices.Contains(d.Others, n.ID) })
 	if len(others) > 0 {
 		s.Until = fmt.Sprintf("the stop permit of %s has ended, which happens on restart or after %.0f minutes",
-			listNames(others), restart.PermitTTL.Minutes())
+			joinNames(others), restart.PermitTTL.Minutes())
 	}
 	return s
 }
@@ -107,7 +109,7 @@ func (s StopCheck) withPermitDecision(c membership.Status, d restart.Decision) S
 // stopPrecondition describes the condition under which the nodes could stop safely. It returns "" if they
 // never can with the current layout.
 func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string {
-	if !outage.ForLayout(c.Layout).Without(stopping).IsZero() {
+	if !outage.ForLayout(c.Layout).FailuresWithout(stopping).IsZero() {
 		return ""
 	}
 	var list []string
@@ -115,18 +117,21 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 		if len(names) == 1 {
 			list = append(list, names[0]+one)
 		} else if len(names) > 1 {
-			list = append(list, listNames(names)+more)
+			list = append(list, joinNames(names)+more)
 		}
 	}
-	wait(namesWhere(c, func(n membership.NodeStatus) bool {
+	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) && !n.Connected && !stopping(n.ID)
 	}), " is online", " are online")
-	wait(namesWhere(c, func(n membership.NodeStatus) bool { return isStorageNode(n) && n.Synced < c.Layout.Number }),
+	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
+		return isStorageNode(n) &&
+			n.Synced < c.Layout.Number
+	}),
 		" has finished syncing", " have finished syncing")
-	wait(namesWhere(c, func(n membership.NodeStatus) bool {
+	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) && n.Disks.Full()
 	}), " has free disk space", " have free disk space")
-	lacks := func(n outage.Requirements) bool { return len(n.Complete)+len(n.Partial) > 0 }
+	lacks := func(n outage.PartitionQuorums) bool { return len(n.Complete)+len(n.Partial) > 0 }
 	if slices.ContainsFunc(c.Needs.Partitions, lacks) {
 		list = append(list, "missing blocks are fetched")
 	}
@@ -136,5 +141,5 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 	if len(list) == 0 {
 		return "the nodes that are marked lost are replaced"
 	}
-	return listNames(list)
+	return joinNames(list)
 }

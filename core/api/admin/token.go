@@ -22,7 +22,7 @@ func (h *Handler) expiryAfter(seconds int64) (time.Time, error) {
 // validitySecondsMax is the longest validity of a key or token: one hundred years.
 const validitySecondsMax = 100 * 366 * 24 * 3600
 
-func tokenOf(t bucket.Token) Token {
+func tokenOf(t bucket.AdminToken) Token {
 	return Token{Name: t.Name, Scope: t.Scope, Created: t.Created, Expires: t.Expires}
 }
 
@@ -38,7 +38,7 @@ func (h *Handler) listTokens(request, noBody) ([]Token, error) {
 	return list, nil
 }
 
-func (h *Handler) createToken(r request, in NewToken) (Token, error) {
+func (h *Handler) createToken(r request, in CreateTokenRequest) (Token, error) {
 	if _, err := ParseScope(in.Scope); err != nil {
 		return Token{}, err
 	}
@@ -46,7 +46,7 @@ func (h *Handler) createToken(r request, in NewToken) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	t, secret, err := h.Buckets.CreateToken(r.ctx, bucket.Token{Name: in.Name, Scope: in.Scope,
+	t, secret, err := h.Buckets.CreateToken(r.ctx, bucket.AdminToken{Name: in.Name, Scope: in.Scope,
 		Expires: expires})
 	if err != nil {
 		return Token{}, err
@@ -56,6 +56,6 @@ func (h *Handler) createToken(r request, in NewToken) (Token, error) {
 	return out, nil
 }
 
-func (h *Handler) deleteToken(r request, _ noBody) (Empty, error) {
-	return Empty{}, h.Buckets.DeleteToken(r.ctx, r.http.PathValue("name"))
+func (h *Handler) deleteToken(r request, _ noBody) (EmptyResponse, error) {
+	return EmptyResponse{}, h.Buckets.DeleteToken(r.ctx, r.http.PathValue("name"))
 }

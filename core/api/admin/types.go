@@ -29,12 +29,12 @@ type Status struct {
 	Ready          bool              `json:"ready"`
 	NotReadyReason string            `json:"missing,omitempty"`
 	Node           LocalNode         `json:"node"`
-	S3             S3                `json:"s3"`
+	S3             S3Endpoint        `json:"s3"`
 	K2V            string            `json:"k2v,omitempty"`  // K2V endpoint URL; the region is the same as for S3
 	Web            string            `json:"web,omitempty"`  // website URL, with BUCKET in place of the bucket name
-	Mail           map[string]string `json:"mail,omitempty"` // listen addresses, as in Mail.Listen
-	Console        Console           `json:"console,omitzero"`
-	Storage        Storage           `json:"storage"`
+	Mail           map[string]string `json:"mail,omitempty"` // listen addresses, as in MailConfig.Listen
+	Console        ConsoleOrigins    `json:"console,omitzero"`
+	Storage        DiskUsage         `json:"storage"`
 	// Stored is the total usage of all buckets. It is absent while S3 is not served, and with ?brief.
 	Stored  *TotalUsage    `json:"stored,omitempty"`
 	Cluster *ClusterStatus `json:"cluster,omitempty"` // absent if this node is not in a cluster
@@ -82,15 +82,15 @@ type LocalNode struct {
 	PeersAddress  string  `json:"peers_address,omitempty"`
 }
 
-// S3 describes the node's S3 endpoint.
-type S3 struct {
+// S3Endpoint describes the node's S3 endpoint.
+type S3Endpoint struct {
 	Endpoint string   `json:"endpoint"` // endpoint URL
 	Region   string   `json:"region"`
 	Domains  []string `json:"domains,omitempty"`
 }
 
-// Storage is the disk usage of the responding node, in bytes.
-type Storage struct {
+// DiskUsage is the disk usage of the responding node, in bytes.
+type DiskUsage struct {
 	MetadataBytes int64 `json:"metadata_bytes"`
 	SnapshotBytes int64 `json:"snapshot_bytes"`
 	// GarbageBytes is the size of the overwritten and deleted objects that have not been reclaimed yet, in
@@ -151,8 +151,8 @@ type NotificationStatus struct {
 	Error   string `json:"error,omitempty"` // error of the last delivery
 }
 
-// NewNotification is a request to send a bucket's event notifications to a webhook.
-type NewNotification struct {
+// SetNotificationRequest is a request to send a bucket's event notifications to a webhook.
+type SetNotificationRequest struct {
 	URL    string   `json:"url"`
 	Events []string `json:"events,omitempty"` // if empty, all events that create or delete objects
 	Prefix string   `json:"prefix,omitempty"`
@@ -161,14 +161,14 @@ type NewNotification struct {
 	NewSecret bool `json:"new_secret,omitempty"`
 }
 
-// NewQuota is a request to change a bucket's quota. Absent limits stay unchanged, and 0 removes a limit.
-type NewQuota struct {
+// SetQuotaRequest is a request to change a bucket's quota. Absent limits stay unchanged, and 0 removes a limit.
+type SetQuotaRequest struct {
 	Bytes   *int64 `json:"quota_bytes,omitempty"`
 	Objects *int64 `json:"quota_objects,omitempty"`
 }
 
-// KeyQuota limits the total bytes of all buckets that an access key owns. 0 means no limit.
-type KeyQuota struct {
+// SetKeyQuotaRequest limits the total bytes of all buckets that an access key owns. 0 means no limit.
+type SetKeyQuotaRequest struct {
 	Bytes int64 `json:"quota_bytes"`
 }
 
@@ -299,8 +299,8 @@ type Bucket struct {
 	UsageError string `json:"usage_error,omitempty"`
 }
 
-// Policy is a request to set a bucket policy. An empty policy removes the current one.
-type Policy struct {
+// SetPolicyRequest is a request to set a bucket policy. An empty policy removes the current one.
+type SetPolicyRequest struct {
 	Policy json.RawMessage `json:"policy,omitempty"`
 }
 
@@ -322,8 +322,8 @@ type AccessDecision struct {
 	Warning string `json:"warning,omitempty"`
 }
 
-// Consistency is a request to set the default consistency level of a bucket.
-type Consistency struct {
+// SetConsistencyRequest is a request to set the default consistency level of a bucket.
+type SetConsistencyRequest struct {
 	Level string `json:"level"`
 }
 
@@ -341,8 +341,8 @@ type Grant struct {
 	Owner bool   `json:"owner"`
 }
 
-// NewBucket is a request to create a bucket.
-type NewBucket struct {
+// CreateBucketRequest is a request to create a bucket.
+type CreateBucketRequest struct {
 	Name string `json:"name"`
 	// Owner is the ID or name of the owning access key. It may be empty if exactly one key exists.
 	Owner string `json:"owner,omitempty"`
@@ -372,8 +372,8 @@ type RotateKeyRequest struct {
 	OverlapSeconds int64 `json:"overlap_seconds"`
 }
 
-// NewKey is a request to create or import an access key. ID and Secret are set only for an import.
-type NewKey struct {
+// CreateKeyRequest is a request to create or import an access key. ID and Secret are set only for an import.
+type CreateKeyRequest struct {
 	ID            string `json:"id,omitempty"`
 	Secret        string `json:"secret,omitempty"`
 	Name          string `json:"name,omitempty"`
@@ -426,8 +426,8 @@ type RoleChange struct {
 	To   *Role  `json:"to,omitempty"`   // absent if the role is removed
 }
 
-// AssignRequest is a request to stage a role for a node.
-type AssignRequest struct {
+// AssignRoleRequest is a request to stage a role for a node.
+type AssignRoleRequest struct {
 	// Node is a node ID, a unique ID prefix of at least 4 characters, or a node name.
 	Node string   `json:"node"`
 	Zone string   `json:"zone"`
@@ -437,8 +437,8 @@ type AssignRequest struct {
 	Gateway  bool   `json:"gateway,omitempty"`
 }
 
-// NewParams is a request to stage layout parameters. Absent parameters stay unchanged.
-type NewParams struct {
+// StageParamsRequest is a request to stage layout parameters. Absent parameters stay unchanged.
+type StageParamsRequest struct {
 	Replicas   *int `json:"replicas,omitempty"`
 	MinZones   *int `json:"min_zones,omitempty"`
 	MinRegions *int `json:"min_regions,omitempty"`
@@ -448,7 +448,7 @@ type NewParams struct {
 
 // RetireRequest is a request to stage the removal of a node's role.
 type RetireRequest struct {
-	// Node identifies the node as in AssignRequest.
+	// Node identifies the node as in AssignRoleRequest.
 	Node string `json:"node"`
 }
 
@@ -492,7 +492,7 @@ type Plan struct {
 
 // RebalanceRequest is a request to redistribute partitions more evenly.
 type RebalanceRequest struct {
-	// Budget limits the bytes to move, assuming that the cluster is full.
+	// Budget limits the bytes to move, counting every partition as filled to capacity.
 	Budget uint64 `json:"budget_bytes"`
 	// DryRun returns the report without applying the layout.
 	DryRun bool `json:"dry_run,omitempty"`
@@ -531,10 +531,10 @@ type LayoutExplanation struct {
 type SimulateRequest struct {
 	// Staged starts from the staged layout instead of the live one.
 	Staged bool               `json:"staged,omitempty"`
-	Remove []string           `json:"remove,omitempty"` // nodes, identified as in AssignRequest
+	Remove []string           `json:"remove,omitempty"` // nodes, identified as in AssignRoleRequest
 	Add    []HypotheticalNode `json:"add,omitempty"`
 	Resize []ResizedNode      `json:"resize,omitempty"`
-	NewParams
+	StageParamsRequest
 	// Bandwidth is the bandwidth of each node in bytes per second, or 0 if unknown.
 	Bandwidth uint64 `json:"bandwidth,omitempty"`
 }
@@ -548,12 +548,12 @@ type HypotheticalNode struct {
 
 // ResizedNode gives a node a different capacity in a layout simulation.
 type ResizedNode struct {
-	Node     string `json:"node"` // identified as in AssignRequest
+	Node     string `json:"node"` // identified as in AssignRoleRequest
 	Capacity uint64 `json:"capacity_bytes"`
 }
 
-// Simulation is the result of a layout simulation. It can be the starting point of another simulation.
-type Simulation struct {
+// LayoutSimulation is the result of a layout simulation. It can be the starting point of another simulation.
+type LayoutSimulation struct {
 	Usable        uint64 `json:"usable"`         // capacity after replication, in bytes
 	Bound         uint64 `json:"bound"`          // upper bound on Usable for any assignment, rounded down
 	PartitionSize uint64 `json:"partition_size"` // bytes
@@ -564,7 +564,8 @@ type Simulation struct {
 	// Moves counts the replicas that move to another node. It is 0 if there is no previous layout.
 	Moves   int    `json:"moves"`
 	Version uint64 `json:"version"`
-	// Split is the number of times that the partition count was doubled since the table was computed.
+	// Split is the number of times that the partition count was doubled since the partitions were assigned to
+	// nodes.
 	Split uint8 `json:"split,omitempty"`
 	Params
 	Nodes []SimulatedNode `json:"nodes"`
@@ -597,8 +598,8 @@ type Token struct {
 	Secret  string    `json:"secret,omitempty"` // set only in the response that creates the token
 }
 
-// NewToken is a request to create an admin token.
-type NewToken struct {
+// CreateTokenRequest is a request to create an admin token.
+type CreateTokenRequest struct {
 	Name         string `json:"name"`
 	Scope        string `json:"scope"`
 	ValidSeconds int64  `json:"valid_seconds,omitempty"` // 0 means no expiry
@@ -614,17 +615,17 @@ type JoinToken struct {
 // InitRequest is a request to create a new cluster on the responding node.
 type InitRequest struct {
 	Params // zero values select the defaults
-	RoleOffer
+	InitialRole
 }
 
 // JoinRequest is a request to make the responding node join an existing cluster.
 type JoinRequest struct {
 	Token string `json:"token"`
-	RoleOffer
+	InitialRole
 }
 
-// RoleOffer is the role that a node proposes for itself when it creates or joins a cluster.
-type RoleOffer struct {
+// InitialRole is the role that a node proposes for itself when it creates or joins a cluster.
+type InitialRole struct {
 	// Zone is the node's failure domain. If empty, the configured zone is used.
 	Zone string `json:"zone,omitempty"`
 	// Capacity is in bytes. If 0, the configured capacity or the disk's size is used.
@@ -633,8 +634,8 @@ type RoleOffer struct {
 	Gateway bool `json:"gateway,omitempty"`
 }
 
-// Empty is the response of operations that return no data.
-type Empty struct{}
+// EmptyResponse is the response of operations that return no data.
+type EmptyResponse struct{}
 
 // Error is the response body of a failed request.
 type Error struct {

@@ -42,7 +42,7 @@ func upgradeWarning(c membership.Status) string {
 	var older []string
 	for _, n := range nodes {
 		if n.Program.Level < newest {
-			older = append(older, nameOf(n))
+			older = append(older, displayName(n))
 		}
 	}
 	slices.Sort(older)

@@ -18,8 +18,8 @@ func usageOf(u quota.Usage) *Usage {
 		MetadataBytes: u.Metadata + u.Items.Metadata, ChargedBytes: u.ChargedBytes()}
 }
 
-// withUsage returns the description of a bucket, including its usage.
-func (h *Handler) withUsage(ctx context.Context, b bucket.Bucket) Bucket {
+// describeBucketWithUsage returns the description of a bucket, including its usage.
+func (h *Handler) describeBucketWithUsage(ctx context.Context, b bucket.Bucket) Bucket {
 	out := bucketOf(b)
 	if h.Usage == nil {
 		return out
@@ -41,7 +41,7 @@ func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 	if h.Usage == nil {
 		return nil
 	}
-	all, err := h.Buckets.All()
+	all, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return &TotalUsage{Error: err.Error()}
 	}
@@ -51,7 +51,7 @@ func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 	}
 	ctx, cancel := h.Env.WithTimeout(ctx, usageTimeout)
 	defer cancel()
-	sum, err := quota.Sum(ctx, h.Env, ids, h.Usage.Usage)
+	sum, err := quota.SumUsage(ctx, h.Env, ids, h.Usage.Usage)
 	if err != nil {
 		return &TotalUsage{Buckets: len(all), Error: err.Error()}
 	}
@@ -59,7 +59,7 @@ func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 }
 
 // setQuota changes the quota limits that are set in the request, and keeps the others.
-func (h *Handler) setQuota(r request, in NewQuota) (Bucket, error) {
+func (h *Handler) setQuota(r request, in SetQuotaRequest) (Bucket, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return Bucket{}, err
@@ -78,10 +78,10 @@ func (h *Handler) setQuota(r request, in NewQuota) (Bucket, error) {
 	if err != nil {
 		return Bucket{}, err
 	}
-	return h.withUsage(r.ctx, b), nil
+	return h.describeBucketWithUsage(r.ctx, b), nil
 }
 
-func (h *Handler) setKeyQuota(r request, in KeyQuota) (Key, error) {
+func (h *Handler) setKeyQuota(r request, in SetKeyQuotaRequest) (Key, error) {
 	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err

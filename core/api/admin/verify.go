@@ -47,26 +47,26 @@ func (h *Handler) getIntegrity(r request, _ noBody) (*Integrity, error) {
 
 func (h *Handler) beginVerification(r request, in VerifyRequest) (*verify.Report, error) {
 	if h.Verifier == nil {
-		return nil, errNotAvailable("does not run verifications")
+		return nil, errMissingComponent("does not run verifications")
 	}
-	return h.Verifier.Begin(r.ctx, in.Bucket, in.Full)
+	return h.Verifier.BeginVerification(r.ctx, in.Bucket, in.Full)
 }
 
-func (h *Handler) cancelVerification(r request, _ noBody) (Empty, error) {
+func (h *Handler) cancelVerification(r request, _ noBody) (EmptyResponse, error) {
 	if h.Verifier == nil {
-		return Empty{}, errNotAvailable("does not run verifications")
+		return EmptyResponse{}, errMissingComponent("does not run verifications")
 	}
-	return Empty{}, h.Verifier.Cancel(r.ctx)
+	return EmptyResponse{}, h.Verifier.Cancel(r.ctx)
 }
 
-func (h *Handler) describeIntegrity(s health.Survey) *Integrity {
-	last, complete, err := h.Verifier.Latest()
-	out := &Integrity{Degraded: s.DegradedPartitions(), Text: degradedText(s), Last: last, Complete: complete,
-		Verified: verifiedText(last, complete)}
+func (h *Handler) describeIntegrity(s health.ClusterSurvey) *Integrity {
+	last, complete, err := h.Verifier.LatestReports()
+	out := &Integrity{Degraded: s.DegradedPartitions(), Text: replicaHealthText(s), Last: last, Complete: complete,
+		Verified: lastVerificationText(last, complete)}
 	if err != nil { // must not fail the status request
 		out.Verified = "unknown: " + err.Error()
 	}
-	for _, n := range s.PartitionsByCopies() {
+	for _, n := range s.ReplicaCountHistogram() {
 		out.Partitions += n
 	}
 	out.Spot, out.Full = h.Verifier.LocalReports()
@@ -79,14 +79,14 @@ func (i *Integrity) unreadableWarnings() []string {
 	for _, r := range []*verify.Report{i.Last, i.Complete} {
 		if r != nil && r.Verdict == verify.Unreadable {
 			return []string{fmt.Sprintf("on %s, %d of the objects had no intact, reachable replica: see granary "+
-				"verify --last", r.Ended.Format(time.DateOnly), r.CountBelow(1))}
+				"verify --last", r.Ended.Format(time.DateOnly), r.ObjectsWithFewerCopies(1))}
 		}
 	}
 	return nil
 }
 
-func degradedText(s health.Survey) string {
-	counts, fewest := s.PartitionsByCopies(), 0
+func replicaHealthText(s health.ClusterSurvey) string {
+	counts, fewest := s.ReplicaCountHistogram(), 0
 	wanted, degraded := len(counts)-1, s.DegradedPartitions()
 	if degraded == 0 {
 		return fmt.Sprintf("all %d partitions have %s", counts[wanted], FormatReplicas(wanted))
@@ -96,8 +96,8 @@ func degradedText(s health.Survey) string {
 	}
 	text := fmt.Sprintf("%d of %d partitions have fewer than %s reachable; the worst have %s", degraded,
 		degraded+counts[wanted], FormatReplicas(wanted), FormatReplicas(fewest))
-	if names := namesWhere(s.Status(), s.HasMissingBlocks); len(names) > 0 {
-		text += "; blocks are missing on " + listNames(names)
+	if names := nodeNamesWhere(s.Status(), s.HasMissingBlocks); len(names) > 0 {
+		text += "; blocks are missing on " + joinNames(names)
 	}
 	return text
 }
@@ -113,7 +113,7 @@ func FormatReplicas(n int) string {
 	return fmt.Sprintf("%d replicas", n)
 }
 
-func verifiedText(last, complete *verify.Report) string {
+func lastVerificationText(last, complete *verify.Report) string {
 	if last == nil {
 		return "never: run granary verify to read and compare the replicas"
 	}
@@ -121,7 +121,7 @@ func verifiedText(last, complete *verify.Report) string {
 		return fmt.Sprintf("on %s: %s", r.Ended.Format(time.DateOnly), r.Verdict)
 	}
 	switch {
-	case last.Complete():
+	case last.CoversAllData():
 		return "all data " + result(last)
 	case complete == nil:
 		return "some data " + result(last) + "; all data: never"

@@ -16,17 +16,17 @@ func websiteOf(s *website.Config) *Website {
 }
 
 // setWebsite enables static website hosting for a bucket. It preserves existing redirect rules.
-func (h *Handler) setWebsite(r request, in Website) (Empty, error) {
+func (h *Handler) setWebsite(r request, in Website) (EmptyResponse, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
-		return Empty{}, err
+		return EmptyResponse{}, err
 	}
 	site := &website.Config{Index: in.Index, Error: in.Error}
 	if b.Website != nil {
 		site.Rules = b.Website.Rules
 	}
 	if err := site.Check(); err != nil {
-		return Empty{}, badRequest("%v", err)
+		return EmptyResponse{}, badRequest("%v", err)
 	}
-	return Empty{}, h.Buckets.SetWebsite(r.ctx, b, site)
+	return EmptyResponse{}, h.Buckets.SetWebsite(r.ctx, b, site)
 }

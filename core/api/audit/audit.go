@@ -43,9 +43,9 @@ type Entry struct {
 	Policy string `json:"policy,omitempty"`
 }
 
-// SetSigner sets Key and Verified. If verified is empty, it records the unverified access key that the
+// SetAccessKey sets Key and Verified. If verified is empty, it records the unverified access key that the
 // request claims.
-func (e *Entry) SetSigner(verified auth.KeyID, r auth.Request) {
+func (e *Entry) SetAccessKey(verified auth.KeyID, r auth.Request) {
 	e.Key, e.Verified = string(verified), verified != ""
 	if !e.Verified {
 		e.Key = string(auth.ClaimedKey(&r))

@@ -12,10 +12,10 @@ import (
 func TestBatchIsOneRequest(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
-	r := NewRecent(s.NewEnv(rt.NodeID{1}, "node"))
+	r := NewRecentRequests(s.NewEnv(rt.NodeID{1}, "node"))
 	r.Add(Entry{API: "s3", Status: 403, Batch: true})
 	r.Add(Entry{API: "s3", Status: 200})
-	if last := r.Traffic()[minutesMax-1]; last != (MinuteStats{Requests: 1}) || len(r.Denied()) > 0 {
+	if last := r.TrafficByMinute()[minutesMax-1]; last != (MinuteStats{Requests: 1}) || len(r.Denied()) > 0 {
 		t.Errorf("%+v, refusals %v", last, r.Denied())
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"granary/core/rt"
 )
 
-// Limits on the memory of a Recent.
+// Limits on the memory that RecentRequests uses.
 const (
 	deniedMax  = 100
 	minutesMax = 60
@@ -30,9 +30,9 @@ type MinuteStats struct {
 	Sent     int64 `json:"sent_bytes"`
 }
 
-// Recent keeps a node's latest denied requests and its traffic of the last hour in memory. It is safe for
+// RecentRequests keeps a node's latest denied requests and its traffic of the last hour in memory. It is safe for
 // concurrent use.
-type Recent struct {
+type RecentRequests struct {
 	env         rt.Env
 	lock        rt.Locker
 	denied      []DeniedRequest         // oldest first
@@ -40,14 +40,14 @@ type Recent struct {
 	minuteStart time.Duration           // start of the current minute
 }
 
-// NewRecent returns an empty Recent.
-func NewRecent(env rt.Env) *Recent {
-	return &Recent{env: env, lock: env.NewLock(), minuteStart: env.Now()}
+// NewRecentRequests returns an empty record of denied requests and traffic.
+func NewRecentRequests(env rt.Env) *RecentRequests {
+	return &RecentRequests{env: env, lock: env.NewLock(), minuteStart: env.Now()}
 }
 
 // Add records a request, and can be used as a Sink. Responses with status 404 or 412 are normal outcomes and
 // do not count as denied.
-func (r *Recent) Add(e Entry) {
+func (r *RecentRequests) Add(e Entry) {
 	if e.Batch {
 		return
 	}
@@ -72,7 +72,7 @@ func (r *Recent) Add(e Entry) {
 }
 
 // advanceWindow shifts the per-minute counters so that the last one covers the current minute.
-func (r *Recent) advanceWindow() {
+func (r *RecentRequests) advanceWindow() {
 	if elapsed := (r.env.Now() - r.minuteStart) / time.Minute; elapsed > 0 {
 		r.minuteStart += elapsed * time.Minute
 		kept := copy(r.minutes[:], r.minutes[min(elapsed, minutesMax):])
@@ -81,7 +81,7 @@ func (r *Recent) advanceWindow() {
 }
 
 // Denied returns the latest denied or failed requests, newest first.
-func (r *Recent) Denied() []DeniedRequest {
+func (r *RecentRequests) Denied() []DeniedRequest {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	list := append([]DeniedRequest{}, r.denied...)
@@ -89,9 +89,9 @@ func (r *Recent) Denied() []DeniedRequest {
 	return list
 }
 
-// Traffic returns the per-minute counters of the last hour, oldest first. The last minute is still in
+// TrafficByMinute returns the per-minute counters of the last hour, oldest first. The last minute is still in
 // progress.
-func (r *Recent) Traffic() []MinuteStats {
+func (r *RecentRequests) TrafficByMinute() []MinuteStats {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	r.advanceWindow()

@@ -17,7 +17,7 @@ func TestRecent(t *testing.T) {
 	defer s.Stop()
 	env := s.NewEnv(rt.NodeID{}, "node")
 	env.Go("test", func() {
-		r := NewRecent(env)
+		r := NewRecentRequests(env)
 		for range 2 * deniedMax {
 			r.Add(Entry{API: "admin", Status: 401})
 		}
@@ -30,11 +30,11 @@ func TestRecent(t *testing.T) {
 		env.Sleep(env.Background(), 150*time.Second)
 		want := make([]MinuteStats, minutesMax)
 		want[minutesMax-3] = MinuteStats{Requests: 4, Denied: 1, Failed: 1, Received: 4, Sent: 8}
-		if got := r.Traffic(); !slices.Equal(got, want) {
+		if got := r.TrafficByMinute(); !slices.Equal(got, want) {
 			t.Errorf("after two minutes: %v", got)
 		}
 		env.Sleep(env.Background(), 3*time.Hour)
-		if got := r.Traffic(); !slices.Equal(got, make([]MinuteStats, minutesMax)) {
+		if got := r.TrafficByMinute(); !slices.Equal(got, make([]MinuteStats, minutesMax)) {
 			t.Errorf("after hours: %v", got)
 		}
 		done = true

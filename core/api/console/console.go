@@ -95,7 +95,7 @@ func AllowOrigin(origin string, s3 http.Handler) http.Handler {
 		Headers: []string{"content-type", "range"}}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if cors.HasOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
-			if r.Method == http.MethodOptions && rules.Preflight(w.Header(), r.Header) == nil {
+			if r.Method == http.MethodOptions && rules.SetPreflightHeaders(w.Header(), r.Header) == nil {
 				return
 			}
 			rules.SetResponseHeaders(w.Header(), r.Header, r.Method)

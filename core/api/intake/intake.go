@@ -20,42 +20,43 @@ import (
 var ErrFull = errors.New("the memory for buffered requests and responses is exhausted")
 
 const (
-	// documentBudget is the total memory for request documents, in bytes.
+	// documentBudget is the total memory for buffered request bodies, in bytes.
 	documentBudget = 128 << 20
 	// responseBudget is the total memory for responses, in bytes. The largest response fits in half of it.
 	responseBudget = 192 << 20
-	// exemptSize is the number of bytes of each document or response that are not counted, so that small ones
-	// always succeed.
+	// exemptSize is the number of bytes of each request body or response that are not counted against the
+	// budget, so that small ones always succeed.
 	exemptSize = 16 << 10
-	// reserveStep is the increment in which a document reserves memory, in bytes.
+	// reserveStep is the increment in which memory is reserved for a request body, in bytes.
 	reserveStep = 64 << 10
 )
 
-// Budget is a node's memory for request documents and responses, shared among its clients. The two are
-// accounted separately, so that clients that read responses slowly cannot block requests.
-type Budget struct{ documents, responses *limit.Semaphore }
+// MemoryBudget limits a node's memory for buffered request bodies and responses, and shares it among clients.
+// The two are accounted separately, so that clients that read responses slowly cannot block requests.
+type MemoryBudget struct{ documents, responses *limit.Semaphore }
 
-// NewBudget returns a Budget. A node's endpoints should share one.
-func NewBudget(env rt.Env) *Budget {
-	return &Budget{limit.NewSemaphore(env, documentBudget), limit.NewSemaphore(env, responseBudget)}
+// NewMemoryBudget returns a budget with no memory reserved. All endpoints of a node should share one.
+func NewMemoryBudget(env rt.Env) *MemoryBudget {
+	return &MemoryBudget{limit.NewSemaphore(env, documentBudget), limit.NewSemaphore(env, responseBudget)}
 }
 
-// Response is the memory reservation for one response. It is owned by a single task.
-type Response struct {
-	budget   *Budget
+// ResponseReservation is the memory reservation for one response. It is owned by a single task.
+type ResponseReservation struct {
+	budget   *MemoryBudget
 	client   limit.Client
 	reserved int64
 }
 
-// Response returns an empty reservation for the client of ctx. The caller must call Release after sending the
+// NewResponseReservation returns an empty reservation for the client of ctx. The caller must call Release
+// after sending the
 // response.
-func (b *Budget) Response(ctx context.Context) Response {
-	return Response{budget: b, client: limit.ClientFrom(ctx)}
+func (b *MemoryBudget) NewResponseReservation(ctx context.Context) ResponseReservation {
+	return ResponseReservation{budget: b, client: limit.ClientFrom(ctx)}
 }
 
 // Reserve grows the reservation to cover a response of the given size. It returns ErrFull if the client's
 // share of the budget is exhausted.
-func (a *Response) Reserve(bytes int) error {
+func (a *ResponseReservation) Reserve(bytes int) error {
 	if more := int64(bytes) - exemptSize - a.reserved; more > 0 {
 		if !a.budget.responses.TryAcquireShare(a.client, more) {
 			return ErrFull
@@ -66,31 +67,32 @@ func (a *Response) Reserve(bytes int) error {
 }
 
 // Release returns the reserved memory to the budget.
-func (a *Response) Release() {
+func (a *ResponseReservation) Release() {
 	if a.reserved > 0 {
 		a.budget.responses.Release(a.client, a.reserved)
 		a.reserved = 0
 	}
 }
 
-// Document reads a request body and reserves memory from a Budget as the bytes arrive. It is owned by a
+// BodyReader reads a request body and reserves memory from a Budget as the bytes arrive. It is owned by a
 // single task.
-type Document struct {
-	budget   *Budget
+type BodyReader struct {
+	budget   *MemoryBudget
 	client   limit.Client
 	src      io.Reader
 	size     int64 // bytes read so far
 	reserved int64
 }
 
-// Document returns a reader for src that charges the client of ctx. The caller must call Release when the
+// NewBodyReader returns a reader for src that charges the client of ctx. The caller must call Release when the
 // request ends.
-func (b *Budget) Document(ctx context.Context, src io.Reader) *Document {
-	return &Document{budget: b, client: limit.ClientFrom(ctx), src: src}
+func (b *MemoryBudget) NewBodyReader(ctx context.Context, src io.Reader) *BodyReader {
+	return &BodyReader{budget: b, client: limit.ClientFrom(ctx), src: src}
 }
 
-// Read implements io.Reader. It returns ErrFull if the client's share of the budget is exhausted.
-func (d *Document) Read(p []byte) (int, error) {
+// Read reads from the request body and reserves memory for the bytes read. It returns ErrFull if the client's
+// share of the budget is exhausted.
+func (d *BodyReader) Read(p []byte) (int, error) {
 	n, err := d.src.Read(p)
 	for d.size += int64(n); d.size-exemptSize > d.reserved; d.reserved += reserveStep {
 		if !d.budget.documents.TryAcquireShare(d.client, reserveStep) {
@@ -101,16 +103,16 @@ func (d *Document) Read(p []byte) (int, error) {
 }
 
 // Size returns the number of bytes read so far.
-func (d *Document) Size() int64 { return d.size }
+func (d *BodyReader) Size() int64 { return d.size }
 
 // Release returns the reserved memory to the budget.
-func (d *Document) Release() {
+func (d *BodyReader) Release() {
 	d.budget.documents.Release(d.client, d.reserved)
 	d.reserved = 0
 }
 
-// RequestLine returns the raw path and query from the HTTP request line.
-func RequestLine(r *http.Request) (path, query string) {
+// RawPathAndQuery returns the raw path and query from the HTTP request line.
+func RawPathAndQuery(r *http.Request) (path, query string) {
 	if strings.HasPrefix(r.RequestURI, "/") {
 		path, query, _ = strings.Cut(r.RequestURI, "?")
 		return path, query

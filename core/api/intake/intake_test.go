@@ -17,9 +17,9 @@ import (
 func TestBudget(t *testing.T) {
 	s := sched.New(sched.Options{})
 	defer s.Stop()
-	b := NewBudget(s.NewEnv(rt.NodeID{1}, "node"))
-	read := func(ctx context.Context, size int64) (*Document, error) {
-		d := b.Document(ctx, bytes.NewReader(make([]byte, size)))
+	b := NewMemoryBudget(s.NewEnv(rt.NodeID{1}, "node"))
+	read := func(ctx context.Context, size int64) (*BodyReader, error) {
+		d := b.NewBodyReader(ctx, bytes.NewReader(make([]byte, size)))
 		n, err := io.Copy(io.Discard, d)
 		if err == nil && n != size {
 			t.Errorf("read %d bytes of %d", n, size)

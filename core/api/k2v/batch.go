@@ -7,8 +7,8 @@ import (
 	"granary/core/store/k2v"
 )
 
-// orNull returns a pointer to s, or nil if s is empty, so that it encodes as JSON null.
-func orNull(s string) *string {
+// nilIfEmpty returns a pointer to s, or nil if s is empty, so that it encodes as JSON null.
+func nilIfEmpty(s string) *string {
 	if s == "" {
 		return nil
 	}
@@ -35,7 +35,7 @@ type indexEntry struct {
 	Bytes     int64  `json:"bytes"`
 }
 
-func (c *call) readIndex() error {
+func (c *request) readIndex() error {
 	p := c.params
 	limit, err := c.intParam("limit")
 	if err != nil {
@@ -45,14 +45,15 @@ func (c *call) readIndex() error {
 	if err != nil {
 		return err
 	}
-	r := k2v.Range{Prefix: p.Get("prefix"), Start: p.Get("start"), End: p.Get("end"), Limit: limit,
+	r := k2v.KeyRange{Prefix: p.Get("prefix"), Start: p.Get("start"), End: p.Get("end"), Limit: limit,
 		Reverse: reverse}
 	page, err := c.Items.ReadIndex(c.ctx, c.bucket.ID, r)
 	if err != nil {
 		return err
 	}
-	out := indexResponse{Prefix: orNull(r.Prefix), Start: orNull(r.Start), End: orNull(r.End), Reverse: reverse,
-		PartitionKeys: make([]indexEntry, len(page.Partitions)), More: page.More, NextStart: orNull(page.Next)}
+	out := indexResponse{Prefix: nilIfEmpty(r.Prefix), Start: nilIfEmpty(r.Start), End: nilIfEmpty(r.End),
+		Reverse:       reverse,
+		PartitionKeys: make([]indexEntry, len(page.Partitions)), More: page.More, NextStart: nilIfEmpty(page.Next)}
 	if limit > 0 {
 		out.Limit = &limit
 	}
@@ -63,17 +64,17 @@ func (c *call) readIndex() error {
 	return c.sendJSON(http.StatusOK, out)
 }
 
-// insertion is one element of an InsertBatch request.
-type insertion struct {
+// insertBatchEntry is one element of an InsertBatch request.
+type insertBatchEntry struct {
 	PK string  `json:"pk"`
 	SK string  `json:"sk"`
 	CT *string `json:"ct"`
 	V  *string `json:"v"`
 }
 
-func (c *call) insertBatch() error {
+func (c *request) insertBatch() error {
 	var writes []k2v.Write
-	err := decodeElements(c, "writes", func(in insertion) error {
+	err := decodeJSONArray(c, "writes", func(in insertBatchEntry) error {
 		w, err := c.toWrite(in)
 		writes = append(writes, w)
 		return err
@@ -81,7 +82,7 @@ func (c *call) insertBatch() error {
 	if err != nil {
 		return err
 	}
-	done, err := c.admitWrites(writes...)
+	done, err := c.reserveQuota(writes...)
 	if err != nil {
 		return err
 	}
@@ -92,8 +93,8 @@ func (c *call) insertBatch() error {
 	return c.sendEmpty(http.StatusNoContent)
 }
 
-// toWrite validates an insertion and converts it to a write for the store.
-func (c *call) toWrite(in insertion) (w k2v.Write, err error) {
+// toWrite validates one element of an InsertBatch request and converts it to a write for the store.
+func (c *request) toWrite(in insertBatchEntry) (w k2v.Write, err error) {
 	w.Key = k2v.Key{Bucket: c.bucket.ID, PK: in.PK, SK: in.SK}
 	if w.Value.Bytes, err = decodeValue("v", in.V); err != nil {
 		return w, err
@@ -113,9 +114,9 @@ func (c *call) toWrite(in insertion) (w k2v.Write, err error) {
 	return w, err
 }
 
-// search is one element of a ReadBatch request, and is echoed in the response. DeleteBatch uses it for
+// readBatchQuery is one element of a ReadBatch request, and is echoed in the response. DeleteBatch uses it for
 // validation.
-type search struct {
+type readBatchQuery struct {
 	PartitionKey  string  `json:"partitionKey"`
 	Prefix        *string `json:"prefix"`
 	Start         *string `json:"start"`
@@ -128,8 +129,8 @@ type search struct {
 	Nearest       bool    `json:"nearest,omitempty"`
 }
 
-// deletion is one element of a DeleteBatch request.
-type deletion struct {
+// deleteBatchQuery is one element of a DeleteBatch request.
+type deleteBatchQuery struct {
 	PartitionKey string  `json:"partitionKey"`
 	Prefix       *string `json:"prefix"`
 	Start        *string `json:"start"`
@@ -144,11 +145,11 @@ func derefString(s *string) string {
 	return *s
 }
 
-// toSearch validates a search and converts it to the store's type.
-func (s search) toSearch() (k2v.Search, error) {
+// toStoreSearch validates a ReadBatch query and converts it to the store's type.
+func (s readBatchQuery) toStoreSearch() (k2v.Search, error) {
 	q := k2v.Search{PK: s.PartitionKey, Single: s.SingleItem, ConflictsOnly: s.ConflictsOnly,
 		Tombstones: s.Tombstones, Nearest: s.Nearest,
-		Range: k2v.Range{Prefix: derefString(s.Prefix), Start: derefString(s.Start), End: derefString(s.End),
+		KeyRange: k2v.KeyRange{Prefix: derefString(s.Prefix), Start: derefString(s.Start), End: derefString(s.End),
 			Reverse: s.Reverse}}
 	if err := k2v.CheckKey("partitionKey", q.PK); err != nil {
 		return q, badRequest("%v", err)
@@ -162,12 +163,12 @@ func (s search) toSearch() (k2v.Search, error) {
 		return q, badRequest("singleItem: start must be the sort key; " +
 			"prefix, end, limit and reverse must be absent")
 	}
-	return q, q.Check()
+	return q, q.Validate()
 }
 
-// searchResult is one element of a ReadBatch response.
-type searchResult struct {
-	search
+// readBatchResult is one element of a ReadBatch response.
+type readBatchResult struct {
+	readBatchQuery
 	Items     []itemJSON `json:"items"`
 	More      bool       `json:"more"`
 	NextStart *string    `json:"nextStart"`
@@ -182,16 +183,16 @@ type itemJSON struct {
 func encodeItems(items []k2v.Item) []itemJSON {
 	list := make([]itemJSON, len(items))
 	for i, item := range items {
-		list[i] = itemJSON{item.SortKey, k2v.Token(item.Context), encodeValues(item.Values)}
+		list[i] = itemJSON{item.SortKey, k2v.EncodeToken(item.Context), encodeValues(item.Values)}
 	}
 	return list
 }
 
-func (c *call) readBatch() error {
-	var list []search
+func (c *request) readBatch() error {
+	var list []readBatchQuery
 	var searches []k2v.Search
-	err := decodeElements(c, "searches", func(s search) error {
-		q, err := s.toSearch()
+	err := decodeJSONArray(c, "searches", func(s readBatchQuery) error {
+		q, err := s.toStoreSearch()
 		list, searches = append(list, s), append(searches, q)
 		return err
 	})
@@ -202,26 +203,26 @@ func (c *call) readBatch() error {
 	if err != nil {
 		return err
 	}
-	out := make([]searchResult, len(list))
+	out := make([]readBatchResult, len(list))
 	for i, r := range results {
-		out[i] = searchResult{list[i], encodeItems(r.Items), r.More, orNull(r.Next)}
+		out[i] = readBatchResult{list[i], encodeItems(r.Items), r.More, nilIfEmpty(r.Next)}
 	}
 	return c.sendJSON(http.StatusOK, out)
 }
 
-// deletionResult is one element of a DeleteBatch response.
-type deletionResult struct {
-	deletion
+// deleteBatchResult is one element of a DeleteBatch response.
+type deleteBatchResult struct {
+	deleteBatchQuery
 	DeletedItems int `json:"deletedItems"`
 }
 
-func (c *call) deleteBatch() error {
-	var list []deletion
+func (c *request) deleteBatch() error {
+	var list []deleteBatchQuery
 	var searches []k2v.Search
-	err := decodeElements(c, "searches", func(d deletion) error {
-		s := search{PartitionKey: d.PartitionKey, Prefix: d.Prefix, Start: d.Start, End: d.End,
+	err := decodeJSONArray(c, "searches", func(d deleteBatchQuery) error {
+		s := readBatchQuery{PartitionKey: d.PartitionKey, Prefix: d.Prefix, Start: d.Start, End: d.End,
 			SingleItem: d.SingleItem}
-		q, err := s.toSearch()
+		q, err := s.toStoreSearch()
 		list, searches = append(list, d), append(searches, q)
 		return err
 	})
@@ -232,9 +233,9 @@ func (c *call) deleteBatch() error {
 	if err != nil {
 		return err
 	}
-	out := make([]deletionResult, len(list))
+	out := make([]deleteBatchResult, len(list))
 	for i, n := range counts {
-		out[i] = deletionResult{list[i], n}
+		out[i] = deleteBatchResult{list[i], n}
 	}
 	return c.sendJSON(http.StatusOK, out)
 }
@@ -255,7 +256,7 @@ type pollRangeResponse struct {
 	More       bool       `json:"more,omitempty"`
 }
 
-func (c *call) pollRange() error {
+func (c *request) pollRange() error {
 	var q pollRangeRequest
 	if err := c.decodeJSON(&q); err != nil {
 		return err
@@ -264,14 +265,14 @@ func (c *call) pollRange() error {
 	if q.Timeout != nil {
 		seconds = q.Timeout.String()
 	}
-	limit, err := parseTimeout(seconds)
+	limit, err := parsePollTimeout(seconds)
 	if seconds == "0" {
 		limit = k2v.PollNow
 	} else if err != nil {
 		return err
 	}
 	changes, err := c.Items.PollRange(c.ctx, c.bucket.ID, c.pk,
-		k2v.Range{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End)},
+		k2v.KeyRange{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End)},
 		derefString(q.SeenMarker), limit)
 	if err != nil {
 		return err

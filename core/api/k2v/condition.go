@@ -10,15 +10,15 @@ import (
 )
 
 // parseCondition returns the condition of a write, or nil if it is unconditional, and its causality token.
-func (c *call) parseCondition(v k2v.Value) (condition *k2v.Condition, token string, err error) {
+func (c *request) parseCondition(v k2v.Value) (condition *k2v.Condition, token string, err error) {
 	h := c.http.Header
 	match, absent := h.Values("If-Match"), h.Values("If-None-Match")
-	token = h.Get(TokenHeader)
+	token = h.Get(CausalityTokenHeader)
 	switch {
 	case len(match)+len(absent) == 0:
 		return nil, token, nil
 	case len(match)+len(absent) > 1 || token != "":
-		return nil, "", badRequest("headers: send only one of If-Match, If-None-Match and %s", TokenHeader)
+		return nil, "", badRequest("headers: send only one of If-Match, If-None-Match and %s", CausalityTokenHeader)
 	case len(absent) == 1 && absent[0] != "*":
 		return nil, "", badRequest("If-None-Match: want *")
 	case len(match) == 1:
@@ -26,13 +26,13 @@ func (c *call) parseCondition(v k2v.Value) (condition *k2v.Condition, token stri
 			return nil, "", badRequest("If-Match: want a causality token")
 		}
 	}
-	id, err := c.requestID(token, v)
+	id, err := c.idempotencyID(token, v)
 	return &k2v.Condition{Absent: len(absent) == 1, Request: id}, token, err
 }
 
-// requestID derives an ID that is the same for all retries of a request from the Amz-Sdk-Invocation-Id
+// idempotencyID derives an ID that is the same for all retries of a request from the Amz-Sdk-Invocation-Id
 // header, which AWS SDKs send. It returns the zero ID if the header is absent.
-func (c *call) requestID(token string, v k2v.Value) (id crdt.WriteID, err error) {
+func (c *request) idempotencyID(token string, v k2v.Value) (id crdt.WriteID, err error) {
 	given := c.http.Header.Get("Amz-Sdk-Invocation-Id")
 	if given == "" {
 		return id, nil
@@ -45,7 +45,7 @@ func (c *call) requestID(token string, v k2v.Value) (id crdt.WriteID, err error)
 
 // rejectBatchCondition rejects conditional headers on a batch write. Ignoring them could lose data for a
 // client that relies on the condition.
-func (c *call) rejectBatchCondition() error {
+func (c *request) rejectBatchCondition() error {
 	if h := c.http.Header; c.op.writes && c.pk == "" && len(h["If-Match"])+len(h["If-None-Match"]) > 0 {
 		return badRequest("headers: only InsertItem and DeleteItem support conditions")
 	}

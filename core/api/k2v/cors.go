@@ -10,7 +10,7 @@ import (
 
 // setCORSHeaders sets the CORS response headers if the bucket's rules allow the request's origin. It runs
 // before authentication so that a web page can read the error of a denied request.
-func (c *call) setCORSHeaders() {
+func (c *request) setCORSHeaders() {
 	if c.bucketName == "" || !cors.HasOrigin(c.http.Header) {
 		return
 	}
@@ -22,12 +22,12 @@ func (c *call) setCORSHeaders() {
 
 // handlePreflight responds to a CORS preflight request, which is unsigned. To avoid revealing bucket names, a
 // missing bucket gets the same response as a bucket without rules.
-func (c *call) handlePreflight() error {
+func (c *request) handlePreflight() error {
 	rules, err := c.Buckets.CORS(c.ctx, c.bucketName)
 	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
 		return err
 	}
-	switch err := rules.Preflight(c.w.Header(), c.http.Header); {
+	switch err := rules.SetPreflightHeaders(c.w.Header(), c.http.Header); {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return badRequest("headers: a preflight request needs Origin and Access-Control-Request-Method")
 	case err != nil:

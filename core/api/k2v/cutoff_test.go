@@ -20,7 +20,8 @@ type cutOffBuckets struct {
 	cancel context.CancelFunc // of the request; net/http calls it when the read deadline expires
 }
 
-func (b cutOffBuckets) Run(_ context.Context, u bucket.Authorization, _ func(context.Context) error) error {
+func (b cutOffBuckets) RunRevocable(_ context.Context, u bucket.RequestAuthorization,
+	_ func(context.Context) error) error {
 	u.Abort()
 	b.cancel()
 	return quorum.ErrUnavailable
@@ -33,7 +34,7 @@ func TestCancelledRequestGets503(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	r := httptest.NewRequestWithContext(ctx, "PUT", "/b/pk?sort_key=a", strings.NewReader("v"))
-	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: Service, PathTwice: true}
+	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: SigningService, PathTwice: true}
 	if _, err := signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.Path, Query: r.URL.RawQuery,
 		Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, time.Unix(1e9, 0),
 		auth.PayloadHash(auth.Hashed, sha256.Sum256([]byte("v")))); err != nil {

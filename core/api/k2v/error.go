@@ -62,7 +62,7 @@ type apiError struct {
 	cause         error // underlying error; only logged
 }
 
-// Error implements error.
+// Error returns the K2V error code and the message.
 func (f *apiError) Error() string { return f.code + ": " + f.message }
 
 // Unwrap returns the cause.
@@ -126,10 +126,10 @@ func toAPIError(err error, writes bool) *apiError {
 
 // sendError logs an error and sends it as the response. It returns errAborted if the response has already
 // begun or the client has disconnected.
-func (c *call) sendError(err error) error {
+func (c *request) sendError(err error) error {
 	f := toAPIError(err, c.op != nil && c.op.writes)
 	status := f.httpStatus()
-	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) && !c.cutter.Interrupted() {
+	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) && !c.interrupter.Interrupted() {
 		c.status = 499 // client closed the request, as in nginx
 		return errAborted
 	}
@@ -154,7 +154,7 @@ func (c *call) sendError(err error) error {
 		}
 		c.w.Header().Set("Retry-After", strconv.Itoa(wait))
 	}
-	path, _ := intake.RequestLine(c.http)
+	path, _ := intake.RawPathAndQuery(c.http)
 	return c.sendJSON(status, map[string]string{"code": f.code, "message": f.message, "region": c.Region,
 		"path": path})
 }

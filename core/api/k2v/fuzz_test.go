@@ -58,7 +58,7 @@ func (n nothing) InsertBatch(_ context.Context, writes []k2v.Write) error {
 
 func (n nothing) ReadBatch(_ context.Context, _ bucket.BucketID, searches []k2v.Search) ([]k2v.SearchResult, error) {
 	for _, s := range searches {
-		n.check(s.Check())
+		n.check(s.Validate())
 		n.check(k2v.CheckKey("pk", s.PK))
 	}
 	return make([]k2v.SearchResult, len(searches)), nil
@@ -69,8 +69,8 @@ func (n nothing) DeleteBatch(_ context.Context, b bucket.BucketID, searches []k2
 	return make([]int, len(searches)), err
 }
 
-func (n nothing) ReadIndex(_ context.Context, _ bucket.BucketID, r k2v.Range) (k2v.PartitionPage, error) {
-	return k2v.PartitionPage{}, r.Check()
+func (n nothing) ReadIndex(_ context.Context, _ bucket.BucketID, r k2v.KeyRange) (k2v.IndexPage, error) {
+	return k2v.IndexPage{}, r.Validate()
 }
 
 func (n nothing) PollItem(_ context.Context, _ k2v.Key, _ crdt.Context, d time.Duration) (k2v.Item, error) {
@@ -80,19 +80,19 @@ func (n nothing) PollItem(_ context.Context, _ k2v.Key, _ crdt.Context, d time.D
 	return k2v.Item{}, k2v.ErrNoChanges
 }
 
-func (n nothing) PollRange(_ context.Context, _ bucket.BucketID, _ string, r k2v.Range, _ string,
-	d time.Duration) (k2v.Changes, error) {
+func (n nothing) PollRange(_ context.Context, _ bucket.BucketID, _ string, r k2v.KeyRange, _ string,
+	d time.Duration) (k2v.PollResult, error) {
 	if d == k2v.PollNow {
-		return k2v.Changes{}, nil
+		return k2v.PollResult{}, nil
 	}
 	_, err := n.PollItem(context.Background(), k2v.Key{}, nil, d)
-	return k2v.Changes{}, err
+	return k2v.PollResult{}, err
 }
 
 func (n nothing) ValueMax() int { return 1 << 10 }
 
-// Revalidate implements Buckets.
-func (n nothing) Revalidate(context.Context, bucket.Bucket) error { return nil }
+// ConfirmExists implements Buckets.
+func (n nothing) ConfirmExists(context.Context, bucket.Bucket) error { return nil }
 
 // ByName implements Buckets.
 func (n nothing) ByName(_ context.Context, name string) (bucket.Bucket, error) {
@@ -104,12 +104,12 @@ func (n nothing) CORS(context.Context, string) (cors.Rules, error) {
 	return cors.Rules{{Origins: []string{"https://*"}, Methods: []string{"PUT"}}}, nil
 }
 
-// Secrets implements Buckets.
-func (n nothing) Secrets(context.Context, bucket.KeyID) (bucket.Key, []string, error) {
+// KeyWithValidSecrets implements Buckets.
+func (n nothing) KeyWithValidSecrets(context.Context, bucket.KeyID) (bucket.Key, []string, error) {
 	return bucket.Key{ID: "GK", Secret: "secret"}, []string{"secret"}, nil
 }
 
-func (n nothing) Run(ctx context.Context, _ bucket.Authorization, f func(context.Context) error) error {
+func (n nothing) RunRevocable(ctx context.Context, _ bucket.RequestAuthorization, f func(context.Context) error) error {
 	return f(ctx)
 }
 
@@ -151,13 +151,13 @@ func FuzzRequest(f *testing.F) {
 type signed struct {
 	s         *sched.Sched
 	env       *sched.Env
-	documents *intake.Budget
+	documents *intake.MemoryBudget
 }
 
 func newSigned() *signed {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	return &signed{s, env, intake.NewBudget(env)}
+	return &signed{s, env, intake.NewMemoryBudget(env)}
 }
 
 // ask returns the answer to a request; nil if the request cannot be made.
@@ -169,8 +169,8 @@ func (w *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	}
 	req := &http.Request{Method: method, URL: u, Host: "h", Header: http.Header{}, RequestURI: u.RequestURI(),
 		ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body))}
-	rawPath, rawQuery := intake.RequestLine(req)
-	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: Service, PathTwice: true}
+	rawPath, rawQuery := intake.RawPathAndQuery(req)
+	signer := auth.Signer{Key: "GK", Secret: "secret", Region: "r", Service: SigningService, PathTwice: true}
 	_, err = signer.Sign(&auth.Request{Method: method, Path: rawPath, Query: rawQuery, Host: "h",
 		Header: req.Header, ContentLength: req.ContentLength}, time.Unix(1e9, 0),
 		auth.PayloadHash(auth.Hashed, sha256.Sum256(body)))
@@ -200,7 +200,7 @@ func TestDocumentMemory(t *testing.T) {
 	w := newSigned()
 	const item = `{"pk":"a","sk":"b","v":null}`
 	batch := []byte("[" + strings.Repeat(item+",", 1000) + item + "]")
-	others := w.documents.Document(context.Background(), zeros{})
+	others := w.documents.NewBodyReader(context.Background(), zeros{})
 	most, _ := io.Copy(io.Discard, others)
 	if rec := w.ask(t, "POST", "/b", "", batch); rec.Code != 503 ||
 		!strings.Contains(rec.Body.String(), "SlowDown") {
@@ -210,7 +210,7 @@ func TestDocumentMemory(t *testing.T) {
 	if rec := w.ask(t, "POST", "/b", "", batch); rec.Code != 204 {
 		t.Errorf("with free memory: %d %s", rec.Code, rec.Body)
 	}
-	if again, _ := io.Copy(io.Discard, w.documents.Document(context.Background(), zeros{})); again != most {
+	if again, _ := io.Copy(io.Discard, w.documents.NewBodyReader(context.Background(), zeros{})); again != most {
 		t.Errorf("%d bytes are free after the requests, %d before", again, most)
 	}
 }
@@ -222,7 +222,7 @@ func TestResponseMemory(t *testing.T) {
 	const search = `{"partitionKey":"a"}`
 	batch := []byte("[" + strings.Repeat(search+",", 1000) + search + "]")
 	for range 2 {
-		others := w.documents.Response(context.Background())
+		others := w.documents.NewResponseReservation(context.Background())
 		if err := others.Reserve(192 << 20); err != nil {
 			t.Fatal(err)
 		}

@@ -22,37 +22,38 @@ import (
 	"granary/core/store/k2v"
 )
 
-// Service is the service name in the signatures of K2V requests.
-const Service = "k2v"
+// SigningService is the service name in the signatures of K2V requests.
+const SigningService = "k2v"
 
-// TokenHeader carries the causality token in both requests and responses.
-const TokenHeader = "X-Garage-Causality-Token"
+// CausalityTokenHeader carries the causality token in both requests and responses.
+const CausalityTokenHeader = "X-Garage-Causality-Token"
 
-// documentMax is the maximum size of a JSON request body, in bytes.
-const documentMax = 32 << 20
+// jsonBodyMax is the maximum size of a JSON request body, in bytes.
+const jsonBodyMax = 32 << 20
 
-// Items provides the item operations behind the K2V API. *k2v.Store implements it. Errors are those of
+// ItemStore provides the item operations behind the K2V API. *k2v.Store implements it. Errors are those of
 // packages k2v and quorum.
-type Items interface {
+type ItemStore interface {
 	// Read returns the values of an item.
 	Read(ctx context.Context, k k2v.Key) (k2v.Item, error)
-	// Insert writes a value and returns its causal context, or nil if concurrent values remain.
+	// Insert writes a value and returns the causal context that a later write needs to supersede it, or nil
+	// if concurrent values remain.
 	Insert(ctx context.Context, w k2v.Write) (crdt.Context, error)
 	// InsertIf writes a value if the condition holds.
 	InsertIf(ctx context.Context, w k2v.Write, c k2v.Condition) (crdt.Context, error)
 	// InsertBatch writes several values.
 	InsertBatch(ctx context.Context, writes []k2v.Write) error
-	// ReadBatch runs several searches.
+	// ReadBatch returns the items that match each of several range queries.
 	ReadBatch(ctx context.Context, b bucket.BucketID, searches []k2v.Search) ([]k2v.SearchResult, error)
 	// DeleteBatch deletes the items that the searches match, and returns the count for each search.
 	DeleteBatch(ctx context.Context, b bucket.BucketID, searches []k2v.Search) ([]int, error)
 	// ReadIndex lists partition keys.
-	ReadIndex(ctx context.Context, b bucket.BucketID, r k2v.Range) (k2v.PartitionPage, error)
+	ReadIndex(ctx context.Context, b bucket.BucketID, r k2v.KeyRange) (k2v.IndexPage, error)
 	// PollItem waits for an item to change.
 	PollItem(ctx context.Context, k k2v.Key, seen crdt.Context, limit time.Duration) (k2v.Item, error)
 	// PollRange waits for an item in a range of sort keys to change.
-	PollRange(ctx context.Context, b bucket.BucketID, pk string, r k2v.Range, seen string,
-		limit time.Duration) (k2v.Changes, error)
+	PollRange(ctx context.Context, b bucket.BucketID, pk string, r k2v.KeyRange, seen string,
+		limit time.Duration) (k2v.PollResult, error)
 	// ValueMax returns the maximum size of a value, in bytes.
 	ValueMax() int
 }
@@ -64,28 +65,28 @@ type Buckets interface {
 	ByName(ctx context.Context, name string) (bucket.Bucket, error)
 	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
 	CORS(ctx context.Context, name string) (cors.Rules, error)
-	// Revalidate looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
+	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
 	// the name still refers to the same bucket.
-	Revalidate(ctx context.Context, b bucket.Bucket) error
-	// Run calls f with a context that is cancelled if the request's access is revoked.
-	Run(ctx context.Context, u bucket.Authorization, f func(context.Context) error) error
-	signer.Keys
+	ConfirmExists(ctx context.Context, b bucket.Bucket) error
+	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
+	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
+	signer.KeyStore
 }
 
 // Config holds the dependencies and settings of a Handler. Env, Items, Buckets and Region are required.
 type Config struct {
 	Env     rt.Env
-	Items   Items
+	Items   ItemStore
 	Buckets Buckets
 	Region  string // the only region accepted in signatures
 	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error
 	// Documents is the memory budget for request and response bodies, which may be shared with other
 	// endpoints. If nil, the handler creates its own.
-	Documents *intake.Budget
+	Documents *intake.MemoryBudget
 	// Rates limits each client's request rate and bandwidth, and may be shared with other endpoints. If nil,
 	// there are no limits.
-	Rates *limit.ClientRates
+	Rates *limit.ClientRateLimiter
 	// Audit, if not nil, receives an entry for each request.
 	Audit audit.Sink
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
@@ -107,27 +108,27 @@ func New(c Config) *Handler {
 		c.Ready = func() error { return nil }
 	}
 	if c.Documents == nil {
-		c.Documents = intake.NewBudget(c.Env)
+		c.Documents = intake.NewMemoryBudget(c.Env)
 	}
-	return &Handler{Config: c, verifier: auth.Verifier{Region: c.Region, Service: Service, PathTwice: true,
+	return &Handler{Config: c, verifier: auth.Verifier{Region: c.Region, Service: SigningService, PathTwice: true,
 		Lock: c.Env.NewLock()}}
 }
 
-// call holds the state of one K2V request. It is owned by the request's task.
-type call struct {
+// request holds the state of one K2V request while it is served. It is owned by the task that serves it.
+type request struct {
 	*Handler
-	http     *http.Request
-	w        http.ResponseWriter
-	ctx      context.Context
-	request                // parsed operation and arguments
-	verified auth.Verified // result of authentication
-	signer   bucket.Key
-	bucket   bucket.Bucket
-	received *intake.Document // request body; nil if none was read
-	memory   intake.Response
-	cutter   signer.Interrupter
-	status   int // 0 until the response header is sent
-	sent     int // size of the response body in bytes
+	http          *http.Request
+	w             http.ResponseWriter
+	ctx           context.Context
+	parsedRequest               // parsed operation and arguments
+	verified      auth.Verified // result of authentication
+	accessKey     bucket.Key
+	bucket        bucket.Bucket
+	received      *intake.BodyReader // request body; nil if none was read
+	memory        intake.ResponseReservation
+	interrupter   signer.Interrupter
+	status        int // 0 until the response header is sent
+	sent          int // size of the response body in bytes
 }
 
 // errAborted indicates that the response could not be sent completely.
@@ -135,14 +136,14 @@ var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one K2V request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Handler: h, ctx: limit.RequestContext(r)}
+	c := &request{Handler: h, ctx: limit.ContextForRequest(r)}
 	c.w, c.http = h.Rates.Throttle(w, r, &c.ctx)
 	start := h.Env.Now()
 	w.Header()["Server"] = []string{"granary"}
 	w.Header()["X-Content-Type-Options"] = []string{"nosniff"}
 	err := rt.Guard(h.Env, "k2v request", c.serve)
 	if errors.Is(err, bucket.ErrClosed) {
-		if changed := h.Buckets.Revalidate(c.ctx, c.bucket); changed != nil {
+		if changed := h.Buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
 			err = changed
 		}
 	}
@@ -165,22 +166,22 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // auditEntry returns the audit log entry for the request.
-func (c *call) auditEntry() audit.Entry {
+func (c *request) auditEntry() audit.Entry {
 	e := audit.Entry{API: "k2v", From: c.http.RemoteAddr, Operation: c.opName(),
 		Bucket: c.bucketName, Object: c.pk, Status: c.status, Sent: int64(c.sent)}
-	e.SetSigner(c.verified.Key, c.authRequest())
+	e.SetAccessKey(c.verified.Key, c.authRequest())
 	if c.received != nil {
 		e.Received = c.received.Size()
 	}
 	return e
 }
 
-func (c *call) serve() error {
+func (c *request) serve() error {
 	if err := c.Ready(); err != nil {
 		return newError("ServiceUnavailable", "%v", err)
 	}
 	var err error
-	c.request, err = parseRequest(c.http)
+	c.parsedRequest, err = parseRequest(c.http)
 	c.setCORSHeaders()
 	if err != nil {
 		return err
@@ -191,16 +192,16 @@ func (c *call) serve() error {
 	if c.op == opPreflight {
 		return c.handlePreflight()
 	}
-	if err := cmp.Or(c.authenticate(), c.rejectBatchCondition()); err != nil {
+	if err := cmp.Or(c.authenticateAndAuthorize(), c.rejectBatchCondition()); err != nil {
 		return err
 	}
 	return c.run()
 }
 
-// authenticate verifies the signature, looks up the bucket and checks the access key's permission on it.
-func (c *call) authenticate() error {
+// authenticateAndAuthorize verifies the signature, looks up the bucket and checks the access key's permission on it.
+func (c *request) authenticateAndAuthorize() error {
 	r := c.authRequest()
-	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.Lookup(c.ctx, c.Buckets, &c.signer))
+	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Buckets, &c.accessKey))
 	switch {
 	case err != nil:
 		return err
@@ -222,8 +223,8 @@ func (c *call) authenticate() error {
 }
 
 // checkPermission checks that the access key has the read or write permission that the operation requires.
-func (c *call) checkPermission(b *bucket.Bucket) error {
-	switch g, _ := b.Grant(c.signer.ID); {
+func (c *request) checkPermission(b *bucket.Bucket) error {
+	switch g, _ := b.Grant(c.accessKey.ID); {
 	case c.op.writes && !g.Write:
 		return newError("AccessDenied", "this key lacks the write permission in bucket %s", b.Name)
 	case !c.op.writes && !g.Read:
@@ -233,14 +234,16 @@ func (c *call) checkPermission(b *bucket.Bucket) error {
 }
 
 // run executes the operation, and cancels it if the request's access is revoked.
-func (c *call) run() error {
+func (c *request) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
-	return c.Buckets.Run(outer, bucket.Authorization{Key: c.signer.ID, Secret: string(c.verified.Secret),
-		Bucket: c.bucket, Writes: c.op.writes, Abort: c.cutter.Func(c.w, c.http, c.op.writes || c.op.longPoll),
+	return c.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Key: c.accessKey.ID,
+		Secret: string(c.verified.Secret),
+		Bucket: c.bucket, Writes: c.op.writes, Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes ||
+			c.op.longPoll),
 		Allowed: func(b *bucket.Bucket) bool { return c.checkPermission(b) == nil }},
 		func(ctx context.Context) error {
-			c.memory = c.Documents.Response(ctx)
+			c.memory = c.Documents.NewResponseReservation(ctx)
 			defer c.memory.Release()
 			c.ctx = k2v.WithMemoryReservation(ctx, c.memory.Reserve)
 			return c.op.run(c)
@@ -248,30 +251,30 @@ func (c *call) run() error {
 }
 
 // authRequest returns the parts of the request that the signature covers.
-func (c *call) authRequest() auth.Request {
-	path, query := intake.RequestLine(c.http)
+func (c *request) authRequest() auth.Request {
+	path, query := intake.RawPathAndQuery(c.http)
 	return auth.Request{Method: c.http.Method, Path: path, Query: query, Host: c.http.Host,
 		Header:        c.http.Header,
 		ContentLength: c.http.ContentLength, TransferEncoding: c.http.TransferEncoding}
 }
 
 // itemKey returns the key of the item that the request addresses.
-func (c *call) itemKey() k2v.Key {
+func (c *request) itemKey() k2v.Key {
 	return k2v.Key{Bucket: c.bucket.ID, PK: c.pk, SK: c.params.Get("sort_key")}
 }
 
 // writeHeader sends the response status and headers. length is the Content-Length, or -1 to omit it.
-func (c *call) writeHeader(status int, length int) {
+func (c *request) writeHeader(status int, length int) {
 	if length >= 0 {
 		c.w.Header().Set("Content-Length", strconv.Itoa(length))
 	}
 	c.status = status
-	c.cutter.BeginResponse(c.w.Header())
+	c.interrupter.BeginResponse(c.w.Header())
 	c.w.WriteHeader(status)
 }
 
 // sendBody sends a response with a body. Successful reads are charged to the response memory budget.
-func (c *call) sendBody(status int, contentType string, body []byte) error {
+func (c *request) sendBody(status int, contentType string, body []byte) error {
 	if status == http.StatusOK && !c.op.writes { // a completed write must not fail here
 		if err := c.memory.Reserve(len(body)); err != nil {
 			return err
@@ -290,7 +293,7 @@ func (c *call) sendBody(status int, contentType string, body []byte) error {
 }
 
 // sendJSON sends v as a JSON response.
-func (c *call) sendJSON(status int, v any) error {
+func (c *request) sendJSON(status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -299,7 +302,7 @@ func (c *call) sendJSON(status int, v any) error {
 }
 
 // sendEmpty sends a response without a body.
-func (c *call) sendEmpty(status int) error {
+func (c *request) sendEmpty(status int) error {
 	c.writeHeader(status, -1)
 	return nil
 }

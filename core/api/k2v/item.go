@@ -37,7 +37,7 @@ func parseAccept(h http.Header) (acceptedFormats, error) {
 	return f, nil
 }
 
-func (c *call) readItem() error {
+func (c *request) readItem() error {
 	f, err := parseAccept(c.http.Header)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (c *call) readItem() error {
 	return c.sendItem(f, item)
 }
 
-func (c *call) pollItem() error {
+func (c *request) pollItem() error {
 	f, err := parseAccept(c.http.Header)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (c *call) pollItem() error {
 	if err != nil {
 		return err
 	}
-	limit, err := parseTimeout(c.params.Get("timeout"))
+	limit, err := parsePollTimeout(c.params.Get("timeout"))
 	if err != nil {
 		return err
 	}
@@ -70,8 +70,8 @@ func (c *call) pollItem() error {
 }
 
 // sendItem responds with an item's values in a format that the client accepts.
-func (c *call) sendItem(f acceptedFormats, item k2v.Item) error {
-	c.setTokenHeader(item.Context)
+func (c *request) sendItem(f acceptedFormats, item k2v.Item) error {
+	c.setCausalityTokenHeader(item.Context)
 	switch one := len(item.Values) == 1; {
 	case f.raw && one && item.Values[0].Deleted:
 		return c.sendEmpty(http.StatusNoContent)
@@ -96,9 +96,11 @@ func encodeValues(values []k2v.Value) []*string {
 	return list
 }
 
-func (c *call) setTokenHeader(seen crdt.Context) { c.w.Header().Set(TokenHeader, k2v.Token(seen)) }
+func (c *request) setCausalityTokenHeader(seen crdt.Context) {
+	c.w.Header().Set(CausalityTokenHeader, k2v.EncodeToken(seen))
+}
 
-func (c *call) insertItem() error {
+func (c *request) insertItem() error {
 	b, err := c.readBody("value", c.Items.ValueMax())
 	if err != nil {
 		return err
@@ -106,7 +108,7 @@ func (c *call) insertItem() error {
 	return c.writeValue(k2v.Value{Bytes: b})
 }
 
-func (c *call) deleteItem() error {
+func (c *request) deleteItem() error {
 	if _, err := c.readBody("body of a DeleteItem", 0); err != nil {
 		return err
 	}
@@ -115,7 +117,7 @@ func (c *call) deleteItem() error {
 
 // writeValue writes a value with the request's causality token and condition, if any. The response includes a
 // token if no concurrent values remain, or if the condition failed.
-func (c *call) writeValue(v k2v.Value) error {
+func (c *request) writeValue(v k2v.Value) error {
 	w := k2v.Write{Key: c.itemKey(), Value: v}
 	condition, token, err := c.parseCondition(v)
 	if err != nil {
@@ -126,7 +128,7 @@ func (c *call) writeValue(v k2v.Value) error {
 			return err
 		}
 	}
-	done, err := c.admitWrites(w)
+	done, err := c.reserveQuota(w)
 	if err != nil {
 		return err
 	}
@@ -141,7 +143,7 @@ func (c *call) writeValue(v k2v.Value) error {
 		seen = failed.Seen
 	}
 	if seen != nil {
-		c.setTokenHeader(seen)
+		c.setCausalityTokenHeader(seen)
 	}
 	if err != nil {
 		return err

@@ -25,46 +25,46 @@ type operation struct {
 	writes   bool // requires the write permission instead of the read permission
 	longPoll bool // blocks for as long as the client requests
 	params   []string
-	run      func(*call) error
+	run      func(*request) error
 }
 
 // The K2V operations. For writes, params lists the allowed query parameters.
 var (
-	opReadItem   = &operation{name: "ReadItem", params: []string{"sort_key"}, run: (*call).readItem}
-	opPollItem   = &operation{name: "PollItem", longPoll: true, run: (*call).pollItem}
+	opReadItem   = &operation{name: "ReadItem", params: []string{"sort_key"}, run: (*request).readItem}
+	opPollItem   = &operation{name: "PollItem", longPoll: true, run: (*request).pollItem}
 	opInsertItem = &operation{name: "InsertItem", writes: true, params: []string{"sort_key"},
-		run: (*call).insertItem}
+		run: (*request).insertItem}
 	opDeleteItem = &operation{name: "DeleteItem", writes: true, params: []string{"sort_key"},
-		run: (*call).deleteItem}
-	opReadIndex   = &operation{name: "ReadIndex", run: (*call).readIndex}
-	opInsertBatch = &operation{name: "InsertBatch", writes: true, run: (*call).insertBatch}
-	opReadBatch   = &operation{name: "ReadBatch", run: (*call).readBatch}
+		run: (*request).deleteItem}
+	opReadIndex   = &operation{name: "ReadIndex", run: (*request).readIndex}
+	opInsertBatch = &operation{name: "InsertBatch", writes: true, run: (*request).insertBatch}
+	opReadBatch   = &operation{name: "ReadBatch", run: (*request).readBatch}
 	opDeleteBatch = &operation{name: "DeleteBatch", writes: true, params: []string{"delete"},
-		run: (*call).deleteBatch}
-	opPollRange = &operation{name: "PollRange", longPoll: true, run: (*call).pollRange}
-	opPreflight = &operation{name: "Preflight", run: (*call).handlePreflight} // sent by browsers, unsigned
+		run: (*request).deleteBatch}
+	opPollRange = &operation{name: "PollRange", longPoll: true, run: (*request).pollRange}
+	opPreflight = &operation{name: "Preflight", run: (*request).handlePreflight} // sent by browsers, unsigned
 )
 
-// request is the parsed operation and arguments of a K2V request.
-type request struct {
+// parsedRequest is the parsed operation and arguments of a K2V request.
+type parsedRequest struct {
 	op         *operation
 	bucketName string
 	pk         string // partition key; empty for operations on the whole bucket
 	params     url.Values
 }
 
-func (r *request) opName() string {
+func (r *parsedRequest) opName() string {
 	if r.op == nil {
 		return "Unknown"
 	}
 	return r.op.name
 }
 
-func (r *request) isLongPoll() bool { return r.op != nil && r.op.longPoll }
+func (r *parsedRequest) isLongPoll() bool { return r.op != nil && r.op.longPoll }
 
 // parseRequest parses the bucket, partition key, parameters and operation of an HTTP request.
-func parseRequest(h *http.Request) (r request, err error) {
-	path, query := intake.RequestLine(h)
+func parseRequest(h *http.Request) (r parsedRequest, err error) {
+	path, query := intake.RawPathAndQuery(h)
 	name, pk, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	if r.bucketName, err = url.PathUnescape(name); err != nil {
 		return r, badRequest("path: malformed percent escape")
@@ -94,7 +94,7 @@ func parseRequest(h *http.Request) (r request, err error) {
 }
 
 // selectOperation determines the K2V operation from the method, path and parameters.
-func selectOperation(method string, r *request) (*operation, error) {
+func selectOperation(method string, r *parsedRequest) (*operation, error) {
 	p, item := r.params, r.pk != ""
 	switch {
 	case method == http.MethodOptions:
@@ -132,7 +132,7 @@ type limitedBody struct {
 
 // openBody returns a reader for a request body of at most maxBytes. Read errors are of type *apiError or
 // *auth.Error, or intake.ErrFull.
-func (c *call) openBody(name string, maxBytes int) (*limitedBody, error) {
+func (c *request) openBody(name string, maxBytes int) (*limitedBody, error) {
 	r := c.authRequest()
 	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
 	if err != nil {
@@ -146,7 +146,7 @@ func (c *call) openBody(name string, maxBytes int) (*limitedBody, error) {
 	if c.http.Body != nil {
 		b.src = c.http.Body
 	}
-	c.received = c.Documents.Document(c.ctx, auth.NewBody(b.src, c.verified.Payload, spec))
+	c.received = c.Documents.NewBodyReader(c.ctx, auth.NewBodyVerifier(b.src, c.verified.Payload, spec))
 	b.src = c.received
 	return b, nil
 }
@@ -155,27 +155,29 @@ func (b *limitedBody) errTooLong() error {
 	return badRequest("%s: more than %d bytes", b.name, b.maxBytes)
 }
 
-// Read implements io.Reader.
+// Read reads from the request body. It returns an InvalidRequest error if the body exceeds the size limit or
+// is cut short.
 func (b *limitedBody) Read(p []byte) (n int, err error) {
 	n, err = b.src.Read(p)
 	switch b.remaining -= n; {
 	case b.remaining < 0:
 		return 0, b.errTooLong()
-	case err != nil && err != io.EOF && !isClassified(err):
+	case err != nil && err != io.EOF && !hasAPIErrorCode(err):
 		return n, badRequest("%s: incomplete: %v", b.name, err)
 	}
 	return n, err
 }
 
-// isClassified reports whether toAPIError already maps a body read error to the right code.
-func isClassified(err error) bool {
+// hasAPIErrorCode reports whether an error from reading the body already has its own K2V error code, so that
+// it must not be reported as InvalidRequest.
+func hasAPIErrorCode(err error) bool {
 	var f *apiError
 	var a *auth.Error
 	return errors.As(err, &f) || errors.As(err, &a) || errors.Is(err, intake.ErrFull)
 }
 
 // readBody reads a complete request body of at most maxBytes. name describes the body in error messages.
-func (c *call) readBody(name string, maxBytes int) ([]byte, error) {
+func (c *request) readBody(name string, maxBytes int) ([]byte, error) {
 	b, err := c.openBody(name, maxBytes)
 	if err != nil {
 		return nil, err
@@ -184,8 +186,8 @@ func (c *call) readBody(name string, maxBytes int) ([]byte, error) {
 }
 
 // newDecoder returns a JSON decoder for the request body that rejects unknown fields.
-func (c *call) newDecoder() (*json.Decoder, error) {
-	b, err := c.openBody("body", documentMax)
+func (c *request) newDecoder() (*json.Decoder, error) {
+	b, err := c.openBody("body", jsonBodyMax)
 	if err != nil {
 		return nil, err
 	}
@@ -194,12 +196,12 @@ func (c *call) newDecoder() (*json.Decoder, error) {
 	return d, nil
 }
 
-// decodeError converts a JSON decoding error to an InvalidRequest error. Errors from reading the body are
+// convertJSONError converts a JSON decoding error to an InvalidRequest error. Errors from reading the body are
 // returned unchanged.
-func decodeError(err error) error {
+func convertJSONError(err error) error {
 	var wrong *json.UnmarshalTypeError
 	switch {
-	case err == nil || isClassified(err):
+	case err == nil || hasAPIErrorCode(err):
 		return err
 	case errors.As(err, &wrong) && wrong.Field == "":
 		return badRequest("body: unexpected %s; see docs/reference/k2v.md", wrong.Value)
@@ -217,16 +219,16 @@ func expectEOF(d *json.Decoder) error {
 	case err == io.EOF:
 		return nil
 	case err != nil:
-		return decodeError(err)
+		return convertJSONError(err)
 	}
 	return badRequest("body: unexpected data after the JSON document")
 }
 
 // decodeJSON decodes the request body into v.
-func (c *call) decodeJSON(v any) error {
+func (c *request) decodeJSON(v any) error {
 	d, err := c.newDecoder()
 	if err == nil {
-		err = decodeError(d.Decode(v))
+		err = convertJSONError(d.Decode(v))
 	}
 	if err != nil {
 		return err
@@ -234,16 +236,16 @@ func (c *call) decodeJSON(v any) error {
 	return expectEOF(d)
 }
 
-// decodeElements decodes a request body that is a JSON array, and calls f for each element. It holds one
+// decodeJSONArray decodes a request body that is a JSON array, and calls f for each element. It holds one
 // element in memory at a time, and fails if there are more than k2v.BatchMax. noun names the elements in
 // error messages.
-func decodeElements[T any](c *call, noun string, f func(v T) error) error {
+func decodeJSONArray[T any](c *request, noun string, f func(v T) error) error {
 	d, err := c.newDecoder()
 	if err != nil {
 		return err
 	}
 	if start, err := d.Token(); err != nil {
-		return decodeError(err)
+		return convertJSONError(err)
 	} else if start != json.Delim('[') {
 		return badRequest("body: expected a list; see docs/reference/k2v.md")
 	}
@@ -252,7 +254,7 @@ func decodeElements[T any](c *call, noun string, f func(v T) error) error {
 			return badRequest("body: more than %d %s", k2v.BatchMax, noun)
 		}
 		var v T
-		if err := decodeError(d.Decode(&v)); err != nil {
+		if err := convertJSONError(d.Decode(&v)); err != nil {
 			return err
 		}
 		if err := withElementIndex(i, f(v)); err != nil {
@@ -260,7 +262,7 @@ func decodeElements[T any](c *call, noun string, f func(v T) error) error {
 		}
 	}
 	if _, err := d.Token(); err != nil { // the closing bracket
-		return decodeError(err)
+		return convertJSONError(err)
 	}
 	return expectEOF(d)
 }
@@ -277,8 +279,8 @@ func decodeValue(field string, text *string) ([]byte, error) {
 	return b, nil
 }
 
-// parseTimeout parses a poll timeout of 1 to 600 seconds. It returns 0 for empty text.
-func parseTimeout(text string) (time.Duration, error) {
+// parsePollTimeout parses a poll timeout of 1 to 600 seconds. It returns 0 for empty text.
+func parsePollTimeout(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
@@ -290,7 +292,7 @@ func parseTimeout(text string) (time.Duration, error) {
 }
 
 // boolParam parses a boolean query parameter, which defaults to false.
-func (r *request) boolParam(name string) (bool, error) {
+func (r *parsedRequest) boolParam(name string) (bool, error) {
 	switch v := r.params.Get(name); v {
 	case "", "false":
 		return false, nil
@@ -301,7 +303,7 @@ func (r *request) boolParam(name string) (bool, error) {
 	}
 }
 
-func (r *request) intParam(name string) (int, error) {
+func (r *parsedRequest) intParam(name string) (int, error) {
 	v := r.params.Get(name)
 	if v == "" {
 		return 0, nil

@@ -17,16 +17,16 @@ import (
 )
 
 // authRequest returns the parts of the request that the signature covers.
-func (c *call) authRequest() auth.Request {
+func (c *request) authRequest() auth.Request {
 	return auth.Request{
 		Method: c.http.Method, Path: c.path, Query: c.query, Host: c.http.Host, Header: c.http.Header,
 		ContentLength: c.http.ContentLength, TransferEncoding: c.http.TransferEncoding,
-		HostBucket: c.hostBucket(),
+		HostBucket: c.virtualHostBucket(),
 	}
 }
 
 // authenticate verifies the request's signature and looks up the access key that signed it.
-func (c *call) authenticate() error {
+func (c *request) authenticate() error {
 	v, err := c.verifySignature()
 	if err != nil {
 		if a, f := (*auth.Error)(nil), (*apiError)(nil); errors.As(err, &a) || errors.As(err, &f) {
@@ -40,24 +40,24 @@ func (c *call) authenticate() error {
 	return nil
 }
 
-// identifyClient attaches the client's identity to the context for fair sharing, and counts the request
-// against the client's rate limit.
-func (c *call) identifyClient() (err error) {
+// applyClientRateLimit counts the request against its access key's rate limit, and attaches the client's
+// identity to the context so that shared resources are divided fairly.
+func (c *request) applyClientRateLimit() (err error) {
 	c.ctx, err = c.h.rates.AdmitByCredential(c.ctx, c.verified.Credential())
 	return err
 }
 
 // verifySignature verifies the signature of the request or, for PostObject, of the form in its body.
-func (c *call) verifySignature() (auth.Verified, error) {
+func (c *request) verifySignature() (auth.Verified, error) {
 	if c.opID == opPostObject {
 		return c.verifyForm()
 	}
 	r := c.authRequest()
-	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.Lookup(c.ctx, c.h.buckets, &c.signer))
+	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.h.buckets, &c.accessKey))
 }
 
 // isAnonymous reports whether the request is unsigned.
-func (c *call) isAnonymous() bool { return c.verified.Mechanism == auth.Anonymous }
+func (c *request) isAnonymous() bool { return c.verified.Mechanism == auth.Anonymous }
 
 // errAnonymousDenied returns the error for a denied anonymous request. It does not reveal whether the bucket
 // exists.
@@ -68,8 +68,8 @@ func errAnonymousDenied() error {
 
 // authorizeBucket looks up the request's bucket, authorizes the request, and applies the bucket's versioning
 // and consistency settings.
-func (c *call) authorizeBucket() error {
-	if c.op.action.Permissions() == 0 {
+func (c *request) authorizeBucket() error {
+	if c.op.action.GrantedBy() == 0 {
 		return c.authorizeWithoutBucket()
 	}
 	b, err := c.findBucket()
@@ -92,10 +92,10 @@ func (c *call) authorizeBucket() error {
 	if !cors.HasOrigin(c.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
 		b.CORS.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
 	}
-	if err := c.checkACL(); err != nil {
+	if err := c.checkCannedACL(); err != nil {
 		return err
 	}
-	if err := c.checkReadThroughOff(); err != nil {
+	if err := c.authorizeReadThroughBypass(); err != nil {
 		return err
 	}
 	if err := c.parseVersionID(); err != nil {
@@ -105,44 +105,44 @@ func (c *call) authorizeBucket() error {
 }
 
 // checkBucketAccess checks that the bucket's grants and policy allow the request's operation.
-func (c *call) checkBucketAccess(b *bucket.Bucket, tags *lazyTags) (err error) {
+func (c *request) checkBucketAccess(b *bucket.Bucket, tags *lazyTags) (err error) {
 	// The keys of DeleteObjects, the tags of PutObjectTagging and the date of PutObjectRetention are in the
 	// body. If the bucket has a policy, which may depend on them, these operations are authorized after the
 	// body is read.
 	inBody := c.opID == opDeleteObjects || c.opID == opPutObjectTagging ||
 		c.opID == opPutObjectRetention && b.ObjectLock != nil && !c.isAnonymous()
 	if !inBody || b.Policy == nil {
-		action := actionOn(c.op.action, normalizeVersion(b, c.params.get("versionId")))
+		action := actionForVersion(c.op.action, normalizeVersion(b, c.params.get("versionId")))
 		err = c.evaluatePolicy(b, action, c.key, c.headers, tags)
 	}
 	if err != nil && c.opID == opHeadBucket { // HeadBucket reveals no more than GetBucketLocation
-		err = c.checkAction(b, "s3:GetBucketLocation", "")
+		err = c.authorizeAction(b, "s3:GetBucketLocation", "")
 	}
 	return err
 }
 
 // authorizeWithoutBucket authorizes an operation that needs no existing bucket: ListBuckets or CreateBucket.
-func (c *call) authorizeWithoutBucket() error {
+func (c *request) authorizeWithoutBucket() error {
 	switch {
 	case c.isAnonymous():
 		return errAnonymousDenied()
-	case c.op.action == policy.CreateBucket && !c.signer.CreateBuckets:
+	case c.op.action == policy.CreateBucket && !c.accessKey.CreateBuckets:
 		return newError("AccessDenied", "This access key is not allowed to create buckets.")
 	}
 	c.bucket.Name = c.bucketName
-	return c.checkACL()
+	return c.checkCannedACL()
 }
 
 // findBucket looks up the request's bucket. For anonymous requests it reads only local state, so that denying
 // them costs no round trip.
-func (c *call) findBucket() (bucket.Bucket, error) {
+func (c *request) findBucket() (bucket.Bucket, error) {
 	if !c.isAnonymous() {
 		return c.h.buckets.ByName(c.ctx, c.bucketName)
 	}
 	if c.opID == opDeleteObjects || c.opID == opPutObjectTagging { // do not read a body that may be denied entirely
 		return bucket.Bucket{}, errAnonymousDenied()
 	}
-	if website.IsValidationKey(string(c.key)) && c.hostBucket() != "" {
+	if website.IsDomainValidationKey(string(c.key)) && c.virtualHostBucket() != "" {
 		return bucket.Bucket{}, errAnonymousDenied()
 	}
 	b, err := c.h.buckets.ByNameLocal(c.ctx, c.bucketName)
@@ -157,7 +157,7 @@ const headerConsistency = "X-Granary-Consistency"
 
 // setConsistency sets the consistency level of the request. Writes are upgraded from eventual to
 // read-after-write, so that they never depend on a stale read.
-func (c *call) setConsistency() error {
+func (c *request) setConsistency() error {
 	level := c.bucket.Consistency
 	if values := c.headers[headerConsistency]; len(values) > 0 {
 		var err error
@@ -172,9 +172,9 @@ func (c *call) setConsistency() error {
 	return nil
 }
 
-// checkAction checks that the request may perform an action on a bucket or, if key is not empty, on an
+// authorizeAction checks that the request may perform an action on a bucket or, if key is not empty, on an
 // object.
-func (c *call) checkAction(b *bucket.Bucket, action policy.Action, key object.Key) error {
+func (c *request) authorizeAction(b *bucket.Bucket, action policy.Action, key object.Key) error {
 	return c.evaluatePolicy(b, action, key, c.headers, c.lazyTagsOf(b, key, ""))
 }
 
@@ -187,14 +187,14 @@ type requiredAction struct {
 	next   *requiredAction
 }
 
-// requireAction checks an additional action on the request's object, and records it so that stillAllowed
+// authorizeExtraAction checks an additional action on the request's object, and records it so that stillAllowed
 // rechecks it while the request runs.
-func (c *call) requireAction(action policy.Action) error {
-	return c.requireActionWith(action, c.headers)
+func (c *request) authorizeExtraAction(action policy.Action) error {
+	return c.authorizeExtraActionWithHeaders(action, c.headers)
 }
 
-// requireActionWith is like requireAction, but evaluates the policy against the given headers.
-func (c *call) requireActionWith(action policy.Action, fields http.Header) error {
+// authorizeExtraActionWithHeaders is like authorizeExtraAction, but evaluates the policy against the given headers.
+func (c *request) authorizeExtraActionWithHeaders(action policy.Action, fields http.Header) error {
 	tags := c.lazyTagsOf(&c.bucket, c.key, "")
 	if err := c.evaluatePolicy(&c.bucket, action, c.key, fields, tags); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (c *call) requireActionWith(action policy.Action, fields http.Header) error
 
 // stillAllowed reports whether a bucket's current grants and policy still allow the running request. It is
 // called from another task.
-func (c *call) stillAllowed(b *bucket.Bucket) bool {
+func (c *request) stillAllowed(b *bucket.Bucket) bool {
 	for n := c.requiredActions.Load(); n != nil; n = n.next {
 		if c.evaluatePolicy(b, n.action, c.key, n.fields, n.tags.snapshot()) != nil {
 			return false
@@ -217,9 +217,9 @@ func (c *call) stillAllowed(b *bucket.Bucket) bool {
 // refreshPermissions reloads the bucket's grants and policy or, if there is no bucket yet, the access key's
 // permissions. Actions in a request body are authorized against these fresh values, because the client can
 // delay the end of the body arbitrarily.
-func (c *call) refreshPermissions() error {
+func (c *request) refreshPermissions() error {
 	if c.bucket.ID == (bucket.BucketID{}) {
-		k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
+		k, _, err := c.h.buckets.KeyWithValidSecrets(c.ctx, c.accessKey.ID)
 		revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
 		if revoked || err == nil && !k.CreateBuckets {
 			return newError("AccessDenied", "This access key is no longer allowed to create buckets.")
@@ -233,17 +233,18 @@ func (c *call) refreshPermissions() error {
 	return err
 }
 
-// checkVersionAction is like checkAction for an object version in the request's bucket. An empty version
+// authorizeVersionAction is like checkAction for an object version in the request's bucket. An empty version
 // means the current version.
-func (c *call) checkVersionAction(action policy.Action, key object.Key, version string) error {
-	return c.evaluatePolicy(&c.bucket, actionOn(action, version), key, c.headers, c.lazyTagsOf(&c.bucket, key, version))
+func (c *request) authorizeVersionAction(action policy.Action, key object.Key, version string) error {
+	return c.evaluatePolicy(&c.bucket, actionForVersion(action, version), key, c.headers,
+		c.lazyTagsOf(&c.bucket, key, version))
 }
 
 // evaluatePolicy checks an action against a bucket's grants and policy, given the request headers and the
 // object's tags. It returns AccessDenied if the action is not allowed.
-func (c *call) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
+func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
 	tags *lazyTags) error {
-	d := b.Decide(policy.Request{Key: string(c.signer.ID), Action: action, Object: string(key),
+	d := b.Authorize(policy.Request{Key: string(c.accessKey.ID), Action: action, Object: string(key),
 		Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
 		Param: c.params.lookup, Tags: tags.get})
 	switch {
@@ -269,7 +270,7 @@ func clientAddr(r *http.Request) netip.Addr {
 }
 
 // checkExpectedOwner checks that the bucket's owner matches the given expected-owner header, if present.
-func (c *call) checkExpectedOwner(b bucket.Bucket, header string) error {
+func (c *request) checkExpectedOwner(b bucket.Bucket, header string) error {
 	for _, want := range c.headers[header] {
 		if bucket.KeyID(want) != b.Owner {
 			return newError("AccessDenied", "The bucket "+b.Name+" is not owned by the expected owner.")

@@ -17,7 +17,7 @@ type aclGrant struct{ grantee, permission string }
 
 // effectiveACL derives the ACL of the request's bucket or object. Entries for access keys come from the
 // bucket's grants, and entries for allUsersGroup from its policy.
-func (c *call) effectiveACL() (list []aclGrant) {
+func (c *request) effectiveACL() (list []aclGrant) {
 	for _, g := range c.bucket.Grants {
 		if g.Read && g.Write && g.Owner {
 			list = append(list, aclGrant{string(g.Key), "FULL_CONTROL"})
@@ -36,23 +36,23 @@ func (c *call) effectiveACL() (list []aclGrant) {
 	if c.isPublicRead() {
 		list = append(list, aclGrant{allUsersGroup, "READ"})
 	}
-	if c.key == "" && c.isPublic("s3:PutObject", anyKey) {
+	if c.key == "" && c.isPublic("s3:PutObject", placeholderKey) {
 		list = append(list, aclGrant{allUsersGroup, "WRITE"})
 	}
 	return list
 }
 
-// anyKey is a placeholder object key for testing whether a policy allows an action on arbitrary objects.
-const anyKey object.Key = "any"
+// placeholderKey is a placeholder object key for testing whether a policy allows an action on arbitrary objects.
+const placeholderKey object.Key = "any"
 
 // isPublic reports whether the bucket allows anonymous requests to perform the action on the key.
-func (c *call) isPublic(action policy.Action, key object.Key) bool {
-	return c.bucket.Decide(policy.Request{Action: action, Object: string(key), Time: c.h.env.Wall()}).Allowed
+func (c *request) isPublic(action policy.Action, key object.Key) bool {
+	return c.bucket.Authorize(policy.Request{Action: action, Object: string(key), Time: c.h.env.Wall()}).Allowed
 }
 
 // isPublicRead reports whether anonymous requests may read the request's object or, if there is none, list
 // the bucket.
-func (c *call) isPublicRead() bool {
+func (c *request) isPublicRead() bool {
 	if c.key != "" {
 		return c.isPublic("s3:GetObject", c.key)
 	}
@@ -60,13 +60,13 @@ func (c *call) isPublicRead() bool {
 }
 
 // getACL handles GetBucketAcl and GetObjectAcl.
-func (c *call) getACL() error {
+func (c *request) getACL() error {
 	if c.key != "" {
 		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
 			return err
 		}
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("AccessControlPolicy")
 		d.writeOwner("Owner", string(c.bucket.Owner))
 		d.open("AccessControlList")
@@ -93,9 +93,9 @@ func (d *xmlWriter) writeGrantee(grantee string) {
 }
 
 // putACL handles PutBucketAcl and PutObjectAcl. It changes nothing, and accepts only grants that are already
-// in effect. checkACL has already validated the x-amz-acl header.
-func (c *call) putACL() error {
-	b, err := c.readDocument(createMax, digestsChecked)
+// in effect. checkCannedACL has already validated the x-amz-acl header.
+func (c *request) putACL() error {
+	b, err := c.readBufferedBody(createBucketBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (c *call) putACL() error {
 }
 
 // checkACLDocument rejects an ACL document that contains grants that are not already in effect.
-func (c *call) checkACLDocument(b []byte) error {
+func (c *request) checkACLDocument(b []byte) error {
 	var x struct {
 		Grant []struct {
 			ID         string `xml:"Grantee>ID"`
@@ -136,9 +136,9 @@ func (c *call) checkACLDocument(b []byte) error {
 	return nil
 }
 
-// checkACL validates the canned ACL in the x-amz-acl header. As in S3, a private ACL grants nothing and does
+// checkCannedACL validates the canned ACL in the x-amz-acl header. As in S3, a private ACL grants nothing and does
 // not revoke access that the policy allows.
-func (c *call) checkACL() error {
+func (c *request) checkCannedACL() error {
 	value := strings.TrimSpace(c.headers.Get("X-Amz-Acl"))
 	if !headerIndex.isUsed("X-Amz-Acl", c.opID) {
 		return nil
@@ -151,7 +151,7 @@ func (c *call) checkACL() error {
 			return nil
 		}
 	case "public-read-write":
-		if c.isPublicRead() && (c.key != "" || c.isPublic("s3:PutObject", anyKey)) {
+		if c.isPublicRead() && (c.key != "" || c.isPublic("s3:PutObject", placeholderKey)) {
 			return nil
 		}
 	default:
@@ -161,7 +161,7 @@ func (c *call) checkACL() error {
 }
 
 // errACLNotSupported returns the error for a rejected ACL, with advice on how to achieve the same effect.
-func (c *call) errACLNotSupported(acl string, public bool) error {
+func (c *request) errACLNotSupported(acl string, public bool) error {
 	if public && c.bucket.PublicAccessBlock != nil && c.bucket.PublicAccessBlock.BlockPublicAcls {
 		return newError("AccessDenied",
 			"The bucket's public access block (BlockPublicAcls) does not allow "+acl+".")

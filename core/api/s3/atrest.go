@@ -3,7 +3,8 @@ package s3
 // sseHeader requests server-side encryption at rest, and confirms it in responses.
 const sseHeader = "X-Amz-Server-Side-Encryption"
 
-// encryptedSetting replaces the "encryption" setting if all storage nodes encrypt data at rest.
+// encryptedSetting is the bucket encryption configuration (AES256) that is reported if all storage nodes
+// encrypt data at rest.
 var encryptedSetting = fixedSetting{param: "encryption", at: atBucket,
 	document: "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>" +
 		"<SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>" +
@@ -16,7 +17,7 @@ const noBucketKey = "<BucketKeyEnabled>false</BucketKeyEnabled>"
 
 // checkServerSideEncryption rejects a request for server-side encryption unless all storage nodes encrypt
 // data at rest. It also records whether the response reports encryption.
-func (c *call) checkServerSideEncryption() error {
+func (c *request) checkServerSideEncryption() error {
 	wanted := c.headers[sseHeader] != nil
 	if wanted && c.ssec != nil {
 		return invalidArgument("x-amz-server-side-encryption", "AES256",
@@ -25,7 +26,7 @@ func (c *call) checkServerSideEncryption() error {
 	c.encryptedAtRest = c.ssec == nil && opsCustomerKey.has(c.opID) && c.h.encrypted()
 	if wanted && !c.encryptedAtRest {
 		return newError("NotImplemented", "Not all storage nodes encrypt data at rest: omit the header, or ask "+
-			"the operator to enable encryption at rest.").withDetail("Header", "x-amz-server-side-encryption")
+			"the operator to enable encryption at rest.").addDetail("Header", "x-amz-server-side-encryption")
 	}
 	return nil
 }

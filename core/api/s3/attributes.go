@@ -11,7 +11,7 @@ import (
 var objectAttributeNames = []string{"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"}
 
 // requestedAttributes parses the x-amz-object-attributes header.
-func (c *call) requestedAttributes() ([]string, error) {
+func (c *request) requestedAttributes() ([]string, error) {
 	var wanted []string
 	for _, value := range c.headers["X-Amz-Object-Attributes"] {
 		for name := range strings.SplitSeq(value, ",") {
@@ -27,7 +27,7 @@ func (c *call) requestedAttributes() ([]string, error) {
 }
 
 // getObjectAttributes handles the S3 GetObjectAttributes operation.
-func (c *call) getObjectAttributes() error {
+func (c *request) getObjectAttributes() error {
 	wanted, err := c.requestedAttributes()
 	if err != nil {
 		return err
@@ -47,15 +47,16 @@ func (c *call) getObjectAttributes() error {
 	}
 	defer o.Close()
 	info := o.Info()
-	if err := c.recheckTags(&c.bucket, actionOn(c.op.action, c.version), &info, c.policyTags); err != nil {
+	if err := c.reauthorizeIfTagsChanged(&c.bucket, actionForVersion(c.op.action, c.version), &info,
+		c.policyTags); err != nil {
 		return err
 	}
 	if err := c.checkConditions(&info); err != nil {
 		return err
 	}
-	c.setHeader("Last-Modified", httpTime(info.Modified()))
+	c.setHeader("Last-Modified", formatHTTPTime(info.Modified()))
 	c.setVersionHeader(info.VersionName)
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("GetObjectAttributesResponse")
 		for _, name := range objectAttributeNames {
 			if !slices.Contains(wanted, name) {
@@ -71,7 +72,7 @@ func (c *call) getObjectAttributes() error {
 					d.writeObjectParts(o.Parts(), after, min(maxParts, object.PageMax))
 				}
 			case "StorageClass":
-				d.writeText("StorageClass", object.ClassOf(info.Headers))
+				d.writeText("StorageClass", object.StorageClassOf(info.Headers))
 			case "ObjectSize":
 				d.writeInt("ObjectSize", info.Size)
 			}

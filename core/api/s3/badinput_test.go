@@ -96,7 +96,7 @@ func TestBadInput(t *testing.T) {
 		{"setting cut off", 400, "MalformedXML",
 			ask{method: "PUT", target: "/bucket?logging", body: "<BucketLoggingStatus>"}},
 		{"setting too large", 400, "MaxMessageLengthExceeded",
-			ask{method: "PUT", target: "/bucket?logging", body: strings.Repeat(" ", settingMax+1)}},
+			ask{method: "PUT", target: "/bucket?logging", body: strings.Repeat(" ", settingBodyMax+1)}},
 		{"one of no configurations", 404, "NoSuchConfiguration",
 			ask{method: "GET", target: "/bucket?metrics&id=all"}},
 		{"no attributes", 400, "InvalidArgument", ask{method: "GET", target: "/bucket/a?attributes"}},
@@ -126,7 +126,7 @@ func TestBadInput(t *testing.T) {
 			putRules(corsXML("*", "GET", "<MaxAgeSeconds>soon</MaxAgeSeconds>"))},
 		{"101 rules", 400, "InvalidRequest", putRules(strings.Repeat(corsXML("*", "GET", ""), 101))},
 		{"rules too large", 400, "MaxMessageLengthExceeded",
-			putRules(strings.Repeat(" ", corsMax))},
+			putRules(strings.Repeat(" ", corsBodyMax))},
 		{"rules of an object", 405, "MethodNotAllowed", ask{method: "PUT", target: "/bucket/a?cors"}},
 		{"parameter twice", 400, "InvalidArgument", ask{method: "GET", target: "/bucket?prefix=a&prefix=b"}},
 
@@ -153,7 +153,7 @@ func TestBadInput(t *testing.T) {
 			ask{method: "POST", target: "/bucket/a?" + upload,
 				body: "<Complete>" + part("1", "x") + "</Complete>"}},
 		{"complete too large", 400, "MaxMessageLengthExceeded",
-			ask{method: "POST", target: "/bucket/a?" + upload, body: strings.Repeat(" ", completeMax+1)}},
+			ask{method: "POST", target: "/bucket/a?" + upload, body: strings.Repeat(" ", completeUploadBodyMax+1)}},
 		{"complete with missing part", 400, "InvalidPart",
 			ask{method: "POST", target: "/bucket/a?" + upload, body: doc(part("7", "x"))}},
 
@@ -256,7 +256,7 @@ func TestBadInput(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(t)
 			w.put("a", "precious")
-			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.Lock{})
+			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.LockState{})
 			w.refused(tt.status, tt.code, tt.ask)
 			o, err := w.store.find(bucketID("bucket"), "a", "")
 			if err != nil || string(o.data) != "precious" {
@@ -316,11 +316,11 @@ func TestErrorMapping(t *testing.T) {
 	unknown := &quorum.Error{Op: "write", Subject: "x", Need: 2, Of: 3, Got: 1, Unknown: true}
 	unsent := &quorum.Error{Op: "write", Subject: "x", Need: 2, Of: 3, Got: 1}
 	busy := &quorum.Error{Op: "write", Need: 2, Of: 3,
-		Causes: []quorum.Cause{{Node: "a", Err: rpc.ErrOverloaded}}}
+		Causes: []quorum.ReplicaCause{{Node: "a", Err: rpc.ErrOverloaded}}}
 	full := func(n int) error { // of three replicas, one of which has stored it
 		other := []error{rpc.ErrUnsent, block.ErrDiskFull}[n-1]
 		return &quorum.Error{Op: "write", Need: 2, Of: 3, Got: 1, Unknown: true,
-			Causes: []quorum.Cause{{Node: "a", Err: block.ErrDiskFull}, {Node: "b", Err: other}}}
+			Causes: []quorum.ReplicaCause{{Node: "a", Err: block.ErrDiskFull}, {Node: "b", Err: other}}}
 	}
 	tests := []struct {
 		err    error
@@ -416,7 +416,7 @@ func TestGrants(t *testing.T) {
 			}
 			w := newWorld(t)
 			w.put("a", "x")
-			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.Lock{})
+			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.LockState{})
 			w.grant(grant)
 			if resp := w.do(tt.ask); resp.StatusCode != want {
 				t.Errorf("%s with %+v: status %d, want %d: %s", tt.name, grant, resp.StatusCode, want,

@@ -11,8 +11,8 @@ import (
 )
 
 // listBuckets handles ListBuckets. It lists the buckets on which the access key has a grant.
-func (c *call) listBuckets() error {
-	all, err := c.h.buckets.Visible(c.ctx, c.signer.ID)
+func (c *request) listBuckets() error {
+	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.accessKey.ID)
 	if err != nil {
 		return err
 	}
@@ -24,10 +24,10 @@ func (c *call) listBuckets() error {
 		return invalidArgument("max-buckets", "0", "The value must be between 1 and 10000.")
 	}
 	prefix, after := c.params.get("prefix"), c.params.get("continuation-token")
-	page, next := c.bucketPage(all, prefix, after, int(maxBuckets))
-	return c.sendDocument(func(d *xmlWriter) {
+	page, next := c.paginateBuckets(all, prefix, after, int(maxBuckets))
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("ListAllMyBucketsResult")
-		d.writeOwner("Owner", string(c.signer.ID))
+		d.writeOwner("Owner", string(c.accessKey.ID))
 		d.open("Buckets")
 		for _, b := range page {
 			d.open("Bucket")
@@ -37,15 +37,15 @@ func (c *call) listBuckets() error {
 			d.close("Bucket")
 		}
 		d.close("Buckets")
-		d.writeOptional("Prefix", prefix)
-		d.writeOptional("ContinuationToken", next)
+		d.writeTextIfNotEmpty("Prefix", prefix)
+		d.writeTextIfNotEmpty("ContinuationToken", next)
 		d.close("ListAllMyBucketsResult")
 	})
 }
 
-// bucketPage returns up to maxBuckets buckets with names greater than after, and the continuation token if
+// paginateBuckets returns up to maxBuckets buckets with names greater than after, and the continuation token if
 // there are more.
-func (c *call) bucketPage(all []bucket.Bucket, prefix, after string, maxBuckets int) (page []bucket.Bucket,
+func (c *request) paginateBuckets(all []bucket.Bucket, prefix, after string, maxBuckets int) (page []bucket.Bucket,
 	next string) {
 	if region := c.params.get("bucket-region"); region != "" && region != c.h.region {
 		return nil, ""
@@ -64,17 +64,17 @@ func (c *call) bucketPage(all []bucket.Bucket, prefix, after string, maxBuckets 
 
 // checkBucketLimit rejects CreateBucket if the access key already owns the maximum number of buckets.
 // inFlight is the number of other buckets that the key is currently creating on this node.
-func (c *call) checkBucketLimit(inFlight int) error {
+func (c *request) checkBucketLimit(inFlight int) error {
 	if c.h.bucketsMax == 0 {
 		return nil
 	}
-	all, err := c.h.buckets.Visible(c.ctx, c.signer.ID)
+	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.accessKey.ID)
 	if err != nil {
 		return err
 	}
 	own := 0
 	for _, b := range all {
-		if b.Owner != c.signer.ID {
+		if b.Owner != c.accessKey.ID {
 			continue
 		}
 		if own++; b.Name == c.bucketName {
@@ -96,23 +96,23 @@ func (c *call) checkBucketLimit(inFlight int) error {
 const legacyRegion = "us-east-1"
 
 // createBucket handles the S3 CreateBucket operation.
-func (c *call) createBucket() error {
-	b, err := c.readDocument(createMax, digestsChecked)
+func (c *request) createBucket() error {
+	b, err := c.readBufferedBody(createBucketBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
-	region, err := parseCreate(b)
+	region, err := parseCreateBucket(b)
 	if err != nil {
 		return err
 	}
 	if region != "" && region != c.h.region {
 		return newError("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
-			withDetail("LocationConstraint", sanitizeForMessage(region))
+			addDetail("LocationConstraint", sanitizeForMessage(region))
 	}
-	owner := limit.Client{Credential: string(c.signer.ID)}
+	owner := limit.Client{Credential: string(c.accessKey.ID)}
 	c.h.creating.TryAcquire(owner)
 	defer c.h.creating.Release(owner, 1)
-	if err := c.checkBucketLimit(int(c.h.creating.Held(owner) - 1)); err != nil {
+	if err := c.checkBucketLimit(int(c.h.creating.UnitsHeldBy(owner) - 1)); err != nil {
 		return err
 	}
 	value := c.headers.Get("X-Amz-Bucket-Object-Lock-Enabled")
@@ -122,11 +122,11 @@ func (c *call) createBucket() error {
 			"The value must be true or false.")
 	}
 	if lock {
-		if err := c.requireLockPermission(); err != nil {
+		if err := c.checkCanEnableObjectLock(); err != nil {
 			return err
 		}
 	}
-	created, err := c.h.buckets.Create(c.ctx, c.bucketName, c.signer.ID)
+	created, err := c.h.buckets.Create(c.ctx, c.bucketName, c.accessKey.ID)
 	if err == nil && lock {
 		err = c.enableLockOnNewBucket(created)
 	}
@@ -139,25 +139,25 @@ func (c *call) createBucket() error {
 
 // enableLockOnNewBucket enables versioning and object lock on a newly created bucket. On failure it deletes
 // the bucket, because the owner might otherwise rely on a lock that is not there.
-func (c *call) enableLockOnNewBucket(b bucket.Bucket) error {
+func (c *request) enableLockOnNewBucket(b bucket.Bucket) error {
 	err := c.h.buckets.SetVersioning(c.ctx, b, bucket.Versioned)
 	if err == nil {
 		err = c.h.buckets.SetObjectLock(c.ctx, b, bucket.ObjectLock{})
 	}
 	if err != nil {
-		err = errors.Join(err, quorum.Incomplete("bucket "+b.Name, c.h.buckets.Delete(c.ctx, b)))
+		err = errors.Join(err, quorum.WrapPartialFailure("bucket "+b.Name, c.h.buckets.Delete(c.ctx, b)))
 	}
 	return err
 }
 
 // headBucket handles the S3 HeadBucket operation.
-func (c *call) headBucket() error {
+func (c *request) headBucket() error {
 	c.setHeader("X-Amz-Bucket-Region", c.h.region)
 	return c.sendEmpty(http.StatusOK)
 }
 
 // deleteBucket handles the S3 DeleteBucket operation.
-func (c *call) deleteBucket() error {
+func (c *request) deleteBucket() error {
 	if err := c.h.buckets.Delete(c.ctx, c.bucket); err != nil {
 		return err
 	}
@@ -165,11 +165,11 @@ func (c *call) deleteBucket() error {
 }
 
 // getBucketLocation handles GetBucketLocation. The location constraint of us-east-1 is empty.
-func (c *call) getBucketLocation() error {
-	return c.sendDocument(func(d *xmlWriter) {
+func (c *request) getBucketLocation() error {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("LocationConstraint")
 		if c.h.region != legacyRegion {
-			d.b = appendText(d.b, c.h.region)
+			d.b = appendXMLText(d.b, c.h.region)
 		}
 		d.close("LocationConstraint")
 	})

@@ -7,7 +7,7 @@ import (
 )
 
 // checkHeadersAndParams validates all headers and query parameters against headerRules and paramRules.
-func (c *call) checkHeadersAndParams() error {
+func (c *request) checkHeadersAndParams() error {
 	if err := c.checkHeaders(); err != nil {
 		return err
 	}
@@ -16,7 +16,7 @@ func (c *call) checkHeadersAndParams() error {
 
 // checkHeaders validates the size of the headers and checks them against headerRules. If several are
 // rejected, it reports the first by name.
-func (c *call) checkHeaders() error {
+func (c *request) checkHeaders() error {
 	total, firstRejected := 0, ""
 	for name, values := range c.headers { //det:ok a sum, and the least name in any order
 		total += len(name)
@@ -28,7 +28,7 @@ func (c *call) checkHeaders() error {
 		}
 	}
 	if total > headerBytesMax {
-		return newError("RequestHeaderSectionTooLarge", "").withDetail("MaxSizeAllowed", itoa(headerBytesMax))
+		return newError("RequestHeaderSectionTooLarge", "").addDetail("MaxSizeAllowed", itoa(headerBytesMax))
 	}
 	if firstRejected == "" {
 		return nil
@@ -38,26 +38,26 @@ func (c *call) checkHeaders() error {
 }
 
 // rejectsHeader reports whether headerRules rejects a header for the request's operation.
-func (c *call) rejectsHeader(name string, values []string) bool {
+func (c *request) rejectsHeader(name string, values []string) bool {
 	rule := headerIndex.find(name, c.opID)
 	return rule != nil && rule.rejectsValues(values)
 }
 
 // checkParams checks the query parameters against paramRules, in request order.
-func (c *call) checkParams() error {
+func (c *request) checkParams() error {
 	for i, p := range c.params {
 		rule := paramIndex.find(p.name, c.opID)
 		switch {
-		case rule == nil && p.value == "" && c.op.writes && len(selectorsOf[p.name]) == 0:
+		case rule == nil && p.value == "" && c.op.writes && len(routesByParam[p.name]) == 0:
 			return newError("NotImplemented", "The sub-resource "+sanitizeForMessage(p.name)+" is not supported for "+
 				c.op.name+". If the parameter is not a sub-resource, give it a value.").
-				withDetail("ArgumentName", sanitizeForMessage(p.name))
+				addDetail("ArgumentName", sanitizeForMessage(p.name))
 		case rule == nil:
 			continue
 		case rule.rejectsValues([]string{p.value}):
 			return c.errRejectedByRule(rule, "parameter", "ArgumentName", p.name, []string{p.value})
 		case rule.handling == used && slices.ContainsFunc(c.params[i+1:],
-			func(q param) bool { return q.name == p.name }):
+			func(q queryParam) bool { return q.name == p.name }):
 			return invalidArgument(p.name, sanitizeForMessage(p.value), "The parameter must not be repeated.")
 		}
 	}
@@ -65,7 +65,7 @@ func (c *call) checkParams() error {
 }
 
 // rejectsValues reports whether the rule rejects a header or parameter with these values.
-func (r *rule) rejectsValues(values []string) bool {
+func (r *supportRule) rejectsValues(values []string) bool {
 	switch r.handling {
 	case rejected:
 		return true
@@ -80,7 +80,7 @@ func (r *rule) rejectsValues(values []string) bool {
 }
 
 // errRejectedByRule returns the error for a header or parameter that a rule rejects.
-func (c *call) errRejectedByRule(r *rule, kind, element, name string, values []string) error {
+func (c *request) errRejectedByRule(r *supportRule, kind, element, name string, values []string) error {
 	name = sanitizeForMessage(name)
 	code := cmp.Or(r.code, "NotImplemented")
 	var message string
@@ -97,7 +97,7 @@ func (c *call) errRejectedByRule(r *rule, kind, element, name string, values []s
 	if r.note != "" {
 		message += " Reason: " + r.note + "."
 	}
-	return newError(code, message).withDetail(element, name)
+	return newError(code, message).addDetail(element, name)
 }
 
 // sanitizeForMessage truncates client-supplied text and replaces its control characters, for use in error

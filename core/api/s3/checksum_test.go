@@ -19,7 +19,7 @@ func (w *world) upload(key string, sent auth.Algorithm, numbers []int, parts []s
 	for i, data := range parts {
 		part := ask{method: "PUT", target: fmt.Sprintf("%s&partNumber=%d", upload, numbers[i]), body: data}
 		if sent != auth.NoAlgorithm {
-			part.headers = []string{sent.Header() + ": " + checksum(sent, data)}
+			part.headers = []string{sent.HeaderName() + ": " + checksum(sent, data)}
 		}
 		w.must(200, part)
 		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", numbers[i],
@@ -34,7 +34,7 @@ func (w *world) whole(key, data string, a auth.Algorithm) {
 	w.t.Helper()
 	resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/" + key,
 		headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
-	sum, typ := resp.Header.Get(a.Header()), resp.Header.Get("X-Amz-Checksum-Type")
+	sum, typ := resp.Header.Get(a.HeaderName()), resp.Header.Get("X-Amz-Checksum-Type")
 	if sum != checksum(a, data) || typ != fullObject {
 		w.t.Errorf("%s: %v %q of type %q", key, a, sum, typ)
 	}
@@ -45,7 +45,7 @@ func (w *world) whole(key, data string, a auth.Algorithm) {
 func TestDefaultChecksum(t *testing.T) {
 	w := newWorld(t)
 	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/plain", body: "x"})
-	if got := resp.Header.Get(defaultChecksum.Header()); got != checksum(defaultChecksum, "x") {
+	if got := resp.Header.Get(defaultChecksum.HeaderName()); got != checksum(defaultChecksum, "x") {
 		t.Errorf("a PUT answered %q", got)
 	}
 	w.whole("plain", "x", defaultChecksum)

@@ -15,7 +15,7 @@ func TestCompatibilityPage(t *testing.T) {
 // checkAction checks that policies can say something about an operation.
 func checkAction(t *testing.T, o *operation) {
 	t.Helper()
-	if o.at == atObject && !o.action.OnObject() || o.action.Permissions() == 0 {
+	if o.at == atObject && !o.action.IsObjectAction() || o.action.GrantedBy() == 0 {
 		t.Errorf("%s: the action %s is not one of core/s3/policy, or not of an object", o.name, o.action)
 	}
 }
@@ -36,7 +36,7 @@ func TestTablesAreComplete(t *testing.T) {
 			t.Errorf("%s: writes = %v with method %s", o.name, o.writes, o.method)
 		}
 	}
-	for _, table := range [][]rule{headerRules, paramRules} {
+	for _, table := range [][]supportRule{headerRules, paramRules} {
 		for i, r := range table {
 			switch {
 			case r.ops == 0 || r.ops&^everyOp != 0:
@@ -46,13 +46,13 @@ func TestTablesAreComplete(t *testing.T) {
 			case r.code != "" && errorCodeByName[r.code] == nil:
 				t.Errorf("%s: no such code: %s", r.name, r.code)
 			}
-			earlier := func(b rule) bool { return b.name == r.name && b.ops|r.ops == b.ops }
+			earlier := func(b supportRule) bool { return b.name == r.name && b.ops|r.ops == b.ops }
 			if slices.ContainsFunc(table[:i], earlier) {
 				t.Errorf("%s: row %d never holds", r.name, i)
 			}
 		}
 	}
-	for _, s := range selectors {
+	for _, s := range subresourceRoutes {
 		if s.name == "" && (s.op == opNone || opsSetting.has(s.op)) {
 			t.Errorf("selector %s: op %d, name %q", s.param, s.op, s.name)
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // completeUpload handles the S3 CompleteMultipartUpload operation.
-func (c *call) completeUpload() error {
+func (c *request) completeUpload() error {
 	id, err := c.uploadID()
 	if err != nil {
 		return err
@@ -24,34 +24,34 @@ func (c *call) completeUpload() error {
 	}
 	whole.hasSSECKey = c.ssec != nil
 	o := object.CompleteOptions{Size: -1, SSEC: c.ssec, Condition: c.write.Condition}
-	o.Combine = func(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
+	o.Combine = func(up object.UploadInfo, parts []object.PartInfo) (object.BodyDigests, error) {
 		if up.Lock.Mode != bucket.NoRetention { // the maximum may have been lowered since the upload began
 			if err := c.h.buckets.CheckRetention(&c.bucket, up.Lock.RetainUntil()); err != nil {
-				return object.Sums{}, err
+				return object.BodyDigests{}, err
 			}
 		}
 		return whole.combineParts(up, parts)
 	}
 	if value := c.headers.Get("X-Amz-Mp-Object-Size"); value != "" {
-		size, ok := parseOffset(value)
+		size, ok := parseNonNegativeInt(value)
 		if !ok || size > object.ObjectMax {
 			return invalidArgument("x-amz-mp-object-size", sanitizeForMessage(value),
 				"The value must be the object's size in bytes.")
 		}
 		o.Size = size
 	}
-	b, err := c.readDocument(completeMax, digestsOfObject)
+	b, err := c.readBufferedBody(completeUploadBodyMax, digestsOfObject)
 	if err != nil {
 		return err
 	}
-	if o.Parts, err = parseComplete(b); err != nil {
+	if o.Parts, err = parseCompleteUpload(b); err != nil {
 		return err
 	}
 	if err := c.reserveQuota(c.key, 1, 0); err != nil { // the parts are already charged to the quota
 		return err
 	}
 	var info object.Info
-	err = c.keepAlive(func() (err error) {
+	err = c.runWithKeepAlive(func() (err error) {
 		info, err = c.h.objects.CompleteUpload(c.ctx, &c.bucket, c.key, id, o)
 		return err
 	})
@@ -60,7 +60,7 @@ func (c *call) completeUpload() error {
 	}
 	c.setExpirationHeader(&info)
 	c.setVersionHeader(info.VersionName)
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("CompleteMultipartUploadResult")
 		d.writeText("Location", c.objectURL())
 		d.writeText("Bucket", c.bucket.Name)
@@ -72,7 +72,7 @@ func (c *call) completeUpload() error {
 }
 
 // objectURL returns the URL of the object as the client addressed it.
-func (c *call) objectURL() string {
+func (c *request) objectURL() string {
 	scheme := "http://"
 	if c.http.TLS != nil {
 		scheme = "https://"
@@ -83,8 +83,8 @@ func (c *call) objectURL() string {
 // errPartETag is returned if the ETag of a part is not an MD5 digest.
 var errPartETag = errors.New("the ETag of a part is not an MD5")
 
-// objectChecksum is the checksum of the whole object that a client sends with CompleteMultipartUpload.
-type objectChecksum struct {
+// expectedChecksum is the checksum of the whole object that a client sends with CompleteMultipartUpload.
+type expectedChecksum struct {
 	algo       auth.Algorithm    // NoAlgorithm if the client sent no checksum
 	value      string            // base64; the "-N" suffix of a composite checksum is optional
 	typ        auth.ChecksumType // UnsetType if the client sent no type
@@ -92,9 +92,9 @@ type objectChecksum struct {
 }
 
 // parseObjectChecksum parses the checksum headers of a CompleteMultipartUpload request.
-func (c *call) parseObjectChecksum() (w objectChecksum, err error) {
+func (c *request) parseObjectChecksum() (w expectedChecksum, err error) {
 	for a := range auth.Algorithms {
-		values := c.headers[a.Header()]
+		values := c.headers[a.HeaderName()]
 		if len(values) == 0 {
 			continue
 		}
@@ -125,37 +125,37 @@ func (c *call) parseObjectChecksum() (w objectChecksum, err error) {
 //
 // Source: "Checking object integrity" in the S3 user guide. The ETag is the MD5 of the parts' MD5s, followed
 // by the part count.
-func (w *objectChecksum) combineParts(up object.UploadInfo, parts []object.PartInfo) (object.Sums, error) {
+func (w *expectedChecksum) combineParts(up object.UploadInfo, parts []object.PartInfo) (object.BodyDigests, error) {
 	etag, err := combineETags(parts)
 	if err != nil {
-		return object.Sums{}, err
+		return object.BodyDigests{}, err
 	}
 	if up.Encrypted && !w.hasSSECKey {
 		if w.value != "" {
 			err = newError("InvalidRequest", "The checksum of an SSE-C upload cannot be verified without the "+
 				"customer-provided key: send the key, or omit the checksum.")
 		}
-		return object.Sums{ETag: etag}, err
+		return object.BodyDigests{ETag: etag}, err
 	}
 	algo, typ, err := w.chooseAlgorithm(up)
 	if err != nil {
-		return object.Sums{ETag: etag}, err
+		return object.BodyDigests{ETag: etag}, err
 	}
 	text, err := combineChecksums(algo, typ, parts)
 	if err != nil {
-		return object.Sums{}, err
+		return object.BodyDigests{}, err
 	}
 	if w.value != "" && w.value != text && !(typ == auth.Composite && strings.HasPrefix(text, w.value+"-")) {
-		return object.Sums{}, newError("BadDigest", "The checksum of the whole object does not match: the "+
+		return object.BodyDigests{}, newError("BadDigest", "The checksum of the whole object does not match: the "+
 			"computed value is "+text+".")
 	}
 	sum := object.Checksum{Algo: algo.String(), Value: text, Type: typ.String()}
-	return object.Sums{ETag: etag, Checksums: []object.Checksum{sum}}, nil
+	return object.BodyDigests{ETag: etag, Checksums: []object.Checksum{sum}}, nil
 }
 
 // chooseAlgorithm returns the checksum algorithm and type of the object: the upload's if it has one,
 // otherwise the client's, otherwise the default.
-func (w *objectChecksum) chooseAlgorithm(up object.UploadInfo) (auth.Algorithm, auth.ChecksumType, error) {
+func (w *expectedChecksum) chooseAlgorithm(up object.UploadInfo) (auth.Algorithm, auth.ChecksumType, error) {
 	algo, err := auth.ParseAlgorithm(up.Algo)
 	if err != nil {
 		return 0, 0, err
@@ -196,7 +196,7 @@ func combineETags(parts []object.PartInfo) (string, error) {
 // combineChecksums returns the checksum of a multipart object in S3's text format.
 func combineChecksums(algo auth.Algorithm, typ auth.ChecksumType, parts []object.PartInfo) (string, error) {
 	sums := make([]auth.Checksum, len(parts))
-	sized := make([]auth.PartSum, len(parts))
+	sized := make([]auth.PartChecksum, len(parts))
 	for i := range parts {
 		var found bool
 		for _, s := range parts[i].Checksums {
@@ -213,12 +213,12 @@ func combineChecksums(algo auth.Algorithm, typ auth.ChecksumType, parts []object
 			return "", newError("InvalidRequest", "Part "+itoa(int64(parts[i].Number))+" was uploaded without "+
 				algo.String()+" checksum.")
 		}
-		sized[i] = auth.PartSum{Checksum: sums[i], Size: parts[i].Size}
+		sized[i] = auth.PartChecksum{Checksum: sums[i], Size: parts[i].Size}
 	}
 	if typ == auth.FullObject {
-		sum, err := auth.FullObjectSum(sized)
+		sum, err := auth.FullObjectChecksum(sized)
 		return sum.String(), err
 	}
-	_, text, err := auth.CompositeSum(sums)
+	_, text, err := auth.CompositeChecksum(sums)
 	return text, err
 }

@@ -18,17 +18,17 @@ type preconditions struct {
 }
 
 // parsePreconditions parses the four If-* headers with the given name prefix.
-func (c *call) parsePreconditions(prefix string) (k preconditions) {
+func (c *request) parsePreconditions(prefix string) (k preconditions) {
 	k.match, k.noneMatch = c.headers[prefix+"If-Match"], c.headers[prefix+"If-None-Match"]
-	k.modified = headerTime(c.headers[prefix+"If-Modified-Since"])
-	k.unmodified = headerTime(c.headers[prefix+"If-Unmodified-Since"])
+	k.modified = parseDateHeader(c.headers[prefix+"If-Modified-Since"])
+	k.unmodified = parseDateHeader(c.headers[prefix+"If-Unmodified-Since"])
 	k.matchPresent = len(k.match) > 0
 	k.any = k.matchPresent || len(k.noneMatch) > 0 || !k.modified.IsZero() || !k.unmodified.IsZero()
 	return k
 }
 
-// headerTime parses an HTTP date header. A malformed date is treated as absent (RFC 9110).
-func headerTime(values []string) time.Time {
+// parseDateHeader parses an HTTP date header. A malformed date is treated as absent (RFC 9110).
+func parseDateHeader(values []string) time.Time {
 	if len(values) != 1 {
 		return time.Time{}
 	}
@@ -82,7 +82,7 @@ func etagMatches(lists []string, etag string, weak bool) bool {
 }
 
 // checkConditions returns PreconditionFailed or NotModified if the object fails the preconditions of a read.
-func (c *call) checkConditions(info *object.Info) error {
+func (c *request) checkConditions(info *object.Info) error {
 	k := c.parsePreconditions("")
 	switch k.evaluate(info) {
 	case http.StatusPreconditionFailed:
@@ -95,7 +95,7 @@ func (c *call) checkConditions(info *object.Info) error {
 }
 
 // ifRangeMatches reports whether the Range header applies, because If-Range is absent or matches the object.
-func (c *call) ifRangeMatches(info *object.Info) bool {
+func (c *request) ifRangeMatches(info *object.Info) bool {
 	values := c.headers["If-Range"]
 	if len(values) == 0 {
 		return true
@@ -110,7 +110,7 @@ func (c *call) ifRangeMatches(info *object.Info) bool {
 // applyWriteCondition parses the If-Match or If-None-Match condition of a write. It fails a PutObject early
 // if the condition does not currently hold, so that clients that wait for 100-continue do not upload in vain.
 // Other operations are left to the store, which alone can recognize the retry of a request that succeeded.
-func (c *call) applyWriteCondition() error {
+func (c *request) applyWriteCondition() error {
 	if !opsIfMatch.has(c.opID) {
 		return nil
 	}
@@ -127,12 +127,12 @@ func (c *call) applyWriteCondition() error {
 		if k.ETag = unquoteETag(match[0]); k.ETag == "" {
 			return invalidArgument("If-Match", sanitizeForMessage(match[0]), "The value must be an ETag or *.")
 		}
-		if err := c.requireAction("s3:GetObject"); err != nil {
+		if err := c.authorizeExtraAction("s3:GetObject"); err != nil {
 			return err
 		}
 	}
 	if id := c.headers.Get("Amz-Sdk-Invocation-Id"); id != "" {
-		sum := sha256.Sum256([]byte(string(c.signer.ID) + "\x00" + id))
+		sum := sha256.Sum256([]byte(string(c.accessKey.ID) + "\x00" + id))
 		k.RequestID = sum[:16]
 	}
 	if err := c.checkImported(&c.bucket, c.key); err != nil {
@@ -145,9 +145,9 @@ func (c *call) applyWriteCondition() error {
 	return c.h.objects.CheckCondition(c.ctx, c.bucket.ID, c.key, k)
 }
 
-// failedConditionHeader returns the name of the header that made a conditional write fail. s3fs reads it from
-// the error response.
-func (c *call) failedConditionHeader() string {
+// failedConditionHeader returns If-Match or If-None-Match, whichever made a conditional write fail. The s3fs
+// client reads this name from the error response.
+func (c *request) failedConditionHeader() string {
 	if c.write.Condition.Absent {
 		return "If-None-Match"
 	}

@@ -15,12 +15,12 @@ import (
 	"granary/core/store/object"
 )
 
-// contentReader reads the object data to store, from a request body or a copy source. It verifies the data as
+// verifyingReader reads the object data to store, from a request body or a copy source. It verifies the data as
 // it is read, and remembers the first read error.
-type contentReader struct {
+type verifyingReader struct {
 	env  rt.Env
 	work []rt.Work // per-byte CPU work to charge to the simulator's clock
-	body *auth.Body
+	body *auth.BodyVerifier
 	size int64 // declared length
 	typ  string
 	ssec *ssec.Key // SSE-C key, or nil
@@ -32,8 +32,9 @@ type contentReader struct {
 	spare []*auth.Hasher
 }
 
-// Read implements io.Reader. See auth.Body for the verification.
-func (b *contentReader) Read(p []byte) (int, error) {
+// Read reads object data, verifies it (see auth.BodyVerifier) and feeds it to the extra checksums. It records
+// any error other than io.EOF, after converting it to an S3 error unless the data comes from a copy source.
+func (b *verifyingReader) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	b.read += int64(n)
 	for _, h := range b.spare {
@@ -52,12 +53,12 @@ func (b *contentReader) Read(p []byte) (int, error) {
 }
 
 // Sums returns the ETag and checksums. It must be called after all data has been read.
-func (b *contentReader) Sums() (object.Sums, error) {
+func (b *verifyingReader) Sums() (object.BodyDigests, error) {
 	if b.err != nil {
-		return object.Sums{}, b.err
+		return object.BodyDigests{}, b.err
 	}
 	s := b.body.Sums()
-	sums := object.Sums{ETag: hex.EncodeToString(s.MD5[:])}
+	sums := object.BodyDigests{ETag: hex.EncodeToString(s.MD5[:])}
 	if b.ssec != nil { // an MD5 ETag would leak information about the plaintext
 		sums.ETag = hex.EncodeToString(b.env.Secret(md5.Size))
 	}
@@ -73,12 +74,12 @@ func (b *contentReader) Sums() (object.Sums, error) {
 	return sums, nil
 }
 
-// SSEC implements object.Body.
-func (b *contentReader) SSEC() *ssec.Key { return b.ssec }
+// SSEC returns the customer-provided key with which the store must encrypt the data, or nil.
+func (b *verifyingReader) SSEC() *ssec.Key { return b.ssec }
 
 // preferReadError returns the error to report for a write that failed with err. An error from reading the
 // body takes precedence.
-func (b *contentReader) preferReadError(err error) error {
+func (b *verifyingReader) preferReadError(err error) error {
 	if b.err != nil && err != nil {
 		return b.err
 	}
@@ -100,12 +101,12 @@ func bodyReadError(err error) error {
 	return wrapError("IncompleteBody", "", err)
 }
 
-// newContentReader prepares to read the request body as object data. typ is the checksum type to store, or
+// newVerifyingReader prepares to read the request body as object data. typ is the checksum type to store, or
 // empty for a part.
 //
 // The body's length and digests are taken only from real headers, because SDKs that presign a URL put the
 // checksum of an empty body into the query.
-func (c *call) newContentReader(typ string) (*contentReader, error) {
+func (c *request) newVerifyingReader(typ string) (*verifyingReader, error) {
 	r := c.authRequest()
 	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
 	switch {
@@ -114,8 +115,8 @@ func (c *call) newContentReader(typ string) (*contentReader, error) {
 	case spec.Length < 0:
 		return nil, newError("MissingContentLength", "")
 	case spec.Length > object.PutMax:
-		return nil, newError("EntityTooLarge", "").withDetail("ProposedSize", itoa(spec.Length)).
-			withDetail("MaxSizeAllowed", itoa(object.PutMax))
+		return nil, newError("EntityTooLarge", "").addDetail("ProposedSize", itoa(spec.Length)).
+			addDetail("MaxSizeAllowed", itoa(object.PutMax))
 	}
 	sent := spec.Checksum.Algorithm
 	if typ != "" {
@@ -124,24 +125,24 @@ func (c *call) newContentReader(typ string) (*contentReader, error) {
 		}
 	}
 	spec.SkipMD5 = c.ssec != nil
-	c.body = &contentReader{env: c.h.env, work: hashingWork(spec, c.verified.Payload.Mode), ssec: c.ssec,
-		body: auth.NewBody(c.rawBody(), c.verified.Payload, spec), size: spec.Length, typ: typ}
+	c.body = &verifyingReader{env: c.h.env, work: hashingCPUWork(spec, c.verified.Payload.Mode), ssec: c.ssec,
+		body: auth.NewBodyVerifier(c.rawBody(), c.verified.Payload, spec), size: spec.Length, typ: typ}
 	if typ == "" {
-		c.body.spare = spareHashers(sent)
+		c.body.spare = extraPartHashers(sent)
 	}
 	return c.body, nil
 }
 
 // storedChecksumAlgorithm returns the checksum algorithm to store with an object: the algorithm of the
 // checksum that was sent, otherwise the requested one, otherwise the default.
-func (c *call) storedChecksumAlgorithm(sent auth.Algorithm) (auth.Algorithm, error) {
+func (c *request) storedChecksumAlgorithm(sent auth.Algorithm) (auth.Algorithm, error) {
 	named, err := auth.ParseAlgorithm(c.headers.Get("X-Amz-Checksum-Algorithm"))
 	return cmp.Or(sent, named, defaultChecksum), err
 }
 
-// spareHashers returns hashers for the checksums that a part may need besides the one that was sent: the
+// extraPartHashers returns hashers for the checksums that a part may need besides the one that was sent: the
 // default checksum, and every CRC if none was sent.
-func spareHashers(sent auth.Algorithm) (all []*auth.Hasher) {
+func extraPartHashers(sent auth.Algorithm) (all []*auth.Hasher) {
 	for a := auth.CRC32; a <= auth.CRC64NVME; a++ {
 		if sent == auth.NoAlgorithm || a == defaultChecksum && a != sent {
 			all = append(all, auth.NewHasher(auth.HasherOptions{SkipMD5: true, Algorithm: a}))
@@ -150,9 +151,9 @@ func spareHashers(sent auth.Algorithm) (all []*auth.Hasher) {
 	return all
 }
 
-// hashingWork returns the hash computations that a body's digests and signatures require. CRCs are negligible
+// hashingCPUWork returns the hash computations that a body's digests and signatures require. CRCs are negligible
 // and omitted.
-func hashingWork(spec auth.BodySpec, mode auth.PayloadMode) (kinds []rt.Work) {
+func hashingCPUWork(spec auth.BodySpec, mode auth.PayloadMode) (kinds []rt.Work) {
 	if !spec.SkipMD5 || spec.HasMD5 {
 		kinds = append(kinds, rt.MD5)
 	}
@@ -164,25 +165,25 @@ func hashingWork(spec auth.BodySpec, mode auth.PayloadMode) (kinds []rt.Work) {
 }
 
 // rawBody returns the undecoded request body. It is never nil.
-func (c *call) rawBody() io.Reader {
+func (c *request) rawBody() io.Reader {
 	if c.http.Body == nil {
 		return http.NoBody
 	}
 	return c.http.Body
 }
 
-// digestMode specifies how to treat the digest headers of a request with an XML body.
-type digestMode uint8
+// bodyDigestMode specifies how to treat the digest headers of a request with an XML body.
+type bodyDigestMode uint8
 
 const (
-	digestsChecked  digestMode = iota // verify digests against the document, if present
-	digestsRequired                   // likewise, but Content-MD5, a checksum or a signed hash is required
-	digestsOfObject                   // the checksum headers describe an object, not the document
+	digestsChecked  bodyDigestMode = iota // verify digests against the document, if present
+	digestsRequired                       // likewise, but Content-MD5, a checksum or a signed hash is required
+	digestsOfObject                       // the checksum headers describe an object, not the document
 )
 
-// readDocument reads and verifies a request body of at most maxBytes, and then refreshes the request's
-// permissions.
-func (c *call) readDocument(maxBytes int64, mode digestMode) ([]byte, error) {
+// readBufferedBody reads a request body of at most maxBytes into memory and verifies its digests. It then
+// reloads the request's permissions, which may have changed while the client was sending the body.
+func (c *request) readBufferedBody(maxBytes int64, mode bodyDigestMode) ([]byte, error) {
 	r := c.authRequest()
 	if mode == digestsOfObject {
 		r.Header = withoutChecksums(r.Header)
@@ -192,7 +193,7 @@ func (c *call) readDocument(maxBytes int64, mode digestMode) ([]byte, error) {
 		return nil, err
 	}
 	if spec.Length > maxBytes {
-		return nil, newError("MaxMessageLengthExceeded", "").withDetail("MaxMessageLengthBytes", itoa(maxBytes))
+		return nil, newError("MaxMessageLengthExceeded", "").addDetail("MaxMessageLengthBytes", itoa(maxBytes))
 	}
 	if mode == digestsRequired && !spec.HasMD5 && !spec.HasChecksum && !spec.InTrailer &&
 		c.verified.Payload.Mode == auth.Unsigned {
@@ -200,14 +201,14 @@ func (c *call) readDocument(maxBytes int64, mode digestMode) ([]byte, error) {
 			"This request requires a Content-MD5 or x-amz-checksum header.")
 	}
 	spec.SkipMD5 = true
-	c.body = &contentReader{body: auth.NewBody(c.rawBody(), c.verified.Payload, spec), size: spec.Length}
-	c.received = c.h.documents.Document(c.ctx, c.body)
+	c.body = &verifyingReader{body: auth.NewBodyVerifier(c.rawBody(), c.verified.Payload, spec), size: spec.Length}
+	c.received = c.h.documents.NewBodyReader(c.ctx, c.body)
 	b, err := io.ReadAll(io.LimitReader(c.received, maxBytes+1))
 	switch {
 	case err != nil:
 		return nil, err
 	case int64(len(b)) > maxBytes:
-		return nil, newError("MaxMessageLengthExceeded", "").withDetail("MaxMessageLengthBytes", itoa(maxBytes))
+		return nil, newError("MaxMessageLengthExceeded", "").addDetail("MaxMessageLengthBytes", itoa(maxBytes))
 	}
 	return b, c.refreshPermissions()
 }
@@ -216,7 +217,7 @@ func (c *call) readDocument(maxBytes int64, mode digestMode) ([]byte, error) {
 func withoutChecksums(h http.Header) http.Header {
 	out := maps.Clone(h)
 	for a := range auth.Algorithms {
-		delete(out, a.Header())
+		delete(out, a.HeaderName())
 	}
 	delete(out, "X-Amz-Sdk-Checksum-Algorithm")
 	return out

@@ -45,14 +45,14 @@ func parseCopySource(value string) (copySource, error) {
 		return bad("The copy source must have the form bucket/key.")
 	}
 	if err := bucket.CheckName(name); err != nil {
-		return copySource{}, wrapError("InvalidBucketName", "", err).withDetail("BucketName", sanitizeForMessage(name))
+		return copySource{}, wrapError("InvalidBucketName", "", err).addDetail("BucketName", sanitizeForMessage(name))
 	}
-	return copySource{bucket: name, key: object.Key(key), version: version}, checkKey(key)
+	return copySource{bucket: name, key: object.Key(key), version: version}, checkObjectKey(key)
 }
 
 // resolveCopySource looks up the source of a copy and checks that the access key may read it. use describes
 // the access to the source bucket, for runCopy.
-func (c *call) resolveCopySource() (src object.CopySource, use bucket.Authorization, err error) {
+func (c *request) resolveCopySource() (src object.CopySource, use bucket.RequestAuthorization, err error) {
 	values := c.headers["X-Amz-Copy-Source"]
 	if len(values) != 1 {
 		return src, use, invalidArgument("x-amz-copy-source", "", "The header must not be repeated.")
@@ -65,13 +65,13 @@ func (c *call) resolveCopySource() (src object.CopySource, use bucket.Authorizat
 	if s.bucket != from.Name {
 		if from, err = c.h.buckets.ByName(c.ctx, s.bucket); errors.Is(err, bucket.ErrNoSuchBucket) {
 			return src, use, wrapError("NoSuchBucket", "The source bucket does not exist.", err).
-				withDetail("BucketName", s.bucket)
+				addDetail("BucketName", s.bucket)
 		} else if err != nil {
 			return src, use, err
 		}
 	}
 	version := normalizeVersion(&from, s.version)
-	action, tags := actionOn("s3:GetObject", version), c.lazyTagsOf(&from, s.key, version)
+	action, tags := actionForVersion("s3:GetObject", version), c.lazyTagsOf(&from, s.key, version)
 	if err := c.evaluatePolicy(&from, action, s.key, c.headers, tags); err != nil {
 		return src, use, err
 	}
@@ -89,22 +89,23 @@ func (c *call) resolveCopySource() (src object.CopySource, use bucket.Authorizat
 		if id := versionIDOf(&from, info.VersionName); id != "" {
 			c.setHeader("X-Amz-Copy-Source-Version-Id", id)
 		}
-		return c.recheckTags(&from, action, &info, tags)
+		return c.reauthorizeIfTagsChanged(&from, action, &info, tags)
 	}
-	use = bucket.Authorization{Bucket: from, Writes: true, Allowed: func(b *bucket.Bucket) bool {
+	use = bucket.RequestAuthorization{Bucket: from, Writes: true, Allowed: func(b *bucket.Bucket) bool {
 		return c.evaluatePolicy(b, action, s.key, c.headers, tags.snapshot()) == nil
 	}}
 	return object.CopySource{Bucket: from.ID, Key: s.key, Version: version, Check: check,
 		SSEC: c.sourceSSEC}, use, nil
 }
 
-// runCopy runs the work of a copy with keep-alive output, and cancels it if access to the source is revoked.
-func (c *call) runCopy(source bucket.Authorization, work func(context.Context) error) error {
-	return c.keepAlive(func() error { return c.h.buckets.Run(c.ctx, source, work) })
+// runCopy runs a server-side copy while sending keep-alive whitespace to the client, and cancels it if access
+// to the copy source is revoked.
+func (c *request) runCopy(source bucket.RequestAuthorization, work func(context.Context) error) error {
+	return c.runWithKeepAlive(func() error { return c.h.buckets.RunRevocable(c.ctx, source, work) })
 }
 
 // copyObject handles the S3 CopyObject operation.
-func (c *call) copyObject() error {
+func (c *request) copyObject() error {
 	src, use, err := c.resolveCopySource()
 	if err != nil {
 		return err
@@ -127,16 +128,16 @@ func (c *call) copyObject() error {
 			"metadata or tags, encrypt it, or specify a storage class or a checksum algorithm.")
 	}
 	headers := c.copiedHeaders(&src, &use.Bucket, replaced)
-	c.admitCopy(&src, func(size int64) error { return c.admitObject(*headers, size) })
+	c.reserveQuotaWhenSourceFound(&src, func(size int64) error { return c.reserveObjectQuota(*headers, size) })
 	src.Sums = copiedChecksums
 	if algo != auth.NoAlgorithm || c.usesSSEC() {
-		c.copyThroughNode(algo, &src)
+		c.forceStreamingCopy(algo, &src)
 	}
 	var info object.Info
 	err = c.runCopy(use, func(ctx context.Context) (err error) {
 		info, err = c.h.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
 		if errors.Is(err, auth.ErrUnknownAlgorithm) { // the checksum can be computed only by reading the data
-			c.copyThroughNode(algo, &src)
+			c.forceStreamingCopy(algo, &src)
 			info, err = c.h.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
 		}
 		return err
@@ -146,7 +147,7 @@ func (c *call) copyObject() error {
 	}
 	c.setExpirationHeader(&info)
 	c.setVersionHeader(info.VersionName)
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("CopyObjectResult")
 		d.writeTime("LastModified", info.Modified())
 		d.writeETag(info.ETag)
@@ -179,20 +180,20 @@ func copiedChecksums(source object.Info, parts []object.PartInfo) ([]object.Chec
 
 // usesSSEC reports whether the source or destination of a copy uses SSE-C, so that the data must be decrypted
 // or encrypted.
-func (c *call) usesSSEC() bool { return c.ssec != nil || c.sourceSSEC != nil }
+func (c *request) usesSSEC() bool { return c.ssec != nil || c.sourceSSEC != nil }
 
-// recomputeBody returns a body that reads copied data from r and computes new checksums. It carries the
+// newChecksummingBody returns a body that reads copied data from r and computes new checksums. It carries the
 // request's SSE-C key, if any.
-func (c *call) recomputeBody(r io.Reader, algo auth.Algorithm, typ string) object.Body {
+func (c *request) newChecksummingBody(r io.Reader, algo auth.Algorithm, typ string) object.Body {
 	spec := auth.BodySpec{Length: -1, Checksum: auth.Checksum{Algorithm: cmp.Or(algo, defaultChecksum)},
 		SkipMD5: c.ssec != nil}
-	return &contentReader{env: c.h.env, body: auth.NewBody(r, auth.Payload{}, spec), size: -1, typ: typ,
+	return &verifyingReader{env: c.h.env, body: auth.NewBodyVerifier(r, auth.Payload{}, spec), size: -1, typ: typ,
 		ssec: c.ssec, fromCopy: true}
 }
 
-// copyThroughNode makes a copy stream its data through this node to recompute checksums. If algo is not set,
+// forceStreamingCopy makes a copy stream its data through this node to recompute checksums. If algo is not set,
 // the source's checksum algorithm is used.
-func (c *call) copyThroughNode(algo auth.Algorithm, src *object.CopySource) {
+func (c *request) forceStreamingCopy(algo auth.Algorithm, src *object.CopySource) {
 	check := src.Check
 	src.Check = func(info object.Info) error {
 		if algo == auth.NoAlgorithm && len(info.Checksums) > 0 {
@@ -200,11 +201,11 @@ func (c *call) copyThroughNode(algo auth.Algorithm, src *object.CopySource) {
 		}
 		return check(info)
 	}
-	src.Body = func(r io.Reader) object.Body { return c.recomputeBody(r, algo, fullObject) }
+	src.Body = func(r io.Reader) object.Body { return c.newChecksummingBody(r, algo, fullObject) }
 }
 
 // replacedHeaders returns the headers that replace the source's headers in a copy, or nil to keep them.
-func (c *call) replacedHeaders() (*[]object.Header, error) {
+func (c *request) replacedHeaders() (*[]object.Header, error) {
 	if value := c.headers.Get("X-Amz-Tagging-Directive"); value != "" && value != "COPY" && !c.replacesTags() {
 		return nil, invalidArgument("x-amz-tagging-directive", sanitizeForMessage(value),
 			"The value must be COPY or REPLACE.")
@@ -228,7 +229,7 @@ func (c *call) replacedHeaders() (*[]object.Header, error) {
 
 // copiedHeaders returns a pointer to the headers of a copy, which is filled in once the source is found. They
 // are the replacement headers, or the source's headers with the request's storage class, plus the tags.
-func (c *call) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
+func (c *request) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
 	replaced *[]object.Header) *[]object.Header {
 	headers, check := new([]object.Header), src.Check
 	src.Check = func(info object.Info) error {
@@ -238,7 +239,7 @@ func (c *call) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
 		if replaced != nil {
 			*headers = *replaced
 		} else {
-			*headers = c.sourceHeaders(&info)
+			*headers = c.copySourceHeaders(&info)
 		}
 		tags, err := c.copiedTags(from, src.Version, &info)
 		*headers = object.WithTagging(*headers, tags)
@@ -247,8 +248,8 @@ func (c *call) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
 	return headers
 }
 
-// sourceHeaders returns the source's headers with the request's storage class.
-func (c *call) sourceHeaders(info *object.Info) []object.Header {
+// copySourceHeaders returns the source's headers with the request's storage class.
+func (c *request) copySourceHeaders(info *object.Info) []object.Header {
 	headers := slices.DeleteFunc(slices.Clone(info.Headers),
 		func(h object.Header) bool { return h.Name == object.HeaderClass })
 	if class := c.headers.Get(object.HeaderClass); class != "" && class != object.ClassStandard {
@@ -261,7 +262,7 @@ func (c *call) sourceHeaders(info *object.Info) []object.Header {
 func copySourceError(err error, key object.Key) error {
 	switch f := toAPIError(err, true); f.name {
 	case "NoSuchKey":
-		return wrapError(f.name, "The copy source does not exist.", err).withDetail("Key", string(key))
+		return wrapError(f.name, "The copy source does not exist.", err).addDetail("Key", string(key))
 	case "EntityTooLarge":
 		return wrapError("InvalidRequest", "The copy source is larger than 5 GiB: use a multipart copy.",
 			err)
@@ -270,8 +271,8 @@ func copySourceError(err error, key object.Key) error {
 }
 
 // uploadPartCopy handles the S3 UploadPartCopy operation.
-func (c *call) uploadPartCopy() error {
-	id, n, err := c.uploadAndPart()
+func (c *request) uploadPartCopy() error {
+	id, n, err := c.parseUploadIDAndPartNumber()
 	if err != nil {
 		return err
 	}
@@ -282,7 +283,7 @@ func (c *call) uploadPartCopy() error {
 	if err := c.applyCopyRange(&src); err != nil {
 		return err
 	}
-	c.admitCopy(&src, c.admitPart)
+	c.reserveQuotaWhenSourceFound(&src, c.reservePartQuota)
 	// Each part stores a checksum in the upload's algorithm, so the algorithm must be known before the source
 	// is read.
 	_, _, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, object.PartMax, 1)
@@ -293,7 +294,7 @@ func (c *call) uploadPartCopy() error {
 	if err != nil {
 		return err
 	}
-	src.Body = func(r io.Reader) object.Body { return c.recomputeBody(r, algo, "") }
+	src.Body = func(r io.Reader) object.Body { return c.newChecksummingBody(r, algo, "") }
 	var part object.PartInfo
 	err = c.runCopy(use, func(ctx context.Context) (err error) {
 		part, err = c.h.objects.CopyPart(ctx, c.bucket.ID, c.key, id, n, src)
@@ -302,7 +303,7 @@ func (c *call) uploadPartCopy() error {
 	if err != nil {
 		return copySourceError(err, src.Key)
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("CopyPartResult")
 		d.writeTime("LastModified", part.Modified)
 		d.writeETag(part.ETag)
@@ -313,7 +314,7 @@ func (c *call) uploadPartCopy() error {
 
 // applyCopyRange applies the x-amz-copy-source-range header to src. The range must lie within the source
 // object.
-func (c *call) applyCopyRange(src *object.CopySource) error {
+func (c *request) applyCopyRange(src *object.CopySource) error {
 	value := c.headers.Get("X-Amz-Copy-Source-Range")
 	if value == "" {
 		return nil
@@ -325,7 +326,7 @@ func (c *call) applyCopyRange(src *object.CopySource) error {
 	}
 	src.Start, src.End = s.first, s.last+1
 	if src.End-src.Start > object.PutMax {
-		return newError("EntityTooLarge", "").withDetail("MaxSizeAllowed", itoa(object.PutMax))
+		return newError("EntityTooLarge", "").addDetail("MaxSizeAllowed", itoa(object.PutMax))
 	}
 	check, end := src.Check, src.End
 	src.Check = func(info object.Info) error {
@@ -334,7 +335,7 @@ func (c *call) applyCopyRange(src *object.CopySource) error {
 		}
 		if end > info.Size {
 			return newError("InvalidRange", "The range extends beyond the end of the source object.").
-				withDetail("ActualObjectSize", itoa(info.Size))
+				addDetail("ActualObjectSize", itoa(info.Size))
 		}
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 
 // setCORSHeaders sets the CORS response headers if the bucket's rules allow the request's origin. It runs
 // before authentication so that a web page can read the error of a denied request.
-func (c *call) setCORSHeaders() {
+func (c *request) setCORSHeaders() {
 	if c.bucketName == "" || !cors.HasOrigin(c.http.Header) {
 		return
 	}
@@ -26,7 +26,7 @@ func (c *call) setCORSHeaders() {
 
 // handlePreflight responds to a CORS preflight request, which is unsigned. To avoid revealing bucket names, a
 // missing bucket gets the same response as a bucket without rules.
-func (c *call) handlePreflight() error {
+func (c *request) handlePreflight() error {
 	c.opName = "Preflight"
 	var rules cors.Rules
 	if c.bucketName != "" {
@@ -38,7 +38,7 @@ func (c *call) handlePreflight() error {
 			return f
 		}
 	}
-	switch err := rules.Preflight(c.w.Header(), c.http.Header); {
+	switch err := rules.SetPreflightHeaders(c.w.Header(), c.http.Header); {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return newError("BadRequest",
 			"A preflight request requires the Origin and Access-Control-Request-Method headers.")
@@ -49,16 +49,16 @@ func (c *call) handlePreflight() error {
 }
 
 // getCORS handles the S3 GetBucketCors operation.
-func (c *call) getCORS() error {
+func (c *request) getCORS() error {
 	if len(c.bucket.CORS) == 0 {
-		return newError("NoSuchCORSConfiguration", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchCORSConfiguration", "").addDetail("BucketName", c.bucketName)
 	}
-	return c.sendDocument(func(d *xmlWriter) { d.writeCORS(c.bucket.CORS) })
+	return c.sendXMLResult(func(d *xmlWriter) { d.writeCORS(c.bucket.CORS) })
 }
 
 // putCORS handles the S3 PutBucketCors operation.
-func (c *call) putCORS() error {
-	b, err := c.readDocument(corsMax, digestsChecked)
+func (c *request) putCORS() error {
+	b, err := c.readBufferedBody(corsBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (c *call) putCORS() error {
 }
 
 // deleteCORS handles the S3 DeleteBucketCors operation.
-func (c *call) deleteCORS() error {
+func (c *request) deleteCORS() error {
 	if err := c.h.buckets.SetCORS(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
@@ -82,20 +82,20 @@ func (c *call) deleteCORS() error {
 
 // corsRule is a CORSRule element of a CORS configuration.
 type corsRule struct {
-	ID            string        `xml:"ID"`
-	AllowedOrigin []string      `xml:"AllowedOrigin"`
-	AllowedMethod []string      `xml:"AllowedMethod"`
-	AllowedHeader []string      `xml:"AllowedHeader"`
-	ExposeHeader  []string      `xml:"ExposeHeader"`
-	MaxAgeSeconds *string       `xml:"MaxAgeSeconds"`
-	Rest          otherElements `xml:",any"`
+	ID            string               `xml:"ID"`
+	AllowedOrigin []string             `xml:"AllowedOrigin"`
+	AllowedMethod []string             `xml:"AllowedMethod"`
+	AllowedHeader []string             `xml:"AllowedHeader"`
+	ExposeHeader  []string             `xml:"ExposeHeader"`
+	MaxAgeSeconds *string              `xml:"MaxAgeSeconds"`
+	Rest          unrecognizedElements `xml:",any"`
 }
 
 // parseCORS parses and validates the body of a PutBucketCors request.
 func parseCORS(b []byte) (cors.Rules, error) {
 	var x struct {
-		Rule []corsRule    `xml:"CORSRule"`
-		Rest otherElements `xml:",any"`
+		Rule []corsRule           `xml:"CORSRule"`
+		Rest unrecognizedElements `xml:",any"`
 	}
 	if err := unmarshalXML(b, "CORSConfiguration", &x); err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func parseCORS(b []byte) (cors.Rules, error) {
 			n, err := strconv.ParseInt(strings.TrimSpace(*r.MaxAgeSeconds), 10, 32)
 			if err != nil {
 				return nil, newError("InvalidRequest", "MaxAgeSeconds must be a number no greater than 2147483647.").
-					withDetail("MaxAgeSeconds", sanitizeForMessage(*r.MaxAgeSeconds))
+					addDetail("MaxAgeSeconds", sanitizeForMessage(*r.MaxAgeSeconds))
 			}
 			age := int32(n)
 			rule.MaxAge = &age
@@ -138,7 +138,7 @@ func (d *xmlWriter) writeCORS(rules cors.Rules) {
 	d.openRoot("CORSConfiguration")
 	for _, r := range rules {
 		d.open("CORSRule")
-		d.writeOptional("ID", r.ID)
+		d.writeTextIfNotEmpty("ID", r.ID)
 		for _, l := range []struct {
 			name string
 			list []string

@@ -15,7 +15,8 @@ import (
 // cutOffBuckets ends every running request, as a node does that has lost its lease.
 type cutOffBuckets struct{ fakeBuckets }
 
-func (cutOffBuckets) Run(ctx context.Context, u bucket.Authorization, _ func(context.Context) error) error {
+func (cutOffBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,
+	_ func(context.Context) error) error {
 	if u.Abort(); u.Writes {
 		<-ctx.Done() // net/http takes the expired read deadline for a disconnect
 	}

@@ -11,14 +11,14 @@ import (
 func TestXMLLimits(t *testing.T) {
 	for more := range 2 {
 		attributes := ""
-		for i := range attributesMax + more {
+		for i := range xmlAttributesMax + more {
 			attributes += fmt.Sprintf(` a%d=""`, i)
 		}
-		depth := depthMax - 1 + more
+		depth := xmlDepthMax - 1 + more
 		for name, inner := range map[string]string{
 			"depth":      strings.Repeat("<a>", depth) + strings.Repeat("</a>", depth),
 			"attributes": "<a" + attributes + "/>",
-			"text":       strings.Repeat("a", tokenMax-1+more),
+			"text":       strings.Repeat("a", xmlTokenSizeMax-1+more),
 		} {
 			err := unmarshalXML([]byte("<Root>"+inner+"</Root>"), "Root", &struct{}{})
 			if more == 0 && err != nil || more > 0 && !errors.Is(err, errXMLLimits) {

@@ -15,16 +15,16 @@ import (
 	"granary/core/store/object"
 )
 
-// otherElements collects the distinct names of the XML elements that a parser does not recognize.
-type otherElements []string
+// unrecognizedElements collects the distinct names of the XML elements that a parser does not recognize.
+type unrecognizedElements []string
 
-// otherElementsMax limits the number of names in otherElements.
-const otherElementsMax = 100
+// unrecognizedElementsMax limits the number of names in unrecognizedElements.
+const unrecognizedElementsMax = 100
 
-// UnmarshalXML implements xml.Unmarshaler.
-func (o *otherElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+// UnmarshalXML adds one XML element to the list. It fails if the list would exceed its maximum length.
+func (o *unrecognizedElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	if !slices.Contains(*o, start.Name.Local) {
-		if len(*o) == otherElementsMax {
+		if len(*o) == unrecognizedElementsMax {
 			return errors.New("too many distinct unknown elements")
 		}
 		*o = append(*o, start.Name.Local)
@@ -43,8 +43,8 @@ func decodeListElement(d *xml.Decoder, start xml.StartElement, length, maxLength
 
 // unmarshalXML decodes a complete XML document with the given root element, and rejects trailing content.
 func unmarshalXML(b []byte, root string, into any) error {
-	d := newDecoder(b)
-	start, err := firstElement(d)
+	d := newLimitedXMLDecoder(b)
+	start, err := nextStartElement(d)
 	if err != nil {
 		return errMalformedXML(err)
 	}
@@ -54,14 +54,14 @@ func unmarshalXML(b []byte, root string, into any) error {
 	if err := d.DecodeElement(into, &start); err != nil {
 		return errMalformedXML(err)
 	}
-	if _, err := firstElement(d); err != io.EOF {
+	if _, err := nextStartElement(d); err != io.EOF {
 		return errMalformedXML(errors.New("unexpected content after the root element"))
 	}
 	return nil
 }
 
-// firstElement returns the next start element. It rejects directives and text before it.
-func firstElement(d *xml.Decoder) (xml.StartElement, error) {
+// nextStartElement returns the next start element. It rejects directives and text before it.
+func nextStartElement(d *xml.Decoder) (xml.StartElement, error) {
 	for {
 		t, err := d.Token()
 		if err != nil {
@@ -90,20 +90,20 @@ func errMalformedXML(cause error) error {
 
 // checkUnknownElements returns NotImplemented if elementRules rejects one of the child elements of parent.
 // Other unknown elements are ignored.
-func checkUnknownElements(list otherElements, parent string) error {
+func checkUnknownElements(list unrecognizedElements, parent string) error {
 	for _, name := range list {
 		for i := range elementRules {
 			if r := &elementRules[i]; r.name == parent+"/"+name {
 				return newError("NotImplemented", "The element "+name+" of "+parent+" is not supported. Reason: "+
-					r.note+".").withDetail("Element", name)
+					r.note+".").addDetail("Element", name)
 			}
 		}
 	}
 	return nil
 }
 
-// deleteList is the parsed body of a DeleteObjects request.
-type deleteList struct {
+// deleteObjectsRequest is the parsed body of a DeleteObjects request.
+type deleteObjectsRequest struct {
 	objects []objectIdentifier
 	quiet   bool
 }
@@ -116,17 +116,17 @@ type objectIdentifier struct{ key, version, etag string }
 // U+FFFD: Python clients send them, but cannot parse a response that contains them.
 func (v objectIdentifier) writeIdentifier(d *xmlWriter) {
 	d.writeText("Key", v.key)
-	d.writeOptional("VersionId", v.version)
+	d.writeTextIfNotEmpty("VersionId", v.version)
 }
 
-// parseDelete parses the body of a DeleteObjects request. Keys may contain characters that XML does not
+// parseDeleteObjects parses the body of a DeleteObjects request. Keys may contain characters that XML does not
 // allow.
-func parseDelete(b []byte) (deleteList, error) {
-	l, err := parseDeleteXML(b)
+func parseDeleteObjects(b []byte) (deleteObjectsRequest, error) {
+	l, err := parseDeleteObjectsXML(b)
 	if err == nil {
 		return l, nil
 	}
-	l, err = parseDeleteXML(escapeControls(b))
+	l, err = parseDeleteObjectsXML(escapeControls(b))
 	for i := range l.objects {
 		o := &l.objects[i]
 		o.key, _ = percentDecode(o.key, false)
@@ -135,29 +135,29 @@ func parseDelete(b []byte) (deleteList, error) {
 	return l, err
 }
 
-// parseDeleteXML parses a DeleteObjects body that is well-formed XML.
-func parseDeleteXML(b []byte) (deleteList, error) {
+// parseDeleteObjectsXML parses a DeleteObjects body that is well-formed XML.
+func parseDeleteObjectsXML(b []byte) (deleteObjectsRequest, error) {
 	var x struct {
-		Quiet  string            `xml:"Quiet"`
-		Object objectIdentifiers `xml:"Object"`
-		Rest   otherElements     `xml:",any"`
+		Quiet  string               `xml:"Quiet"`
+		Object objectIdentifiers    `xml:"Object"`
+		Rest   unrecognizedElements `xml:",any"`
 	}
 	if err := unmarshalXML(b, "Delete", &x); err != nil {
-		return deleteList{}, err
+		return deleteObjectsRequest{}, err
 	}
 	if err := checkUnknownElements(x.Rest, "Delete"); err != nil {
-		return deleteList{}, err
+		return deleteObjectsRequest{}, err
 	}
 	if len(x.Object) == 0 {
-		return deleteList{}, errMalformedXML(errors.New("no objects"))
+		return deleteObjectsRequest{}, errMalformedXML(errors.New("no objects"))
 	}
-	l := deleteList{objects: x.Object}
+	l := deleteObjectsRequest{objects: x.Object}
 	switch strings.TrimSpace(x.Quiet) {
 	case "true", "1":
 		l.quiet = true
 	case "", "false", "0":
 	default:
-		return deleteList{}, errMalformedXML(errors.New("element Quiet must be true or false"))
+		return deleteObjectsRequest{}, errMalformedXML(errors.New("element Quiet must be true or false"))
 	}
 	return l, nil
 }
@@ -165,13 +165,13 @@ func parseDeleteXML(b []byte) (deleteList, error) {
 // objectIdentifiers is the list of Object elements in a DeleteObjects request.
 type objectIdentifiers []objectIdentifier
 
-// UnmarshalXML implements xml.Unmarshaler.
+// UnmarshalXML adds one XML element to the list. It fails if the list would exceed its maximum length.
 func (l *objectIdentifiers) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	var o struct {
-		Key       string        `xml:"Key"`
-		VersionID string        `xml:"VersionId"`
-		ETag      string        `xml:"ETag"`
-		Rest      otherElements `xml:",any"`
+		Key       string               `xml:"Key"`
+		VersionID string               `xml:"VersionId"`
+		ETag      string               `xml:"ETag"`
+		Rest      unrecognizedElements `xml:",any"`
 	}
 	if err := decodeListElement(d, start, len(*l), object.DeleteMax, &o); err != nil {
 		return err
@@ -199,7 +199,7 @@ func escapeControls(b []byte) []byte {
 	return controlsAndReferences.ReplaceAllFunc(b, func(found []byte) []byte {
 		if found[0] == '<' {
 			return rawControls.ReplaceAllFunc(found, func(c []byte) []byte {
-				return appendEscaped(nil, string(c))
+				return appendPercentEncoded(nil, string(c))
 			})
 		}
 		text := string(found)
@@ -214,12 +214,12 @@ func escapeControls(b []byte) []byte {
 			}
 			text = string(rune(n))
 		}
-		return appendEscaped(nil, text)
+		return appendPercentEncoded(nil, text)
 	})
 }
 
 // writeResult appends the response document of DeleteObjects.
-func (l *deleteList) writeResult(d *xmlWriter, results []deleteResult) {
+func (l *deleteObjectsRequest) writeResult(d *xmlWriter, results []deleteResult) {
 	d.openRoot("DeleteResult")
 	for i := range results {
 		switch f := results[i].failure; {
@@ -242,12 +242,12 @@ func (l *deleteList) writeResult(d *xmlWriter, results []deleteResult) {
 	d.close("DeleteResult")
 }
 
-// parseComplete parses the body of a CompleteMultipartUpload request. It does not check the order of the
+// parseCompleteUpload parses the body of a CompleteMultipartUpload request. It does not check the order of the
 // parts.
-func parseComplete(b []byte) ([]object.PartRef, error) {
+func parseCompleteUpload(b []byte) ([]object.PartRef, error) {
 	var x struct {
-		Part partList      `xml:"Part"`
-		Rest otherElements `xml:",any"`
+		Part partList             `xml:"Part"`
+		Rest unrecognizedElements `xml:",any"`
 	}
 	if err := unmarshalXML(b, "CompleteMultipartUpload", &x); err != nil {
 		return nil, err
@@ -264,9 +264,9 @@ func parseComplete(b []byte) ([]object.PartRef, error) {
 // partList is the list of Part elements in a CompleteMultipartUpload request.
 type partList []object.PartRef
 
-// UnmarshalXML implements xml.Unmarshaler.
+// UnmarshalXML adds one XML element to the list. It fails if the list would exceed its maximum length.
 func (l *partList) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
-	var p completePart
+	var p completedPartElement
 	if err := decodeListElement(d, start, len(*l), object.PartMax, &p); err != nil {
 		return err
 	}
@@ -275,8 +275,8 @@ func (l *partList) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	return err
 }
 
-// completePart is a Part element of a CompleteMultipartUpload request.
-type completePart struct {
+// completedPartElement is a Part element of a CompleteMultipartUpload request.
+type completedPartElement struct {
 	PartNumber        string
 	ETag              string
 	ChecksumCRC32     string
@@ -289,11 +289,11 @@ type completePart struct {
 	ChecksumXXHASH64  string
 	ChecksumXXHASH3   string
 	ChecksumXXHASH128 string
-	Rest              otherElements `xml:",any"`
+	Rest              unrecognizedElements `xml:",any"`
 }
 
 // toPartRef validates the element and converts it to an object.PartRef.
-func (p *completePart) toPartRef() (object.PartRef, error) {
+func (p *completedPartElement) toPartRef() (object.PartRef, error) {
 	if err := checkUnknownElements(p.Rest, "Part"); err != nil {
 		return object.PartRef{}, err
 	}
@@ -324,14 +324,14 @@ func (p *completePart) toPartRef() (object.PartRef, error) {
 	return r, nil
 }
 
-// parseCreate parses the optional body of a CreateBucket request and returns the requested region.
-func parseCreate(b []byte) (region string, err error) {
+// parseCreateBucket parses the optional body of a CreateBucket request and returns the requested region.
+func parseCreateBucket(b []byte) (region string, err error) {
 	if len(bytes.TrimSpace(b)) == 0 {
 		return "", nil
 	}
 	var x struct {
-		LocationConstraint string        `xml:"LocationConstraint"`
-		Rest               otherElements `xml:",any"`
+		LocationConstraint string               `xml:"LocationConstraint"`
+		Rest               unrecognizedElements `xml:",any"`
 	}
 	if err := unmarshalXML(b, "CreateBucketConfiguration", &x); err != nil {
 		return "", err

@@ -184,10 +184,10 @@ var errorKinds = []struct {
 // apiError is an S3 error response.
 type apiError struct {
 	*s3ErrorCode
-	message    string  // if empty, the error code's default message is used
-	details    []param // additional elements of the error document
-	cause      error   // underlying error; only logged
-	retryAfter int     // Retry-After in seconds; 0 omits the header
+	message    string       // if empty, the error code's default message is used
+	details    []queryParam // additional elements of the error document
+	cause      error        // underlying error; only logged
+	retryAfter int          // Retry-After in seconds; 0 omits the header
 }
 
 // Error returns the code, message and cause.
@@ -210,9 +210,9 @@ func (f *apiError) clientMessage() string {
 	return f.s3ErrorCode.message
 }
 
-// withDetail adds an element to the error document and returns f.
-func (f *apiError) withDetail(name, value string) *apiError {
-	f.details = append(f.details, param{name, value})
+// addDetail adds an element to the error document and returns f.
+func (f *apiError) addDetail(name, value string) *apiError {
+	f.details = append(f.details, queryParam{name, value})
 	return f
 }
 
@@ -238,7 +238,7 @@ func wrapError(name, message string, cause error) *apiError {
 
 // invalidArgument returns an InvalidArgument error for the value of a header or parameter.
 func invalidArgument(name, value, message string) *apiError {
-	return newError("InvalidArgument", message).withDetail("ArgumentName", name).withDetail("ArgumentValue", value)
+	return newError("InvalidArgument", message).addDetail("ArgumentName", name).addDetail("ArgumentValue", value)
 }
 
 // toAPIError converts any error to an S3 error. writes must be set if the request may have modified data, so
@@ -289,10 +289,10 @@ func fromAuthError(a *auth.Error) *apiError {
 	}
 	f := wrapError(a.Code(), message+".", a)
 	if a.Region != "" {
-		f.withDetail("Region", a.Region)
+		f.addDetail("Region", a.Region)
 	}
 	if a.StringToSign != "" {
-		f.withDetail("StringToSign", a.StringToSign).withDetail("CanonicalRequest", a.CanonicalRequest)
+		f.addDetail("StringToSign", a.StringToSign).addDetail("CanonicalRequest", a.CanonicalRequest)
 	}
 	return f
 }

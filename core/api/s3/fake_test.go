@@ -36,7 +36,7 @@ type fakeStore struct {
 	headed  func() // called after each Head; nil: nothing is
 	// versions are those that can be read by their id, whatever the key.
 	versions map[string]*fakeObject
-	use      bucket.Authorization // of the last request that ran
+	use      bucket.RequestAuthorization // of the last request that ran
 }
 
 type fakeObject struct {
@@ -103,9 +103,9 @@ func (s *fakeStore) Delete_(_ context.Context, b bucket.Bucket) error {
 	return nil
 }
 
-func (s *fakeStore) Revalidate(context.Context, bucket.Bucket) error { return s.again }
+func (s *fakeStore) ConfirmExists(context.Context, bucket.Bucket) error { return s.again }
 
-func (s *fakeStore) Visible(_ context.Context, k bucket.KeyID) ([]bucket.Bucket, error) {
+func (s *fakeStore) BucketsVisibleTo(_ context.Context, k bucket.KeyID) ([]bucket.Bucket, error) {
 	defer s.lock()()
 	var out []bucket.Bucket
 	for _, b := range s.buckets {
@@ -200,7 +200,7 @@ func (s *fakeStore) SetPublicAccessBlock(_ context.Context, b bucket.Bucket, blo
 	return nil
 }
 
-func (s *fakeStore) Secrets(_ context.Context, id bucket.KeyID) (bucket.Key, []string, error) {
+func (s *fakeStore) KeyWithValidSecrets(_ context.Context, id bucket.KeyID) (bucket.Key, []string, error) {
 	defer s.lock()()
 	k, ok := s.keys[id]
 	switch {
@@ -212,7 +212,8 @@ func (s *fakeStore) Secrets(_ context.Context, id bucket.KeyID) (bucket.Key, []s
 	return k, []string{k.Secret}, nil
 }
 
-func (s *fakeStore) Run(ctx context.Context, u bucket.Authorization, f func(context.Context) error) error {
+func (s *fakeStore) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,
+	f func(context.Context) error) error {
 	s.mu.Lock()
 	s.use = u
 	s.mu.Unlock()

@@ -55,10 +55,10 @@ func fits(have, sent *ssec.Key) error {
 	return nil
 }
 
-func readBody(body object.Body, size int64) ([]byte, object.Sums, error) {
+func readBody(body object.Body, size int64) ([]byte, object.BodyDigests, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
-		return nil, object.Sums{}, fmt.Errorf("read body: %w", err)
+		return nil, object.BodyDigests{}, fmt.Errorf("read body: %w", err)
 	}
 	sums, err := body.Sums()
 	if err == nil && size >= 0 && int64(len(data)) != size {
@@ -174,7 +174,7 @@ func (s *fakeStore) remove(b bucket.BucketID, k object.Key, c object.Condition) 
 	return nil
 }
 
-func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Removal) []object.RemoveResult {
+func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.RemoveRequest) []object.RemoveResult {
 	b := in.ID
 	done := make([]object.RemoveResult, len(all))
 	for i, r := range all {
@@ -187,7 +187,7 @@ func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Re
 	return done
 }
 
-func (s *fakeStore) SetRetention(context.Context, bucket.BucketID, object.Key, string, object.Lock,
+func (s *fakeStore) SetRetention(context.Context, bucket.BucketID, object.Key, string, object.LockState,
 	bool) error {
 	return object.ErrLocked
 }
@@ -206,7 +206,7 @@ func (s *fakeStore) ListVersions(ctx context.Context, b bucket.BucketID, q objec
 		After: q.KeyMarker})
 	for _, e := range found.Entries {
 		page.Versions = append(page.Versions,
-			object.VersionEntry{Entry: e, Version: object.NullVersion, Latest: true})
+			object.VersionEntry{ListEntry: e, Version: object.NullVersion, Latest: true})
 	}
 	page.Prefixes, page.Truncated, page.NextKey = found.Prefixes, found.Truncated, found.NextKey
 	if n := len(page.Versions); found.Truncated && n > 0 && string(page.Versions[n-1].Key) == found.NextKey {
@@ -215,16 +215,16 @@ func (s *fakeStore) ListVersions(ctx context.Context, b bucket.BucketID, q objec
 	return page, err
 }
 
-func (s *fakeStore) List(_ context.Context, b bucket.BucketID, q object.ListQuery) (object.Page, error) {
+func (s *fakeStore) List(_ context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error) {
 	defer s.lock()()
 	if s.fail != nil {
-		return object.Page{}, s.fail
+		return object.ListPage{}, s.fail
 	}
 	after := q.After
 	if q.Token != "" {
 		raw, err := hex.DecodeString(q.Token)
 		if err != nil {
-			return object.Page{}, object.ErrBadToken
+			return object.ListPage{}, object.ErrBadToken
 		}
 		after = string(raw)
 	}
@@ -233,11 +233,11 @@ func (s *fakeStore) List(_ context.Context, b bucket.BucketID, q object.ListQuer
 		keys = append(keys, string(k))
 	}
 	sort.Strings(keys)
-	var p object.Page
+	var p object.ListPage
 	more := fold(keys, q.Prefix, q.Delimiter, after, q.Max, func(k string) {
 		o := s.objects[b][object.Key(k)]
-		e := object.Entry{Key: o.info.Key, Size: o.info.Size, ETag: o.info.ETag, Modified: o.info.Modified(),
-			Class: object.ClassOf(o.info.Headers)}
+		e := object.ListEntry{Key: o.info.Key, Size: o.info.Size, ETag: o.info.ETag, Modified: o.info.Modified(),
+			Class: object.StorageClassOf(o.info.Headers)}
 		if len(o.info.Checksums) > 0 {
 			e.Checksum = o.info.Checksums[0].Algo
 		}

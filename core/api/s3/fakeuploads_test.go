@@ -14,14 +14,14 @@ import (
 )
 
 func (s *fakeStore) CreateUpload(_ context.Context, b bucket.BucketID, k object.Key, h []object.Header,
-	algo, typ string, key *ssec.Key, _ object.Lock) (object.UploadID, error) {
+	algo, typ string, key *ssec.Key, _ object.LockState) (object.UploadID, error) {
 	defer s.lock()()
 	s.seq++
 	var id object.UploadID
 	binary.BigEndian.PutUint64(id[8:], s.seq)
 	s.uploads[id] = &fakeUpload{bucket: b, headers: h, parts: map[int]*fakePart{}, key: key,
 		info: object.UploadInfo{Key: k, ID: id, Initiated: s.now(), Algo: algo, Type: typ,
-			Class: object.ClassOf(h), Encrypted: key != nil}}
+			Class: object.StorageClassOf(h), Encrypted: key != nil}}
 	return id, s.fail
 }
 
@@ -47,7 +47,7 @@ func (s *fakeStore) PutPart(_ context.Context, b bucket.BucketID, k object.Key, 
 }
 
 func (s *fakeStore) addPart(b bucket.BucketID, k object.Key, u object.UploadID, n int, data []byte,
-	key *ssec.Key, sums object.Sums) (object.PartInfo, error) {
+	key *ssec.Key, sums object.BodyDigests) (object.PartInfo, error) {
 	defer s.lock()()
 	up, err := s.upload(b, k, u)
 	if err != nil {

@@ -23,20 +23,20 @@ import (
 type postForm struct {
 	fields auth.Form
 	file   *multipart.Part
-	policy auth.Policy
+	policy auth.PostPolicy
 	size   int64 // bytes of the file read so far
 }
 
 // readForm reads the fields of a POST form up to the file, which it leaves unread.
 //
 // Source: "POST Object" in the S3 API reference.
-func (c *call) readForm() (*postForm, error) {
+func (c *request) readForm() (*postForm, error) {
 	kind, params, err := mime.ParseMediaType(c.http.Header.Get("Content-Type"))
 	if err != nil || kind != "multipart/form-data" || params["boundary"] == "" {
 		return nil, newError("PreconditionFailed", "A POST to a bucket must have the content type "+
 			"multipart/form-data.")
 	}
-	head := &io.LimitedReader{R: c.rawBody(), N: formMax}
+	head := &io.LimitedReader{R: c.rawBody(), N: formFieldBytesMax}
 	r, f := multipart.NewReader(head, params["boundary"]), &postForm{}
 	for len(f.fields) < formFieldsMax {
 		part, err := r.NextRawPart()
@@ -51,7 +51,8 @@ func (c *call) readForm() (*postForm, error) {
 		}
 		switch {
 		case head.N <= 0:
-			return nil, newError("MaxPostPreDataLengthExceededError", "").withDetail("MaxSizeAllowed", itoa(formMax))
+			return nil, newError("MaxPostPreDataLengthExceededError", "").addDetail("MaxSizeAllowed",
+				itoa(formFieldBytesMax))
 		case errors.Is(err, io.EOF):
 			return nil, newError("InvalidArgument", "The form has no file field: it must be the last field.")
 		case err != nil:
@@ -59,7 +60,7 @@ func (c *call) readForm() (*postForm, error) {
 		case part.FormName() == "":
 			return nil, newError("MalformedPOSTRequest", "A part of the form has no name.")
 		}
-		f.fields = append(f.fields, auth.Field{Name: part.FormName(), Value: string(value)})
+		f.fields = append(f.fields, auth.FormField{Name: part.FormName(), Value: string(value)})
 	}
 	return nil, newError("MalformedPOSTRequest", "The form has more than "+itoa(formFieldsMax)+" fields.")
 }
@@ -109,7 +110,7 @@ func (f *postForm) toHeaders(request http.Header) (http.Header, error) {
 
 // verifyForm reads a POST form and verifies its signature and object key. Afterwards the form's fields
 // replace the request's headers.
-func (c *call) verifyForm() (auth.Verified, error) {
+func (c *request) verifyForm() (auth.Verified, error) {
 	f, err := c.readForm()
 	if err != nil {
 		return auth.Verified{}, err
@@ -118,7 +119,7 @@ func (c *call) verifyForm() (auth.Verified, error) {
 	if key == "" {
 		return auth.Verified{}, invalidArgument("key", "", "The form must have a key field before the file.")
 	}
-	if err := checkKey(key); err != nil {
+	if err := checkObjectKey(key); err != nil {
 		return auth.Verified{}, err
 	}
 	c.form, c.key = f, object.Key(key)
@@ -129,7 +130,7 @@ func (c *call) verifyForm() (auth.Verified, error) {
 		return auth.Verified{}, err
 	}
 	v, err := c.h.verifier.VerifyPost(f.fields, c.bucketName, key, c.h.env.Wall(),
-		signer.Lookup(c.ctx, c.h.buckets, &c.signer))
+		signer.SecretLookup(c.ctx, c.h.buckets, &c.accessKey))
 	f.policy = v.Policy
 	return v.Verified, err
 }
@@ -147,7 +148,7 @@ func (f *postForm) Read(p []byte) (int, error) {
 }
 
 // postObject handles the S3 PostObject operation.
-func (c *call) postObject() error {
+func (c *request) postObject() error {
 	headers, err := c.newObjectHeaders()
 	if err != nil {
 		return err
@@ -163,14 +164,14 @@ func (c *call) postObject() error {
 	if spec.Checksum.Algorithm, err = c.storedChecksumAlgorithm(spec.Checksum.Algorithm); err != nil {
 		return err
 	}
-	c.body = &contentReader{env: c.h.env, work: hashingWork(spec, auth.Unsigned), size: -1, typ: fullObject,
+	c.body = &verifyingReader{env: c.h.env, work: hashingCPUWork(spec, auth.Unsigned), size: -1, typ: fullObject,
 		ssec: c.ssec,
-		body: auth.NewBody(c.form, auth.Payload{}, spec)}
+		body: auth.NewBodyVerifier(c.form, auth.Payload{}, spec)}
 	maxSize := c.http.ContentLength // an upper bound, since the file has no length of its own
 	if maxSize < 0 || maxSize > object.PutMax {
 		maxSize = object.PutMax
 	}
-	if err := c.admitObject(headers, maxSize); err != nil {
+	if err := c.reserveObjectQuota(headers, maxSize); err != nil {
 		return err
 	}
 	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
@@ -186,7 +187,7 @@ func (c *call) postObject() error {
 
 // writePostResponse responds to PostObject with a redirect, an XML document or an empty body, as the form's
 // fields request.
-func (c *call) writePostResponse(info *object.Info) error {
+func (c *request) writePostResponse(info *object.Info) error {
 	target := cmp.Or(c.form.get("success_action_redirect"), c.form.get("redirect"))
 	u, err := url.Parse(target)
 	if err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {

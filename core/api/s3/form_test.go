@@ -101,7 +101,7 @@ func TestForms(t *testing.T) {
 		{"a lock where there is none", formAsk{fields: []string{"x-amz-object-lock-mode=GOVERNANCE"}}, 400,
 			"Bucket is missing Object Lock Configuration"},
 		{"no header", formAsk{fields: []string{"x-amz-meta-a=b\nc"}}, 400, "InvalidArgument"},
-		{"large field", formAsk{fields: []string{"x-ignore-a=" + strings.Repeat("x", formMax)}}, 400,
+		{"large field", formAsk{fields: []string{"x-ignore-a=" + strings.Repeat("x", formFieldBytesMax)}}, 400,
 			"MaxPostPreDataLengthExceededError"},
 		{"many fields", formAsk{fields: slices.Repeat([]string{"x-ignore-a="}, formFieldsMax)}, 400,
 			"The form has more than"},

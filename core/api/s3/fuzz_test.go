@@ -32,7 +32,7 @@ func FuzzCopySource(f *testing.F) {
 			!utf8.ValidString(string(s.key)) {
 			t.Fatalf("%q became %+v", value, s)
 		}
-		text := s.bucket + "/" + string(appendEscaped(nil, string(s.key)))
+		text := s.bucket + "/" + string(appendPercentEncoded(nil, string(s.key)))
 		if s.version != "" {
 			text += "?versionId=" + s.version
 		}
@@ -53,7 +53,7 @@ func FuzzRange(f *testing.F) {
 		if size < 0 {
 			return
 		}
-		e, err := parseRange(value).extentInSize(size)
+		e, err := parseRange(value).resolveForSize(size)
 		if err == nil && (e.off < 0 || e.length < 0 || e.off+e.length > size || e.partial && e.length == 0) {
 			t.Fatalf("%q of %d bytes: %+v", value, size, e)
 		}
@@ -67,7 +67,7 @@ func FuzzDeleteXML(f *testing.F) {
 		<Delete xmlns="x"><Object><Key>&#x61;</Key><VersionId/></Object></Delete>`))
 	f.Add([]byte("<Delete><Object>"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		l, err := parseDelete(b)
+		l, err := parseDeleteObjects(b)
 		if err != nil {
 			if f := toAPIError(err, true); f.status >= 500 && f.name != "NotImplemented" {
 				t.Fatalf("%q: %v", b, err)
@@ -89,12 +89,12 @@ func FuzzDeleteXML(f *testing.F) {
 			}
 			d.open("Object")
 			d.writeKey("Key", o.key)
-			d.writeOptionalKey("VersionId", o.version)
+			d.writeKeyIfNotEmpty("VersionId", o.version)
 			d.close("Object")
 			l.objects[i].etag = ""
 		}
 		d.close("Delete")
-		again, err := parseDelete(d.b)
+		again, err := parseDeleteObjects(d.b)
 		if err != nil || !slices.Equal(again.objects, l.objects) {
 			t.Fatalf("%q came back as %q: %v", l.objects, again.objects, err)
 		}
@@ -108,7 +108,7 @@ func FuzzCompleteXML(f *testing.F) {
 		f.Add([]byte("<CompleteMultipartUpload><Part>" + part + "</Part></CompleteMultipartUpload>"))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		parts, err := parseComplete(b)
+		parts, err := parseCompleteUpload(b)
 		if err != nil {
 			return
 		}
@@ -228,14 +228,14 @@ func FuzzRoute(f *testing.F) {
 		if header != "" {
 			r.Header.Set(header, "1")
 		}
-		c := &call{h: w.h, http: r, w: httptest.NewRecorder()}
-		c.path, c.query = intake.RequestLine(r)
+		c := &request{h: w.h, http: r, w: httptest.NewRecorder()}
+		c.path, c.query = intake.RawPathAndQuery(r)
 		if err := c.parseTarget(); err == nil && method != "OPTIONS" && c.selectOperation() == nil {
 			if c.op == nil || c.op.method != method || c.op.at != c.at {
 				t.Fatalf("%s %s: %+v", method, target, c.op)
 			}
 			if c.at != atService && bucket.CheckName(c.bucketName) != nil || c.at == atObject &&
-				checkKey(string(c.key)) != nil {
+				checkObjectKey(string(c.key)) != nil {
 				t.Fatalf("%s: bucket %q, key %q", target, c.bucketName, c.key)
 			}
 			rule := headerIndex.find(http.CanonicalHeaderKey(header), c.opID)
@@ -329,7 +329,7 @@ func FuzzPublic(f *testing.F) {
 		w.store.buckets["bucket"] = b
 		w.put("a", "hello")
 		if strings.Contains(target, "=ID") {
-			id, _ := w.store.CreateUpload(t.Context(), b.ID, "a", nil, "", "", nil, object.Lock{})
+			id, _ := w.store.CreateUpload(t.Context(), b.ID, "a", nil, "", "", nil, object.LockState{})
 			w.must(200, ask{method: "PUT", target: "/bucket/a?partNumber=1&uploadId=" + id.String(),
 				body: "hello"})
 			target = strings.Replace(target, "=ID", "="+id.String(), 1)

@@ -33,7 +33,7 @@ type Config struct {
 	// Region is the only region accepted in signatures.
 	Region string
 	// SigV2 selects the requests that may use Signature Version 2 instead of Version 4.
-	SigV2 auth.SigV2
+	SigV2 auth.SigV2Mode
 	// Domain lists the base domains, without ports, for virtual-hosted-style requests: with "s3.example.org",
 	// a request to b.s3.example.org addresses bucket b. If empty, only path-style requests are served.
 	Domain []string
@@ -50,14 +50,14 @@ type Config struct {
 	UnsignedMax int64
 	// Documents is the memory budget for XML documents, which may be shared with other endpoints. If nil, the
 	// handler creates its own.
-	Documents *intake.Budget
+	Documents *intake.MemoryBudget
 	// Rates limits each client's request rate and bandwidth, and may be shared with other endpoints. If nil,
 	// there are no limits.
-	Rates *limit.ClientRates
+	Rates *limit.ClientRateLimiter
 	// BucketsMax is the maximum number of buckets that an access key may own; 0 means no limit.
 	BucketsMax int
 	// LifecycleDay is the length of a day in lifecycle rules, used for the x-amz-expiration header.
-	LifecycleDay lifecycle.Day
+	LifecycleDay lifecycle.DayLength
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas Quotas
 	// Audit, if not nil, receives an entry for each request.
@@ -85,14 +85,14 @@ type Handler struct {
 	// The remaining fields are documented in Config.
 	ready      func() error
 	encrypted  func() bool
-	documents  *intake.Budget
-	rates      *limit.ClientRates
+	documents  *intake.MemoryBudget
+	rates      *limit.ClientRateLimiter
 	bucketsMax int
 	quotas     Quotas
 	audit      audit.Sink
 	outbound   outbound.Client
 
-	lifecycleDay lifecycle.Day
+	lifecycleDay lifecycle.DayLength
 }
 
 // New returns a Handler. It panics if a required field of the Config is not set.
@@ -101,7 +101,7 @@ func New(c Config) *Handler {
 		rt.Break("s3: Env, Objects, Buckets and Region must be set; region is %q", c.Region)
 	}
 	if c.Documents == nil {
-		c.Documents = intake.NewBudget(c.Env)
+		c.Documents = intake.NewMemoryBudget(c.Env)
 	}
 	h := &Handler{
 		env: c.Env, objects: c.Objects, buckets: c.Buckets, region: c.Region, domain: c.Domain,
@@ -111,7 +111,7 @@ func New(c Config) *Handler {
 		verifier:   auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
 		bufferPool: bufferPool{lock: c.Env.NewLock()},
 		unsigned:   limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
-		downloads:  limit.NewSemaphore(c.Env, downloadsMax).WithReserve(downloadsMax / 4),
+		downloads:  limit.NewSemaphore(c.Env, importDownloadsMax).WithReserve(importDownloadsMax / 4),
 		creating:   limit.NewSemaphore(c.Env, math.MaxInt64),
 		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
 		audit: c.Audit, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
@@ -125,8 +125,8 @@ func New(c Config) *Handler {
 	return h
 }
 
-// call holds the state of one S3 request. It is owned by the request's task.
-type call struct {
+// request holds the state of one S3 request while it is served. It is owned by the task that serves it.
+type request struct {
 	h     *Handler
 	http  *http.Request
 	w     http.ResponseWriter
@@ -136,7 +136,7 @@ type call struct {
 
 	path    string // escaped path, as in the request line
 	query   string // raw query, without '?'
-	params  params
+	params  queryParams
 	headers http.Header // request headers, plus those that a presigned URL carries as parameters
 
 	bucketName string
@@ -148,11 +148,11 @@ type call struct {
 	opName     string // also set for unimplemented operations
 
 	verified        auth.Verified
-	signer          bucket.Key
+	accessKey       bucket.Key
 	bucket          bucket.Bucket
 	policyTags      *lazyTags // object tags that authorization was based on
 	requiredActions atomic.Pointer[requiredAction]
-	cutter          signer.Interrupter
+	interrupter     signer.Interrupter
 
 	ssec, sourceSSEC *ssec.Key // SSE-C keys of the object and of the copy source
 
@@ -164,10 +164,10 @@ type call struct {
 	status           int  // 0 until the response header is sent
 	keepAliveStarted bool // status 200 and the XML declaration were sent before the result was known
 	sent             int64
-	form             *postForm      // PostObject only
-	body             *contentReader // nil unless the request's body is read
-	// received is the request body that was read as a document, or nil.
-	received     *intake.Document
+	form             *postForm        // PostObject only
+	body             *verifyingReader // nil unless the request's body is read
+	// received holds the memory reservation of a request body that was read into memory, or is nil.
+	received     *intake.BodyReader
 	errorCode    string // S3 error code of the response, if any
 	releaseQuota func() // releases the request's quota reservation; nil if there is none
 
@@ -179,16 +179,16 @@ var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one S3 request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{h: h, ctx: limit.RequestContext(r), id: h.newRequestID(), start: h.env.Now(), opName: "Unknown"}
+	c := &request{h: h, ctx: limit.ContextForRequest(r), id: h.newRequestID(), start: h.env.Now(), opName: "Unknown"}
 	c.w, c.http = h.rates.Throttle(w, r, &c.ctx)
-	c.path, c.query = intake.RequestLine(r)
+	c.path, c.query = intake.RawPathAndQuery(r)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{c.id}
 	header["X-Amz-Id-2"] = []string{h.host}
 	header["Server"] = []string{"granary"}
 	err := rt.Guard(h.env, "s3 request", c.serve)
 	if errors.Is(err, bucket.ErrClosed) {
-		if changed := h.buckets.Revalidate(c.ctx, c.bucket); changed != nil {
+		if changed := h.buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
 			err = changed
 		}
 	}
@@ -205,7 +205,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // serve runs the steps of a request in the order given in the package documentation.
-func (c *call) serve() error {
+func (c *request) serve() error {
 	if err := c.h.ready(); err != nil {
 		f := wrapError("ServiceUnavailable", toSentence(err.Error()), err)
 		f.retryAfter = 5
@@ -224,10 +224,11 @@ func (c *call) serve() error {
 	if preflight {
 		return c.handlePreflight()
 	}
-	for _, gate := range [...]func(*call) error{
-		(*call).selectOperation, (*call).checkHeadersAndParams, (*call).authenticate, (*call).identifyClient,
-		(*call).authorizeBucket,
-		(*call).readSSECKeys, (*call).checkServerSideEncryption, (*call).applyWriteCondition,
+	for _, gate := range [...]func(*request) error{
+		(*request).selectOperation, (*request).checkHeadersAndParams, (*request).authenticate,
+		(*request).applyClientRateLimit,
+		(*request).authorizeBucket,
+		(*request).readSSECKeys, (*request).checkServerSideEncryption, (*request).applyWriteCondition,
 	} {
 		if err := gate(c); err != nil {
 			return err
@@ -245,17 +246,18 @@ func (c *call) serve() error {
 }
 
 // run executes the operation, and cancels it if the request's access is revoked.
-func (c *call) run() error {
+func (c *request) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
-	defer c.releaseReservation()
-	return c.h.buckets.Run(outer, bucket.Authorization{Key: c.signer.ID, Secret: string(c.verified.Secret),
+	defer c.releaseQuotaReservation()
+	return c.h.buckets.RunRevocable(outer, bucket.RequestAuthorization{Key: c.accessKey.ID,
+		Secret: string(c.verified.Secret),
 		Bucket: c.bucket, Writes: c.op.writes, Allowed: c.stillAllowed,
-		Abort: c.cutter.Func(c.w, c.http, c.op.writes)},
+		Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes)},
 		func(ctx context.Context) error {
 			c.ctx = ctx
 			if from := c.importSourceClient(&c.bucket); from != nil {
-				return c.readThrough(from)
+				return c.runWithImportFallback(from)
 			}
 			return c.op.run(c)
 		})
@@ -273,7 +275,7 @@ func (h *Handler) newRequestID() string {
 }
 
 // recordRequest updates the request metrics and writes the audit log entry.
-func (c *call) recordRequest() {
+func (c *request) recordRequest() {
 	env := c.h.env
 	if c.h.audit != nil {
 		c.h.audit(c.auditEntry())
@@ -289,13 +291,13 @@ func (c *call) recordRequest() {
 }
 
 // auditEntry returns the audit log entry for the request.
-func (c *call) auditEntry() audit.Entry {
+func (c *request) auditEntry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
 		Bucket: c.bucketName, Object: string(c.key), Source: c.headers.Get("X-Amz-Copy-Source"),
 		Status: c.status, Error: c.errorCode, Sent: c.sent}
-	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.requestsBypass(), c.storedPolicy
-	e.SetSigner(c.verified.Key, c.authRequest())
-	e.Key = cmp.Or(e.Key, string(c.signer.ID)) // the access key named in a POST form
+	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.requestsGovernanceBypass(), c.storedPolicy
+	e.SetAccessKey(c.verified.Key, c.authRequest())
+	e.Key = cmp.Or(e.Key, string(c.accessKey.ID)) // the access key named in a POST form
 	if c.body != nil {
 		e.Received = c.body.read
 	}

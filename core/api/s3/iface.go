@@ -30,14 +30,14 @@ type Objects interface {
 	// Head returns the metadata of an object, or of the given version if version is not empty.
 	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
 	// Remove deletes objects and versions. Deleting a missing object is not an error.
-	Remove(ctx context.Context, b *bucket.Bucket, all []object.Removal) []object.RemoveResult
+	Remove(ctx context.Context, b *bucket.Bucket, all []object.RemoveRequest) []object.RemoveResult
 	// SetRetention changes the retention of a version, and SetLegalHold its legal hold. An empty version
 	// means the current version.
-	SetRetention(ctx context.Context, b bucket.BucketID, k object.Key, version string, l object.Lock,
+	SetRetention(ctx context.Context, b bucket.BucketID, k object.Key, version string, l object.LockState,
 		bypass bool) error
 	SetLegalHold(ctx context.Context, b bucket.BucketID, k object.Key, version string, on bool) error
 	// List returns one page of an object listing.
-	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.Page, error)
+	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 	// SetTags replaces the tags of an object, or of the given version if version is not empty. tags is
 	// encoded like object.HeaderTagging; an empty string removes all tags.
 	SetTags(ctx context.Context, b *bucket.Bucket, k object.Key, version, tags string) error
@@ -51,7 +51,7 @@ type Objects interface {
 	// CreateUpload starts a multipart upload. algo and typ are its checksum algorithm and type, or "" for
 	// none. key is the SSE-C key, or nil.
 	CreateUpload(ctx context.Context, b bucket.BucketID, k object.Key, headers []object.Header,
-		algo, typ string, key *ssec.Key, lock object.Lock) (object.UploadID, error)
+		algo, typ string, key *ssec.Key, lock object.LockState) (object.UploadID, error)
 	// PutPart stores part n of an upload, replacing any earlier part with that number.
 	PutPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
 		body object.Body) (object.PartInfo, error)
@@ -90,7 +90,7 @@ type Object interface {
 // Quotas checks writes against bucket and access key quotas. *quota.Enforcer implements it.
 type Quotas interface {
 	// Admit rejects a write that would exceed a quota, or reserves its size until done is called.
-	Admit(ctx context.Context, w quota.Write) (done func(), err error)
+	Admit(ctx context.Context, w quota.WriteRequest) (done func(), err error)
 }
 
 // Buckets provides the bucket and access key operations behind the S3 API. Errors are those of package
@@ -124,12 +124,12 @@ type Buckets interface {
 	SetPolicy(ctx context.Context, b bucket.Bucket, p *policy.Policy) error
 	// SetPublicAccessBlock replaces a bucket's public access block; nil removes it.
 	SetPublicAccessBlock(ctx context.Context, b bucket.Bucket, block *policy.PublicAccessBlock) error
-	// Revalidate looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
+	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
 	// the name still refers to the same bucket.
-	Revalidate(ctx context.Context, b bucket.Bucket) error
-	// Visible returns the buckets on which an access key has a grant, ordered by name.
-	Visible(ctx context.Context, k bucket.KeyID) ([]bucket.Bucket, error)
-	// Run calls f with a context that is cancelled if the request's access is revoked.
-	Run(ctx context.Context, u bucket.Authorization, f func(context.Context) error) error
-	signer.Keys
+	ConfirmExists(ctx context.Context, b bucket.Bucket) error
+	// BucketsVisibleTo returns the buckets on which an access key has a grant, ordered by name.
+	BucketsVisibleTo(ctx context.Context, k bucket.KeyID) ([]bucket.Bucket, error)
+	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
+	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
+	signer.KeyStore
 }

@@ -14,12 +14,12 @@ import (
 // disconnect after 15 to 60 seconds of silence.
 const keepAliveInterval = 5 * time.Second
 
-// keepAlive runs work that takes time proportional to the object's size, and returns its error. After
+// runWithKeepAlive runs work that takes time proportional to the object's size, and returns its error. After
 // keepAliveInterval it starts the response with status 200, and then sends a space at every interval. The
 // result or error document follows the spaces.
 //
 // Source: CopyObject, UploadPartCopy and CompleteMultipartUpload in the S3 API reference.
-func (c *call) keepAlive(work func() error) error {
+func (c *request) runWithKeepAlive(work func() error) error {
 	g, done := rt.NewGroup(c.h.env, c.ctx), c.h.env.NewWaiter()
 	g.Go("s3 long request", func(context.Context) error {
 		defer done.Unpark()
@@ -33,7 +33,7 @@ func (c *call) keepAlive(work func() error) error {
 
 // sendKeepAlive sends the XML declaration on the first call and a space on later calls. Write errors are
 // ignored, because a broken connection also cancels the request's context.
-func (c *call) sendKeepAlive() {
+func (c *request) sendKeepAlive() {
 	text := " "
 	if !c.keepAliveStarted {
 		c.setHeader("Content-Type", "application/xml")

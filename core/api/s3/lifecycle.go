@@ -14,28 +14,28 @@ import (
 )
 
 // setExpirationHeader sets x-amz-expiration if a lifecycle rule will expire the object.
-func (c *call) setExpirationHeader(info *object.Info) {
+func (c *request) setExpirationHeader(info *object.Info) {
 	if len(c.bucket.Lifecycle) == 0 || c.version != "" { // the header applies only to the current version
 		return
 	}
-	at, rule, ok := c.bucket.Lifecycle.Expires(c.h.lifecycleDay, string(info.Key),
+	at, rule, ok := c.bucket.Lifecycle.ExpirationTime(c.h.lifecycleDay, string(info.Key),
 		lifecycle.Version{Size: info.Size, Tags: tagsOf(info), Modified: info.Modified()})
 	if ok {
-		c.setHeader("X-Amz-Expiration", `expiry-date="`+httpTime(at)+`", rule-id="`+url.QueryEscape(rule)+`"`)
+		c.setHeader("X-Amz-Expiration", `expiry-date="`+formatHTTPTime(at)+`", rule-id="`+url.QueryEscape(rule)+`"`)
 	}
 }
 
 // getLifecycle handles the S3 GetBucketLifecycleConfiguration operation.
-func (c *call) getLifecycle() error {
+func (c *request) getLifecycle() error {
 	if len(c.bucket.Lifecycle) == 0 {
-		return newError("NoSuchLifecycleConfiguration", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchLifecycleConfiguration", "").addDetail("BucketName", c.bucketName)
 	}
-	return c.sendDocument(func(d *xmlWriter) { d.writeLifecycle(c.bucket.Lifecycle) })
+	return c.sendXMLResult(func(d *xmlWriter) { d.writeLifecycle(c.bucket.Lifecycle) })
 }
 
 // putLifecycle handles the S3 PutBucketLifecycleConfiguration operation.
-func (c *call) putLifecycle() error {
-	b, err := c.readDocument(lifecycleMax, digestsChecked)
+func (c *request) putLifecycle() error {
+	b, err := c.readBufferedBody(lifecycleBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (c *call) putLifecycle() error {
 }
 
 // deleteLifecycle handles the S3 DeleteBucketLifecycle operation.
-func (c *call) deleteLifecycle() error {
+func (c *request) deleteLifecycle() error {
 	if err := c.h.buckets.SetLifecycle(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
@@ -59,11 +59,11 @@ func (c *call) deleteLifecycle() error {
 
 // lifecycleFilter is the Filter element of a lifecycle rule, or the And element inside it.
 type lifecycleFilter struct {
-	Prefix  *string       `xml:"Prefix"`
-	Tag     []tagElement  `xml:"Tag"`
-	Greater *string       `xml:"ObjectSizeGreaterThan"`
-	Less    *string       `xml:"ObjectSizeLessThan"`
-	Rest    otherElements `xml:",any"`
+	Prefix  *string              `xml:"Prefix"`
+	Tag     []tagElement         `xml:"Tag"`
+	Greater *string              `xml:"ObjectSizeGreaterThan"`
+	Less    *string              `xml:"ObjectSizeLessThan"`
+	Rest    unrecognizedElements `xml:",any"`
 }
 
 // lifecycleRule is a Rule element of a lifecycle configuration.
@@ -87,7 +87,7 @@ type lifecycleRule struct {
 	Abort struct {
 		Days *string `xml:"DaysAfterInitiation"`
 	} `xml:"AbortIncompleteMultipartUpload"`
-	Rest otherElements `xml:",any"`
+	Rest unrecognizedElements `xml:",any"`
 }
 
 // parseLifecycle parses and validates the body of a PutBucketLifecycleConfiguration request.
@@ -109,7 +109,7 @@ func parseLifecycle(b []byte) (lifecycle.Rules, error) {
 		}
 		rules = append(rules, rule)
 	}
-	return rules, rules.Check()
+	return rules, rules.CheckAndAssignIDs()
 }
 
 // toRule converts the XML element to a rule.

@@ -84,7 +84,7 @@ func TestBadLifecycle(t *testing.T) {
 			"<Filter><Prefix>log/</Prefix><And><Prefix>web/</Prefix></And></Filter>", 1)},
 		{"a size below 0", 400, "InvalidArgument", strings.Replace(lifecycleXML(days), "<Filter/>",
 			"<Filter><ObjectSizeLessThan>-1</ObjectSizeLessThan></Filter>", 1)},
-		{"too large", 400, "MaxMessageLengthExceeded", strings.Repeat(" ", lifecycleMax+1)},
+		{"too large", 400, "MaxMessageLengthExceeded", strings.Repeat(" ", lifecycleBodyMax+1)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w.refused(tt.status, tt.code, ask{method: "PUT", target: "/bucket?lifecycle", body: tt.body})

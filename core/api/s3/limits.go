@@ -10,26 +10,26 @@ const (
 	storedHeadersMax = 4 << 10
 	// paramsMax limits the number of query parameters.
 	paramsMax = 256
-	// createMax limits the body of CreateBucket, and of ACL and public access block requests.
-	createMax = 16 << 10
-	// corsMax limits the body of PutBucketCors, including markup and whitespace.
-	corsMax = 4 * cors.SizeMax
-	// settingMax limits the body of requests for fixed settings, versioning and object lock.
-	settingMax = 64 << 10
-	// websiteMax limits the body of PutBucketWebsite.
-	websiteMax = 256 << 10
-	// taggingMax limits the body of PutBucketTagging and PutObjectTagging.
-	taggingMax = 128 << 10
-	// lifecycleMax limits the body of PutBucketLifecycleConfiguration. Every node stores the rules, and every
+	// createBucketBodyMax limits the body of CreateBucket, and of ACL and public access block requests.
+	createBucketBodyMax = 16 << 10
+	// corsBodyMax limits the body of PutBucketCors, including markup and whitespace.
+	corsBodyMax = 4 * cors.SizeMax
+	// settingBodyMax limits the body of requests for fixed settings, versioning and object lock.
+	settingBodyMax = 64 << 10
+	// websiteBodyMax limits the body of PutBucketWebsite.
+	websiteBodyMax = 256 << 10
+	// taggingBodyMax limits the body of PutBucketTagging and PutObjectTagging.
+	taggingBodyMax = 128 << 10
+	// lifecycleBodyMax limits the body of PutBucketLifecycleConfiguration. Every node stores the rules, and every
 	// request reads them.
-	lifecycleMax = 256 << 10
-	// deleteMax limits the body of DeleteObjects: 1000 keys of 1024 bytes, some of them escaped.
-	deleteMax = 2 << 20
-	// completeMax limits the body of CompleteMultipartUpload: 10,000 parts with a checksum each.
-	completeMax = 4 << 20
-	// formMax limits the fields that precede the file in PostObject. The policy may use up to auth.PolicyMax
+	lifecycleBodyMax = 256 << 10
+	// deleteObjectsBodyMax limits the body of DeleteObjects: 1000 keys of 1024 bytes, some of them escaped.
+	deleteObjectsBodyMax = 2 << 20
+	// completeUploadBodyMax limits the body of CompleteMultipartUpload: 10,000 parts with a checksum each.
+	completeUploadBodyMax = 4 << 20
+	// formFieldBytesMax limits the fields that precede the file in PostObject. The policy may use up to auth.PolicyMax
 	// of this.
-	formMax = 64 << 10
+	formFieldBytesMax = 64 << 10
 	// formFieldsMax limits the number of fields in a PostObject form.
 	formFieldsMax = 200
 	// bucketsPageMax is the maximum number of buckets in a ListBuckets page.

@@ -4,8 +4,8 @@ import (
 	"granary/core/store/object"
 )
 
-// listing holds the parameters shared by ListObjects, ListObjectsV2 and ListObjectVersions.
-type listing struct {
+// listParams holds the parameters shared by ListObjects, ListObjectsV2 and ListObjectVersions.
+type listParams struct {
 	query      object.ListQuery
 	maxKeys    int // maximum number of entries; 0 is served without reading the store
 	urlEncoded bool
@@ -13,7 +13,7 @@ type listing struct {
 }
 
 // parseListing parses the query parameters shared by all object listings.
-func (c *call) parseListing() (l listing, err error) {
+func (c *request) parseListing() (l listParams, err error) {
 	l.query.Prefix, l.query.Delimiter = c.params.get("prefix"), c.params.get("delimiter")
 	if l.maxKeys, err = c.parsePageLimit("max-keys"); err != nil {
 		return l, err
@@ -25,18 +25,18 @@ func (c *call) parseListing() (l listing, err error) {
 
 // serveListing reads one page of objects and sends it as the response. markers appends the pagination
 // elements.
-func (c *call) serveListing(l *listing, root string, markers func(*xmlWriter, *object.Page)) error {
-	var page object.Page
+func (c *request) serveListing(l *listParams, root string, markers func(*xmlWriter, *object.ListPage)) error {
+	var page object.ListPage
 	if l.maxKeys > 0 {
 		var err error
 		if page, err = c.h.objects.List(c.ctx, c.bucket.ID, l.query); err != nil {
 			return err
 		}
-		if page, err = c.mergeSourceListing(page, l.query); err != nil {
+		if page, err = c.mergeImportSourceListing(page, l.query); err != nil {
 			return err
 		}
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.urlEncoded = l.urlEncoded
 		d.openRoot(root)
 		d.writeText("Name", c.bucket.Name)
@@ -49,14 +49,14 @@ func (c *call) serveListing(l *listing, root string, markers func(*xmlWriter, *o
 
 // parsePageLimit parses a page size parameter. It returns object.PageMax if the parameter is absent or
 // larger.
-func (c *call) parsePageLimit(name string) (int, error) {
+func (c *request) parsePageLimit(name string) (int, error) {
 	n, err := c.parseNumberParam(name, object.PageMax, maxOffset)
 	return int(min(n, object.PageMax)), err
 }
 
 // parseNumberParam parses a query parameter between 0 and maxValue. It returns fallback if the parameter is
 // absent.
-func (c *call) parseNumberParam(name string, fallback, maxValue int64) (int64, error) {
+func (c *request) parseNumberParam(name string, fallback, maxValue int64) (int64, error) {
 	return parseNumber(name, c.params.get(name), fallback, maxValue)
 }
 
@@ -66,7 +66,7 @@ func parseNumber(name, value string, fallback, maxValue int64) (int64, error) {
 	if value == "" {
 		return fallback, nil
 	}
-	n, ok := parseOffset(value)
+	n, ok := parseNonNegativeInt(value)
 	if !ok || n > maxValue {
 		return 0, invalidArgument(name, sanitizeForMessage(value),
 			"The value must be a non-negative integer within the allowed range.")
@@ -75,7 +75,7 @@ func parseNumber(name, value string, fallback, maxValue int64) (int64, error) {
 }
 
 // parseEncodingType reports whether the encoding-type parameter requests URL-encoded keys.
-func (c *call) parseEncodingType() (bool, error) {
+func (c *request) parseEncodingType() (bool, error) {
 	switch value := c.params.get("encoding-type"); value {
 	case "":
 		return false, nil
@@ -88,14 +88,14 @@ func (c *call) parseEncodingType() (bool, error) {
 }
 
 // listObjects handles version 1 of ListObjects.
-func (c *call) listObjects() error {
+func (c *request) listObjects() error {
 	l, err := c.parseListing()
 	if err != nil {
 		return err
 	}
 	l.query.After = c.params.get("marker")
 	l.owner.writeOwner("Owner", string(c.bucket.Owner))
-	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.Page) {
+	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.ListPage) {
 		d.writeKey("Marker", l.query.After)
 		if page.Truncated {
 			d.writeKey("NextMarker", page.NextKey)
@@ -104,7 +104,7 @@ func (c *call) listObjects() error {
 }
 
 // listObjectsV2 handles the S3 ListObjectsV2 operation.
-func (c *call) listObjectsV2() error {
+func (c *request) listObjectsV2() error {
 	if value := c.params.get("list-type"); value != "2" {
 		return invalidArgument("list-type", sanitizeForMessage(value),
 			"The list type must be 2, or absent for version 1.")
@@ -121,9 +121,9 @@ func (c *call) listObjectsV2() error {
 	if c.params.get("fetch-owner") == "true" {
 		l.owner.writeOwner("Owner", string(c.bucket.Owner))
 	}
-	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.Page) {
-		d.writeOptionalKey("StartAfter", l.query.After)
-		d.writeOptional("ContinuationToken", token)
+	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.ListPage) {
+		d.writeKeyIfNotEmpty("StartAfter", l.query.After)
+		d.writeTextIfNotEmpty("ContinuationToken", token)
 		if page.Truncated {
 			d.writeText("NextContinuationToken", page.NextToken)
 		}
@@ -132,7 +132,7 @@ func (c *call) listObjectsV2() error {
 }
 
 // writeEntries appends the page information, objects and common prefixes of a listing.
-func (l *listing) writeEntries(d *xmlWriter, page *object.Page) {
+func (l *listParams) writeEntries(d *xmlWriter, page *object.ListPage) {
 	l.writePageInfo(d, page.Truncated)
 	for i := range page.Entries {
 		d.open("Contents")
@@ -144,9 +144,9 @@ func (l *listing) writeEntries(d *xmlWriter, page *object.Page) {
 }
 
 // writePageInfo appends the elements that precede the entries of a listing, such as MaxKeys and IsTruncated.
-func (l *listing) writePageInfo(d *xmlWriter, truncated bool) {
+func (l *listParams) writePageInfo(d *xmlWriter, truncated bool) {
 	d.writeInt("MaxKeys", int64(l.maxKeys))
-	d.writeOptionalKey("Delimiter", l.query.Delimiter)
+	d.writeKeyIfNotEmpty("Delimiter", l.query.Delimiter)
 	if l.urlEncoded {
 		d.writeText("EncodingType", "url")
 	}
@@ -155,10 +155,10 @@ func (l *listing) writePageInfo(d *xmlWriter, truncated bool) {
 
 // writeEntryFields appends the metadata of a listed object or version: time, ETag, checksum algorithm, size,
 // owner and storage class.
-func (d *xmlWriter) writeEntryFields(e *object.Entry, owner xmlWriter) {
+func (d *xmlWriter) writeEntryFields(e *object.ListEntry, owner xmlWriter) {
 	d.writeTime("LastModified", e.Modified)
 	d.writeETag(e.ETag)
-	d.writeOptional("ChecksumAlgorithm", e.Checksum)
+	d.writeTextIfNotEmpty("ChecksumAlgorithm", e.Checksum)
 	d.writeInt("Size", e.Size)
 	d.b = append(d.b, owner.b...)
 	d.writeText("StorageClass", e.Class)

@@ -26,21 +26,21 @@ const (
 	lockTimeFormat = "2006-01-02T15:04:05.000Z"
 )
 
-// errNoLock returns the error for an object lock request on a bucket without object lock.
-func errNoLock() error {
+// errObjectLockNotEnabled returns the error for an object lock request on a bucket without object lock.
+func errObjectLockNotEnabled() error {
 	return newError("InvalidRequest", "Bucket is missing Object Lock Configuration")
 }
 
 // applyLockHeaders validates the object lock headers of the request and stores the lock in c.write.
-func (c *call) applyLockHeaders() error {
-	var l object.Lock
+func (c *request) applyLockHeaders() error {
+	var l object.LockState
 	mode, until := c.headers.Get(headerLockMode), c.headers.Get(headerLockUntil)
 	hold := c.headers.Get(headerLegalHold)
 	requested := mode != "" || until != "" || hold != ""
 	m, ok := bucket.ParseRetentionMode(mode)
 	switch {
 	case requested && c.bucket.ObjectLock == nil:
-		return errNoLock()
+		return errObjectLockNotEnabled()
 	case (mode == "") != (until == ""):
 		return invalidArgument("x-amz-object-lock-mode", sanitizeForMessage(mode),
 			"x-amz-object-lock-retain-until-date and x-amz-object-lock-mode must both be supplied")
@@ -54,7 +54,7 @@ func (c *call) applyLockHeaders() error {
 		if l, err = c.parseRetention(m, until); err != nil {
 			return err
 		}
-		if err := c.requireAction("s3:PutObjectRetention"); err != nil {
+		if err := c.authorizeExtraAction("s3:PutObjectRetention"); err != nil {
 			return err
 		}
 		if err := c.h.buckets.CheckRetention(&c.bucket, l.RetainUntil()); err != nil {
@@ -62,7 +62,7 @@ func (c *call) applyLockHeaders() error {
 		}
 	}
 	if l.LegalHold = hold == "ON"; hold != "" {
-		if err := c.requireAction("s3:PutObjectLegalHold"); err != nil {
+		if err := c.authorizeExtraAction("s3:PutObjectLegalHold"); err != nil {
 			return err
 		}
 	}
@@ -71,7 +71,7 @@ func (c *call) applyLockHeaders() error {
 }
 
 // parseRetention parses a retain-until date, which must be in the future, and returns the corresponding lock.
-func (c *call) parseRetention(mode bucket.RetentionMode, until string) (l object.Lock, err error) {
+func (c *request) parseRetention(mode bucket.RetentionMode, until string) (l object.LockState, err error) {
 	date, err := time.Parse(time.RFC3339, until)
 	if err != nil {
 		return l, invalidArgument("RetainUntilDate", sanitizeForMessage(until),
@@ -81,17 +81,17 @@ func (c *call) parseRetention(mode bucket.RetentionMode, until string) (l object
 		return l, invalidArgument("RetainUntilDate", sanitizeForMessage(until),
 			"The retain until date must be in the future!")
 	}
-	return object.Lock{Mode: mode, Until: date.UnixMilli()}, nil
+	return object.LockState{Mode: mode, Until: date.UnixMilli()}, nil
 }
 
 // bypassesGovernance reports whether the request asks to bypass governance retention on a version and is
 // allowed to.
-func (c *call) bypassesGovernance(key object.Key, version string) bool {
-	return c.requestsBypass() && c.checkVersionAction("s3:BypassGovernanceRetention", key, version) == nil
+func (c *request) bypassesGovernance(key object.Key, version string) bool {
+	return c.requestsGovernanceBypass() && c.authorizeVersionAction("s3:BypassGovernanceRetention", key, version) == nil
 }
 
-// requestsBypass reports whether the request sets x-amz-bypass-governance-retention.
-func (c *call) requestsBypass() bool {
+// requestsGovernanceBypass reports whether the request sets x-amz-bypass-governance-retention.
+func (c *request) requestsGovernanceBypass() bool {
 	return strings.EqualFold(c.headers.Get("X-Amz-Bypass-Governance-Retention"), "true")
 }
 
@@ -100,24 +100,24 @@ var legalHoldStatus = map[bool]string{true: "ON", false: "OFF"}
 
 // setLockHeaders sets the retention and legal hold headers of a version, if the client is allowed to read
 // them.
-func (c *call) setLockHeaders(info *object.Info) {
+func (c *request) setLockHeaders(info *object.Info) {
 	l := info.Lock
-	if l.Mode != bucket.NoRetention && c.isAllowedOn("s3:GetObjectRetention", info) {
+	if l.Mode != bucket.NoRetention && c.isActionAllowed("s3:GetObjectRetention", info) {
 		c.setHeader(headerLockMode, l.Mode.String())
 		c.setHeader(headerLockUntil, l.RetainUntil().Format(lockTimeFormat))
 	}
-	if (l.LegalHold || l.HoldReleased) && c.isAllowedOn("s3:GetObjectLegalHold", info) {
+	if (l.LegalHold || l.HoldReleased) && c.isActionAllowed("s3:GetObjectLegalHold", info) {
 		c.setHeader(headerLegalHold, legalHoldStatus[l.LegalHold])
 	}
 }
 
 // getObjectLock handles the S3 GetObjectLockConfiguration operation.
-func (c *call) getObjectLock() error {
+func (c *request) getObjectLock() error {
 	l := c.bucket.ObjectLock
 	if l == nil {
 		return newError("ObjectLockConfigurationNotFoundError", "")
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("ObjectLockConfiguration")
 		d.writeText("ObjectLockEnabled", "Enabled")
 		if l.Mode != bucket.NoRetention {
@@ -137,8 +137,8 @@ func (c *call) getObjectLock() error {
 }
 
 // putObjectLock handles the S3 PutObjectLockConfiguration operation.
-func (c *call) putObjectLock() error {
-	b, err := c.readDocument(settingMax, digestsChecked)
+func (c *request) putObjectLock() error {
+	b, err := c.readBufferedBody(settingBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *call) putObjectLock() error {
 		return err
 	}
 	if c.bucket.ObjectLock == nil {
-		if err := c.requireLockPermission(); err != nil {
+		if err := c.checkCanEnableObjectLock(); err != nil {
 			return err
 		}
 	}
@@ -162,10 +162,10 @@ func (c *call) putObjectLock() error {
 	return c.sendEmpty(http.StatusOK)
 }
 
-// requireLockPermission checks that the access key may enable object lock. It looks the key up again, because
+// checkCanEnableObjectLock checks that the access key may enable object lock. It looks the key up again, because
 // the client can delay the end of the request body arbitrarily.
-func (c *call) requireLockPermission() error {
-	k, _, err := c.h.buckets.Secrets(c.ctx, c.signer.ID)
+func (c *request) checkCanEnableObjectLock() error {
+	k, _, err := c.h.buckets.KeyWithValidSecrets(c.ctx, c.accessKey.ID)
 	revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
 	if revoked || err == nil && !k.EnableObjectLock {
 		return newError("AccessDenied",
@@ -218,25 +218,25 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 	return l, nil
 }
 
-// versionLock returns the retention and legal hold of the requested object version.
-func (c *call) versionLock() (object.Lock, error) {
+// readVersionLock returns the retention and legal hold of the requested object version.
+func (c *request) readVersionLock() (object.LockState, error) {
 	if c.bucket.ObjectLock == nil {
-		return object.Lock{}, errNoLock()
+		return object.LockState{}, errObjectLockNotEnabled()
 	}
 	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	return info.Lock, err
 }
 
 // getRetention handles the S3 GetObjectRetention operation.
-func (c *call) getRetention() error {
-	l, err := c.versionLock()
+func (c *request) getRetention() error {
+	l, err := c.readVersionLock()
 	if err == nil && l.Mode == bucket.NoRetention {
 		err = newError("NoSuchObjectLockConfiguration", "")
 	}
 	if err != nil {
 		return err
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("Retention")
 		d.writeText("Mode", l.Mode.String())
 		d.writeText("RetainUntilDate", l.RetainUntil().Format(lockTimeFormat))
@@ -246,11 +246,11 @@ func (c *call) getRetention() error {
 
 // readLockDocument reads and decodes the body of PutObjectRetention or PutObjectLegalHold. It fails if the
 // bucket has no object lock.
-func (c *call) readLockDocument(root string, into any) error {
+func (c *request) readLockDocument(root string, into any) error {
 	if c.bucket.ObjectLock == nil {
-		return errNoLock()
+		return errObjectLockNotEnabled()
 	}
-	b, err := c.readDocument(settingMax, digestsChecked)
+	b, err := c.readBufferedBody(settingBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (c *call) readLockDocument(root string, into any) error {
 }
 
 // putRetention handles PutObjectRetention. An empty Retention element removes the retention.
-func (c *call) putRetention() error {
+func (c *request) putRetention() error {
 	var x struct {
 		Mode  string `xml:"Mode"`
 		Until string `xml:"RetainUntilDate"`
@@ -267,7 +267,7 @@ func (c *call) putRetention() error {
 	if err != nil {
 		return err
 	}
-	var l object.Lock
+	var l object.LockState
 	if x.Mode != "" || x.Until != "" {
 		mode, ok := bucket.ParseRetentionMode(strings.TrimSpace(x.Mode))
 		if !ok || x.Until == "" {
@@ -290,7 +290,7 @@ func (c *call) putRetention() error {
 
 // authorizeRetention authorizes PutObjectRetention as if the date in its body had been sent in the header
 // that policies evaluate. It also checks the date against the maximum retention.
-func (c *call) authorizeRetention(l object.Lock) error {
+func (c *request) authorizeRetention(l object.LockState) error {
 	fields := maps.Clone(c.headers)
 	if delete(fields, headerLockUntil); l.Mode != bucket.NoRetention {
 		fields.Set(headerLockUntil, l.RetainUntil().Format(lockTimeFormat))
@@ -303,12 +303,12 @@ func (c *call) authorizeRetention(l object.Lock) error {
 }
 
 // getLegalHold handles the S3 GetObjectLegalHold operation.
-func (c *call) getLegalHold() error {
-	l, err := c.versionLock()
+func (c *request) getLegalHold() error {
+	l, err := c.readVersionLock()
 	if err != nil {
 		return err
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("LegalHold")
 		d.writeText("Status", legalHoldStatus[l.LegalHold])
 		d.close("LegalHold")
@@ -316,7 +316,7 @@ func (c *call) getLegalHold() error {
 }
 
 // putLegalHold handles the S3 PutObjectLegalHold operation.
-func (c *call) putLegalHold() error {
+func (c *request) putLegalHold() error {
 	var x struct {
 		Status string `xml:"Status"`
 	}

@@ -26,7 +26,7 @@ const (
 
 // storedHeaders returns the request headers to store with an object: standard headers first, then user
 // metadata sorted by name. Repeated values are joined with commas.
-func (c *call) storedHeaders() ([]object.Header, error) { return extractStoredHeaders(c.headers) }
+func (c *request) storedHeaders() ([]object.Header, error) { return extractStoredHeaders(c.headers) }
 
 func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 	var out []object.Header
@@ -34,13 +34,13 @@ func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 	for _, name := range storedHeaderNames {
 		value := strings.Join(fields[name], ",")
 		if name == "Content-Encoding" && value != "" {
-			value = auth.StripChunked(value)
+			value = auth.StripChunkedEncoding(value)
 		}
 		if value == "" || name == object.HeaderClass && value == object.ClassStandard {
 			continue
 		}
 		if name == redirectHeader {
-			if err := website.CheckLocation(value); err != nil {
+			if err := website.CheckRedirectLocation(value); err != nil {
 				return nil, wrapError("InvalidRedirectLocation", toSentence(err.Error()), err)
 			}
 		}
@@ -50,7 +50,7 @@ func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 	if size > storedHeadersMax {
 		return nil, newError("RequestHeaderSectionTooLarge",
 			"The headers to be stored with the object are too large.").
-			withDetail("MaxSizeAllowed", itoa(storedHeadersMax))
+			addDetail("MaxSizeAllowed", itoa(storedHeadersMax))
 	}
 	standard, meta := len(out), 0
 	for name, values := range fields { //det:ok sorted below
@@ -62,15 +62,15 @@ func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 		out = append(out, object.Header{Name: strings.ToLower(name), Value: value})
 	}
 	if meta > object.MetaMax {
-		return nil, newError("MetadataTooLarge", "").withDetail("Size", itoa(int64(meta))).
-			withDetail("MaxSizeAllowed", itoa(object.MetaMax))
+		return nil, newError("MetadataTooLarge", "").addDetail("Size", itoa(int64(meta))).
+			addDetail("MaxSizeAllowed", itoa(object.MetaMax))
 	}
 	slices.SortFunc(out[standard:], func(a, b object.Header) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
 }
 
 // setObjectHeaders sets the response headers that describe an object in GetObject and HeadObject.
-func (c *call) setObjectHeaders(info *object.Info) {
+func (c *request) setObjectHeaders(info *object.Info) {
 	h := c.w.Header()
 	h["Content-Type"] = []string{"binary/octet-stream"}
 	for i := range info.Headers {
@@ -81,7 +81,7 @@ func (c *call) setObjectHeaders(info *object.Info) {
 		// User metadata names are sent in lowercase, as S3 does, because some clients preserve the case.
 		h[info.Headers[i].Name] = []string{info.Headers[i].Value}
 	}
-	if class := object.ClassOf(info.Headers); class == "GLACIER" || class == "DEEP_ARCHIVE" {
+	if class := object.StorageClassOf(info.Headers); class == "GLACIER" || class == "DEEP_ARCHIVE" {
 		// otherwise clients assume that the object is archived and unreadable
 		c.setHeader("X-Amz-Restore", `ongoing-request="false"`)
 	}
@@ -94,7 +94,7 @@ func (c *call) setObjectHeaders(info *object.Info) {
 			c.setHeader(responseOverrides[i].header, value)
 		}
 	}
-	if !isPassiveType(h["Content-Type"][0]) {
+	if !isNonScriptableType(h["Content-Type"][0]) {
 		c.setHeader("Content-Security-Policy", sandboxPolicy)
 	}
 }
@@ -104,28 +104,28 @@ func (c *call) setObjectHeaders(info *object.Info) {
 const sandboxPolicy = "sandbox allow-downloads allow-forms allow-modals allow-popups " +
 	"allow-popups-to-escape-sandbox allow-scripts allow-top-navigation-by-user-activation"
 
-// passiveTypes lists the media types for which browsers do not run scripts in the endpoint's origin. They are
+// nonScriptableTypes lists the media types for which browsers do not run scripts in the endpoint's origin. They are
 // served without a sandbox, because some browsers do not display a PDF or play a video in one.
-var passiveTypes = []string{
+var nonScriptableTypes = []string{
 	"application/json", "application/octet-stream", "application/pdf", "binary/octet-stream", "text/plain",
 	"audio/aac", "audio/flac", "audio/mp4", "audio/mpeg", "audio/ogg", "audio/wav", "audio/webm",
 	"image/avif", "image/bmp", "image/gif", "image/jpeg", "image/png", "image/webp", "image/x-icon",
 	"video/mp4", "video/mpeg", "video/ogg", "video/quicktime", "video/webm",
 }
 
-// isPassiveType reports whether a Content-Type is in passiveTypes. A value that contains a comma never is,
+// isNonScriptableType reports whether a Content-Type is in nonScriptableTypes. A value that contains a comma never is,
 // because browsers parse it as a list and use the last type.
-func isPassiveType(contentType string) bool {
+func isNonScriptableType(contentType string) bool {
 	typ, _, _ := strings.Cut(contentType, ";")
 	return !strings.Contains(contentType, ",") &&
-		slices.Contains(passiveTypes, strings.ToLower(strings.Trim(typ, " \t")))
+		slices.Contains(nonScriptableTypes, strings.ToLower(strings.Trim(typ, " \t")))
 }
 
 // setValidatorHeaders sets the ETag and Last-Modified headers, along with the version ID and object lock
 // headers.
-func (c *call) setValidatorHeaders(info *object.Info) {
+func (c *request) setValidatorHeaders(info *object.Info) {
 	c.setHeader("Etag", quoteETag(info.ETag))
-	c.setHeader("Last-Modified", httpTime(info.Modified()))
+	c.setHeader("Last-Modified", formatHTTPTime(info.Modified()))
 	c.setVersionHeader(info.VersionName)
 	c.setLockHeaders(info)
 }
@@ -140,9 +140,9 @@ var responseOverrides = [...]struct{ param, header string }{
 	{"response-expires", "Expires"},
 }
 
-// checkOverrides validates the response-* parameters. It rejects control characters, which would allow header
+// checkResponseOverrides validates the response-* parameters. It rejects control characters, which would allow header
 // injection, and anonymous requests, for which a link could turn a public text file into a web page.
-func (c *call) checkOverrides() error {
+func (c *request) checkResponseOverrides() error {
 	for i := range responseOverrides {
 		value, sent := c.params.lookup(responseOverrides[i].param)
 		if sent && c.isAnonymous() {

@@ -9,7 +9,7 @@ import (
 )
 
 // createUpload handles the S3 CreateMultipartUpload operation.
-func (c *call) createUpload() error {
+func (c *request) createUpload() error {
 	headers, err := c.newObjectHeaders()
 	if err != nil {
 		return err
@@ -25,7 +25,7 @@ func (c *call) createUpload() error {
 	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
-	if err := c.reserveQuota("", 0, object.EstimateCharge(c.key, headers)); err != nil {
+	if err := c.reserveQuota("", 0, object.EstimateQuotaBytes(c.key, headers)); err != nil {
 		return err
 	}
 	id, err := c.h.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
@@ -37,7 +37,7 @@ func (c *call) createUpload() error {
 		c.setHeader("X-Amz-Checksum-Algorithm", algo.String())
 		c.setHeader("X-Amz-Checksum-Type", typ.String())
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("InitiateMultipartUploadResult")
 		d.writeText("Bucket", c.bucket.Name)
 		d.writeText("Key", string(c.key))
@@ -49,19 +49,19 @@ func (c *call) createUpload() error {
 // parseUploadID parses the output of UploadID.String. It returns NoSuchUpload for any other text.
 func parseUploadID(value string) (id object.UploadID, err error) {
 	if len(value) != 2*len(id) {
-		return id, newError("NoSuchUpload", "").withDetail("UploadId", sanitizeForMessage(value))
+		return id, newError("NoSuchUpload", "").addDetail("UploadId", sanitizeForMessage(value))
 	}
 	if _, err := hex.Decode(id[:], []byte(value)); err != nil {
-		return id, newError("NoSuchUpload", "").withDetail("UploadId", sanitizeForMessage(value))
+		return id, newError("NoSuchUpload", "").addDetail("UploadId", sanitizeForMessage(value))
 	}
 	return id, nil
 }
 
 // uploadID parses the uploadId query parameter.
-func (c *call) uploadID() (object.UploadID, error) { return parseUploadID(c.params.get("uploadId")) }
+func (c *request) uploadID() (object.UploadID, error) { return parseUploadID(c.params.get("uploadId")) }
 
-// uploadAndPart parses the uploadId and parsePartNumber query parameters.
-func (c *call) uploadAndPart() (object.UploadID, int, error) {
+// parseUploadIDAndPartNumber parses the uploadId and partNumber query parameters.
+func (c *request) parseUploadIDAndPartNumber() (object.UploadID, int, error) {
 	n, err := parsePartNumber(c.params.get("partNumber"))
 	if err != nil {
 		return object.UploadID{}, 0, err
@@ -71,16 +71,16 @@ func (c *call) uploadAndPart() (object.UploadID, int, error) {
 }
 
 // uploadPart handles the S3 UploadPart operation.
-func (c *call) uploadPart() error {
-	id, n, err := c.uploadAndPart()
+func (c *request) uploadPart() error {
+	id, n, err := c.parseUploadIDAndPartNumber()
 	if err != nil {
 		return err
 	}
-	body, err := c.newContentReader("")
+	body, err := c.newVerifyingReader("")
 	if err != nil {
 		return err
 	}
-	if err := c.admitPart(body.size); err != nil {
+	if err := c.reservePartQuota(body.size); err != nil {
 		return err
 	}
 	part, err := c.h.objects.PutPart(c.ctx, c.bucket.ID, c.key, id, n, body.size, body)
@@ -97,7 +97,7 @@ func (c *call) uploadPart() error {
 }
 
 // abortUpload handles the S3 AbortMultipartUpload operation.
-func (c *call) abortUpload() error {
+func (c *request) abortUpload() error {
 	id, err := c.uploadID()
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (c *call) abortUpload() error {
 }
 
 // listParts handles the S3 ListParts operation.
-func (c *call) listParts() error {
+func (c *request) listParts() error {
 	id, err := c.uploadID()
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (c *call) listParts() error {
 	if maxParts == 0 {
 		parts, truncated = nil, false
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.urlEncoded = urlEncoded
 		d.openRoot("ListPartsResult")
 		d.writeText("Bucket", c.bucket.Name)
@@ -149,8 +149,8 @@ func (c *call) listParts() error {
 		}
 		d.writeInt("MaxParts", int64(maxParts))
 		d.writeBool("IsTruncated", truncated)
-		d.writeOptional("ChecksumAlgorithm", up.Algo)
-		d.writeOptional("ChecksumType", up.Type)
+		d.writeTextIfNotEmpty("ChecksumAlgorithm", up.Algo)
+		d.writeTextIfNotEmpty("ChecksumType", up.Type)
 		for i := range parts {
 			d.writePart(&parts[i])
 		}
@@ -179,7 +179,7 @@ func (d *xmlWriter) writePartChecksums(sums []object.Checksum) {
 }
 
 // listUploads handles the S3 ListMultipartUploads operation.
-func (c *call) listUploads() error {
+func (c *request) listUploads() error {
 	maxUploads, err := c.parsePageLimit("max-uploads")
 	if err != nil {
 		return err
@@ -201,7 +201,7 @@ func (c *call) listUploads() error {
 			return err
 		}
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.urlEncoded = urlEncoded
 		d.openRoot("ListMultipartUploadsResult")
 		d.writeText("Bucket", c.bucket.Name)
@@ -211,8 +211,8 @@ func (c *call) listUploads() error {
 			d.writeKey("NextKeyMarker", page.NextKey)
 			d.writeText("NextUploadIdMarker", page.NextUpload)
 		}
-		d.writeOptionalKey("Prefix", prefix)
-		d.writeOptionalKey("Delimiter", delimiter)
+		d.writeKeyIfNotEmpty("Prefix", prefix)
+		d.writeKeyIfNotEmpty("Delimiter", delimiter)
 		if urlEncoded {
 			d.writeText("EncodingType", "url")
 		}
@@ -235,7 +235,7 @@ func (d *xmlWriter) writeUpload(u *object.UploadInfo, owner string) {
 	d.writeOwner("Owner", owner)
 	d.writeText("StorageClass", u.Class)
 	d.writeTime("Initiated", u.Initiated)
-	d.writeOptional("ChecksumAlgorithm", u.Algo)
-	d.writeOptional("ChecksumType", u.Type)
+	d.writeTextIfNotEmpty("ChecksumAlgorithm", u.Algo)
+	d.writeTextIfNotEmpty("ChecksumType", u.Type)
 	d.close("Upload")
 }

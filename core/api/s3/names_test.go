@@ -44,7 +44,7 @@ func TestKeysBesideControlCharacters(t *testing.T) {
 		"&#37;41</Key></Object><Object><Key>&#1;": "%41",
 		"&#x25;</Key></Object><Object><Key>\x01":  "%",
 	} {
-		l, err := parseDelete([]byte("<Delete><Object><Key>" + written + "</Key></Object></Delete>"))
+		l, err := parseDeleteObjects([]byte("<Delete><Object><Key>" + written + "</Key></Object></Delete>"))
 		if err != nil || l.objects[0].key != want {
 			t.Errorf("%q: %q, %v; want %q", written, l.objects, err, want)
 		}

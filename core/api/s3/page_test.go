@@ -115,7 +115,7 @@ func needs(a policy.Action) string {
 	case policy.CreateBucket:
 		return "a key that may create buckets"
 	}
-	return "`" + string(a) + "`: " + a.Permissions().String() + " permission"
+	return "`" + string(a) + "`: " + a.GrantedBy().String() + " permission"
 }
 
 // requestForm shows method, path and selecting parameter of an operation.
@@ -129,7 +129,7 @@ func requestForm(id opID) string {
 	case opUploadPartCopy:
 		same = opUploadPart
 	}
-	for _, s := range selectors {
+	for _, s := range subresourceRoutes {
 		if s.op == same {
 			form += "?" + s.param
 			break
@@ -146,7 +146,7 @@ func (p *page) missing() {
 	p.line("")
 	p.line("## Operations that return 501 NotImplemented")
 	p.table("Operation", "Request")
-	for _, s := range selectors {
+	for _, s := range subresourceRoutes {
 		if s.op == opNone {
 			p.row(s.name, "`"+s.method+" "+[...]string{"/", "/bucket", "/bucket/key"}[s.at]+"?"+s.param+"`")
 		}
@@ -154,7 +154,7 @@ func (p *page) missing() {
 }
 
 // rules lists one of the two tables of rules.
-func (p *page) rules(title, what string, table []rule, intro []string) {
+func (p *page) rules(title, what string, table []supportRule, intro []string) {
 	p.line("")
 	p.line("## " + title)
 	p.line("")
@@ -169,9 +169,9 @@ func (p *page) rules(title, what string, table []rule, intro []string) {
 }
 
 // scope names the operations that a rule is for; before are the rules that win over it.
-func (r *rule) scope(before []rule) string {
+func (r *supportRule) scope(before []supportRule) string {
 	if r.ops == everyOp {
-		if slices.ContainsFunc(before, func(b rule) bool { return b.name == r.name }) {
+		if slices.ContainsFunc(before, func(b supportRule) bool { return b.name == r.name }) {
 			return "all others"
 		}
 		return "all"
@@ -194,7 +194,7 @@ func (r *rule) scope(before []rule) string {
 }
 
 // answer shows a rule's verdict.
-func (r *rule) answer() string {
+func (r *supportRule) answer() string {
 	switch r.handling {
 	case fixed:
 		return r.handling.String() + " `" + strings.Join(r.values, "`, `") + "`"

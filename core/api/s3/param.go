@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// param is a decoded query parameter.
-type param struct{ name, value string }
+// queryParam is a decoded query parameter.
+type queryParam struct{ name, value string }
 
-// params holds a request's query parameters in their original order.
-type params []param
+// queryParams holds a request's query parameters in their original order.
+type queryParams []queryParam
 
 // parseParams splits and decodes a raw query. A parameter without '=' has an empty value, and empty
 // parameters are dropped.
-func parseParams(raw string) (params, error) {
+func parseParams(raw string) (queryParams, error) {
 	if raw == "" {
 		return nil, nil
 	}
@@ -21,13 +21,13 @@ func parseParams(raw string) (params, error) {
 	if n > paramsMax {
 		return nil, newError("InvalidURI", "The request has more than 256 parameters.")
 	}
-	out := make(params, 0, n)
+	out := make(queryParams, 0, n)
 	for piece := range strings.SplitSeq(raw, "&") {
 		if piece == "" {
 			continue
 		}
 		name, value, _ := strings.Cut(piece, "=")
-		var p param
+		var p queryParam
 		var ok1, ok2 bool
 		p.name, ok1 = percentDecode(name, true)
 		p.value, ok2 = percentDecode(value, true)
@@ -40,13 +40,13 @@ func parseParams(raw string) (params, error) {
 }
 
 // get returns the value of a parameter, or "" if it is absent.
-func (p params) get(name string) string {
+func (p queryParams) get(name string) string {
 	value, _ := p.lookup(name)
 	return value
 }
 
 // lookup returns the value of a parameter and reports whether it is present.
-func (p params) lookup(name string) (string, bool) {
+func (p queryParams) lookup(name string) (string, bool) {
 	for i := range p {
 		if p[i].name == name {
 			return p[i].value, true
@@ -66,9 +66,9 @@ func percentDecode(s string, query bool) (out string, ok bool) {
 	return out, err == nil
 }
 
-// appendEscaped appends s percent-encoded as for encoding-type=url, which leaves unreserved characters and
+// appendPercentEncoded appends s percent-encoded as for encoding-type=url, which leaves unreserved characters and
 // slashes unchanged.
-func appendEscaped(dst []byte, s string) []byte {
+func appendPercentEncoded(dst []byte, s string) []byte {
 	const digits = "0123456789ABCDEF"
 	for i := range len(s) {
 		c := s[i]

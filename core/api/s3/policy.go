@@ -8,9 +8,9 @@ import (
 )
 
 // getPolicy handles the S3 GetBucketPolicy operation.
-func (c *call) getPolicy() error {
+func (c *request) getPolicy() error {
 	if c.bucket.Policy == nil {
-		return newError("NoSuchBucketPolicy", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchBucketPolicy", "").addDetail("BucketName", c.bucketName)
 	}
 	document := c.bucket.Policy.Document()
 	c.setHeader("Content-Type", "application/json")
@@ -19,8 +19,8 @@ func (c *call) getPolicy() error {
 }
 
 // putPolicy handles the S3 PutBucketPolicy operation.
-func (c *call) putPolicy() error {
-	b, err := c.readDocument(policy.SizeMax, digestsChecked)
+func (c *request) putPolicy() error {
+	b, err := c.readBufferedBody(policy.SizeMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (c *call) putPolicy() error {
 }
 
 // deletePolicy handles the S3 DeleteBucketPolicy operation.
-func (c *call) deletePolicy() error {
+func (c *request) deletePolicy() error {
 	if err := c.h.buckets.SetPolicy(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
@@ -44,11 +44,11 @@ func (c *call) deletePolicy() error {
 }
 
 // getPolicyStatus handles the S3 GetBucketPolicyStatus operation.
-func (c *call) getPolicyStatus() error {
+func (c *request) getPolicyStatus() error {
 	if c.bucket.Policy == nil {
-		return newError("NoSuchBucketPolicy", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchBucketPolicy", "").addDetail("BucketName", c.bucketName)
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("PolicyStatus")
 		d.writeBool("IsPublic", c.bucket.Policy.IsPublic())
 		d.close("PolicyStatus")
@@ -56,12 +56,12 @@ func (c *call) getPolicyStatus() error {
 }
 
 // getPublicAccessBlock handles the S3 GetPublicAccessBlock operation.
-func (c *call) getPublicAccessBlock() error {
+func (c *request) getPublicAccessBlock() error {
 	b := c.bucket.PublicAccessBlock
 	if b == nil {
-		return newError("NoSuchPublicAccessBlockConfiguration", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchPublicAccessBlockConfiguration", "").addDetail("BucketName", c.bucketName)
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("PublicAccessBlockConfiguration")
 		d.writeBool("BlockPublicAcls", b.BlockPublicAcls)
 		d.writeBool("IgnorePublicAcls", b.IgnorePublicAcls)
@@ -72,8 +72,8 @@ func (c *call) getPublicAccessBlock() error {
 }
 
 // putPublicAccessBlock handles the S3 PutPublicAccessBlock operation.
-func (c *call) putPublicAccessBlock() error {
-	b, err := c.readDocument(createMax, digestsChecked)
+func (c *request) putPublicAccessBlock() error {
+	b, err := c.readBufferedBody(createBucketBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (c *call) putPublicAccessBlock() error {
 }
 
 // deletePublicAccessBlock handles the S3 DeletePublicAccessBlock operation.
-func (c *call) deletePublicAccessBlock() error {
+func (c *request) deletePublicAccessBlock() error {
 	if err := c.h.buckets.SetPublicAccessBlock(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}

@@ -11,14 +11,14 @@ import (
 	"granary/core/store/object"
 )
 
-// reserveQuota checks a write against the quotas and reserves its size. replaces is as in quota.Write. The
-// reservation lasts until the request ends or reserves again.
-func (c *call) reserveQuota(replaces object.Key, objects, bytes int64) error {
+// reserveQuota checks a write against the quotas and reserves its size. replaces is the key that the write
+// may overwrite, or empty. The reservation lasts until the request ends or reserves again.
+func (c *request) reserveQuota(replaces object.Key, objects, bytes int64) error {
 	if c.h.quotas == nil {
 		return nil
 	}
-	c.releaseReservation()
-	done, err := c.h.quotas.Admit(c.ctx, quota.Write{Bucket: &c.bucket, Replaces: replaces,
+	c.releaseQuotaReservation()
+	done, err := c.h.quotas.Admit(c.ctx, quota.WriteRequest{Bucket: &c.bucket, Replaces: replaces,
 		Size: quota.Size{Objects: objects, Bytes: bytes}})
 	if err == nil {
 		c.releaseQuota = done
@@ -26,29 +26,29 @@ func (c *call) reserveQuota(replaces object.Key, objects, bytes int64) error {
 	return err
 }
 
-// releaseReservation releases the request's quota reservation, if any.
-func (c *call) releaseReservation() {
+// releaseQuotaReservation releases the request's quota reservation, if any.
+func (c *request) releaseQuotaReservation() {
 	if c.releaseQuota != nil {
 		c.releaseQuota()
 	}
 	c.releaseQuota = nil
 }
 
-// admitObject reserves quota for writing an object at the request's key.
-func (c *call) admitObject(headers []object.Header, size int64) error {
-	return c.reserveQuota(c.key, 1, size+quota.ObjectCharge(&c.bucket, c.key, headers))
+// reserveObjectQuota reserves quota for writing an object at the request's key.
+func (c *request) reserveObjectQuota(headers []object.Header, size int64) error {
+	return c.reserveQuota(c.key, 1, size+quota.ObjectMetadataBytes(&c.bucket, c.key, headers))
 }
 
-// admitPart reserves quota for a part of a multipart upload.
-func (c *call) admitPart(size int64) error {
-	return c.reserveQuota("", 0, size+object.PartCharge(c.key))
+// reservePartQuota reserves quota for a part of a multipart upload.
+func (c *request) reservePartQuota(size int64) error {
+	return c.reserveQuota("", 0, size+object.PartQuotaBytes(c.key))
 }
 
-// admitTags reserves quota for an object's new tags. Tags that are no longer than the current tags are always
+// reserveTagQuota reserves quota for an object's new tags. Tags that are no longer than the current tags are always
 // admitted.
-func (c *call) admitTags(tags string) error {
+func (c *request) reserveTagQuota(tags string) error {
 	charge := func(tags string) int64 {
-		return quota.ObjectCharge(&c.bucket, c.key, object.WithTagging(nil, tags))
+		return quota.ObjectMetadataBytes(&c.bucket, c.key, object.WithTagging(nil, tags))
 	}
 	if tags == "" {
 		return nil
@@ -64,13 +64,15 @@ func (c *call) admitTags(tags string) error {
 	return c.reserveQuota("", 0, max(0, charge(tags)-charge(object.TaggingOf(info.Headers))))
 }
 
-// admitMarker reserves quota for the delete marker that a deletion adds, if any. The reservation lasts until
+// reserveDeleteMarkerQuota reserves quota for the delete marker that a deletion adds, if any. The reservation
+// lasts until
 // done is called.
-func (c *call) admitMarker(ctx context.Context, key object.Key, version string) (done func(), err error) {
+func (c *request) reserveDeleteMarkerQuota(ctx context.Context, key object.Key, version string) (done func(),
+	err error) {
 	if c.h.quotas == nil || version != "" || c.bucket.Versioning == bucket.Unversioned {
 		return func() {}, nil
 	}
-	w := quota.Write{Bucket: &c.bucket, Size: quota.Size{Bytes: quota.ObjectCharge(&c.bucket, key, nil)}}
+	w := quota.WriteRequest{Bucket: &c.bucket, Size: quota.Size{Bytes: quota.ObjectMetadataBytes(&c.bucket, key, nil)}}
 	if c.bucket.Versioning == bucket.Suspended { // the marker replaces the null version
 		w.Replaces = key
 	}
@@ -81,9 +83,10 @@ func (c *call) admitMarker(ctx context.Context, key object.Key, version string) 
 	return done, err
 }
 
-// admitMarkers calls admitMarker for each object of a DeleteObjects request that has not already failed, and
+// reserveDeleteMarkerQuotas calls reserveDeleteMarkerQuota for each object of a DeleteObjects request that
+// has not already failed, and
 // records denials in results.
-func (c *call) admitMarkers(list *deleteList, results []deleteResult) (done func()) {
+func (c *request) reserveDeleteMarkerQuotas(list *deleteObjectsRequest, results []deleteResult) (done func()) {
 	if c.bucket.Versioning == bucket.Unversioned {
 		return func() {}
 	}
@@ -95,7 +98,7 @@ func (c *call) admitMarkers(list *deleteList, results []deleteResult) (done func
 			}
 			var err error
 			o := list.objects[i]
-			if admitted[i], err = c.admitMarker(ctx, object.Key(o.key), o.version); err != nil {
+			if admitted[i], err = c.reserveDeleteMarkerQuota(ctx, object.Key(o.key), o.version); err != nil {
 				admitted[i], results[i].failure = nil, toAPIError(err, false)
 			}
 			return nil
@@ -109,8 +112,9 @@ func (c *call) admitMarkers(list *deleteList, results []deleteResult) (done func
 	}
 }
 
-// admitCopy arranges for admit to be called with the size of a copy once its source has been found.
-func (c *call) admitCopy(src *object.CopySource, admit func(size int64) error) {
+// reserveQuotaWhenSourceFound wraps src.Check so that admit, which reserves quota, is called with the size of
+// the copy once its source object has been found.
+func (c *request) reserveQuotaWhenSourceFound(src *object.CopySource, admit func(size int64) error) {
 	check := src.Check
 	src.Check = func(info object.Info) error {
 		if err := check(info); err != nil {

@@ -18,7 +18,7 @@ type fakeQuotas struct {
 	refuse error
 }
 
-func (q *fakeQuotas) Admit(_ context.Context, w quota.Write) (func(), error) {
+func (q *fakeQuotas) Admit(_ context.Context, w quota.WriteRequest) (func(), error) {
 	q.asked = append(q.asked, fmt.Sprintf("%s/%s %d objects %d bytes", w.Bucket.Name, w.Replaces,
 		w.Size.Objects, w.Size.Bytes))
 	return func() { q.ended++ }, q.refuse

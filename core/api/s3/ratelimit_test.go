@@ -17,7 +17,7 @@ func from(address string) func(*http.Request) {
 func TestRates(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
-	w.h.rates = limit.NewClientRates(w.env, 1, 0)
+	w.h.rates = limit.NewClientRateLimiter(w.env, 1, 0)
 	get := ask{method: "GET", target: "/bucket/a", tamper: from("192.0.2.1:1")}
 	for range 5 {
 		w.must(200, get)
@@ -58,7 +58,7 @@ func TestResponseMemory(t *testing.T) {
 		w.put(itoa(int64(i)), "x")
 	}
 	for range 2 {
-		others := w.h.documents.Response(t.Context())
+		others := w.h.documents.NewResponseReservation(t.Context())
 		if err := others.Reserve(192 << 20); err != nil {
 			t.Fatal(err)
 		}

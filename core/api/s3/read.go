@@ -9,21 +9,21 @@ import (
 )
 
 // getObject handles GetObject. It sends the response header only after the first block has been read.
-func (c *call) getObject() error {
-	s, err := c.parseSpan()
+func (c *request) getObject() error {
+	s, err := c.parseRequestedRange()
 	if err != nil {
 		return err
 	}
-	if err := c.checkOverrides(); err != nil {
+	if err := c.checkResponseOverrides(); err != nil {
 		return err
 	}
-	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.getOptions(s))
+	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.objectGetOptions(s))
 	if err != nil {
 		return err
 	}
 	defer o.Close()
 	info := o.Info()
-	e, err := c.resolveExtent(o, &info, s)
+	e, err := c.checkConditionsAndResolveRange(o, &info, s)
 	if err != nil {
 		return err
 	}
@@ -34,22 +34,22 @@ func (c *call) getObject() error {
 		}
 		defer body.Close()
 	}
-	c.writeObjectHeader(&info, s, e)
+	c.sendObjectResponseHeader(&info, s, e)
 	return c.streamBody(body, e.length)
 }
 
 // metadataOnlyOptions returns options for a Get that reads the object's metadata and part list but no data.
-func (c *call) metadataOnlyOptions() object.GetOptions {
+func (c *request) metadataOnlyOptions() object.GetOptions {
 	return object.GetOptions{Offset: object.ObjectMax, SSEC: c.ssec, Version: c.version}
 }
 
 // headObject handles HeadObject. It opens the object only to locate a part or to check an SSE-C key.
-func (c *call) headObject() error {
-	s, err := c.parseSpan()
+func (c *request) headObject() error {
+	s, err := c.parseRequestedRange()
 	if err != nil {
 		return err
 	}
-	if err := c.checkOverrides(); err != nil {
+	if err := c.checkResponseOverrides(); err != nil {
 		return err
 	}
 	var info object.Info
@@ -65,36 +65,38 @@ func (c *call) headObject() error {
 	} else if info.Encrypted {
 		return object.ErrEncrypted
 	}
-	e, err := c.resolveExtent(o, &info, s)
+	e, err := c.checkConditionsAndResolveRange(o, &info, s)
 	if err != nil {
 		return err
 	}
-	c.writeObjectHeader(&info, s, e)
+	c.sendObjectResponseHeader(&info, s, e)
 	return nil
 }
 
-// resolveExtent checks the preconditions of a read and returns the byte range to send. o may be nil unless s
+// checkConditionsAndResolveRange checks the preconditions of a read and returns the byte range to send. o may
+// be nil unless s
 // selects a part.
-func (c *call) resolveExtent(o Object, info *object.Info, s readSpan) (extent, error) {
-	if err := c.recheckTags(&c.bucket, actionOn(c.op.action, c.version), info, c.policyTags); err != nil {
-		return extent{}, err
+func (c *request) checkConditionsAndResolveRange(o Object, info *object.Info, s requestedRange) (byteRange, error) {
+	if err := c.reauthorizeIfTagsChanged(&c.bucket, actionForVersion(c.op.action, c.version), info,
+		c.policyTags); err != nil {
+		return byteRange{}, err
 	}
 	if err := c.checkConditions(info); err != nil {
-		return extent{}, err
+		return byteRange{}, err
 	}
 	if s.ranged && !c.ifRangeMatches(info) {
-		s = readSpan{}
+		s = requestedRange{}
 	}
-	e, err := s.extentIn(o, info.Size)
+	e, err := s.resolveInObject(o, info.Size)
 	if f, ok := err.(*apiError); ok && f.name == "InvalidRange" {
-		f.withDetail("RangeRequested", sanitizeForMessage(strings.Join(c.headers["Range"], ",")))
+		f.addDetail("RangeRequested", sanitizeForMessage(strings.Join(c.headers["Range"], ",")))
 		c.setHeader("Content-Range", "bytes */"+itoa(info.Size))
 	}
 	return e, err
 }
 
-// writeObjectHeader sends the status and headers of a GetObject or HeadObject response.
-func (c *call) writeObjectHeader(info *object.Info, s readSpan, e extent) {
+// sendObjectResponseHeader sends the status and headers of a GetObject or HeadObject response.
+func (c *request) sendObjectResponseHeader(info *object.Info, s requestedRange, e byteRange) {
 	c.setObjectHeaders(info)
 	if s.part > 0 && info.Parts > 0 {
 		c.setHeader("X-Amz-Mp-Parts-Count", itoa(int64(info.Parts)))
@@ -105,11 +107,11 @@ func (c *call) writeObjectHeader(info *object.Info, s readSpan, e extent) {
 	if mode := c.headers["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
 		c.setChecksumHeaders(e.sums)
 	}
-	c.writeHeader(c.extentStatus(e, info.Size), e.length)
+	c.writeHeader(c.setContentRange(e, info.Size), e.length)
 }
 
 // streamBody sends n bytes from r as the response body. If r yields fewer, the response is aborted.
-func (c *call) streamBody(r io.Reader, n int64) error {
+func (c *request) streamBody(r io.Reader, n int64) error {
 	if n == 0 {
 		return nil
 	}
@@ -138,7 +140,7 @@ func (c *call) streamBody(r io.Reader, n int64) error {
 }
 
 // finishStream counts the bytes sent and returns an error if the body is incomplete.
-func (c *call) finishStream(sent, want int64, err error) error {
+func (c *request) finishStream(sent, want int64, err error) error {
 	c.sent += sent
 	if sent == want {
 		return nil

@@ -17,29 +17,30 @@ import (
 )
 
 const (
-	// downloadsMax limits concurrent downloads from import sources, which slow clients can prolong
+	// importDownloadsMax limits concurrent downloads from import sources, which slow clients can prolong
 	// indefinitely. The rest of the node's 32 outbound connections stay available for short requests.
-	downloadsMax = 24
-	// downloadWait is how long a download waits for a free slot.
-	downloadWait = 20 * time.Second
+	importDownloadsMax = 24
+	// importDownloadWait is how long a download waits for a free slot.
+	importDownloadWait = 20 * time.Second
 )
 
-// checkReadThroughOff allows a write with read-through disabled only for bucket owners, and never through a
-// presigned URL, because such writes skip the import's checks.
-func (c *call) checkReadThroughOff() error {
+// authorizeReadThroughBypass checks a write to a bucket that is being imported, if the request asks to ignore
+// the import source. Only bucket owners may do that, and never through a presigned URL, because such writes
+// skip the import's checks.
+func (c *request) authorizeReadThroughBypass() error {
 	if c.bucket.Source == nil || !c.op.writes || c.importSourceClient(&c.bucket) != nil {
 		return nil
 	}
-	if g, _ := c.bucket.Grant(c.signer.ID); g.Owner && c.verified.PresignedSignature == "" {
+	if g, _ := c.bucket.Grant(c.accessKey.ID); g.Owner && c.verified.PresignedSignature == "" {
 		return nil
 	}
 	return newError("AccessDenied", "Only an access key with the owner permission may write with read-through off.")
 }
 
-// importSourceClient returns a client for the bucket's import source, or nil if read-through does not apply
-// to the request. The client is used only for reads, and disables read-through at the source to prevent
-// loops.
-func (c *call) importSourceClient(b *bucket.Bucket) *s3client.Bucket {
+// importSourceClient returns a client for the remote bucket that b is being imported from. It returns nil if
+// there is no import or the request asks to ignore the source. The client is used only for reads, and asks
+// the remote store to ignore its own import source, to prevent loops.
+func (c *request) importSourceClient(b *bucket.Bucket) *s3client.Bucket {
 	s := b.Source
 	if s == nil || c.headers.Get(s3client.HeaderReadThrough) == "off" {
 		return nil
@@ -65,9 +66,9 @@ func errNotImported() error {
 		"The object has not been imported yet. Until then, it can only be read or overwritten.")
 }
 
-// readThrough runs an operation on a bucket that is being imported, falling back to the source for missing
+// runWithImportFallback runs an operation on a bucket that is being imported, falling back to the source for missing
 // objects. It never reports an object as missing if the source has it.
-func (c *call) readThrough(from *s3client.Bucket) error {
+func (c *request) runWithImportFallback(from *s3client.Bucket) error {
 	if c.opID == opDeleteObject {
 		if err := checkNotInSource(c.ctx, from, c.key); err != nil {
 			return err
@@ -87,16 +88,16 @@ func (c *call) readThrough(from *s3client.Bucket) error {
 	case c.opID != opGetObject && c.opID != opHeadObject:
 		return errNotImported()
 	}
-	info, err := c.sourceInfo(from, h, size)
+	info, err := c.importSourceInfo(from, h, size)
 	if err != nil {
 		return errImportSource(err)
 	}
-	return c.serveFromSource(from, &info)
+	return c.serveFromImportSource(from, &info)
 }
 
-// sourceInfo returns the metadata of an object in the import source. It includes the tags only if the bucket
+// importSourceInfo returns the metadata of an object in the import source. It includes the tags only if the bucket
 // policy needs them.
-func (c *call) sourceInfo(from *s3client.Bucket, h http.Header, size int64) (info object.Info, err error) {
+func (c *request) importSourceInfo(from *s3client.Bucket, h http.Header, size int64) (info object.Info, err error) {
 	modified, err := http.ParseTime(h.Get("Last-Modified"))
 	if err != nil {
 		return info, err
@@ -116,24 +117,24 @@ func (c *call) sourceInfo(from *s3client.Bucket, h http.Header, size int64) (inf
 	return info, err
 }
 
-// serveFromSource serves GetObject or HeadObject from the import source.
-func (c *call) serveFromSource(from *s3client.Bucket, info *object.Info) error {
-	s, err := c.parseSpan()
+// serveFromImportSource serves GetObject or HeadObject from the import source.
+func (c *request) serveFromImportSource(from *s3client.Bucket, info *object.Info) error {
+	s, err := c.parseRequestedRange()
 	if err != nil {
 		return err
 	}
 	if s.part > 0 || c.ssec != nil {
 		return errNotImported()
 	}
-	e, err := c.resolveExtent(nil, info, s)
+	e, err := c.checkConditionsAndResolveRange(nil, info, s)
 	if err != nil {
 		return err
 	}
 	if c.opID == opHeadObject || e.length == 0 {
-		c.writeObjectHeader(info, s, e)
+		c.sendObjectResponseHeader(info, s, e)
 		return nil
 	}
-	wait, cancel := c.h.env.WithTimeout(c.ctx, downloadWait)
+	wait, cancel := c.h.env.WithTimeout(c.ctx, importDownloadWait)
 	defer cancel()
 	if err := c.h.downloads.Acquire(wait, limit.ClientFrom(c.ctx)); err != nil {
 		return newError("SlowDown", "The bucket is being imported, and too many downloads from its source are "+
@@ -141,8 +142,8 @@ func (c *call) serveFromSource(from *s3client.Bucket, info *object.Info) error {
 	}
 	defer c.h.downloads.Release(limit.ClientFrom(c.ctx), 1)
 	v := &s3client.Version{Key: string(c.key), ETag: info.ETag}
-	err = from.Get(c.ctx, v, e.off, e.length, func(body io.Reader) error {
-		c.writeObjectHeader(info, s, e)
+	err = from.GetRange(c.ctx, v, e.off, e.length, func(body io.Reader) error {
+		c.sendObjectResponseHeader(info, s, e)
 		return c.streamBody(body, e.length)
 	})
 	if err != nil && c.status == 0 {
@@ -164,7 +165,7 @@ func failIfInSource(ctx context.Context, from *s3client.Bucket, key object.Key, 
 
 // checkImported rejects a conditional write to, or a copy of, an object that exists only in the import
 // source.
-func (c *call) checkImported(b *bucket.Bucket, key object.Key) error {
+func (c *request) checkImported(b *bucket.Bucket, key object.Key) error {
 	from := c.importSourceClient(b)
 	if from == nil {
 		return nil
@@ -182,9 +183,10 @@ func checkNotInSource(ctx context.Context, from *s3client.Bucket, key object.Key
 		"The bucket is being imported, and this object exists in its source: delete it after the import."))
 }
 
-// filterDeletable returns the indexes of the objects that pass checkNotInSource, and records a failure in
-// results for the others.
-func (c *call) filterDeletable(list *deleteList, indexes []int, results []deleteResult) (deletable []int) {
+// rejectObjectsInImportSource records a failure in results for each object to delete that still exists in the
+// import source, and returns the indexes of the others.
+func (c *request) rejectObjectsInImportSource(list *deleteObjectsRequest, indexes []int,
+	results []deleteResult) (deletable []int) {
 	from := c.importSourceClient(&c.bucket)
 	if from == nil {
 		return indexes
@@ -209,13 +211,13 @@ func (c *call) filterDeletable(list *deleteList, indexes []int, results []delete
 // emptyPagesMax limits the empty pages fetched from an import source for one page of a listing.
 const emptyPagesMax = 100
 
-// mergeSourceListing merges the import source's objects into a page of local objects.
-func (c *call) mergeSourceListing(local object.Page, q object.ListQuery) (object.Page, error) {
+// mergeImportSourceListing merges the import source's objects into a page of local objects.
+func (c *request) mergeImportSourceListing(local object.ListPage, q object.ListQuery) (object.ListPage, error) {
 	from := c.importSourceClient(&c.bucket)
 	if from == nil {
 		return local, nil
 	}
-	after, prefix, err := q.Start()
+	after, prefix, err := q.StartAfter()
 	if err != nil {
 		return local, err
 	}
@@ -224,14 +226,14 @@ func (c *call) mergeSourceListing(local object.Page, q object.ListQuery) (object
 		query.After += string(unicode.MaxRune)
 	}
 	for range emptyPagesMax {
-		listed, err := from.ListBy(c.ctx, query)
+		listed, err := from.ListWithQuery(c.ctx, query)
 		if err != nil {
 			return local, errImportSource(err)
 		}
 		if prefix && len(listed.Prefixes) > 0 && listed.Prefixes[0] == after {
 			listed.Prefixes = listed.Prefixes[1:]
 		}
-		if remote := convertSourcePage(listed); remote.NextKey != "" || !remote.Truncated {
+		if remote := convertImportSourcePage(listed); remote.NextKey != "" || !remote.Truncated {
 			return local.Merge(remote, q.Max), nil
 		}
 		query.Marker = listed.NextKey
@@ -239,11 +241,11 @@ func (c *call) mergeSourceListing(local object.Page, q object.ListQuery) (object
 	return local, errImportSource(errors.New("the source's listing has only empty pages"))
 }
 
-// convertSourcePage converts a listing page from an import source to an object.Page.
-func convertSourcePage(listed s3client.Page) object.Page {
-	page := object.Page{Prefixes: listed.Prefixes, Truncated: listed.NextKey != ""}
+// convertImportSourcePage converts a listing page from an import source to an object.ListPage.
+func convertImportSourcePage(listed s3client.ListPage) object.ListPage {
+	page := object.ListPage{Prefixes: listed.Prefixes, Truncated: listed.NextKey != ""}
 	for _, v := range listed.Versions {
-		page.Entries = append(page.Entries, object.Entry{Key: object.Key(v.Key), Size: v.Size, ETag: v.ETag,
+		page.Entries = append(page.Entries, object.ListEntry{Key: object.Key(v.Key), Size: v.Size, ETag: v.ETag,
 			Modified: v.LastModified, Class: object.ClassStandard})
 		page.NextKey = v.Key
 	}

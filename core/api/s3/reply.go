@@ -13,10 +13,10 @@ import (
 )
 
 // setHeader sets a response header. name must be in canonical form.
-func (c *call) setHeader(name, value string) { c.w.Header()[name] = []string{value} }
+func (c *request) setHeader(name, value string) { c.w.Header()[name] = []string{value} }
 
 // writeHeader sends the response status and headers. length is the Content-Length, or -1 to omit it.
-func (c *call) writeHeader(status int, length int64) {
+func (c *request) writeHeader(status int, length int64) {
 	if length >= 0 {
 		c.setHeader("Content-Length", strconv.FormatInt(length, 10))
 	}
@@ -24,12 +24,12 @@ func (c *call) writeHeader(status int, length int64) {
 		c.setHeader(sseHeader, "AES256")
 	}
 	c.status = status
-	c.cutter.BeginResponse(c.w.Header())
+	c.interrupter.BeginResponse(c.w.Header())
 	c.w.WriteHeader(status)
 }
 
 // sendEmpty sends a response without a body.
-func (c *call) sendEmpty(status int) error {
+func (c *request) sendEmpty(status int) error {
 	length := int64(0)
 	if status == http.StatusNoContent || status == http.StatusNotModified {
 		length = -1
@@ -40,7 +40,7 @@ func (c *call) sendEmpty(status int) error {
 
 // sendXML sends an XML document as the response, or only the remainder if keep-alive output has already
 // begun.
-func (c *call) sendXML(status int, d *xmlWriter) error {
+func (c *request) sendXML(status int, d *xmlWriter) error {
 	text := d.b
 	if c.keepAliveStarted {
 		c.status, text = status, text[len(xmlDeclaration):]
@@ -59,13 +59,15 @@ func (c *call) sendXML(status int, d *xmlWriter) error {
 	return nil
 }
 
-// sendDocument sends a 200 response with the XML document that build writes into a pooled buffer.
-func (c *call) sendDocument(build func(*xmlWriter)) error {
+// sendXMLResult sends a 200 response with the XML document that build writes into a pooled buffer.
+func (c *request) sendXMLResult(build func(*xmlWriter)) error {
 	d := xmlWriter{b: c.h.bufferPool.get()}
 	defer func() { c.h.bufferPool.put(d.b) }()
 	build(&d)
-	if !c.op.writes { // a completed write must not fail here, and its request bounds the response size
-		memory := c.h.documents.Response(c.ctx)
+	// a completed write must not fail for lack of memory, and its response is no larger than its request
+	// allows
+	if !c.op.writes {
+		memory := c.h.documents.NewResponseReservation(c.ctx)
 		defer memory.Release()
 		if err := memory.Reserve(len(d.b)); err != nil {
 			return err
@@ -80,10 +82,10 @@ var clientGone = s3ErrorCode{"ClientClosedRequest", 499, "The client closed the 
 
 // sendError logs an error and sends it as the response. It returns errAborted if the response has already
 // begun or the client has disconnected.
-func (c *call) sendError(err error) error {
+func (c *request) sendError(err error) error {
 	f := toAPIError(err, c.running && c.op.writes)
 	begun := c.status != 0 && !c.keepAliveStarted
-	if (begun || f.status >= 500) && rt.Abandoned(c.h.env, c.http.Context()) && !c.cutter.Interrupted() {
+	if (begun || f.status >= 500) && rt.Abandoned(c.h.env, c.http.Context()) && !c.interrupter.Interrupted() {
 		f, begun = &apiError{s3ErrorCode: &clientGone, cause: err}, true
 	}
 	c.logFailure(f, err, begun)
@@ -105,7 +107,7 @@ func (c *call) sendError(err error) error {
 }
 
 // writeErrorDocument builds an S3 error document, which has no XML namespace.
-func (c *call) writeErrorDocument(d *xmlWriter, f *apiError) {
+func (c *request) writeErrorDocument(d *xmlWriter, f *apiError) {
 	d.b = append(d.b, xmlDeclaration...)
 	d.open("Error")
 	d.writeText("Code", f.name)
@@ -128,7 +130,7 @@ func (c *call) writeErrorDocument(d *xmlWriter, f *apiError) {
 
 // logFailure writes the single log line for a failed request, at Info level for client errors and Warn level
 // for server errors. 304 and 404 responses are not logged.
-func (c *call) logFailure(f *apiError, err error, truncated bool) {
+func (c *request) logFailure(f *apiError, err error, truncated bool) {
 	write := c.h.env.Info
 	if f.status >= 500 {
 		write = c.h.env.Warn
@@ -137,12 +139,12 @@ func (c *call) logFailure(f *apiError, err error, truncated bool) {
 		return
 	}
 	write("request failed", "request", c.id, "operation", c.opName, "status", f.status, "code", f.name,
-		"bucket", c.bucketName, "key", sanitizeForMessage(string(c.key)), "signer", string(c.signer.ID),
-		"cut_off", truncated, "error", logText(err))
+		"bucket", c.bucketName, "key", sanitizeForMessage(string(c.key)), "signer", string(c.accessKey.ID),
+		"cut_off", truncated, "error", redactedErrorText(err))
 }
 
-// logText returns the text of an error without any signature material.
-func logText(err error) string {
+// redactedErrorText returns the text of an error without any signature material.
+func redactedErrorText(err error) string {
 	if a, ok := errors.AsType[*auth.Error](err); ok {
 		return a.Error()
 	}
@@ -150,7 +152,7 @@ func logText(err error) string {
 }
 
 // setChecksumHeaders sets the x-amz-checksum-* response headers.
-func (c *call) setChecksumHeaders(sums []object.Checksum) {
+func (c *request) setChecksumHeaders(sums []object.Checksum) {
 	for _, s := range sums {
 		if name := checksumHeader(s.Algo); name != "" {
 			c.setHeader(name, s.Value)
@@ -168,7 +170,7 @@ func checksumHeader(algo string) string {
 	if err != nil {
 		return ""
 	}
-	return a.Header()
+	return a.HeaderName()
 }
 
 // writeChecksums appends the checksum elements of an object and their ChecksumType.
@@ -180,7 +182,7 @@ func (d *xmlWriter) writeChecksums(sums []object.Checksum) {
 			typ = s.Type
 		}
 	}
-	d.writeOptional("ChecksumType", typ)
+	d.writeTextIfNotEmpty("ChecksumType", typ)
 }
 
 // quoteETag encloses an ETag in double quotes.
@@ -189,8 +191,8 @@ func quoteETag(etag string) string { return `"` + etag + `"` }
 // unquoteETag strips whitespace and quotes from an ETag, since clients send it with or without them.
 func unquoteETag(etag string) string { return strings.Trim(strings.TrimSpace(etag), `"`) }
 
-// httpTime formats a time as an HTTP date.
-func httpTime(t time.Time) string { return t.UTC().Format(http.TimeFormat) }
+// formatHTTPTime formats a time as an HTTP date.
+func formatHTTPTime(t time.Time) string { return t.UTC().Format(http.TimeFormat) }
 
 // itoa formats n in decimal.
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

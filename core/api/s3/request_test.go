@@ -153,7 +153,7 @@ func TestPresignedV2(t *testing.T) {
 func TestPresignedURLCannotDisableReadThrough(t *testing.T) {
 	w := newWorld(t)
 	b := w.store.buckets["bucket"]
-	b.Source = &bucket.Source{}
+	b.Source = &bucket.ImportSource{}
 	w.store.buckets["bucket"] = b
 	a := ask{method: "PUT", target: "/bucket/a", headers: []string{"X-Granary-Read-Through: off"}}
 	if resp := w.do(a); resp.StatusCode != 200 {
@@ -264,7 +264,7 @@ func TestSpan(t *testing.T) {
 			}
 			return
 		}
-		e, err := s.extentInSize(size)
+		e, err := s.resolveForSize(size)
 		if size == 0 && form == 2 && last > 0 { // S3 answers with all of it, which is nothing
 			if err != nil || e.length != 0 || e.partial {
 				t.Fatalf("%s of 0: %+v, %v", value, e, err)
@@ -311,7 +311,7 @@ func TestConditions(t *testing.T) {
 		{"", "", after, before, 412},
 	}
 	for _, tt := range tests {
-		c := &call{headers: http.Header{}}
+		c := &request{headers: http.Header{}}
 		for name, value := range map[string]string{"If-Match": tt.match, "If-None-Match": tt.noneMatch} {
 			if value != "" {
 				c.headers.Set(name, value)
@@ -369,7 +369,7 @@ func TestFailedCondition(t *testing.T) {
 func TestCopyUnreadable(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "x")
-	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.Lock{})
+	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.LockState{})
 	w.store.failAll = true
 	copied := []string{"X-Amz-Copy-Source: bucket/src", "X-Amz-Checksum-Algorithm: SHA256"}
 	w.refused(503, "ServiceUnavailable", ask{method: "PUT", target: "/bucket/dst", headers: copied})
@@ -381,7 +381,7 @@ func TestCopyUnreadable(t *testing.T) {
 func TestCopyRange(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "0123456789")
-	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.Lock{})
+	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.LockState{})
 	target := "/bucket/dst?partNumber=1&uploadId=" + object.UploadID{15: 1}.String()
 	copyRange := func(value string) ask {
 		return ask{method: "PUT", target: target, headers: []string{"X-Amz-Copy-Source: bucket/src",
@@ -401,7 +401,7 @@ func TestCompositeSum(t *testing.T) {
 	part := object.PartInfo{Number: 1, ETag: md5Of("x"), Size: 1, Checksums: []object.Checksum{
 		{Algo: "SHA256", Value: checksum(auth.SHA256, "x")}}}
 	up := object.UploadInfo{Algo: "SHA256", Type: "COMPOSITE"}
-	var none objectChecksum
+	var none expectedChecksum
 	sums, err := none.combineParts(up, []object.PartInfo{part})
 	if err != nil || !strings.HasSuffix(sums.Checksums[0].Value, "-1") ||
 		!strings.HasSuffix(sums.ETag, "-1") {
@@ -412,7 +412,7 @@ func TestCompositeSum(t *testing.T) {
 		strings.TrimSuffix(sums.Checksums[0].Value, "-1"): true,
 		checksum(auth.SHA256, "x"):                        false,
 	} {
-		w := objectChecksum{algo: auth.SHA256, value: value}
+		w := expectedChecksum{algo: auth.SHA256, value: value}
 		if _, err := w.combineParts(up, []object.PartInfo{part}); (err == nil) != ok {
 			t.Errorf("%s: %v", value, err)
 		}
@@ -421,7 +421,7 @@ func TestCompositeSum(t *testing.T) {
 	if _, err := none.combineParts(up, []object.PartInfo{part, bare}); err == nil {
 		t.Error("a part without checksum was taken")
 	}
-	w := objectChecksum{algo: auth.CRC32, value: checksum(auth.CRC32, "x")}
+	w := expectedChecksum{algo: auth.CRC32, value: checksum(auth.CRC32, "x")}
 	if _, err := w.combineParts(up, []object.PartInfo{part}); err == nil {
 		t.Error("a checksum of another algorithm was taken")
 	}
@@ -445,7 +445,7 @@ func TestIfRange(t *testing.T) {
 func TestEscapes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.StringOf(rapid.RuneFrom([]rune("aZ0-._~/%+ &=?#ü\u20ac\x01"))).Draw(t, "s")
-		escaped := string(appendEscaped(nil, s))
+		escaped := string(appendPercentEncoded(nil, s))
 		if back, err := url.PathUnescape(escaped); err != nil || back != s {
 			t.Fatalf("%q escaped is %q, which is %q: %v", s, escaped, back, err)
 		}
@@ -489,7 +489,7 @@ func TestPartsWithoutChecksum(t *testing.T) {
 		for i, data := range []string{strings.Repeat("x", object.PartSizeMin), "the end"} {
 			number := itoa(int64(i + 1))
 			resp, _ := w.must(200, ask{method: "PUT", target: target + "&partNumber=" + number, body: data})
-			if got := resp.Header.Get(a.Header()); got != checksum(a, data) {
+			if got := resp.Header.Get(a.HeaderName()); got != checksum(a, data) {
 				t.Errorf("%v of part %s: %s", a, number, got)
 			}
 			parts += "<Part><PartNumber>" + number + "</PartNumber><ETag>" + md5Of(data) +
@@ -509,13 +509,13 @@ func TestEveryChecksum(t *testing.T) {
 	w := newWorld(t)
 	for a := range auth.Algorithms {
 		w.must(200, ask{method: "PUT", target: "/bucket/k", body: "x",
-			headers: []string{a.Header() + ": " + checksum(a, "x")}})
+			headers: []string{a.HeaderName() + ": " + checksum(a, "x")}})
 		resp, _ := w.must(200, ask{method: "GET", target: "/bucket/k",
 			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
-		if got := resp.Header.Get(a.Header()); got != checksum(a, "x") {
+		if got := resp.Header.Get(a.HeaderName()); got != checksum(a, "x") {
 			t.Errorf("%v: %q came back", a, got)
 		}
 		w.refused(400, "BadDigest", ask{method: "PUT", target: "/bucket/k", body: "y",
-			headers: []string{a.Header() + ": " + checksum(a, "x")}})
+			headers: []string{a.HeaderName() + ": " + checksum(a, "x")}})
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // parseTarget parses the query parameters, bucket name and object key of the request.
-func (c *call) parseTarget() error {
+func (c *request) parseTarget() error {
 	var err error
 	if c.params, err = parseParams(c.query); err != nil {
 		return err
@@ -37,7 +37,7 @@ func isPresignParam(name string) bool {
 
 // hoistHeaderParams moves the x-amz-* query parameters, which presigned URLs use in place of headers, to the
 // request headers.
-func (c *call) hoistHeaderParams() error {
+func (c *request) hoistHeaderParams() error {
 	c.headers = c.http.Header
 	kept, cloned := 0, false
 	for _, p := range c.params {
@@ -62,12 +62,12 @@ func (c *call) hoistHeaderParams() error {
 }
 
 // parseBucketAndKey extracts the bucket name and object key from the host and path, and validates them.
-func (c *call) parseBucketAndKey() error {
+func (c *request) parseBucketAndKey() error {
 	raw, ok := strings.CutPrefix(c.path, "/")
 	if !ok {
 		return newError("InvalidURI", "")
 	}
-	name := c.hostBucket()
+	name := c.virtualHostBucket()
 	if name == "" {
 		name, raw, _ = strings.Cut(raw, "/")
 		if name, ok = percentDecode(name, false); !ok {
@@ -85,20 +85,20 @@ func (c *call) parseBucketAndKey() error {
 	}
 	c.at, c.bucketName, c.key = atBucket, name, object.Key(key)
 	if err := bucket.CheckName(name); err != nil {
-		return wrapError("InvalidBucketName", "", err).withDetail("BucketName", sanitizeForMessage(name))
+		return wrapError("InvalidBucketName", "", err).addDetail("BucketName", sanitizeForMessage(name))
 	}
 	if key == "" {
 		return nil
 	}
 	c.at = atObject
-	return checkKey(key)
+	return checkObjectKey(key)
 }
 
-// checkKey checks that an object key is valid UTF-8 and not too long.
-func checkKey(key string) error {
+// checkObjectKey checks that an object key is valid UTF-8 and not too long.
+func checkObjectKey(key string) error {
 	if len(key) > object.KeyMax {
-		f := newError("KeyTooLongError", "").withDetail("Size", itoa(int64(len(key))))
-		return f.withDetail("MaxSizeAllowed", itoa(object.KeyMax))
+		f := newError("KeyTooLongError", "").addDetail("Size", itoa(int64(len(key))))
+		return f.addDetail("MaxSizeAllowed", itoa(object.KeyMax))
 	}
 	if !utf8.ValidString(key) {
 		return newError("InvalidURI", "The key is not valid UTF-8.")
@@ -106,8 +106,8 @@ func checkKey(key string) error {
 	return nil
 }
 
-// hostBucket returns the bucket of a virtual-hosted-style request, or "" for a path-style request.
-func (c *call) hostBucket() string {
+// virtualHostBucket returns the bucket of a virtual-hosted-style request, or "" for a path-style request.
+func (c *request) virtualHostBucket() string {
 	host := (&url.URL{Host: c.http.Host}).Hostname()
 	for _, root := range c.h.domain {
 		n := len(host) - len(root) - 1
@@ -120,8 +120,8 @@ func (c *call) hostBucket() string {
 
 // selectOperation determines the S3 operation from the method, resource level, sub-resource parameter and
 // copy source header.
-func (c *call) selectOperation() error {
-	by, err := c.findSelector()
+func (c *request) selectOperation() error {
+	by, err := c.findSubresourceRoute()
 	if err != nil {
 		return err
 	}
@@ -138,30 +138,30 @@ func (c *call) selectOperation() error {
 		}
 	}
 	if id == opNone {
-		return newError("MethodNotAllowed", "").withDetail("Method", sanitizeForMessage(c.http.Method))
+		return newError("MethodNotAllowed", "").addDetail("Method", sanitizeForMessage(c.http.Method))
 	}
 	c.opID, c.op = id, &operations[id]
-	if o := settingOps[by.name]; o != nil {
+	if o := fixedSettingOps[by.name]; o != nil {
 		c.op = o
 	}
 	c.opName = c.op.name
 	return nil
 }
 
-// findSelector returns the selector for the request's sub-resource parameter, or the zero selector if there
-// is none.
-func (c *call) findSelector() (chosen selector, err error) {
+// findSubresourceRoute returns the route for the request's sub-resource parameter, such as ?cors, or the zero
+// value if there is none.
+func (c *request) findSubresourceRoute() (chosen subresourceRoute, err error) {
 	for _, p := range c.params {
-		rows := selectorsOf[p.name]
+		rows := routesByParam[p.name]
 		if len(rows) == 0 {
 			continue
 		}
-		row, err := c.matchSelector(rows)
+		row, err := c.matchSubresourceRoute(rows)
 		if err != nil {
-			return selector{}, err
+			return subresourceRoute{}, err
 		}
 		if chosen.op != opNone && (chosen.op != row.op || chosen.name != row.name) {
-			return selector{}, invalidArgument(p.name, p.value,
+			return subresourceRoute{}, invalidArgument(p.name, p.value,
 				"It conflicts with the parameter "+chosen.param+".")
 		}
 		chosen = row
@@ -169,8 +169,8 @@ func (c *call) findSelector() (chosen selector, err error) {
 	return chosen, nil
 }
 
-// matchSelector returns the selector among rows that matches the request's resource level and method.
-func (c *call) matchSelector(rows []selector) (selector, error) {
+// matchSubresourceRoute returns the route among rows that matches the request's resource level and method.
+func (c *request) matchSubresourceRoute(rows []subresourceRoute) (subresourceRoute, error) {
 	for _, row := range rows {
 		if row.at != c.at || row.method != c.http.Method {
 			continue
@@ -178,13 +178,13 @@ func (c *call) matchSelector(rows []selector) (selector, error) {
 		if row.op == opNone {
 			c.opName = row.name
 			f := newError("NotImplemented", "The operation "+row.name+" is not implemented.")
-			return selector{}, f.withDetail("Operation", row.name)
+			return subresourceRoute{}, f.addDetail("Operation", row.name)
 		}
 		return row, nil
 	}
 	f := newError("MethodNotAllowed",
 		"The parameter "+rows[0].param+" is not allowed with this method and resource.")
-	return selector{}, f.withDetail("Method", sanitizeForMessage(c.http.Method))
+	return subresourceRoute{}, f.addDetail("Method", sanitizeForMessage(c.http.Method))
 }
 
 // defaultOp returns the operation for a method and resource level when there is no sub-resource parameter.

@@ -81,8 +81,8 @@ func (r *replay) send(record string) {
 		r.presign(&a)
 	}
 	req := r.request(a)
-	c := &call{h: r.h, http: req, w: httptest.NewRecorder()}
-	c.path, c.query = intake.RequestLine(req)
+	c := &request{h: r.h, http: req, w: httptest.NewRecorder()}
+	c.path, c.query = intake.RawPathAndQuery(req)
 	if err := c.parseTarget(); err != nil {
 		r.t.Fatal(lines[0], err)
 	}
@@ -106,7 +106,7 @@ func (r *replay) send(record string) {
 }
 
 // stored returns the right answer to a GetObject or HeadObject.
-func (r *replay) stored(c *call) (status int, holds string) {
+func (r *replay) stored(c *request) (status int, holds string) {
 	o, err := r.store.find(bucketID("bucket"), c.key, "")
 	switch {
 	case err != nil:

@@ -2,8 +2,9 @@ package s3
 
 import "net/http"
 
-// selector maps a sub-resource query parameter, resource level and method to an operation.
-type selector struct {
+// subresourceRoute maps a sub-resource query parameter such as ?cors, a resource level and an HTTP method to
+// an S3 operation.
+type subresourceRoute struct {
 	param  string
 	at     resourceLevel
 	method string
@@ -11,9 +12,9 @@ type selector struct {
 	name   string // operation name, if it differs from the name of op
 }
 
-// selectors lists every sub-resource parameter of S3. A parameter used with an unlisted resource level or
-// method is rejected.
-var selectors = append(settingSelectors(), []selector{
+// subresourceRoutes lists every sub-resource parameter of S3, such as ?cors. A parameter used with an
+// unlisted resource level or method is rejected.
+var subresourceRoutes = append(fixedSettingRoutes(), []subresourceRoute{
 	{"location", atBucket, get, opGetBucketLocation, ""},
 	{"object-lock", atBucket, get, opGetObjectLock, ""},
 	{"object-lock", atBucket, put, opPutObjectLock, ""},
@@ -92,10 +93,10 @@ const (
 	del  = http.MethodDelete
 )
 
-// selectorsOf indexes selectors by parameter name.
-var selectorsOf = func() map[string][]selector {
-	m := make(map[string][]selector, len(selectors))
-	for _, s := range selectors {
+// routesByParam indexes subresourceRoutes by query parameter name.
+var routesByParam = func() map[string][]subresourceRoute {
+	m := make(map[string][]subresourceRoute, len(subresourceRoutes))
+	for _, s := range subresourceRoutes {
 		m[s.param] = append(m[s.param], s)
 	}
 	return m

@@ -72,33 +72,33 @@ func emptyListDocument(kind string) string {
 	return "<" + root + "<IsTruncated>false</IsTruncated></" + root
 }
 
-// operationSelectors returns the selectors for the setting's Get, Put and Delete operations.
-func (s *fixedSetting) operationSelectors() (all []selector) {
+// subresourceRoutes returns the routes for the setting's Get, Put and Delete operations.
+func (s *fixedSetting) subresourceRoutes() (all []subresourceRoute) {
 	ops := [...][3]opID{
 		atBucket: {opGetBucketSetting, opPutBucketSetting, opDeleteBucketSetting},
 		atObject: {opGetObjectSetting, opPutObjectSetting, opDeleteObjectSetting},
 	}
 	for i, name := range s.ops {
 		if name != "" {
-			all = append(all, selector{s.param, s.at, [...]string{get, put, del}[i], ops[s.at][i], name})
+			all = append(all, subresourceRoute{s.param, s.at, [...]string{get, put, del}[i], ops[s.at][i], name})
 		}
 	}
 	return all
 }
 
-// settingSelectors returns the selectors of all fixed settings.
-func settingSelectors() (all []selector) {
+// fixedSettingRoutes returns the routes of all S3 settings that have a fixed value in granary.
+func fixedSettingRoutes() (all []subresourceRoute) {
 	for i := range fixedSettings {
-		all = append(all, fixedSettings[i].operationSelectors()...)
+		all = append(all, fixedSettings[i].subresourceRoutes()...)
 	}
 	return all
 }
 
-// settingOps maps the name of each operation on a fixed setting to its description.
-var settingOps = func() map[string]*operation {
+// fixedSettingOps maps the name of each operation on a fixed setting to its description.
+var fixedSettingOps = func() map[string]*operation {
 	all := map[string]*operation{}
 	for _, s := range fixedSettings {
-		for _, by := range s.operationSelectors() {
+		for _, by := range s.subresourceRoutes() {
 			o := operations[by.op]
 			o.name, o.action = by.name, policy.Action("s3:Put"+s.action)
 			if by.method == get {
@@ -110,9 +110,9 @@ var settingOps = func() map[string]*operation {
 	return all
 }()
 
-// findSetting returns the fixed setting that the request addresses. For an object setting, the object must
-// exist.
-func (c *call) findSetting() (*fixedSetting, error) {
+// findFixedSetting returns the entry of fixedSettings that the request addresses. For an object setting, the
+// object must exist.
+func (c *request) findFixedSetting() (*fixedSetting, error) {
 	if c.at == atObject {
 		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
 			return nil, err
@@ -129,9 +129,10 @@ func (c *call) findSetting() (*fixedSetting, error) {
 	return nil, newError("InternalError", "")
 }
 
-// getSetting responds with the value of a fixed setting.
-func (c *call) getSetting() error {
-	s, err := c.findSetting()
+// getFixedSetting responds with the value of a bucket setting that cannot be changed in granary, such as
+// transfer acceleration.
+func (c *request) getFixedSetting() error {
+	s, err := c.findFixedSetting()
 	if err != nil {
 		return err
 	}
@@ -141,19 +142,20 @@ func (c *call) getSetting() error {
 	if _, one := c.params.lookup("id"); one {
 		return newError("NoSuchConfiguration", toSentence(s.note))
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.b = append(d.b, xmlDeclaration...)
 		d.b = append(d.b, strings.Replace(s.document, ">", ` xmlns="`+xmlNamespace+`">`, 1)...)
 	})
 }
 
-// putSetting accepts a Put of a fixed setting only if it matches the fixed value.
-func (c *call) putSetting() error {
-	s, err := c.findSetting()
+// putFixedSetting handles a Put of a bucket setting that cannot be changed in granary. It succeeds only if
+// the body equals the fixed value.
+func (c *request) putFixedSetting() error {
+	s, err := c.findFixedSetting()
 	if err != nil {
 		return err
 	}
-	b, err := c.readDocument(settingMax, digestsChecked)
+	b, err := c.readBufferedBody(settingBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -166,14 +168,15 @@ func (c *call) putSetting() error {
 		if s.document != "" {
 			message += " The only accepted value is " + s.document + "."
 		}
-		return newError("NotImplemented", message).withDetail("Operation", c.opName)
+		return newError("NotImplemented", message).addDetail("Operation", c.opName)
 	}
 	return c.sendEmpty(http.StatusOK)
 }
 
-// deleteSetting accepts a Delete of a fixed setting, which already has its default value.
-func (c *call) deleteSetting() error {
-	if _, err := c.findSetting(); err != nil {
+// deleteFixedSetting handles a Delete of a bucket setting that cannot be changed in granary. It succeeds
+// without any effect.
+func (c *request) deleteFixedSetting() error {
+	if _, err := c.findFixedSetting(); err != nil {
 		return err
 	}
 	return c.sendEmpty(http.StatusNoContent)
@@ -183,7 +186,7 @@ func (c *call) deleteSetting() error {
 // that equivalent documents compare equal as strings.
 func canonicalXML(b []byte) (string, error) {
 	var d xmlWriter
-	for in := newDecoder(b); ; {
+	for in := newLimitedXMLDecoder(b); ; {
 		token, err := in.Token()
 		if err == io.EOF {
 			return string(d.b), nil
@@ -197,7 +200,7 @@ func canonicalXML(b []byte) (string, error) {
 		case xml.EndElement:
 			d.close(t.Name.Local)
 		case xml.CharData:
-			d.b = appendText(d.b, strings.TrimSpace(string(t)))
+			d.b = appendXMLText(d.b, strings.TrimSpace(string(t)))
 		}
 	}
 }

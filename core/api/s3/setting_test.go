@@ -16,8 +16,8 @@ func TestFixedSettings(t *testing.T) {
 			if s.at == atObject {
 				target = "/bucket/a?" + s.param + "&versionId=null"
 			}
-			for _, by := range s.operationSelectors() {
-				checkAction(t, settingOps[by.name])
+			for _, by := range s.subresourceRoutes() {
+				checkAction(t, fixedSettingOps[by.name])
 			}
 			shows := func() {
 				t.Helper()

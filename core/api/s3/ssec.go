@@ -17,7 +17,7 @@ const (
 
 // readSSECKeys parses the request's SSE-C keys, and echoes the algorithm and key MD5 of the object's key in
 // the response.
-func (c *call) readSSECKeys() (err error) {
+func (c *request) readSSECKeys() (err error) {
 	if c.sourceSSEC, err = c.parseSSECKey(sourceCustomerHeader); err != nil {
 		return err
 	}
@@ -31,11 +31,11 @@ func (c *call) readSSECKeys() (err error) {
 // parseSSECKey parses the SSE-C headers with the given prefix. It returns nil if they are absent.
 //
 // Source: "Specifying server-side encryption with customer-provided keys" in the S3 user guide.
-func (c *call) parseSSECKey(prefix string) (*ssec.Key, error) {
+func (c *request) parseSSECKey(prefix string) (*ssec.Key, error) {
 	algorithm, key := c.headers.Get(prefix+"Algorithm"), c.headers.Get(prefix+"Key")
 	sum := c.headers.Get(prefix + "Key-Md5")
 	bad := func(code, message string) (*ssec.Key, error) {
-		return nil, newError(code, message).withDetail("ArgumentName", "x-amz-server-side-encryption")
+		return nil, newError(code, message).addDetail("ArgumentName", "x-amz-server-side-encryption")
 	}
 	const must = "Requests specifying Server Side Encryption with Customer provided keys must "
 	secret, err := base64.StdEncoding.DecodeString(key)
@@ -60,7 +60,7 @@ func (c *call) parseSSECKey(prefix string) (*ssec.Key, error) {
 		return bad("InvalidArgument",
 			"The calculated MD5 hash of the key did not match the hash that was provided.")
 	}
-	return ssec.New([ssec.KeySize]byte(secret)), nil
+	return ssec.NewKey([ssec.KeySize]byte(secret)), nil
 }
 
 // isSecureConnection reports whether the request arrived over TLS or from the loopback interface.

@@ -9,13 +9,13 @@ import (
 
 var _ Buckets = (*bucket.Store)(nil)
 
-// NewObjects adapts an object.Store to the Objects interface.
-func NewObjects(s *object.Store) Objects { return storeAdapter{s} }
+// AdaptObjectStore adapts an object.Store to the Objects interface.
+func AdaptObjectStore(s *object.Store) Objects { return storeAdapter{s} }
 
 // storeAdapter wraps an object.Store so that Get returns the Object interface.
 type storeAdapter struct{ *object.Store }
 
-// Get implements Objects.
+// Get opens an object for reading. On failure it returns a nil interface, not a typed nil pointer.
 func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object,
 	error) {
 	found, err := s.Store.Get(ctx, b, k, o)

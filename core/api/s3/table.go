@@ -7,28 +7,29 @@ import (
 	"granary/core/store/object"
 )
 
-// handling specifies how the endpoint treats a header or parameter.
-type handling uint8
+// supportLevel specifies whether the endpoint implements, ignores, restricts or rejects a header or
+// parameter.
+type supportLevel uint8
 
 const (
-	used     handling = iota + 1 // implemented with the same meaning as in S3
-	ignored                      // has no effect, in granary or in S3
-	fixed                        // accepted only with the listed values
-	rejected                     // the request fails with an explanation
+	used     supportLevel = iota + 1 // implemented with the same meaning as in S3
+	ignored                          // has no effect, in granary or in S3
+	fixed                            // accepted only with the listed values
+	rejected                         // the request fails with an explanation
 )
 
-// String returns the name of the handling, as shown on the compatibility page.
-func (v handling) String() string {
+// String returns the name of the support level, as shown on the compatibility page.
+func (v supportLevel) String() string {
 	return [...]string{"", "used", "ignored", "accepted with", "rejected"}[v]
 }
 
-// rule specifies the handling of a header, parameter or XML element for a set of operations. If several rules
-// have the same name, the first that applies to the operation wins. If none applies, the name is unknown for
-// that operation.
-type rule struct {
+// supportRule specifies whether a header, parameter or XML element is implemented, ignored or rejected for a
+// set of operations. If several rules have the same name, the first that applies to the operation wins. If
+// none applies, the name is unknown for that operation.
+type supportRule struct {
 	name     string // as spelled by S3; a trailing * matches any suffix
 	ops      opSet
-	handling handling
+	handling supportLevel
 	values   []string // accepted values, for fixed handling
 	code     string   // S3 error code on rejection; NotImplemented if empty
 	note     string   // explanation for the compatibility page and for error messages
@@ -40,7 +41,7 @@ const everyOther = everyOp
 // new telemetry, hint and version headers all the time. Every header that is known to affect stored data,
 // access to it or its deletion must therefore have a rule. Query parameters named x-amz-* are looked up here
 // too, since presigned URLs use them to carry headers.
-var headerRules = []rule{
+var headerRules = []supportRule{
 	{"Authorization", everyOp, used, nil, "", "Signature Version 4; Version 2 if enabled in the configuration"},
 	{"Host", everyOp, used, nil, "", "names the bucket in virtual-hosted-style requests"},
 	{"Date", everyOp, used, nil, "", "signing time, if x-amz-date is absent"},
@@ -161,10 +162,10 @@ var headerRules = []rule{
 	{"Origin", everyOp, used, nil, "", "the bucket's CORS rules determine the CORS response headers"},
 }
 
-// paramRules specifies the handling of query parameters other than selectors. As in S3, an unlisted parameter
-// with a value is ignored. An unlisted parameter without a value names a sub-resource, and thus a different
-// operation, so writes reject it rather than modify the wrong resource.
-var paramRules = []rule{
+// paramRules specifies the handling of query parameters other than those in subresourceRoutes. As in S3, an
+// unlisted parameter with a value is ignored. An unlisted parameter without a value names a sub-resource, and
+// thus a different operation, so writes reject it rather than modify the wrong resource.
+var paramRules = []supportRule{
 	{"X-Amz-Algorithm", everyOp, used, nil, "", "presigned"},
 	{"X-Amz-Credential", everyOp, used, nil, "", "presigned"},
 	{"X-Amz-Date", everyOp, used, nil, "", "presigned"},
@@ -216,7 +217,7 @@ var paramRules = []rule{
 
 // elementRules specifies the handling of XML elements that the parsers do not read, named as parent/element.
 // Unlisted elements are ignored.
-var elementRules = []rule{
+var elementRules = []supportRule{
 	{"Object/LastModifiedTime", opsOf(opDeleteObjects), rejected, nil, "",
 		"S3 supports it only for directory buckets"},
 	{"Object/Size", opsOf(opDeleteObjects), rejected, nil, "", "S3 supports it only for directory buckets"},
@@ -232,10 +233,10 @@ var elementRules = []rule{
 		"directory buckets are not supported"},
 }
 
-// ruleIndex looks up rules by header or parameter name.
-type ruleIndex struct {
-	exact  map[string][]*rule
-	prefix []*rule // wildcard rules, with the trailing * removed
+// supportRuleIndex looks up rules by header or parameter name.
+type supportRuleIndex struct {
+	exact  map[string][]*supportRule
+	prefix []*supportRule // wildcard rules, with the trailing * removed
 }
 
 var (
@@ -244,8 +245,8 @@ var (
 )
 
 // indexRules builds an index of rules. canonicalize converts each name to the form used in requests.
-func indexRules(table []rule, canonicalize func(string) string) ruleIndex {
-	x := ruleIndex{exact: make(map[string][]*rule, len(table))}
+func indexRules(table []supportRule, canonicalize func(string) string) supportRuleIndex {
+	x := supportRuleIndex{exact: make(map[string][]*supportRule, len(table))}
 	for i := range table {
 		r := &table[i]
 		if stem, ok := strings.CutSuffix(r.name, "*"); ok {
@@ -260,7 +261,7 @@ func indexRules(table []rule, canonicalize func(string) string) ruleIndex {
 }
 
 // find returns the rule for a name and operation, or nil if no rule applies.
-func (x *ruleIndex) find(name string, op opID) *rule {
+func (x *supportRuleIndex) find(name string, op opID) *supportRule {
 	for _, r := range x.exact[name] {
 		if r.ops.has(op) {
 			return r
@@ -275,7 +276,7 @@ func (x *ruleIndex) find(name string, op opID) *rule {
 }
 
 // isUsed reports whether the operation implements the named header or parameter.
-func (x *ruleIndex) isUsed(name string, op opID) bool {
+func (x *supportRuleIndex) isUsed(name string, op opID) bool {
 	r := x.find(name, op)
 	return r != nil && r.handling == used
 }

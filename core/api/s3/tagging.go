@@ -43,19 +43,21 @@ func (t *lazyTags) get() tagging.Set {
 	return t.set
 }
 
-// snapshot returns a copy that never reads from the store, for use by another task.
+// snapshot returns a copy of the tags loaded so far. The copy never reads from the store, so another task can
+// use it.
 func (t *lazyTags) snapshot() *lazyTags { return &lazyTags{loaded: t.loaded, set: t.set} }
 
 // lazyTagsOf returns the tags of an object or version, to be read when a policy refers to them.
-func (c *call) lazyTagsOf(b *bucket.Bucket, key object.Key, version string) *lazyTags {
+func (c *request) lazyTagsOf(b *bucket.Bucket, key object.Key, version string) *lazyTags {
 	return &lazyTags{read: func() (object.Info, error) {
 		return c.h.objects.Head(c.ctx, b.ID, key, version)
 	}}
 }
 
-// recheckTags evaluates the policy again if it depended on tags and the object that was read has different
+// reauthorizeIfTagsChanged evaluates the policy again if it depended on tags and the object that was read has different
 // tags, because it was overwritten or retagged in the meantime.
-func (c *call) recheckTags(b *bucket.Bucket, action policy.Action, info *object.Info, earlier *lazyTags) error {
+func (c *request) reauthorizeIfTagsChanged(b *bucket.Bucket, action policy.Action, info *object.Info,
+	earlier *lazyTags) error {
 	current := tagsOf(info)
 	if !earlier.loaded || earlier.set.String() == current.String() {
 		return nil
@@ -80,7 +82,7 @@ func checkTags(tags tagging.Set, maxTags int) error {
 }
 
 // newObjectHeaders returns the headers to store with a new object, including its tags.
-func (c *call) newObjectHeaders() ([]object.Header, error) {
+func (c *request) newObjectHeaders() ([]object.Header, error) {
 	headers, err := c.storedHeaders()
 	if err != nil {
 		return nil, err
@@ -90,7 +92,7 @@ func (c *call) newObjectHeaders() ([]object.Header, error) {
 }
 
 // requestTags parses and authorizes the x-amz-tagging header, and returns the tags in their stored encoding.
-func (c *call) requestTags() (string, error) {
+func (c *request) requestTags() (string, error) {
 	tags, err := tagging.Parse(strings.Join(c.headers[object.HeaderTagging], "&"))
 	if err == nil {
 		err = checkTags(tags, tagging.ObjectMax)
@@ -98,12 +100,12 @@ func (c *call) requestTags() (string, error) {
 	if err != nil || len(tags) == 0 {
 		return "", err
 	}
-	return tags.String(), c.requireAction("s3:PutObjectTagging")
+	return tags.String(), c.authorizeExtraAction("s3:PutObjectTagging")
 }
 
 // copiedTags returns the tags of a copy, taken from the request or the source according to
 // x-amz-tagging-directive.
-func (c *call) copiedTags(from *bucket.Bucket, version string, source *object.Info) (string, error) {
+func (c *request) copiedTags(from *bucket.Bucket, version string, source *object.Info) (string, error) {
 	if c.replacesTags() {
 		return c.requestTags()
 	}
@@ -111,58 +113,59 @@ func (c *call) copiedTags(from *bucket.Bucket, version string, source *object.In
 	if tags == "" {
 		return "", nil
 	}
-	if err := c.evaluatePolicy(from, actionOn("s3:GetObjectTagging", version), source.Key, c.headers,
+	if err := c.evaluatePolicy(from, actionForVersion("s3:GetObjectTagging", version), source.Key, c.headers,
 		&lazyTags{loaded: true, set: tagsOf(source)}); err != nil {
 		return "", err
 	}
-	return tags, c.requireActionWith("s3:PutObjectTagging", c.headersWithTags(tags))
+	return tags, c.authorizeExtraActionWithHeaders("s3:PutObjectTagging", c.headersWithTags(tags))
 }
 
 // headersWithTags returns a copy of the request headers with x-amz-tagging set to tags, for policy
 // evaluation.
-func (c *call) headersWithTags(tags string) http.Header {
+func (c *request) headersWithTags(tags string) http.Header {
 	fields := maps.Clone(c.headers)
 	fields[object.HeaderTagging] = []string{tags}
 	return fields
 }
 
 // replacesTags reports whether a copy takes its tags from the request instead of the source.
-func (c *call) replacesTags() bool { return c.headers.Get("X-Amz-Tagging-Directive") == "REPLACE" }
+func (c *request) replacesTags() bool { return c.headers.Get("X-Amz-Tagging-Directive") == "REPLACE" }
 
 // setTagCountHeader sets x-amz-tagging-count if the client is allowed to read the object's tags.
-func (c *call) setTagCountHeader(info *object.Info) {
-	if n := len(tagsOf(info)); n > 0 && c.isAllowedOn("s3:GetObjectTagging", info) {
+func (c *request) setTagCountHeader(info *object.Info) {
+	if n := len(tagsOf(info)); n > 0 && c.isActionAllowed("s3:GetObjectTagging", info) {
 		c.setHeader("X-Amz-Tagging-Count", itoa(int64(n)))
 	}
 }
 
-// isAllowedOn reports whether the client may perform an action on the object that the request has read.
-func (c *call) isAllowedOn(action policy.Action, info *object.Info) bool {
-	return c.evaluatePolicy(&c.bucket, actionOn(action, c.version), c.key, c.headers,
+// isActionAllowed reports whether the client may perform an action on the object that the request has read.
+func (c *request) isActionAllowed(action policy.Action, info *object.Info) bool {
+	return c.evaluatePolicy(&c.bucket, actionForVersion(action, c.version), c.key, c.headers,
 		&lazyTags{loaded: true, set: tagsOf(info)}) == nil
 }
 
 // getObjectTags handles the S3 GetObjectTagging operation.
-func (c *call) getObjectTags() error {
+func (c *request) getObjectTags() error {
 	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	if err == nil {
-		err = c.recheckTags(&c.bucket, actionOn(c.op.action, c.version), &info, c.policyTags)
+		err = c.reauthorizeIfTagsChanged(&c.bucket, actionForVersion(c.op.action, c.version), &info, c.policyTags)
 	}
 	if err != nil {
 		return err
 	}
 	c.setVersionHeader(info.VersionName)
-	return c.sendDocument(func(d *xmlWriter) { d.writeTagging(tagsOf(&info)) })
+	return c.sendXMLResult(func(d *xmlWriter) { d.writeTagging(tagsOf(&info)) })
 }
 
 // putObjectTags handles PutObjectTagging. It authorizes the request after reading the body, because the
 // policy may depend on the new tags.
-func (c *call) putObjectTags() error {
+func (c *request) putObjectTags() error {
 	tags, err := c.readTags(tagging.ObjectMax)
 	if err != nil {
 		return err
 	}
-	if err := c.evaluatePolicy(&c.bucket, actionOn(c.op.action, c.version), c.key, c.headersWithTags(tags.String()),
+	if err := c.evaluatePolicy(&c.bucket, actionForVersion(c.op.action, c.version), c.key,
+		c.headersWithTags(tags.String()),
 		c.lazyTagsOf(&c.bucket, c.key, c.version)); err != nil {
 		return err
 	}
@@ -170,13 +173,13 @@ func (c *call) putObjectTags() error {
 }
 
 // deleteObjectTags handles the S3 DeleteObjectTagging operation.
-func (c *call) deleteObjectTags() error {
+func (c *request) deleteObjectTags() error {
 	return c.setTags(nil, http.StatusNoContent)
 }
 
 // setTags replaces the tags of the requested object or version, and responds with the given status.
-func (c *call) setTags(tags tagging.Set, status int) error {
-	if err := c.admitTags(tags.String()); err != nil {
+func (c *request) setTags(tags tagging.Set, status int) error {
+	if err := c.reserveTagQuota(tags.String()); err != nil {
 		return err
 	}
 	if err := c.h.objects.SetTags(c.ctx, &c.bucket, c.key, c.version, tags.String()); err != nil {
@@ -189,15 +192,15 @@ func (c *call) setTags(tags tagging.Set, status int) error {
 }
 
 // getBucketTags handles the S3 GetBucketTagging operation.
-func (c *call) getBucketTags() error {
+func (c *request) getBucketTags() error {
 	if len(c.bucket.Tags) == 0 {
-		return newError("NoSuchTagSet", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchTagSet", "").addDetail("BucketName", c.bucketName)
 	}
-	return c.sendDocument(func(d *xmlWriter) { d.writeTagging(c.bucket.Tags) })
+	return c.sendXMLResult(func(d *xmlWriter) { d.writeTagging(c.bucket.Tags) })
 }
 
 // putBucketTags handles the S3 PutBucketTagging operation.
-func (c *call) putBucketTags() error {
+func (c *request) putBucketTags() error {
 	tags, err := c.readTags(tagging.BucketMax)
 	if err != nil {
 		return err
@@ -209,7 +212,7 @@ func (c *call) putBucketTags() error {
 }
 
 // deleteBucketTags handles the S3 DeleteBucketTagging operation.
-func (c *call) deleteBucketTags() error {
+func (c *request) deleteBucketTags() error {
 	if err := c.h.buckets.SetTags(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
@@ -217,8 +220,8 @@ func (c *call) deleteBucketTags() error {
 }
 
 // readTags reads and parses a Tagging request body with at most maxTags tags.
-func (c *call) readTags(maxTags int) (tagging.Set, error) {
-	b, err := c.readDocument(taggingMax, digestsChecked)
+func (c *request) readTags(maxTags int) (tagging.Set, error) {
+	b, err := c.readBufferedBody(taggingBodyMax, digestsChecked)
 	if err != nil {
 		return nil, err
 	}

@@ -10,11 +10,11 @@ import (
 	"granary/core/store/object"
 )
 
-// actionOn returns the policy action for an object version, such as s3:GetObjectVersion, or a itself if
+// actionForVersion returns the policy action for an object version, such as s3:GetObjectVersion, or a itself if
 // version is empty.
-func actionOn(a policy.Action, version string) policy.Action {
+func actionForVersion(a policy.Action, version string) policy.Action {
 	if version != "" {
-		return a.OnVersion()
+		return a.WithVersionID()
 	}
 	return a
 }
@@ -29,7 +29,7 @@ func normalizeVersion(b *bucket.Bucket, id string) string {
 }
 
 // parseVersionID parses the versionId query parameter into c.version.
-func (c *call) parseVersionID() error {
+func (c *request) parseVersionID() error {
 	id, ok := c.params.lookup("versionId")
 	if ok && id == "" {
 		return invalidArgument("versionId", "", "The version ID must not be empty.")
@@ -39,7 +39,7 @@ func (c *call) parseVersionID() error {
 }
 
 // setVersionHeader sets x-amz-version-id if the version has a client-visible ID.
-func (c *call) setVersionHeader(name string) {
+func (c *request) setVersionHeader(name string) {
 	if id := versionIDOf(&c.bucket, name); id != "" {
 		c.setHeader("X-Amz-Version-Id", id)
 	}
@@ -56,7 +56,7 @@ func versionIDOf(b *bucket.Bucket, name string) string {
 }
 
 // setDeleteMarkerHeaders sets the delete marker response headers if err reports a delete marker.
-func (c *call) setDeleteMarkerHeaders(err error) {
+func (c *request) setDeleteMarkerHeaders(err error) {
 	var m *object.DeleteMarkerError
 	if !errors.As(err, &m) || c.opID == opCopyObject || c.opID == opUploadPartCopy {
 		return
@@ -65,13 +65,13 @@ func (c *call) setDeleteMarkerHeaders(err error) {
 	c.setVersionHeader(m.Version)
 	if m.Requested {
 		c.setHeader("Allow", http.MethodDelete)
-		c.setHeader("Last-Modified", httpTime(m.Stamp.Time()))
+		c.setHeader("Last-Modified", formatHTTPTime(m.Stamp.Time()))
 	}
 }
 
 // getVersioning handles the S3 GetBucketVersioning operation.
-func (c *call) getVersioning() error {
-	return c.sendDocument(func(d *xmlWriter) {
+func (c *request) getVersioning() error {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("VersioningConfiguration")
 		if c.bucket.Versioning != bucket.Unversioned {
 			d.writeText("Status", c.bucket.Versioning.String())
@@ -81,8 +81,8 @@ func (c *call) getVersioning() error {
 }
 
 // putVersioning handles the S3 PutBucketVersioning operation.
-func (c *call) putVersioning() error {
-	b, err := c.readDocument(settingMax, digestsChecked)
+func (c *request) putVersioning() error {
+	b, err := c.readBufferedBody(settingBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func parseVersioning(b []byte) (bucket.Versioning, error) {
 	}
 	if mfa := strings.TrimSpace(x.MfaDelete); mfa != "" && mfa != "Disabled" {
 		return 0, newError("NotImplemented", "MfaDelete is not supported, because there are no MFA devices. "+
-			"Deny s3:DeleteObjectVersion in the bucket policy instead.").withDetail("Element", "MfaDelete")
+			"Deny s3:DeleteObjectVersion in the bucket policy instead.").addDetail("Element", "MfaDelete")
 	}
 	for _, v := range []bucket.Versioning{bucket.Versioned, bucket.Suspended} {
 		if strings.TrimSpace(x.Status) == v.String() {
@@ -123,7 +123,7 @@ func parseVersioning(b []byte) (bucket.Versioning, error) {
 }
 
 // listVersions handles the S3 ListObjectVersions operation.
-func (c *call) listVersions() error {
+func (c *request) listVersions() error {
 	l, err := c.parseListing()
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (c *call) listVersions() error {
 	if err != nil {
 		return err
 	}
-	return c.sendDocument(func(d *xmlWriter) {
+	return c.sendXMLResult(func(d *xmlWriter) {
 		d.urlEncoded = l.urlEncoded
 		d.openRoot("ListVersionsResult")
 		d.writeText("Name", c.bucket.Name)
@@ -147,7 +147,7 @@ func (c *call) listVersions() error {
 		d.writeText("VersionIdMarker", q.VersionMarker)
 		if page.Truncated {
 			d.writeKey("NextKeyMarker", page.NextKey)
-			d.writeOptional("NextVersionIdMarker", page.NextVersion)
+			d.writeTextIfNotEmpty("NextVersionIdMarker", page.NextVersion)
 		}
 		l.writePageInfo(d, page.Truncated)
 		l.owner.writeOwner("Owner", string(c.bucket.Owner))
@@ -173,7 +173,7 @@ func (d *xmlWriter) writeVersion(v *object.VersionEntry, owner xmlWriter) {
 		d.writeTime("LastModified", v.Modified)
 		d.b = append(d.b, owner.b...)
 	} else {
-		d.writeEntryFields(&v.Entry, owner)
+		d.writeEntryFields(&v.ListEntry, owner)
 	}
 	d.close(name)
 }

@@ -9,24 +9,24 @@ import (
 )
 
 // getWebsite handles the S3 GetBucketWebsite operation.
-func (c *call) getWebsite() error {
+func (c *request) getWebsite() error {
 	if c.bucket.Website == nil {
-		return newError("NoSuchWebsiteConfiguration", "").withDetail("BucketName", c.bucketName)
+		return newError("NoSuchWebsiteConfiguration", "").addDetail("BucketName", c.bucketName)
 	}
 	c.setWebsiteHeader()
-	return c.sendDocument(func(d *xmlWriter) { d.writeWebsite(c.bucket.Website) })
+	return c.sendXMLResult(func(d *xmlWriter) { d.writeWebsite(c.bucket.Website) })
 }
 
 // setWebsiteHeader sets X-Granary-Website to the URL of the bucket's static website.
-func (c *call) setWebsiteHeader() {
+func (c *request) setWebsiteHeader() {
 	if c.h.websiteURL != "" {
 		c.setHeader("X-Granary-Website", strings.ReplaceAll(c.h.websiteURL, "BUCKET", c.bucketName))
 	}
 }
 
 // putWebsite handles the S3 PutBucketWebsite operation.
-func (c *call) putWebsite() error {
-	b, err := c.readDocument(websiteMax, digestsChecked)
+func (c *request) putWebsite() error {
+	b, err := c.readBufferedBody(websiteBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (c *call) putWebsite() error {
 }
 
 // deleteWebsite handles the S3 DeleteBucketWebsite operation.
-func (c *call) deleteWebsite() error {
+func (c *request) deleteWebsite() error {
 	if err := c.h.buckets.SetWebsite(c.ctx, c.bucket, nil); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func parseWebsite(b []byte) (*website.Config, error) {
 	}
 	site := &website.Config{Index: x.Index, Error: x.Error}
 	if x.All != nil {
-		site.All = &website.Target{Host: x.All.HostName, Protocol: x.All.Protocol}
+		site.All = &website.RedirectTarget{Host: x.All.HostName, Protocol: x.All.Protocol}
 	}
 	for i := range x.Rules {
 		rule, err := x.Rules[i].toRule()
@@ -98,7 +98,7 @@ func parseWebsite(b []byte) (*website.Config, error) {
 func (x *websiteRule) toRule() (r website.Rule, err error) {
 	to, when := &x.Redirect, &x.Condition
 	r = website.Rule{Prefix: when.KeyPrefixEquals, Key: to.ReplaceKeyWith, NewPrefix: to.ReplaceKeyPrefixWith,
-		Target: website.Target{Host: to.HostName, Protocol: to.Protocol}}
+		Target: website.RedirectTarget{Host: to.HostName, Protocol: to.Protocol}}
 	if r.Status, err = parseWebsiteStatus("HttpRedirectCode", to.HttpRedirectCode); err == nil {
 		r.Error, err = parseWebsiteStatus("HttpErrorCodeReturnedEquals", when.HttpErrorCodeReturnedEquals)
 	}
@@ -147,16 +147,16 @@ func (d *xmlWriter) writeWebsite(s *website.Config) {
 	d.close("WebsiteConfiguration")
 }
 
-func (d *xmlWriter) writeWebsiteTarget(t website.Target) {
-	d.writeOptional("HostName", t.Host)
-	d.writeOptional("Protocol", t.Protocol)
+func (d *xmlWriter) writeWebsiteTarget(t website.RedirectTarget) {
+	d.writeTextIfNotEmpty("HostName", t.Host)
+	d.writeTextIfNotEmpty("Protocol", t.Protocol)
 }
 
 func (d *xmlWriter) writeWebsiteRule(r *website.Rule) {
 	d.open("RoutingRule")
 	if r.Prefix != "" || r.Error != 0 {
 		d.open("Condition")
-		d.writeOptional("KeyPrefixEquals", r.Prefix)
+		d.writeTextIfNotEmpty("KeyPrefixEquals", r.Prefix)
 		if r.Error != 0 {
 			d.writeInt("HttpErrorCodeReturnedEquals", int64(r.Error))
 		}

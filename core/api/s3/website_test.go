@@ -53,7 +53,7 @@ func TestBadWebsite(t *testing.T) {
 			put("<IndexDocument><Suffix>a/b</Suffix></IndexDocument>")},
 		{"redirect without code", 400, "InvalidArgument",
 			rule("<Redirect><HttpRedirectCode>soon</HttpRedirectCode></Redirect>")},
-		{"too large", 400, "MaxMessageLengthExceeded", put(strings.Repeat(" ", websiteMax))},
+		{"too large", 400, "MaxMessageLengthExceeded", put(strings.Repeat(" ", websiteBodyMax))},
 		{"location of another kind", 400, "InvalidRedirectLocation", ask{method: "PUT", target: "/bucket/a",
 			headers: []string{"X-Amz-Website-Redirect-Location: new"}}},
 		{"location of a copy that keeps its source's", 400, "InvalidArgument", ask{method: "PUT",

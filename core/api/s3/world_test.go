@@ -131,7 +131,8 @@ func (w *world) grant(g bucket.Grant) {
 
 // put stores an object behind the endpoint's back.
 func (w *world) put(key, data string, headers ...object.Header) {
-	body := &contentReader{body: auth.NewBody(strings.NewReader(data), auth.Payload{}, auth.BodySpec{Length: -1})}
+	body := &verifyingReader{body: auth.NewBodyVerifier(strings.NewReader(data), auth.Payload{},
+		auth.BodySpec{Length: -1})}
 	if _, err := w.store.Put(context.Background(), &bucket.Bucket{ID: bucketID("bucket")}, object.Key(key), headers, -1,
 		body, object.WriteOptions{}); err != nil {
 		w.t.Fatal(err)

@@ -18,7 +18,7 @@ const fullObject = "FULL_OBJECT"
 const defaultChecksum = auth.CRC64NVME
 
 // putObject handles the S3 PutObject operation.
-func (c *call) putObject() error {
+func (c *request) putObject() error {
 	headers, err := c.newObjectHeaders()
 	if err != nil {
 		return err
@@ -26,11 +26,11 @@ func (c *call) putObject() error {
 	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
-	body, err := c.newContentReader(fullObject)
+	body, err := c.newVerifyingReader(fullObject)
 	if err != nil {
 		return err
 	}
-	if err := c.admitObject(headers, body.size); err != nil {
+	if err := c.reserveObjectQuota(headers, body.size); err != nil {
 		return err
 	}
 	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, body.size, body, c.write)
@@ -45,16 +45,16 @@ func (c *call) putObject() error {
 }
 
 // deleteObject handles DeleteObject. A missing object is an error only for a conditional delete.
-func (c *call) deleteObject() error {
+func (c *request) deleteObject() error {
 	if c.write.Condition.IsSet() && c.version != "" {
-		return errVersionCondition()
+		return errConditionalVersionDelete()
 	}
-	release, err := c.admitMarker(c.ctx, c.key, c.version)
+	release, err := c.reserveDeleteMarkerQuota(c.ctx, c.key, c.version)
 	if err != nil {
 		return err
 	}
 	defer release()
-	done := c.h.objects.Remove(c.ctx, &c.bucket, []object.Removal{{Key: c.key, Version: c.version,
+	done := c.h.objects.Remove(c.ctx, &c.bucket, []object.RemoveRequest{{Key: c.key, Version: c.version,
 		Bypass: c.bypassesGovernance(c.key, c.version), Condition: c.write.Condition}})[0]
 	if done.Err != nil {
 		if f := toAPIError(done.Err, true); f.name != "NoSuchKey" || len(c.headers["If-Match"]) > 0 {
@@ -70,21 +70,21 @@ func (c *call) deleteObject() error {
 	return c.sendEmpty(http.StatusNoContent)
 }
 
-// errVersionCondition returns the error for a conditional delete of a specific version. The content of a
+// errConditionalVersionDelete returns the error for a conditional delete of a specific version. The content of a
 // version never changes, so a condition is meaningless.
-func errVersionCondition() error {
+func errConditionalVersionDelete() error {
 	return newError("NotImplemented", "Deleting a specific version cannot be conditional: the version ID "+
 		"already identifies the content.")
 }
 
 // deleteObjects handles DeleteObjects. A malformed key fails only its own entry, while an unsupported
 // condition on any entry fails the whole request.
-func (c *call) deleteObjects() error {
-	b, err := c.readDocument(deleteMax, digestsRequired)
+func (c *request) deleteObjects() error {
+	b, err := c.readBufferedBody(deleteObjectsBodyMax, digestsRequired)
 	if err != nil {
 		return err
 	}
-	list, err := parseDelete(b)
+	list, err := parseDeleteObjects(b)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (c *call) deleteObjects() error {
 			results[i].failure = toAPIError(err, true)
 		}
 	}
-	release := c.admitMarkers(&list, results)
+	release := c.reserveDeleteMarkerQuotas(&list, results)
 	defer release()
 	var plain, conditional []int
 	for i := range list.objects {
@@ -106,14 +106,14 @@ func (c *call) deleteObjects() error {
 			plain = append(plain, i)
 		}
 	}
-	c.deleteUnconditional(&list, c.filterDeletable(&list, plain, results), results)
-	c.deleteMatching(&list, c.filterDeletable(&list, conditional, results), results)
+	c.deleteUnconditional(&list, c.rejectObjectsInImportSource(&list, plain, results), results)
+	c.deleteIfETagMatches(&list, c.rejectObjectsInImportSource(&list, conditional, results), results)
 	c.auditDeletions(&list, results)
-	return c.sendDocument(func(d *xmlWriter) { list.writeResult(d, results) })
+	return c.sendXMLResult(func(d *xmlWriter) { list.writeResult(d, results) })
 }
 
 // auditDeletions writes an audit log entry for each object of a DeleteObjects request.
-func (c *call) auditDeletions(list *deleteList, results []deleteResult) {
+func (c *request) auditDeletions(list *deleteObjectsRequest, results []deleteResult) {
 	if c.h.audit == nil {
 		return
 	}
@@ -136,8 +136,8 @@ type deleteResult struct {
 }
 
 // toRemoval converts an entry of a DeleteObjects request to a removal for the store.
-func (c *call) toRemoval(o objectIdentifier) object.Removal {
-	r := object.Removal{Key: object.Key(o.key), Version: normalizeVersion(&c.bucket, o.version),
+func (c *request) toRemoval(o objectIdentifier) object.RemoveRequest {
+	r := object.RemoveRequest{Key: object.Key(o.key), Version: normalizeVersion(&c.bucket, o.version),
 		Condition: object.Condition{ETag: o.etag}}
 	r.Bypass = r.Version != "" && c.bypassesGovernance(r.Key, r.Version)
 	return r
@@ -145,11 +145,11 @@ func (c *call) toRemoval(o objectIdentifier) object.Removal {
 
 // deleteUnconditional deletes the objects at the given indexes in one batch. A missing object is not an
 // error.
-func (c *call) deleteUnconditional(list *deleteList, indexes []int, results []deleteResult) {
+func (c *request) deleteUnconditional(list *deleteObjectsRequest, indexes []int, results []deleteResult) {
 	if len(indexes) == 0 {
 		return
 	}
-	all := make([]object.Removal, len(indexes))
+	all := make([]object.RemoveRequest, len(indexes))
 	for n, i := range indexes {
 		all[n] = c.toRemoval(list.objects[i])
 	}
@@ -168,12 +168,12 @@ func (c *call) deleteUnconditional(list *deleteList, indexes []int, results []de
 // at a time.
 const deleteConcurrency = 16
 
-// deleteMatching deletes each object at the given indexes if its ETag matches the request's.
-func (c *call) deleteMatching(list *deleteList, indexes []int, results []deleteResult) {
+// deleteIfETagMatches deletes each object at the given indexes if its ETag matches the request's.
+func (c *request) deleteIfETagMatches(list *deleteObjectsRequest, indexes []int, results []deleteResult) {
 	_ = rt.Each(c.ctx, c.h.env, "delete object", deleteConcurrency, len(indexes), func(ctx context.Context,
 		n int) error {
 		o := list.objects[indexes[n]]
-		r := c.h.objects.Remove(ctx, &c.bucket, []object.Removal{c.toRemoval(o)})[0]
+		r := c.h.objects.Remove(ctx, &c.bucket, []object.RemoveRequest{c.toRemoval(o)})[0]
 		if results[indexes[n]].RemoveResult = r; r.Err != nil {
 			results[indexes[n]].failure = toAPIError(r.Err, true)
 		}
@@ -183,18 +183,18 @@ func (c *call) deleteMatching(list *deleteList, indexes []int, results []deleteR
 
 // authorizeDelete validates and authorizes one entry of a DeleteObjects request. An entry with an ETag also
 // requires permission to read the object.
-func (c *call) authorizeDelete(o *objectIdentifier) error {
-	if err := checkKey(o.key); err != nil {
+func (c *request) authorizeDelete(o *objectIdentifier) error {
+	if err := checkObjectKey(o.key); err != nil {
 		return err
 	}
 	version := normalizeVersion(&c.bucket, o.version)
 	if o.etag != "" {
 		if version != "" {
-			return errVersionCondition()
+			return errConditionalVersionDelete()
 		}
-		if err := c.checkAction(&c.bucket, "s3:GetObject", object.Key(o.key)); err != nil {
+		if err := c.authorizeAction(&c.bucket, "s3:GetObject", object.Key(o.key)); err != nil {
 			return err
 		}
 	}
-	return c.checkVersionAction(c.op.action, object.Key(o.key), version)
+	return c.authorizeVersionAction(c.op.action, object.Key(o.key), version)
 }

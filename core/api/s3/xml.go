@@ -43,12 +43,12 @@ func (d *xmlWriter) close(name string) {
 // writeText appends an element with escaped text content.
 func (d *xmlWriter) writeText(name, value string) {
 	d.open(name)
-	d.b = appendText(d.b, value)
+	d.b = appendXMLText(d.b, value)
 	d.close(name)
 }
 
-// writeOptional appends a text element unless value is empty.
-func (d *xmlWriter) writeOptional(name, value string) {
+// writeTextIfNotEmpty appends a text element unless value is empty.
+func (d *xmlWriter) writeTextIfNotEmpty(name, value string) {
 	if value != "" {
 		d.writeText(name, value)
 	}
@@ -60,15 +60,15 @@ func (d *xmlWriter) writeOptional(name, value string) {
 func (d *xmlWriter) writeKey(name, value string) {
 	d.open(name)
 	if d.urlEncoded {
-		d.b = appendEscaped(d.b, value)
+		d.b = appendPercentEncoded(d.b, value)
 	} else {
-		d.b = appendChars(d.b, value, true)
+		d.b = appendXMLChars(d.b, value, true)
 	}
 	d.close(name)
 }
 
-// writeOptionalKey is like writeKey, but omits the element if value is empty.
-func (d *xmlWriter) writeOptionalKey(name, value string) {
+// writeKeyIfNotEmpty is like writeKey, but omits the element if value is empty.
+func (d *xmlWriter) writeKeyIfNotEmpty(name, value string) {
 	if value != "" {
 		d.writeKey(name, value)
 	}
@@ -100,7 +100,7 @@ func (d *xmlWriter) writeTime(name string, value time.Time) {
 // writeETag appends an ETag element with the value in quotes.
 func (d *xmlWriter) writeETag(value string) {
 	d.b = append(d.b, "<ETag>&quot;"...)
-	d.b = appendText(d.b, value)
+	d.b = appendXMLText(d.b, value)
 	d.b = append(d.b, "&quot;</ETag>"...)
 }
 
@@ -112,15 +112,15 @@ func (d *xmlWriter) writeOwner(name, id string) {
 	d.close(name)
 }
 
-// appendText appends escaped character data that every XML parser can read. Characters that XML 1.0 does not
+// appendXMLText appends escaped character data that every XML parser can read. Characters that XML 1.0 does not
 // allow become U+FFFD.
-func appendText(dst []byte, s string) []byte { return appendChars(dst, s, false) }
+func appendXMLText(dst []byte, s string) []byte { return appendXMLChars(dst, s, false) }
 
-// appendChars appends escaped character data. Characters that XML 1.0 does not allow become character
+// appendXMLChars appends escaped character data. Characters that XML 1.0 does not allow become character
 // references if exact is set, and U+FFFD otherwise.
-func appendChars(dst []byte, s string, exact bool) []byte {
+func appendXMLChars(dst []byte, s string, exact bool) []byte {
 	plain := 0
-	for plain < len(s) && isPlain[s[plain]] {
+	for plain < len(s) && needsNoXMLEscape[s[plain]] {
 		plain++
 	}
 	dst, s = append(dst, s[:plain]...), s[plain:]
@@ -145,8 +145,8 @@ func appendChars(dst []byte, s string, exact bool) []byte {
 	return dst
 }
 
-// isPlain marks the bytes that need no escaping in XML character data.
-var isPlain = func() (is [256]bool) {
+// needsNoXMLEscape marks the bytes that need no escaping in XML character data.
+var needsNoXMLEscape = func() (is [256]bool) {
 	for c := ' '; c < utf8.RuneSelf; c++ {
 		is[c] = c != '&' && c != '<' && c != '>'
 	}

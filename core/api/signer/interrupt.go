@@ -19,10 +19,10 @@ type Interrupter struct {
 	bodyInterrupted, interrupted, responding atomic.Bool
 }
 
-// Func returns a function that interrupts the request. The function aborts the transfer of the request body.
+// AbortFunc returns a function that interrupts the request. The function aborts the transfer of the request body.
 // It aborts the response only if the response has begun and keepResponse is false, so that an error can still
 // be sent. The caller must call it repeatedly until the request has ended.
-func (c *Interrupter) Func(w http.ResponseWriter, r *http.Request, keepResponse bool) func() {
+func (c *Interrupter) AbortFunc(w http.ResponseWriter, r *http.Request, keepResponse bool) func() {
 	connection, hasBody := http.NewResponseController(w), r.ContentLength != 0
 	return func() {
 		c.bodyInterrupted.Store(hasBody) // must precede the load of responding; BeginResponse uses the opposite order

@@ -16,7 +16,7 @@ func TestInterrupt(t *testing.T) {
 	for _, answer := range []bool{true, false} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var c Interrupter
-			cut := c.Func(w, r, answer)
+			cut := c.AbortFunc(w, r, answer)
 			cut()
 			if _, err := io.ReadAll(r.Body); err == nil {
 				t.Error("the body has ended by itself")

@@ -10,17 +10,17 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Keys looks up access keys. *bucket.Store implements it.
-type Keys interface {
-	// Secrets returns an access key and its currently valid secrets.
-	Secrets(context.Context, bucket.KeyID) (bucket.Key, []string, error)
+// KeyStore looks up access keys. *bucket.Store implements it.
+type KeyStore interface {
+	// KeyWithValidSecrets returns an access key and its currently valid secrets.
+	KeyWithValidSecrets(context.Context, bucket.KeyID) (bucket.Key, []string, error)
 }
 
-// Lookup returns an auth.Lookup for signature verification that is backed by keys. It stores the access key
+// SecretLookup returns an auth.SecretLookup for signature verification that is backed by keys. It stores the access key
 // that it finds in found.
-func Lookup(ctx context.Context, keys Keys, found *bucket.Key) auth.Lookup {
+func SecretLookup(ctx context.Context, keys KeyStore, found *bucket.Key) auth.SecretLookup {
 	return func(id auth.KeyID) ([]auth.Secret, error) {
-		k, valid, err := keys.Secrets(ctx, bucket.KeyID(id))
+		k, valid, err := keys.KeyWithValidSecrets(ctx, bucket.KeyID(id))
 		switch {
 		case errors.Is(err, bucket.ErrNoSuchKey):
 			return nil, auth.ErrUnknownKey

@@ -26,7 +26,7 @@ type Buckets interface {
 // Objects lists objects directly, bypassing S3, to find precompressed variants.
 type Objects interface {
 	// List returns one page of an object listing.
-	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.Page, error)
+	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 }
 
 // Config holds the dependencies and settings of a Handler. Env, Buckets, Objects and S3 are required.
@@ -44,7 +44,7 @@ type Config struct {
 	Reserved []string
 	// Rates is the rate limiter shared with S3. A page request counts once, however many S3 requests it
 	// causes.
-	Rates *limit.ClientRates
+	Rates *limit.ClientRateLimiter
 	// Audit receives an entry for each page request that caused no S3 request.
 	Audit audit.Sink
 }
@@ -69,7 +69,7 @@ type pageRequest struct {
 
 // ServeHTTP handles one website request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ctx := limit.RequestContext(r)
+	ctx := limit.ContextForRequest(r)
 	v := &pageRequest{h: h, http: r.WithContext(limit.WithAdmitted(ctx)), w: w}
 	defer v.auditRequest()
 	w.Header()["Server"] = []string{"granary"}
@@ -93,7 +93,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case http.MethodGet, http.MethodHead:
 		v.serve()
 	case http.MethodOptions:
-		v.callS3(w, v.s3Request(http.MethodOptions, v.key))
+		v.callS3(w, v.newS3Request(http.MethodOptions, v.key))
 	default:
 		w.Header()["Allow"] = []string{"GET, HEAD, OPTIONS"}
 		v.sendErrorPage(pageError{Status: http.StatusMethodNotAllowed, Code: "MethodNotAllowed",
@@ -111,7 +111,7 @@ func (v *pageRequest) callS3(w http.ResponseWriter, r *http.Request) {
 func (v *pageRequest) auditRequest() {
 	if !v.forwarded && v.h.Audit != nil {
 		v.h.Audit(audit.Entry{API: "web", From: v.http.RemoteAddr, Operation: v.http.Method,
-			Bucket: v.h.bucketName(v.http.Host), Object: v.key, Status: v.status,
+			Bucket: v.h.bucketNameForHost(v.http.Host), Object: v.key, Status: v.status,
 			Error: v.w.Header().Get("X-Amz-Error-Code")})
 	}
 }
@@ -120,14 +120,14 @@ func (v *pageRequest) auditRequest() {
 // a bucket of that name exists.
 var ErrNoWebsite = errors.New("no website is hosted under this name")
 
-// Find returns the bucket whose website is served under a host name.
+// BucketForHost returns the bucket whose website is served under a host name.
 //
 // Errors: ErrNoWebsite; *quorum.Error.
-func (h *Handler) Find(ctx context.Context, host string) (bucket.Bucket, error) {
-	if h.isReserved(host) {
+func (h *Handler) BucketForHost(ctx context.Context, host string) (bucket.Bucket, error) {
+	if h.isReservedHost(host) {
 		return bucket.Bucket{}, ErrNoWebsite
 	}
-	b, err := h.Buckets.ByNameLocal(ctx, h.bucketName(host))
+	b, err := h.Buckets.ByNameLocal(ctx, h.bucketNameForHost(host))
 	if err == nil && b.Website == nil || errors.Is(err, bucket.ErrNoSuchBucket) ||
 		errors.Is(err, bucket.ErrInvalidName) {
 		return bucket.Bucket{}, ErrNoWebsite
@@ -135,8 +135,8 @@ func (h *Handler) Find(ctx context.Context, host string) (bucket.Bucket, error) 
 	return b, err
 }
 
-// isReserved reports whether a host is one of the operator's names, under which no bucket is served.
-func (h *Handler) isReserved(host string) bool {
+// isReservedHost reports whether a host is one of the operator's names, under which no bucket is served.
+func (h *Handler) isReservedHost(host string) bool {
 	host = normalizeHost(host)
 	matched := 0 // length of the longest website domain that contains the host
 	for _, domain := range h.Domains {
@@ -162,12 +162,12 @@ func normalizeHost(host string) string {
 // resolveWebsite looks up the bucket and website configuration for the request's host. It returns the zero
 // pageError on success.
 func (v *pageRequest) resolveWebsite() pageError {
-	if website.IsValidationKey(v.key) { // check before redirect rules, which a certificate authority would follow
+	if website.IsDomainValidationKey(v.key) { // check before redirect rules, which a certificate authority would follow
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
 			Message: "This path is reserved for certificate validation."}
 	}
-	b, err := v.h.Find(v.http.Context(), v.http.Host)
-	name := v.h.bucketName(v.http.Host)
+	b, err := v.h.BucketForHost(v.http.Context(), v.http.Host)
+	name := v.h.bucketNameForHost(v.http.Host)
 	switch {
 	case errors.Is(err, ErrNoWebsite):
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",
@@ -181,8 +181,8 @@ func (v *pageRequest) resolveWebsite() pageError {
 	return pageError{}
 }
 
-// bucketName returns the name of the bucket that a host name refers to.
-func (h *Handler) bucketName(host string) string {
+// bucketNameForHost returns the name of the bucket that a host name refers to.
+func (h *Handler) bucketNameForHost(host string) string {
 	host = normalizeHost(host)
 	for _, domain := range h.Domains {
 		if name, ok := strings.CutSuffix(host, "."+strings.ToLower(domain)); ok {
@@ -202,8 +202,9 @@ func (v *pageRequest) serve() {
 	if failure.Status == 0 {
 		return
 	}
-	if failure.isNotFoundOrDenied() && document == v.key && v.headObject(v.site.ObjectKey(v.key+"/"), false).found() {
-		v.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.Path(v.key + "/")})
+	if failure.isNotFoundOrDenied() && document == v.key && v.headObject(v.site.ObjectKey(v.key+"/"),
+		false).succeeded() {
+		v.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.URLPath(v.key + "/")})
 		return
 	}
 	if !v.applyRedirectRules(failure.Status) {
@@ -214,7 +215,7 @@ func (v *pageRequest) serve() {
 // applyRedirectRules sends a redirect if one of the website's rules matches, and reports whether it did.
 // status is the error status, or 0 before the object is fetched.
 func (v *pageRequest) applyRedirectRules(status int) bool {
-	to, ok := v.site.Redirect(website.Request{Key: v.key, Host: v.http.Host, TLS: v.http.TLS != nil}, status)
+	to, ok := v.site.FindRedirect(website.Request{Key: v.key, Host: v.http.Host, TLS: v.http.TLS != nil}, status)
 	if ok {
 		v.sendRedirect(to)
 	}
@@ -240,9 +241,9 @@ func (v *pageRequest) sendErrorPage(r pageError) {
 	v.w.Header()["X-Amz-Error-Message"] = []string{r.Message}
 	if r.isNotFoundOrDenied() && v.site != nil && v.site.Error != "" {
 		a := &responseInterceptor{pageRequest: v, status: r.Status}
-		request := v.s3Request(v.http.Method, v.site.Error)
+		request := v.newS3Request(v.http.Method, v.site.Error)
 		request.Header = http.Header{} // fetch the whole document, without ranges or conditions
-		if v.callS3(a, request); a.found() {
+		if v.callS3(a, request); a.succeeded() {
 			return
 		}
 	}

@@ -26,7 +26,7 @@ type shelf struct {
 	objects map[string]string      // content by key
 	headers map[string]http.Header // kept with it
 	secret  map[string]bool        // keys that need a signature
-	rates   *limit.ClientRates
+	rates   *limit.ClientRateLimiter
 	lists   int
 }
 
@@ -42,11 +42,11 @@ func (s *shelf) ByNameLocal(_ context.Context, name string) (bucket.Bucket, erro
 	return bucket.Bucket{}, bucket.ErrNoSuchBucket
 }
 
-func (s *shelf) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (p object.Page, _ error) {
+func (s *shelf) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (p object.ListPage, _ error) {
 	s.lists++
 	for key := range s.objects {
 		if strings.HasPrefix(key, q.Prefix) {
-			p.Entries = append(p.Entries, object.Entry{Key: object.Key(key)})
+			p.Entries = append(p.Entries, object.ListEntry{Key: object.Key(key)})
 		}
 	}
 	return p, nil
@@ -107,7 +107,7 @@ func newShelf() *shelf {
 	return &shelf{
 		site: &website.Config{Index: "index.html", Error: "oops.html", Rules: []website.Rule{
 			{Prefix: "old/", NewPrefix: new(string)},
-			{Prefix: "archive/", Error: 404, Target: website.Target{Host: "archive.example"}, Status: 302},
+			{Prefix: "archive/", Error: 404, Target: website.RedirectTarget{Host: "archive.example"}, Status: 302},
 		}},
 		objects: map[string]string{"index.html": "home", "docs/index.html": "docs", "oops.html": "oops",
 			"a b+c.txt": "odd", "style.css": "css", "style.css.br": "BR", "style.css.gz": "GZ",
@@ -223,7 +223,7 @@ func TestRatesAndAudit(t *testing.T) {
 	world := sched.New(sched.Options{})
 	defer world.Stop()
 	s, env := newShelf(), world.NewEnv(rt.NodeID{1}, "node")
-	s.rates = limit.NewClientRates(env, 1, 0)
+	s.rates = limit.NewClientRateLimiter(env, 1, 0)
 	var got []string
 	h := New(Config{Env: env, Buckets: s, Objects: s, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
 		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
@@ -258,7 +258,7 @@ func FuzzPage(f *testing.F) {
 	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s, Domains: []string{"web.example"}})
 	f.Fuzz(func(t *testing.T, host, target, header, value string) {
 		u, err := url.ParseRequestURI(target)
-		if err != nil || !strings.HasPrefix(target, "/") || h.bucketName(host) == "down" {
+		if err != nil || !strings.HasPrefix(target, "/") || h.bucketNameForHost(host) == "down" {
 			return
 		}
 		r := httptest.NewRequest("GET", "/", nil)

@@ -26,30 +26,30 @@ const variantsMax = 32
 // serveObject responds with an object, or with a precompressed variant that the browser accepts. On failure
 // it sends no response and returns the error.
 func (v *pageRequest) serveObject(key string) pageError {
-	coding, vary := v.chooseCoding(key)
+	coding, vary := v.choosePrecompressedVariant(key)
 	if coding >= 0 {
-		if original := v.headObject(key, true); original.found() && original.redirectLocation() == "" {
+		if original := v.headObject(key, true); original.succeeded() && original.redirectLocation() == "" {
 			a := &responseInterceptor{pageRequest: v, vary: true, coding: contentCodings[coding].name,
 				original: original.header}
-			if v.fetchObject(a, key+contentCodings[coding].extension); a.found() {
+			if v.fetchObject(a, key+contentCodings[coding].extension); a.succeeded() {
 				return pageError{}
 			}
 		}
 	}
 	a := &responseInterceptor{pageRequest: v, vary: vary}
 	v.fetchObject(a, key)
-	return a.parseError()
+	return a.capturedError()
 }
 
 // fetchObject requests an object from the S3 endpoint and writes the response to a.
 func (v *pageRequest) fetchObject(a *responseInterceptor, key string) {
-	v.callS3(a, v.s3Request(v.http.Method, key))
+	v.callS3(a, v.newS3Request(v.http.Method, key))
 }
 
 // headObject sends a HEAD request for a key to the S3 endpoint, without the visitor's headers. If allowStale
 // is set, it uses eventual consistency.
 func (v *pageRequest) headObject(key string, allowStale bool) *responseInterceptor {
-	r := v.s3Request(http.MethodHead, key)
+	r := v.newS3Request(http.MethodHead, key)
 	r.Header = http.Header{}
 	if allowStale {
 		r.Header["X-Granary-Consistency"] = []string{table.Eventual.String()}
@@ -59,9 +59,9 @@ func (v *pageRequest) headObject(key string, allowStale bool) *responseIntercept
 	return a
 }
 
-// chooseCoding returns the index in contentCodings of the variant to serve, or -1 for the original. vary
+// choosePrecompressedVariant returns the index in contentCodings of the variant to serve, or -1 for the original. vary
 // reports whether any variant exists, so that the response depends on Accept-Encoding.
-func (v *pageRequest) chooseCoding(key string) (coding int, vary bool) {
+func (v *pageRequest) choosePrecompressedVariant(key string) (coding int, vary bool) {
 	if !compressibleExtensions[strings.ToLower(path.Ext(key))] {
 		return -1, false
 	}

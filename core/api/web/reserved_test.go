@@ -43,7 +43,7 @@ func TestReservedHosts(t *testing.T) {
 func TestValidationPaths(t *testing.T) {
 	s := newShelf()
 	s.objects[".well-known/acme-challenge/a"], s.objects[".well-known/security.txt"] = "proof", "contact"
-	s.site.Rules = []website.Rule{{Prefix: ".well-known/pki", Target: website.Target{Host: "other.example"}}}
+	s.site.Rules = []website.Rule{{Prefix: ".well-known/pki", Target: website.RedirectTarget{Host: "other.example"}}}
 	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s})
 	for _, key := range []string{"acme-challenge/a", "%61cme-challenge/b", "pki-validation/a"} {
 		if w := get(h, "blog/.well-known/"+key); w.Code != 404 || w.Body.String() == "oops" {

@@ -18,13 +18,13 @@ var forwardedHeaders = []string{
 	"If-None-Match", "If-Range", "If-Unmodified-Since", "Origin", "Range", "Referer", "User-Agent",
 }
 
-// s3Request converts the visitor's request to an anonymous S3 request for an object key.
-func (v *pageRequest) s3Request(method, key string) *http.Request {
+// newS3Request converts the visitor's request to an anonymous S3 request for an object key.
+func (v *pageRequest) newS3Request(method, key string) *http.Request {
 	r := new(http.Request)
 	*r = *v.http
 	r.Method, r.Host, r.Body, r.ContentLength = method, "", http.NoBody, 0
 	r.TransferEncoding, r.Trailer, r.Form, r.PostForm = nil, nil, nil, nil
-	r.RequestURI = "/" + v.bucket.Name + website.Path(key)
+	r.RequestURI = "/" + v.bucket.Name + website.URLPath(key)
 	r.URL = &url.URL{Path: "/" + v.bucket.Name + "/" + key}
 	r.Header = make(http.Header, len(forwardedHeaders))
 	for _, name := range forwardedHeaders {
@@ -97,15 +97,16 @@ type responseInterceptor struct {
 	errorBody []byte
 }
 
-// found reports whether the S3 request succeeded.
-func (a *responseInterceptor) found() bool { return a.failure.Status == 0 }
+// succeeded reports whether the S3 request succeeded.
+func (a *responseInterceptor) succeeded() bool { return a.failure.Status == 0 }
 
 // redirectLocation returns the object's website redirect location, or "" if it has none.
 func (a *responseInterceptor) redirectLocation() string {
 	return a.Header().Get("X-Amz-Website-Redirect-Location")
 }
 
-// Header implements http.ResponseWriter.
+// Header returns the headers of the S3 response, which are kept apart from the visitor's until they are
+// forwarded.
 func (a *responseInterceptor) Header() http.Header {
 	if a.header == nil {
 		a.header = http.Header{}
@@ -113,7 +114,8 @@ func (a *responseInterceptor) Header() http.Header {
 	return a.header
 }
 
-// WriteHeader implements http.ResponseWriter.
+// WriteHeader captures an error status, turns an object's redirect location into a 301 response, and
+// otherwise forwards the status and headers to the visitor, unless the request is only a probe.
 func (a *responseInterceptor) WriteHeader(status int) {
 	h := a.Header()
 	switch {
@@ -159,10 +161,11 @@ var codeByStatus = map[int]string{http.StatusForbidden: "AccessDenied", http.Sta
 	http.StatusPreconditionFailed: "PreconditionFailed", http.StatusServiceUnavailable: "ServiceUnavailable",
 	http.StatusRequestedRangeNotSatisfiable: "InvalidRange"}
 
-// Write implements http.ResponseWriter.
+// Write forwards object data to the visitor. It buffers the start of an error document instead, and discards
+// the body after a redirect.
 func (a *responseInterceptor) Write(p []byte) (int, error) {
 	switch {
-	case !a.found():
+	case !a.succeeded():
 		a.errorBody = append(a.errorBody, p[:min(len(p), errorBodyMax-len(a.errorBody))]...)
 		return len(p), nil
 	case a.discard:
@@ -174,9 +177,9 @@ func (a *responseInterceptor) Write(p []byte) (int, error) {
 // Unwrap returns the underlying ResponseWriter, for http.ResponseController.
 func (a *responseInterceptor) Unwrap() http.ResponseWriter { return a.w }
 
-// parseError returns the captured S3 error, with details from its error document. It returns the zero value
+// capturedError returns the captured S3 error, with details from its error document. It returns the zero value
 // if the request succeeded.
-func (a *responseInterceptor) parseError() pageError {
+func (a *responseInterceptor) capturedError() pageError {
 	parsed := a.failure
 	if len(a.errorBody) > 0 && xml.Unmarshal(a.errorBody, &parsed) == nil {
 		return parsed

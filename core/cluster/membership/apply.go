@@ -14,15 +14,15 @@ import (
 // decideTimeout is the timeout for reaching consensus on a layout version.
 const decideTimeout = 15 * time.Second
 
-// Agreement is a consensus service that decides one permanent value per key. It is implemented by
+// Consensus is a consensus service that decides one permanent value per key. It is implemented by
 // *paxos.Registers over the voters of the live layout.
-type Agreement interface {
+type Consensus interface {
 	// Decide proposes value for key and returns the decided value, which differs from value if another one
 	// was decided first.
 	Decide(ctx context.Context, key string, value []byte) ([]byte, error)
-	// Accepted calls f, in key order, for each key that begins with prefix, until f returns false. value is
+	// ScanAccepted calls f, in key order, for each key that begins with prefix, until f returns false. value is
 	// the last value that this node accepted; it may not be decided.
-	Accepted(prefix string, f func(key string, value []byte) bool) error
+	ScanAccepted(prefix string, f func(key string, value []byte) bool) error
 }
 
 // runPeriodicTasks performs the maintenance of each gossip round. It expires join tokens, disconnects removed
@@ -34,11 +34,11 @@ func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 	if err := c.AnnounceSelf(ctx); err != nil && ctx.Err() == nil {
 		c.env.Warn("this node's address could not be announced", "err", err)
 	}
-	c.updateProgress(ctx)
+	c.updateMigrationProgress(ctx)
 	doc, _ := c.snapshot()
-	c.finishAbandonedChoice(doc)
-	c.maybeRepairLayout(doc)
-	c.maybeGrow(doc)
+	c.finishAbandonedLayoutDecision(doc)
+	c.maybeReassignRemovedNodes(doc)
+	c.maybeGrowToThreeReplicas(doc)
 	if len(doc.ID) == 0 || doc.Founder != c.env.Self() || doc.Layout != nil || doc.firstLayoutBlocker() != "" {
 		return
 	}
@@ -72,10 +72,10 @@ func (d document) firstLayoutBlocker() string {
 	if len(d.ID) == 0 {
 		return "this node belongs to no cluster yet: run granary init or granary join"
 	}
-	roles, params := d.effectiveStaged().Desired(nil)
+	roles, params := d.effectiveStaged().DesiredRoles(nil)
 	storing, zones := 0, map[layout.ZoneName]bool{}
 	for _, r := range roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			storing++
 			zones[r.Zone] = true
 		}
@@ -99,15 +99,15 @@ func pluralize(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Apply creates a new layout version from the staged changes and returns its number. If no changes are
+// ApplyStaged creates a new layout version from the staged changes and returns its number. If no changes are
 // staged, it returns the number of the current version. Data then migrates in the background while reads and
 // writes continue; see DESIGN.md.
 //
 // Errors: ErrNoCluster; ErrNotReady and ErrUnsuitable, with the reason; ErrMigrating; ErrChanged if a
 // different version was chosen; errors from the Agreement. After an error with an unknown outcome, the
 // version may already be chosen, or may be chosen later.
-func (c *Cluster) Apply(ctx context.Context) (number uint64, err error) {
-	if err := c.Sync(ctx); err != nil {
+func (c *Cluster) ApplyStaged(ctx context.Context) (number uint64, err error) {
+	if err := c.SyncWithVoters(ctx); err != nil {
 		return 0, err
 	}
 	return c.applyVersion(ctx, nil)
@@ -120,14 +120,15 @@ func (c *Cluster) Apply(ctx context.Context) (number uint64, err error) {
 //
 // Errors: ErrChanged if v does not match the current state; otherwise as for Apply.
 func (c *Cluster) ApplyVersion(ctx context.Context, v *layout.Version) error {
-	if err := c.Sync(ctx); err != nil {
+	if err := c.SyncWithVoters(ctx); err != nil {
 		return err
 	}
 	_, err := c.applyVersion(ctx, v)
 	return err
 }
 
-// applyVersion implements Apply and ApplyVersion. If version is nil, it is computed from the staged changes.
+// applyVersion has the voters decide on the next layout version, installs it and returns its number. If
+// version is nil, it is computed from the staged changes. It fails while a migration is running.
 func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (number uint64, err error) {
 	if doc, _ := c.snapshot(); len(doc.ID) == 0 {
 		return 0, ErrNoCluster
@@ -145,9 +146,9 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 	}
 	if version == nil {
 		if roles, params := doc.effectiveStaged().Pending(doc.Layout); len(roles) == 0 && !params {
-			return doc.Number(), nil
+			return doc.NewestNumber(), nil
 		}
-		if version, err = doc.effectiveStaged().Next(doc.Layout); err != nil {
+		if version, err = doc.effectiveStaged().NextVersion(doc.Layout); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
 	}
@@ -158,7 +159,7 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 		return 0, fmt.Errorf("%w: version %d is not retired: see granary status", ErrMigrating,
 			doc.Before.Number)
 	}
-	c.verifyLayout(version, doc.Layout)
+	c.recomputeAndCompareLayout(version, doc.Layout)
 	chosen, err := c.decideAndInstall(ctx, version)
 	if err != nil {
 		return 0, err
@@ -193,7 +194,7 @@ func (c *Cluster) decideVersion(ctx context.Context, v *layout.Version) (*layout
 	if err != nil {
 		return nil, err
 	}
-	decided, err := c.agreement.Decide(ctx, registerKey(v.Number), raw)
+	decided, err := c.agreement.Decide(ctx, layoutRegisterKey(v.Number), raw)
 	if err != nil {
 		if c.LayoutNumber() >= v.Number || errors.Is(err, migration.ErrOldLayout) {
 			return nil, fmt.Errorf("version %d was already chosen by other nodes: %w", v.Number, ErrChanged)
@@ -206,8 +207,8 @@ func (c *Cluster) decideVersion(ctx context.Context, v *layout.Version) (*layout
 // layoutDelta returns the document delta that installs a chosen version. For the first version it also marks
 // the storage nodes as in sync, since no data exists yet.
 func (d document) layoutDelta(v *layout.Version, stamp hlc.Stamp) document {
-	delta := document{Layouts: d.Next(v, stamp)}
-	if delta.Number() == 1 {
+	delta := document{Layouts: d.SuccessorDelta(v, stamp)}
+	if delta.NewestNumber() == 1 {
 		for _, id := range v.StorageNodes() {
 			s := d.progressOf(id)
 			delta.Members = delta.Members.Join(progressDelta(id, s.WithSynced(1)).Members)
@@ -226,15 +227,15 @@ func (d document) checkSuccessor(v *layout.Version) error {
 	if d.Layout != nil {
 		parent = d.Layout.Hash()
 	}
-	if v.Number != d.Number()+1 || v.Parent != parent {
-		return fmt.Errorf("version %d does not follow version %d, which is live: %w", v.Number, d.Number(),
+	if v.Number != d.NewestNumber()+1 || v.Parent != parent {
+		return fmt.Errorf("version %d does not follow version %d, which is live: %w", v.Number, d.NewestNumber(),
 			ErrChanged)
 	}
-	roles, params := d.effectiveStaged().Desired(d.Layout)
-	if v.Params == params && len(layout.Changes(roles, v.Roles)) == 0 {
+	roles, params := d.effectiveStaged().DesiredRoles(d.Layout)
+	if v.Params == params && len(layout.DiffRoles(roles, v.Roles)) == 0 {
 		return nil
 	}
-	if d.Layout != nil && v.Params == d.Layout.Params && len(layout.Changes(d.remainingRoles(), v.Roles)) == 0 {
+	if d.Layout != nil && v.Params == d.Layout.Params && len(layout.DiffRoles(d.remainingRoles(), v.Roles)) == 0 {
 		return nil
 	}
 	return fmt.Errorf("version %d was computed from different staged changes: %w", v.Number, ErrChanged)

@@ -21,7 +21,7 @@ func changing(b *testing.B, partitions int) document {
 		id := rt.NodeID{byte(i + 1)}
 		roles = append(roles, layout.Role{Node: id, Capacity: 1 << 40,
 			Zone: layout.ZoneName(fmt.Sprint("z", i%4))})
-		doc.Members = doc.Members.Join(memberDelta(id, 1, Member{Addr: "a", Name: fmt.Sprint("n", i)},
+		doc.Members = doc.Members.Join(memberDelta(id, 1, MemberInfo{Addr: "a", Name: fmt.Sprint("n", i)},
 			migration.NodeProgress{Generation: 1, Store: []byte("s"), Synced: 1}))
 	}
 	var err error
@@ -47,7 +47,7 @@ func BenchmarkDerive(b *testing.B) {
 				was := deriveState(doc, encodeDocument(doc), &derivedState{})
 				for b.Loop() {
 					was = deriveState(doc, encodeDocument(doc), was)
-					was.Retired()
+					was.PreviousRetired()
 					was.FenceableStep(rt.NodeID{1}, all, all)
 				}
 			})

@@ -20,7 +20,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		return true, err
 	}
 	if bytes.Equal(key, keyRequests) {
-		_, err := codec.Load[[]consentRequest](value, kindRequests)
+		_, err := codec.Load[[]removalRequest](value, kindRequests)
 		return true, err
 	}
 	if bytes.Equal(key, keyCompliance) {
@@ -30,7 +30,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		return true, err
 	}
 	if peer, ok := bytes.CutPrefix(key, keyLastHeard); ok {
-		m, err := codec.Load[lastHeard](value, kindLastHeard)
+		m, err := codec.Load[peerStoreRecord](value, kindLastHeard)
 		if err == nil && (len(peer) != len(rt.NodeID{}) || m.Boot == 0) {
 			err = errors.New("last-heard record has no node ID or a zero boot count")
 		}

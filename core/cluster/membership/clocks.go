@@ -60,7 +60,7 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, rtt time.
 	voters := c.doc.votersExcept(rt.NodeID{}).Nodes
 	offset, correction, reached := c.clocks.compareClocks(voters, c.env.Self(), now, own)
 	c.clocks.offset, c.clocks.correction = offset, correction
-	c.adoptCompliance(voters)
+	c.advanceComplianceClock(voters)
 	warn := max(offset, -offset) > ClockWarn
 	changed := warn != c.clocks.warned
 	c.clocks.warned = warn

@@ -55,9 +55,9 @@ type Config struct {
 	Clock    *hlc.Clock
 	Group    *rt.Group    // runs the node's background tasks
 	Identity rpc.Identity // seed of the node's private key
-	Self     Member       // this node's address and name
+	Self     MemberInfo   // this node's address and name
 	// Program describes the running build. The RPC endpoint must announce its feature level.
-	Program Program
+	Program BuildInfo
 	// StoredBytes returns the total size of the objects on this node. If it is nil, the node is assumed to
 	// hold none.
 	StoredBytes func() (uint64, error)
@@ -65,7 +65,7 @@ type Config struct {
 	StoreID []byte
 	// Incarnation returns the store's durable identity, start count and commit count. If it is nil, the node
 	// does not detect rollbacks, and UncountedStore and OnRollback are unused.
-	Incarnation func() Incarnation
+	Incarnation func() StoreIncarnation
 	// BaseSeq is the store's commit count at its first start after it was last verified; see MarkUnverified.
 	BaseSeq uint64
 	// UncountedStore is a view of Store whose writes do not increase the commit count. If it is nil, Store is
@@ -84,12 +84,12 @@ type Cluster struct {
 	clock       *hlc.Clock
 	group       *rt.Group
 	identity    rpc.Identity
-	self        Member
+	self        MemberInfo
 	storeID     []byte
-	program     Program
+	program     BuildInfo
 	storedBytes func() (uint64, error)
 	endpoint    *rpc.Endpoint
-	agreement   Agreement
+	agreement   Consensus
 
 	joinMu      *rt.Mutex     // held by Bootstrap and JoinWith
 	applyMu     *rt.Mutex     // held by applyVersion
@@ -119,10 +119,10 @@ type Cluster struct {
 	// readsBlockedSince is when stragglers began to block reads, or 0 if they do not.
 	readsBlockedSince time.Duration
 	removals          removalNotices
-	consents          consentState
+	consents          removalConsents
 	contestedStamp    hlc.Stamp // newest timestamp of a peer's claim about this node
-	claims            map[rt.NodeID]peerClaims
-	introduced        map[rt.NodeID]introductionCount
+	claims            map[rt.NodeID]unconfirmedClaims
+	introduced        map[rt.NodeID]newMemberCount
 	versions          map[rt.NodeID]string // program version of each member
 	onChange          []func()             // called when the document changes
 }
@@ -161,21 +161,21 @@ func Open(c Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cl.doc.checkLevel(c.Program.Level); err != nil {
+	if err := cl.doc.checkFeatureLevel(c.Program.Level); err != nil {
 		return nil, err
 	}
 	cl.cache = deriveState(cl.doc, encodeDocument(cl.doc), &derivedState{})
-	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]peerClaims{}
-	cl.introduced = map[rt.NodeID]introductionCount{}
-	if err := cl.restoreGuard(guard); err != nil {
+	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
+	cl.introduced = map[rt.NodeID]newMemberCount{}
+	if err := cl.rewriteStaleGuard(guard); err != nil {
 		return nil, err
 	}
 	return cl, nil
 }
 
-// restoreGuard rewrites the store's migration guard if it does not match the document. This happens when the
-// store was restored from a backup, which contains the guard of the original store.
-func (c *Cluster) restoreGuard(stored migration.Guard) error {
+// rewriteStaleGuard rewrites the store's migration.Guard if it does not match the cluster document. This
+// happens when the store was restored from a backup, which contains the guard of the original store.
+func (c *Cluster) rewriteStaleGuard(stored migration.Guard) error {
 	now := c.guardOf(c.cache)
 	if len(c.doc.ID) == 0 || now == stored {
 		return nil
@@ -187,25 +187,27 @@ func (c *Cluster) restoreGuard(stored migration.Guard) error {
 	return nil
 }
 
-// Hooks returns the routing, authorization and layout callbacks for the RPC endpoint.
-func (c *Cluster) Hooks() rpc.Hooks {
+// RPCHooks returns the routing, authorization and layout callbacks for the RPC endpoint.
+func (c *Cluster) RPCHooks() rpc.Hooks {
 	return rpc.Hooks{Route: c.routeTo, Permit: c.permitCall, Layout: c.LayoutNumber, OnLayout: c.onNewerLayout}
 }
 
 // Start registers the cluster's RPC handlers and starts gossip. agree is used to decide new layout versions.
-func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Agreement) {
+func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Consensus) {
 	c.endpoint, c.agreement = endpoint, agree
 	rpc.Handle(endpoint, methodGossip, c.handleGossip)
 	rpc.Handle(endpoint, methodJoin, c.handleJoin)
-	rpc.Handle(endpoint, methodConsent, c.handleConsent)
-	rpc.Handle(endpoint, methodRequests, c.handleRequests)
+	rpc.Handle(endpoint, methodConsent, c.handleRemovalConsent)
+	rpc.Handle(endpoint, methodRemovalRequestLog, c.handleRemovalRequestLog)
 	c.group.Keep("cluster gossip", c.runGossip)
-	c.group.Keep("cluster marks", c.runStoreLastHeard)
+	c.group.Keep("cluster marks", c.runPersistPeerStoreRecords)
 }
 
-// Admits reports whether a peer may connect, which requires the key of a member or of an unexpired join
+// AllowsConnection reports whether a peer may connect, which requires the key of a member or of an unexpired join
 // token.
-func (c *Cluster) Admits(peer rt.NodeID) bool { return c.permitCall(peer, methodJoin.Name(), 0) }
+func (c *Cluster) AllowsConnection(peer rt.NodeID) bool {
+	return c.permitCall(peer, methodJoin.Name(), 0)
+}
 
 // permitCall reports whether a peer may call an RPC method. Members may call any method. A join token's key
 // may call only cluster.join, with a request of at most joinBytesMax bytes.
@@ -277,8 +279,8 @@ func (c *Cluster) stampAfter(doc document) hlc.Stamp {
 	return next
 }
 
-// mergeRaw decodes a peer's document and merges it with mergeDocument.
-func (c *Cluster) mergeRaw(ctx context.Context, from rt.NodeID, raw []byte) (bool, error) {
+// mergeEncodedDocument decodes a peer's document and merges it with mergeDocument.
+func (c *Cluster) mergeEncodedDocument(ctx context.Context, from rt.NodeID, raw []byte) (bool, error) {
 	var theirs document
 	if err := codec.Unmarshal(raw, &theirs); err != nil {
 		return false, err
@@ -304,18 +306,19 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 	}
 	c.resendConsentRequests(from, doc, theirs)
 	if theirs = c.filterGossip(from, doc, theirs); theirs.NewerThan(doc.Layouts) {
-		c.verifyLayout(theirs.Layout, doc.Layout)
+		c.recomputeAndCompareLayout(theirs.Layout, doc.Layout)
 	}
 	return c.commitDocument(doc.Join(theirs))
 }
 
-// verifyLayout recomputes a peer's layout if it directly follows this node's version. A mismatch indicates a
+// recomputeAndCompareLayout recomputes a peer's layout if it directly follows this node's version. A mismatch
+// indicates a
 // bug in one of the two programs, but the layout is still valid.
-func (c *Cluster) verifyLayout(theirs, ours *layout.Version) {
+func (c *Cluster) recomputeAndCompareLayout(theirs, ours *layout.Version) {
 	if ours == nil && theirs.Number != 1 || ours != nil && theirs.Parent != ours.Hash() {
 		return
 	}
-	if err := theirs.Verify(ours); err != nil {
+	if err := theirs.VerifyByRecomputing(ours); err != nil {
 		c.env.Always(false, fmt.Sprintf("a peer computed a different layout than this node: %v", err))
 	}
 }
@@ -333,11 +336,11 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 		return false, nil
 	}
 	next := deriveState(after, form, cache)
-	if after.Stable < after.Number() && next.Retired() {
-		after.Stable = after.Number()
+	if after.Stable < after.NewestNumber() && next.PreviousRetired() {
+		after.Stable = after.NewestNumber()
 		next = deriveState(after, encodeDocument(after), next)
 	}
-	sealed, err := codec.Seal(kindDocument, after.storedVersion(), next.raw)
+	sealed, err := codec.Seal(kindDocument, after.storageFormatVersion(), next.raw)
 	if err != nil {
 		return false, err
 	}

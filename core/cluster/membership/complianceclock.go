@@ -27,7 +27,7 @@ type complianceClock struct {
 	stored time.Duration // last persisted reading
 }
 
-// load restores the state written by storeCompliance. The caller merges reached into the HLC, so that
+// load restores the state written by persistComplianceClock. The caller merges reached into the HLC, so that
 // restarting all nodes does not set back clocks that were once far ahead.
 func (k *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stamp) {
 	if raw := r.Get(keyCompliance); len(raw) == 16 {
@@ -38,8 +38,9 @@ func (k *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stam
 	return reached
 }
 
-// ComplianceTime returns the current reading of the compliance clock. After a restart the clock resumes from
-// its last persisted reading, and catches up once a majority of the members reports a later one.
+// ComplianceTime returns how long the cluster has been running according to the compliance clock, which
+// ignores wall clock changes and times object lock retention. After a restart the clock resumes from its last
+// persisted reading, and catches up once a majority of the members reports a later one.
 func (c *Cluster) ComplianceTime() time.Duration {
 	now := c.env.Now()
 	c.lock.Lock()
@@ -138,9 +139,9 @@ func majorityReading(nodes int, readings []time.Duration) (reading time.Duration
 	return readings[len(readings)-majority], true
 }
 
-// adoptCompliance advances the compliance clock to the reading that a majority of the voters has reached. The
-// caller must hold c.lock.
-func (c *Cluster) adoptCompliance(voters []rt.NodeID) {
+// advanceComplianceClock advances the compliance clock, which measures the cluster's running time for object
+// lock retention, to the reading that a majority of the voters has reached. The caller must hold c.lock.
+func (c *Cluster) advanceComplianceClock(voters []rt.NodeID) {
 	var readings []time.Duration
 	for _, id := range voters {
 		if id == c.env.Self() {
@@ -154,9 +155,9 @@ func (c *Cluster) adoptCompliance(voters []rt.NodeID) {
 	}
 }
 
-// storeCompliance persists the compliance clock and the HLC's reached timestamp, at most once per
+// persistComplianceClock persists the compliance clock and the HLC's reached timestamp, at most once per
 // complianceStoreInterval.
-func (c *Cluster) storeCompliance(ctx context.Context) error {
+func (c *Cluster) persistComplianceClock(ctx context.Context) error {
 	now := c.ComplianceTime()
 	c.lock.Lock()
 	due := now >= rt.AddDurations(c.compliance.stored, complianceStoreInterval)

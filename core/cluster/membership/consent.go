@@ -46,9 +46,9 @@ var (
 		"the clocks of the nodes differ by more than 15 minutes: synchronize them, for example with NTP"))
 )
 
-// consentRequest asks for consent to remove a node. It is signed so that members can forward it to each other
+// removalRequest asks for consent to remove a node. It is signed so that members can forward it to each other
 // as evidence.
-type consentRequest struct {
+type removalRequest struct {
 	Node   rt.NodeID `cbor:"1,keyasint"`
 	By     rt.NodeID `cbor:"2,keyasint"`
 	At     hlc.Stamp `cbor:"3,keyasint"`           // requester's wall clock
@@ -56,71 +56,72 @@ type consentRequest struct {
 	Proof  []byte    `cbor:"5,keyasint,omitempty"` // signature of By
 }
 
-// requestLog lists the recent removal requests of one member that a node has seen.
-type requestLog struct {
+// removalRequestLog lists the recent removal requests of one member that a node has seen.
+type removalRequestLog struct {
 	By       rt.NodeID        `cbor:"1,keyasint"`
-	Requests []consentRequest `cbor:"2,keyasint"`
+	Requests []removalRequest `cbor:"2,keyasint"`
 }
 
 var (
 	// methodConsent is sent by the node that removes a member to each other member, to obtain consent.
 	// Without having consented, the receiver would not accept the removal from that node's gossip.
-	methodConsent = rpc.NewMethod[consentRequest, struct{}]("cluster.consent", rpc.Meta)
-	// methodRequests is sent by a node that was asked for consent to the other voters, to compare the removal
+	methodConsent = rpc.NewMethod[removalRequest, struct{}]("cluster.consent", rpc.Meta)
+	// methodRemovalRequestLog is sent by a node that was asked for consent to the other voters, to compare the removal
 	// requests that each has received from the same member.
-	methodRequests = rpc.NewMethod[requestLog, requestLog]("cluster.requests", rpc.Meta)
+	methodRemovalRequestLog = rpc.NewMethod[removalRequestLog, removalRequestLog]("cluster.requests", rpc.Meta)
 )
 
-// consentState records the removal requests that members have made and the consent they were given. It is
+// removalConsents records the removal requests that members have made and the consent they were given. It is
 // guarded by Cluster.lock.
-type consentState struct {
+type removalConsents struct {
 	// requests is persisted, because a malicious member could cause the others to restart.
-	requests []consentRequest
+	requests []removalRequest
 	given    map[[2]rt.NodeID]time.Duration // time of consent, keyed by requester and target node
 }
 
-func (s *consentState) load(r kv.Reader) (err error) {
+func (s *removalConsents) load(r kv.Reader) (err error) {
 	s.given = map[[2]rt.NodeID]time.Duration{}
 	if raw := r.Get(keyRequests); raw != nil {
-		s.requests, err = codec.Load[[]consentRequest](raw, kindRequests)
+		s.requests, err = codec.Load[[]removalRequest](raw, kindRequests)
 	}
 	return err
 }
 
 // signedBytes returns the message that the requester signs.
-func (r consentRequest) signedBytes() []byte {
+func (r removalRequest) signedBytes() []byte {
 	return fmt.Appendf(nil, "granary removal\x00%x %d %t", r.Node[:], uint64(r.At), r.Stores)
 }
 
-func (r consentRequest) hasValidProof() bool {
+func (r removalRequest) hasValidProof() bool {
 	return ed25519.Verify(r.By[:], r.signedBytes(), r.Proof)
 }
 
-// newRequest returns an unsigned request by one member to remove node, with the current time.
-func (c *Cluster) newRequest(by, node rt.NodeID) consentRequest {
+// newRemovalRequest returns an unsigned request by one member to remove node, with the current time.
+func (c *Cluster) newRemovalRequest(by, node rt.NodeID) removalRequest {
 	doc := c.currentDocument()
-	return consentRequest{Node: node, By: by, At: c.clock.Wall(),
-		Stores: doc.Layout != nil && (doc.Layout.Stores(node) || doc.Migrating() && doc.Before.Stores(node))}
+	return removalRequest{Node: node, By: by, At: c.clock.Wall(),
+		Stores: doc.Layout != nil && (doc.Layout.IsStorageNode(node) || doc.Migrating() &&
+			doc.Before.IsStorageNode(node))}
 }
 
-// signedRequest returns this node's signed request to remove node.
-func (c *Cluster) signedRequest(node rt.NodeID) *consentRequest {
-	r := c.newRequest(c.env.Self(), node)
+// signedRemovalRequest returns this node's signed request to remove node.
+func (c *Cluster) signedRemovalRequest(node rt.NodeID) *removalRequest {
+	r := c.newRemovalRequest(c.env.Self(), node)
 	r.Proof = c.signMessage(r.signedBytes())
 	return &r
 }
 
-// handleConsent handles a request for consent to remove a member. The requester proceeds once a majority has
+// handleRemovalConsent handles a request for consent to remove a member. The requester proceeds once a majority has
 // consented. Across all members, one requester can obtain consent to remove fewer than half of the storage
 // nodes per hour, so a stolen node cannot remove all the others.
 //
 // Errors: ErrNoVoter, ErrManyRemovals, ErrChanged, ErrSkew.
-func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consentRequest) (*struct{}, error) {
-	if c.newRequest(from, req.Node).Stores && !req.Stores {
+func (c *Cluster) handleRemovalConsent(ctx context.Context, from rt.NodeID, req *removalRequest) (*struct{}, error) {
+	if c.newRemovalRequest(from, req.Node).Stores && !req.Stores {
 		c.gossipWith(ctx, from, false) // the requester may already know that a migration has finished
 	}
 	voters := c.currentDocument().votersExcept(rt.NodeID{}).Nodes
-	switch here := c.newRequest(from, req.Node); {
+	switch here := c.newRemovalRequest(from, req.Node); {
 	case !slices.Contains(voters, from) || req.By != from || !req.hasValidProof():
 		return nil, ErrNoVoter
 	case here.Stores && !req.Stores:
@@ -129,10 +130,10 @@ func (c *Cluster) handleConsent(ctx context.Context, from rt.NodeID, req *consen
 		return nil, fmt.Errorf("node %s is %v off: %w", c.env.Self().Short(),
 			here.At.Sub(req.At).Round(time.Second), ErrSkew)
 	}
-	ok := c.grantRequest(*req)
+	ok := c.grantRemovalRequest(*req)
 	if ok && req.Stores {
-		c.compareRequests(ctx, req, voters)
-		ok = c.grantRequest(*req)
+		c.exchangeRemovalRequests(ctx, req, voters)
+		ok = c.grantRemovalRequest(*req)
 	}
 	if !ok {
 		c.env.Warn("a member is requesting too many removals and may have been stolen", "member", from.Short(), "node",
@@ -184,12 +185,12 @@ func (c *Cluster) hasConsented(by, node rt.NodeID) bool {
 	return ok && c.env.Now()-at < consentTTL
 }
 
-// grantRequest records a removal request and returns true, unless it would exceed the requester's limit. A
+// grantRemovalRequest records a removal request and returns true, unless it would exceed the requester's limit. A
 // storage node never grants its own removal.
-func (c *Cluster) grantRequest(r consentRequest) bool {
+func (c *Cluster) grantRemovalRequest(r removalRequest) bool {
 	voters := c.currentDocument().votersExcept(rt.NodeID{}).Nodes
-	return c.updateRequests(r.By, func(known []consentRequest) ([]consentRequest, bool) {
-		known = withRequest(known, r)
+	return c.updateRemovalRequests(r.By, func(known []removalRequest) ([]removalRequest, bool) {
+		known = withRemovalRequest(known, r)
 		storing, total := 0, len(voters)
 		for _, k := range known {
 			if k.Stores {
@@ -205,9 +206,9 @@ func (c *Cluster) grantRequest(r consentRequest) bool {
 	})
 }
 
-// withRequest adds r to its requester's list, which holds one request per target node.
-func withRequest(known []consentRequest, r consentRequest) []consentRequest {
-	i := slices.IndexFunc(known, func(k consentRequest) bool { return k.Node == r.Node })
+// withRemovalRequest adds r to its requester's list, which holds one request per target node.
+func withRemovalRequest(known []removalRequest, r removalRequest) []removalRequest {
+	i := slices.IndexFunc(known, func(k removalRequest) bool { return k.Node == r.Node })
 	if i < 0 {
 		return append(known, r)
 	}
@@ -217,10 +218,10 @@ func withRequest(known []consentRequest, r consentRequest) []consentRequest {
 	return known
 }
 
-// updateRequests calls f with a copy of a member's recent removal requests, and replaces them with f's result
+// updateRemovalRequests calls f with a copy of a member's recent removal requests, and replaces them with f's result
 // if f returns true.
-func (c *Cluster) updateRequests(by rt.NodeID, f func([]consentRequest) ([]consentRequest, bool)) (ok bool) {
-	var own, others []consentRequest
+func (c *Cluster) updateRemovalRequests(by rt.NodeID, f func([]removalRequest) ([]removalRequest, bool)) (ok bool) {
+	var own, others []removalRequest
 	now := c.clock.Wall()
 	c.lock.Lock()
 	for _, r := range c.consents.requests {
@@ -235,13 +236,13 @@ func (c *Cluster) updateRequests(by rt.NodeID, f func([]consentRequest) ([]conse
 	}
 	c.lock.Unlock()
 	if ok {
-		c.storeRequests()
+		c.persistRemovalRequests()
 	}
 	return ok
 }
 
-// storeRequests persists the removal requests. A failure is only logged and does not block the removal.
-func (c *Cluster) storeRequests() {
+// persistRemovalRequests persists the removal requests. A failure is only logged and does not block the removal.
+func (c *Cluster) persistRemovalRequests() {
 	err := c.store.Update(c.env.Background(), func(w kv.Writer) error {
 		c.lock.Lock()
 		requests := c.consents.requests
@@ -257,45 +258,46 @@ func (c *Cluster) storeRequests() {
 	}
 }
 
-// compareRequests exchanges a member's removal requests with the other reachable voters. Without this, a
+// exchangeRemovalRequests exchanges a member's removal requests with the other reachable voters. Without this, a
 // stolen node could evade the limit by asking each voter to remove different nodes. The node to be removed is
 // not contacted.
-func (c *Cluster) compareRequests(ctx context.Context, r *consentRequest, voters []rt.NodeID) {
+func (c *Cluster) exchangeRemovalRequests(ctx context.Context, r *removalRequest, voters []rt.NodeID) {
 	ctx, cancel := c.env.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	ours := c.mergeRequests(r.By, nil)
+	ours := c.mergeRemovalRequests(r.By, nil)
 	others := slices.DeleteFunc(slices.Clone(voters), func(id rt.NodeID) bool {
 		return id == r.By || id == r.Node || id == c.env.Self() || !c.isReachable(id)
 	})
 	c.callAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
-		theirs, err := methodRequests.Call(ctx, c.endpoint, id, ours)
+		theirs, err := methodRemovalRequestLog.Call(ctx, c.endpoint, id, ours)
 		if err == nil {
-			c.mergeRequests(r.By, theirs.Requests)
+			c.mergeRemovalRequests(r.By, theirs.Requests)
 		}
 		return err
 	})
 }
 
-// handleRequests merges the removal requests that a voter has seen from a member, and responds with all of
+// handleRemovalRequestLog merges the removal requests that a voter has seen from a member, and responds with all of
 // that member's known requests.
-func (c *Cluster) handleRequests(_ context.Context, _ rt.NodeID, req *requestLog) (*requestLog, error) {
+func (c *Cluster) handleRemovalRequestLog(_ context.Context, _ rt.NodeID,
+	req *removalRequestLog) (*removalRequestLog, error) {
 	if !c.currentDocument().isMember(req.By) {
 		return nil, ErrNotMember
 	}
-	return c.mergeRequests(req.By, req.Requests), nil
+	return c.mergeRemovalRequests(req.By, req.Requests), nil
 }
 
-// mergeRequests records a member's recent, validly signed requests to remove storage nodes, and returns all
+// mergeRemovalRequests records a member's recent, validly signed requests to remove storage nodes, and returns all
 // of that member's known requests.
-func (c *Cluster) mergeRequests(by rt.NodeID, shown []consentRequest) *requestLog {
-	shown = slices.DeleteFunc(shown[:min(len(shown), requestsMax)], func(r consentRequest) bool {
+func (c *Cluster) mergeRemovalRequests(by rt.NodeID, shown []removalRequest) *removalRequestLog {
+	shown = slices.DeleteFunc(shown[:min(len(shown), requestsMax)], func(r removalRequest) bool {
 		return r.By != by || !r.Stores || c.clock.Wall().Sub(r.At).Abs() >= removalWindow || !r.hasValidProof()
 	})
-	all := &requestLog{By: by}
-	c.updateRequests(by, func(known []consentRequest) ([]consentRequest, bool) {
+	all := &removalRequestLog{By: by}
+	c.updateRemovalRequests(by, func(known []removalRequest) ([]removalRequest, bool) {
 		for _, r := range shown {
 			if len(known) < requestsMax {
-				known = withRequest(known, r)
+				known = withRemovalRequest(known, r)
 			}
 		}
 		all.Requests = known

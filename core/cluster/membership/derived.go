@@ -13,18 +13,19 @@ import (
 
 // derivedState caches the values computed from a document. It is rebuilt once per change.
 type derivedState struct {
-	*migration.State
+	*migration.RoutingState
 	encodedDocument
 	zones map[rt.NodeID]layout.ZoneName
-	// encrypted is the result of Cluster.Encrypted.
+	// encrypted is true if every storage node of the live layouts encrypts data at rest.
 	encrypted bool
 }
 
-// deriveState computes the derived state of a document. prev is the derived state of the previous document.
+// deriveState computes the replica sets, zones and encryption status that follow from a cluster document. It
+// reuses parts of prev, the derived state of the previous document.
 func deriveState(d document, form encodedDocument, prev *derivedState) *derivedState {
-	v := &derivedState{migration.NewState(d.Layouts, d.progressOf, prev.State), form,
+	v := &derivedState{migration.NewRoutingState(d.Layouts, d.progressOf, prev.RoutingState), form,
 		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted()}
-	roles, _ := d.effectiveStaged().Desired(d.Layout)
+	roles, _ := d.effectiveStaged().DesiredRoles(d.Layout)
 	for _, r := range roles {
 		v.zones[r.Node] = r.Zone
 	}
@@ -71,14 +72,14 @@ func (c *Cluster) Encrypted() bool {
 func (c *Cluster) LayoutNumber() uint64 {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return c.doc.Number()
+	return c.doc.NewestNumber()
 }
 
 // Layouts returns the live versions of the layout.
 func (c *Cluster) Layouts() migration.Layouts { return c.currentDocument().Layouts }
 
-// History returns up to migration.PastMax of the most recent layout versions, oldest first.
-func (c *Cluster) History() []migration.PastVersion { return c.currentDocument().History() }
+// LayoutHistory returns up to migration.PastMax of the most recent layout versions, oldest first.
+func (c *Cluster) LayoutHistory() []migration.PastVersion { return c.currentDocument().History() }
 
 // PendingMigration returns this node's outstanding migration work for the live layouts. pending is false if
 // there is none.
@@ -87,15 +88,15 @@ func (c *Cluster) PendingMigration() (p migration.PendingWork, pending bool) {
 	if !doc.isMember(c.env.Self()) {
 		return p, false
 	}
-	return cache.Pending(c.env.Self(), c.storeID)
+	return cache.PendingWorkOf(c.env.Self(), c.storeID)
 }
 
-// Surplus returns the newest layout version number, the hash prefix ranges whose data this node may drop, and
+// DroppableRanges returns the newest layout version number, the hash prefix ranges whose data this node may drop, and
 // the number of partitions in them.
-func (c *Cluster) Surplus() (version uint64, surplus []migration.Range, partitions int) {
+func (c *Cluster) DroppableRanges() (version uint64, surplus []migration.PrefixRange, partitions int) {
 	_, cache := c.snapshot()
-	surplus, partitions = cache.Surplus(c.env.Self())
-	return cache.Number(), surplus, partitions
+	surplus, partitions = cache.DroppableRanges(c.env.Self())
+	return cache.NewestNumber(), surplus, partitions
 }
 
 // View returns the live replica sets of the partition that contains prefix.

@@ -18,15 +18,15 @@ const (
 // Full reports whether the node rejects requests that need more space.
 func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
 
-// NoteCapacity records whether this node is AtCapacity.
-func (c *Cluster) NoteCapacity(reached bool) {
+// SetAtCapacity records whether this node has filled the storage capacity of its role.
+func (c *Cluster) SetAtCapacity(reached bool) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.atCapacity = reached
 }
 
-// NoteDisks records a node's disk state: either this node's, which is then sent with pings, or a peer's.
-func (c *Cluster) NoteDisks(node rt.NodeID, s DiskState) {
+// SetDiskState records a node's disk state: either this node's, which is then sent with pings, or a peer's.
+func (c *Cluster) SetDiskState(node rt.NodeID, s DiskState) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if s == 0 {
@@ -36,8 +36,8 @@ func (c *Cluster) NoteDisks(node rt.NodeID, s DiskState) {
 	c.disks[node] = s
 }
 
-// Disks returns the last known disk state of a node.
-func (c *Cluster) Disks(node rt.NodeID) DiskState {
+// DiskStateOf returns the last known disk state of a node.
+func (c *Cluster) DiskStateOf(node rt.NodeID) DiskState {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.atCapacity && node == c.env.Self() {

@@ -23,8 +23,8 @@ const (
 	NameMax = 128
 )
 
-// Member is the information that a node publishes about itself.
-type Member struct {
+// MemberInfo is the information that a node publishes about itself.
+type MemberInfo struct {
 	Addr string `cbor:"1,keyasint"` // address at which peers connect to it
 	Name string `cbor:"2,keyasint"` // display name
 	// Encrypted is true if the node encrypts data at rest.
@@ -34,7 +34,7 @@ type Member struct {
 // Validate checks m and reports all problems at once.
 //
 // Errors: ErrBadMember.
-func (m Member) Validate() error {
+func (m MemberInfo) Validate() error {
 	var faults []error
 	if m.Addr == "" || len(m.Addr) > AddrMax {
 		faults = append(faults, fmt.Errorf("%w: address %.80q: want 1 to %d bytes", ErrBadMember, m.Addr,
@@ -49,7 +49,7 @@ func (m Member) Validate() error {
 
 // memberEntry is the cluster document's entry for one node.
 type memberEntry struct {
-	Info crdt.LWW[Member] `cbor:"1,keyasint"`
+	Info crdt.LWW[MemberInfo] `cbor:"1,keyasint"`
 	// Removed is permanent: once true, it survives every merge regardless of timestamps.
 	Removed bool `cbor:"2,keyasint,omitempty"`
 	// Progress is the node's progress in layout migrations.
@@ -66,16 +66,16 @@ func (m memberEntry) Join(o memberEntry) memberEntry {
 type memberMap = crdt.Map[rt.NodeID, memberEntry]
 
 // memberDelta returns a memberMap with a single entry, for merging into a document.
-func memberDelta(id rt.NodeID, stamp hlc.Stamp, m Member, s migration.NodeProgress) memberMap {
-	return memberMap{}.With(id, memberEntry{Info: crdt.LWW[Member]{Stamp: stamp, Value: m}, Progress: s})
+func memberDelta(id rt.NodeID, stamp hlc.Stamp, m MemberInfo, s migration.NodeProgress) memberMap {
+	return memberMap{}.JoinKey(id, memberEntry{Info: crdt.LWW[MemberInfo]{Stamp: stamp, Value: m}, Progress: s})
 }
 
 // document is the cluster document: the shared membership and layout state that nodes replicate by gossip.
 type document struct {
-	ID      []byte        `cbor:"1,keyasint,omitempty"` // cluster ID, 16 bytes
-	Founder rt.NodeID     `cbor:"2,keyasint"`
-	Members memberMap     `cbor:"3,keyasint"`
-	Staged  layout.Staged `cbor:"4,keyasint"`
+	ID      []byte               `cbor:"1,keyasint,omitempty"` // cluster ID, 16 bytes
+	Founder rt.NodeID            `cbor:"2,keyasint"`
+	Members memberMap            `cbor:"3,keyasint"`
+	Staged  layout.StagedChanges `cbor:"4,keyasint"`
 	// Layouts occupies CBOR keys 5 to 8.
 	migration.Layouts
 	Level FeatureLevel `cbor:"9,keyasint,omitempty"`
@@ -117,7 +117,7 @@ func (d document) progressOf(id rt.NodeID) migration.NodeProgress {
 // progressDelta returns a document delta that advances a node's migration progress.
 func progressDelta(id rt.NodeID, s migration.NodeProgress) document {
 	s.Proof = nil
-	return document{Members: memberMap{}.With(id, memberEntry{Progress: s})}
+	return document{Members: memberMap{}.JoinKey(id, memberEntry{Progress: s})}
 }
 
 // memberIDs returns the members that have not been removed, sorted by ID.
@@ -133,7 +133,7 @@ func (d document) memberIDs() []rt.NodeID {
 
 // effectiveStaged returns the staged roles and parameters, with the removal of every removed or lost node
 // staged in place of any role.
-func (d document) effectiveStaged() layout.Staged {
+func (d document) effectiveStaged() layout.StagedChanges {
 	s := d.Staged
 	for id, m := range d.Members.All() {
 		if m.Removed || m.Progress.Lost {

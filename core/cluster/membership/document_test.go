@@ -32,10 +32,10 @@ func drawDocument(t *rapid.T) document {
 	stamp := func() hlc.Stamp { return hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")) }
 	for range rapid.IntRange(0, 3).Draw(t, "members") {
 		id := someNode(rapid.IntRange(1, 3).Draw(t, "member"))
-		m := memberDelta(id, stamp(), Member{Addr: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "addr")},
+		m := memberDelta(id, stamp(), MemberInfo{Addr: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "addr")},
 			drawProgress(t))
 		if rapid.Bool().Draw(t, "removed") {
-			m = m.With(id, memberEntry{Removed: true})
+			m = m.JoinKey(id, memberEntry{Removed: true})
 		}
 		d.Members = d.Members.Join(m)
 	}
@@ -51,7 +51,7 @@ func drawDocument(t *rapid.T) document {
 	return d
 }
 
-func TestDocumentLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(drawDocument)) }
+func TestDocumentLaws(t *testing.T) { crdttest.CheckLaws(t, rapid.Custom(drawDocument)) }
 
 // TestRemovalSurvivesMerge checks that no merge restores a removed member or gives it a role, regardless of
 // timestamps (invariant 2).
@@ -59,7 +59,7 @@ func TestRemovalSurvivesMerge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := drawDocument(t), drawDocument(t)
 		joined := a.Join(b)
-		roles, _ := joined.effectiveStaged().Desired(nil)
+		roles, _ := joined.effectiveStaged().DesiredRoles(nil)
 		for _, d := range []document{a, b} {
 			for id, m := range d.Members.All() {
 				if !m.Removed {
@@ -83,14 +83,14 @@ func TestRemovalSurvivesMerge(t *testing.T) {
 
 func TestMemberValidate(t *testing.T) {
 	tests := []struct {
-		m    Member
+		m    MemberInfo
 		want []string
 	}{
-		{Member{Addr: "a:1", Name: "a"}, nil},
-		{Member{Addr: "a:1"}, nil},
-		{Member{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}, nil},
-		{Member{}, []string{"address \"\""}},
-		{Member{Addr: strings.Repeat("a", AddrMax+1), Name: strings.Repeat("b", NameMax+1)},
+		{MemberInfo{Addr: "a:1", Name: "a"}, nil},
+		{MemberInfo{Addr: "a:1"}, nil},
+		{MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}, nil},
+		{MemberInfo{}, []string{"address \"\""}},
+		{MemberInfo{Addr: strings.Repeat("a", AddrMax+1), Name: strings.Repeat("b", NameMax+1)},
 			[]string{"aaa", "bbb"}},
 	}
 	for _, tt := range tests {

@@ -187,7 +187,7 @@ func newLied(t *testing.T, seed uint64) *lied {
 	w.rolledBack = func(why error) { t.Errorf("a lie has a store given up: %v", why) }
 	w.form(3)
 	w.join(w.machines[3], w.machines[3].role())
-	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err })
+	w.must(w.machines[0], func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	w.run(10 * time.Second)
 	doc, cache := w.machines[0].c.snapshot()
@@ -208,7 +208,7 @@ func (w *lied) check(lie string) {
 	role, tolerance := first.role(), int(w.turn%layout.ToleranceMax)
 	role.Node, role.Capacity = first.env.Self(), 1<<40+w.turn
 	w.must(first, func(ctx context.Context, c *Cluster) error {
-		if err := c.Stage(ctx, role); err != nil {
+		if err := c.StageRole(ctx, role); err != nil {
 			return err
 		}
 		return c.StageParams(ctx, func(p *layout.Params) { p.Tolerance = tolerance })
@@ -238,8 +238,8 @@ func (w *lied) fault(m *machine) string {
 	doc, cache := m.c.snapshot()
 	switch is := w.s.Now(); {
 	case doc.Layout.Hash() != w.layout || doc.Migrating():
-		return fmt.Sprintf("layout %d, stable %d", doc.Number(), doc.Stable)
-	case m.c.clock.Last() > w.now().AddVersion(hlc.SkewMax+time.Second):
+		return fmt.Sprintf("layout %d, stable %d", doc.NewestNumber(), doc.Stable)
+	case m.c.clock.Last() > w.now().Add(hlc.SkewMax+time.Second):
 		return fmt.Sprintf("its clock is %v ahead", m.c.clock.Last().Sub(w.now()))
 	case m.c.ComplianceTime() > is:
 		return fmt.Sprintf("the cluster has run for %v, not %v", is, m.c.ComplianceTime())
@@ -253,12 +253,12 @@ func (w *lied) fault(m *machine) string {
 			return fmt.Sprintf("%v is removed or lost", o)
 		case is.Info.Value != o.c.self:
 			return fmt.Sprintf("%v is at %q, called %q", o, is.Info.Value.Addr, is.Info.Value.Name)
-		case s.Generation != 1 || !bytes.Equal(s.Store, o.store) || s.Synced != doc.Number():
+		case s.Generation != 1 || !bytes.Equal(s.Store, o.store) || s.Synced != doc.NewestNumber():
 			return fmt.Sprintf("%v has made progress %+v", o, s)
 		}
 	}
 	g := m.c.guardOf(cache)
-	if g.Newest != doc.Number() || g.Synced != g.Newest || g.Unverified || g.Replacement {
+	if g.Newest != doc.NewestNumber() || g.Synced != g.Newest || g.Unverified || g.Replacement {
 		return fmt.Sprintf("guard %+v", g)
 	}
 	return ""
@@ -276,7 +276,7 @@ func (w *lied) end() {
 	})
 	w.within(time.Minute, func() bool { return w.agree(3) })
 	for _, m := range w.honest {
-		if doc := m.c.doc; m.c.Admits(w.liar.env.Self()) || doc.needsRepair() {
+		if doc := m.c.doc; m.c.AllowsConnection(w.liar.env.Self()) || doc.layoutUsesRemovedNode() {
 			w.t.Errorf("%v: the liar is still there", m)
 		}
 	}
@@ -288,7 +288,7 @@ func TestLiesInTheDocument(t *testing.T) {
 	w := newLied(t, 61)
 	f := &forger{}
 	f.each(t, reflect.TypeFor[document](), func() []byte {
-		f.stamp = uint64(w.now().AddVersion(hlc.SkewMax / 2))
+		f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
 		return w.honest[0].c.cache.raw
 	}, func(forged []byte) {
 		w.must(w.liar, func(ctx context.Context, c *Cluster) error {
@@ -321,9 +321,9 @@ func TestLiesInAnswers(t *testing.T) {
 	f := &forger{}
 	for _, m := range w.honest {
 		f.each(t, reflect.TypeFor[gossipResponse](), func() []byte {
-			f.stamp = uint64(w.now().AddVersion(hlc.SkewMax / 2))
+			f.stamp = uint64(w.now().Add(hlc.SkewMax / 2))
 			raw, err := codec.Marshal(gossipResponse{Doc: m.c.cache.raw, Wall: w.now().Time().UnixMilli(),
-				Stamp: w.now(), LastHeard: w.liar.c.lastHeardOf(m.env.Self()), Compliance: w.s.Now()})
+				Stamp: w.now(), LastHeard: w.liar.c.peerStoreRecordOf(m.env.Self()), Compliance: w.s.Now()})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -337,18 +337,18 @@ func TestLiesInAnswers(t *testing.T) {
 				})
 			}
 		}, w.check)
-		f.each(t, reflect.TypeFor[Incarnation](), func() []byte {
+		f.each(t, reflect.TypeFor[StoreIncarnation](), func() []byte {
 			raw, err := codec.Marshal(w.liar.c.Heartbeat())
 			if err != nil {
 				t.Fatal(err)
 			}
 			return raw
 		}, func(forged []byte) {
-			var is Incarnation
+			var is StoreIncarnation
 			if codec.Unmarshal(forged, &is) == nil {
 				w.must(m, func(context.Context, *Cluster) error {
 					m.c.OnHeartbeat(self, is)
-					m.c.NoteDisks(self, math.MaxUint8)
+					m.c.SetDiskState(self, math.MaxUint8)
 					return nil
 				})
 			}
@@ -363,8 +363,8 @@ func TestInventedMembers(t *testing.T) {
 	w := newLied(t, 64)
 	doc := w.honest[0].c.currentDocument()
 	for i := range 1000 {
-		doc.Members = doc.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{
-			Info: crdt.LWW[Member]{Stamp: w.now(), Value: Member{Addr: "192.0.2.1:3901"}}})
+		doc.Members = doc.Members.JoinKey(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{
+			Info: crdt.LWW[MemberInfo]{Stamp: w.now(), Value: MemberInfo{Addr: "192.0.2.1:3901"}}})
 	}
 	raw, err := codec.Marshal(doc)
 	if err != nil {
@@ -390,7 +390,7 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 	for _, m := range w.machines[:4] { // it may ask for all before it removes any
 		err := w.on(thief, func(ctx context.Context, c *Cluster) error {
 			_, err := methodConsent.Call(ctx, c.endpoint, w.machines[3].env.Self(),
-				c.signedRequest(m.env.Self()))
+				c.signedRemovalRequest(m.env.Self()))
 			return err
 		})
 		if err == nil {
@@ -412,13 +412,13 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 	if n := len(w.machines[3].c.currentDocument().memberIDs()); n != 3 {
 		t.Errorf("%d members are left of 5", n)
 	}
-	id := simnet.PeerOf(thief.id)
+	id := simnet.NodeIDOf(thief.id)
 	w.must(w.machines[3], func(ctx context.Context, c *Cluster) error {
 		_, err := c.RemoveNow(ctx, id)
 		return err
 	})
 	for _, m := range w.machines[2:4] {
-		if m.c.Admits(id) {
+		if m.c.AllowsConnection(id) {
 			t.Errorf("%v still admits it", m)
 		}
 	}
@@ -428,7 +428,7 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 func (w *testCluster) tell(liar, to *machine, removed ...*machine) {
 	doc := liar.c.currentDocument()
 	for _, m := range removed {
-		doc = doc.Join(document{Members: memberMap{}.With(m.env.Self(), memberEntry{Removed: true})})
+		doc = doc.Join(document{Members: memberMap{}.JoinKey(m.env.Self(), memberEntry{Removed: true})})
 	}
 	w.send(liar, to, doc)
 }
@@ -477,7 +477,7 @@ func TestStolenNodeSplitsRemovalRequests(t *testing.T) {
 			for _, v := range victims {
 				thief.env.Go("ask", func() {
 					_, _ = methodConsent.Call(thief.env.Background(), thief.c.endpoint, m.env.Self(),
-						thief.c.signedRequest(v.env.Self()))
+						thief.c.signedRemovalRequest(v.env.Self()))
 				})
 			}
 			if how != "at once" {
@@ -516,7 +516,7 @@ func TestRemovalLimitCountsDepartingNodes(t *testing.T) {
 	for _, m := range w.machines[1:] {
 		w.join(m, m.role())
 	}
-	apply := func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err }
+	apply := func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err }
 	w.within(time.Minute, func() bool { return w.agree(5) })
 	w.must(w.machines[0], apply)
 	w.within(time.Minute, func() bool { return w.agree(5) })
@@ -525,7 +525,7 @@ func TestRemovalLimitCountsDepartingNodes(t *testing.T) {
 	for _, m := range w.machines[:2] {
 		role := m.gateway()
 		role.Node = m.env.Self()
-		w.must(thief, func(ctx context.Context, c *Cluster) error { return c.Stage(ctx, role) })
+		w.must(thief, func(ctx context.Context, c *Cluster) error { return c.StageRole(ctx, role) })
 	}
 	w.must(thief, apply)
 	w.run(time.Second)
@@ -550,7 +550,7 @@ func TestStolenNodeRemovableAfterManyRemovals(t *testing.T) {
 		for i := range tokensMax {
 			for _, m := range w.honest {
 				if _, err := methodConsent.Call(ctx, c.endpoint, m.env.Self(),
-					c.signedRequest(rt.NodeID{1, byte(i)})); err != nil {
+					c.signedRemovalRequest(rt.NodeID{1, byte(i)})); err != nil {
 					return err
 				}
 			}
@@ -598,17 +598,17 @@ func TestLiesInSeveralFields(t *testing.T) {
 			next := *d.Layout
 			next.Number, next.Parent = next.Number+1, d.Layout.Hash()
 			next.Params = layout.Params{Partitions: 1 << 62}
-			made, _ := d.Past.Get(crdt.Uint(d.Number()))
-			d.Past = d.Past.With(crdt.Uint(next.Number), made)
+			made, _ := d.Past.Get(crdt.UintKey(d.NewestNumber()))
+			d.Past = d.Past.JoinKey(crdt.UintKey(next.Number), made)
 			d.Layout, d.Before = &next, nil
 		},
 		"members without a word": func(d *document) {
 			for i := range 1000 {
-				d.Members = d.Members.With(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{})
+				d.Members = d.Members.JoinKey(rt.NodeID{1, byte(i), byte(i >> 8)}, memberEntry{})
 			}
 		},
 		"a removal with a long zone": func(d *document) {
-			d.Staged.Roles = d.Staged.Roles.With(w.liar.env.Self(), crdt.LWW[layout.StagedRole]{Stamp: w.now(),
+			d.Staged.Roles = d.Staged.Roles.JoinKey(w.liar.env.Self(), crdt.LWW[layout.StagedRole]{Stamp: w.now(),
 				Value: layout.StagedRole{Remove: true, Zone: layout.ZoneName(strings.Repeat("x", 100_000))}})
 		},
 	} {
@@ -637,9 +637,9 @@ func TestRestartAfterConsent(t *testing.T) {
 	restarting.env.Kill()
 	w.boot(restarting)
 	w.run(10 * time.Second)
-	w.net.Model().Clear()
+	w.net.Model().ClearFaults()
 	w.within(time.Minute, func() bool {
-		return !restarting.c.Admits(w.liar.env.Self()) && !silent.c.Admits(w.liar.env.Self())
+		return !restarting.c.AllowsConnection(w.liar.env.Self()) && !silent.c.AllowsConnection(w.liar.env.Self())
 	})
 }
 
@@ -666,12 +666,12 @@ func TestStolenNodeCannotBlockItsRemoval(t *testing.T) {
 	w := newTestCluster(t, 64, 5)
 	w.form(5)
 	thief := w.machines[4]
-	id := simnet.PeerOf(thief.id)
+	id := simnet.NodeIDOf(thief.id)
 	for _, m := range w.machines[:4] {
 		thief.env.Go("ask", func() {
 			for thief.env.Sleep(thief.env.Background(), time.Millisecond) == nil {
 				_, _ = methodConsent.Call(thief.env.Background(), thief.c.endpoint, m.env.Self(),
-					thief.c.signedRequest(id))
+					thief.c.signedRemovalRequest(id))
 			}
 		})
 	}
@@ -682,7 +682,7 @@ func TestStolenNodeCannotBlockItsRemoval(t *testing.T) {
 	})
 	w.run(10 * time.Second)
 	for _, m := range w.machines[:4] {
-		if m.c.Admits(id) {
+		if m.c.AllowsConnection(id) {
 			t.Errorf("%v still admits it", m)
 		}
 	}

@@ -39,10 +39,10 @@ type gossipRequest struct {
 }
 
 type gossipResponse struct {
-	Doc       cbor.RawMessage `cbor:"1,keyasint,omitempty"` // omitted if the digests match
-	Wall      int64           `cbor:"2,keyasint"`           // responder's wall clock, in Unix milliseconds
-	Stamp     hlc.Stamp       `cbor:"3,keyasint"`           // responder's hlc.Clock.Reached
-	LastHeard *lastHeard      `cbor:"4,keyasint,omitempty"` // responder's record of the caller's store
+	Doc       cbor.RawMessage  `cbor:"1,keyasint,omitempty"` // omitted if the digests match
+	Wall      int64            `cbor:"2,keyasint"`           // responder's wall clock, in Unix milliseconds
+	Stamp     hlc.Stamp        `cbor:"3,keyasint"`           // responder's hlc.Clock.Reached
+	LastHeard *peerStoreRecord `cbor:"4,keyasint,omitempty"` // responder's record of the caller's store
 	// Compliance is the responder's compliance clock.
 	Compliance time.Duration `cbor:"5,keyasint,omitempty"`
 	Version    string        `cbor:"6,keyasint,omitempty"` // responder's program version
@@ -69,14 +69,14 @@ func encodeDocument(d document) encodedDocument {
 // handleGossip merges the caller's document and responds with this node's document if the two still differ.
 func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse,
 	error) {
-	c.noteVersion(from, req.Version)
+	c.recordProgramVersion(from, req.Version)
 	if req.Refused {
-		if err := c.awaitCommit(ctx); err != nil {
+		if err := c.awaitDocumentCommit(ctx); err != nil {
 			return nil, err
 		}
 	}
 	if _, cache := c.snapshot(); len(req.Doc) > 0 && cache.digest != req.Digest {
-		changed, err := c.mergeRaw(ctx, from, req.Doc)
+		changed, err := c.mergeEncodedDocument(ctx, from, req.Doc)
 		if err != nil {
 			return nil, err
 		}
@@ -85,7 +85,7 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 		}
 	}
 	resp := &gossipResponse{Wall: c.env.Wall().UnixMilli(), Stamp: c.clock.Reached(),
-		LastHeard: c.lastHeardOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
+		LastHeard: c.peerStoreRecordOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
 	if _, cache := c.snapshot(); cache.digest != req.Digest {
 		resp.Doc = cache.raw
 	}
@@ -103,7 +103,8 @@ func (c *Cluster) gossipWith(ctx context.Context, peer rt.NodeID, full bool) err
 	return c.sendGossip(ctx, peer, req)
 }
 
-// sendGossip runs a gossip exchange that begins with req.
+// sendGossip sends req to a peer and merges the document in its response. If the documents still differ, it
+// sends the merged document back.
 func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
 	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
@@ -128,14 +129,14 @@ func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipReq
 // rtt is the round-trip time of the call.
 func (c *Cluster) onGossipResponse(ctx context.Context, peer rt.NodeID, resp *gossipResponse,
 	rtt time.Duration) error {
-	c.noteVersion(peer, resp.Version)
+	c.recordProgramVersion(peer, resp.Version)
 	c.onClockReading(peer, resp, rtt)
 	if len(resp.Doc) > 0 {
-		if _, err := c.mergeRaw(ctx, peer, resp.Doc); err != nil {
+		if _, err := c.mergeEncodedDocument(ctx, peer, resp.Doc); err != nil {
 			return err
 		}
 	}
-	return c.verifyIncarnation(ctx, peer, resp.LastHeard)
+	return c.checkForRollback(ctx, peer, resp.LastHeard)
 }
 
 // runGossip periodically gossips with a random member until the node stops.
@@ -143,8 +144,8 @@ func (c *Cluster) runGossip(ctx context.Context) error {
 	for {
 		c.runPeriodicTasks(ctx)
 		c.keepConnected()
-		c.verifyWithWitnesses()
-		if peer, ok := c.nextPeer(); ok {
+		c.gossipWithPendingWitnesses()
+		if peer, ok := c.nextGossipPeer(); ok {
 			if err := c.gossipWith(ctx, peer, false); err != nil {
 				c.env.Debug("gossip failed", "peer", c.Describe(peer), "err", err)
 			}
@@ -164,7 +165,7 @@ func (c *Cluster) keepConnected() {
 	doc, _ := c.snapshot()
 	absent := map[rt.NodeID]time.Duration{}
 	for _, id := range doc.memberIDs() {
-		c.endpoint.Warm(id)
+		c.endpoint.Preconnect(id)
 		if !c.isReachable(id) {
 			absent[id] = c.env.Now()
 		}
@@ -182,7 +183,7 @@ func (c *Cluster) keepConnected() {
 // onNewerLayout records that a peer has a newer layout and wakes the gossip loop to fetch it.
 func (c *Cluster) onNewerLayout(from rt.NodeID, version uint64) {
 	c.lock.Lock()
-	newer := version > c.doc.Number() && c.doc.isMember(from)
+	newer := version > c.doc.NewestNumber() && c.doc.isMember(from)
 	if newer {
 		c.newerPeer = from
 	}
@@ -192,9 +193,9 @@ func (c *Cluster) onNewerLayout(from rt.NodeID, version uint64) {
 	}
 }
 
-// nextPeer picks the member for the next gossip exchange: a peer known to have a newer layout, or else a
+// nextGossipPeer picks the member for the next gossip exchange: a peer known to have a newer layout, or else a
 // random one.
-func (c *Cluster) nextPeer() (rt.NodeID, bool) {
+func (c *Cluster) nextGossipPeer() (rt.NodeID, bool) {
 	random := c.env.Rand("cluster/gossip")
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -248,16 +249,16 @@ func (c *Cluster) startGossip(peers []rt.NodeID, full bool) {
 // request.
 func (c *Cluster) FetchDocument(ctx context.Context, node rt.NodeID) error {
 	if node == c.env.Self() {
-		return c.awaitCommit(ctx)
+		return c.awaitDocumentCommit(ctx)
 	}
 	_, cache := c.snapshot()
 	return c.sendGossip(ctx, node,
 		&gossipRequest{Digest: cache.digest, Version: c.program.Version, Refused: true})
 }
 
-// awaitCommit waits for any document update in progress. An update's guard rejects requests as soon as its
+// awaitDocumentCommit waits for any document update in progress. An update's guard rejects requests as soon as its
 // transaction commits, but its document becomes current only slightly later.
-func (c *Cluster) awaitCommit(ctx context.Context) error {
+func (c *Cluster) awaitDocumentCommit(ctx context.Context) error {
 	if err := c.writeMu.Lock(ctx); err != nil {
 		return err
 	}

@@ -37,14 +37,14 @@ func TestConvergence(t *testing.T) {
 			w.must(m, func(ctx context.Context, c *Cluster) error {
 				role := m.role()
 				role.Node, role.Capacity = c.env.Self(), uint64(i+1)<<40
-				return c.Stage(ctx, role)
+				return c.StageRole(ctx, role)
 			})
 		}
 		w.run(30 * time.Second)
 		if w.agree(5) {
 			t.Fatal("the partition does nothing")
 		}
-		w.net.Model().Clear()
+		w.net.Model().ClearFaults()
 		w.within(time.Minute, func() bool { return w.agree(5) })
 		for _, m := range w.machines {
 			pending := m.c.Status().Pending
@@ -62,7 +62,7 @@ func TestNewerLayoutIsFetched(t *testing.T) {
 	w.form(3)
 	w.run(10 * time.Second)
 	second := w.machines[1]
-	first := simnet.PeerOf(w.machines[0].id)
+	first := simnet.NodeIDOf(w.machines[0].id)
 	w.must(second, func(ctx context.Context, c *Cluster) error {
 		c.onNewerLayout(rt.NodeID{9}, 5) // an unknown node
 		c.onNewerLayout(first, 1)        // a version that it knows
@@ -70,7 +70,7 @@ func TestNewerLayoutIsFetched(t *testing.T) {
 			t.Error("it will ask a node that knows no newer layout")
 		}
 		c.onNewerLayout(first, 2)
-		if peer, ok := c.nextPeer(); !ok || peer != first {
+		if peer, ok := c.nextGossipPeer(); !ok || peer != first {
 			t.Errorf("it would ask %v", peer)
 		}
 		if c.newerPeer != (rt.NodeID{}) {
@@ -112,7 +112,7 @@ func TestAnnounceSelf(t *testing.T) {
 	w := newTestCluster(t, 3, 3)
 	w.form(3)
 	second := w.machines[1]
-	id := simnet.PeerOf(second.id)
+	id := simnet.NodeIDOf(second.id)
 	second.env.Kill()
 	second.label = "renamed"
 	w.boot(second)
@@ -143,7 +143,7 @@ func TestApply(t *testing.T) {
 	w.form(3)
 	apply := func() (number uint64, err error) {
 		err = w.on(w.machines[2], func(ctx context.Context, c *Cluster) (err error) {
-			number, err = c.Apply(ctx)
+			number, err = c.ApplyStaged(ctx)
 			return err
 		})
 		return number, err
@@ -189,7 +189,7 @@ func TestConcurrentApplies(t *testing.T) {
 		w.within(time.Minute, func() bool { return w.agree(4) })
 		at := append(w.machines[:4:4], w.machines[0], w.machines[0])
 		for i, err := range w.all(at, func(ctx context.Context, c *Cluster) error {
-			_, err := c.Apply(ctx)
+			_, err := c.ApplyStaged(ctx)
 			return err
 		}) {
 			if err != nil && !errors.Is(err, ErrChanged) && !errors.Is(err, ErrMigrating) {
@@ -266,7 +266,7 @@ func TestLiarMovesNoClockStepByStep(t *testing.T) {
 	liar := w.machines[2]
 	for range 50 {
 		for _, m := range w.machines[:2] {
-			liar.c.clock.Merge(m.c.clock.Limit())
+			liar.c.clock.Merge(m.c.clock.MergeLimit())
 			w.must(liar, func(ctx context.Context, c *Cluster) error {
 				return c.gossipWith(ctx, m.env.Self(), false)
 			})
@@ -306,19 +306,19 @@ func TestNearest(t *testing.T) {
 	w.form(3)
 	first, second, third := w.machines[0], w.machines[1], w.machines[2]
 	role := third.role()
-	role.Node, role.Zone = simnet.PeerOf(third.id), first.role().Zone
+	role.Node, role.Zone = simnet.NodeIDOf(third.id), first.role().Zone
 	w.must(second, func(ctx context.Context, c *Cluster) error {
-		if err := c.Stage(ctx, role); err != nil {
+		if err := c.StageRole(ctx, role); err != nil {
 			return err
 		}
-		number, err := c.Apply(ctx) // the founder need not have heard of the change before
+		number, err := c.ApplyStaged(ctx) // the founder need not have heard of the change before
 		if number != 2 {
 			t.Errorf("version %d", number)
 		}
 		return err
 	})
 	w.within(time.Minute, func() bool { return w.agree(3) })
-	ids := []rt.NodeID{simnet.PeerOf(second.id), simnet.PeerOf(third.id), simnet.PeerOf(first.id), {77}, {88}}
+	ids := []rt.NodeID{simnet.NodeIDOf(second.id), simnet.NodeIDOf(third.id), simnet.NodeIDOf(first.id), {77}, {88}}
 	want := []rt.NodeID{ids[2], ids[1], ids[0], {77}, {88}}
 	if got := first.c.Nearest(ids); !slices.Equal(got, want) {
 		t.Errorf("nearest %v, want %v", got, want)
@@ -327,7 +327,7 @@ func TestNearest(t *testing.T) {
 		t.Error("SameZone")
 	}
 	outsider := w.machines[3]
-	if outsider.c.SameZone(rt.NodeID{77}) || !outsider.c.SameZone(simnet.PeerOf(outsider.id)) {
+	if outsider.c.SameZone(rt.NodeID{77}) || !outsider.c.SameZone(simnet.NodeIDOf(outsider.id)) {
 		t.Error("two unknown zones are not one")
 	}
 	if d := first.c.HedgeDelay(ids[:3]); d < 20*time.Millisecond || d > 200*time.Millisecond {
@@ -364,7 +364,7 @@ func TestDamagedDocument(t *testing.T) {
 // TestOneSuccessorIsChosen checks that when two successors of the same version are applied concurrently, one
 // is chosen and the other caller gets an error.
 func TestOneSuccessorIsChosen(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: layout not agreed on") {
+	for _, mutant := range sched.MutantsToTest("migration: layout not agreed on") {
 		w := newTestCluster(t, 31, 4, mutant)
 		w.form(4)
 		live := w.machines[0].c.Status().Layout
@@ -412,17 +412,17 @@ func TestOneSuccessorIsChosen(t *testing.T) {
 // TestProposerStopsAfterChoice checks that a chosen version becomes live without another Apply, even if its
 // proposer crashed before announcing it.
 func TestProposerStopsAfterChoice(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: a lost proposer is not replaced") {
+	for _, mutant := range sched.MutantsToTest("migration: a lost proposer is not replaced") {
 		w := newTestCluster(t, 48, 4, mutant)
 		w.form(3)
 		w.join(w.machines[3], w.machines[3].role())
 		w.within(time.Minute, func() bool { return w.agree(4) })
 		doc := w.machines[0].c.currentDocument()
-		v, err := doc.effectiveStaged().Next(doc.Layout)
+		v, err := doc.effectiveStaged().NextVersion(doc.Layout)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if w.decided[registerKey(v.Number)], err = v.Seal(); err != nil {
+		if w.decided[layoutRegisterKey(v.Number)], err = v.Seal(); err != nil {
 			t.Fatal(err)
 		}
 		w.run(2 * abandonedChoiceTimeout)

@@ -36,24 +36,24 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 	if ours.Layout == nil {
 		return theirs
 	}
-	removed, newLayout := c.verifyGossip(from, ours, theirs)
-	latest := max(c.clock.Limit(), ours.newestStamp()+unseenChangesMax)
-	theirs.Members = theirs.Members.Select(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
+	removed, newLayout := c.confirmIrreversibleChanges(from, ours, theirs)
+	latest := max(c.clock.MergeLimit(), ours.newestStamp()+unseenChangesMax)
+	theirs.Members = theirs.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
 		known, ok := ours.Members.Get(id)
 		if ok && reflect.DeepEqual(known, m) {
 			return m, true
 		}
 		m.Removed, m.Info = m.Removed && removed[id], dropFutureWrite(latest, m.Info)
 		if id == c.env.Self() {
-			c.noteContested(m.Info.Stamp)
+			c.recordClaimAboutSelf(m.Info.Stamp)
 		}
 		if m.Info.Value.Validate() != nil || ok && id != from && c.isReachable(id) {
 			m.Info = known.Info // only a reachable node itself may change its address and name
 		}
 		m.Progress = c.filterProgress(id, known.Progress, m.Progress)
-		return m, ok || m.Info.Stamp > 0 && c.allowIntroduction(from)
+		return m, ok || m.Info.Stamp > 0 && c.allowNewMemberFrom(from)
 	})
-	theirs.Staged.Roles = entriesUpTo(latest, theirs.Staged.Roles).Select(
+	theirs.Staged.Roles = entriesUpTo(latest, theirs.Staged.Roles).FilterMap(
 		func(id rt.NodeID, w crdt.LWW[layout.StagedRole]) (crdt.LWW[layout.StagedRole], bool) {
 			_, known := ours.Members.Get(id)
 			_, claimed := theirs.Members.Get(id)
@@ -68,7 +68,7 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 	if !newLayout {
 		theirs.Layout, theirs.Before = ours.Layout, ours.Before
 	}
-	theirs.Past = ours.NewHistory(theirs.Layouts)
+	theirs.Past = ours.FilterPeerHistory(theirs.Layouts)
 	return theirs
 }
 
@@ -87,30 +87,30 @@ func (c *Cluster) filterProgress(id rt.NodeID, known, claimed migration.NodeProg
 	return claimed
 }
 
-// introductionCount counts the new members that this node first learned of from one peer in the current
+// newMemberCount counts the new members that this node first learned of from one peer in the current
 // period.
-type introductionCount struct {
+type newMemberCount struct {
 	since time.Duration
 	count int
 }
 
-// allowIntroduction counts a new member reported by a peer, and reports whether the peer is within its limit
+// allowNewMemberFrom counts a new member reported by a peer, and reports whether the peer is within its limit
 // of tokensMax new members per hour.
-func (c *Cluster) allowIntroduction(from rt.NodeID) bool {
+func (c *Cluster) allowNewMemberFrom(from rt.NodeID) bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	i, now := c.introduced[from], c.env.Now()
 	if now-i.since >= TokenTTL {
-		i = introductionCount{since: now}
+		i = newMemberCount{since: now}
 	}
 	i.count++
 	c.introduced[from] = i
 	return i.count <= tokensMax
 }
 
-// noteContested records the timestamp of a peer's claim about this node's address or name, so that
+// recordClaimAboutSelf records the timestamp of a peer's claim about this node's address or name, so that
 // AnnounceSelf overrides it with a later one.
-func (c *Cluster) noteContested(stamp hlc.Stamp) {
+func (c *Cluster) recordClaimAboutSelf(stamp hlc.Stamp) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.contestedStamp = max(c.contestedStamp, stamp)
@@ -126,7 +126,7 @@ func (c *Cluster) unreachableFor(id rt.NodeID, d time.Duration) bool {
 
 // progressMessage returns the message that a node signs to authenticate its migration progress.
 func progressMessage(s migration.NodeProgress) []byte {
-	raw, err := codec.Marshal(s.Claims())
+	raw, err := codec.Marshal(s.SignedFields())
 	if err != nil {
 		rt.Break("progress cannot be encoded: %v", err)
 	}
@@ -153,7 +153,7 @@ func (c *Cluster) signOwnProgress(before, after document) document {
 		return after
 	}
 	is.Progress.Proof = c.signMessage(progressMessage(is.Progress))
-	after.Members = after.Members.Select(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
+	after.Members = after.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
 		if id == self {
 			m = is
 		}
@@ -174,5 +174,5 @@ func dropFutureWrite[T any](latest hlc.Stamp, r crdt.LWW[T]) crdt.LWW[T] {
 // entriesUpTo returns the entries of m whose timestamps are not after latest.
 func entriesUpTo[K crdt.Key[K], T any](latest hlc.Stamp,
 	m crdt.Map[K, crdt.LWW[T]]) crdt.Map[K, crdt.LWW[T]] {
-	return m.Select(func(_ K, r crdt.LWW[T]) (crdt.LWW[T], bool) { return r, r.Stamp <= latest })
+	return m.FilterMap(func(_ K, r crdt.LWW[T]) (crdt.LWW[T], bool) { return r, r.Stamp <= latest })
 }

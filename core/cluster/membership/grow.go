@@ -12,9 +12,9 @@ import (
 // reduce write availability, since every write would need both nodes.
 const grownReplicas = 3
 
-// Growth is the status of a cluster with one storage node, which switches to three replicas automatically
+// AutoGrowthStatus is the status of a cluster with one storage node, which switches to three replicas automatically
 // once three storage nodes have joined.
-type Growth struct {
+type AutoGrowthStatus struct {
 	Missing int // number of storage nodes still needed
 	// Plain is true if the data is encrypted at rest but a new node does not encrypt. An operator must then
 	// apply the layout manually.
@@ -23,36 +23,36 @@ type Growth struct {
 
 // growthStatus returns the status of automatic growth, or nil if the layout has several storage nodes or an
 // operator has staged a different replica count.
-func (d document) growthStatus() *Growth {
+func (d document) growthStatus() *AutoGrowthStatus {
 	if d.Layout == nil || d.Layout.Params.Replicas > 1 || len(d.Layout.StorageNodes()) > 1 {
 		return nil
 	}
-	roles, params := d.effectiveStaged().Desired(d.Layout)
+	roles, params := d.effectiveStaged().DesiredRoles(d.Layout)
 	if params.Replicas != 1 && params.Replicas != grownReplicas {
 		return nil
 	}
-	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.Stores() })
+	roles = slices.DeleteFunc(roles, func(r layout.Role) bool { return !r.IsStorageNode() })
 	plain := d.allEncrypted() && slices.ContainsFunc(roles, func(r layout.Role) bool { return d.isUnencrypted(r.Node) })
-	return &Growth{Missing: max(0, grownReplicas-len(roles)), Plain: plain}
+	return &AutoGrowthStatus{Missing: max(0, grownReplicas-len(roles)), Plain: plain}
 }
 
-// maybeGrow applies a three-replica layout if this node is the only storage node, and enough new storage
+// maybeGrowToThreeReplicas applies a three-replica layout if this node is the only storage node, and enough new storage
 // nodes are staged and reachable.
-func (c *Cluster) maybeGrow(doc document) {
+func (c *Cluster) maybeGrowToThreeReplicas(doc document) {
 	g, now := doc.growthStatus(), c.env.Now()
-	if g == nil || g.Missing > 0 || g.Plain || doc.Migrating() || !doc.Layout.Stores(c.env.Self()) ||
+	if g == nil || g.Missing > 0 || g.Plain || doc.Migrating() || !doc.Layout.IsStorageNode(c.env.Self()) ||
 		now < c.nextAutoApply {
 		return
 	}
-	roles, params := doc.effectiveStaged().Desired(doc.Layout)
-	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.Stores() && !c.isReachable(r.Node) }) {
+	roles, params := doc.effectiveStaged().DesiredRoles(doc.Layout)
+	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.IsStorageNode() && !c.isReachable(r.Node) }) {
 		return
 	}
 	c.nextAutoApply, params.Replicas = now+autoApplyInterval, grownReplicas
 	c.group.Go("make three copies", func(ctx context.Context) error {
 		v, err := layout.Assign(roles, params, doc.Layout)
 		if err == nil {
-			err = c.applyGrowth(ctx, v)
+			err = c.applyIfDataFits(ctx, v)
 		}
 		if err != nil && ctx.Err() == nil {
 			c.env.Warn("could not switch to three replicas: the data still has only one", "err", err)
@@ -61,17 +61,17 @@ func (c *Cluster) maybeGrow(doc document) {
 	})
 }
 
-// applyGrowth applies a version with more replicas, provided that it has capacity for the stored data.
-func (c *Cluster) applyGrowth(ctx context.Context, v *layout.Version) error {
+// applyIfDataFits applies a version with more replicas, provided that it has capacity for the stored data.
+func (c *Cluster) applyIfDataFits(ctx context.Context, v *layout.Version) error {
 	if c.storedBytes != nil {
 		stored, err := c.storedBytes()
 		if err != nil {
 			return err
 		}
-		if stored > v.Usable() {
+		if stored > v.UsableCapacity() {
 			return fmt.Errorf("%w: %d bytes are stored, but the usable capacity with three replicas is %d",
 				ErrUnsuitable,
-				stored, v.Usable())
+				stored, v.UsableCapacity())
 		}
 	}
 	if err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas = v.Params.Replicas }); err != nil {

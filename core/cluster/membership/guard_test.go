@@ -55,14 +55,14 @@ func TestRestoredStoreIsGuarded(t *testing.T) {
 // TestInSyncWithLiveVersion checks that a node can become in sync with the newest version, or with the
 // previous one while it is live, but not with a retired one.
 func TestInSyncWithLiveVersion(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: in sync with a retired version") {
+	for _, mutant := range sched.MutantsToTest("migration: in sync with a retired version") {
 		w := newTestCluster(t, 43, 4, mutant)
 		w.form(3)
 		w.stay = true
 		m := w.machines[0]
 		w.join(w.machines[3], w.machines[3].role())
 		w.must(m, func(ctx context.Context, c *Cluster) error {
-			_, err := c.Apply(ctx)
+			_, err := c.ApplyStaged(ctx)
 			return err
 		})
 		setProgress := func(version uint64) error {
@@ -91,7 +91,7 @@ func TestReadFenceBySteps(t *testing.T) {
 	w.stay = true
 	w.join(w.machines[3], w.machines[3].role())
 	m := w.machines[0]
-	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err })
+	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	for _, m := range w.machines[:3] {
 		w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetRegistersTransferred(ctx, 2) })
@@ -129,7 +129,7 @@ func TestReadFenceBySteps(t *testing.T) {
 	if s := m.c.Status(); s.Before == nil || s.Change.Retired == 0 || s.Change.Retired == s.Change.Parts {
 		t.Errorf("change: %+v", s.Change)
 	}
-	if _, _, n := m.c.Surplus(); n == 0 {
+	if _, _, n := m.c.DroppableRanges(); n == 0 {
 		t.Error("no partition is surplus, though some have moved away")
 	}
 	for _, m := range w.machines {
@@ -146,7 +146,7 @@ func TestIsolatedNodeSetsNoReadFence(t *testing.T) {
 	w.stay = true
 	w.join(w.machines[3], w.machines[3].role())
 	alone := w.machines[0]
-	w.must(alone, func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err })
+	w.must(alone, func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	for _, m := range w.machines[:3] {
 		w.must(m, func(ctx context.Context, c *Cluster) error {
@@ -171,7 +171,7 @@ func TestStragglerAfterMigration(t *testing.T) {
 	w.stay = true
 	m, late := w.machines[0], w.machines[3]
 	w.join(late, late.role())
-	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err })
+	w.must(m, func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err })
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	late.env.Kill()
 	for _, m := range w.machines[:3] {
@@ -230,10 +230,10 @@ func TestStoryAbandonedCommit(t *testing.T) {
 	w.must(first, func(ctx context.Context, c *Cluster) error {
 		role := first.role()
 		role.Node, role.Capacity = c.env.Self(), 2*role.Capacity
-		if err := c.Stage(ctx, role); err != nil {
+		if err := c.StageRole(ctx, role); err != nil {
 			return err
 		}
-		_, err := c.Apply(ctx)
+		_, err := c.ApplyStaged(ctx)
 		return err
 	})
 	newer, _ := first.c.snapshot()
@@ -241,11 +241,11 @@ func TestStoryAbandonedCommit(t *testing.T) {
 	w.must(late, func(ctx context.Context, c *Cluster) error {
 		short, cancel := c.env.WithTimeout(ctx, w.commit/2)
 		defer cancel()
-		_, _ = c.mergeDocument(short, simnet.PeerOf(first.id), newer)
+		_, _ = c.mergeDocument(short, simnet.NodeIDOf(first.id), newer)
 		return c.env.Sleep(ctx, w.commit)
 	})
 	g, _ := migration.ReadGuard(late.image.Reader())
-	if uses := late.c.LayoutNumber(); g.Newest != newer.Number() || uses != g.Newest {
-		t.Errorf("of version %d, the fence is at %d, and the node uses %d", newer.Number(), g.Newest, uses)
+	if uses := late.c.LayoutNumber(); g.Newest != newer.NewestNumber() || uses != g.Newest {
+		t.Errorf("of version %d, the fence is at %d, and the node uses %d", newer.NewestNumber(), g.Newest, uses)
 	}
 }

@@ -23,16 +23,16 @@ func TestHistoryIsBounded(t *testing.T) {
 	w.form(3)
 	second := w.machines[1]
 	role := second.role()
-	role.Node = simnet.PeerOf(second.id)
+	role.Node = simnet.NodeIDOf(second.id)
 	const most = migration.PastMax
 	const last = most + 3
 	for n := uint64(2); n <= last; n++ {
 		role.Capacity = n << 40
 		w.must(second, func(ctx context.Context, c *Cluster) error {
-			if err := c.Stage(ctx, role); err != nil {
+			if err := c.StageRole(ctx, role); err != nil {
 				return err
 			}
-			_, err := c.Apply(ctx)
+			_, err := c.ApplyStaged(ctx)
 			return err
 		})
 		w.within(time.Minute, func() bool { return w.agree(3) })
@@ -40,7 +40,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	second.env.Kill()
 	w.boot(second)
 	for _, m := range w.machines {
-		list := m.c.History()
+		list := m.c.LayoutHistory()
 		if len(list) != most || list[0].Number != last-most+1 || list[most-1].Number != last {
 			t.Fatalf("%v: %d versions", m, len(list))
 		}
@@ -50,12 +50,12 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 	}
 	oldest := uint64(last - most + 1)
-	w.must(second, func(ctx context.Context, c *Cluster) error { return c.Revert(ctx, oldest) })
+	w.must(second, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, oldest) })
 	pending := second.c.Status().Pending
 	if len(pending) != 1 || pending[0].Node != role.Node || pending[0].To.Capacity != oldest<<40 {
 		t.Errorf("pending %+v", pending)
 	}
-	err := w.on(second, func(ctx context.Context, c *Cluster) error { return c.Revert(ctx, oldest-1) })
+	err := w.on(second, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, oldest-1) })
 	if want := fmt.Sprintf("it has %d to %d", oldest, last); !errors.Is(err, migration.ErrNoVersion) ||
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
@@ -68,15 +68,15 @@ func TestRevertSkipsRemovedNodes(t *testing.T) {
 	w.form(3)
 	founder, extra := w.machines[0], w.machines[3]
 	w.join(extra, extra.gateway())
-	apply := func(ctx context.Context, c *Cluster) error { _, err := c.Apply(ctx); return err }
+	apply := func(ctx context.Context, c *Cluster) error { _, err := c.ApplyStaged(ctx); return err }
 	w.must(founder, apply)
 	w.within(time.Minute, func() bool { return w.agree(4) })
 	w.must(founder, func(ctx context.Context, c *Cluster) error {
-		return c.Remove(ctx, simnet.PeerOf(extra.id))
+		return c.RemoveEmptyMember(ctx, simnet.NodeIDOf(extra.id))
 	})
 	w.must(founder, apply)
 	w.within(time.Minute, func() bool { return w.agree(3) })
-	w.must(founder, func(ctx context.Context, c *Cluster) error { return c.Revert(ctx, 2) })
+	w.must(founder, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, 2) })
 	if s := founder.c.Status(); s.Layout.Number != 3 || len(s.Pending) != 0 {
 		t.Errorf("version %d, pending %+v", s.Layout.Number, s.Pending)
 	}
@@ -138,8 +138,8 @@ func TestStagingRefuses(t *testing.T) {
 		"parameters": func(ctx context.Context, c *Cluster) error {
 			return c.StageParams(ctx, func(*layout.Params) {})
 		},
-		"revert": func(ctx context.Context, c *Cluster) error { return c.Revert(ctx, 0) },
-		"sync":   func(ctx context.Context, c *Cluster) error { return c.Sync(ctx) },
+		"revert": func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, 0) },
+		"sync":   func(ctx context.Context, c *Cluster) error { return c.SyncWithVoters(ctx) },
 	} {
 		if err := w.on(alone, f); !errors.Is(err, ErrNoCluster) {
 			t.Errorf("%s without a cluster: %v", what, err)
@@ -147,7 +147,7 @@ func TestStagingRefuses(t *testing.T) {
 	}
 	w.found(3, 0)
 	founder := w.machines[0]
-	err := w.on(founder, func(ctx context.Context, c *Cluster) error { return c.Revert(ctx, 0) })
+	err := w.on(founder, func(ctx context.Context, c *Cluster) error { return c.StageRevert(ctx, 0) })
 	if !errors.Is(err, ErrNoLayout) {
 		t.Errorf("revert before the first layout: %v", err)
 	}
@@ -158,7 +158,7 @@ func TestStagingRefuses(t *testing.T) {
 		t.Errorf("100 partitions: %v", err)
 	}
 	err = w.on(founder, func(ctx context.Context, c *Cluster) error {
-		return c.Retire(ctx, simnet.PeerOf(alone.id))
+		return c.StageRoleRemoval(ctx, simnet.NodeIDOf(alone.id))
 	})
 	if !errors.Is(err, ErrNotMember) {
 		t.Errorf("retire of a node that is no member: %v", err)

@@ -22,17 +22,17 @@ var ErrRolledBack = errors.New("the store was rolled back: peers have seen a new
 // rollbackDetector tracks the incarnations of this node's store and of its peers' stores, in order to detect
 // rollbacks.
 type rollbackDetector struct {
-	current      func() Incarnation // this node's incarnation; nil disables detection
-	base         uint64             // see Config.BaseSeq
-	inDocument   bool               // whether the document listed this store at startup
-	unverified   bool               // not yet confirmed by enough witnesses
-	isRolledBack bool               // a rollback was detected
-	lastReported Incarnation        // incarnation sent in the last ping
+	current      func() StoreIncarnation // this node's incarnation; nil disables detection
+	base         uint64                  // see Config.BaseSeq
+	inDocument   bool                    // whether the document listed this store at startup
+	unverified   bool                    // not yet confirmed by enough witnesses
+	isRolledBack bool                    // a rollback was detected
+	lastReported StoreIncarnation        // incarnation sent in the last ping
 	uncounted    kv.Store
 	onRollback   func(error)
 
 	compared map[rt.NodeID]bool
-	peers    map[rt.NodeID]lastHeard
+	peers    map[rt.NodeID]peerStoreRecord
 	dirty    map[rt.NodeID]bool // peers whose records are not yet persisted
 	wake     rt.Waiter          // signaled when a new incarnation must be persisted
 }
@@ -43,7 +43,7 @@ func newRollbackDetector(c Config) rollbackDetector {
 	}
 	return rollbackDetector{current: c.Incarnation, base: c.BaseSeq, uncounted: c.UncountedStore,
 		onRollback: c.OnRollback,
-		compared:   map[rt.NodeID]bool{}, peers: map[rt.NodeID]lastHeard{}, dirty: map[rt.NodeID]bool{},
+		compared:   map[rt.NodeID]bool{}, peers: map[rt.NodeID]peerStoreRecord{}, dirty: map[rt.NodeID]bool{},
 		wake: c.Env.NewWaiter()}
 }
 
@@ -52,8 +52,8 @@ func (l *rollbackDetector) load(r kv.Reader, doc document, self rt.NodeID, store
 	g, _ := migration.ReadGuard(r)
 	l.unverified, l.inDocument = g.Unverified, bytes.Equal(doc.progressOf(self).Store, store)
 	r.Ascend(keyLastHeard, append(slices.Clone(keyLastHeard), 0xff), func(k, raw []byte) bool {
-		var m lastHeard
-		if m, err = codec.Load[lastHeard](raw, kindLastHeard); err != nil {
+		var m peerStoreRecord
+		if m, err = codec.Load[peerStoreRecord](raw, kindLastHeard); err != nil {
 			err = fmt.Errorf("last-heard record of a peer's store: %w", err)
 			return false
 		}
@@ -113,7 +113,7 @@ func (d document) witnessesNeeded(self rt.NodeID) int {
 
 // Heartbeat returns the signed store incarnation to include in this node's pings. It returns the zero value
 // while the store is unverified, so that peers record only states in which the store served requests.
-func (c *Cluster) Heartbeat() (inc Incarnation) {
+func (c *Cluster) Heartbeat() (inc StoreIncarnation) {
 	c.lock.Lock()
 	unverified := c.incarnations.unverified
 	c.lock.Unlock()
@@ -135,7 +135,7 @@ func (c *Cluster) Heartbeat() (inc Incarnation) {
 }
 
 // OnHeartbeat records the store incarnation in a member's ping, if its store ID matches the cluster document.
-func (c *Cluster) OnHeartbeat(from rt.NodeID, inc Incarnation) {
+func (c *Cluster) OnHeartbeat(from rt.NodeID, inc StoreIncarnation) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if inc.Boot == 0 || !c.doc.isMember(from) || !bytes.Equal(c.doc.progressOf(from).Store, inc.Store) {
@@ -153,8 +153,9 @@ func (c *Cluster) OnHeartbeat(from rt.NodeID, inc Incarnation) {
 	}
 }
 
-// lastHeardOf returns the last-heard record of a peer's store, or nil if there is none.
-func (c *Cluster) lastHeardOf(peer rt.NodeID) *lastHeard {
+// peerStoreRecordOf returns the newest start count and commit count that a peer's store has reported, or nil
+// if it has reported none.
+func (c *Cluster) peerStoreRecordOf(peer rt.NodeID) *peerStoreRecord {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if m, ok := c.incarnations.peers[peer]; ok {
@@ -163,9 +164,9 @@ func (c *Cluster) lastHeardOf(peer rt.NodeID) *lastHeard {
 	return nil
 }
 
-// verifyIncarnation checks this node's store against a peer's last-heard record of it. The store becomes
+// checkForRollback checks this node's store against a peer's last-heard record of it. The store becomes
 // verified once enough witnesses have shown no evidence of a rollback.
-func (c *Cluster) verifyIncarnation(ctx context.Context, peer rt.NodeID, m *lastHeard) error {
+func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerStoreRecord) error {
 	l := &c.incarnations
 	if l.current == nil {
 		return nil
@@ -199,7 +200,7 @@ func (c *Cluster) verifyIncarnation(ctx context.Context, peer rt.NodeID, m *last
 	if !enough {
 		return nil
 	}
-	return c.markVerified(ctx)
+	return c.markStoreVerified(ctx)
 }
 
 // reportRollback marks the store as rolled back and calls Config.OnRollback once, so that the node reopens
@@ -216,8 +217,9 @@ func (c *Cluster) reportRollback(why error) error {
 	return why
 }
 
-// markVerified clears the unverified flag, so that the store serves requests.
-func (c *Cluster) markVerified(ctx context.Context) error {
+// markStoreVerified records that enough peers have confirmed that this node's store was not rolled back, so
+// that it serves requests.
+func (c *Cluster) markStoreVerified(ctx context.Context) error {
 	if err := c.writeMu.Lock(ctx); err != nil {
 		return err
 	}
@@ -230,8 +232,8 @@ func (c *Cluster) markVerified(ctx context.Context) error {
 	return c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
 }
 
-// guardOf returns the migration guard for a document's derived state and the verification status of this
-// node's store.
+// guardOf returns the record against which this node's store checks the layout version of each request. It
+// combines a document's derived state with whether the store has passed its rollback check.
 func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
 	g := cache.Guard(c.env.Self(), c.storeID)
 	c.lock.Lock()
@@ -240,9 +242,10 @@ func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
 	return g
 }
 
-// verifyWithWitnesses starts gossip with the witnesses that have not yet confirmed the store. While the store
-// is unverified it contacts all of them; afterwards, only the connected ones.
-func (c *Cluster) verifyWithWitnesses() {
+// gossipWithPendingWitnesses starts gossip with the storage nodes that have not yet confirmed that this
+// node's store was not rolled back. While the store is unverified it contacts all of them; afterwards, only
+// the connected ones.
+func (c *Cluster) gossipWithPendingWitnesses() {
 	c.lock.Lock()
 	unverified := c.incarnations.unverified
 	c.lock.Unlock()
@@ -250,8 +253,9 @@ func (c *Cluster) verifyWithWitnesses() {
 		func(id rt.NodeID) bool { return !unverified && !c.isReachable(id) }), false)
 }
 
-// pendingWitnesses returns the witnesses that have not confirmed the store since the node started. A store
-// that was not yet in the cluster document at startup cannot have been rolled back, and needs none.
+// pendingWitnesses returns the storage nodes that have not confirmed, since this node started, that its store
+// was not rolled back. A store that was not yet in the cluster document at startup cannot have been rolled
+// back, and needs no confirmation.
 func (c *Cluster) pendingWitnesses() []rt.NodeID {
 	c.lock.Lock()
 	defer c.lock.Unlock()

@@ -35,8 +35,8 @@ func (l *rollbackModel) start() {
 	l.nonce, l.trusted = l.nonces, false
 }
 
-func (l *rollbackModel) is() Incarnation {
-	return Incarnation{Store: []byte("store"), Boot: l.boot, Nonce: l.nonce, Seq: l.seq}
+func (l *rollbackModel) is() StoreIncarnation {
+	return StoreIncarnation{Store: []byte("store"), Boot: l.boot, Nonce: l.nonce, Seq: l.seq}
 }
 
 // TestRollbackIsDetected checks that, for any history of a store, a witness that has seen lost updates
@@ -45,7 +45,7 @@ func TestRollbackIsDetected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := &rollbackModel{image: image{trusted: true}}
 		l.start()
-		var m lastHeard
+		var m peerStoreRecord
 		var heard, backups = []int(nil), []image(nil) // heard: updates that the witness knows
 		// number of updates; whether the store was rolled back
 		made, rolledBack := 0, false
@@ -89,7 +89,7 @@ func TestRollbackIsDetected(t *testing.T) {
 // reported as rolled back.
 func TestNoFalseRollback(t *testing.T) {
 	l := &rollbackModel{image: image{trusted: true}}
-	var m lastHeard
+	var m peerStoreRecord
 	for boot := range 5 {
 		l.start()
 		for range 3 {
@@ -138,7 +138,7 @@ func TestStartedStoresAreUnverified(t *testing.T) {
 				plan := migration.Plan{Newest: 1, Anchor: 1}
 				reads := migration.AdmitRead(m.env, r, plan)
 				writes, err := migration.AdmitWrite(m.env, r, plan)
-				source := migration.AdmitSync(m.env, r, migration.SourceRequirement{Fenced: 1, Synced: 1})
+				source := migration.AdmitSyncSource(m.env, r, migration.SourceRequirement{Fenced: 1, Synced: 1})
 				if errors.Is(reads, migration.ErrSyncing) != want || writes == want || err != nil ||
 					(source != nil) != want {
 					t.Errorf("%d nodes: answers reads %v, writes %v, is a source: %v", n, reads, writes,

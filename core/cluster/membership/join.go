@@ -19,9 +19,9 @@ import (
 
 type joinRequest struct {
 	Node   rt.NodeID   `cbor:"1,keyasint"`
-	Member Member      `cbor:"2,keyasint"`
+	Member MemberInfo  `cbor:"2,keyasint"`
 	Role   layout.Role `cbor:"3,keyasint"`
-	Proof  []byte      `cbor:"4,keyasint"` // Node's signature over joinProof
+	Proof  []byte      `cbor:"4,keyasint"` // Node's signature over joinProofMessage
 	Store  []byte      `cbor:"5,keyasint"` // ID of the node's store
 }
 
@@ -42,8 +42,8 @@ const (
 	disconnectDelay = 5 * time.Second
 )
 
-// joinProof returns the message that a joining node signs to bind its key to the token.
-func joinProof(token, node rt.NodeID) []byte {
+// joinProofMessage returns the message that a joining node signs to bind its key to the token.
+func joinProofMessage(token, node rt.NodeID) []byte {
 	msg := append([]byte("granary join\x00"), token[:]...)
 	return append(msg, node[:]...)
 }
@@ -67,17 +67,17 @@ func (c *Cluster) loadTokens(r kv.Reader) {
 
 func tokenKey(key rt.NodeID) []byte { return append(bytes.Clone(keyTokens), key[:]...) }
 
-// NewToken issues a single-use join token for a new node.
+// NewJoinToken issues a single-use join token for a new node.
 //
 // Errors: ErrNoCluster, ErrManyTokens, store errors.
-func (c *Cluster) NewToken(ctx context.Context) (Token, error) {
+func (c *Cluster) NewJoinToken(ctx context.Context) (JoinToken, error) {
 	doc, _ := c.snapshot()
 	if len(doc.ID) == 0 {
-		return Token{}, ErrNoCluster
+		return JoinToken{}, ErrNoCluster
 	}
 	c.expireTokens(ctx)
-	t := Token{Addr: c.self.Addr, Node: c.env.Self(), Secret: c.env.Secret(ed25519.SeedSize)}
-	key, until := keyOf(t.Secret), c.env.Wall().Add(TokenTTL)
+	t := JoinToken{Addr: c.self.Addr, Node: c.env.Self(), Secret: c.env.Secret(ed25519.SeedSize)}
+	key, until := nodeIDFromSeed(t.Secret), c.env.Wall().Add(TokenTTL)
 	c.lock.Lock()
 	full := len(c.tokens) >= tokensMax
 	if !full {
@@ -85,7 +85,7 @@ func (c *Cluster) NewToken(ctx context.Context) (Token, error) {
 	}
 	c.lock.Unlock()
 	if full {
-		return Token{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens,
+		return JoinToken{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens,
 			tokensMax)
 	}
 	stored := append(binary.BigEndian.AppendUint64(nil, uint64(until.UnixMilli())), c.storeID...)
@@ -94,7 +94,7 @@ func (c *Cluster) NewToken(ctx context.Context) (Token, error) {
 		c.lock.Lock()
 		delete(c.tokens, key)
 		c.lock.Unlock()
-		return Token{}, fmt.Errorf("store join token: %w", err)
+		return JoinToken{}, fmt.Errorf("store join token: %w", err)
 	}
 	return t, nil
 }
@@ -141,8 +141,8 @@ func (c *Cluster) disconnectLater(key rt.NodeID) {
 	})
 }
 
-// useToken consumes a join token. The deletion is durable before the join request takes effect.
-func (c *Cluster) useToken(ctx context.Context, key rt.NodeID) error {
+// consumeJoinToken consumes a join token. The deletion is durable before the join request takes effect.
+func (c *Cluster) consumeJoinToken(ctx context.Context, key rt.NodeID) error {
 	now := c.env.Wall()
 	c.lock.Lock()
 	until, ok := c.tokens[key]
@@ -159,7 +159,7 @@ func (c *Cluster) useToken(ctx context.Context, key rt.NodeID) error {
 
 // validate checks every part of a join request except the token.
 func (r *joinRequest) validate(from rt.NodeID) error {
-	if !ed25519.Verify(r.Node[:], joinProof(from, r.Node), r.Proof) {
+	if !ed25519.Verify(r.Node[:], joinProofMessage(from, r.Node), r.Proof) {
 		return fmt.Errorf("node %s did not prove possession of its key: %w", r.Node.Short(), ErrTokenRefused)
 	}
 	if err := r.Member.Validate(); err != nil {
@@ -189,11 +189,11 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if doc, _ := c.snapshot(); doc.isRemoved(req.Node) {
 		return nil, refused
 	}
-	level, _ := c.endpoint.Feature(from)
-	if err := c.currentDocument().checkLevel(FeatureLevel(level)); err != nil {
+	level, _ := c.endpoint.FeatureLevel(from)
+	if err := c.currentDocument().checkFeatureLevel(FeatureLevel(level)); err != nil {
 		return nil, err
 	}
-	if err := c.useToken(ctx, from); err != nil {
+	if err := c.consumeJoinToken(ctx, from); err != nil {
 		return nil, err
 	}
 	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
@@ -202,7 +202,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		}
 		store := doc.progressOf(req.Node).WithStore(req.Store)
 		return document{Members: memberDelta(req.Node, stamp, req.Member, store),
-			Staged: layout.Staged{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
+			Staged: layout.StagedChanges{}.WithRole(stamp, doc.roleOnJoin(req.Role))}, nil
 	})
 	if err != nil {
 		return nil, err
@@ -216,9 +216,9 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 // its previous capacity and tags, because it no longer knows the operator's settings and merely offers the
 // size of its new disk.
 func (d document) roleOnJoin(offer layout.Role) layout.Role {
-	roles, _ := d.effectiveStaged().Desired(d.Layout)
+	roles, _ := d.effectiveStaged().DesiredRoles(d.Layout)
 	for _, had := range roles {
-		if had.Node == offer.Node && had.Stores() && offer.Stores() {
+		if had.Node == offer.Node && had.IsStorageNode() && offer.IsStorageNode() {
 			offer.Capacity, offer.Tags = had.Capacity, had.Tags
 		}
 	}
@@ -231,7 +231,7 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 // Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved and RPC errors.
 // rpc.ErrIdentity means that the node at the token's address has a different key or does not recognize the
 // token.
-func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error {
+func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) error {
 	if err := t.validate(); err != nil {
 		return err
 	}
@@ -247,7 +247,7 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 	self := c.env.Self()
 	role.Node = self
 	req := &joinRequest{Node: self, Member: c.self, Role: role, Store: c.storeID,
-		Proof: c.signMessage(joinProof(keyOf(t.Secret), self))}
+		Proof: c.signMessage(joinProofMessage(nodeIDFromSeed(t.Secret), self))}
 	resp, err := c.callJoin(ctx, t, req)
 	if errors.Is(err, rpc.ErrIdentity) {
 		return fmt.Errorf("the token was used, has expired or belongs to another cluster (join through %s: %w)",
@@ -264,7 +264,7 @@ func (c *Cluster) JoinWith(ctx context.Context, t Token, role layout.Role) error
 }
 
 // callJoin calls cluster.join with the token's identity, over a separate connection.
-func (c *Cluster) callJoin(ctx context.Context, t Token, req *joinRequest) (*joinResponse, error) {
+func (c *Cluster) callJoin(ctx context.Context, t JoinToken, req *joinRequest) (*joinResponse, error) {
 	c.lock.Lock()
 	c.joining[t.Node] = rpc.Route{Addr: t.Addr, As: &rpc.Identity{Seed: [32]byte(t.Secret)}}
 	c.lock.Unlock()

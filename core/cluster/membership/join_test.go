@@ -40,7 +40,7 @@ func TestFirstLayout(t *testing.T) {
 		}
 		err := w.on(w.machines[1], func(ctx context.Context, c *Cluster) error {
 			_,
-				err := c.Apply(ctx)
+				err := c.ApplyStaged(ctx)
 			return err
 		})
 		if !errors.Is(err, ErrNotReady) || !strings.Contains(err.Error(), "1 more node needed") {
@@ -85,12 +85,12 @@ func TestMissingZones(t *testing.T) {
 	w.must(w.machines[2], func(ctx context.Context, c *Cluster) error {
 		role := w.machines[2].role()
 		role.Node = c.env.Self()
-		return c.Stage(ctx, role)
+		return c.StageRole(ctx, role)
 	})
 	w.within(10*time.Second, func() bool { return w.machines[0].c.LayoutNumber() == 1 })
 }
 
-func joinWith(token Token, m *machine) func(context.Context, *Cluster) error {
+func joinWith(token JoinToken, m *machine) func(context.Context, *Cluster) error {
 	return func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, m.role()) }
 }
 
@@ -103,10 +103,10 @@ func TestRefusedTokens(t *testing.T) {
 	expired := w.token(first)
 	first.env.SetWallOffset(TokenTTL)
 	wrongNode, wrongSecret := w.token(first), w.token(first)
-	wrongNode.Node = simnet.PeerOf(w.machines[3].id)
+	wrongNode.Node = simnet.NodeIDOf(w.machines[3].id)
 	wrongSecret.Secret = make([]byte, ed25519.SeedSize)
 	third := w.machines[2]
-	for name, token := range map[string]Token{"used": used, "expired": expired, "wrong node": wrongNode,
+	for name, token := range map[string]JoinToken{"used": used, "expired": expired, "wrong node": wrongNode,
 		"wrong secret": wrongSecret} {
 		err := w.on(third, joinWith(token, third))
 		if !errors.Is(err, rpc.ErrIdentity) || !strings.Contains(err.Error(), "the token was used") {
@@ -117,7 +117,7 @@ func TestRefusedTokens(t *testing.T) {
 		}
 		w.run(time.Second)
 	}
-	if err := w.on(third, joinWith(Token{Addr: "x"}, third)); !errors.Is(err, ErrBadToken) {
+	if err := w.on(third, joinWith(JoinToken{Addr: "x"}, third)); !errors.Is(err, ErrBadToken) {
 		t.Errorf("half a token: %v", err)
 	}
 	if err := w.on(second, joinWith(w.token(first), second)); !errors.Is(err, ErrInCluster) {
@@ -125,7 +125,7 @@ func TestRefusedTokens(t *testing.T) {
 	}
 	if err := w.on(third, func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.NewToken(ctx)
+			err := c.NewJoinToken(ctx)
 		return err
 	}); !errors.Is(err, ErrNoCluster) {
 		t.Errorf("a token of an outsider: %v", err)
@@ -184,10 +184,10 @@ func TestJoinRequestSizeLimit(t *testing.T) {
 	w.found(3, 0)
 	first, m := w.machines[0], w.machines[1]
 	token, name := w.token(first), strings.Repeat("a", layout.NameMax)
-	if first.c.permitCall(keyOf(token.Secret), methodJoin.Name(), joinBytesMax+1) {
+	if first.c.permitCall(nodeIDFromSeed(token.Secret), methodJoin.Name(), joinBytesMax+1) {
 		t.Error("a token may reserve any memory")
 	}
-	m.c.self = Member{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
+	m.c.self = MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}
 	join := func(ctx context.Context, c *Cluster) error {
 		return c.JoinWith(ctx, token, layout.Role{Zone: layout.ZoneName(name),
 			Tags: slices.Repeat([]string{name}, layout.TagsMax)})
@@ -211,7 +211,7 @@ func TestTokensMax(t *testing.T) {
 	refused := 0
 	for _, err := range w.all(many, func(ctx context.Context, c *Cluster) error {
 		_,
-			err := c.NewToken(ctx)
+			err := c.NewJoinToken(ctx)
 		return err
 	}) {
 		if errors.Is(err, ErrManyTokens) {
@@ -251,7 +251,7 @@ func TestConcurrentJoins(t *testing.T) {
 		w.found(3, 0)
 		shared, own := w.token(w.machines[0]), w.token(w.machines[0])
 		errs := w.all(w.machines[1:4], func(ctx context.Context, c *Cluster) error {
-			if c.env.Self() == simnet.PeerOf(w.machines[3].id) {
+			if c.env.Self() == simnet.NodeIDOf(w.machines[3].id) {
 				return c.JoinWith(ctx, own, w.machines[3].role())
 			}
 			return c.JoinWith(ctx, shared, w.machines[1].role())
@@ -278,7 +278,7 @@ func TestConcurrentJoins(t *testing.T) {
 func TestTwoJoinsOfOneNode(t *testing.T) {
 	w := newTestCluster(t, 6, 2)
 	w.found(2, 0)
-	tokens := []Token{w.token(w.machines[0]), w.token(w.machines[0])}
+	tokens := []JoinToken{w.token(w.machines[0]), w.token(w.machines[0])}
 	second := w.machines[1]
 	next := 0
 	errs := w.all([]*machine{second, second}, func(ctx context.Context, c *Cluster) error {
@@ -295,7 +295,7 @@ func (w *testCluster) visitor(m *machine, as rpc.Identity,
 	f func(ctx context.Context, ep *rpc.Endpoint, to rt.NodeID)) {
 	w.t.Helper()
 	m.env.Kill()
-	env := w.s.NewEnv(simnet.PeerOf(as), "visitor")
+	env := w.s.NewEnv(simnet.NodeIDOf(as), "visitor")
 	tr, err := w.net.NewTransport(env, m.name, as)
 	if err != nil {
 		w.t.Fatal(err)
@@ -311,7 +311,7 @@ func (w *testCluster) visitor(m *machine, as rpc.Identity,
 				true
 		}})
 		ep.Start()
-		f(env.Background(), ep, simnet.PeerOf(host.id))
+		f(env.Background(), ep, simnet.NodeIDOf(host.id))
 		done = true
 	})
 	w.within(10*time.Minute, func() bool { return done })
@@ -352,7 +352,7 @@ func TestTokenKeyMayOnlyJoin(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		req := &joinRequest{Node: rt.NodeID{5}, Member: Member{Addr: "x"}, Proof: []byte("no proof")}
+		req := &joinRequest{Node: rt.NodeID{5}, Member: MemberInfo{Addr: "x"}, Proof: []byte("no proof")}
 		if _, err := methodJoin.Call(ctx, ep, to, req); !errors.Is(err, ErrTokenRefused) {
 			t.Errorf("without a proof: %v", err)
 		}
@@ -380,11 +380,11 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 		gone := w.machines[3]
 		w.join(gone, gone.gateway())
 		w.within(time.Minute, func() bool { return w.agree(4) })
-		id := simnet.PeerOf(gone.id)
+		id := simnet.NodeIDOf(gone.id)
 		remove := func(node rt.NodeID) func(context.Context, *Cluster) error {
-			return func(ctx context.Context, c *Cluster) error { return c.Remove(ctx, node) }
+			return func(ctx context.Context, c *Cluster) error { return c.RemoveEmptyMember(ctx, node) }
 		}
-		if err := w.on(w.machines[1], remove(simnet.PeerOf(w.machines[0].id))); !errors.Is(err, ErrHasData) {
+		if err := w.on(w.machines[1], remove(simnet.NodeIDOf(w.machines[0].id))); !errors.Is(err, ErrHasData) {
 			t.Errorf("removal of a storage node: %v", err)
 		}
 		if err := w.on(w.machines[1], remove(rt.NodeID{1})); !errors.Is(err, ErrNotMember) {
@@ -397,7 +397,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 			if c == gone.c {
 				return c.AnnounceSelf(ctx)
 			}
-			return c.Remove(ctx, id)
+			return c.RemoveEmptyMember(ctx, id)
 		})
 		if errors.Join(errs...) != nil {
 			t.Fatal(errs)
@@ -408,14 +408,14 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 			t.Errorf("seed %d: the removed node does not know of it: %q", seed, why)
 		}
 		for _, m := range w.machines[:3] {
-			if m.c.Admits(id) || m.ep.Connected(id) {
+			if m.c.AllowsConnection(id) || m.ep.Connected(id) {
 				t.Errorf("seed %d: %v is still connected with it", seed, m)
 			}
 		}
 		for _, m := range w.machines[:3] {
 			err := w.on(gone, func(ctx context.Context,
 				c *Cluster) error {
-				return c.gossipWith(ctx, simnet.PeerOf(m.id), true)
+				return c.gossipWith(ctx, simnet.NodeIDOf(m.id), true)
 			})
 			if err == nil {
 				t.Errorf("seed %d: %v answers it", seed, m)
@@ -424,7 +424,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 		stage := func(ctx context.Context, c *Cluster) error {
 			role := gone.role()
 			role.Node = id
-			return c.Stage(ctx, role)
+			return c.StageRole(ctx, role)
 		}
 		if err := w.on(w.machines[2], stage); !errors.Is(err, ErrNotMember) {
 			t.Errorf("a role for it: %v", err)
@@ -438,12 +438,12 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 func (w *testCluster) checkNoReturn(id rt.NodeID, gone *machine) {
 	w.t.Helper()
 	token := w.token(w.machines[0])
-	key := keyOf(token.Secret)
+	key := nodeIDFromSeed(token.Secret)
 	seed := ed25519.NewKeyFromSeed(gone.id.Seed[:])
 	role := gone.role()
 	role.Node = id
-	req := &joinRequest{Node: id, Member: Member{Addr: "x"}, Role: role,
-		Proof: ed25519.Sign(seed, joinProof(key, id))}
+	req := &joinRequest{Node: id, Member: MemberInfo{Addr: "x"}, Role: role,
+		Proof: ed25519.Sign(seed, joinProofMessage(key, id))}
 	err := w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
 		_,
 			err := c.handleJoin(ctx, key, req)
@@ -460,7 +460,7 @@ func TestFounderCannotBeRemovedBeforeLayout(t *testing.T) {
 	w.join(w.machines[1], w.machines[1].gateway())
 	err := w.on(w.machines[1], func(ctx context.Context,
 		c *Cluster) error {
-		return c.Remove(ctx, c.doc.Founder)
+		return c.RemoveEmptyMember(ctx, c.doc.Founder)
 	})
 	if !errors.Is(err, ErrFounder) {
 		t.Errorf("got %v", err)

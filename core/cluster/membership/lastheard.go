@@ -15,8 +15,8 @@ import (
 	"granary/core/rt"
 )
 
-// Incarnation identifies one run of a store, from one start to the next, and the store's commit count.
-type Incarnation struct {
+// StoreIncarnation identifies one run of a store, from one start to the next, and the store's commit count.
+type StoreIncarnation struct {
 	Store []byte `cbor:"1,keyasint"`           // store ID
 	Boot  uint64 `cbor:"2,keyasint"`           // number of times the store was started
 	Nonce uint64 `cbor:"3,keyasint"`           // random; distinguishes starts with the same Boot
@@ -26,7 +26,7 @@ type Incarnation struct {
 }
 
 // signedBytes returns the message that a node signs to authenticate an incarnation.
-func (i Incarnation) signedBytes() []byte {
+func (i StoreIncarnation) signedBytes() []byte {
 	msg := append([]byte("granary incarnation\x00"), i.Store...)
 	for _, n := range []uint64{i.Boot, i.Nonce, i.Seq} {
 		msg = binary.BigEndian.AppendUint64(msg, n)
@@ -35,16 +35,17 @@ func (i Incarnation) signedBytes() []byte {
 }
 
 // isSignedBy reports whether node signed the incarnation. The zero incarnation needs no signature.
-func (i Incarnation) isSignedBy(node rt.NodeID) bool {
-	return bytes.Equal(i.signedBytes(), Incarnation{}.signedBytes()) || ed25519.Verify(node[:], i.signedBytes(),
+func (i StoreIncarnation) isSignedBy(node rt.NodeID) bool {
+	return bytes.Equal(i.signedBytes(), StoreIncarnation{}.signedBytes()) || ed25519.Verify(node[:], i.signedBytes(),
 		i.Proof)
 }
 
-// lastHeard is a node's record of the newest incarnation that a peer's store has reported.
-type lastHeard struct {
-	Incarnation
+// peerStoreRecord is a last-heard record: the newest start count and commit count that a peer's store has
+// reported. If the store later has lower counts, it was rolled back.
+type peerStoreRecord struct {
+	StoreIncarnation
 	// Earlier is the previous incarnation with the highest Seq.
-	Earlier Incarnation `cbor:"6,keyasint,omitzero"`
+	Earlier StoreIncarnation `cbor:"6,keyasint,omitzero"`
 }
 
 var kindLastHeard = codec.Register(0x03, 1, "mark of a peer's store")
@@ -60,17 +61,17 @@ const lastHeardStoreInterval = 10 * time.Second
 
 // withReport returns m updated with an incarnation that the store reported. A report of an older or
 // conflicting incarnation is ignored, so that m remains as evidence of a rollback.
-func (m lastHeard) withReport(inc Incarnation) lastHeard {
+func (m peerStoreRecord) withReport(inc StoreIncarnation) peerStoreRecord {
 	switch {
 	case !bytes.Equal(m.Store, inc.Store):
-		return lastHeard{Incarnation: inc}
+		return peerStoreRecord{StoreIncarnation: inc}
 	case inc.Boot > m.Boot:
 		if m.Seq > m.Earlier.Seq {
-			m.Earlier = m.Incarnation
+			m.Earlier = m.StoreIncarnation
 		}
-		return lastHeard{inc, m.Earlier}
+		return peerStoreRecord{inc, m.Earlier}
 	case inc.Boot == m.Boot && inc.Nonce == m.Nonce && inc.Seq > m.Seq:
-		m.Incarnation = inc
+		m.StoreIncarnation = inc
 	}
 	return m
 }
@@ -78,7 +79,7 @@ func (m lastHeard) withReport(inc Incarnation) lastHeard {
 // rollbackEvidence describes why m proves that a store with the given incarnation was rolled back, or returns
 // an empty string if it does not. base is the store's commit count at its first start after it was last
 // verified.
-func (m lastHeard) rollbackEvidence(inc Incarnation, base uint64) string {
+func (m peerStoreRecord) rollbackEvidence(inc StoreIncarnation, base uint64) string {
 	earlier := m.Earlier.Seq
 	switch {
 	case !bytes.Equal(m.Store, inc.Store):
@@ -101,7 +102,7 @@ func (m lastHeard) rollbackEvidence(inc Incarnation, base uint64) string {
 // highest Seq of all its incarnations. Both are zero if the store belongs to no cluster.
 //
 // Errors: codec.ErrCorrupt.
-func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest Incarnation, err error) {
+func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest StoreIncarnation, err error) {
 	data := r.Get(keyDocument)
 	if data == nil {
 		return 0, newest, nil
@@ -116,34 +117,36 @@ func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest Incar
 	if raw == nil {
 		return progress.Generation, newest, nil
 	}
-	m, err := codec.Load[lastHeard](raw, kindLastHeard)
+	m, err := codec.Load[peerStoreRecord](raw, kindLastHeard)
 	if err != nil {
 		return 0, newest, fmt.Errorf("last-heard record of a peer's store: %w", err)
 	}
 	if bytes.Equal(m.Store, progress.Store) {
-		newest = m.Incarnation
+		newest = m.StoreIncarnation
 		newest.Seq = max(m.Seq, m.Earlier.Seq)
 	}
 	return progress.Generation, newest, nil
 }
 
-// runStoreLastHeard persists the last-heard records until the node stops: new incarnations immediately, and
-// new Seq values every lastHeardStoreInterval.
-func (c *Cluster) runStoreLastHeard(ctx context.Context) error {
+// runPersistPeerStoreRecords persists the start and commit counts reported by peers until the node stops: a
+// new start immediately, and new commit counts every lastHeardStoreInterval. It also persists the compliance
+// clock.
+func (c *Cluster) runPersistPeerStoreRecords(ctx context.Context) error {
 	for {
 		err := c.incarnations.wake.ParkFor(ctx, lastHeardStoreInterval)
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil
 		}
-		if err := errors.Join(c.storeLastHeard(ctx), c.storeCompliance(ctx)); err != nil && ctx.Err() == nil {
+		if err := errors.Join(c.persistPeerStoreRecords(ctx), c.persistComplianceClock(ctx)); err != nil &&
+			ctx.Err() == nil {
 			c.env.Warn("last-heard records or the compliance clock could not be stored", "err", err)
 		}
 	}
 }
 
-func (c *Cluster) storeLastHeard(ctx context.Context) error {
+func (c *Cluster) persistPeerStoreRecords(ctx context.Context) error {
 	c.lock.Lock()
-	dirty := map[rt.NodeID]lastHeard{}
+	dirty := map[rt.NodeID]peerStoreRecord{}
 	var ids []rt.NodeID
 	for _, id := range c.doc.memberIDs() {
 		if c.incarnations.dirty[id] {

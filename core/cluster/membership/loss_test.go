@@ -15,8 +15,8 @@ func TestAcceptLossOfRunningNode(t *testing.T) {
 	w := newTestCluster(t, 1, 3)
 	w.form(3)
 	first, second := w.machines[0], w.machines[1]
-	id := simnet.PeerOf(second.id)
-	accept := func(ctx context.Context, c *Cluster) error { return c.AcceptLoss(ctx, id) }
+	id := simnet.NodeIDOf(second.id)
+	accept := func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, id) }
 	first.env.Kill()
 	w.boot(first)
 	if err := w.on(first, accept); !errors.Is(err, ErrReachable) {

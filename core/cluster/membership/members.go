@@ -38,19 +38,19 @@ func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layo
 		}
 		return document{ID: c.env.Secret(16), Founder: self, Level: c.program.Level,
 			Members: memberDelta(self, stamp, c.self, migration.NodeProgress{Generation: 1, Store: c.storeID}),
-			Staged:  layout.Staged{}.WithParams(stamp, params).WithRole(stamp, role)}, nil
+			Staged:  layout.StagedChanges{}.WithParams(stamp, params).WithRole(stamp, role)}, nil
 	})
 }
 
-// AcceptLoss permanently marks a node as lost. Quorums stop waiting for it, the next layout gives it no role,
+// MarkNodeLost permanently marks a node as lost. Quorums stop waiting for it, the next layout gives it no role,
 // and any data that only it held is lost. If the node returns, no other node uses it.
 //
-// Use AcceptLoss only when so many nodes are gone that no quorum remains. If one node of three is gone, call
+// Use MarkNodeLost only when so many nodes are gone that no quorum remains. If one node of three is gone, call
 // Retire and apply a layout instead. Other members accept the mark once the node has been unreachable from
 // them for lossTimeout. This node probes it first, since it may simply not have connected yet.
 //
 // Errors: ErrNotMember, ErrReachable.
-func (c *Cluster) AcceptLoss(ctx context.Context, node rt.NodeID) error {
+func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {
 	if node != c.env.Self() && (c.isReachable(node) || c.probeNode(ctx, node)) {
 		return fmt.Errorf("node %s: %w", node.Short(), ErrReachable)
 	}
@@ -59,7 +59,7 @@ func (c *Cluster) AcceptLoss(ctx context.Context, node rt.NodeID) error {
 			return doc, fmt.Errorf("node %s: %w other than this one", node.Short(), ErrNotMember)
 		}
 		delta := progressDelta(node, migration.NodeProgress{Lost: true})
-		delta.Staged = layout.Staged{}.WithoutRole(stamp, node)
+		delta.Staged = layout.StagedChanges{}.WithoutRole(stamp, node)
 		return delta, nil
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// updateProgress records in this node's migration progress that it has a new store, and raises its read fence
-// against the previous layout version once no node needs that version.
-func (c *Cluster) updateProgress(ctx context.Context) {
+// updateMigrationProgress records in the cluster document that this node has a new store, and that it rejects
+// requests based on the previous layout version once no node needs that version.
+func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 	self := c.env.Self()
 	doc, cache := c.snapshot()
 	if !doc.isMember(self) {
@@ -21,20 +21,20 @@ func (c *Cluster) updateProgress(ctx context.Context) {
 	s := doc.progressOf(self).WithStore(c.storeID)
 	switch step := cache.FenceableStep(self, c.isReachable, c.waitsForStragglers); {
 	case step == layout.LastStep:
-		s.ReadFenced = doc.Number()
+		s.ReadFenced = doc.NewestNumber()
 	case step > 0:
 		c.env.Sometimes("a layout was closed in parts", true)
-		s.ReadFencing = migration.StepsDone{Version: doc.Number(), Step: step}
+		s.ReadFencing = migration.StepsDone{Version: doc.NewestNumber(), Step: step}
 	case s.Generation == 0:
 		return
 	}
-	if err := c.addProgress(ctx, s); err != nil && ctx.Err() == nil {
+	if err := c.mergeOwnProgress(ctx, s); err != nil && ctx.Err() == nil {
 		c.env.Warn("this node's migration progress could not be stored", "err", err)
 	}
 }
 
-// addProgress merges s into this node's migration progress in the document.
-func (c *Cluster) addProgress(ctx context.Context, s migration.NodeProgress) error {
+// mergeOwnProgress merges s into this node's migration progress in the document.
+func (c *Cluster) mergeOwnProgress(ctx context.Context, s migration.NodeProgress) error {
 	return c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
 		return progressDelta(c.env.Self(), s), nil
 	})
@@ -48,7 +48,7 @@ func (c *Cluster) SetSynced(ctx context.Context, version uint64) error {
 	self := c.env.Self()
 	return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
 		if !now.IsLive(version) {
-			return now, fmt.Errorf("in sync with version %d, and the newest is %d: %w", version, now.Number(),
+			return now, fmt.Errorf("in sync with version %d, and the newest is %d: %w", version, now.NewestNumber(),
 				ErrChanged)
 		}
 		s := now.progressOf(self)
@@ -67,9 +67,9 @@ func (c *Cluster) SetStepsDone(ctx context.Context, version uint64, step int) er
 	self := c.env.Self()
 	return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
 		s := now.progressOf(self)
-		if now.Before == nil || now.Number() != version || s.WithStore(c.storeID).Generation > 0 {
+		if now.Before == nil || now.NewestNumber() != version || s.WithStore(c.storeID).Generation > 0 {
 			return now, fmt.Errorf("in sync with parts of version %d, and the newest is %d: %w", version,
-				now.Number(), ErrChanged)
+				now.NewestNumber(), ErrChanged)
 		}
 		s.SyncedSteps = migration.StepsDone{Version: version, Step: step}
 		return progressDelta(self, s), nil
@@ -79,5 +79,5 @@ func (c *Cluster) SetStepsDone(ctx context.Context, version uint64, step int) er
 // SetRegistersTransferred records that every Paxos register with a value accepted by this node has been
 // decided among the voters of the given version.
 func (c *Cluster) SetRegistersTransferred(ctx context.Context, version uint64) error {
-	return c.addProgress(ctx, migration.NodeProgress{RegistersTransferred: version})
+	return c.mergeOwnProgress(ctx, migration.NodeProgress{RegistersTransferred: version})
 }

@@ -12,13 +12,13 @@ import (
 // completes the decision itself. A live proposer announces the result sooner.
 const abandonedChoiceTimeout = 2 * decideTimeout
 
-// registerKey returns the key of the Paxos register that decides a layout version.
-func registerKey(version uint64) string { return fmt.Sprintf("layout/%d", version) }
+// layoutRegisterKey returns the key of the Paxos register that decides a layout version.
+func layoutRegisterKey(version uint64) string { return fmt.Sprintf("layout/%d", version) }
 
-// finishAbandonedChoice completes the decision on the next version in the background, if this voter accepted
+// finishAbandonedLayoutDecision completes the decision on the next version in the background, if this voter accepted
 // a proposal long ago and never learned the outcome. If the proposer crashed after the version was chosen, no
 // node would otherwise learn of it until the next Apply. Only runGossip calls it.
-func (c *Cluster) finishAbandonedChoice(doc document) {
+func (c *Cluster) finishAbandonedLayoutDecision(doc document) {
 	accepted := c.acceptedVersion(doc)
 	switch now := c.env.Now(); {
 	case accepted == nil:
@@ -47,8 +47,8 @@ func (c *Cluster) acceptedVersion(doc document) (v *layout.Version) {
 		return nil
 	}
 	var raw []byte
-	register := registerKey(doc.Number() + 1)
-	err := c.agreement.Accepted(register, func(key string, value []byte) bool {
+	register := layoutRegisterKey(doc.NewestNumber() + 1)
+	err := c.agreement.ScanAccepted(register, func(key string, value []byte) bool {
 		if key == register {
 			raw = bytes.Clone(value)
 		}

@@ -46,17 +46,17 @@ func newRemovalNotices(doc document) removalNotices {
 func (d document) votersExcept(node rt.NodeID) layout.QuorumSet {
 	absent := func(id rt.NodeID) bool { return id == node || !d.isMember(id) || d.progressOf(id).Lost }
 	if d.Layout == nil {
-		return layout.Majority(0, slices.DeleteFunc(d.memberIDs(), absent))
+		return layout.MajorityQuorumSet(0, slices.DeleteFunc(d.memberIDs(), absent))
 	}
-	return layout.Voters(d.Number(), slices.DeleteFunc(slices.Clone(d.Layout.Roles),
-		func(r layout.Role) bool { return !r.Stores() || absent(r.Node) }))
+	return layout.Voters(d.NewestNumber(), slices.DeleteFunc(slices.Clone(d.Layout.Roles),
+		func(r layout.Role) bool { return !r.IsStorageNode() || absent(r.Node) }))
 }
 
-// Remove permanently removes a member. It fails if a live layout assigns partitions to the member, or if the
+// RemoveEmptyMember permanently removes a member. It fails if a live layout assigns partitions to the member, or if the
 // member is the founder and there is no layout yet.
 //
 // Errors: ErrNotMember, ErrHasData, ErrFounder, ErrNoMajority.
-func (c *Cluster) Remove(ctx context.Context, node rt.NodeID) error {
+func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
 	doc := c.currentDocument()
 	for _, v := range []*layout.Version{doc.Layout, doc.Before} {
 		if v != nil && doc.IsLive(v.Number) && slices.Contains(v.StorageNodes(), node) {
@@ -68,8 +68,8 @@ func (c *Cluster) Remove(ctx context.Context, node rt.NodeID) error {
 	return err
 }
 
-// Removal is the result of RemoveNow.
-type Removal struct {
+// RemovalResult is the result of RemoveNow.
+type RemovalResult struct {
 	// Unnotified lists the members that could not be notified. They learn of the removal when they are back
 	// online.
 	Unnotified []rt.NodeID
@@ -85,14 +85,14 @@ type Removal struct {
 // migration the new layout is deferred until the migration ends, but the removal takes effect immediately.
 //
 // Errors: ErrNotMember, ErrFounder, ErrNoMajority. The cluster is unchanged after an error.
-func (c *Cluster) RemoveNow(ctx context.Context, node rt.NodeID) (r Removal, err error) {
+func (c *Cluster) RemoveNow(ctx context.Context, node rt.NodeID) (r RemovalResult, err error) {
 	if node == c.env.Self() {
 		return r, fmt.Errorf("%w other than this one", ErrNotMember)
 	}
 	if r.Unnotified, err = c.removeMember(ctx, node); err != nil {
 		return r, err
 	}
-	r.Layout, r.Delay = c.repairLayout(ctx)
+	r.Layout, r.Delay = c.reassignRemovedNodes(ctx)
 	return r, nil
 }
 
@@ -107,7 +107,7 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 		return nil, fmt.Errorf("node %s: %w: it applies the first layout", node.Short(), ErrFounder)
 	}
 	others := slices.DeleteFunc(doc.memberIDs(), func(id rt.NodeID) bool { return id == node })
-	request := c.signedRequest(node)
+	request := c.signedRemovalRequest(node)
 	agreed, err := c.callAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
 		_, err := methodConsent.Call(ctx, c.endpoint, id, request)
 		return err
@@ -120,10 +120,10 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 			}
 		}
 		return nil, fmt.Errorf("node %s was not removed, and nothing changed: %w: %s", node.Short(),
-			ErrNoMajority, quorumGap(judges, containedIn(agreed)))
+			ErrNoMajority, describeQuorumShortfall(judges, containedIn(agreed)))
 	}
 	err = c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
-		return document{Members: memberMap{}.With(node, memberEntry{Removed: true})}, nil
+		return document{Members: memberMap{}.JoinKey(node, memberEntry{Removed: true})}, nil
 	})
 	if err != nil {
 		return nil, err
@@ -143,10 +143,10 @@ func (c *Cluster) callAll(ctx context.Context, nodes []rt.NodeID, f func(context
 	succeeded []rt.NodeID, errs error) {
 	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
-	results := rt.NewQueue[syncResult](c.env, max(1, len(nodes)))
+	results := rt.NewQueue[nodeCallResult](c.env, max(1, len(nodes)))
 	for _, id := range nodes {
 		c.group.Go("cluster ask", func(context.Context) error {
-			results.TryPut(syncResult{id, f(ctx, id)})
+			results.TryPut(nodeCallResult{id, f(ctx, id)})
 			return nil
 		})
 	}
@@ -194,7 +194,7 @@ func (c *Cluster) disconnectRemoved() {
 func (c *Cluster) notifyRemoved(ctx context.Context, cluster []byte, id rt.NodeID) {
 	ctx, cancel := c.env.WithTimeout(ctx, notifyRemovedTimeout)
 	defer cancel()
-	raw, err := codec.Marshal(document{ID: cluster, Members: memberMap{}.With(id, memberEntry{Removed: true})})
+	raw, err := codec.Marshal(document{ID: cluster, Members: memberMap{}.JoinKey(id, memberEntry{Removed: true})})
 	if err == nil {
 		_, err = methodGossip.Call(ctx, c.endpoint, id, &gossipRequest{Digest: blake3.Sum256(raw), Doc: raw})
 	}
@@ -213,35 +213,36 @@ func (d document) remainingRoles() []layout.Role {
 		func(r layout.Role) bool { return d.isRemoved(r.Node) })
 }
 
-// needsRepair reports whether the newest layout assigns partitions to a removed node.
-func (d document) needsRepair() bool {
+// layoutUsesRemovedNode reports whether the newest layout assigns partitions to a removed node.
+func (d document) layoutUsesRemovedNode() bool {
 	return d.Layout != nil && slices.ContainsFunc(d.Layout.StorageNodes(), d.isRemoved)
 }
 
-// repairLayout applies the live layout without the removed nodes, if it assigns partitions to any. Other
+// reassignRemovedNodes applies the live layout without the removed nodes, if it assigns partitions to any. Other
 // staged changes remain staged. It returns the number of the newest version.
 //
 // Errors: ErrUnsuitable if too few nodes remain; otherwise as for Apply.
-func (c *Cluster) repairLayout(ctx context.Context) (uint64, error) {
+func (c *Cluster) reassignRemovedNodes(ctx context.Context) (uint64, error) {
 	doc := c.currentDocument()
 	switch {
-	case !doc.needsRepair():
-		return doc.Number(), nil
+	case !doc.layoutUsesRemovedNode():
+		return doc.NewestNumber(), nil
 	case doc.Migrating():
-		return doc.Number(), fmt.Errorf("%w: version %d is not retired", ErrMigrating, doc.Before.Number)
+		return doc.NewestNumber(), fmt.Errorf("%w: version %d is not retired", ErrMigrating, doc.Before.Number)
 	}
 	v, err := layout.Assign(doc.remainingRoles(), doc.Layout.Params, doc.Layout)
 	if err != nil {
-		return doc.Number(), fmt.Errorf("%w: %w", ErrUnsuitable, err)
+		return doc.NewestNumber(), fmt.Errorf("%w: %w", ErrUnsuitable, err)
 	}
 	return c.applyVersion(ctx, v)
 }
 
-// maybeRepairLayout calls repairLayout in the background if RemoveNow could not, because a migration was
+// maybeReassignRemovedNodes calls reassignRemovedNodes in the background if RemoveNow could not, because a
+// migration was
 // running or the operator's node stopped. Only the first reachable storage node does this.
-func (c *Cluster) maybeRepairLayout(doc document) {
+func (c *Cluster) maybeReassignRemovedNodes(doc document) {
 	now := c.env.Now()
-	if !doc.needsRepair() || doc.Migrating() || now < c.nextAutoApply {
+	if !doc.layoutUsesRemovedNode() || doc.Migrating() || now < c.nextAutoApply {
 		return
 	}
 	first := slices.IndexFunc(doc.Layout.StorageNodes(), func(id rt.NodeID) bool {
@@ -252,7 +253,7 @@ func (c *Cluster) maybeRepairLayout(doc document) {
 	}
 	c.nextAutoApply = now + autoApplyInterval
 	c.group.Go("replace copies of removed nodes", func(ctx context.Context) error {
-		if number, err := c.repairLayout(ctx); err != nil {
+		if number, err := c.reassignRemovedNodes(ctx); err != nil {
 			c.env.Debug("the replicas of removed nodes are not reassigned yet", "err", err)
 		} else {
 			c.env.Info("applied a new layout that reassigns the replicas of removed nodes", "version", number)

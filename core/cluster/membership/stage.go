@@ -9,10 +9,10 @@ import (
 	"granary/core/rt"
 )
 
-// Stage stages a node's role for the next layout.
+// StageRole stages a node's role for the next layout.
 //
 // Errors: ErrNotMember, ErrLost, ErrUnsuitable.
-func (c *Cluster) Stage(ctx context.Context, role layout.Role) error {
+func (c *Cluster) StageRole(ctx context.Context, role layout.Role) error {
 	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if !doc.isMember(role.Node) {
 			return doc, fmt.Errorf("node %s: %w", role.Node.Short(), ErrNotMember)
@@ -24,7 +24,7 @@ func (c *Cluster) Stage(ctx context.Context, role layout.Role) error {
 		if err := role.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
-		return document{Staged: layout.Staged{}.WithRole(stamp, role)}, nil
+		return document{Staged: layout.StagedChanges{}.WithRole(stamp, role)}, nil
 	})
 }
 
@@ -37,35 +37,35 @@ func (c *Cluster) StageParams(ctx context.Context, change func(*layout.Params)) 
 		if len(doc.ID) == 0 {
 			return doc, ErrNoCluster
 		}
-		_, params := doc.effectiveStaged().Desired(doc.Layout)
+		_, params := doc.effectiveStaged().DesiredRoles(doc.Layout)
 		change(&params)
 		if err := params.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
-		return document{Staged: layout.Staged{}.WithParams(stamp, params)}, nil
+		return document{Staged: layout.StagedChanges{}.WithParams(stamp, params)}, nil
 	})
 }
 
-// Retire stages the removal of a node's role. The node remains a member.
+// StageRoleRemoval stages the removal of a node's role. The node remains a member.
 //
 // Errors: ErrNotMember if the node is not a member or has no role.
-func (c *Cluster) Retire(ctx context.Context, node rt.NodeID) error {
+func (c *Cluster) StageRoleRemoval(ctx context.Context, node rt.NodeID) error {
 	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
-		roles, _ := doc.effectiveStaged().Desired(doc.Layout)
+		roles, _ := doc.effectiveStaged().DesiredRoles(doc.Layout)
 		for _, r := range roles {
 			if r.Node == node {
-				return document{Staged: layout.Staged{}.WithoutRole(stamp, node)}, nil
+				return document{Staged: layout.StagedChanges{}.WithoutRole(stamp, node)}, nil
 			}
 		}
 		return doc, fmt.Errorf("node %s has no role: %w", node.Short(), ErrNotMember)
 	})
 }
 
-// Revert stages the roles and parameters of an earlier layout version. If number is 0 it uses the live
+// StageRevert stages the roles and parameters of an earlier layout version. If number is 0 it uses the live
 // version, which discards all staged changes. Removed nodes get no role.
 //
 // Errors: ErrNoCluster, ErrNoLayout, migration.ErrNoVersion.
-func (c *Cluster) Revert(ctx context.Context, number uint64) error {
+func (c *Cluster) StageRevert(ctx context.Context, number uint64) error {
 	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		switch {
 		case len(doc.ID) == 0:
@@ -76,13 +76,13 @@ func (c *Cluster) Revert(ctx context.Context, number uint64) error {
 		roles, params := doc.Layout.Roles, doc.Layout.Params
 		if number != 0 {
 			var err error
-			if roles, params, err = doc.Roles(number); err != nil {
+			if roles, params, err = doc.RolesAt(number); err != nil {
 				return doc, err
 			}
 		}
-		var delta layout.Staged
-		wanted, wantedParams := doc.effectiveStaged().Desired(doc.Layout)
-		for _, change := range layout.Changes(wanted, roles) {
+		var delta layout.StagedChanges
+		wanted, wantedParams := doc.effectiveStaged().DesiredRoles(doc.Layout)
+		for _, change := range layout.DiffRoles(wanted, roles) {
 			switch {
 			case change.To == nil:
 				delta = delta.WithoutRole(stamp, change.Node)

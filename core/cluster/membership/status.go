@@ -37,12 +37,12 @@ func (c *Cluster) Zone(id rt.NodeID) layout.ZoneName {
 // Reaches reports whether id is this node or is connected to it.
 func (c *Cluster) Reaches(id rt.NodeID) bool { return c.isReachable(id) }
 
-// bootCount returns the value of NodeStatus.Starts for a node.
+// bootCount returns the number of times a node's store was started, or 0 if unknown.
 func (c *Cluster) bootCount(id rt.NodeID) uint64 {
 	if id == c.env.Self() && c.incarnations.current != nil {
 		return c.incarnations.current().Boot
 	}
-	if heard := c.lastHeardOf(id); heard != nil {
+	if heard := c.peerStoreRecordOf(id); heard != nil {
 		return heard.Boot
 	}
 	return 0
@@ -65,7 +65,7 @@ type Status struct {
 	// are reachable from this node and hold all acknowledged data.
 	Copies []int
 	// Needs describes the quorums that requests depend on, and the nodes currently eligible for them.
-	Needs   outage.Cluster
+	Needs   outage.ClusterQuorums
 	Missing string // why the node cannot serve requests; empty if it can
 	Removed bool   // whether this node was removed from the cluster
 	// Undecided describes the unreachable voters that block all consensus decisions, such as new buckets,
@@ -73,19 +73,19 @@ type Status struct {
 	Undecided string
 	// Pending lists the staged role changes that have not been applied. PendingParams reports whether
 	// parameter changes are staged too.
-	Pending       []layout.Change
+	Pending       []layout.RoleChange
 	PendingParams bool
 	// ClockOffset is how far this node's clock is ahead of the median. Beyond hlc.SkewMax, its writes are
 	// rejected.
 	ClockOffset time.Duration
 	Level       FeatureLevel
-	Growth      *Growth // nil unless the layout has a single storage node
+	Growth      *AutoGrowthStatus // nil unless the layout has a single storage node
 }
 
 // NodeStatus is the status of one member from this node's point of view.
 type NodeStatus struct {
 	ID         rt.NodeID
-	Member     Member
+	Member     MemberInfo
 	Removed    bool
 	Zone       layout.ZoneName
 	Capacity   uint64 // including staged changes; 0 for a gateway
@@ -112,7 +112,7 @@ type NodeStatus struct {
 	// Bandwidth is the measured throughput from this node to the member in bytes per second, or 0 if unknown.
 	Bandwidth uint64
 	// Program is the build that the member last reported, or nil if unknown.
-	Program *Program
+	Program *BuildInfo
 }
 
 // Status returns a snapshot of the cluster from this node's point of view.
@@ -124,18 +124,19 @@ func (c *Cluster) Status() Status {
 	if doc.Migrating() {
 		s.Before = doc.Before
 	}
-	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.Copies(c.isReachable), c.quorumBlocker(cache)
-	s.Needs = cache.Requirements(c.isReachable, func(id rt.NodeID) bool { return !c.Disks(id).Full() })
+	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.ReplicaHistogram(c.isReachable),
+		c.describeMissingVoters(cache)
+	s.Needs = cache.QuorumRequirements(c.isReachable, func(id rt.NodeID) bool { return !c.DiskStateOf(id).Full() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
 	staged := doc.effectiveStaged()
-	roles, params := staged.Desired(doc.Layout)
+	roles, params := staged.DesiredRoles(doc.Layout)
 	s.Roles, s.Params = roles, params
 	s.Pending, s.PendingParams = staged.Pending(doc.Layout)
 	for _, r := range roles {
 		capacity[r.Node] = r.Capacity
 	}
 	if doc.Layout != nil {
-		for i, load := range doc.Layout.Loads() {
+		for i, load := range doc.Layout.PartitionCounts() {
 			held[doc.Layout.Roles[i].Node] = load
 		}
 	}
@@ -146,12 +147,12 @@ func (c *Cluster) Status() Status {
 			Partitions: held[id], Lost: doc.progressOf(id).Lost, Since: m.Progress.Since,
 			Synced:               m.Progress.Synced,
 			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
-		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.Disks(id), c.bootCount(id)
+		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.DiskStateOf(id), c.bootCount(id)
 		if rtt, ok := c.endpoint.RTT(id); ok {
 			n.RTT = rtt.Mean
 		}
 		n.Bandwidth = uint64(c.endpoint.Bandwidth(id))
-		n.Program, n.Unconfirmed = c.programOf(id), slices.Contains(unconfirmed, id)
+		n.Program, n.Unconfirmed = c.buildInfoOf(id), slices.Contains(unconfirmed, id)
 		s.Nodes = append(s.Nodes, n)
 	}
 	return s

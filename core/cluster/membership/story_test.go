@@ -21,7 +21,7 @@ func TestStories(t *testing.T) {
 	for _, path := range []string{"testdata/operators.txt", "testdata/theft.txt"} {
 		s := &story{testCluster: newTestCluster(t, 11, 4), plans: map[string]*layout.Version{}}
 		s.form(3)
-		golden.Check(t, path, golden.Replay(t, path, s.execute))
+		golden.Check(t, path, golden.RunScript(t, path, s.execute))
 	}
 }
 
@@ -87,15 +87,15 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 	case "stage":
 		other := s.machine(args[0])
 		role := other.role()
-		role.Node, role.Capacity = simnet.PeerOf(other.id), number(1)<<40
-		return "", m.c.Stage(ctx, role)
+		role.Node, role.Capacity = simnet.NodeIDOf(other.id), number(1)<<40
+		return "", m.c.StageRole(ctx, role)
 	case "retire":
-		return "", m.c.Retire(ctx, simnet.PeerOf(s.machine(args[0]).id))
+		return "", m.c.StageRoleRemoval(ctx, simnet.NodeIDOf(s.machine(args[0]).id))
 	case "params":
 		zones, _ := strconv.Atoi(strings.TrimPrefix(args[0], "min_zones="))
 		return "", m.c.StageParams(ctx, func(p *layout.Params) { p.MinZones = zones })
 	case "revert":
-		return "", m.c.Revert(ctx, number(0))
+		return "", m.c.StageRevert(ctx, number(0))
 	case "plan":
 		return s.plan(ctx, m)
 	case "adopt":
@@ -107,9 +107,9 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 		status := m.c.Status()
 		return s.changes(status.Pending, status.PendingParams, status.Params), nil
 	case "remove":
-		return "", m.c.Remove(ctx, simnet.PeerOf(s.machine(args[0]).id))
+		return "", m.c.RemoveEmptyMember(ctx, simnet.NodeIDOf(s.machine(args[0]).id))
 	case "remove-now":
-		return s.removeNow(ctx, m, simnet.PeerOf(s.machine(args[0]).id))
+		return s.removeNow(ctx, m, simnet.NodeIDOf(s.machine(args[0]).id))
 	case "members":
 		var names []string
 		for _, id := range m.c.doc.memberIDs() {
@@ -120,7 +120,7 @@ func (s *story) operate(ctx context.Context, m *machine, what string, args []str
 	case "status":
 		return m.c.NotReadyReason() + "\n", nil
 	case "history":
-		return s.history(m.c.History()), nil
+		return s.history(m.c.LayoutHistory()), nil
 	}
 	s.t.Fatalf("unknown command %q", what)
 	return "", nil
@@ -134,7 +134,7 @@ func (s *story) settled() bool {
 			return false
 		}
 	}
-	return first.doc.Stable == first.doc.Number() && !first.doc.needsRepair() || s.stay
+	return first.doc.Stable == first.doc.NewestNumber() && !first.doc.layoutUsesRemovedNode() || s.stay
 }
 
 func (s *story) removeNow(ctx context.Context, m *machine, node rt.NodeID) (string, error) {
@@ -154,7 +154,7 @@ func (s *story) removeNow(ctx context.Context, m *machine, node rt.NodeID) (stri
 
 // plan makes the next version as the admin API does, and keeps it for adopt.
 func (s *story) plan(ctx context.Context, m *machine) (string, error) {
-	if err := m.c.Sync(ctx); err != nil {
+	if err := m.c.SyncWithVoters(ctx); err != nil {
 		return "", err
 	}
 	status := m.c.Status()
@@ -167,10 +167,10 @@ func (s *story) plan(ctx context.Context, m *machine) (string, error) {
 		return "", err
 	}
 	s.plans[m.name] = v
-	return fmt.Sprintf("version %d: %.1f TiB usable\n", v.Number, float64(v.Usable())/(1<<40)), nil
+	return fmt.Sprintf("version %d: %.1f TiB usable\n", v.Number, float64(v.UsableCapacity())/(1<<40)), nil
 }
 
-func (s *story) changes(list []layout.Change, params bool, p layout.Params) string {
+func (s *story) changes(list []layout.RoleChange, params bool, p layout.Params) string {
 	var b strings.Builder
 	for _, c := range list {
 		fmt.Fprintf(&b, "%s: %s -> %s\n", s.name(c.Node), tebibytes(c.From), tebibytes(c.To))
@@ -197,7 +197,7 @@ func (s *story) history(list []migration.PastVersion) string {
 
 func (s *story) name(id rt.NodeID) string {
 	for _, m := range s.machines {
-		if simnet.PeerOf(m.id) == id {
+		if simnet.NodeIDOf(m.id) == id {
 			return m.name
 		}
 	}

@@ -16,12 +16,12 @@ const (
 	blockedReadsTimeout = 10 * time.Second
 )
 
-// watchStragglers records when each straggler became unreachable, and when waiting for stragglers began to
-// block reads.
+// watchStragglers records when each straggler, a node that has not finished copying its data for a migration,
+// became unreachable, and when waiting for stragglers began to block reads.
 func (c *Cluster) watchStragglers(cache *derivedState) {
 	now, unreachable, blocked := c.env.Now(), []rt.NodeID(nil), false
 	if cache.Migrating() {
-		stragglers := cache.Stragglers()
+		stragglers := cache.UnsyncedNodes()
 		blocked = len(stragglers) > 0 && cache.ReadsBlocked(c.isReachable)
 		unreachable = slices.DeleteFunc(stragglers, c.isReachable)
 	}
@@ -48,8 +48,9 @@ func (c *Cluster) isReachable(id rt.NodeID) bool {
 	return id == c.env.Self() || c.endpoint != nil && c.endpoint.Connected(id)
 }
 
-// waitsForStragglers reports whether this node still delays its read fence against the previous version for
-// the straggler id.
+// waitsForStragglers reports whether the migration must still wait for node id to copy its data. It stops
+// waiting once the node has been unreachable for stragglerTimeout, or reads have been blocked for
+// blockedReadsTimeout.
 func (c *Cluster) waitsForStragglers(id rt.NodeID) bool {
 	c.lock.Lock()
 	since, away := c.stragglerSince[id]

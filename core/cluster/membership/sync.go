@@ -11,11 +11,11 @@ import (
 	"granary/core/rt"
 )
 
-// Sync gossips with a quorum of the voters, so that this node learns all changes staged on them. Before the
+// SyncWithVoters gossips with a quorum of the voters, so that this node learns all changes staged on them. Before the
 // first layout it gossips with the founder.
 //
 // Errors: ErrNoCluster; ErrNotReady if too few voters respond.
-func (c *Cluster) Sync(ctx context.Context) error {
+func (c *Cluster) SyncWithVoters(ctx context.Context) error {
 	doc, cache := c.snapshot()
 	self := c.env.Self()
 	switch {
@@ -30,22 +30,22 @@ func (c *Cluster) Sync(ctx context.Context) error {
 		return nil
 	}
 	set := cache.Global.Live[len(cache.Global.Live)-1]
-	results := rt.NewQueue[syncResult](c.env, len(set.Nodes))
+	results := rt.NewQueue[nodeCallResult](c.env, len(set.Nodes))
 	for _, id := range set.Nodes {
 		c.group.Go("cluster sync", func(context.Context) error {
 			var err error
 			if id != self {
 				err = c.gossipWith(ctx, id, true)
 			}
-			results.TryPut(syncResult{id, err})
+			results.TryPut(nodeCallResult{id, err})
 			return nil
 		})
 	}
 	return c.awaitQuorum(ctx, set, results)
 }
 
-// syncResult is the outcome of a call to one node.
-type syncResult struct {
+// nodeCallResult is the outcome of a call to one node.
+type nodeCallResult struct {
 	node rt.NodeID
 	err  error
 }
@@ -54,11 +54,11 @@ type syncResult struct {
 // the hedge delay expires.
 //
 // Errors: ErrNotReady.
-func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results *rt.Queue[syncResult]) error {
+func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results *rt.Queue[nodeCallResult]) error {
 	var good, bad []rt.NodeID
 	var fails []error
 	for len(good)+len(bad) < len(set.Nodes) {
-		var h syncResult
+		var h nodeCallResult
 		var ended error
 		if enough := set.HasWriteQuorum(containedIn(good)); enough {
 			h, ended = results.GetFor(ctx, c.HedgeDelay(set.Nodes))
@@ -77,7 +77,7 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results
 		bad, fails = append(bad, h.node), append(fails, h.err)
 		failed := containedIn(bad)
 		if left := func(id rt.NodeID) bool { return !failed(id) }; !set.HasWriteQuorum(left) {
-			return fmt.Errorf("%w: %s: %w", ErrNotReady, quorumGap(set, left), errors.Join(fails...))
+			return fmt.Errorf("%w: %s: %w", ErrNotReady, describeQuorumShortfall(set, left), errors.Join(fails...))
 		}
 	}
 	return nil
@@ -88,9 +88,10 @@ func containedIn(list []rt.NodeID) func(rt.NodeID) bool {
 	return func(id rt.NodeID) bool { return slices.Contains(list, id) }
 }
 
-// quorumGap describes why the nodes that satisfy has fall short of a write quorum, or returns an empty string
+// describeQuorumShortfall describes why the nodes that satisfy has fall short of a write quorum, or returns
+// an empty string
 // if they form one.
-func quorumGap(set layout.QuorumSet, has func(rt.NodeID) bool) string {
+func describeQuorumShortfall(set layout.QuorumSet, has func(rt.NodeID) bool) string {
 	switch lacking := set.ZonesBelowQuorum(has); {
 	case set.HasWriteQuorum(has):
 		return ""
@@ -102,11 +103,11 @@ func quorumGap(set layout.QuorumSet, has func(rt.NodeID) bool) string {
 		layout.CountNodes(set.Nodes, has))
 }
 
-// quorumBlocker describes the unreachable voters that prevent a quorum, or returns an empty string if a
+// describeMissingVoters describes the unreachable voters that prevent a quorum, or returns an empty string if a
 // quorum is reachable.
-func (c *Cluster) quorumBlocker(cache *derivedState) string {
+func (c *Cluster) describeMissingVoters(cache *derivedState) string {
 	for _, set := range cache.Global.Live {
-		if why := quorumGap(set, c.isReachable); why != "" {
+		if why := describeQuorumShortfall(set, c.isReachable); why != "" {
 			return why
 		}
 	}

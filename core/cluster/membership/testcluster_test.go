@@ -43,8 +43,8 @@ func (w *testCluster) Decide(_ context.Context, key string, value []byte) ([]byt
 	return w.decided[key], nil
 }
 
-// Accepted implements Agreement: every machine accepted what was decided.
-func (w *testCluster) Accepted(prefix string, f func(string, []byte) bool) error {
+// ScanAccepted implements Agreement: every machine accepted what was decided.
+func (w *testCluster) ScanAccepted(prefix string, f func(string, []byte) bool) error {
 	for _, key := range slices.Sorted(maps.Keys(w.decided)) {
 		if strings.HasPrefix(key, prefix) && !f(key, w.decided[key]) {
 			break
@@ -76,8 +76,8 @@ type machine struct {
 	name  string
 	zone  string
 	id    rpc.Identity
-	image *memkv.Image
-	label string // in Member.Name
+	image *memkv.DiskImage
+	label string // in MemberInfo.Name
 	store []byte // store ID
 	env   *sched.Env
 	ep    *rpc.Endpoint
@@ -87,7 +87,7 @@ type machine struct {
 // newTestCluster starts n machines that belong to no cluster, each in its own zone, 20 ms apart.
 func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCluster {
 	t.Helper()
-	topology := netsim.Regular("town", n, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
+	topology := netsim.UniformTopology("town", n, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCl
 		t.Fatal(err)
 	}
 	for i, node := range topology.Nodes {
-		m := &machine{name: node.Name, zone: node.Zone, image: memkv.NewImage(), label: "host-" + node.Name,
+		m := &machine{name: node.Name, zone: node.Zone, image: memkv.NewDiskImage(), label: "host-" + node.Name,
 			store: []byte("store of " + node.Name)}
 		m.id.Seed[0] = byte(i + 1)
 		w.machines = append(w.machines, m)
@@ -111,7 +111,7 @@ func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCl
 
 func (w *testCluster) boot(m *machine) {
 	w.t.Helper()
-	m.env = w.s.NewEnv(simnet.PeerOf(m.id), m.name)
+	m.env = w.s.NewEnv(simnet.NodeIDOf(m.id), m.name)
 	tr, err := w.net.NewTransport(m.env, m.name, m.id)
 	if err != nil {
 		w.t.Fatal(err)
@@ -123,8 +123,8 @@ func (w *testCluster) boot(m *machine) {
 			memkv.Options{Latency: func(int, int64) time.Duration { return w.commit }})
 		c, err := Open(Config{Env: env, Store: store, Clock: clock,
 			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
-			Self:        Member{Addr: tr.Addr(), Name: m.label},
-			Incarnation: func() Incarnation { return Incarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
+			Self:        MemberInfo{Addr: tr.Addr(), Name: m.label},
+			Incarnation: func() StoreIncarnation { return StoreIncarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
 			OnRollback:  func(why error) { w.rolledBack(why) }})
 		if err != nil {
 			w.s.Fail(err)
@@ -133,8 +133,8 @@ func (w *testCluster) boot(m *machine) {
 		cfg := rpc.DefaultConfig()
 		cfg.Clock = heard{clock}
 		m.c, m.ep = c, rpc.New(env, tr, cfg)
-		m.ep.SetHooks(c.Hooks())
-		tr.Admit(c.Admits)
+		m.ep.SetHooks(c.RPCHooks())
+		tr.Admit(c.AllowsConnection)
 		wake := env.NewWaiter()
 		c.OnChange(wake.Unpark)
 		c.Start(m.ep, w)
@@ -207,10 +207,10 @@ func (w *testCluster) found(replicas, zones int) {
 	w.must(m, func(ctx context.Context, c *Cluster) error { return c.Bootstrap(ctx, params, m.role()) })
 }
 
-func (w *testCluster) token(m *machine) (token Token) {
+func (w *testCluster) token(m *machine) (token JoinToken) {
 	w.t.Helper()
 	w.must(m, func(ctx context.Context, c *Cluster) (err error) {
-		token, err = c.NewToken(ctx)
+		token, err = c.NewJoinToken(ctx)
 		return err
 	})
 	return token
@@ -235,7 +235,7 @@ func (w *testCluster) form(n int) {
 
 // agree reports whether the first n machines have the same document, and no migration is going on.
 func (w *testCluster) agree(n int) bool {
-	if doc := w.machines[0].c.doc; doc.Stable < doc.Number() && !w.stay {
+	if doc := w.machines[0].c.doc; doc.Stable < doc.NewestNumber() && !w.stay {
 		return false
 	}
 	for _, m := range w.machines[:n] {

@@ -21,10 +21,10 @@ const tokensMax = 100
 
 const tokenPrefix = "granary-join-"
 
-// Token is a join token, which admits one new node. It contains the address to connect to, the node ID to
+// JoinToken is a join token, which admits one new node. It contains the address to connect to, the node ID to
 // expect there, and the seed of the key to connect with. The issuing node stores only the corresponding
 // public key.
-type Token struct {
+type JoinToken struct {
 	Addr   string    `cbor:"1,keyasint"`
 	Node   rt.NodeID `cbor:"2,keyasint"`
 	Secret []byte    `cbor:"3,keyasint"` // Ed25519 seed
@@ -39,7 +39,7 @@ var (
 )
 
 // String encodes the token as a single word for use on a command line.
-func (t Token) String() string {
+func (t JoinToken) String() string {
 	raw, err := codec.Marshal(t)
 	if err != nil {
 		rt.Break("join token for %q: %v", t.Addr, err)
@@ -47,9 +47,9 @@ func (t Token) String() string {
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(raw)
 }
 
-// ParseToken parses a token encoded by Token.String.
-func ParseToken(s string) (Token, error) {
-	var t Token
+// ParseToken parses a token encoded by JoinToken.String.
+func ParseToken(s string) (JoinToken, error) {
+	var t JoinToken
 	body, ok := strings.CutPrefix(strings.TrimSpace(s), tokenPrefix)
 	raw, err := base64.RawURLEncoding.DecodeString(body)
 	if !ok || err != nil {
@@ -62,7 +62,7 @@ func ParseToken(s string) (Token, error) {
 }
 
 // validate returns an error if the token is incomplete.
-func (t Token) validate() error {
+func (t JoinToken) validate() error {
 	if len(t.Secret) != ed25519.SeedSize || t.Addr == "" || len(t.Addr) > AddrMax || t.Node.IsZero() {
 		return fmt.Errorf("%w: incomplete; copy the whole token", ErrBadToken)
 	}
@@ -70,11 +70,11 @@ func (t Token) validate() error {
 }
 
 // GoString formats the token without its secret, for logs. Only String includes the secret.
-func (t Token) GoString() string {
+func (t JoinToken) GoString() string {
 	return fmt.Sprintf("cluster.Token{Addr: %q, Node: %s}", t.Addr, t.Node.Short())
 }
 
-// keyOf returns the public key for a seed, as a node ID.
-func keyOf(seed []byte) rt.NodeID {
+// nodeIDFromSeed returns the public key for a seed, as a node ID.
+func nodeIDFromSeed(seed []byte) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey))
 }

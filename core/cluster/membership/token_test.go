@@ -20,8 +20,8 @@ import (
 const goldenToken = "granary-join-owFtMTAuMC4wLjE6MzkwMQJYIAcAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA1gg" +
 	"CQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk"
 
-func aToken() Token {
-	return Token{Addr: "10.0.0.1:3901", Node: rt.NodeID{7}, Secret: bytes.Repeat([]byte{9}, ed25519.SeedSize)}
+func aToken() JoinToken {
+	return JoinToken{Addr: "10.0.0.1:3901", Node: rt.NodeID{7}, Secret: bytes.Repeat([]byte{9}, ed25519.SeedSize)}
 }
 
 func TestTokenGolden(t *testing.T) {
@@ -42,7 +42,7 @@ func TestTokenGolden(t *testing.T) {
 
 func TestTokenRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		want := Token{Addr: rapid.StringN(1, 60, AddrMax).Draw(t, "addr"),
+		want := JoinToken{Addr: rapid.StringN(1, 60, AddrMax).Draw(t, "addr"),
 			Secret: rapid.SliceOfN(rapid.Byte(), ed25519.SeedSize, ed25519.SeedSize).Draw(t, "secret")}
 		want.Node[rapid.IntRange(0, 31).Draw(t, "at")] = 1
 		got, err := ParseToken(want.String())

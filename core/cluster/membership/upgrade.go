@@ -20,7 +20,7 @@ import (
 // Source: etcd's cluster version and Kafka's feature levels (KIP-584).
 type FeatureLevel uint32
 
-// Every change that an older program would drop or misread gets a new level, and its code calls RequireLevel.
+// Every change that an older program would drop or misread gets a new level, and its code calls RequireFeatureLevel.
 const (
 	// LevelReadThrough adds the import source to bucket rows.
 	LevelReadThrough FeatureLevel = 1
@@ -28,8 +28,8 @@ const (
 	LevelMax = LevelReadThrough
 )
 
-// Program is the build of granary that a node runs.
-type Program struct {
+// BuildInfo is the build of granary that a node runs.
+type BuildInfo struct {
 	Version string       // for display; empty if unknown
 	Level   FeatureLevel // highest supported feature level
 }
@@ -42,9 +42,9 @@ var (
 	ErrMixedVersions     = errors.New("all nodes must be reachable and run the new version")
 )
 
-// checkLevel returns ErrOldProgram if a program with the given level does not support the cluster's feature
+// checkFeatureLevel returns ErrOldProgram if a program with the given level does not support the cluster's feature
 // level.
-func (d document) checkLevel(level FeatureLevel) error {
+func (d document) checkFeatureLevel(level FeatureLevel) error {
 	if level >= d.Level {
 		return nil
 	}
@@ -52,23 +52,23 @@ func (d document) checkLevel(level FeatureLevel) error {
 		"the other nodes", ErrOldProgram, level, d.Level)
 }
 
-// storedVersion returns the format version with which the document is persisted. Level 0 programs are unaware
+// storageFormatVersion returns the format version with which the document is persisted. Level 0 programs are unaware
 // of feature levels, but they reject format version 2.
-func (d document) storedVersion() uint8 { return 1 + uint8(min(d.Level, 1)) }
+func (d document) storageFormatVersion() uint8 { return 1 + uint8(min(d.Level, 1)) }
 
-// RequireLevel returns an error if the cluster's feature level is below level.
+// RequireFeatureLevel returns an error if the cluster's feature level is below level.
 //
 // Errors: ErrUpgradeUnfinished.
-func (c *Cluster) RequireLevel(level FeatureLevel) error {
+func (c *Cluster) RequireFeatureLevel(level FeatureLevel) error {
 	if now := c.currentDocument().Level; now < level {
 		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d", ErrUpgradeUnfinished, level, now)
 	}
 	return nil
 }
 
-// noteVersion records the program version that a member sent with its gossip. A version that is too long or
+// recordProgramVersion records the program version that a member sent with its gossip. A version that is too long or
 // not printable is recorded as unknown.
-func (c *Cluster) noteVersion(id rt.NodeID, version string) {
+func (c *Cluster) recordProgramVersion(id rt.NodeID, version string) {
 	if len(version) > NameMax || strings.ContainsFunc(version, unicode.IsControl) {
 		version = ""
 	}
@@ -77,19 +77,19 @@ func (c *Cluster) noteVersion(id rt.NodeID, version string) {
 	c.versions[id] = version
 }
 
-// programOf returns the build that a node last reported, or nil if this node has not heard from it since
+// buildInfoOf returns the build that a node last reported, or nil if this node has not heard from it since
 // starting.
-func (c *Cluster) programOf(id rt.NodeID) *Program {
+func (c *Cluster) buildInfoOf(id rt.NodeID) *BuildInfo {
 	if id == c.env.Self() {
 		return &c.program
 	}
-	level, ok := c.endpoint.Feature(id)
+	level, ok := c.endpoint.FeatureLevel(id)
 	if !ok {
 		return nil
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return &Program{Version: c.versions[id], Level: FeatureLevel(level)}
+	return &BuildInfo{Version: c.versions[id], Level: FeatureLevel(level)}
 }
 
 // activeMembers returns the members that are not marked as lost.
@@ -100,7 +100,7 @@ func (d document) activeMembers() []rt.NodeID {
 // membersBelowLevel returns the active members that are known not to support level.
 func (c *Cluster) membersBelowLevel(doc document, level FeatureLevel) []rt.NodeID {
 	return slices.DeleteFunc(doc.activeMembers(), func(id rt.NodeID) bool {
-		p := c.programOf(id)
+		p := c.buildInfoOf(id)
 		return p == nil || p.Level >= level
 	})
 }

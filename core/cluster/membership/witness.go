@@ -8,9 +8,9 @@ import (
 	"granary/core/rt"
 )
 
-// peerClaims holds the irreversible changes (removals and a newer layout) that a peer's last document
+// unconfirmedClaims holds the irreversible changes (removals and a newer layout) that a peer's last document
 // contained but this node has not accepted.
-type peerClaims struct {
+type unconfirmedClaims struct {
 	removed map[rt.NodeID]bool
 	number  uint64 // version number of the newer layout; 0 if none
 	layout  layout.Hash
@@ -20,12 +20,12 @@ type peerClaims struct {
 // layout if node is zero. It consists of the voters other than this node and the ones unreachable for
 // lossTimeout.
 func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet {
-	return ours.votersExcept(node).Without(func(id rt.NodeID) bool {
+	return ours.votersExcept(node).WithoutLostNodes(func(id rt.NodeID) bool {
 		return id == c.env.Self() || c.unreachableFor(id, lossTimeout)
 	})
 }
 
-// verifyGossip decides which irreversible changes in a peer's document this node accepts. It returns the
+// confirmIrreversibleChanges decides which irreversible changes in a peer's document this node accepts. It returns the
 // accepted removals and whether the peer's newer layout is accepted.
 //
 //   - A removal requires either this node's recent consent, given to that peer, or confirmation by a
@@ -36,10 +36,11 @@ func (c *Cluster) witnessQuorum(ours document, node rt.NodeID) layout.QuorumSet 
 //     peer is lying.
 //
 // If a claim is unconfirmed, this node immediately gossips with the other voters.
-func (c *Cluster) verifyGossip(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool, newLayout bool) {
-	claims := peerClaims{removed: map[rt.NodeID]bool{}}
+func (c *Cluster) confirmIrreversibleChanges(from rt.NodeID, ours, theirs document) (removed map[rt.NodeID]bool,
+	newLayout bool) {
+	claims := unconfirmedClaims{removed: map[rt.NodeID]bool{}}
 	if theirs.NewerThan(ours.Layouts) {
-		claims.number, claims.layout = theirs.Number(), theirs.Layout.Hash()
+		claims.number, claims.layout = theirs.NewestNumber(), theirs.Layout.Hash()
 	}
 	removed = map[rt.NodeID]bool{}
 	for id, m := range theirs.Members.All() {
@@ -77,7 +78,7 @@ func (c *Cluster) verifyGossip(from rt.NodeID, ours, theirs document) (removed m
 // isRemovalConfirmed reports whether a majority of the witnesses claims that node was removed. Because this
 // node is excluded, a single member can be a majority; its claim about a storage node is then subject to the
 // same limit as a request for consent.
-func (c *Cluster) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.NodeID]peerClaims) bool {
+func (c *Cluster) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.NodeID]unconfirmedClaims) bool {
 	quorum := c.witnessQuorum(ours, node)
 	witnesses := slices.DeleteFunc(slices.Clone(quorum.Nodes), func(id rt.NodeID) bool {
 		return !all[id].removed[node]
@@ -85,18 +86,18 @@ func (c *Cluster) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.N
 	if len(witnesses) == 0 || !quorum.HasWriteQuorum(containedIn(witnesses)) {
 		return false
 	}
-	r := c.newRequest(witnesses[0], node)
-	return len(witnesses) > 1 || !r.Stores || c.grantRequest(r)
+	r := c.newRemovalRequest(witnesses[0], node)
+	return len(witnesses) > 1 || !r.Stores || c.grantRemovalRequest(r)
 }
 
 // isSafeSuccessor reports whether v directly follows the current version and either retains a majority of the
 // voters or was accepted by this node as a voter. A forged layout alone therefore cannot hand the cluster to
 // other nodes.
 func (c *Cluster) isSafeSuccessor(ours document, v *layout.Version, hash layout.Hash) bool {
-	if v.Number != ours.Number()+1 || v.Parent != ours.Layout.Hash() {
+	if v.Number != ours.NewestNumber()+1 || v.Parent != ours.Layout.Hash() {
 		return false
 	}
-	if ours.votersExcept(rt.NodeID{}).HasWriteQuorum(v.Stores) {
+	if ours.votersExcept(rt.NodeID{}).HasWriteQuorum(v.IsStorageNode) {
 		return true
 	}
 	accepted := c.acceptedVersion(ours)

@@ -127,8 +127,9 @@ func AdmitWrite(env rt.Env, r kv.Reader, p Plan) (inSync bool, err error) {
 	return g.checkAnchor(env, p)
 }
 
-// AdmitRead rejects a read if its anchor version is read-fenced or this replica is not in sync with it. It
-// must be called in the read's transaction, because the guard can change between transactions.
+// AdmitRead rejects a read that is based on a layout version that this replica no longer serves, or for which
+// it does not yet hold all data. It must be called in the read's transaction, because the guard can change
+// between transactions.
 //
 // Errors: ErrOldLayout, ErrSyncing.
 func AdmitRead(env rt.Env, r kv.Reader, p Plan) error {
@@ -183,9 +184,9 @@ func (g Guard) isInSync(env rt.Env, p Plan) bool {
 	return inSync
 }
 
-// FullSync returns the range of versions for which the store holds all acknowledged data of the global
+// GlobalSyncRange returns the range of versions for which the store holds all acknowledged data of the global
 // tables. last is 0 if there are none or the store is unverified.
-func (g Guard) FullSync() (first, last uint64) {
+func (g Guard) GlobalSyncRange() (first, last uint64) {
 	s := NodeProgress{Since: g.Since, Synced: g.Synced}
 	switch {
 	case g.Unverified:
@@ -206,18 +207,19 @@ type SourceRequirement struct {
 	Step int `cbor:"3,keyasint,omitempty"`
 }
 
-// asPlan returns the equivalent Plan, anchored in the source's replica set.
+// asPlan converts the requirement to the Plan that a read from the source's replica set would carry, so that
+// the same guard checks apply.
 func (s SourceRequirement) asPlan() Plan {
 	return Plan{Newest: s.Fenced, Anchor: s.Synced, Step: s.Step}
 }
 
-// AdmitSync checks that this store may serve as a source for a node that must acquire its rows. It must be
+// AdmitSyncSource checks that this store may serve as a source for a node that must acquire its rows. It must be
 // called in the transaction that reads the rows. A zero SourceRequirement is always admitted, because
 // replicas in any state may run anti-entropy. A replica that has read-fenced the requested set is not a valid
 // source, since it may lack writes acknowledged by newer sets.
 //
 // Errors: ErrOldLayout if the write fence is missing or the set is read-fenced; ErrSyncing.
-func AdmitSync(env rt.Env, r kv.Reader, s SourceRequirement) error {
+func AdmitSyncSource(env rt.Env, r kv.Reader, s SourceRequirement) error {
 	g, ok := ReadGuard(r)
 	switch {
 	case !ok, s == SourceRequirement{}:
@@ -238,11 +240,11 @@ func InSync(env rt.Env, r kv.Reader) bool {
 	return !ok || g.isInSync(env, Plan{Newest: g.Newest, Anchor: g.Newest})
 }
 
-// AdmitStable guards operations that need every replica of the only live set. It succeeds only if this
+// AdmitIfNotMigrating guards operations that need every replica of the only live set. It succeeds only if this
 // replica is in sync with version, knows no newer version, and knows that all older ones are retired.
 //
 // Errors: ErrOldLayout, ErrSyncing.
-func AdmitStable(env rt.Env, r kv.Reader, version uint64) error {
+func AdmitIfNotMigrating(env rt.Env, r kv.Reader, version uint64) error {
 	g, ok := ReadGuard(r)
 	switch {
 	case !ok:

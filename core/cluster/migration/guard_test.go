@@ -32,7 +32,7 @@ func TestSyncDoesNotImplyEarlierVersions(t *testing.T) {
 // rejects requests with a read-fenced anchor. It ignores the step sent by a coordinator with a different
 // layout.
 func TestGuardOfSteps(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: in sync a step early") {
+	for _, mutant := range sched.MutantsToTest("migration: in sync a step early") {
 		env := sched.New(sched.Options{Seed: 1, Mutants: []string{mutant}}).NewEnv(rt.NodeID{1}, "replica")
 		g := Guard{Newest: 2, Since: 1, Synced: 1, SyncedStep: 4, ReadFenceStep: 3}
 		for _, tt := range []struct {

@@ -20,17 +20,17 @@ var ErrNoVersion = errors.New("the history has no such layout version")
 const PastMax = 32
 
 // historyMap is the layout history: the newest PastMax versions by number, each with its creation timestamp.
-type historyMap = crdt.Map[crdt.Uint, crdt.LWW[historyEntry]]
+type historyMap = crdt.Map[crdt.UintKey, crdt.LWW[historyEntry]]
 
 // historyEntry is one version in the history. It stores only the role changes relative to the previous
 // version; full roles are reconstructed from the live version.
 type historyEntry struct {
-	Hash    layout.Hash     `cbor:"1,keyasint"`
-	Parent  layout.Hash     `cbor:"2,keyasint"`
-	Params  layout.Params   `cbor:"3,keyasint"`
-	Changes []layout.Change `cbor:"4,keyasint,omitempty"`
-	Usable  uint64          `cbor:"5,keyasint"`
-	Moves   int             `cbor:"6,keyasint"`
+	Hash    layout.Hash         `cbor:"1,keyasint"`
+	Parent  layout.Hash         `cbor:"2,keyasint"`
+	Params  layout.Params       `cbor:"3,keyasint"`
+	Changes []layout.RoleChange `cbor:"4,keyasint,omitempty"`
+	Usable  uint64              `cbor:"5,keyasint"`
+	Moves   int                 `cbor:"6,keyasint"`
 }
 
 // joinHistory merges two histories and keeps the newest PastMax versions. This is still a lattice join,
@@ -44,26 +44,26 @@ func joinHistory(a, b historyMap) historyMap {
 	var newest historyMap
 	for number, made := range all.All() {
 		if excess--; excess < 0 {
-			newest = newest.With(number, made)
+			newest = newest.JoinKey(number, made)
 		}
 	}
 	return newest
 }
 
-// NewHistory returns the acceptable part of another node's history: its versions newer than l's, up to its
+// FilterPeerHistory returns the acceptable part of another node's history: its versions newer than l's, up to its
 // own newest. An entry that l already has is accepted only if it differs in nothing but its timestamp.
-func (l Layouts) NewHistory(others Layouts) historyMap {
+func (l Layouts) FilterPeerHistory(others Layouts) historyMap {
 	type entry = crdt.LWW[historyEntry]
-	return others.Past.Select(func(number crdt.Uint, made entry) (entry, bool) {
+	return others.Past.FilterMap(func(number crdt.UintKey, made entry) (entry, bool) {
 		known, ok := l.Past.Get(number)
 		switch {
 		case ok:
 			return made, reflect.DeepEqual(known.Value, made.Value)
-		case uint64(number) == others.Number():
+		case uint64(number) == others.NewestNumber():
 			is, _ := historyDelta(made.Stamp, others.Layout, others.Before).Get(number)
 			return is, true
 		}
-		return made, l.Number() < uint64(number) && uint64(number) < others.Number() && made.Value.isValid()
+		return made, l.NewestNumber() < uint64(number) && uint64(number) < others.NewestNumber() && made.Value.isValid()
 	})
 }
 
@@ -86,22 +86,22 @@ func historyDelta(stamp hlc.Stamp, v, prev *layout.Version) historyMap {
 	if prev != nil {
 		had = prev.Roles
 	}
-	return historyMap{}.With(crdt.Uint(v.Number), crdt.LWW[historyEntry]{Stamp: stamp, Value: historyEntry{
-		Hash: v.Hash(), Parent: v.Parent, Params: v.Params, Changes: layout.Changes(had, v.Roles),
-		Usable: v.Usable(), Moves: v.Moves(prev)}})
+	return historyMap{}.JoinKey(crdt.UintKey(v.Number), crdt.LWW[historyEntry]{Stamp: stamp, Value: historyEntry{
+		Hash: v.Hash(), Parent: v.Parent, Params: v.Params, Changes: layout.DiffRoles(had, v.Roles),
+		Usable: v.UsableCapacity(), Moves: v.CountMovesFrom(prev)}})
 }
 
-// Roles returns the roles and parameters of a version in the history, by undoing the changes of each version
+// RolesAt returns the roles and parameters of a version in the history, by undoing the changes of each version
 // starting from the newest. l must have a layout.
 //
 // Errors: ErrNoVersion.
-func (l Layouts) Roles(number uint64) ([]layout.Role, layout.Params, error) {
+func (l Layouts) RolesAt(number uint64) ([]layout.Role, layout.Params, error) {
 	roles, hash := map[rt.NodeID]layout.Role{}, l.Layout.Hash()
 	for _, r := range l.Layout.Roles {
 		roles[r.Node] = r
 	}
-	for n := l.Number(); ; n-- {
-		made, ok := l.Past.Get(crdt.Uint(n))
+	for n := l.NewestNumber(); ; n-- {
+		made, ok := l.Past.Get(crdt.UintKey(n))
 		if !ok || made.Value.Hash != hash || number > n || n == 0 {
 			return nil, layout.Params{}, fmt.Errorf("layout version %d: %w: %s", number, ErrNoVersion,
 				l.historyRange())
@@ -121,7 +121,7 @@ func (l Layouts) Roles(number uint64) ([]layout.Role, layout.Params, error) {
 
 // historyRange describes the range of versions in the history, for error messages.
 func (l Layouts) historyRange() string {
-	first, last := crdt.Uint(0), crdt.Uint(0)
+	first, last := crdt.UintKey(0), crdt.UintKey(0)
 	for number := range l.Past.All() {
 		if first == 0 {
 			first = number
@@ -141,7 +141,7 @@ type PastVersion struct {
 	Made   hlc.Stamp
 	Params layout.Params
 	// Changes lists the role changes relative to the previous version, sorted by node.
-	Changes []layout.Change
+	Changes []layout.RoleChange
 	Usable  uint64 // usable capacity in bytes, not counting replication
 	Moves   int    // number of replicas moved; all of them for the first version
 }

@@ -34,18 +34,18 @@ func (l Layouts) Join(o Layouts) Layouts {
 
 // NewerThan reports whether l's layout has a higher number than o's. The smaller hash wins a tie.
 func (l Layouts) NewerThan(o Layouts) bool {
-	if l.Layout == nil || o.Layout == nil || l.Number() != o.Number() ||
+	if l.Layout == nil || o.Layout == nil || l.NewestNumber() != o.NewestNumber() ||
 		reflect.DeepEqual(l.Layout, o.Layout) {
-		return l.Number() > o.Number()
+		return l.NewestNumber() > o.NewestNumber()
 	}
 	a, b := l.Layout.Hash(), o.Layout.Hash()
 	return slices.Compare(a[:], b[:]) < 0
 }
 
-// Next returns the delta that installs v, the chosen successor of the newest version. It returns the zero
+// SuccessorDelta returns the delta that installs v, the chosen successor of the newest version. It returns the zero
 // value if v is already known.
-func (l Layouts) Next(v *layout.Version, stamp hlc.Stamp) Layouts {
-	if l.Number() >= v.Number {
+func (l Layouts) SuccessorDelta(v *layout.Version, stamp hlc.Stamp) Layouts {
+	if l.NewestNumber() >= v.Number {
 		return Layouts{}
 	}
 	return Layouts{Layout: v, Before: l.Layout, Past: historyDelta(stamp, v, l.Layout)}
@@ -54,19 +54,19 @@ func (l Layouts) Next(v *layout.Version, stamp hlc.Stamp) Layouts {
 // Validate checks that the newest layout is valid and is accompanied by its valid predecessor.
 func (l Layouts) Validate() error {
 	if err := l.Layout.Validate(); err != nil {
-		return fmt.Errorf("layout version %d: %w", l.Number(), err)
+		return fmt.Errorf("layout version %d: %w", l.NewestNumber(), err)
 	}
 	switch {
-	case l.Number() == 1 && l.Before == nil:
+	case l.NewestNumber() == 1 && l.Before == nil:
 		return nil
 	case l.Before == nil || l.Before.Hash() != l.Layout.Parent:
-		return fmt.Errorf("layout version %d is missing its predecessor", l.Number())
+		return fmt.Errorf("layout version %d is missing its predecessor", l.NewestNumber())
 	}
 	return l.Before.Validate()
 }
 
-// Number returns the number of the newest layout version, or 0 if there is none.
-func (l Layouts) Number() uint64 {
+// NewestNumber returns the number of the newest layout version, or 0 if there is none.
+func (l Layouts) NewestNumber() uint64 {
 	if l.Layout == nil {
 		return 0
 	}
@@ -74,9 +74,9 @@ func (l Layouts) Number() uint64 {
 }
 
 // Migrating reports whether a migration is in progress, which means that the previous version is still live.
-func (l Layouts) Migrating() bool { return l.Before != nil && l.Stable < l.Number() }
+func (l Layouts) Migrating() bool { return l.Before != nil && l.Stable < l.NewestNumber() }
 
 // IsLive reports whether a version is the newest one, or the previous one during a migration.
 func (l Layouts) IsLive(version uint64) bool {
-	return l.Number() == version || l.Migrating() && l.Before.Number == version
+	return l.NewestNumber() == version || l.Migrating() && l.Before.Number == version
 }

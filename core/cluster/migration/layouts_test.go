@@ -48,27 +48,27 @@ func drawLayouts(t *rapid.T) (l Layouts) {
 	for n := range rapid.IntRange(0, PastMax).Draw(t, "past") {
 		made := crdt.LWW[historyEntry]{Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
 			Value: historyEntry{Moves: rapid.IntRange(0, 2).Draw(t, "moves")}}
-		l.Past = l.Past.With(crdt.Uint(first+n), made)
+		l.Past = l.Past.JoinKey(crdt.UintKey(first+n), made)
 	}
 	return l
 }
 
-func TestLayoutsLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(drawLayouts)) }
+func TestLayoutsLaws(t *testing.T) { crdttest.CheckLaws(t, rapid.Custom(drawLayouts)) }
 
 // TestHistoryOfAnotherChain checks that history entries outside the newest version's hash chain are not used.
 func TestHistoryOfAnotherChain(t *testing.T) {
-	l := Layouts{}.Next(versions[0], 1)
-	if _, _, err := l.Roles(1); err != nil {
+	l := Layouts{}.SuccessorDelta(versions[0], 1)
+	if _, _, err := l.RolesAt(1); err != nil {
 		t.Errorf("the live version: %v", err)
 	}
 	made, _ := l.Past.Get(1)
 	made.Value.Hash[0]++
-	l.Past = historyMap{}.With(1, made)
-	if _, _, err := l.Roles(1); !errors.Is(err, ErrNoVersion) {
+	l.Past = historyMap{}.JoinKey(1, made)
+	if _, _, err := l.RolesAt(1); !errors.Is(err, ErrNoVersion) {
 		t.Errorf("got %v", err)
 	}
 	l.Past = historyMap{}
-	_, _, err := l.Roles(1)
+	_, _, err := l.RolesAt(1)
 	if !errors.Is(err, ErrNoVersion) || !strings.Contains(err.Error(), "it is empty") {
 		t.Errorf("without history: %v", err)
 	}

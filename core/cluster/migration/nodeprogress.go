@@ -36,8 +36,8 @@ type NodeProgress struct {
 	Proof []byte `cbor:"10,keyasint,omitempty"`
 }
 
-// Claims returns the fields that the node asserts about itself: all except Lost and Proof.
-func (s NodeProgress) Claims() NodeProgress {
+// SignedFields returns the fields that the node asserts about itself: all except Lost and Proof.
+func (s NodeProgress) SignedFields() NodeProgress {
 	s.Lost, s.Proof = false, nil
 	return s
 }
@@ -74,7 +74,7 @@ func (s NodeProgress) Join(o NodeProgress) NodeProgress {
 		max(s.ReadFenced, o.ReadFenced)
 	j.Lost, j.Proof = s.Lost || o.Lost, nil
 	for _, part := range []NodeProgress{s, o} {
-		if bytes.Compare(part.Proof, j.Proof) > 0 && reflect.DeepEqual(part.Claims(), j.Claims()) {
+		if bytes.Compare(part.Proof, j.Proof) > 0 && reflect.DeepEqual(part.SignedFields(), j.SignedFields()) {
 			j.Proof = part.Proof
 		}
 	}
@@ -102,8 +102,8 @@ func (s NodeProgress) isSynced(version uint64, step int) bool {
 	return s.Synced >= version || s.SyncedSteps.coversStep(version, step)
 }
 
-// isReadFenced reports whether the node rejects requests anchored before version for the partitions in a
-// migration step.
+// isReadFenced reports whether the node rejects requests served by replica sets older than version, for the
+// partitions in a migration step.
 func (s NodeProgress) isReadFenced(version uint64, step int) bool {
 	return s.ReadFenced >= version || s.ReadFencing.coversStep(version, step)
 }

@@ -12,15 +12,15 @@ type nodeAvailability struct {
 	reachable, hasSpace bool
 }
 
-// Requirements returns the quorums that requests currently depend on. Only reachable nodes count, and for
+// QuorumRequirements returns the quorums that requests currently depend on. Only reachable nodes count, and for
 // partition writes only nodes with free space. The callbacks are evaluated once per node, so the result is a
 // snapshot.
 //
 // A write needs votes in the read set, from nodes that hold all acknowledged data. In the other live set it
 // only needs to be stored.
-func (s *State) Requirements(reachable, hasSpace func(rt.NodeID) bool) outage.Cluster {
+func (s *RoutingState) QuorumRequirements(reachable, hasSpace func(rt.NodeID) bool) outage.ClusterQuorums {
 	if s.Layout == nil {
-		return outage.Cluster{}
+		return outage.ClusterQuorums{}
 	}
 	live := []*layout.Version{s.Layout}
 	if s.Migrating() {
@@ -32,7 +32,7 @@ func (s *State) Requirements(reachable, hasSpace func(rt.NodeID) bool) outage.Cl
 			nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 		}
 	}
-	c := outage.Cluster{Global: requirementsOf(s.Global, nodes, false), Zones: outage.Zones(live...)}
+	c := outage.ClusterQuorums{Global: requirementsOf(s.Global, nodes, false), Zones: outage.NodeZones(live...)}
 	for _, view := range s.Parts {
 		c.Partitions = append(c.Partitions, requirementsOf(view, nodes, true))
 	}
@@ -40,14 +40,14 @@ func (s *State) Requirements(reachable, hasSpace func(rt.NodeID) bool) outage.Cl
 }
 
 // requirementsOf returns the quorums of a view. needsSpace is true if writes to it require free space.
-func requirementsOf(v View, nodes map[rt.NodeID]*nodeAvailability, needsSpace bool) (n outage.Requirements) {
+func requirementsOf(v View, nodes map[rt.NodeID]*nodeAvailability, needsSpace bool) (n outage.PartitionQuorums) {
 	read := v.ReadSet()
-	n.Read = outage.Quorum{Set: read.ForReads(), Eligible: func(id rt.NodeID) bool {
+	n.Read = outage.QuorumRequirement{Set: read.ForReads(), Eligible: func(id rt.NodeID) bool {
 		node := nodes[id]
 		return node.reachable && node.holdsData(read.Version, v.Step)
 	}}
 	for i, set := range v.Live {
-		n.Write = append(n.Write, outage.Quorum{Set: set, Eligible: func(id rt.NodeID) bool {
+		n.Write = append(n.Write, outage.QuorumRequirement{Set: set, Eligible: func(id rt.NodeID) bool {
 			node := nodes[id]
 			stores := node.reachable && (node.hasSpace || !needsSpace)
 			return stores && (i != v.Read || node.holdsData(set.Version, v.Step))

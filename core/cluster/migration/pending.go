@@ -22,29 +22,30 @@ type PendingWork struct {
 	TransferRegisters bool
 }
 
-// Pending returns the outstanding migration work of a node with the given store. pending is false if there is
+// PendingWorkOf returns the outstanding migration work of a node with the given store. pending is false if there is
 // none.
-func (s *State) Pending(self rt.NodeID, store []byte) (p PendingWork, pending bool) {
+func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWork, pending bool) {
 	if s.Layout == nil {
 		return p, false
 	}
 	guard, progress := s.Guard(self, store), s.Node(self)
-	p = PendingWork{Newest: s.Number(), Synced: guard.Synced, Lost: guard.Replacement,
+	p = PendingWork{Newest: s.NewestNumber(), Synced: guard.Synced, Lost: guard.Replacement,
 		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep}
 	wanted := s.Layout
-	if s.Migrating() && guard.Synced < s.Before.Number && s.readsUseVersion(s.Before.Number) && s.Before.Stores(self) {
+	if s.Migrating() && guard.Synced < s.Before.Number && s.readsUseVersion(s.Before.Number) &&
+		s.Before.IsStorageNode(self) {
 		wanted = s.Before
 	}
 	p.Version = wanted.Number
-	p.Sync = wanted.Stores(self) && guard.Synced < p.Version
+	p.Sync = wanted.IsStorageNode(self) && guard.Synced < p.Version
 	p.TransferRegisters = s.Migrating() && !guard.Replacement && progress.RegistersTransferred < p.Newest &&
-		s.Before.Stores(self)
+		s.Before.IsStorageNode(self)
 	return p, p.Sync || p.TransferRegisters
 }
 
 // readsUseVersion reports whether reads of any partition, or of the global tables, are served by the given
 // version.
-func (s *State) readsUseVersion(version uint64) bool {
+func (s *RoutingState) readsUseVersion(version uint64) bool {
 	for view := range s.allViews() {
 		if view.ReadSet().Version == version {
 			return true

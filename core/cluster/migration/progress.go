@@ -20,11 +20,11 @@ type Progress struct {
 }
 
 // Progress returns the progress of the running migration, or nil if there is none.
-func (s *State) Progress() *Progress {
+func (s *RoutingState) Progress() *Progress {
 	if !s.Migrating() {
 		return nil
 	}
-	j := s.Number()
+	j := s.NewestNumber()
 	p := &Progress{From: s.Before.Number, To: j, Parts: len(s.Parts) + 1}
 	for v := range s.allViews() {
 		if v.ReadSet().Version == j {
@@ -38,7 +38,7 @@ func (s *State) Progress() *Progress {
 		return slices.DeleteFunc(v.StorageNodes(),
 			s.progressMatches(func(n NodeProgress) bool { return n.Lost || done(n) }))
 	}
-	p.Syncing = s.Stragglers()
+	p.Syncing = s.UnsyncedNodes()
 	p.Transferring = lacking(s.Before, func(n NodeProgress) bool { return n.RegistersTransferred >= j })
 	p.Fencing = lacking(s.Before, func(n NodeProgress) bool { return n.ReadFenced >= j })
 	return p
@@ -47,7 +47,8 @@ func (s *State) Progress() *Progress {
 // FirstInSyncReplica returns the first replica of a partition that is reachable and holds all acknowledged
 // data. The order of the replicas is rotated by prefix to spread load. ok is false if there is no such
 // replica.
-func (s *State) FirstInSyncReplica(prefix layout.Prefix, reachable func(rt.NodeID) bool) (first rt.NodeID, ok bool) {
+func (s *RoutingState) FirstInSyncReplica(prefix layout.Prefix, reachable func(rt.NodeID) bool) (first rt.NodeID,
+	ok bool) {
 	if len(s.Parts) == 0 {
 		return first, false
 	}
@@ -62,9 +63,9 @@ func (s *State) FirstInSyncReplica(prefix layout.Prefix, reachable func(rt.NodeI
 	return first, false
 }
 
-// Copies returns a histogram of replica availability: entry i is the number of partitions with i replicas
+// ReplicaHistogram returns a histogram of replica availability: entry i is the number of partitions with i replicas
 // that are reachable and hold all acknowledged data.
-func (s *State) Copies(reachable func(rt.NodeID) bool) (counts []int) {
+func (s *RoutingState) ReplicaHistogram(reachable func(rt.NodeID) bool) (counts []int) {
 	for _, v := range s.Parts {
 		set := v.ReadSet()
 		n := layout.CountNodes(set.Nodes, func(id rt.NodeID) bool {

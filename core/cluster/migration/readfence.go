@@ -7,18 +7,18 @@ import (
 	"granary/core/rt"
 )
 
-// firstFences returns the highest migration step that at least one node has read-fenced against the previous
-// version, and the highest that at least two have.
-func (s *State) firstFences() (one, two int) {
+// highestFencedSteps returns the highest migration step for which at least one node rejects reads under the
+// previous layout version, and the highest for which at least two nodes do.
+func (s *RoutingState) highestFencedSteps() (one, two int) {
 	if !s.Migrating() {
 		return 0, 0
 	}
 	for _, id := range s.Before.StorageNodes() {
 		step := 0
 		switch n := s.Node(id); {
-		case n.ReadFenced >= s.Number():
+		case n.ReadFenced >= s.NewestNumber():
 			step = layout.LastStep
-		case n.ReadFencing.Version == s.Number():
+		case n.ReadFencing.Version == s.NewestNumber():
 			step = n.ReadFencing.Step
 		}
 		one, two = max(one, step), max(two, min(one, step))
@@ -29,12 +29,12 @@ func (s *State) firstFences() (one, two int) {
 // isReadFenced reports whether some node has read-fenced the previous version for the partitions in a step,
 // which implies that it found their set in the newest version readable. A single node might be lying, so its
 // fence counts only while that set really is readable.
-func (s *State) isReadFenced(newest layout.QuorumSet, step int) bool {
+func (s *RoutingState) isReadFenced(newest layout.QuorumSet, step int) bool {
 	return step <= s.fencedByTwo || step <= s.fencedByOne && s.isReadable(newest, step)
 }
 
 // isReadable reports whether a write quorum of a replica set of the newest version is in sync.
-func (s *State) isReadable(newest layout.QuorumSet, step int) bool {
+func (s *RoutingState) isReadable(newest layout.QuorumSet, step int) bool {
 	lacks := s.unsyncedFunc(step)
 	return newest.HasWriteQuorum(func(id rt.NodeID) bool { return !lacks(id) })
 }
@@ -46,12 +46,12 @@ func (s *State) isReadable(newest layout.QuorumSet, step int) bool {
 // A step qualifies when all of its replica sets in the newest version are readable, every Paxos register that
 // may have been decided without the new voters has been transferred to them, and no straggler is still being
 // waited for.
-func (s *State) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID) bool) (step int) {
-	if !s.Migrating() || s.Node(self).ReadFenced >= s.Number() {
+func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID) bool) (step int) {
+	if !s.Migrating() || s.Node(self).ReadFenced >= s.NewestNumber() {
 		return 0
 	}
-	before := s.globalSet(s.Before)
-	transferred := s.progressMatches(func(n NodeProgress) bool { return n.RegistersTransferred >= s.Number() })
+	before := s.voterSet(s.Before)
+	transferred := s.progressMatches(func(n NodeProgress) bool { return n.RegistersTransferred >= s.NewestNumber() })
 	if !slices.Contains(before.Nodes, self) || !before.HasReadQuorum(transferred) {
 		return 0
 	}
@@ -62,7 +62,7 @@ func (s *State) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID
 			first = view.Step
 		}
 	}
-	if step = first - 1; s.Node(self).isReadFenced(s.Number(), step) {
+	if step = first - 1; s.Node(self).isReadFenced(s.NewestNumber(), step) {
 		return 0
 	}
 	return step
@@ -71,7 +71,7 @@ func (s *State) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID
 // canReadFence reports whether a node may be the first to read-fence a partition's old replica set. A write
 // quorum of the new set must be in sync. If the new set has stragglers, none may still be waited for, and a
 // read quorum of its in-sync nodes must be reachable.
-func (s *State) canReadFence(v View, reachable, waitsFor func(rt.NodeID) bool) bool {
+func (s *RoutingState) canReadFence(v View, reachable, waitsFor func(rt.NodeID) bool) bool {
 	newest, lacks := v.Live[len(v.Live)-1], s.unsyncedFunc(v.Step)
 	if !s.isReadable(newest, v.Step) {
 		return false
@@ -83,7 +83,7 @@ func (s *State) canReadFence(v View, reachable, waitsFor func(rt.NodeID) bool) b
 
 // ReadsBlocked reports whether reads of some partition fail but would succeed if the migration advanced,
 // because its old replica set has no reachable read quorum and its new set has one.
-func (s *State) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
+func (s *RoutingState) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
 	if !slices.ContainsFunc(s.Before.StorageNodes(), func(id rt.NodeID) bool { return !reachable(id) }) {
 		return false
 	}
@@ -98,7 +98,7 @@ func (s *State) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
 
 // hasReadQuorum reports whether a read quorum of set is reachable and holds all acknowledged data for the
 // partitions in a step.
-func (s *State) hasReadQuorum(set layout.QuorumSet, step int, reachable func(rt.NodeID) bool) bool {
+func (s *RoutingState) hasReadQuorum(set layout.QuorumSet, step int, reachable func(rt.NodeID) bool) bool {
 	return set.HasReadQuorum(func(id rt.NodeID) bool {
 		return reachable(id) && s.Node(id).holdsData(set.Version,
 			step)

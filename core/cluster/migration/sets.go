@@ -16,7 +16,7 @@ type replicaSets struct {
 
 // replicaSets returns the replica sets of a version. It reuses prev, the previous result, if it is still
 // valid.
-func (s *State) replicaSets(v *layout.Version, prev replicaSets) replicaSets {
+func (s *RoutingState) replicaSets(v *layout.Version, prev replicaSets) replicaSets {
 	lost := layout.CountNodes(v.StorageNodes(), s.isLostFunc())
 	if prev.version == v && prev.lost == lost {
 		return prev
@@ -25,7 +25,7 @@ func (s *State) replicaSets(v *layout.Version, prev replicaSets) replicaSets {
 	for i := range p.sets {
 		first, _ := layout.Partition(i).Range(len(p.sets))
 		if p.sets[i] = v.QuorumSet(first); lost > 0 {
-			p.sets[i] = p.sets[i].Without(s.isLostFunc())
+			p.sets[i] = p.sets[i].WithoutLostNodes(s.isLostFunc())
 		}
 	}
 	return p
@@ -37,15 +37,15 @@ func (p replicaSets) setAt(x layout.Prefix) []layout.QuorumSet {
 	return p.sets[i : i+1 : i+1]
 }
 
-// globalSet returns a version's quorum set for the global tables and the Paxos registers.
-func (s *State) globalSet(v *layout.Version) layout.QuorumSet {
-	return v.Voters().Without(s.isLostFunc())
+// voterSet returns a version's quorum set for the global tables and the Paxos registers.
+func (s *RoutingState) voterSet(v *layout.Version) layout.QuorumSet {
+	return v.Voters().WithoutLostNodes(s.isLostFunc())
 }
 
 // isLostFunc returns a predicate that reports whether a node is marked as lost. Lost nodes are removed from
 // replica sets, but quorum sizes stay the same as long as enough nodes remain, so quorums still intersect.
 // Data held only by lost nodes is lost.
-func (s *State) isLostFunc() func(rt.NodeID) bool {
+func (s *RoutingState) isLostFunc() func(rt.NodeID) bool {
 	return s.progressMatches(func(n NodeProgress) bool { return n.Lost })
 }
 
@@ -57,7 +57,7 @@ type partitionSteps struct {
 
 // stepsOf returns the steps of the migration to the newest version, or the zero value if no node is
 // migrating. It reuses prev, the previous result, if the layout is unchanged.
-func (s *State) stepsOf(prev partitionSteps) partitionSteps {
+func (s *RoutingState) stepsOf(prev partitionSteps) partitionSteps {
 	switch {
 	case !s.usesSteps():
 		return partitionSteps{}
@@ -70,9 +70,9 @@ func (s *State) stepsOf(prev partitionSteps) partitionSteps {
 // usesSteps reports whether any node is migrating to the newest version in steps. This holds during the
 // migration, and afterwards until the last straggler is in sync. A replacement store does not use steps; it
 // copies all of its data at once.
-func (s *State) usesSteps() bool {
+func (s *RoutingState) usesSteps() bool {
 	isReplacement := s.progressMatches(func(n NodeProgress) bool { return n.Generation > 1 && n.Synced == 0 })
-	return s.Migrating() || s.Before != nil && len(slices.DeleteFunc(s.Stragglers(), isReplacement)) > 0
+	return s.Migrating() || s.Before != nil && len(slices.DeleteFunc(s.UnsyncedNodes(), isReplacement)) > 0
 }
 
 // stepAt returns the migration step of the partition that contains x, or 0 if no node is migrating.

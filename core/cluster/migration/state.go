@@ -9,9 +9,9 @@ import (
 	"granary/core/rt"
 )
 
-// State is the routing state derived from the cluster document: the live replica sets of each partition, and
+// RoutingState is the routing state derived from the cluster document: the live replica sets of each partition, and
 // the set that serves reads. It is computed once per document change and is immutable.
-type State struct {
+type RoutingState struct {
 	Layouts
 	// Node returns a node's migration progress, or the zero value for a non-member.
 	Node func(rt.NodeID) NodeProgress
@@ -28,31 +28,31 @@ type State struct {
 	fencedByOne, fencedByTwo int
 }
 
-// NewState computes the state for the given layouts and node progress. It reuses unchanged parts of prev, the
+// NewRoutingState computes the state for the given layouts and node progress. It reuses unchanged parts of prev, the
 // previous state, which may be nil.
-func NewState(l Layouts, node func(rt.NodeID) NodeProgress, prev *State) *State {
+func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *RoutingState) *RoutingState {
 	if prev == nil {
-		prev = &State{}
+		prev = &RoutingState{}
 	}
-	s := &State{Layouts: l, Node: node}
+	s := &RoutingState{Layouts: l, Node: node}
 	if l.Layout == nil {
 		return s
 	}
 	s.steps = s.stepsOf(prev.steps)
-	s.fencedByOne, s.fencedByTwo = s.firstFences()
+	s.fencedByOne, s.fencedByTwo = s.highestFencedSteps()
 	s.newest = s.replicaSets(l.Layout, prev.newest)
 	partitions := l.Layout.Params.Partitions
 	var before []layout.QuorumSet
 	if l.Migrating() {
 		s.before = s.replicaSets(l.Before, prev.before)
-		partitions, before = max(partitions, l.Before.Params.Partitions), []layout.QuorumSet{s.globalSet(l.Before)}
+		partitions, before = max(partitions, l.Before.Params.Partitions), []layout.QuorumSet{s.voterSet(l.Before)}
 	}
 	globalStep := 0
 	if s.steps.byPartition != nil {
 		globalStep = layout.GlobalStep
 	}
-	s.Global = s.buildView(before, []layout.QuorumSet{s.globalSet(l.Layout)}, globalStep)
-	if s.sameParts(prev) {
+	s.Global = s.buildView(before, []layout.QuorumSet{s.voterSet(l.Layout)}, globalStep)
+	if s.canReusePartitionViews(prev) {
 		s.Parts = prev.Parts
 		return s
 	}
@@ -67,17 +67,18 @@ func NewState(l Layouts, node func(rt.NodeID) NodeProgress, prev *State) *State 
 	return s
 }
 
-// sameParts reports whether the partition views of prev are still valid: no migration is running, the layout
+// canReusePartitionViews reports whether the partition views of prev are still valid: no migration is
+// running, the layout
 // is the same, and no further node was lost.
-func (s *State) sameParts(prev *State) bool {
+func (s *RoutingState) canReusePartitionViews(prev *RoutingState) bool {
 	return !s.Migrating() && !prev.Migrating() && s.steps.version == prev.steps.version &&
 		s.newest.version == prev.newest.version && s.newest.lost == prev.newest.lost
 }
 
 // buildView returns the view for partitions in the given step. It contains the replica set of the newest
 // version and, until it is retired, the set of the previous version.
-func (s *State) buildView(before, newest []layout.QuorumSet, step int) View {
-	view := View{Layout: s.Number(), Live: newest, Step: step}
+func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) View {
+	view := View{Layout: s.NewestNumber(), Live: newest, Step: step}
 	if len(before) == 0 {
 		return view
 	}
@@ -93,7 +94,7 @@ func (s *State) buildView(before, newest []layout.QuorumSet, step int) View {
 }
 
 // allViews yields the view of each partition, followed by the view of the global tables.
-func (s *State) allViews() iter.Seq[View] {
+func (s *RoutingState) allViews() iter.Seq[View] {
 	return func(yield func(View) bool) {
 		for _, view := range s.Parts {
 			if !yield(view) {
@@ -104,8 +105,8 @@ func (s *State) allViews() iter.Seq[View] {
 	}
 }
 
-// Retired reports whether the previous version is retired in every partition and in the global tables.
-func (s *State) Retired() bool {
+// PreviousRetired reports whether the previous version is retired in every partition and in the global tables.
+func (s *RoutingState) PreviousRetired() bool {
 	for view := range s.allViews() {
 		if len(view.Live) > 1 {
 			return false
@@ -114,10 +115,11 @@ func (s *State) Retired() bool {
 	return true
 }
 
-// Guard returns the guard that the cluster document implies for a node's store.
-func (s *State) Guard(self rt.NodeID, store []byte) Guard {
+// Guard returns the record against which a node's store must check each request: the layout versions that it
+// rejects as outdated, and the versions for which it holds all data.
+func (s *RoutingState) Guard(self rt.NodeID, store []byte) Guard {
 	progress := s.Node(self)
-	g := Guard{Newest: s.Number(), ReadFence: max(progress.ReadFenced, s.Stable)}
+	g := Guard{Newest: s.NewestNumber(), ReadFence: max(progress.ReadFenced, s.Stable)}
 	if bytes.Equal(progress.Store, store) {
 		g.Since, g.Synced = progress.Since, progress.Synced
 		if progress.SyncedSteps.Version == g.Newest {
@@ -133,31 +135,34 @@ func (s *State) Guard(self rt.NodeID, store []byte) Guard {
 }
 
 // progressMatches returns a predicate that reports whether a node's progress satisfies has.
-func (s *State) progressMatches(has func(NodeProgress) bool) func(rt.NodeID) bool {
+func (s *RoutingState) progressMatches(has func(NodeProgress) bool) func(rt.NodeID) bool {
 	return func(id rt.NodeID) bool { return has(s.Node(id)) }
 }
 
 // unsyncedFunc returns a predicate that reports whether a node is not yet in sync with the newest version for
 // the partitions in a step.
-func (s *State) unsyncedFunc(step int) func(rt.NodeID) bool {
-	return s.progressMatches(func(n NodeProgress) bool { return !n.isSynced(s.Number(), step) })
+func (s *RoutingState) unsyncedFunc(step int) func(rt.NodeID) bool {
+	return s.progressMatches(func(n NodeProgress) bool { return !n.isSynced(s.NewestNumber(), step) })
 }
 
 // allSynced reports whether every node in a replica set of the newest version is in sync for the partitions
 // in a step. The new set then tolerates as many failures as the old one.
-func (s *State) allSynced(set layout.QuorumSet, step int) bool {
+func (s *RoutingState) allSynced(set layout.QuorumSet, step int) bool {
 	return !slices.ContainsFunc(set.Nodes, s.unsyncedFunc(step))
 }
 
 // isSetRetired reports whether a replica set of the previous version is retired for the partitions in a step.
 // It is retired once its nodes without a read fence no longer form a read quorum, so a coordinator that knows
 // only that version can reach neither a read nor a write quorum.
-func (s *State) isSetRetired(set layout.QuorumSet, step int) bool {
-	return !set.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool { return !n.isReadFenced(s.Number(), step) }))
+func (s *RoutingState) isSetRetired(set layout.QuorumSet, step int) bool {
+	return !set.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool {
+		return !n.isReadFenced(s.NewestNumber(),
+			step)
+	}))
 }
 
-// Stragglers returns the storage nodes of the newest version that are neither in sync with it nor lost.
-func (s *State) Stragglers() []rt.NodeID {
+// UnsyncedNodes returns the storage nodes of the newest version that are neither in sync with it nor lost.
+func (s *RoutingState) UnsyncedNodes() []rt.NodeID {
 	return slices.DeleteFunc(s.Layout.StorageNodes(),
-		s.progressMatches(func(n NodeProgress) bool { return n.Lost || n.Synced >= s.Number() }))
+		s.progressMatches(func(n NodeProgress) bool { return n.Lost || n.Synced >= s.NewestNumber() }))
 }

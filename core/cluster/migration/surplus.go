@@ -7,15 +7,15 @@ import (
 	"granary/core/rt"
 )
 
-// Range is an inclusive range of hash prefixes.
-type Range struct{ First, Last layout.Prefix }
+// PrefixRange is an inclusive range of hash prefixes.
+type PrefixRange struct{ First, Last layout.Prefix }
 
-// Surplus returns the hash prefix ranges whose data a node may drop, and the number of partitions in them.
+// DroppableRanges returns the hash prefix ranges whose data a node may drop, and the number of partitions in them.
 // The newest version assigns these partitions to other nodes, which hold all of their data, and no
 // coordinator can still read them from this node.
-func (s *State) Surplus(self rt.NodeID) (surplus []Range, partitions int) {
+func (s *RoutingState) DroppableRanges(self rt.NodeID) (surplus []PrefixRange, partitions int) {
 	for p, v := range s.Parts {
-		if slices.Contains(v.Targets(), self) || !s.canDrop(v, self) {
+		if slices.Contains(v.Targets(), self) || !s.canDropPartition(v, self) {
 			continue
 		}
 		partitions++
@@ -24,14 +24,14 @@ func (s *State) Surplus(self rt.NodeID) (surplus []Range, partitions int) {
 			surplus[n-1].Last = last
 			continue
 		}
-		surplus = append(surplus, Range{first, last})
+		surplus = append(surplus, PrefixRange{first, last})
 	}
 	return surplus, partitions
 }
 
-// canDrop reports whether a former replica may drop a partition. All nodes of the partition's only live set
+// canDropPartition reports whether a former replica may drop a partition. All nodes of the partition's only live set
 // must be in sync, and no coordinator may still be able to read from the former replica.
-func (s *State) canDrop(v View, former rt.NodeID) bool {
+func (s *RoutingState) canDropPartition(v View, former rt.NodeID) bool {
 	return len(v.Live) == 1 && s.allSynced(v.Live[0], v.Step) &&
 		(!s.Migrating() || s.Node(former).isReadFenced(v.Layout, v.Step))
 }

@@ -17,7 +17,7 @@ type SyncTarget struct {
 	complete         bool // whether the node already holds all of the data
 }
 
-// SyncTarget returns the sources for the partition with view v. ok is false if the node does not have to hold
+// SyncTargetFor returns the sources for the partition with view v. ok is false if the node does not have to hold
 // the partition.
 //
 // The node copies from a read quorum of the view's read set, after which it holds all acknowledged data. It
@@ -26,7 +26,7 @@ type SyncTarget struct {
 //   - In the replica set of g.Version or a later version, each member has stored everything that it
 //     acknowledged since that version was chosen, unless its store was replaced.
 //   - Data acknowledged earlier is complete on each member that is in sync.
-func (g PendingWork) SyncTarget(self rt.NodeID, v View) (s SyncTarget, ok bool) {
+func (g PendingWork) SyncTargetFor(self rt.NodeID, v View) (s SyncTarget, ok bool) {
 	set := v.ReadSet()
 	held := g.Version == g.Newest && StepsDone{g.Newest, g.Step}.coversStep(v.Layout, v.Step)
 	s = SyncTarget{Set: set, self: self, complete: held}
@@ -38,11 +38,11 @@ func (g PendingWork) SyncTarget(self rt.NodeID, v View) (s SyncTarget, ok bool) 
 	})
 }
 
-// Done reports whether the node has copied from enough sources; copied reports whether it has finished
+// HasEnoughSources reports whether the node has copied from enough sources; copied reports whether it has finished
 // copying from a given node. A target that the node has already reported as synced is done, regardless of its
 // current replica set. So is a partition whose only replica is this node. If fewer sources remain than a
 // quorum requires, copying from all of them suffices.
-func (s SyncTarget) Done(copied func(rt.NodeID) bool) bool {
+func (s SyncTarget) HasEnoughSources(copied func(rt.NodeID) bool) bool {
 	others, from := 0, 0
 	for _, id := range s.Set.Nodes {
 		if id == s.self {

@@ -25,7 +25,7 @@ func TestSyncTargetOfReplacementStore(t *testing.T) {
 		v := View{Layout: 1, Live: []layout.QuorumSet{set}}
 		for lost := range set.Nodes {
 			g := PendingWork{Version: 1, Lost: true, Replaced: true}
-			share, ok := g.SyncTarget(set.Nodes[lost], v)
+			share, ok := g.SyncTargetFor(set.Nodes[lost], v)
 			if !ok {
 				t.Fatalf("zones %v: node %d has no share", zones, lost)
 			}
@@ -33,7 +33,7 @@ func TestSyncTargetOfReplacementStore(t *testing.T) {
 				if from>>lost&1 == 1 {
 					continue
 				}
-				got := share.Done(inMask(from))
+				got := share.HasEnoughSources(inMask(from))
 				want := meetsAll(set, from) || from == 1<<len(roles)-1-1<<lost
 				if got != want {
 					t.Errorf("zones %v: node %d, taken from %b: done %v, want %v", zones, lost, from, got,
@@ -62,7 +62,7 @@ func meetsAll(set layout.QuorumSet, mask int) bool {
 // a new node in a readable set needs at least one other source, and that a gateway has no sync target.
 func TestSyncTargetOfMember(t *testing.T) {
 	ids := []rt.NodeID{{0}, {1}, {2}, {3}}
-	before, newest := layout.Majority(1, ids[:3]), layout.Majority(2, ids[1:])
+	before, newest := layout.MajorityQuorumSet(1, ids[:3]), layout.MajorityQuorumSet(2, ids[1:])
 	for _, c := range []struct {
 		name    string
 		pending PendingWork
@@ -92,7 +92,7 @@ func TestSyncTargetOfMember(t *testing.T) {
 		{"has it for the new set, and is behind", PendingWork{Version: 1, Newest: 2, Step: 3}, 1, 0, 1},
 	} {
 		view := View{Layout: 2, Live: []layout.QuorumSet{before, newest}, Read: c.read, Step: 3}
-		share, ok := c.pending.SyncTarget(ids[c.self], view)
+		share, ok := c.pending.SyncTargetFor(ids[c.self], view)
 		if ok != (c.need >= 0) {
 			t.Errorf("%s: has a share: %v", c.name, ok)
 		}
@@ -101,7 +101,7 @@ func TestSyncTargetOfMember(t *testing.T) {
 		})
 		for n := 0; ok && n <= len(others); n++ {
 			copied := func(id rt.NodeID) bool { return slices.Contains(others[:n], id) }
-			if got := share.Done(copied); got != (n >= c.need) {
+			if got := share.HasEnoughSources(copied); got != (n >= c.need) {
 				t.Errorf("%s: taken from %d others: done %v, want %d", c.name, n, got, c.need)
 			}
 		}

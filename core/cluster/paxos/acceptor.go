@@ -80,12 +80,12 @@ var (
 	methodAccept = rpc.NewMethod[acceptRequest, acceptResponse]("register.accept", rpc.Meta)
 )
 
-// checkHorizon rejects a round or value timestamp from another node that is too high for a later proposal to
+// checkRoundLimit rejects a round or value timestamp from another node that is too high for a later proposal to
 // exceed, so that a faulty node cannot block a register. The limit is the numeric value of hlc.Clock.Horizon,
 // which grows faster than rounds, since rounds only count attempts.
 //
 // Errors: hlc.ErrAhead.
-func (r *Registers) checkHorizon(key string, s acceptorState) error {
+func (r *Registers) checkRoundLimit(key string, s acceptorState) error {
 	at := hlc.Stamp(max(s.Promised.Round, s.Accepted.Round))
 	if s.Value != nil && r.stamp != nil {
 		at = max(at, r.stamp(key, s.Value))
@@ -100,19 +100,19 @@ func (r *Registers) checkHorizon(key string, s acceptorState) error {
 func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepareRequest) (*prepareResponse,
 	error) {
 	var before acceptorState
-	if err := r.checkHorizon(req.Key, acceptorState{Promised: req.Ballot}); err != nil {
+	if err := r.checkRoundLimit(req.Key, acceptorState{Promised: req.Ballot}); err != nil {
 		return nil, err
 	}
 	if req.Ballot == (ballot{}) {
 		err := r.store.View(func(w kv.Reader) (err error) {
 			if err = r.admitVote(w, req.Plan); err == nil {
-				before, err = loadState(w, req.Key)
+				before, err = loadAcceptorState(w, req.Key)
 			}
 			return err
 		})
 		return &prepareResponse{before}, err
 	}
-	before, err := r.updateState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
+	before, err := r.updateAcceptorState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
 		if req.Ballot.compare(s.Promised) <= 0 {
 			return s, false
 		}
@@ -128,10 +128,10 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", req.Key, len(req.Value),
 			ValueMax)
 	}
-	if err := r.checkHorizon(req.Key, acceptorState{Promised: req.Ballot, Value: req.Value}); err != nil {
+	if err := r.checkRoundLimit(req.Key, acceptorState{Promised: req.Ballot, Value: req.Value}); err != nil {
 		return nil, err
 	}
-	before, err := r.updateState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
+	before, err := r.updateAcceptorState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
 		if req.Ballot.compare(s.Promised) < 0 {
 			return s, false
 		}
@@ -155,16 +155,16 @@ func (r *Registers) admitVote(w kv.Reader, p migration.Plan) error {
 	return nil
 }
 
-// updateState durably replaces a register's acceptor state with the result of f, if f returns true. It
+// updateAcceptorState durably replaces a register's acceptor state with the result of f, if f returns true. It
 // returns the previous state.
-func (r *Registers) updateState(ctx context.Context, key string, p migration.Plan,
+func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migration.Plan,
 	f func(acceptorState) (acceptorState, bool)) (
 	before acceptorState, err error) {
 	err = r.store.Update(ctx, func(w kv.Writer) (err error) {
 		if err = r.admitVote(w, p); err != nil {
 			return err
 		}
-		if before, err = loadState(w, key); err != nil {
+		if before, err = loadAcceptorState(w, key); err != nil {
 			return err
 		}
 		after, changed := f(before)
@@ -181,12 +181,12 @@ func (r *Registers) updateState(ctx context.Context, key string, p migration.Pla
 	return before, err
 }
 
-// Accepted calls f, in key order, for each register whose key begins with prefix, until f returns false.
+// ScanAccepted calls f, in key order, for each register whose key begins with prefix, until f returns false.
 // value is the last value that this node accepted. It may not be decided; Read decides it. f must be quick
 // and must not block.
 //
 // Errors: codec.ErrCorrupt, store errors.
-func (r *Registers) Accepted(prefix string, f func(key string, value []byte) bool) error {
+func (r *Registers) ScanAccepted(prefix string, f func(key string, value []byte) bool) error {
 	start := []byte(keyPrefix + prefix)
 	end := append(slices.Clone(start), 0xff)
 	return r.store.View(func(w kv.Reader) (failed error) {
@@ -202,11 +202,11 @@ func (r *Registers) Accepted(prefix string, f func(key string, value []byte) boo
 	})
 }
 
-// loadState reads a register's acceptor state. The returned value is a copy.
+// loadAcceptorState reads a register's acceptor state. The returned value is a copy.
 //
 // Errors: an invalid key; codec.ErrCorrupt, because a damaged state must not be mistaken for one without
 // promises.
-func loadState(r kv.Reader, key string) (acceptorState, error) {
+func loadAcceptorState(r kv.Reader, key string) (acceptorState, error) {
 	if key == "" || len(key) > KeyMax {
 		return acceptorState{}, fmt.Errorf("register key of %d bytes: want 1 to %d", len(key), KeyMax)
 	}

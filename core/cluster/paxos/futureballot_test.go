@@ -41,7 +41,7 @@ func TestLiarBlocksNoRegister(t *testing.T) {
 			}
 			do(liar, func(ctx context.Context, r *Registers) {
 				plan := migration.Plan{Newest: 1, Anchor: 1}
-				_, err := r.updateState(ctx, "k", plan, func(acceptorState) (acceptorState, bool) {
+				_, err := r.updateAcceptorState(ctx, "k", plan, func(acceptorState) (acceptorState, bool) {
 					return acceptorState{Promised: lie, Accepted: lie, Value: value}, true
 				})
 				for _, h := range honest {

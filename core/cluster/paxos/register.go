@@ -42,7 +42,7 @@ type Config struct {
 	// values contain no timestamps.
 	Stamp    func(key string, value []byte) hlc.Stamp
 	Topology Topology
-	Quorum   *quorum.Engine
+	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
 }
 
@@ -54,7 +54,7 @@ type Registers struct {
 	clock         *hlc.Clock
 	stamp         func(key string, value []byte) hlc.Stamp
 	topology      Topology
-	quorum        *quorum.Engine
+	quorum        *quorum.RoundRunner
 	endpoint      *rpc.Endpoint
 	expectedDelay quorum.ExpectedDelay
 }
@@ -66,7 +66,7 @@ func New(c Config) *Registers {
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay)}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
 	rpc.Handle(c.Endpoint, methodAccept, r.handleAccept)
-	rpc.Handle(c.Endpoint, methodStates, r.handleStates)
+	rpc.Handle(c.Endpoint, methodListStates, r.handleListAcceptorStates)
 	return r
 }
 
@@ -115,14 +115,14 @@ func (r *Registers) Decide(ctx context.Context, key string, value []byte) ([]byt
 	})
 }
 
-// Transfer ensures that every register for which this node has accepted a value is decided among the voters
+// TransferToNewVoters ensures that every register for which this node has accepted a value is decided among the voters
 // of all live layouts. Each voter of the old layout calls it after raising its write fence, so that no
 // proposal that knows only the old voters can still reach it.
 //
 // Errors: as for Read; codec.ErrCorrupt.
-func (r *Registers) Transfer(ctx context.Context) error {
+func (r *Registers) TransferToNewVoters(ctx context.Context) error {
 	var keys []string
-	err := r.Accepted("", func(key string, _ []byte) bool { keys = append(keys, key); return true })
+	err := r.ScanAccepted("", func(key string, _ []byte) bool { keys = append(keys, key); return true })
 	for _, key := range keys {
 		if err == nil {
 			_, err = r.Read(ctx, key)
@@ -208,7 +208,7 @@ func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState,
 		*prepareResponse, error) {
 		resp, err := methodPrepare.Call(ctx, c.endpoint, to, &prepareRequest{Key: c.key, Ballot: b, Plan: p})
 		if err == nil {
-			err = c.checkHorizon(c.key, resp.State)
+			err = c.checkRoundLimit(c.key, resp.State)
 		}
 		return resp, err
 	}, func(from rt.NodeID, p *prepareResponse) bool {
@@ -229,7 +229,7 @@ func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState,
 	for _, set := range view.Live {
 		for _, node := range set.Nodes {
 			if at, ok := accepted[node]; ok && at == newest.Accepted {
-				same.Add(node, quorum.Answer{Vote: quorum.Stored})
+				same.Add(node, quorum.WriteAnswer{Vote: quorum.Stored})
 			}
 		}
 	}
@@ -243,7 +243,7 @@ func (c *proposal) accept(ctx context.Context, b ballot, value []byte) error {
 		req := &acceptRequest{Key: c.key, Ballot: b, Value: value, Plan: p}
 		resp, err := methodAccept.Call(ctx, c.endpoint, to, req)
 		if err == nil {
-			err = c.checkHorizon(c.key, acceptorState{Promised: resp.Promised})
+			err = c.checkRoundLimit(c.key, acceptorState{Promised: resp.Promised})
 		}
 		return resp, err
 	}
@@ -266,18 +266,18 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 		return view, err
 	}
 	view.Learners = nil
-	round := quorum.Start(c.quorum, view.Targets(), 0, changeTimeout,
+	round := quorum.StartRound(c.quorum, view.Targets(), 0, changeTimeout,
 		func(ctx context.Context, to rt.NodeID) (R, error) {
 			return call(ctx, to, view.Plan())
 		})
-	defer round.Detach(bytes)
+	defer round.FinishInBackground(bytes)
 	tally := quorum.NewTally(view, false)
 	c.lastTally = tally
 	preempted := false
 	for reply := range round.GatherBallot(ctx, c.expectedDelay, tally) {
-		answer := reply.Answer(quorum.Stored)
+		answer := reply.ToAnswer(quorum.Stored)
 		if reply.Err == nil && !counts(reply.Node, reply.Value) {
-			preempted, answer = true, quorum.Answer{Vote: quorum.Refused, Err: errPreempted}
+			preempted, answer = true, quorum.WriteAnswer{Vote: quorum.Refused, Err: errPreempted}
 		}
 		tally.Add(reply.Node, answer)
 	}
@@ -286,7 +286,7 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 		return view, nil
 	case verdict == quorum.Exhausted && (preempted || c.refreshLayout(ctx, view, tally)):
 		return view, errPreempted // possibly by a new layout; retry with its voters
-	case verdict == quorum.Waiting && tally.Contested():
+	case verdict == quorum.Waiting && tally.RetryWouldReachQuorum():
 		c.refreshLayout(ctx, view, tally)
 		return view, errPreempted
 	}
@@ -308,7 +308,7 @@ func (c *proposal) quorumError(tally *quorum.Tally, cause error) error {
 	e := tally.QuorumError(fmt.Sprintf("register %q", c.key), c.topology.Describe, sent)
 	e.Op, e.Unknown = "change", sent
 	if cause != nil && len(e.Causes) == 0 {
-		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: cause})
+		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: cause})
 	}
 	return e
 }

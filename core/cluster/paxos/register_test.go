@@ -41,7 +41,7 @@ type testCluster struct {
 type testNode struct {
 	name      string
 	id        rpc.Identity
-	image     *memkv.Image
+	image     *memkv.DiskImage
 	env       *sched.Env
 	registers *Registers
 }
@@ -55,7 +55,7 @@ func (c *testCluster) route(p rt.NodeID) (rpc.Route, bool)            { return r
 func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	t.Helper()
 	between := netsim.Path{Delay: roundTrip / 2, Jitter: roundTrip / 10}
-	topo := netsim.Regular("flat", 5, 1, between, netsim.Path{})
+	topo := netsim.UniformTopology("flat", 5, 1, between, netsim.Path{})
 	model, err := netsim.NewModel(topo)
 	if err != nil {
 		t.Fatal(err)
@@ -69,12 +69,12 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	}
 	var ids []rt.NodeID
 	for _, n := range topo.Nodes {
-		h := &testNode{name: n.Name, image: memkv.NewImage()}
+		h := &testNode{name: n.Name, image: memkv.NewDiskImage()}
 		copy(h.id.Seed[:], n.Name)
-		ids = append(ids, simnet.PeerOf(h.id))
+		ids = append(ids, simnet.NodeIDOf(h.id))
 		c.homes = append(c.homes, h)
 	}
-	c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.Majority(1, ids)}}
+	c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, ids)}}
 	for _, h := range c.homes {
 		c.boot(h)
 	}
@@ -83,7 +83,7 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 }
 
 func (c *testCluster) boot(h *testNode) {
-	h.env = c.s.NewEnv(simnet.PeerOf(h.id), h.name)
+	h.env = c.s.NewEnv(simnet.NodeIDOf(h.id), h.name)
 	tr, err := c.network.NewTransport(h.env, h.name, h.id)
 	if err != nil {
 		c.t.Fatal(err)
@@ -215,7 +215,7 @@ func (c *testCluster) storm() {
 			continue
 		}
 		c.s.After(at, func() { c.check(c.model.Isolate(h.name)) })
-		c.s.After(at+lasts, func() { c.check(c.model.Rejoin(h.name)) })
+		c.s.After(at+lasts, func() { c.check(c.model.EndIsolation(h.name)) })
 	}
 	c.run(60 * time.Second)
 	for i, h := range c.homes {

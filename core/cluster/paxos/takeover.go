@@ -12,38 +12,39 @@ import (
 	"granary/core/rt"
 )
 
-// statesBytesMax limits the size of the values in one statesResponse. The last value may exceed it.
+// statesBytesMax limits the size of the values in one listStatesResponse. The last value may exceed it.
 const statesBytesMax = 1 << 20
 
-// statesMax is the maximum number of registers in one statesResponse.
+// statesMax is the maximum number of registers in one listStatesResponse.
 const statesMax = 1000
 
-type statesRequest struct {
+type listStatesRequest struct {
 	After  string                      `cbor:"1,keyasint"` // last key of the previous response
 	Source migration.SourceRequirement `cbor:"2,keyasint"` // conditions that the responding voter must meet
 }
 
-type keyedState struct {
+type keyedAcceptorState struct {
 	Key   string        `cbor:"1,keyasint"`
 	State acceptorState `cbor:"2,keyasint"`
 }
 
-type statesResponse struct {
-	States []keyedState `cbor:"1,keyasint,omitempty"` // sorted by key; empty when there are no more
+type listStatesResponse struct {
+	States []keyedAcceptorState `cbor:"1,keyasint,omitempty"` // sorted by key; empty when there are no more
 }
 
-// methodStates is sent by a new voter to an existing one. It copies promises and accepted values before the
+// methodListStates is sent by a new voter to an existing one. It copies promises and accepted values before the
 // new voter starts to vote.
-var methodStates = rpc.NewMethod[statesRequest, statesResponse]("register.states", rpc.Bulk)
+var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("register.states", rpc.Bulk)
 
-// handleStates returns a page of this voter's acceptor states, starting after the requested key.
-func (r *Registers) handleStates(_ context.Context, _ rt.NodeID, req *statesRequest) (*statesResponse,
+// handleListAcceptorStates returns a page of this voter's acceptor states, starting after the requested key.
+func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
+	req *listStatesRequest) (*listStatesResponse,
 	error) {
-	resp := &statesResponse{}
+	resp := &listStatesResponse{}
 	start := append([]byte(keyPrefix+req.After), 0)
 	end := append([]byte(keyPrefix), 0xff)
 	err := r.store.View(func(w kv.Reader) error {
-		if err := migration.AdmitSync(r.env, w, req.Source); err != nil {
+		if err := migration.AdmitSyncSource(r.env, w, req.Source); err != nil {
 			return err
 		}
 		size, failed := 0, error(nil)
@@ -54,7 +55,7 @@ func (r *Registers) handleStates(_ context.Context, _ rt.NodeID, req *statesRequ
 				return false
 			}
 			s.Value = slices.Clone(s.Value)
-			resp.States = append(resp.States, keyedState{string(k[len(keyPrefix):]), s})
+			resp.States = append(resp.States, keyedAcceptorState{string(k[len(keyPrefix):]), s})
 			size += len(k) + len(s.Value)
 			return size < statesBytesMax && len(resp.States) < statesMax
 		})
@@ -70,31 +71,34 @@ func (r *Registers) handleStates(_ context.Context, _ rt.NodeID, req *statesRequ
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if the peer does not satisfy source; RPC and store
 // errors.
 func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source migration.SourceRequirement) error {
-	for req := (&statesRequest{Source: source}); ; {
-		resp, err := methodStates.Call(ctx, r.endpoint, peer, req)
+	for req := (&listStatesRequest{Source: source}); ; {
+		resp, err := methodListStates.Call(ctx, r.endpoint, peer, req)
 		if err != nil || len(resp.States) == 0 {
 			return err
 		}
 		for _, k := range resp.States {
-			if err := r.checkHorizon(k.Key, k.State); err != nil {
+			if err := r.checkRoundLimit(k.Key, k.State); err != nil {
 				return err
 			}
 		}
-		if err := r.store.Update(ctx, func(w kv.Writer) error { return mergeStates(w, resp.States) }); err != nil {
+		if err := r.store.Update(ctx, func(w kv.Writer) error {
+			return mergeAcceptorStates(w,
+				resp.States)
+		}); err != nil {
 			return err
 		}
 		last := resp.States[len(resp.States)-1].Key
 		if last <= req.After {
 			return fmt.Errorf("register %.300q after %.300q: %w", last, req.After, rpc.ErrMalformed)
 		}
-		req = &statesRequest{After: last, Source: source}
+		req = &listStatesRequest{After: last, Source: source}
 	}
 }
 
-// mergeStates raises this voter's promised and accepted ballots to those in states.
-func mergeStates(w kv.Writer, states []keyedState) error {
+// mergeAcceptorStates raises this voter's promised and accepted ballots to those in states.
+func mergeAcceptorStates(w kv.Writer, states []keyedAcceptorState) error {
 	for _, k := range states {
-		mine, err := loadState(w, k.Key)
+		mine, err := loadAcceptorState(w, k.Key)
 		if err != nil {
 			return err
 		}

@@ -39,13 +39,13 @@ func (c *testCluster) voters(version uint64, homes ...*testNode) layout.QuorumSe
 	for _, h := range homes {
 		ids = append(ids, h.env.Self())
 	}
-	return layout.Majority(version, ids)
+	return layout.MajorityQuorumSet(version, ids)
 }
 
 // TestTransfer checks that decided values survive a layout change that replaces all voters, provided that the
 // old voters transfer their registers before they are retired (invariant 4).
 func TestTransfer(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: registers not transferred") {
+	for _, mutant := range sched.MutantsToTest("migration: registers not transferred") {
 		c := newTestCluster(t, 5, mutant)
 		old, newer := c.voters(1, c.homes[:3]...), c.voters(2, c.homes[3:]...)
 		c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{old}}
@@ -56,7 +56,7 @@ func TestTransfer(t *testing.T) {
 		for _, h := range c.homes[:2] {
 			c.guard(h, migration.Guard{Newest: 2})
 			c.do(h, func(ctx context.Context) {
-				if err := h.registers.Transfer(ctx); err != nil {
+				if err := h.registers.TransferToNewVoters(ctx); err != nil {
 					t.Errorf("mutant %q: %v", mutant, err)
 				}
 			})
@@ -76,7 +76,7 @@ func TestTransfer(t *testing.T) {
 // TestLostVoter checks that a voter that lost its store does not vote until it has copied the other voters'
 // states. Otherwise a majority that includes it could decide a second value (invariant 5).
 func TestLostVoter(t *testing.T) {
-	for _, mutant := range sched.Variants("register: a lost store votes") {
+	for _, mutant := range sched.MutantsToTest("register: a lost store votes") {
 		c := newTestCluster(t, 6, mutant)
 		a, b, late := c.homes[0], c.homes[1], c.homes[2]
 		c.view = migration.View{Layout: 1, Live: []layout.QuorumSet{c.voters(1, a, b, late)}}
@@ -85,7 +85,7 @@ func TestLostVoter(t *testing.T) {
 			t.Fatal(got, err)
 		}
 		b.env.Kill()
-		b.image = memkv.NewImage()
+		b.image = memkv.NewDiskImage()
 		c.boot(b)
 		c.run(time.Second)
 		c.guard(b, migration.Guard{Newest: 1, Replacement: true})

@@ -36,7 +36,7 @@ func NewExpectedDelay(self rt.NodeID, connected func(rt.NodeID) bool,
 // GatherBallot is a variant of Gather for one Paxos phase, which is sent to all nodes at once.
 //
 // A ballot that one of three replicas has rejected needs both of the others, one of which may be slow or
-// down, whereas a higher ballot would not need that replica. Once the tally is [Tally.Contested],
+// down, whereas a higher ballot would not need that replica. Once the tally is [Tally.RetryWouldReachQuorum],
 // GatherBallot therefore ends without a verdict when the remaining nodes are overdue. It waits for their
 // expected delay, and for at least half of the time elapsed so far, because round-trip estimates do not
 // include commit latency.
@@ -47,7 +47,7 @@ func (r *Round[R]) GatherBallot(ctx context.Context, expectedDelay ExpectedDelay
 		began := env.Now()
 		for tally.Verdict(false) == Waiting && r.Outstanding() > 0 {
 			var wait time.Duration
-			if tally.Contested() {
+			if tally.RetryWouldReachQuorum() {
 				usual := expectedDelay(r.nodes, tally.Answered)
 				if usual == 0 {
 					return
@@ -66,9 +66,9 @@ func (r *Round[R]) GatherBallot(ctx context.Context, expectedDelay ExpectedDelay
 	}
 }
 
-// Contested reports whether the tally is unacknowledged even though the replicas that have answered would
+// RetryWouldReachQuorum reports whether the tally is unacknowledged even though the replicas that have answered would
 // suffice for a retry, because some of them rejected this attempt only for its ballot, timestamp or layout.
-func (t *Tally) Contested() bool {
+func (t *Tally) RetryWouldReachQuorum() bool {
 	rejected := func(id rt.NodeID) bool {
 		a, _ := t.answerOf(id)
 		return a.Vote == TooOld || errors.Is(a.Err, ErrPreempted) || errors.Is(a.Err, migration.ErrOldLayout)

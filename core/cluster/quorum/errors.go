@@ -20,8 +20,8 @@ var (
 	ErrSilent = errors.New("no answer")
 )
 
-// Cause is one replica's error.
-type Cause struct {
+// ReplicaCause is one replica's error.
+type ReplicaCause struct {
 	Node string // the node's name and zone
 	Err  error
 }
@@ -37,7 +37,7 @@ type Error struct {
 	// Zones describes the zones missing from the quorum, if quorums count zones. Need, Got and Of are then
 	// numbers of zones.
 	Zones  []string
-	Causes []Cause
+	Causes []ReplicaCause
 }
 
 // SetCounts sets Need, Got, Of and Zones for a write quorum of set, given the nodes that have answered.
@@ -75,13 +75,13 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Incomplete wraps the error of a multi-step operation in which one step failed after an earlier step may
+// WrapPartialFailure wraps the error of a multi-step operation in which one step failed after an earlier step may
 // have taken effect. The result always matches ErrUnknown. Incomplete returns nil if err is nil.
-func Incomplete(subject string, err error) error {
+func WrapPartialFailure(subject string, err error) error {
 	if err == nil || errors.Is(err, ErrUnknown) {
 		return err
 	}
-	return &Error{Op: "write", Subject: subject, Unknown: true, Causes: []Cause{{Node: "one step", Err: err}}}
+	return &Error{Op: "write", Subject: subject, Unknown: true, Causes: []ReplicaCause{{Node: "one step", Err: err}}}
 }
 
 // BlockedBy reports whether err is an *Error in which so many replicas failed with reason that the rest

@@ -45,10 +45,10 @@ func (r *Round[R]) Gather(ctx context.Context, hedgeDelay time.Duration,
 // Err returns the error that made Gather stop without a verdict, or nil.
 func (r *Round[R]) Err() error { return r.err }
 
-// Answer converts the reply to an Answer with the given vote, or with Failed if the call returned an error.
-func (r Reply[R]) Answer(vote Vote) Answer {
+// ToAnswer converts the reply to an Answer with the given vote, or with Failed if the call returned an error.
+func (r Reply[R]) ToAnswer(vote Vote) WriteAnswer {
 	if r.Err != nil {
-		return Answer{Vote: Failed, Err: r.Err}
+		return WriteAnswer{Vote: Failed, Err: r.Err}
 	}
-	return Answer{Vote: vote}
+	return WriteAnswer{Vote: vote}
 }

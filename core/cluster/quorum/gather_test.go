@@ -16,10 +16,10 @@ var set3 = layout.QuorumSet{Version: 1, Nodes: three, Write: 2, Read: 2}
 
 // gathered runs a round over three nodes, of which first are asked at once, and adds each reply as vote to
 // tally. It returns the time that took, and how many nodes were asked.
-func gathered(env *sched.Env, e *Engine, ctx context.Context, first int, hedgeDelay time.Duration, vote Vote,
+func gathered(env *sched.Env, e *RoundRunner, ctx context.Context, first int, hedgeDelay time.Duration, vote Vote,
 	delays map[rt.NodeID]int, tally *Tally) (took time.Duration, asked int, err error) {
 	reply := after(env, delays)
-	r := Start(e, three, first, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
+	r := StartRound(e, three, first, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
 		asked++
 		if delays[id] < 0 {
 			return 0, errors.New("broken")
@@ -29,7 +29,7 @@ func gathered(env *sched.Env, e *Engine, ctx context.Context, first int, hedgeDe
 	defer r.Close()
 	began := env.Now()
 	for reply := range r.Gather(ctx, hedgeDelay, tally) {
-		tally.Add(reply.Node, reply.Answer(vote))
+		tally.Add(reply.Node, reply.ToAnswer(vote))
 	}
 	return env.Now() - began, asked, r.Err()
 }
@@ -60,7 +60,7 @@ func TestGather(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			inSim(t, 0, func(env *sched.Env, e *Engine) {
+			inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
 				ctx, cancel := env.WithTimeout(env.Background(), time.Second)
 				defer cancel()
 				tally := NewTally(migration.View{Live: []layout.QuorumSet{set3}}, true)
@@ -80,8 +80,8 @@ func TestGather(t *testing.T) {
 
 // TestExactWaitsForAllAnswers checks that an exact tally is exhausted only after all replicas have answered.
 func TestExactWaitsForAllAnswers(t *testing.T) {
-	inSim(t, 0, func(env *sched.Env, e *Engine) {
-		tally := NewTally(migration.View{Live: []layout.QuorumSet{set3}}, true).Exact()
+	inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
+		tally := NewTally(migration.View{Live: []layout.QuorumSet{set3}}, true).WaitForAllAnswers()
 		delays := map[rt.NodeID]int{node(0): -1, node(1): -1, node(2): 300}
 		took, _, _ := gathered(env, e, env.Background(), 0, 0, Newest, delays, tally)
 		if took != 300*time.Millisecond || tally.Verdict(false) != Exhausted || tally.StoredCount() != 1 {

@@ -50,7 +50,7 @@ func TestOutageMatchesTallies(t *testing.T) {
 		progress, down := map[rt.NodeID]migration.NodeProgress{}, map[rt.NodeID]bool{}
 		for i := range 6 {
 			p := migration.NodeProgress{Generation: 1, Store: []byte{1}}
-			if before.Stores(node(i)) && rapid.IntRange(0, 4).Draw(t, "lost its store") > 0 {
+			if before.IsStorageNode(node(i)) && rapid.IntRange(0, 4).Draw(t, "lost its store") > 0 {
 				p.Since, p.Synced = 1, 1
 			}
 			switch rapid.IntRange(0, 3).Draw(t, "copied") {
@@ -65,11 +65,11 @@ func TestOutageMatchesTallies(t *testing.T) {
 		layouts := migration.Layouts{Layout: after, Before: before,
 			Stable: rapid.Uint64Range(1, 2).Draw(t, "stable")}
 		progressOf := func(id rt.NodeID) migration.NodeProgress { return progress[id] }
-		s := migration.NewState(layouts, progressOf, nil)
+		s := migration.NewRoutingState(layouts, progressOf, nil)
 		up := func(id rt.NodeID) bool { return !down[id] }
-		needs := s.Requirements(up, func(rt.NodeID) bool { return true })
+		needs := s.QuorumRequirements(up, func(rt.NodeID) bool { return true })
 		for p, view := range s.Parts {
-			var want outage.Effect
+			var want outage.FailedRequests
 			write, read := NewTally(view, true), NewReadTally(view.ReadSet().ForReads())
 			for _, id := range view.Targets() {
 				if !up(id) {
@@ -80,12 +80,12 @@ func TestOutageMatchesTallies(t *testing.T) {
 				if inSync, err := migration.AdmitWrite(env, &store, view.Plan()); err != nil {
 					t.Fatal(err)
 				} else if inSync {
-					write.Add(id, Answer{Vote: Newest})
+					write.Add(id, WriteAnswer{Vote: Newest})
 				} else {
-					write.Add(id, Answer{Vote: Stored})
+					write.Add(id, WriteAnswer{Vote: Stored})
 				}
 				if migration.AdmitRead(env, &store, view.Plan()) == nil {
-					read.Add(id, Answer{Vote: Stored})
+					read.Add(id, WriteAnswer{Vote: Stored})
 				}
 			}
 			if write.Verdict(false) != Acked {
@@ -94,7 +94,8 @@ func TestOutageMatchesTallies(t *testing.T) {
 			if read.Verdict(false) != Acked {
 				want.Reads = 1
 			}
-			got := outage.Cluster{Partitions: needs.Partitions[p : p+1]}.Without(func(rt.NodeID) bool { return false })
+			got := outage.ClusterQuorums{Partitions: needs.Partitions[p : p+
+				1]}.FailuresWithout(func(rt.NodeID) bool { return false })
 			if got.Changes = false; got != want {
 				t.Fatalf("partition %d, view %+v: %+v, and the answers of the replicas say %+v", p, view, got,
 					want)

@@ -18,7 +18,7 @@ type LayoutSource interface {
 // until planChanged returns true. It reports whether the request should be retried with the new plan. Only
 // planChanged decides this, because the layout may arrive by gossip or through a fetch that later fails, and
 // one replica may know less than the next.
-func RefreshLayout(ctx context.Context, t LayoutSource, failures []Failure, planChanged func() bool) bool {
+func RefreshLayout(ctx context.Context, t LayoutSource, failures []ReplicaFailure, planChanged func() bool) bool {
 	for _, f := range failures {
 		if !errors.Is(f.Err, migration.ErrOldLayout) || ctx.Err() != nil {
 			continue
@@ -48,7 +48,7 @@ func PlanChanged(old migration.Plan, view func() (migration.View, error)) func()
 //
 // Errors: from view, or from the last attempt.
 func RetryOnOldLayout(ctx context.Context, env rt.Env, t LayoutSource, view func() (migration.View, error),
-	attempt func(migration.View) ([]Failure, error)) error {
+	attempt func(migration.View) ([]ReplicaFailure, error)) error {
 	for {
 		v, err := view()
 		if err != nil {

@@ -31,9 +31,9 @@ func TestRefreshLayout(t *testing.T) {
 		"none tells":                {[]error{old, old}, nil, 3, 2, false},
 		"none refused":              {[]error{lost, lost}, nil, 0, 0, false},
 	} {
-		var fails []Failure
+		var fails []ReplicaFailure
 		for i, err := range c.answers {
-			fails = append(fails, Failure{rt.NodeID{byte(i)}, err})
+			fails = append(fails, ReplicaFailure{rt.NodeID{byte(i)}, err})
 		}
 		fetched := 0
 		source := layoutSource(func(rt.NodeID) error { fetched++; return c.fetch })

@@ -21,8 +21,8 @@ const (
 // ErrAllAnswered is returned by Round.Next when no call is outstanding.
 var ErrAllAnswered = errors.New("quorum: every replica has answered")
 
-// Engine runs a node's quorum rounds and enforces the limits on background calls.
-type Engine struct {
+// RoundRunner runs a node's quorum rounds and enforces the limits on background calls.
+type RoundRunner struct {
 	env   rt.Env
 	lock  rt.Locker
 	calls int
@@ -31,8 +31,8 @@ type Engine struct {
 }
 
 // New returns an Engine whose calls run in group.
-func New(env rt.Env, group *rt.Group) *Engine {
-	return &Engine{env: env, lock: env.NewLock(), group: group}
+func New(env rt.Env, group *rt.Group) *RoundRunner {
+	return &RoundRunner{env: env, lock: env.NewLock(), group: group}
 }
 
 // BeforeDeadline reports whether ctx is still active and its deadline has not passed. A write must be
@@ -47,10 +47,10 @@ func BeforeDeadline(env rt.Env, ctx context.Context) bool {
 }
 
 // CountFailure increments the metric of operations ("read", "write" or "list") that failed to reach a quorum.
-func (e *Engine) CountFailure(op string) { e.env.Count("quorum_failures_total", 1, "op", op) }
+func (e *RoundRunner) CountFailure(op string) { e.env.Count("quorum_failures_total", 1, "op", op) }
 
 // BackgroundCalls returns the number of calls still running after their writes were acknowledged.
-func (e *Engine) BackgroundCalls() int {
+func (e *RoundRunner) BackgroundCalls() int {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	return e.calls
@@ -66,7 +66,7 @@ type Reply[R any] struct {
 // Round is one broadcast of a call to a list of nodes. It must be used by a single task, and ended with Close
 // or Detach.
 type Round[R any] struct {
-	engine  *Engine
+	engine  *RoundRunner
 	ctx     context.Context
 	cancel  context.CancelFunc
 	call    func(context.Context, rt.NodeID) (R, error)
@@ -87,10 +87,10 @@ type roundState struct {
 	bytes    int64 // payload per call, set by Detach
 }
 
-// Start begins a round. It immediately calls the leading first nodes, in order, or all nodes if first is 0 or
+// StartRound begins a round. It immediately calls the leading first nodes, in order, or all nodes if first is 0 or
 // exceeds their number; CallNext calls the rest. Each call ends after timeout or on Close, independently of
 // the request's context.
-func Start[R any](e *Engine, nodes []rt.NodeID, first int, timeout time.Duration,
+func StartRound[R any](e *RoundRunner, nodes []rt.NodeID, first int, timeout time.Duration,
 	call func(context.Context, rt.NodeID) (R, error)) *Round[R] {
 	r := &Round[R]{engine: e, call: call, nodes: nodes, timeout: timeout,
 		replies: rt.NewQueue[Reply[R]](e.env, max(len(nodes), 1)),
@@ -178,9 +178,9 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 // Close cancels the outstanding calls.
 func (r *Round[R]) Close() { r.cancel() }
 
-// Drain calls f in the background for each successful reply that has not been consumed, including replies
+// DrainReplies calls f in the background for each successful reply that has not been consumed, including replies
 // that are still to arrive. It returns immediately. The caller should cancel the calls first.
-func (r *Round[R]) Drain(f func(R)) {
+func (r *Round[R]) DrainReplies(f func(R)) {
 	if r.Outstanding() == 0 {
 		return
 	}
@@ -199,9 +199,10 @@ func (r *Round[R]) Drain(f func(R)) {
 	})
 }
 
-// Detach lets the outstanding calls finish in the background, accounting the given number of bytes for each.
+// FinishInBackground lets the outstanding calls finish in the background, accounting the given number of
+// bytes for each.
 // If that would exceed the engine's limits, it cancels all of them instead.
-func (r *Round[R]) Detach(bytes int64) {
+func (r *Round[R]) FinishInBackground(bytes int64) {
 	s := r.state
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -212,7 +213,7 @@ func (r *Round[R]) Detach(bytes int64) {
 	s.detached, s.bytes = true, bytes
 }
 
-func (e *Engine) reserveBackground(calls int, bytes int64) bool {
+func (e *RoundRunner) reserveBackground(calls int, bytes int64) bool {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	if e.calls+calls > BackgroundMax || e.bytes+bytes > BackgroundBytesMax {
@@ -224,7 +225,7 @@ func (e *Engine) reserveBackground(calls int, bytes int64) bool {
 	return true
 }
 
-func (e *Engine) releaseBackground(calls int, bytes int64) {
+func (e *RoundRunner) releaseBackground(calls int, bytes int64) {
 	e.lock.Lock()
 	defer e.lock.Unlock()
 	e.calls -= calls

@@ -12,7 +12,7 @@ import (
 )
 
 // inSim runs f as a task of a simulated node that has an engine, and checks that no task is left.
-func inSim(t *testing.T, seed uint64, f func(env *sched.Env, e *Engine)) {
+func inSim(t *testing.T, seed uint64, f func(env *sched.Env, e *RoundRunner)) {
 	t.Helper()
 	s := sched.New(sched.Options{Seed: seed, Shuffle: seed%2 == 1, YieldPerMille: int(seed%3) * 100})
 	defer s.Stop()
@@ -26,7 +26,7 @@ func inSim(t *testing.T, seed uint64, f func(env *sched.Env, e *Engine)) {
 	}
 	if !done || group.Live() != 0 || e.BackgroundCalls() != 0 || e.bytes != 0 {
 		t.Fatalf("seed %d: done %v, %d calls live, %d in the background with %d bytes\n%s", seed, done,
-			group.Live(), e.BackgroundCalls(), e.bytes, s.Waiting())
+			group.Live(), e.BackgroundCalls(), e.bytes, s.DescribeTasks())
 	}
 }
 
@@ -42,8 +42,8 @@ func after(env *sched.Env, delays map[rt.NodeID]int) func(context.Context, rt.No
 
 func TestRepliesComeInOrderOfArrival(t *testing.T) {
 	for seed := range uint64(6) {
-		inSim(t, seed, func(env *sched.Env, e *Engine) {
-			r := Start(e, three, 0, time.Hour,
+		inSim(t, seed, func(env *sched.Env, e *RoundRunner) {
+			r := StartRound(e, three, 0, time.Hour,
 				after(env, map[rt.NodeID]int{node(0): 30, node(1): 10, node(2): 20}))
 			var got []int
 			for r.Outstanding() > 0 {
@@ -66,10 +66,10 @@ func TestRepliesComeInOrderOfArrival(t *testing.T) {
 
 func TestCallNextCallsOneNode(t *testing.T) {
 	for seed := range uint64(6) {
-		inSim(t, seed, func(env *sched.Env, e *Engine) {
+		inSim(t, seed, func(env *sched.Env, e *RoundRunner) {
 			asked := 0
 			slow := after(env, map[rt.NodeID]int{node(0): 1000, node(1): 1000, node(2): 5})
-			r := Start(e, three, 1, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
+			r := StartRound(e, three, 1, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
 				asked++
 				return slow(ctx, id)
 			})
@@ -101,8 +101,8 @@ func TestCallNextCallsOneNode(t *testing.T) {
 
 // TestNextEndsWithItsContext checks that the calls continue when the caller stops waiting.
 func TestNextEndsWithItsContext(t *testing.T) {
-	inSim(t, 0, func(env *sched.Env, e *Engine) {
-		r := Start(e, three, 0, time.Hour, after(env,
+	inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
+		r := StartRound(e, three, 0, time.Hour, after(env,
 			map[rt.NodeID]int{node(0): 20, node(1): 20, node(2): 20}))
 		ctx, cancel := env.WithTimeout(env.Background(), 10*time.Millisecond)
 		defer cancel()
@@ -117,14 +117,14 @@ func TestNextEndsWithItsContext(t *testing.T) {
 }
 
 func TestPanicIsAnAnswer(t *testing.T) {
-	inSim(t, 0, func(env *sched.Env, e *Engine) {
-		r := Start(e, three[:1], 0, time.Hour,
+	inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
+		r := StartRound(e, three[:1], 0, time.Hour,
 			func(context.Context, rt.NodeID) (int, error) { panic("oops") })
 		reply, err := r.Next(env.Background(), 0)
 		if p := (*rt.PanicError)(nil); err != nil || !errors.As(reply.Err, &p) {
 			t.Errorf("got %v, %v", reply.Err, err)
 		}
-		r.Detach(1)
+		r.FinishInBackground(1)
 	})
 }
 
@@ -132,9 +132,9 @@ func TestPanicIsAnAnswer(t *testing.T) {
 // (invariant 6).
 func TestDetach(t *testing.T) {
 	for seed := range uint64(6) {
-		inSim(t, seed, func(env *sched.Env, e *Engine) {
+		inSim(t, seed, func(env *sched.Env, e *RoundRunner) {
 			finished, cut := 0, 0
-			r := Start(e, three, 0, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
+			r := StartRound(e, three, 0, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
 				err := env.Sleep(ctx, time.Duration(id[0])*10*time.Millisecond)
 				if finished++; err != nil {
 					cut++
@@ -144,7 +144,7 @@ func TestDetach(t *testing.T) {
 			if _, err := r.Next(env.Background(), 0); err != nil {
 				t.Fatal(err)
 			}
-			r.Detach(100)
+			r.FinishInBackground(100)
 			if e.BackgroundCalls() != 2 || e.bytes != 200 {
 				t.Errorf("%d calls with %d bytes in the background", e.BackgroundCalls(), e.bytes)
 			}
@@ -171,10 +171,10 @@ func TestDetachWithinLimits(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			inSim(t, 0, func(env *sched.Env, e *Engine) {
+			inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
 				rounds, cut := tt.detached+5, 0
 				for range rounds {
-					r := Start(e, three, 0, time.Hour,
+					r := StartRound(e, three, 0, time.Hour,
 						func(ctx context.Context, _ rt.NodeID) (int, error) {
 							err := env.Sleep(ctx, time.Minute)
 							if err != nil {
@@ -182,7 +182,7 @@ func TestDetachWithinLimits(t *testing.T) {
 							}
 							return 0, err
 						})
-					r.Detach(tt.bytes)
+					r.FinishInBackground(tt.bytes)
 				}
 				env.Sleep(rt.Forever, time.Second)
 				if e.BackgroundCalls() != 3*tt.detached || cut != 15 {
@@ -197,9 +197,9 @@ func TestDetachWithinLimits(t *testing.T) {
 // TestDrain checks that every value is either consumed or drained, whenever the calls finish (invariant 7).
 func TestDrain(t *testing.T) {
 	for seed := range uint64(24) {
-		inSim(t, seed, func(env *sched.Env, e *Engine) {
+		inSim(t, seed, func(env *sched.Env, e *RoundRunner) {
 			made, taken, drained := 0, 0, 0
-			r := Start(e, three, 0, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
+			r := StartRound(e, three, 0, time.Hour, func(ctx context.Context, id rt.NodeID) (int, error) {
 				wait := time.Duration(int(id[0])*int(seed%4)) * time.Millisecond
 				if err := env.Sleep(ctx, wait); err != nil && id != node(2) {
 					return 0, err // node 2 does not notice that it was cancelled
@@ -213,7 +213,7 @@ func TestDrain(t *testing.T) {
 				}
 			}
 			r.Close()
-			r.Drain(func(v int) { drained += v })
+			r.DrainReplies(func(v int) { drained += v })
 			env.Sleep(rt.Forever, time.Second)
 			if made == 0 || made != taken+drained {
 				t.Errorf("seed %d: %d made, %d taken, %d drained", seed, made, taken, drained)
@@ -225,10 +225,10 @@ func TestDrain(t *testing.T) {
 // TestLateRepliesAreLeftForDrain checks that replies found after the deadline do not count and remain
 // available to Drain.
 func TestLateRepliesAreLeftForDrain(t *testing.T) {
-	inSim(t, 1, func(env *sched.Env, e *Engine) {
+	inSim(t, 1, func(env *sched.Env, e *RoundRunner) {
 		ctx, cancel := env.WithTimeout(env.Background(), time.Second)
 		defer cancel()
-		r := Start(e, three, 0, time.Hour, after(env, nil))
+		r := StartRound(e, three, 0, time.Hour, after(env, nil))
 		defer r.Close()
 		_, early := r.Next(ctx, 0)
 		env.Sleep(env.Background(), time.Second)
@@ -236,7 +236,7 @@ func TestLateRepliesAreLeftForDrain(t *testing.T) {
 			t.Errorf("before the deadline: %v; at it: %+v, %v", early, reply, late)
 		}
 		drained := 0
-		r.Drain(func(int) { drained++ })
+		r.DrainReplies(func(int) { drained++ })
 		env.Sleep(env.Background(), time.Second)
 		if drained != 2 {
 			t.Errorf("%d answers drained, want 2", drained)
@@ -246,7 +246,7 @@ func TestLateRepliesAreLeftForDrain(t *testing.T) {
 
 // TestBeforeDeadline checks that answers found after the deadline do not count.
 func TestBeforeDeadline(t *testing.T) {
-	inSim(t, 1, func(env *sched.Env, _ *Engine) {
+	inSim(t, 1, func(env *sched.Env, _ *RoundRunner) {
 		ctx, cancel := env.WithTimeout(env.Background(), time.Second)
 		early := BeforeDeadline(env, ctx) && BeforeDeadline(env, env.Background())
 		env.Sleep(env.Background(), time.Second)

@@ -31,8 +31,8 @@ const (
 	Newest
 )
 
-// Answer is one replica's response to one item of a write.
-type Answer struct {
+// WriteAnswer is one replica's response to one item of a write.
+type WriteAnswer struct {
 	Vote Vote
 	// Head is the replica's newest timestamp for the key if Vote is Superseded, or the timestamp that a retry
 	// must exceed if Vote is TooOld.
@@ -47,7 +47,7 @@ type Verdict uint8
 const (
 	Waiting    Verdict = iota // more answers are needed
 	Acked                     // the write is acknowledged
-	RetryNewer                // too many Superseded or TooOld; retry with a timestamp above Tally.Head
+	RetryNewer                // too many Superseded or TooOld; retry with a timestamp above Tally.HighestConflictStamp
 	Exhausted                 // no quorum is possible, even with a higher timestamp
 )
 
@@ -78,11 +78,11 @@ const votePending = Newest + 1
 
 type nodeAnswer struct {
 	node rt.NodeID
-	Answer
+	WriteAnswer
 }
 
-// Failure is the error returned by one replica.
-type Failure struct {
+// ReplicaFailure is the error returned by one replica.
+type ReplicaFailure struct {
 	Node rt.NodeID
 	Err  error
 }
@@ -99,25 +99,26 @@ func NewReadTally(set layout.QuorumSet) *Tally {
 	return &Tally{sets: []layout.QuorumSet{set}, read: true}
 }
 
-// Exact makes the tally wait for all answers before it reports Exhausted, so that the caller knows whether
+// WaitForAllAnswers makes the tally wait for all answers before it reports Exhausted, so that the caller knows whether
 // any replica stored the item.
-func (t *Tally) Exact() *Tally {
+func (t *Tally) WaitForAllAnswers() *Tally {
 	t.exact = true
 	return t
 }
 
-// Certain makes the tally report RetryNewer only when W Newest votes are permanently impossible because too
-// many replicas answered Superseded. Writes need this mode if reads must be monotonic.
+// RetryOnlyIfCertain makes the tally report RetryNewer only when a write quorum of Newest votes is
+// permanently impossible because too many replicas answered Superseded. Writes need this mode if reads must
+// be monotonic. It modifies and returns t.
 //
 // A replica whose call failed may have stored the row, and one that was never called may have received it
-// from a reader that found it on W replicas. Without Certain, both count as lost votes.
-func (t *Tally) Certain() *Tally {
+// from a reader that found it on a write quorum. Without this mode, both count as lost votes.
+func (t *Tally) RetryOnlyIfCertain() *Tally {
 	t.certain = true
 	return t
 }
 
 // Add records a node's answer.
-func (t *Tally) Add(node rt.NodeID, a Answer) {
+func (t *Tally) Add(node rt.NodeID, a WriteAnswer) {
 	if _, again := t.answerOf(node); again {
 		return
 	}
@@ -134,23 +135,23 @@ func (t *Tally) Add(node rt.NodeID, a Answer) {
 // Answered reports whether an answer from node has been recorded.
 func (t *Tally) Answered(node rt.NodeID) bool { _, ok := t.answerOf(node); return ok }
 
-func (t *Tally) answerOf(node rt.NodeID) (Answer, bool) {
+func (t *Tally) answerOf(node rt.NodeID) (WriteAnswer, bool) {
 	for _, a := range t.answers {
 		if a.node == node {
-			return a.Answer, true
+			return a.WriteAnswer, true
 		}
 	}
-	return Answer{}, false
+	return WriteAnswer{}, false
 }
 
-// Head returns the highest timestamp reported in a Superseded or TooOld answer.
-func (t *Tally) Head() hlc.Stamp { return t.head }
+// HighestConflictStamp returns the highest timestamp reported in a Superseded or TooOld answer.
+func (t *Tally) HighestConflictStamp() hlc.Stamp { return t.head }
 
 // Failures returns the errors among the answers received so far.
-func (t *Tally) Failures() (fails []Failure) {
+func (t *Tally) Failures() (fails []ReplicaFailure) {
 	for _, a := range t.answers {
 		if a.Err != nil {
-			fails = append(fails, Failure{a.node, a.Err})
+			fails = append(fails, ReplicaFailure{a.node, a.Err})
 		}
 	}
 	return fails
@@ -174,8 +175,8 @@ func (t *Tally) voteOf(node rt.NodeID) Vote {
 	return votePending
 }
 
-// votedQuorum reports whether the nodes of set whose votes satisfy f form a write quorum.
-func (t *Tally) votedQuorum(set layout.QuorumSet, f func(Vote) bool) bool {
+// hasQuorumOfVotes reports whether the nodes of set whose votes satisfy f form a write quorum.
+func (t *Tally) hasQuorumOfVotes(set layout.QuorumSet, f func(Vote) bool) bool {
 	return set.HasWriteQuorum(func(id rt.NodeID) bool { return f(t.voteOf(id)) })
 }
 
@@ -198,7 +199,7 @@ func (t *Tally) Verdict(hedged bool) Verdict {
 func (t *Tally) baseVerdict(hedged bool) Verdict {
 	acked, storable := true, true
 	for i, set := range t.sets {
-		storable = storable && t.votedQuorum(set, func(v Vote) bool { return v >= Stored })
+		storable = storable && t.hasQuorumOfVotes(set, func(v Vote) bool { return v >= Stored })
 		acked = acked && t.hasQuorum(i)
 	}
 	voters := t.sets[t.readSet]
@@ -211,7 +212,7 @@ func (t *Tally) baseVerdict(hedged bool) Verdict {
 		return Exhausted
 	case t.certain && t.voted:
 		return t.certainVerdict(voters)
-	case !storable, !t.votedQuorum(voters, func(v Vote) bool { return v >= Newest }):
+	case !storable, !t.hasQuorumOfVotes(voters, func(v Vote) bool { return v >= Newest }):
 		return RetryNewer
 	case hedged && (t.anyVoted(voters, Superseded) || t.anyVoted(voters, TooOld)):
 		return RetryNewer
@@ -227,19 +228,19 @@ func (t *Tally) isRetryable() bool {
 		if t.voted && i == t.readSet {
 			least = Superseded
 		}
-		if !t.votedQuorum(set, func(v Vote) bool { return v >= least || v == TooOld }) {
+		if !t.hasQuorumOfVotes(set, func(v Vote) bool { return v >= least || v == TooOld }) {
 			return false
 		}
 	}
 	return true
 }
 
-// certainVerdict returns the verdict of a Certain tally while the voting set lacks Newest answers. It returns
-// RetryNewer in two cases: so many replicas answered Superseded that W Newest votes are impossible, or no
-// replica has the row or will ever receive it. A replica that answered TooOld may still receive the row from
-// another replica and then vote Newest.
+// certainVerdict returns the verdict in RetryOnlyIfCertain mode while the voting set lacks Newest answers. It
+// returns RetryNewer in two cases: so many replicas answered Superseded that a write quorum of Newest votes
+// is impossible, or no replica has the row or will ever receive it. A replica that answered TooOld may still
+// receive the row from another replica and then vote Newest.
 func (t *Tally) certainVerdict(voters layout.QuorumSet) Verdict {
-	if !t.votedQuorum(voters, func(v Vote) bool { return v != Superseded }) {
+	if !t.hasQuorumOfVotes(voters, func(v Vote) bool { return v != Superseded }) {
 		return RetryNewer
 	}
 	unstored, waiting := true, false
@@ -302,7 +303,7 @@ func (t *Tally) QuorumError(subject string, describe func(rt.NodeID) string, ear
 		e.SetCounts(set, t.countsInSet(i))
 		for _, node := range set.Nodes {
 			if why := t.causeOf(i, node); why != nil {
-				e.Causes = append(e.Causes, Cause{Node: describe(node), Err: why})
+				e.Causes = append(e.Causes, ReplicaCause{Node: describe(node), Err: why})
 			}
 		}
 	}

@@ -36,10 +36,10 @@ func drawView(t *rapid.T) migration.View {
 }
 
 // drawAnswers draws, for every target, what it will answer.
-func drawAnswers(t *rapid.T, targets []rt.NodeID) map[rt.NodeID]Answer {
-	answers := map[rt.NodeID]Answer{}
+func drawAnswers(t *rapid.T, targets []rt.NodeID) map[rt.NodeID]WriteAnswer {
+	answers := map[rt.NodeID]WriteAnswer{}
 	for _, id := range targets {
-		a := Answer{Vote: Vote(rapid.IntRange(int(Failed), int(Newest)).Draw(t, "vote"))}
+		a := WriteAnswer{Vote: Vote(rapid.IntRange(int(Failed), int(Newest)).Draw(t, "vote"))}
 		switch a.Vote {
 		case Superseded, TooOld:
 			a.Head = hlc.Stamp(rapid.IntRange(1, 9).Draw(t, "head"))
@@ -52,7 +52,7 @@ func drawAnswers(t *rapid.T, targets []rt.NodeID) map[rt.NodeID]Answer {
 }
 
 // twin computes Verdict naively: it tries every combination of the missing answers.
-func twin(v migration.View, voted bool, answers map[rt.NodeID]Answer, hedged bool) Verdict {
+func twin(v migration.View, voted bool, answers map[rt.NodeID]WriteAnswer, hedged bool) Verdict {
 	if ackedBy(v, voted, answers) {
 		return Acked
 	}
@@ -63,13 +63,13 @@ func twin(v migration.View, voted bool, answers map[rt.NodeID]Answer, hedged boo
 		}
 	}
 	ackable := false
-	complete(answers, missing, func(all map[rt.NodeID]Answer) {
+	complete(answers, missing, func(all map[rt.NodeID]WriteAnswer) {
 		ackable = ackable || ackedBy(v, voted, all)
 	})
-	fresh := map[rt.NodeID]Answer{} // the best answers that a higher stamp can get
+	fresh := map[rt.NodeID]WriteAnswer{} // the best answers that a higher stamp can get
 	for _, id := range v.Targets() {
 		if a, ok := answers[id]; !ok || a.Vote == Superseded || a.Vote == TooOld {
-			fresh[id] = Answer{Vote: Newest}
+			fresh[id] = WriteAnswer{Vote: Newest}
 		} else {
 			fresh[id] = a
 		}
@@ -95,20 +95,20 @@ func twin(v migration.View, voted bool, answers map[rt.NodeID]Answer, hedged boo
 }
 
 // complete calls f with every combination of answers from the missing nodes.
-func complete(answers map[rt.NodeID]Answer, missing []rt.NodeID, f func(map[rt.NodeID]Answer)) {
+func complete(answers map[rt.NodeID]WriteAnswer, missing []rt.NodeID, f func(map[rt.NodeID]WriteAnswer)) {
 	if len(missing) == 0 {
 		f(answers)
 		return
 	}
 	for _, v := range []Vote{Failed, TooOld, Stored, Superseded, Newest} {
-		answers[missing[0]] = Answer{Vote: v}
+		answers[missing[0]] = WriteAnswer{Vote: v}
 		complete(answers, missing[1:], f)
 	}
 	delete(answers, missing[0])
 }
 
 // ackedBy is the rule of acknowledgement, written out.
-func ackedBy(v migration.View, voted bool, answers map[rt.NodeID]Answer) bool {
+func ackedBy(v migration.View, voted bool, answers map[rt.NodeID]WriteAnswer) bool {
 	for i, set := range v.Live {
 		n := 0
 		for _, id := range set.Nodes {
@@ -132,7 +132,7 @@ func TestTallyMatchesReference(t *testing.T) {
 		targets := view.Targets()
 		will := drawAnswers(t, targets)
 		order := rapid.Permutation(targets).Draw(t, "order")
-		tally, so := NewTally(view, voted), map[rt.NodeID]Answer{}
+		tally, so := NewTally(view, voted), map[rt.NodeID]WriteAnswer{}
 		last := Waiting
 		for i := 0; ; i++ {
 			for _, hedged := range []bool{false, true} {
@@ -149,8 +149,8 @@ func TestTallyMatchesReference(t *testing.T) {
 			}
 			tally.Add(order[i], will[order[i]])
 			so[order[i]] = will[order[i]]
-			tally.Add(order[i], Answer{Vote: Newest}) // a second answer does not count
-			tally.Add(rt.NodeID{200}, Answer{Vote: Newest, Head: 99})
+			tally.Add(order[i], WriteAnswer{Vote: Newest}) // a second answer does not count
+			tally.Add(rt.NodeID{200}, WriteAnswer{Vote: Newest, Head: 99})
 		}
 		if last == Waiting {
 			t.Fatalf("all have answered, and the tally waits: %v", so)
@@ -160,7 +160,7 @@ func TestTallyMatchesReference(t *testing.T) {
 }
 
 // checkReport compares what a tally reports besides its verdict with the answers that it was given.
-func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID]Answer) {
+func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID]WriteAnswer) {
 	head, got, fails, certain := hlc.Stamp(0), 0, 0, true
 	for _, a := range so {
 		head = max(head, a.Head)
@@ -172,8 +172,9 @@ func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID
 		}
 		certain = certain && (a.Vote == Refused || a.Vote == TooOld)
 	}
-	if tally.Head() != head || tally.StoredCount() != got || len(tally.Failures()) != fails {
-		t.Fatalf("head %v got %d failures %v, want %v, %d, %d", tally.Head(), tally.StoredCount(), tally.Failures(),
+	if tally.HighestConflictStamp() != head || tally.StoredCount() != got || len(tally.Failures()) != fails {
+		t.Fatalf("head %v got %d failures %v, want %v, %d, %d", tally.HighestConflictStamp(), tally.StoredCount(),
+			tally.Failures(),
 			head, got, fails)
 	}
 	if tally.Verdict(false) == Acked {
@@ -196,7 +197,7 @@ func TestNewestQuorumsIntersect(t *testing.T) {
 		newest := func(name string) []rt.NodeID {
 			tally, ids := NewTally(view, true), []rt.NodeID(nil)
 			for _, id := range rapid.Permutation(view.Targets()).Draw(t, name) {
-				a := Answer{Vote: Vote(rapid.IntRange(int(Stored), int(Newest)).Draw(t, name+" vote"))}
+				a := WriteAnswer{Vote: Vote(rapid.IntRange(int(Stored), int(Newest)).Draw(t, name+" vote"))}
 				tally.Add(id, a)
 				if a.Vote == Newest && slices.Contains(view.Live[0].Nodes, id) {
 					ids = append(ids, id)
@@ -232,17 +233,17 @@ func (r *register) put(t *rapid.T, view migration.View, clock *hlc.Stamp) hlc.St
 		tally := NewTally(view, true)
 		order := rapid.Permutation(view.Live[0].Nodes).Draw(t, "order")
 		for i, id := range order {
-			deliver := func() Answer {
+			deliver := func() WriteAnswer {
 				head := &r.heads[id[0]-1]
 				if *head > stamp {
-					return Answer{Vote: Superseded, Head: *head}
+					return WriteAnswer{Vote: Superseded, Head: *head}
 				}
 				*head = stamp
-				return Answer{Vote: Newest}
+				return WriteAnswer{Vote: Newest}
 			}
 			if rapid.IntRange(0, 5).Draw(t, "lost") == 0 {
 				r.late = append(r.late, func() { deliver() })
-				tally.Add(id, Answer{Vote: Failed})
+				tally.Add(id, WriteAnswer{Vote: Failed})
 			} else {
 				tally.Add(id, deliver())
 			}
@@ -254,7 +255,7 @@ func (r *register) put(t *rapid.T, view migration.View, clock *hlc.Stamp) hlc.St
 				}
 				return stamp
 			case RetryNewer:
-				*clock += max(0, tally.Head()/4*4+4-*clock/4*4)
+				*clock += max(0, tally.HighestConflictStamp()/4*4+4-*clock/4*4)
 			case Exhausted:
 				return 0
 			default:
@@ -275,7 +276,7 @@ func TestAcknowledgedWritesAreVisible(t *testing.T) {
 		for i := range n {
 			nodes = append(nodes, node(i))
 		}
-		set := layout.Majority(1, nodes)
+		set := layout.MajorityQuorumSet(1, nodes)
 		view := migration.View{Live: []layout.QuorumSet{set}}
 		r := register{heads: make([]hlc.Stamp, n)}
 		clocks := make([]hlc.Stamp, 3)
@@ -313,20 +314,20 @@ func TestErrorText(t *testing.T) {
 	cause := errors.New("down")
 	tests := []struct {
 		name    string
-		answers []Answer
+		answers []WriteAnswer
 		want    string
 		unknown bool
 	}{
 		{"nobody answers", nil, `write object "k": 2 of 3 replicas needed, 0 answered (node 0: no answer; ` +
 			`node 1: no answer; node 2: no answer); the write may have happened, or may still happen`, true},
-		{"nothing was sent", []Answer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
+		{"nothing was sent", []WriteAnswer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
 			{Vote: Refused, Err: cause}},
 			`write object "k": 2 of 3 replicas needed, 0 answered ` +
 				`(node 0: down; node 1: down; node 2: down)`, false},
-		{"one stored it", []Answer{{Vote: Newest}, {Vote: Failed, Err: cause}, {Vote: Refused, Err: cause}},
+		{"one stored it", []WriteAnswer{{Vote: Newest}, {Vote: Failed, Err: cause}, {Vote: Refused, Err: cause}},
 			`write object "k": 2 of 3 replicas needed, 1 answered (node 1: down; node 2: down);` +
 				` the write may have happened, or may still happen`, true},
-		{"none can tell", []Answer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
+		{"none can tell", []WriteAnswer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
 			`write object "k": 2 of 3 replicas needed, 0 answered (` +
 				`node 0: stored it, but cannot tell whether it is the newest; ` +
 				`node 1: stored it, but cannot tell whether it is the newest; ` +
@@ -351,20 +352,21 @@ func TestErrorText(t *testing.T) {
 			}
 		})
 	}
-	early := &Error{Op: "write", Subject: "x", Causes: []Cause{{"this node", cause}}}
+	early := &Error{Op: "write", Subject: "x", Causes: []ReplicaCause{{"this node", cause}}}
 	if got := early.Error(); got != "write x (this node: down)" {
 		t.Errorf("got %q", got)
 	}
 }
 
-// TestCertain checks that a Certain tally requests a higher timestamp only if W Newest votes are impossible
-// because of Superseded answers, or if no replica has stored the row, and that its verdict is final.
+// TestCertain checks that a tally in RetryOnlyIfCertain mode requests a higher timestamp only if W Newest
+// votes are impossible because of Superseded answers, or if no replica has stored the row, and that its
+// verdict is final.
 func TestCertain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		view := drawView(t)
 		targets := view.Targets()
 		will := drawAnswers(t, targets)
-		tally, so := NewTally(view, true).Certain(), map[rt.NodeID]Answer{}
+		tally, so := NewTally(view, true).RetryOnlyIfCertain(), map[rt.NodeID]WriteAnswer{}
 		last := Waiting
 		for _, id := range rapid.Permutation(targets).Draw(t, "order") {
 			tally.Add(id, will[id])

@@ -23,7 +23,7 @@ func BenchmarkSurvey(b *testing.B) {
 		b.Run(fmt.Sprintf("%dx%d", size.nodes, size.partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if ForLayout(v).Survey().Survives() != AnyZone {
+				if ForLayout(v).FaultTolerance().Survives() != AnyZone {
 					b.Fatal("the loss of a zone fails some requests")
 				}
 			}

@@ -1,8 +1,10 @@
 // Package outage determines which requests fail when nodes or zones are lost.
 //
-// A [Cluster] describes the quorums that requests depend on, either for the running cluster (built by
-// core/cluster/migration) or for a planned layout ([ForLayout]). [Cluster.Without] evaluates the loss of a
-// given set of nodes, and [Cluster.Survey] evaluates the loss of each single zone and node. All functions are
+// A [ClusterQuorums] describes the quorums that requests depend on, either for the running cluster (built by
+// core/cluster/migration) or for a planned layout ([ForLayout]). [ClusterQuorums.FailuresWithout] evaluates
+// the loss of a
+// given set of nodes, and [ClusterQuorums.FaultTolerance] evaluates the loss of each single zone and node.
+// All functions are
 // pure.
 package outage
 
@@ -13,21 +15,21 @@ import (
 	"granary/core/rt"
 )
 
-// Quorum is a quorum requirement. It is met while the eligible nodes include a write quorum of Set.
-type Quorum struct {
+// QuorumRequirement is a quorum requirement. It is met while the eligible nodes include a write quorum of Set.
+type QuorumRequirement struct {
 	Set      layout.QuorumSet // for a read quorum, the result of ForReads
 	Eligible func(rt.NodeID) bool
 }
 
-func (q Quorum) isMet(lost func(rt.NodeID) bool) bool {
+func (q QuorumRequirement) isMet(lost func(rt.NodeID) bool) bool {
 	return q.Set.HasWriteQuorum(func(id rt.NodeID) bool { return q.Eligible(id) && !lost(id) })
 }
 
-// Requirements lists the quorums and replicas needed to read and write a partition or the global tables. A
+// PartitionQuorums lists the quorums and replicas needed to read and write a partition or the global tables. A
 // write needs every quorum in Write.
-type Requirements struct {
-	Read  Quorum
-	Write []Quorum
+type PartitionQuorums struct {
+	Read  QuorumRequirement
+	Write []QuorumRequirement
 	// Complete lists the replicas that have all blocks, if other replicas are missing some. Reads also need
 	// one of these replicas.
 	Complete []rt.NodeID
@@ -36,39 +38,39 @@ type Requirements struct {
 	Partial []rt.NodeID
 }
 
-func (n Requirements) isWritable(lost func(rt.NodeID) bool) bool {
-	return !slices.ContainsFunc(n.Write, func(q Quorum) bool { return !q.isMet(lost) })
+func (n PartitionQuorums) isWritable(lost func(rt.NodeID) bool) bool {
+	return !slices.ContainsFunc(n.Write, func(q QuorumRequirement) bool { return !q.isMet(lost) })
 }
 
-// Cluster describes the quorums that a cluster's requests depend on.
-type Cluster struct {
+// ClusterQuorums describes the quorums that a cluster's requests depend on.
+type ClusterQuorums struct {
 	// Global holds the quorums for buckets, access keys and layouts. Every request needs its read quorum.
-	Global     Requirements
-	Partitions []Requirements // indexed by partition
+	Global     PartitionQuorums
+	Partitions []PartitionQuorums // indexed by partition
 	// Zones maps each storage node to its zone.
 	Zones map[rt.NodeID]layout.ZoneName
 }
 
-// Effect describes the requests that fail during an outage.
-type Effect struct {
+// FailedRequests describes the requests that fail during an outage.
+type FailedRequests struct {
 	Reads, Writes int  // number of affected partitions
 	Changes       bool // whether changes to buckets, access keys and layouts fail
 }
 
 // IsZero reports whether no requests are affected.
-func (e Effect) IsZero() bool { return e == Effect{} }
+func (e FailedRequests) IsZero() bool { return e == FailedRequests{} }
 
-func (e Effect) plus(o Effect) Effect {
-	return Effect{e.Reads + o.Reads, e.Writes + o.Writes, e.Changes || o.Changes}
+func (e FailedRequests) plus(o FailedRequests) FailedRequests {
+	return FailedRequests{e.Reads + o.Reads, e.Writes + o.Writes, e.Changes || o.Changes}
 }
 
 // ForLayout returns the quorum requirements of a layout version, assuming that every node is up and in sync.
-func ForLayout(v *layout.Version) Cluster {
+func ForLayout(v *layout.Version) ClusterQuorums {
 	all := func(rt.NodeID) bool { return true }
-	needs := func(s layout.QuorumSet) Requirements {
-		return Requirements{Read: Quorum{s.ForReads(), all}, Write: []Quorum{{s, all}}}
+	needs := func(s layout.QuorumSet) PartitionQuorums {
+		return PartitionQuorums{Read: QuorumRequirement{s.ForReads(), all}, Write: []QuorumRequirement{{s, all}}}
 	}
-	c := Cluster{Global: needs(v.Voters()), Zones: Zones(v)}
+	c := ClusterQuorums{Global: needs(v.Voters()), Zones: NodeZones(v)}
 	for p := range layout.Partition(v.Params.Partitions) {
 		first, _ := p.Range(v.Params.Partitions)
 		c.Partitions = append(c.Partitions, needs(v.QuorumSet(first)))
@@ -76,13 +78,13 @@ func ForLayout(v *layout.Version) Cluster {
 	return c
 }
 
-// Zones maps the storage nodes of the given versions to their zones. If a node changes zone, the last version
+// NodeZones maps the storage nodes of the given versions to their zones. If a node changes zone, the last version
 // wins.
-func Zones(versions ...*layout.Version) map[rt.NodeID]layout.ZoneName {
+func NodeZones(versions ...*layout.Version) map[rt.NodeID]layout.ZoneName {
 	zones := map[rt.NodeID]layout.ZoneName{}
 	for _, v := range versions {
 		for _, r := range v.Roles {
-			if r.Stores() {
+			if r.IsStorageNode() {
 				zones[r.Node] = r.Zone
 			}
 		}
@@ -90,31 +92,33 @@ func Zones(versions ...*layout.Version) map[rt.NodeID]layout.ZoneName {
 	return zones
 }
 
-// Without returns the requests that would fail without the lost nodes, including requests that already fail.
+// FailuresWithout returns the requests that would fail without the lost nodes, including requests that already fail.
 //
 // Cost: O(P·n + N) for P partitions of n replicas and N nodes.
-func (c Cluster) Without(lost func(rt.NodeID) bool) Effect {
+func (c ClusterQuorums) FailuresWithout(lost func(rt.NodeID) bool) FailedRequests {
 	all, changes := c.globalOutage(lost)
 	if all {
 		return c.totalOutage()
 	}
-	e := Effect{Changes: changes}
+	e := FailedRequests{Changes: changes}
 	for _, p := range c.Partitions {
-		e = e.plus(p.effectOf(lost))
+		e = e.plus(p.failuresWithout(lost))
 	}
 	return e
 }
 
 // globalOutage reports whether the global tables lose their read quorum, which fails all requests, and
 // whether they lose their write quorum, which fails changes to them.
-func (c Cluster) globalOutage(lost func(rt.NodeID) bool) (all, changes bool) {
+func (c ClusterQuorums) globalOutage(lost func(rt.NodeID) bool) (all, changes bool) {
 	return !c.Global.Read.isMet(lost), !c.Global.isWritable(lost)
 }
 
-func (c Cluster) totalOutage() Effect { return Effect{len(c.Partitions), len(c.Partitions), true} }
+func (c ClusterQuorums) totalOutage() FailedRequests {
+	return FailedRequests{len(c.Partitions), len(c.Partitions), true}
+}
 
-// effectOf returns the effect of losing nodes on a single partition.
-func (n Requirements) effectOf(lost func(rt.NodeID) bool) (e Effect) {
+// failuresWithout returns the effect of losing nodes on a single partition.
+func (n PartitionQuorums) failuresWithout(lost func(rt.NodeID) bool) (e FailedRequests) {
 	if !n.Read.isMet(lost) || len(n.Complete) > 0 && layout.CountNodes(n.Complete, lost) == len(n.Complete) ||
 		slices.ContainsFunc(n.Partial, lost) {
 		e.Reads = 1
@@ -125,12 +129,12 @@ func (n Requirements) effectOf(lost func(rt.NodeID) bool) (e Effect) {
 	return e
 }
 
-// Stopped returns the requests that currently fail in the partition that contains prefix x.
-func (c Cluster) Stopped(x layout.Prefix) Effect {
+// CurrentFailuresAt returns the requests that currently fail in the partition that contains prefix x.
+func (c ClusterQuorums) CurrentFailuresAt(x layout.Prefix) FailedRequests {
 	if all, _ := c.globalOutage(noneLost); all || len(c.Partitions) == 0 {
-		return Effect{1, 1, true}
+		return FailedRequests{1, 1, true}
 	}
-	return c.Partitions[layout.PartitionOf(x, len(c.Partitions))].effectOf(noneLost)
+	return c.Partitions[layout.PartitionOf(x, len(c.Partitions))].failuresWithout(noneLost)
 }
 
 func noneLost(rt.NodeID) bool { return false }

@@ -26,7 +26,7 @@ func version(t *testing.T, replicas int, zones ...string) *layout.Version {
 }
 
 // naive counts what stops in a layout while only the good nodes answer, from the definition of the quorums.
-func naive(v *layout.Version, good func(rt.NodeID) bool) (e Effect) {
+func naive(v *layout.Version, good func(rt.NodeID) bool) (e FailedRequests) {
 	count := func(ids []rt.NodeID) (n int) {
 		for _, id := range ids {
 			if good(id) {
@@ -56,7 +56,7 @@ func naive(v *layout.Version, good func(rt.NodeID) bool) (e Effect) {
 		return enough(n, len(zones))
 	}
 	if !quorum(reads) {
-		return Effect{v.Params.Partitions, v.Params.Partitions, true}
+		return FailedRequests{v.Params.Partitions, v.Params.Partitions, true}
 	}
 	e.Changes = !quorum(writes)
 	for p := range layout.Partition(v.Params.Partitions) {
@@ -75,7 +75,7 @@ func naive(v *layout.Version, good func(rt.NodeID) bool) (e Effect) {
 // separately, on random layouts with some nodes down.
 func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	seen := map[Survives]int{}
+	seen := map[SurvivableFailure]int{}
 	for range 400 {
 		zones := make([]string, 1+random.IntN(9))
 		for i := range zones {
@@ -88,12 +88,12 @@ func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 		}
 		up := func(id rt.NodeID) bool { return !down[id] }
 		c := of(v, up)
-		got := c.Survey()
+		got := c.FaultTolerance()
 		if want := naive(v, up); got.Now != want {
 			t.Fatalf("%v, %d replicas, down %v: stopped %+v, want %+v", zones, v.Params.Replicas, down,
 				got.Now, want)
 		}
-		var want []Loss
+		var want []LossImpact
 		for _, l := range c.candidateLosses(v.StorageNodes()) {
 			lost := c.lostBy(l)
 			l.Stops = naive(v, func(id rt.NodeID) bool { return up(id) && !lost(id) })
@@ -107,7 +107,7 @@ func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 		}
 		seen[got.Survives()]++
 	}
-	for _, s := range []Survives{AnyZone, AnyNode, Nothing} {
+	for _, s := range []SurvivableFailure{AnyZone, AnyNode, Nothing} {
 		if seen[s] < 10 {
 			t.Errorf("%d of the random clusters survive %s", seen[s], s)
 		}
@@ -115,7 +115,7 @@ func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 }
 
 // of returns the needs of a version of which only some nodes answer.
-func of(v *layout.Version, up func(rt.NodeID) bool) Cluster {
+func of(v *layout.Version, up func(rt.NodeID) bool) ClusterQuorums {
 	c := ForLayout(v)
 	for _, n := range append(c.Partitions, c.Global) {
 		n.Write[0].Eligible = up
@@ -149,7 +149,7 @@ func TestText(t *testing.T) {
 				"keys stop"},
 	} {
 		v := version(t, tt.replicas, tt.zones...)
-		s := of(v, func(id rt.NodeID) bool { return !slices.Contains(tt.down, id[0]) }).Survey()
+		s := of(v, func(id rt.NodeID) bool { return !slices.Contains(tt.down, id[0]) }).FaultTolerance()
 		if got := s.Text(func(id rt.NodeID) string { return fmt.Sprint("n", id[0]) }); got != tt.want {
 			t.Errorf("%d replicas in %v, down %v:\ngot  %s\nwant %s", tt.replicas, tt.zones, tt.down, got,
 				tt.want)
@@ -160,13 +160,13 @@ func TestText(t *testing.T) {
 // TestWorseThan checks that a layout counts as worse if a single zone or node can fail more kinds of
 // requests.
 func TestWorseThan(t *testing.T) {
-	three := ForLayout(version(t, 3, "a", "b", "c")).Survey()
-	twoSites := ForLayout(version(t, 3, "a", "a", "b")).Survey()
-	twoCopies := ForLayout(version(t, 2, "a", "b", "c")).Survey()
-	four := ForLayout(version(t, 3, "a", "b", "c", "d")).Survey()
+	three := ForLayout(version(t, 3, "a", "b", "c")).FaultTolerance()
+	twoSites := ForLayout(version(t, 3, "a", "a", "b")).FaultTolerance()
+	twoCopies := ForLayout(version(t, 2, "a", "b", "c")).FaultTolerance()
+	four := ForLayout(version(t, 3, "a", "b", "c", "d")).FaultTolerance()
 	for _, tt := range []struct {
 		name          string
-		after, before Survey
+		after, before FaultTolerance
 		want          bool
 	}{{"unchanged", three, three, false}, {"one zone fewer", twoSites, three, true},
 		{"one zone more", three, twoSites, false}, {"one copy less", twoCopies, three, true},

@@ -9,42 +9,42 @@ import (
 	"granary/core/rt"
 )
 
-// Loss is the hypothetical loss of a zone or node, and its effect on requests.
-type Loss struct {
+// LossImpact is the hypothetical loss of a zone or node, and its effect on requests.
+type LossImpact struct {
 	Zone  layout.ZoneName
 	Node  rt.NodeID // zero for the whole zone
-	Stops Effect
+	Stops FailedRequests
 }
 
-// Survey reports a cluster's current fault tolerance.
-type Survey struct {
+// FaultTolerance reports a cluster's current fault tolerance.
+type FaultTolerance struct {
 	Partitions int
 	// Now describes the requests that already fail.
-	Now Effect
+	Now FailedRequests
 	// Losses lists the single zones and nodes whose loss would fail further requests, sorted by zone and
 	// node.
-	Losses []Loss
+	Losses []LossImpact
 }
 
-// Survey evaluates the loss of each single zone and node.
+// FaultTolerance evaluates the loss of each single zone and node.
 //
 // Cost: O(P·n² + N²), since a partition is evaluated once for each of its own nodes and zones.
-func (c Cluster) Survey() Survey {
-	s := Survey{Partitions: len(c.Partitions), Now: c.Without(noneLost)}
+func (c ClusterQuorums) FaultTolerance() FaultTolerance {
+	s := FaultTolerance{Partitions: len(c.Partitions), Now: c.FailuresWithout(noneLost)}
 	if s.Now == c.totalOutage() {
 		return s
 	}
-	more := map[Loss]Effect{} // partitions affected in addition to those that already fail
+	more := map[LossImpact]FailedRequests{} // partitions affected in addition to those that already fail
 	for _, p := range c.Partitions {
-		now := p.effectOf(noneLost)
+		now := p.failuresWithout(noneLost)
 		for _, l := range c.candidateLosses(p.quorumNodes()) {
-			then := p.effectOf(c.lostBy(l))
-			more[l] = more[l].plus(Effect{then.Reads - now.Reads, then.Writes - now.Writes, false})
+			then := p.failuresWithout(c.lostBy(l))
+			more[l] = more[l].plus(FailedRequests{then.Reads - now.Reads, then.Writes - now.Writes, false})
 		}
 	}
 	for _, l := range c.candidateLosses(slices.SortedFunc(maps.Keys(c.Zones), rt.NodeID.Compare)) {
 		all, changes := c.globalOutage(c.lostBy(l))
-		stops := s.Now.plus(more[l]).plus(Effect{Changes: changes})
+		stops := s.Now.plus(more[l]).plus(FailedRequests{Changes: changes})
 		if all {
 			stops = c.totalOutage()
 		}
@@ -57,8 +57,8 @@ func (c Cluster) Survey() Survey {
 }
 
 // quorumNodes returns the nodes of all quorums, possibly with duplicates.
-func (n Requirements) quorumNodes() (ids []rt.NodeID) {
-	for _, q := range slices.Concat(n.Write, []Quorum{n.Read}) {
+func (n PartitionQuorums) quorumNodes() (ids []rt.NodeID) {
+	for _, q := range slices.Concat(n.Write, []QuorumRequirement{n.Read}) {
 		ids = append(ids, q.Set.Nodes...)
 	}
 	return ids
@@ -66,40 +66,40 @@ func (n Requirements) quorumNodes() (ids []rt.NodeID) {
 
 // candidateLosses returns the single losses that involve the given nodes: each node and each of their zones,
 // sorted by zone and node.
-func (c Cluster) candidateLosses(nodes []rt.NodeID) (list []Loss) {
+func (c ClusterQuorums) candidateLosses(nodes []rt.NodeID) (list []LossImpact) {
 	for _, id := range nodes {
-		list = append(list, Loss{Zone: c.Zones[id]}, Loss{Zone: c.Zones[id], Node: id})
+		list = append(list, LossImpact{Zone: c.Zones[id]}, LossImpact{Zone: c.Zones[id], Node: id})
 	}
-	slices.SortFunc(list, func(a, b Loss) int {
+	slices.SortFunc(list, func(a, b LossImpact) int {
 		return cmp.Or(cmp.Compare(a.Zone, b.Zone), a.Node.Compare(b.Node))
 	})
 	return slices.Compact(list)
 }
 
 // lostBy returns a predicate that reports whether l includes a node.
-func (c Cluster) lostBy(l Loss) func(rt.NodeID) bool {
+func (c ClusterQuorums) lostBy(l LossImpact) func(rt.NodeID) bool {
 	if l.Node.IsZero() {
 		return func(id rt.NodeID) bool { return c.Zones[id] == l.Zone }
 	}
 	return func(id rt.NodeID) bool { return id == l.Node }
 }
 
-// Survives is the largest single failure that leaves all requests working. Its value completes the phrase
+// SurvivableFailure is the largest single failure that leaves all requests working. Its value completes the phrase
 // "survives the loss of".
-type Survives string
+type SurvivableFailure string
 
 // The values of Survives.
 const (
-	AnyZone Survives = "any zone"
-	AnyNode Survives = "any node"
-	Nothing Survives = "nothing"
+	AnyZone SurvivableFailure = "any zone"
+	AnyNode SurvivableFailure = "any node"
+	Nothing SurvivableFailure = "nothing"
 )
 
 // Survives returns the largest single failure that leaves all requests working. It returns Nothing if some
 // requests already fail.
-func (s Survey) Survives() Survives {
+func (s FaultTolerance) Survives() SurvivableFailure {
 	switch {
-	case !s.Now.IsZero() || slices.ContainsFunc(s.Losses, func(l Loss) bool { return !l.Node.IsZero() }):
+	case !s.Now.IsZero() || slices.ContainsFunc(s.Losses, func(l LossImpact) bool { return !l.Node.IsZero() }):
 		return Nothing
 	case len(s.Losses) > 0:
 		return AnyNode
@@ -109,7 +109,7 @@ func (s Survey) Survives() Survives {
 
 // WorseThan reports whether the loss of a single zone, or of a single node, fails a kind of request that it
 // did not fail in before.
-func (s Survey) WorseThan(before Survey) bool {
+func (s FaultTolerance) WorseThan(before FaultTolerance) bool {
 	zone, node := s.vulnerableKinds()
 	zoneBefore, nodeBefore := before.vulnerableKinds()
 	return zone&^zoneBefore|node&^nodeBefore != 0
@@ -117,7 +117,7 @@ func (s Survey) WorseThan(before Survey) bool {
 
 // vulnerableKinds returns the kinds of requests that the loss of some zone would fail, and the same for the
 // loss of some node.
-func (s Survey) vulnerableKinds() (zone, node requestKinds) {
+func (s FaultTolerance) vulnerableKinds() (zone, node requestKinds) {
 	for _, l := range s.Losses {
 		if l.Node.IsZero() {
 			zone |= l.Stops.affectedKinds()
@@ -131,7 +131,7 @@ func (s Survey) vulnerableKinds() (zone, node requestKinds) {
 // requestKinds is a bit set of request kinds: reads, writes and changes to the global tables.
 type requestKinds uint8
 
-func (e Effect) affectedKinds() (k requestKinds) {
+func (e FailedRequests) affectedKinds() (k requestKinds) {
 	for i, stops := range []bool{e.Reads > 0, e.Writes > 0, e.Changes} {
 		if stops {
 			k |= 1 << i

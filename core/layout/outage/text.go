@@ -12,7 +12,7 @@ const namesMax = 3
 
 // Text returns a one-line summary that completes the phrase "survives the loss of", such as "any node;
 // without zone paris, everything stops". name returns a node's display name.
-func (s Survey) Text(name func(rt.NodeID) string) string {
+func (s FaultTolerance) Text(name func(rt.NodeID) string) string {
 	text, level := string(s.Survives()), "zone"
 	if !s.Now.IsZero() {
 		return text + "; stopped now: " + s.Now.Text(s.Partitions)
@@ -51,8 +51,8 @@ const everything = "everything"
 
 // Text describes the failing requests in a cluster with the given number of partitions, such as "some reads
 // and writes".
-func (e Effect) Text(partitions int) string {
-	if e == (Effect{partitions, partitions, true}) {
+func (e FailedRequests) Text(partitions int) string {
+	if e == (FailedRequests{partitions, partitions, true}) {
 		return everything
 	}
 	var list []string

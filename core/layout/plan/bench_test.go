@@ -18,7 +18,7 @@ func BenchmarkMake(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		in := Input{Previous: first, Roles: roles[1:], Params: p, AnyBandwidth: 100_000_000}
+		in := ReportInput{Previous: first, Roles: roles[1:], Params: p, AnyBandwidth: 100_000_000}
 		b.Run(fmt.Sprintf("%dx%d", bb.nodes, bb.partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
@@ -33,7 +33,7 @@ func BenchmarkMake(b *testing.B) {
 // BenchmarkRefusal refuses a layout of a thousand nodes.
 func BenchmarkRefusal(b *testing.B) {
 	p := layout.Params{Replicas: 12, MinZones: 11, Partitions: 1024}
-	in := Input{Roles: randomCluster(1000, 10), Params: p}
+	in := ReportInput{Roles: randomCluster(1000, 10), Params: p}
 	for b.Loop() {
 		if r := make1(b, in); len(r.Refusals) == 0 {
 			b.Fatal("11 zones found in 10")
@@ -49,14 +49,14 @@ func BenchmarkVariants(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := &reportBuilder{Report: newReport(), in: Input{Roles: first.Roles, Params: p}}
+	m := &reportBuilder{Report: newReport(), in: ReportInput{Roles: first.Roles, Params: p}}
 	m.Next, m.nodeTable = first, newNodeTable(&m.in)
 	m.nodeTable.loadRows(&m.in, first)
-	if m.bound, err = layout.NewBound(roles, p); err != nil {
+	if m.bound, err = layout.NewCapacityBound(roles, p); err != nil {
 		b.Fatal(err)
 	}
 	m.fillSettings()
-	m.fillUsable()
+	m.fillUsableCapacity()
 	m.fillNodesAndZones()
 	for b.Loop() {
 		m.WhatIf = nil
@@ -70,13 +70,13 @@ func BenchmarkVariants(b *testing.B) {
 // BenchmarkBuy asks for half as much again.
 func BenchmarkBuy(b *testing.B) {
 	p := layout.Params{Replicas: 3, Partitions: 1024}
-	in := Purchase{Roles: randomCluster(1000, 10), Params: p, Prices: map[layout.ZoneName]float64{}}
+	in := ExpansionRequest{Roles: randomCluster(1000, 10), Params: p, Prices: map[layout.ZoneName]float64{}}
 	for i := range 10 {
 		in.Prices[layout.ZoneName(fmt.Sprintf("z%02d", i))] = float64(1 + i%3)
 	}
 	in.Target = optimalUsable(in.Roles, p) * 3 / 2
 	for b.Loop() {
-		if _, err := Buy(in); err != nil {
+		if _, err := CheapestExpansion(in); err != nil {
 			b.Fatal(err)
 		}
 	}

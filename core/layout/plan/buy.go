@@ -12,9 +12,9 @@ import (
 	"granary/core/rt"
 )
 
-// Purchase is the input of Buy: a cluster, a target for its usable capacity, and the prices and limits for
+// ExpansionRequest is the input of Buy: a cluster, a target for its usable capacity, and the prices and limits for
 // adding capacity.
-type Purchase struct {
+type ExpansionRequest struct {
 	Roles  []layout.Role
 	Params layout.Params
 	Names  map[rt.NodeID]string
@@ -34,15 +34,15 @@ type Purchase struct {
 	Unit uint64
 }
 
-// Order is the result of Buy: the capacity to add to each node, and its cost.
-type Order struct {
+// ExpansionPlan is the result of Buy: the capacity to add to each node, and its cost.
+type ExpansionPlan struct {
 	Target uint64 `json:"target_bytes"`
 	// Usable is the optimal usable capacity after the purchase, and Before the optimum without it.
-	Usable uint64      `json:"usable_bytes"`
-	Before uint64      `json:"before_bytes"`
-	Added  uint64      `json:"added_bytes"`
-	Cost   float64     `json:"cost"`
-	Items  []OrderItem `json:"items"` // sorted by zone, then by node name
+	Usable uint64          `json:"usable_bytes"`
+	Before uint64          `json:"before_bytes"`
+	Added  uint64          `json:"added_bytes"`
+	Cost   float64         `json:"cost"`
+	Items  []NodeExpansion `json:"items"` // sorted by zone, then by node name
 	// Bound is a lower bound on the cost: the cost if partitions were infinitely divisible.
 	Bound float64 `json:"cost_bound"`
 
@@ -50,8 +50,8 @@ type Order struct {
 	Roles []layout.Role `json:"-"`
 }
 
-// OrderItem is the capacity to add to one node.
-type OrderItem struct {
+// NodeExpansion is the capacity to add to one node.
+type NodeExpansion struct {
 	Node           string  `json:"node"`
 	Zone           string  `json:"zone"`
 	New            bool    `json:"new"` // the node does not exist yet
@@ -71,19 +71,19 @@ const (
 	priceMax = 1e12
 )
 
-// Buy returns the cheapest capacity to add so that the usable capacity reaches Target. It solves a linear
+// CheapestExpansion returns the cheapest capacity to add so that the usable capacity reaches Target. It solves a linear
 // program over the zones, in whole partitions of the size that Target requires. Within a zone it fills one
 // node before enlarging the next, so that few nodes change.
 //
 // Errors: ErrUnreachable, with the reason; ErrTooLarge for more than about 40 zones; ErrParams as for
 // layout.Assign; an invalid price or target.
-func Buy(in Purchase) (*Order, error) {
-	s, err := newPurchase(in)
+func CheapestExpansion(in ExpansionRequest) (*ExpansionPlan, error) {
+	s, err := newExpansionSolver(in)
 	if err != nil {
 		return nil, err
 	}
-	order := &Order{Target: in.Target, Before: optimalUsable(in.Roles, in.Params), Items: []OrderItem{},
-		Roles: s.Purchase.Roles}
+	order := &ExpansionPlan{Target: in.Target, Before: optimalUsable(in.Roles, in.Params), Items: []NodeExpansion{},
+		Roles: s.ExpansionRequest.Roles}
 	if order.Usable = order.Before; order.Before >= in.Target {
 		return order, nil
 	}
@@ -100,16 +100,16 @@ func Buy(in Purchase) (*Order, error) {
 		return nil, err
 	}
 	order.Bound = bound
-	if s.fillOrder(order, slots); order.Usable < in.Target {
+	if s.fillExpansionPlan(order, slots); order.Usable < in.Target {
 		return nil, fmt.Errorf("plan: %s usable: %w in units of %s; give a smaller unit",
 			formatBytes(in.Target), ErrUnreachable, formatBytes(s.Unit))
 	}
 	return order, nil
 }
 
-// purchaseSolver holds the state of a call to Buy.
-type purchaseSolver struct {
-	Purchase
+// expansionSolver holds the state of a call to Buy.
+type expansionSolver struct {
+	ExpansionRequest
 	roles    []layout.Role // includes the candidate new nodes, with zero capacity
 	isNew    []bool        // indexed like roles
 	order    []int         // role indices, in the order in which nodes are enlarged
@@ -119,18 +119,18 @@ type purchaseSolver struct {
 	maxPrice float64 // highest price of any zone
 }
 
-func compareItems(a, b OrderItem) int {
+func compareNodeExpansions(a, b NodeExpansion) int {
 	return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.Node, b.Node))
 }
 
 // nodeName returns the display name of the node with role index i.
-func (s *purchaseSolver) nodeName(i int) string {
+func (s *expansionSolver) nodeName(i int) string {
 	node := s.roles[i].Node
 	return cmp.Or(s.Names[node], node.Short())
 }
 
-// newPurchase validates a purchase request and returns a solver for it.
-func newPurchase(in Purchase) (*purchaseSolver, error) {
+// newExpansionSolver validates a purchase request and returns a solver for it.
+func newExpansionSolver(in ExpansionRequest) (*expansionSolver, error) {
 	if err := in.Params.Validate(); err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
 	}
@@ -141,13 +141,13 @@ func newPurchase(in Purchase) (*purchaseSolver, error) {
 		return nil, fmt.Errorf("plan: unit of %d bytes: want at most %d", in.Unit, uint64(layout.CapacityMax))
 	}
 	in.Unit = cmp.Or(in.Unit, defaultUnit)
-	s := &purchaseSolver{Purchase: in, roles: slices.Clone(in.Roles)}
+	s := &expansionSolver{ExpansionRequest: in, roles: slices.Clone(in.Roles)}
 	s.Names = map[rt.NodeID]string{}
 	maps.Copy(s.Names, in.Names)
 	for _, zone := range sortedKeys(in.NewNodes) {
 		for i := range in.NewNodes[zone] {
 			name := fmt.Sprintf("new node %d in %s", i+1, zone)
-			node := layout.NamedNode(name)
+			node := layout.NodeIDFromName(name)
 			s.Names[node] = name
 			s.roles = append(s.roles, layout.Role{Node: node, Zone: zone})
 		}
@@ -173,16 +173,16 @@ func newPurchase(in Purchase) (*purchaseSolver, error) {
 	s.size = (in.Target + partitions - 1) / partitions
 	// Enlarge the smallest nodes first, so that few nodes change, and new nodes last.
 	slices.SortStableFunc(s.order, func(a, b int) int {
-		return cmp.Or(boolOrder(s.isNew[a], s.isNew[b]),
+		return cmp.Or(compareBools(s.isNew[a], s.isNew[b]),
 			cmp.Compare(s.roles[a].Capacity, s.roles[b].Capacity), cmp.Compare(s.nodeName(a), s.nodeName(b)))
 	})
 	return s, nil
 }
 
 // maxCapacity returns the capacity up to which role i can be enlarged. A gateway is never enlarged.
-func (s *purchaseSolver) maxCapacity(i int) uint64 {
+func (s *expansionSolver) maxCapacity(i int) uint64 {
 	r := s.roles[i]
-	if s.Prices[r.Zone] == 0 || !s.isNew[i] && !r.Stores() {
+	if s.Prices[r.Zone] == 0 || !s.isNew[i] && !r.IsStorageNode() {
 		return r.Capacity
 	}
 	limit := s.AnyNodeMax

@@ -13,7 +13,7 @@ import (
 	"granary/core/rt"
 )
 
-func (o *Order) String() string {
+func (o *ExpansionPlan) String() string {
 	var items []string
 	for _, i := range o.Items {
 		items = append(items, fmt.Sprintf("%s %s", i.Node, formatBytes(i.Added)))
@@ -30,18 +30,18 @@ func TestBuyReferenceCluster(t *testing.T) {
 	three.MinZones = 3
 	tests := []struct {
 		name string
-		in   Purchase
+		in   ExpansionRequest
 		cost float64
 		want string
 	}{
-		{"enough", Purchase{Target: 14 * terabyte, Prices: alike}, 0, ""},
-		{"20 TB", Purchase{Target: 20 * terabyte, Prices: alike}, 5, "celeri 5 TB"},
-		{"25 TB", Purchase{Target: 25 * terabyte, Prices: alike}, 15, "io 5 TB, celeri 10 TB"},
-		{"30 TB", Purchase{Target: 30 * terabyte, Prices: alike}, 25, "io 10 TB, celeri 15.2 TB"},
-		{"price", Purchase{Target: 20 * terabyte, Prices: dear}, 50, "celeri 5 TB"},
-		{"small nodes", Purchase{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte}, 5,
+		{"enough", ExpansionRequest{Target: 14 * terabyte, Prices: alike}, 0, ""},
+		{"20 TB", ExpansionRequest{Target: 20 * terabyte, Prices: alike}, 5, "celeri 5 TB"},
+		{"25 TB", ExpansionRequest{Target: 25 * terabyte, Prices: alike}, 15, "io 5 TB, celeri 10 TB"},
+		{"30 TB", ExpansionRequest{Target: 30 * terabyte, Prices: alike}, 25, "io 10 TB, celeri 15.2 TB"},
+		{"price", ExpansionRequest{Target: 20 * terabyte, Prices: dear}, 50, "celeri 5 TB"},
+		{"small nodes", ExpansionRequest{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte}, 5,
 			"celeri 1.95 TB, concombre 1.95 TB, courgette 1.09 TB"},
-		{"new zone", Purchase{Params: three, Target: 20 * terabyte,
+		{"new zone", ExpansionRequest{Params: three, Target: 20 * terabyte,
 			NewNodes: map[layout.ZoneName]int{"pluto": 1},
 			Prices:   map[layout.ZoneName]float64{"pluto": 1, "neptune": 3}}, 5, "new node 1 in pluto 5 TB"},
 	}
@@ -50,7 +50,7 @@ func TestBuyReferenceCluster(t *testing.T) {
 		if tt.in.Params.Replicas == 0 {
 			tt.in.Params = layout.DefaultParams()
 		}
-		o, err := Buy(tt.in)
+		o, err := CheapestExpansion(tt.in)
 		if err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 			continue
@@ -66,13 +66,13 @@ func TestBuyReferenceCluster(t *testing.T) {
 // maximum.
 func TestBuyNewNode(t *testing.T) {
 	giant := uint64(100 * terabyte)
-	in := Purchase{
+	in := ExpansionRequest{
 		Roles:  []layout.Role{role(1, "a", 5*terabyte), role(2, "a", giant), role(3, "a", giant)},
 		Params: layout.DefaultParams(), Target: 50 * terabyte, Names: names(), Unit: terabyte,
 		Prices:  map[layout.ZoneName]float64{"a": 2},
 		NodeMax: map[rt.NodeID]uint64{node(1): 10 * terabyte}, NewNodes: map[layout.ZoneName]int{"a": 2},
 	}
-	o, err := Buy(in)
+	o, err := CheapestExpansion(in)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,39 +86,39 @@ func TestBuyRefuses(t *testing.T) {
 	neptune := map[layout.ZoneName]float64{"neptune": 1}
 	tests := []struct {
 		name string
-		in   Purchase
+		in   ExpansionRequest
 		want error
 		text string
 	}{
-		{"only one zone sells", Purchase{Params: p, Target: 25 * terabyte, Prices: neptune}, ErrUnreachable,
+		{"only one zone sells", ExpansionRequest{Params: p, Target: 25 * terabyte, Prices: neptune}, ErrUnreachable,
 			"give prices for more zones"},
-		{"nodes are small", Purchase{Params: p, Target: 20 * terabyte, Prices: neptune,
+		{"nodes are small", ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune,
 			NodeMax:    map[rt.NodeID]uint64{node(5): 6 * terabyte},
 			AnyNodeMax: 5 * terabyte}, ErrUnreachable, "larger or additional nodes"},
-		{"nothing is sold", Purchase{Params: p, Target: 20 * terabyte}, ErrUnreachable, "20 TB usable"},
-		{"no target", Purchase{Params: p, Prices: neptune}, nil, "target of 0 bytes"},
-		{"no price", Purchase{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"neptune": -1}}, nil,
+		{"nothing is sold", ExpansionRequest{Params: p, Target: 20 * terabyte}, ErrUnreachable, "20 TB usable"},
+		{"no target", ExpansionRequest{Params: p, Prices: neptune}, nil, "target of 0 bytes"},
+		{"no price", ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"neptune": -1}}, nil,
 			"price -1 in neptune"},
-		{"a price beyond digits", Purchase{Params: p, Target: 1,
+		{"a price beyond digits", ExpansionRequest{Params: p, Target: 1,
 			Prices: map[layout.ZoneName]float64{"neptune": 1e308}}, nil, "price 1e+308 in neptune: want"},
-		{"a unit too large", Purchase{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63}, nil,
+		{"a unit too large", ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63}, nil,
 			"unit of 9223372036854775808 bytes"},
-		{"no such zone", Purchase{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"pluto": 1}}, nil,
+		{"no such zone", ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"pluto": 1}}, nil,
 			"price in pluto: the zone has no nodes"},
-		{"parameters", Purchase{Target: 1, Prices: neptune}, layout.ErrParams, "replicas 0"},
+		{"parameters", ExpansionRequest{Target: 1, Prices: neptune}, layout.ErrParams, "replicas 0"},
 	}
-	many := Purchase{Params: p, Target: terabyte, Prices: map[layout.ZoneName]float64{}}
+	many := ExpansionRequest{Params: p, Target: terabyte, Prices: map[layout.ZoneName]float64{}}
 	for i := range 60 {
 		zone := layout.ZoneName(fmt.Sprintf("z%d", i))
 		many.Roles = append(many.Roles, role(i+1, string(zone), 1000))
 		many.Prices[zone] = 1
 	}
-	if _, err := Buy(many); !errors.Is(err, ErrTooLarge) {
+	if _, err := CheapestExpansion(many); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("60 zones: %v, want ErrTooLarge", err)
 	}
 	for _, tt := range tests {
 		tt.in.Roles = talk()
-		_, err := Buy(tt.in)
+		_, err := CheapestExpansion(tt.in)
 		known := tt.want == nil || errors.Is(err, tt.want)
 		if err == nil || !known || !strings.Contains(err.Error(), tt.text) {
 			t.Errorf("%s: %v; want %v with %q", tt.name, err, tt.want, tt.text)
@@ -132,25 +132,25 @@ func TestBuyReachesTarget(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
 		c.params.Partitions = 256
-		in := Purchase{Roles: c.roles, Params: c.params, Unit: 1, Prices: map[layout.ZoneName]float64{}}
+		in := ExpansionRequest{Roles: c.roles, Params: c.params, Unit: 1, Prices: map[layout.ZoneName]float64{}}
 		for i := range in.Roles {
 			in.Roles[i].Capacity = in.Roles[i].Capacity % (1 << 30) << 20
 		}
 		for _, r := range in.Roles {
-			if r.Stores() {
+			if r.IsStorageNode() {
 				in.Prices[r.Zone] = float64(rapid.IntRange(1, 9).Draw(t, "price"))
 			}
 		}
 		before := optimalUsable(in.Roles, in.Params)
-		if _, err := layout.NewBound(in.Roles, in.Params); err != nil {
+		if _, err := layout.NewCapacityBound(in.Roles, in.Params); err != nil {
 			return // a capacity became none
 		}
 		in.Target = uint64(float64(max(before, 1<<20)) * rapid.Float64Range(1.001, 3).Draw(t, "times"))
-		o, err := Buy(in)
+		o, err := CheapestExpansion(in)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := newPurchase(in)
+		s, err := newExpansionSolver(in)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,7 +36,7 @@ const capacityCap = 4
 func groupNodeClasses(roles []layout.Role, bound float64) []nodeClass {
 	var out []nodeClass
 	for _, r := range roles {
-		if !r.Stores() {
+		if !r.IsStorageNode() {
 			continue
 		}
 		capacity := min(float64(r.Capacity)/bound, capacityCap)
@@ -75,48 +75,48 @@ func levelsOf(all []nodeClass, roles []layout.Role, p layout.Params) []failureLe
 	return []failureLevel{zone}
 }
 
-// classProgram is the linear program of Theorem 2, which maximizes usable capacity. It has one variable per
-// node class.
-type classProgram struct {
+// nodeClassLP is the linear program that maximizes usable capacity (Theorem 2 of the layout package's
+// DESIGN.md). It has one variable per group of equally sized nodes in a zone.
+type nodeClassLP struct {
 	linearProgram
 	usable int   // column of the usable capacity S
 	stored []int // column of each node class
 }
 
-func newClassProgram(all []nodeClass, replicas int, levels []failureLevel) *classProgram {
-	a := &classProgram{}
+func newNodeClassLP(all []nodeClass, replicas int, levels []failureLevel) *nodeClassLP {
+	a := &nodeClassLP{}
 	a.usable = a.addColumn(-1)
-	every := []term{{a.usable, float64(replicas)}}
+	every := []linearTerm{{a.usable, float64(replicas)}}
 	for _, c := range all {
 		x, n := a.addColumn(0), float64(len(c.nodes))
 		a.stored = append(a.stored, x)
-		a.atMost(n*c.capacity, term{x, 1})
-		a.atMost(0, term{x, 1}, term{a.usable, -n}) // a node stores each partition at most once
-		every = append(every, term{x, -1})
+		a.atMost(n*c.capacity, linearTerm{x, 1})
+		a.atMost(0, linearTerm{x, 1}, linearTerm{a.usable, -n}) // a node stores each partition at most once
+		every = append(every, linearTerm{x, -1})
 	}
 	a.atMost(0, every...)
 	for _, l := range levels {
-		spread := []term{{a.usable, float64(l.spread)}}
+		spread := []linearTerm{{a.usable, float64(l.spread)}}
 		for d := range l.count {
 			counts := a.addColumn(0) // the domain's contribution to the spread
-			a.atMost(0, term{counts, 1}, term{a.usable, -1})
-			inside := []term{{counts, 1}}
+			a.atMost(0, linearTerm{counts, 1}, linearTerm{a.usable, -1})
+			inside := []linearTerm{{counts, 1}}
 			for i, of := range l.domainOf {
 				if of == d {
-					inside = append(inside, term{a.stored[i], -1})
+					inside = append(inside, linearTerm{a.stored[i], -1})
 				}
 			}
 			a.atMost(0, inside...)
-			spread = append(spread, term{counts, -1})
+			spread = append(spread, linearTerm{counts, -1})
 		}
 		a.atMost(0, spread...)
 	}
 	return a
 }
 
-// newCutProgram returns an equivalent of classProgram with a single variable S: for each level and each k,
+// newCutLP returns an equivalent of nodeClassLP with a single variable S: for each level and each k,
 // (spread−k)·S is at most the capacity of all but the k largest domains.
-func newCutProgram(all []nodeClass, replicas int, levels []failureLevel) *linearProgram {
+func newCutLP(all []nodeClass, replicas int, levels []failureLevel) *linearProgram {
 	p := &linearProgram{}
 	usable := p.addColumn(-1)
 	var nodes []float64
@@ -132,7 +132,7 @@ func newCutProgram(all []nodeClass, replicas int, levels []failureLevel) *linear
 			sums[i+1] = sums[i] + d
 		}
 		for k := range min(spread, len(domains)) {
-			p.atMost(sums[len(domains)-k], term{usable, float64(spread - k)})
+			p.atMost(sums[len(domains)-k], linearTerm{usable, float64(spread - k)})
 		}
 	}
 	cut(nodes, replicas)
@@ -146,9 +146,10 @@ func newCutProgram(all []nodeClass, replicas int, levels []failureLevel) *linear
 	return p
 }
 
-// fillCheck cross-checks the capacity bound with a linear program, and warns if they disagree.
-func (m *reportBuilder) fillCheck() {
-	m.Check = checkBound(m.in.Roles, m.in.Params, m.bound)
+// fillBoundCrossCheck recomputes the upper bound on usable capacity with a linear program, and warns if it
+// disagrees with the exact bound.
+func (m *reportBuilder) fillBoundCrossCheck() {
+	m.Check = crossCheckBound(m.in.Roles, m.in.Params, m.bound)
 	if m.Check.Alarms > 0 {
 		m.addWarning(CheckFails, "report this bug and include this plan; the layout is not affected",
 			"the bound is %s, but a linear program finds %s", formatBytes(m.Usable.Bound),
@@ -156,15 +157,15 @@ func (m *reportBuilder) fillCheck() {
 	}
 }
 
-func checkBound(roles []layout.Role, p layout.Params, bound *layout.Bound) Check {
+func crossCheckBound(roles []layout.Role, p layout.Params, bound *layout.CapacityBound) BoundCrossCheck {
 	exact, _ := bound.Usable.Float64()
 	all := groupNodeClasses(roles, exact)
 	levels := levelsOf(all, roles, p)
-	c := Check{Program: "classes"}
-	least := &newClassProgram(all, p.Replicas, levels).linearProgram
+	c := BoundCrossCheck{Program: "classes"}
+	least := &newNodeClassLP(all, p.Replicas, levels).linearProgram
 	if len(least.rows) > RowsMax {
 		c.Program = "cuts"
-		least = newCutProgram(all, p.Replicas, levels)
+		least = newCutLP(all, p.Replicas, levels)
 	}
 	c.Rows, c.Columns = len(least.rows), len(least.cost)+least.slackCount()
 	value, _, err := least.solve()

@@ -23,7 +23,7 @@ func init() {
 type cluster struct {
 	roles  []layout.Role
 	params layout.Params
-	bound  *layout.Bound
+	bound  *layout.CapacityBound
 }
 
 // genCluster draws clusters of a few nodes: of few sizes, of many, and of sizes that differ by thousands.
@@ -43,7 +43,7 @@ func genCluster() *rapid.Generator[cluster] {
 			Partitions: 1 << rapid.IntRange(0, 8).Draw(t, "partitions"),
 			MinRegions: rapid.IntRange(0, min(n, 3)).Draw(t, "minRegions"),
 		}
-		c.bound, _ = layout.NewBound(c.roles, c.params)
+		c.bound, _ = layout.NewCapacityBound(c.roles, c.params)
 		return c
 	}).Filter(func(c cluster) bool { return c.bound != nil })
 }
@@ -52,13 +52,13 @@ func genCluster() *rapid.Generator[cluster] {
 func TestCheck(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "cluster")
-		got := checkBound(c.roles, c.params, c.bound)
+		got := crossCheckBound(c.roles, c.params, c.bound)
 		if got.Program != "classes" || got.Error != "" || got.Alarms != 0 {
 			t.Fatalf("%+v", got)
 		}
 		all := groupNodeClasses(c.roles, floatOf(c.bound))
 		levels := levelsOf(all, c.roles, c.params)
-		value, _, err := newCutProgram(all, c.params.Replicas, levels).solve()
+		value, _, err := newCutLP(all, c.params.Replicas, levels).solve()
 		if err != nil || math.Abs(value+1) > checkTolerance {
 			t.Fatalf("cuts: %g of 1, %v", -value, err)
 		}
@@ -69,11 +69,11 @@ func TestCheck(t *testing.T) {
 func TestCheckDetectsWrongBound(t *testing.T) {
 	other := talk()
 	other[4].Capacity += 15 * terabyte / 1_000_000
-	bound, err := layout.NewBound(other, layout.DefaultParams())
+	bound, err := layout.NewCapacityBound(other, layout.DefaultParams())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := checkBound(talk(), layout.DefaultParams(), bound); got.Alarms != 1 {
+	if got := crossCheckBound(talk(), layout.DefaultParams(), bound); got.Alarms != 1 {
 		t.Errorf("a wrong bound passes: %+v", got)
 	}
 }
@@ -103,18 +103,18 @@ func TestCheckSizes(t *testing.T) {
 	}
 	p := layout.Params{Replicas: 3, Partitions: 1024}
 	for _, tt := range tests {
-		bound, err := layout.NewBound(tt.roles, p)
+		bound, err := layout.NewCapacityBound(tt.roles, p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := checkBound(tt.roles, p, bound)
+		got := crossCheckBound(tt.roles, p, bound)
 		if got.Program != tt.program || got.Alarms != 0 || got.Error != "" || got.Rows > RowsMax {
 			t.Errorf("%d nodes: %+v, want %s", len(tt.roles), got, tt.program)
 		}
 	}
 }
 
-func floatOf(b *layout.Bound) float64 {
+func floatOf(b *layout.CapacityBound) float64 {
 	f, _ := b.Usable.Float64()
 	return f
 }

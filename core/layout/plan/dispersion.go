@@ -2,11 +2,11 @@ package plan
 
 import "granary/core/layout"
 
-// NewDispersion measures how evenly the nodes of a layout share partitions. The expected number of partitions
+// MeasureDispersion measures how evenly the nodes of a layout share partitions. The expected number of partitions
 // shared by two nodes is proportional to the product of their loads, normalized over all pairs that can
 // share. Nodes in the same zone cannot share if every replica must be in a different zone. An expected number
 // below one is rounded up to one.
-func NewDispersion(v *layout.Version) *Dispersion {
+func MeasureDispersion(v *layout.Version) *Dispersion {
 	s := newSharingStats(v)
 	d := &Dispersion{Partners: 1}
 	scale := s.expectationFactor()
@@ -33,7 +33,7 @@ func newSharingStats(v *layout.Version) *sharingStats {
 		shared:   make([]int, len(v.Roles)), sends: make([]int, len(v.Roles)),
 	}
 	for p := range layout.Partition(v.Params.Partitions) {
-		for _, n := range v.Row(p) {
+		for _, n := range v.ReplicaIndices(p) {
 			s.partitionsOf[n] = append(s.partitionsOf[n], p)
 		}
 	}
@@ -79,7 +79,7 @@ func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
 	rebuild := 0
 	for _, p := range s.partitionsOf[u] {
 		from := -1
-		for _, n := range s.Row(p) {
+		for _, n := range s.ReplicaIndices(p) {
 			v := int(n)
 			if v == u {
 				continue
@@ -111,14 +111,16 @@ func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
 	d.Rebuild = max(d.Rebuild, ratio(float64(rebuild), float64(held)))
 }
 
-// clumpedThreshold is the Dispersion.Excess above which the report recommends a rebalance.
+// clumpedThreshold is the ratio of shared to expected partitions, for any pair of nodes, above which the
+// report recommends a rebalance.
 const clumpedThreshold = 2
 
-// fillDispersion measures the dispersion of the new and the previous layout.
+// fillDispersion records how evenly pairs of nodes share partitions in the new and the previous layout, and
+// warns if rebuilding a lost node would burden only a few peers.
 func (m *reportBuilder) fillDispersion() {
-	m.Dispersion = NewDispersion(m.Next)
+	m.Dispersion = MeasureDispersion(m.Next)
 	if m.in.Previous != nil {
-		m.DispersionBefore = NewDispersion(m.in.Previous)
+		m.DispersionBefore = MeasureDispersion(m.in.Previous)
 	}
 	if d := m.Dispersion; d.Excess > clumpedThreshold {
 		m.addWarning(Clumped, "run a rebalance",

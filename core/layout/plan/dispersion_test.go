@@ -17,15 +17,15 @@ func TestDispersion(t *testing.T) {
 		if err != nil || c.params.Replicas < 2 {
 			return
 		}
-		d := NewDispersion(v)
-		loads := v.Loads()
+		d := MeasureDispersion(v)
+		loads := v.PartitionCounts()
 		most, worst, sum := 0, 0.0, 0
 		for a := range v.Roles {
 			for b := range v.Roles {
 				shared := 0
 				for p := range layout.Partition(v.Params.Partitions) {
 					hasA, hasB := false, false
-					for _, n := range v.Row(p) {
+					for _, n := range v.ReplicaIndices(p) {
 						hasA, hasB = hasA || int(n) == a, hasB || int(n) == b
 					}
 					if hasA && hasB && a != b {
@@ -62,7 +62,7 @@ func TestDispersion(t *testing.T) {
 
 // TestDispersionOfReferenceCluster checks the figures measured for the reference cluster.
 func TestDispersionOfReferenceCluster(t *testing.T) {
-	d := make1(t, Input{Roles: talk(), Params: layout.DefaultParams()}).Dispersion
+	d := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams()}).Dispersion
 	if d.MaxPair != 110 || d.Excess > 1.1 || d.WorstPartner != 1 || d.Partners != 1 || d.Rebuild > 0.3 {
 		t.Errorf("%+v", d)
 	}

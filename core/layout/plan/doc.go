@@ -1,12 +1,13 @@
 // Package plan analyzes a layout before it is applied. Its [Report] shows the usable capacity, the zones or
 // nodes that limit it and the changes that would increase it, the amount of data to migrate and the estimated
-// duration, and any warnings. [Buy] finds the cheapest way to reach a capacity target.
+// duration, and any warnings. [CheapestExpansion] finds the cheapest way to reach a capacity target.
 //
 // The package guarantees:
 //
 //  1. It is purely advisory. The table comes from layout.Assign, which the cluster runs again when the layout
 //     is applied. Reports are neither stored nor sent between nodes.
-//  2. Byte and partition counts are exact: they come from layout.Assign, layout.Optimum and layout.NewBound,
+//  2. Byte and partition counts are exact: they come from layout.Assign, layout.OptimalPartitionSize and
+//     layout.NewCapacityBound,
 //     which use only integers. "+1 TB on X gives Y" is computed from the changed cluster, not extrapolated
 //     from a marginal price.
 //  3. Floating-point values (shares, prices and seconds) are for display only. Their last digits may differ

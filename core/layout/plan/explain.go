@@ -11,15 +11,17 @@ import (
 // roundingThreshold is the smallest rounding loss, as a share of the bound, that an explanation mentions.
 const roundingThreshold = 0.001
 
-// explainer builds an explanation line by line.
-type explainer struct{ strings.Builder }
+// explanationBuilder builds an explanation line by line.
+type explanationBuilder struct{ strings.Builder }
 
-func (s *explainer) addLine(format string, args ...any) { fmt.Fprintf(s, format+"\n", args...) }
+func (s *explanationBuilder) addLine(format string, args ...any) {
+	fmt.Fprintf(s, format+"\n", args...)
+}
 
-func (s *explainer) addWhatIf(w *WhatIf) {
+func (s *explanationBuilder) addWhatIf(w *WhatIf) {
 	change := ""
 	if w.Gain != 0 {
-		change = ", " + formatChange(w.Gain)
+		change = ", " + formatByteDelta(w.Gain)
 	}
 	if until := w.untilText(); until != "" {
 		change += ", " + until
@@ -31,7 +33,7 @@ func (s *explainer) addWhatIf(w *WhatIf) {
 // increase it. For a refused layout it returns the reasons.
 func (r *Report) Explain() string {
 	s, u, l := r.Settings, r.Usable, r.Limit
-	var t explainer
+	var t explanationBuilder
 	if len(r.Refusals) > 0 {
 		for _, n := range r.Refusals {
 			t.addLine("No such layout is possible: %s. Remedy: %s.", n.Text, n.Remedy)
@@ -66,7 +68,7 @@ func (r *Report) Explain() string {
 }
 
 // describeDomains names the domains that limit capacity and the domains with spare capacity.
-func (l *Limit) describeDomains() string {
+func (l *CapacityLimit) describeDomains() string {
 	verb := "is fully used"
 	if len(l.Limiting) > 1 {
 		verb = "are fully used"
@@ -82,12 +84,12 @@ func (l *Limit) describeDomains() string {
 // ExplainNode describes in prose why a node is assigned its number of partitions. ok is false if the node is
 // not in the report.
 func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
-	i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.ID == id.String() })
+	i := slices.IndexFunc(r.Nodes, func(n NodeSummary) bool { return n.ID == id.String() })
 	if i < 0 {
 		return "", false
 	}
 	n := &r.Nodes[i]
-	var t explainer
+	var t explanationBuilder
 	switch {
 	case len(r.Refusals) > 0:
 		return r.Explain(), true
@@ -106,7 +108,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 		t.addLine("It had %d partitions; it gains %d and loses %d.", n.Before, n.Gained, n.Lost)
 	}
 	r.explainLoad(&t, n)
-	r.explainPrice(&t, n)
+	r.explainMarginalGain(&t, n)
 	for i := range r.WhatIf {
 		if w := &r.WhatIf[i]; len(w.Nodes) == 1 && w.Nodes[0] == n.Name {
 			t.addWhatIf(w)
@@ -119,10 +121,10 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 }
 
 // explainLoad explains a node's number of partitions.
-func (r *Report) explainLoad(t *explainer, n *Node) {
+func (r *Report) explainLoad(t *explanationBuilder, n *NodeSummary) {
 	size := formatBytes(r.Usable.PartitionSize)
 	fits := int(min(n.Capacity/max(r.Usable.PartitionSize, 1), uint64(r.Settings.Partitions)))
-	zone := r.Zones[slices.IndexFunc(r.Zones, func(z Zone) bool { return z.Name == n.Zone })]
+	zone := r.Zones[slices.IndexFunc(r.Zones, func(z ZoneSummary) bool { return z.Name == n.Zone })]
 	switch {
 	case n.BelowSize:
 		t.addLine("A partition can hold %s, which exceeds this node's capacity, so it gets none. A higher "+
@@ -139,8 +141,8 @@ func (r *Report) explainLoad(t *explainer, n *Node) {
 	}
 }
 
-// explainPrice explains the effect of adding capacity to a node.
-func (r *Report) explainPrice(t *explainer, n *Node) {
+// explainMarginalGain explains the effect of adding capacity to a node.
+func (r *Report) explainMarginalGain(t *explanationBuilder, n *NodeSummary) {
 	switch {
 	case n.Price > 0:
 		t.addLine("It limits the layout: each byte added here increases usable capacity by about %s B.",

@@ -20,7 +20,7 @@ func TestExplain(t *testing.T) {
 		}
 		told.WriteString("\n")
 	}
-	in := Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
+	in := ReportInput{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
 	first := make1(t, in)
 	tell("talk", first)
 	in.Previous = first.Next

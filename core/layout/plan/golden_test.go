@@ -29,17 +29,17 @@ func events() []event {
 
 // TestText compares rendered reports with the golden files in testdata.
 func TestText(t *testing.T) {
-	first := Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
+	first := ReportInput{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
 	r := make1(t, first)
 	golden.Check(t, "testdata/first.txt", r.Text())
 	for _, e := range events() {
-		in := Input{
+		in := ReportInput{
 			Previous: r.Next, Roles: e.roles, Params: layout.DefaultParams(), Names: names(),
 			AnyBandwidth: 100_000_000,
 		}
 		golden.Check(t, "testdata/"+e.name+".txt", make1(t, in).Text())
 	}
-	order, err := Buy(Purchase{
+	order, err := CheapestExpansion(ExpansionRequest{
 		Roles: talk(), Params: layout.DefaultParams(), Names: names(), Target: 25 * terabyte,
 		Prices: map[layout.ZoneName]float64{"atuin": 1, "jupiter": 1, "neptune": 1.5},
 	})
@@ -47,6 +47,6 @@ func TestText(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden.Check(t, "testdata/order.txt", order.Text())
-	refused := Input{Roles: talk()[:2], Params: layout.DefaultParams(), Names: names()}
+	refused := ReportInput{Roles: talk()[:2], Params: layout.DefaultParams(), Names: names()}
 	golden.Check(t, "testdata/refused.txt", make1(t, refused).Text())
 }

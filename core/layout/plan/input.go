@@ -7,8 +7,8 @@ import (
 	"granary/core/rt"
 )
 
-// Input is the input of Make. Only Roles and Params are required.
-type Input struct {
+// ReportInput is the input of Make. Only Roles and Params are required.
+type ReportInput struct {
 	// Previous is the live version whose successor is being planned, or nil for a first layout.
 	Previous *layout.Version
 	Roles    []layout.Role
@@ -39,18 +39,18 @@ type Input struct {
 }
 
 // checkInterrupt polls Interrupt, if it is set.
-func (in *Input) checkInterrupt() error {
+func (in *ReportInput) checkInterrupt() error {
 	if in.Interrupt == nil {
 		return nil
 	}
 	return in.Interrupt()
 }
 
-func (in *Input) nodeName(node rt.NodeID) string {
+func (in *ReportInput) nodeName(node rt.NodeID) string {
 	if name := in.Names[node]; name != "" {
 		return name
 	}
 	return node.Short()
 }
 
-func (in *Input) isDown(node rt.NodeID) bool { return slices.Contains(in.Down, node) }
+func (in *ReportInput) isDown(node rt.NodeID) bool { return slices.Contains(in.Down, node) }

@@ -13,15 +13,15 @@ import (
 // the first poll after the deadline.
 func TestInterrupt(t *testing.T) {
 	const nodes = 20
-	in := Input{Params: layout.Params{Replicas: 3, Partitions: 64}}
+	in := ReportInput{Params: layout.Params{Replicas: 3, Partitions: 64}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i)
-		in.Roles = append(in.Roles, layout.Role{Node: layout.NamedNode(name), Zone: layout.ZoneOf(name),
+		in.Roles = append(in.Roles, layout.Role{Node: layout.NodeIDFromName(name), Zone: layout.NormalizeZoneName(name),
 			Capacity: 1e12})
 	}
 	polls := 0
 	in.Interrupt = func() error { polls++; return nil }
-	if _, err := Make(in); err != nil || polls < 2*nodes {
+	if _, err := BuildReport(in); err != nil || polls < 2*nodes {
 		t.Fatalf("%d polls for the loss of %d zones and %[2]d nodes: %v", polls, nodes, err)
 	}
 	for allowed := range polls {
@@ -32,7 +32,7 @@ func TestInterrupt(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := Make(in); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := BuildReport(in); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("interrupted after %d polls: %v", allowed, err)
 		}
 	}

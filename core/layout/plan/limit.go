@@ -13,12 +13,12 @@ import (
 // variantsMax limits the number of nodes that fillWhatIf enlarges individually.
 const variantsMax = 50
 
-// fillLimit sets Report.Limit from the highest failure level that limits capacity.
-func (m *reportBuilder) fillLimit() {
+// fillCapacityLimit sets Report.Limit from the highest failure level that limits capacity.
+func (m *reportBuilder) fillCapacityLimit() {
 	level := m.limitingLevel()
 	full, limiting := map[string]bool{}, map[string]bool{}
 	for i := range m.nodeTable.members {
-		if c := &m.nodeTable.members[i]; c.newRole.Stores() {
+		if c := &m.nodeTable.members[i]; c.newRole.IsStorageNode() {
 			domain := m.domainName(level, c)
 			if m.bound.HasSurplus(level, c.id) {
 				full[domain] = true
@@ -27,7 +27,7 @@ func (m *reportBuilder) fillLimit() {
 			}
 		}
 	}
-	m.Limit = Limit{Level: level.Name, Spread: level.Spread, Full: sortedKeys(full),
+	m.Limit = CapacityLimit{Level: level.Name, Spread: level.Spread, Full: sortedKeys(full),
 		Limiting: sortedKeys(limiting)}
 	m.Limit.Text = m.limitText()
 }
@@ -65,7 +65,7 @@ func (m *reportBuilder) limitText() string {
 		switch {
 		case len(w.Nodes) > 0 && !grown:
 			grown = true
-			answers = append(answers, fmt.Sprintf("%s gives %s", w.Text, formatChange(w.Gain)))
+			answers = append(answers, fmt.Sprintf("%s gives %s", w.Text, formatByteDelta(w.Gain)))
 		case w.Gain > 0 && (w.MinZones > 0 && w.MinZones == m.Settings.MinZones-1 ||
 			w.MinRegions > 0 && w.MinRegions == m.Settings.MinRegions-1):
 			answers = append(answers,
@@ -96,7 +96,7 @@ func (m *reportBuilder) fillWhatIf() {
 	slices.SortFunc(byName, func(a, b *nodeChange) int { return cmp.Compare(m.in.nodeName(a.id), m.in.nodeName(b.id)) })
 	for _, c := range byName {
 		kind := nodeSize{c.newRole.Zone, c.newRole.Capacity}
-		if c.newRole.Stores() && m.bound.Loss(c.id) > 0 && !seen[kind] {
+		if c.newRole.IsStorageNode() && m.bound.MarginalLoss(c.id) > 0 && !seen[kind] {
 			seen[kind] = true
 			limiting = append(limiting, c)
 		}
@@ -105,17 +105,18 @@ func (m *reportBuilder) fillWhatIf() {
 		if m.in.checkInterrupt() != nil {
 			return
 		}
-		m.WhatIf = append(m.WhatIf, m.growNodes(step, c))
+		m.WhatIf = append(m.WhatIf, m.evaluateGrowth(step, c))
 	}
 	slices.SortStableFunc(m.WhatIf, func(a, b WhatIf) int { return cmp.Compare(b.Gain, a.Gain) })
 	if len(m.WhatIf) > 0 && m.WhatIf[0].Gain <= 0 {
-		m.WhatIf = slices.Insert(m.WhatIf, 0, m.growTogether(step))
+		m.WhatIf = slices.Insert(m.WhatIf, 0, m.evaluateJointGrowth(step))
 	}
 	m.addSpreadVariants()
 }
 
-// addSpreadVariants evaluates other values of MinZones, and of MinRegions if it exceeds 1. It skips values
-// with which the loss of a zone could break a write quorum.
+// addSpreadVariants computes the usable capacity with other values of MinZones, and of MinRegions if it
+// exceeds 1, and adds the results to Report.WhatIf. It skips values with which the loss of a zone could break
+// a write quorum.
 func (m *reportBuilder) addSpreadVariants() {
 	s, zones := m.Settings, 0
 	for _, z := range m.Zones {
@@ -166,8 +167,8 @@ func (m *reportBuilder) evaluateVariant(w WhatIf, roles []layout.Role, params la
 	return w
 }
 
-// growNodes evaluates adding step bytes to each of the given nodes.
-func (m *reportBuilder) growNodes(step uint64, nodes ...*nodeChange) WhatIf {
+// evaluateGrowth evaluates adding step bytes to each of the given nodes.
+func (m *reportBuilder) evaluateGrowth(step uint64, nodes ...*nodeChange) WhatIf {
 	roles := slices.Clone(m.in.Roles)
 	w := WhatIf{Added: step}
 	for _, c := range nodes {
@@ -182,34 +183,35 @@ func (m *reportBuilder) growNodes(step uint64, nodes ...*nodeChange) WhatIf {
 	w.Text = fmt.Sprintf("+%s on %s%s", formatBytes(step), each, formatNames(w.Nodes))
 	if until := m.bound.Headroom(nodes[0].id); len(nodes) == 1 && until != nil {
 		w.Until = floorUint64(until)
-		w.Then = m.priceAfter(nodes[0].id, w.Until+1)
+		w.Then = m.marginalGainAfter(nodes[0].id, w.Until+1)
 	}
 	return m.evaluateVariant(w, roles, m.in.Params)
 }
 
-// priceAfter returns a node's marginal price after the given number of bytes is added to it.
-func (m *reportBuilder) priceAfter(node rt.NodeID, added uint64) float64 {
+// marginalGainAfter returns the usable bytes gained per further byte of a node's capacity, after the given
+// number of bytes has been added to it.
+func (m *reportBuilder) marginalGainAfter(node rt.NodeID, added uint64) float64 {
 	roles := slices.Clone(m.in.Roles)
 	i := slices.IndexFunc(roles, func(r layout.Role) bool { return r.Node == node })
 	if roles[i].Capacity > layout.CapacityMax-min(added, layout.CapacityMax) {
 		return 0
 	}
 	roles[i].Capacity += added
-	b, err := layout.NewBound(roles, m.in.Params)
+	b, err := layout.NewCapacityBound(roles, m.in.Params)
 	if err != nil {
 		rt.Break("plan: no layout exists after enlarging a node: %v", err)
 	}
-	price, _ := b.Gain(node).Rat().Float64()
+	price, _ := b.MarginalGain(node).Rat().Float64()
 	return price
 }
 
-// growTogether evaluates adding capacity to the largest node of every limiting domain.
-func (m *reportBuilder) growTogether(step uint64) WhatIf {
+// evaluateJointGrowth evaluates adding capacity to the largest node of every limiting domain.
+func (m *reportBuilder) evaluateJointGrowth(step uint64) WhatIf {
 	level := m.limitingLevel()
 	largest := map[string]*nodeChange{}
 	for i := range m.nodeTable.members {
 		c := &m.nodeTable.members[i]
-		if !c.newRole.Stores() || m.bound.HasSurplus(level, c.id) {
+		if !c.newRole.IsStorageNode() || m.bound.HasSurplus(level, c.id) {
 			continue
 		}
 		if old := largest[m.domainName(level, c)]; old == nil || old.newRole.Capacity < c.newRole.Capacity {
@@ -220,5 +222,5 @@ func (m *reportBuilder) growTogether(step uint64) WhatIf {
 	for _, name := range sortedKeys(largest) {
 		nodes = append(nodes, largest[name])
 	}
-	return m.growNodes(step, nodes...)
+	return m.evaluateGrowth(step, nodes...)
 }

@@ -33,12 +33,12 @@ type linearProgram struct {
 
 // constraintRow requires the sum of its terms to be at most right, or exactly right if equal is set.
 type constraintRow struct {
-	terms []term
+	terms []linearTerm
 	equal bool
 	right float64
 }
 
-type term struct {
+type linearTerm struct {
 	column int
 	factor float64
 }
@@ -49,11 +49,11 @@ func (p *linearProgram) addColumn(cost float64) int {
 	return len(p.cost) - 1
 }
 
-func (p *linearProgram) atMost(right float64, terms ...term) {
+func (p *linearProgram) atMost(right float64, terms ...linearTerm) {
 	p.rows = append(p.rows, constraintRow{terms: terms, right: right})
 }
 
-func (p *linearProgram) equalTo(right float64, terms ...term) {
+func (p *linearProgram) equalTo(right float64, terms ...linearTerm) {
 	p.rows = append(p.rows, constraintRow{terms: terms, equal: true, right: right})
 }
 

@@ -13,19 +13,19 @@ import (
 // reportBuilder holds the state of a call to Make.
 type reportBuilder struct {
 	*Report
-	in        Input
-	bound     *layout.Bound
+	in        ReportInput
+	bound     *layout.CapacityBound
 	nodeTable *nodeTable
-	moves     []move
+	moves     []replicaCopy
 }
 
-// Make analyzes the layout that follows in.Previous. If no such layout is possible, the report lists the
+// BuildReport analyzes the layout that follows in.Previous. If no such layout is possible, the report lists the
 // reasons in Refusals.
 //
 // Errors: inconsistent input; the error from in.Interrupt.
 // Cost: about six layout computations: 70 ms for 100 nodes × 1024 partitions, 0.2 s for 1000 × 1024, and 1.4
 // s for 1000 × 16384 (BenchmarkMake, on two cores of a busy machine).
-func Make(in Input) (*Report, error) {
+func BuildReport(in ReportInput) (*Report, error) {
 	measured := len(in.PartitionBytes)
 	if measured > 0 && (in.Previous == nil || measured != in.Previous.Params.Partitions) {
 		return nil, fmt.Errorf("plan: sizes of %d partitions do not match the live version", measured)
@@ -54,12 +54,13 @@ func Make(in Input) (*Report, error) {
 	}
 	m.Next, m.Number = next, next.Number
 	m.nodeTable.loadRows(&m.in, next)
-	if m.bound, err = layout.NewBound(in.Roles, in.Params); err != nil {
+	if m.bound, err = layout.NewCapacityBound(in.Roles, in.Params); err != nil {
 		rt.Break("plan: version %d was assigned but has no bound: %v", next.Number, err)
 	}
-	for _, step := range []func(){m.fillUsable, m.fillNodesAndZones, m.fillWhatIf, m.fillLimit, m.fillMigration,
-		m.fillDuration,
-		m.fillFrontier, m.fillDispersion, m.fillLosses, m.fillWarnings, m.fillCheck} {
+	for _, step := range []func(){m.fillUsableCapacity, m.fillNodesAndZones, m.fillWhatIf, m.fillCapacityLimit,
+		m.fillMigration,
+		m.fillMigrationDuration,
+		m.fillToleranceTradeoffs, m.fillDispersion, m.fillCapacityAfterLosses, m.fillWarnings, m.fillBoundCrossCheck} {
 		if err := in.checkInterrupt(); err != nil { // the previous step may have been cut short
 			return nil, fmt.Errorf("plan: %w", err)
 		}
@@ -82,8 +83,8 @@ func sortedRoles(roles []layout.Role) []layout.Role {
 func newReport() *Report {
 	return &Report{
 		Refusals: []Notice{}, Warnings: []Notice{}, Number: 1,
-		Limit: Limit{Full: []string{}, Limiting: []string{}}, WhatIf: []WhatIf{},
-		Frontier: []FrontierPoint{}, Losses: []Loss{},
+		Limit: CapacityLimit{Full: []string{}, Limiting: []string{}}, WhatIf: []WhatIf{},
+		Frontier: []ToleranceTradeoff{}, Losses: []CapacityAfterLoss{},
 	}
 }
 
@@ -98,7 +99,7 @@ func (m *reportBuilder) fillSettings() {
 		m.Settings.MinZonesBefore = minZones(prev.Roles, prev.Params)
 		m.Settings.MinRegionsBefore = max(1, prev.Params.MinRegions)
 		m.Settings.PartitionsBefore = prev.Params.Partitions
-		m.Usable.Before = prev.Usable()
+		m.Usable.Before = prev.UsableCapacity()
 	}
 	for _, bytes := range m.in.PartitionBytes {
 		m.Usable.Stored += bytes
@@ -112,7 +113,7 @@ func minZones(roles []layout.Role, p layout.Params) int {
 	}
 	zones := map[layout.ZoneName]bool{}
 	for _, r := range roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			zones[r.Zone] = true
 		}
 	}
@@ -124,7 +125,7 @@ func minZones(roles []layout.Role, p layout.Params) int {
 func advisedPartitions(roles []layout.Role) int {
 	storing, zones := 0, map[layout.ZoneName]bool{}
 	for _, r := range roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			storing++
 			zones[r.Zone] = true
 		}
@@ -138,16 +139,16 @@ func advisedPartitions(roles []layout.Role) int {
 
 // optimalUsable returns the largest usable capacity of any table for these roles, or 0 if no table exists.
 func optimalUsable(roles []layout.Role, p layout.Params) uint64 {
-	size, err := layout.Optimum(roles, p)
+	size, err := layout.OptimalPartitionSize(roles, p)
 	if err != nil {
 		return 0
 	}
 	return layout.SaturatingMul(size, uint64(p.Partitions))
 }
 
-func (m *reportBuilder) fillUsable() {
+func (m *reportBuilder) fillUsableCapacity() {
 	u, p := &m.Usable, m.in.Params
-	u.After = m.Next.Usable()
+	u.After = m.Next.UsableCapacity()
 	u.PartitionSize = m.Next.Size
 	u.Optimum = optimalUsable(m.in.Roles, p)
 	u.Bound = floorUint64(m.bound.Usable)

@@ -37,9 +37,9 @@ func names() map[rt.NodeID]string {
 	return m
 }
 
-func make1(t testing.TB, in Input) *Report {
+func make1(t testing.TB, in ReportInput) *Report {
 	t.Helper()
-	r, err := Make(in)
+	r, err := BuildReport(in)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func codes(notices []Notice) string {
 
 // TestReferenceCluster checks the known figures of the reference cluster.
 func TestReferenceCluster(t *testing.T) {
-	r := make1(t, Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()})
+	r := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams(), Names: names()})
 	if r.Usable.Bound != 15*terabyte || r.Usable.After/1e9 != 14883 || r.Usable.Optimum != r.Usable.After {
 		t.Errorf("usable %+v; want 14.884 of 15 TB", r.Usable)
 	}
@@ -93,7 +93,7 @@ func TestRegions(t *testing.T) {
 	}
 	p := layout.DefaultParams()
 	p.MinRegions = 2
-	r := make1(t, Input{Roles: roles, Params: p, Names: map[rt.NodeID]string{node(4): "celeri"}})
+	r := make1(t, ReportInput{Roles: roles, Params: p, Names: map[rt.NodeID]string{node(4): "celeri"}})
 	want := "us limits: +100 GB on celeri gives +100 GB; dropping to 1 region would give 11.3 TB"
 	if r.Limit.Level != "region" || r.Limit.Text != want || r.Check.Alarms != 0 || r.Check.Error != "" {
 		t.Errorf("limit %+v, want %q; check %+v", r.Limit, want, r.Check)
@@ -102,7 +102,7 @@ func TestRegions(t *testing.T) {
 		t.Errorf("usable %+v, settings %+v", r.Usable, r.Settings)
 	}
 	p.MinRegions = 0
-	in := Input{Previous: r.Next, Roles: roles, Params: p}
+	in := ReportInput{Previous: r.Next, Roles: roles, Params: p}
 	if got := codes(make1(t, in).Warnings); got != "spread_falls!" {
 		t.Errorf("warnings %q", got)
 	}
@@ -111,10 +111,10 @@ func TestRegions(t *testing.T) {
 // TestDoubled checks that doubling the partitions moves no data, and that the report shows the gain from
 // reoptimizing.
 func TestDoubled(t *testing.T) {
-	first := make1(t, Input{Roles: talk(), Params: layout.DefaultParams(), Names: names()})
+	first := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams(), Names: names()})
 	params := layout.DefaultParams()
 	params.Partitions *= 2
-	r := make1(t, Input{Previous: first.Next, Roles: talk(), Params: params, Names: names()})
+	r := make1(t, ReportInput{Previous: first.Next, Roles: talk(), Params: params, Names: names()})
 	if r.Migration.Replicas != 0 || r.Usable.After/1e6 != first.Usable.After/1e6 {
 		t.Errorf("%d replicas move, usable %d, before %d", r.Migration.Replicas, r.Usable.After,
 			first.Usable.After)

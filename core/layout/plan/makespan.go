@@ -7,21 +7,21 @@ import (
 	"granary/core/rt"
 )
 
-// link is the network link of a node or a zone, in one direction.
-type link struct {
+// networkLink is the network link of a node or a zone, in one direction.
+type networkLink struct {
 	name  string
 	speed float64 // bytes per second
 	load  float64 // bytes to transfer
 }
 
-func (l *link) seconds() float64 { return l.load / l.speed }
+func (l *networkLink) seconds() float64 { return l.load / l.speed }
 
-// traffic models the network links that a migration uses, and their loads.
-type traffic struct {
-	out, in            []link // indexed like nodeTable.members
-	zoneOf             []int  // indexed like nodeTable.members
-	zoneOut            []link // links to other zones; speed 0 means unlimited
-	zoneIn             []link
+// trafficModel models the network links that a migration uses, and their loads.
+type trafficModel struct {
+	out, in            []networkLink // indexed like nodeTable.members
+	zoneOf             []int         // indexed like nodeTable.members
+	zoneOut            []networkLink // links to other zones; speed 0 means unlimited
+	zoneIn             []networkLink
 	bytes              float64
 	groups             []moveGroup
 	seconds            float64
@@ -36,14 +36,14 @@ type moveGroup struct {
 	bytes   float64
 }
 
-// Values of Migration.Method.
+// Values of MigrationEstimate.Method.
 const (
 	byProgram = "linear program"
 	byGreedy  = "greedy"
 )
 
-// fillDuration estimates the minimum duration of the migration.
-func (m *reportBuilder) fillDuration() {
+// fillMigrationDuration estimates the minimum duration of the migration.
+func (m *reportBuilder) fillMigrationDuration() {
 	t := m.buildTraffic()
 	if t == nil || t.bytes == 0 {
 		return
@@ -54,8 +54,8 @@ func (m *reportBuilder) fillDuration() {
 }
 
 // buildTraffic returns the migration's network model, or nil if the bandwidth of a node involved is unknown.
-func (m *reportBuilder) buildTraffic() *traffic {
-	t := &traffic{}
+func (m *reportBuilder) buildTraffic() *trafficModel {
+	t := &trafficModel{}
 	var zones []string
 	for i := range m.nodeTable.members {
 		c := &m.nodeTable.members[i]
@@ -64,10 +64,10 @@ func (m *reportBuilder) buildTraffic() *traffic {
 		if z < 0 {
 			z = len(zones)
 			zones = append(zones, zone)
-			limit := link{name: "zone " + zone, speed: float64(m.in.ZoneBandwidth[c.effectiveRole().Zone])}
+			limit := networkLink{name: "zone " + zone, speed: float64(m.in.ZoneBandwidth[c.effectiveRole().Zone])}
 			t.zoneOut, t.zoneIn = append(t.zoneOut, limit), append(t.zoneIn, limit)
 		}
-		l := link{name: m.in.nodeName(c.id), speed: float64(m.in.bandwidthOf(c.id))}
+		l := networkLink{name: m.in.nodeName(c.id), speed: float64(m.in.bandwidthOf(c.id))}
 		t.out, t.in, t.zoneOf = append(t.out, l), append(t.in, l), append(t.zoneOf, z)
 	}
 	known := map[string]int{} // index into t.groups, by zone and sources
@@ -99,7 +99,7 @@ func (m *reportBuilder) buildTraffic() *traffic {
 }
 
 // bandwidthOf returns a node's bandwidth, or 0 if it is unknown.
-func (in *Input) bandwidthOf(node rt.NodeID) uint64 {
+func (in *ReportInput) bandwidthOf(node rt.NodeID) uint64 {
 	if speed := in.Bandwidth[node]; speed > 0 {
 		return speed
 	}
@@ -108,10 +108,10 @@ func (in *Input) bandwidthOf(node rt.NodeID) uint64 {
 
 // linksUsed returns the links that a transfer from a node to a zone crosses, excluding the receiver's own
 // link.
-func (t *traffic) linksUsed(from, zone int) []*link {
-	links := []*link{&t.out[from]}
+func (t *trafficModel) linksUsed(from, zone int) []*networkLink {
+	links := []*networkLink{&t.out[from]}
 	if z := t.zoneOf[from]; z != zone {
-		for _, l := range []*link{&t.zoneOut[z], &t.zoneIn[zone]} {
+		for _, l := range []*networkLink{&t.zoneOut[z], &t.zoneIn[zone]} {
 			if l.speed > 0 {
 				links = append(links, l)
 			}
@@ -121,9 +121,9 @@ func (t *traffic) linksUsed(from, zone int) []*link {
 }
 
 // assignGreedily assigns each move to the source that would complete it soonest.
-func (t *traffic) assignGreedily(moves []move) {
+func (t *trafficModel) assignGreedily(moves []replicaCopy) {
 	for _, mv := range moves {
-		best, least := []*link(nil), 0.0
+		best, least := []*networkLink(nil), 0.0
 		for _, from := range mv.sources {
 			links, worst := t.linksUsed(from, t.zoneOf[mv.to]), 0.0
 			for _, l := range links {
@@ -142,9 +142,9 @@ func (t *traffic) assignGreedily(moves []move) {
 
 // findBottleneck sets the duration and the bottleneck from the slowest link. On a tie it prefers a receiving
 // link.
-func (t *traffic) findBottleneck(method string) {
+func (t *trafficModel) findBottleneck(method string) {
 	t.seconds, t.method = 0, method
-	for _, links := range [][]link{t.in, t.zoneIn, t.zoneOut, t.out} {
+	for _, links := range [][]networkLink{t.in, t.zoneIn, t.zoneOut, t.out} {
 		for i := range links {
 			l := &links[i]
 			if l.load > 0 && l.speed > 0 && l.seconds() > t.seconds*(1+rowTolerance) {
@@ -157,30 +157,30 @@ func (t *traffic) findBottleneck(method string) {
 // optimizeSources splits each move group across its sources to minimize the time of the slowest link, unless
 // the linear program is too large. The load on receivers is fixed. In the program, bytes are a fraction of
 // the total to copy, and time is a fraction of the greedy result.
-func (t *traffic) optimizeSources() {
+func (t *trafficModel) optimizeSources() {
 	p := &linearProgram{}
 	unit := t.seconds
 	duration := p.addColumn(1)
-	carried := map[*link][]term{}
-	var links []*link // the keys of carried, in insertion order
+	carried := map[*networkLink][]linearTerm{}
+	var links []*networkLink // the keys of carried, in insertion order
 	shares := make([][]int, len(t.groups))
 	for g, group := range t.groups {
-		var all []term
+		var all []linearTerm
 		for _, from := range group.sources {
 			column := p.addColumn(0)
 			shares[g] = append(shares[g], column)
-			all = append(all, term{column, 1})
+			all = append(all, linearTerm{column, 1})
 			for _, l := range t.linksUsed(from, group.zone) {
 				if carried[l] == nil {
 					links = append(links, l)
 				}
-				carried[l] = append(carried[l], term{column, 1})
+				carried[l] = append(carried[l], linearTerm{column, 1})
 			}
 		}
 		p.equalTo(group.bytes/t.bytes, all...)
 	}
 	for _, l := range links {
-		p.atMost(0, append(carried[l], term{duration, -l.speed * unit / t.bytes})...)
+		p.atMost(0, append(carried[l], linearTerm{duration, -l.speed * unit / t.bytes})...)
 	}
 	_, x, err := p.solve()
 	if err != nil {

@@ -16,17 +16,17 @@ import (
 func TestMakespan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members := rapid.IntRange(2, 6).Draw(t, "members")
-		tr := &traffic{}
+		tr := &trafficModel{}
 		for range members {
-			l := link{name: "node", speed: float64(rapid.IntRange(1, 5).Draw(t, "speed"))}
+			l := networkLink{name: "node", speed: float64(rapid.IntRange(1, 5).Draw(t, "speed"))}
 			tr.out, tr.in, tr.zoneOf = append(tr.out, l), append(tr.in, l), append(tr.zoneOf, 0)
 		}
-		tr.zoneOut, tr.zoneIn = make([]link, 1), make([]link, 1)
-		var moves []move
+		tr.zoneOut, tr.zoneIn = make([]networkLink, 1), make([]networkLink, 1)
+		var moves []replicaCopy
 		for range rapid.IntRange(1, 12).Draw(t, "moves") {
 			to := rapid.IntRange(0, members-1).Draw(t, "to")
 			others := rapid.IntRange(0, members-1).Filter(func(n int) bool { return n != to })
-			mv := move{to: to, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
+			mv := replicaCopy{to: to, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
 				sources: rapid.SliceOfNDistinct(others, 1, 3, rapid.ID).Draw(t, "sources")}
 			moves = append(moves, mv)
 			tr.groups = append(tr.groups, moveGroup{sources: mv.sources, bytes: float64(mv.bytes)})
@@ -46,7 +46,7 @@ func TestMakespan(t *testing.T) {
 }
 
 // leastTime is the least time by every set of senders, for what only they have, and by every receiver.
-func leastTime(t *traffic, moves []move) float64 {
+func leastTime(t *trafficModel, moves []replicaCopy) float64 {
 	least := 0.0
 	for _, l := range t.in {
 		least = max(least, l.load/l.speed)
@@ -77,11 +77,11 @@ func leastTime(t *traffic, moves []move) float64 {
 // TestMigrationTime checks the reported migration time and the cases in which it is unknown.
 func TestMigrationTime(t *testing.T) {
 	p := layout.DefaultParams()
-	first := make1(t, Input{Roles: talk(), Params: p}).Next
+	first := make1(t, ReportInput{Roles: talk(), Params: p}).Next
 	pluto := append(talk(), role(8, "pluto", 10*terabyte))
 	many, fine := randomCluster(20, 5), p
 	fine.Partitions = 1024
-	before := make1(t, Input{Roles: many, Params: fine}).Next
+	before := make1(t, ReportInput{Roles: many, Params: fine}).Next
 	measured := map[rt.NodeID]uint64{}
 	for i := 1; i <= 8; i++ {
 		measured[node(i)] = 100_000_000
@@ -90,20 +90,20 @@ func TestMigrationTime(t *testing.T) {
 	slow := map[layout.ZoneName]uint64{"pluto": 50_000_000}
 	tests := []struct {
 		name    string
-		in      Input
+		in      ReportInput
 		method  string
 		seconds float64 // 0: unknown, or not looked at
 		slowest string
 	}{
-		{"given", Input{Previous: first, Roles: pluto, AnyBandwidth: 100_000_000}, byProgram, 99_075,
+		{"given", ReportInput{Previous: first, Roles: pluto, AnyBandwidth: 100_000_000}, byProgram, 99_075,
 			"persil"},
-		{"measured", Input{Previous: first, Roles: pluto, Bandwidth: measured}, byProgram, 99_075,
+		{"measured", ReportInput{Previous: first, Roles: pluto, Bandwidth: measured}, byProgram, 99_075,
 			"persil"},
-		{"a slow zone", Input{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
+		{"a slow zone", ReportInput{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
 			byProgram, 198_150, "zone pluto"},
-		{"some unknown", Input{Previous: first, Roles: pluto, Bandwidth: allButOne}, "", 0, ""},
-		{"nothing moves", Input{Previous: first, Roles: talk(), AnyBandwidth: 1}, "", 0, ""},
-		{"too many sorts of moves", Input{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
+		{"some unknown", ReportInput{Previous: first, Roles: pluto, Bandwidth: allButOne}, "", 0, ""},
+		{"nothing moves", ReportInput{Previous: first, Roles: talk(), AnyBandwidth: 1}, "", 0, ""},
+		{"too many sorts of moves", ReportInput{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
 			byGreedy, 0, ""},
 	}
 	for _, tt := range tests {

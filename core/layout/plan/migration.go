@@ -6,8 +6,8 @@ import (
 	"granary/core/layout"
 )
 
-// move is one replica to copy. Nodes are indices into nodeTable.members.
-type move struct {
+// replicaCopy is one replica to copy. Nodes are indices into nodeTable.members.
+type replicaCopy struct {
 	to      int
 	sources []int // previous holders that are online
 	bytes   uint64
@@ -37,17 +37,17 @@ func (m *reportBuilder) fillMigration() {
 }
 
 // listMoves returns the replicas that must be copied to new nodes, in partition order.
-func (m *reportBuilder) listMoves() []move {
-	var moves []move
+func (m *reportBuilder) listMoves() []replicaCopy {
+	var moves []replicaCopy
 	for p, after := range m.nodeTable.after {
 		before := m.nodeTable.before[p]
 		for _, to := range after {
 			if slices.Contains(before, to) {
 				continue
 			}
-			mv := move{to: to, bytes: m.Next.Size}
+			mv := replicaCopy{to: to, bytes: m.Next.Size}
 			if len(m.in.PartitionBytes) > 0 {
-				mv.bytes = m.in.bytesOf(layout.Partition(p), m.Next.Params.Partitions)
+				mv.bytes = m.in.partitionBytes(layout.Partition(p), m.Next.Params.Partitions)
 			}
 			for _, n := range before {
 				if !m.in.isDown(m.nodeTable.members[n].id) {

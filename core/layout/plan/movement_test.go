@@ -38,21 +38,21 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 	t.Helper()
 	p := &linearProgram{}
 	replicas, zones := float64(next.Params.Replicas), minZones(next.Roles, next.Params)
-	holds := make([][]term, len(next.Roles))
+	holds := make([][]linearTerm, len(next.Roles))
 	total := float64(next.Params.Partitions)
 	for _, s := range groupsOf(prev, group) {
 		part := s.count / total
-		var all []term
-		inZone := map[layout.ZoneName][]term{}
+		var all []linearTerm
+		inZone := map[layout.ZoneName][]linearTerm{}
 		for i, r := range next.Roles {
-			if !r.Stores() {
+			if !r.IsStorageNode() {
 				continue
 			}
 			cost := 1.0
 			if slices.Contains(s.owners, r.Node) {
 				cost = 0
 			}
-			x := term{p.addColumn(cost), 1}
+			x := linearTerm{p.addColumn(cost), 1}
 			holds[i] = append(holds[i], x)
 			all = append(all, x)
 			inZone[r.Zone] = append(inZone[r.Zone], x)
@@ -68,9 +68,9 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 				continue
 			}
 			counts := p.addColumn(0)
-			p.atMost(part, term{counts, 1})
-			p.atLeast(0, linearExpr{terms: append(slices.Clip(inZone[zone]), term{counts, -1})})
-			spread.add(linearExpr{terms: []term{{counts, 1}}})
+			p.atMost(part, linearTerm{counts, 1})
+			p.atLeast(0, linearExpr{terms: append(slices.Clip(inZone[zone]), linearTerm{counts, -1})})
+			spread.add(linearExpr{terms: []linearTerm{{counts, 1}}})
 		}
 		if zones < next.Params.Replicas {
 			p.atLeast(float64(zones)*part, spread)
@@ -92,10 +92,10 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 // TestMinimalMovesOfReferenceCluster checks that changes to the reference cluster move as few replicas as a
 // linear program over groups of partitions.
 func TestMinimalMovesOfReferenceCluster(t *testing.T) {
-	first := make1(t, Input{Roles: talk(), Params: layout.DefaultParams()}).Next
+	first := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams()}).Next
 	moves := map[string]int{"neptune-grows": 64, "io-doubled": 0, "fourth-zone": 113, "io-leaves": 256}
 	for _, e := range events() {
-		r := make1(t, Input{Previous: first, Roles: e.roles, Params: layout.DefaultParams()})
+		r := make1(t, ReportInput{Previous: first, Roles: e.roles, Params: layout.DefaultParams()})
 		got, least := r.Migration.Replicas, leastMoves(t, first, r.Next, true)
 		if math.Abs(least-float64(got)) > 1e-6*256 {
 			t.Errorf("%s: %d moves, the least is %g", e.name, got, least)
@@ -138,7 +138,7 @@ func TestMovesAreMinimal(t *testing.T) {
 			if err != nil {
 				break
 			}
-			got, least := next.Moves(prev), leastMoves(t, prev, next, false)
+			got, least := next.CountMovesFrom(prev), leastMoves(t, prev, next, false)
 			if math.Abs(least-float64(got)) > 1e-5 {
 				t.Fatalf("seed %d: %d moves, the least is %g", seed, got, least)
 			}

@@ -37,7 +37,7 @@ type nodeTable struct {
 }
 
 // newNodeTable collects the nodes of a layout change. loadRows fills in the rows.
-func newNodeTable(in *Input) *nodeTable {
+func newNodeTable(in *ReportInput) *nodeTable {
 	c := &nodeTable{}
 	var old []layout.Role
 	if in.Previous != nil {
@@ -74,9 +74,9 @@ func (c *nodeTable) indicesOf(roles []layout.Role) []int {
 
 // loadRows converts both tables to member indices and counts each node's partitions before and after the
 // change.
-func (c *nodeTable) loadRows(in *Input, next *layout.Version) {
+func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 	translate := func(v *layout.Version, partition layout.Partition, number []int) []int {
-		row := v.Row(partition)
+		row := v.ReplicaIndices(partition)
 		out := make([]int, len(row))
 		for i, index := range row {
 			out[i] = number[index]
@@ -92,7 +92,7 @@ func (c *nodeTable) loadRows(in *Input, next *layout.Version) {
 	for p := range layout.Partition(next.Params.Partitions) {
 		after := translate(next, p, number)
 		c.after = append(c.after, after)
-		bytes := in.bytesOf(p, next.Params.Partitions)
+		bytes := in.partitionBytes(p, next.Params.Partitions)
 		for _, n := range after {
 			c.members[n].newLoad++
 			c.members[n].bytesAfter += bytes
@@ -118,9 +118,9 @@ func (c *nodeTable) loadRows(in *Input, next *layout.Version) {
 	}
 }
 
-// bytesOf returns the current size of one replica of p, given the new partition count, or 0 if sizes were not
+// partitionBytes returns the current size of one replica of p, given the new partition count, or 0 if sizes were not
 // measured.
-func (in *Input) bytesOf(p layout.Partition, partitions int) uint64 {
+func (in *ReportInput) partitionBytes(p layout.Partition, partitions int) uint64 {
 	if len(in.PartitionBytes) == 0 {
 		return 0
 	}
@@ -137,25 +137,25 @@ func (in *Input) bytesOf(p layout.Partition, partitions int) uint64 {
 	return sum
 }
 
-// fillNodesAndZones sets Report.Nodes and Report.Zones.
+// fillNodesAndZones lists the capacity and the partitions gained and lost for each node and each zone.
 func (m *reportBuilder) fillNodesAndZones() {
-	m.Nodes = make([]Node, 0, len(m.nodeTable.members))
-	zones := map[string]*Zone{}
+	m.Nodes = make([]NodeSummary, 0, len(m.nodeTable.members))
+	zones := map[string]*ZoneSummary{}
 	for i := range m.nodeTable.members {
 		n := m.describeNode(&m.nodeTable.members[i])
 		m.Nodes = append(m.Nodes, n)
 		z := zones[n.Zone]
 		if z == nil {
-			z = &Zone{Name: n.Zone}
+			z = &ZoneSummary{Name: n.Zone}
 			zones[n.Zone] = z
 		}
 		m.addToZone(z, n, m.nodeTable.members[i].newRole)
 	}
-	slices.SortFunc(m.Nodes, func(a, b Node) int {
-		return cmp.Or(boolOrder(a.Removed, b.Removed), cmp.Compare(a.Zone, b.Zone),
+	slices.SortFunc(m.Nodes, func(a, b NodeSummary) int {
+		return cmp.Or(compareBools(a.Removed, b.Removed), cmp.Compare(a.Zone, b.Zone),
 			cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
-	m.Zones = []Zone{}
+	m.Zones = []ZoneSummary{}
 	for _, name := range slices.Sorted(maps.Keys(zones)) {
 		z := zones[name]
 		z.Used = m.utilization(z.After, z.Capacity)
@@ -163,7 +163,7 @@ func (m *reportBuilder) fillNodesAndZones() {
 	}
 }
 
-func boolOrder(a, b bool) int {
+func compareBools(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -181,37 +181,37 @@ func (m *reportBuilder) utilization(partitions int, capacity uint64) float64 {
 	return ratio(float64(partitions)*float64(m.Next.Size), float64(capacity))
 }
 
-func (m *reportBuilder) describeNode(c *nodeChange) Node {
+func (m *reportBuilder) describeNode(c *nodeChange) NodeSummary {
 	r := c.effectiveRole()
-	n := Node{
+	n := NodeSummary{
 		ID: c.id.String(), Name: m.in.nodeName(c.id), Zone: string(r.Zone), Capacity: c.newRole.Capacity,
 		CapacityBefore: c.oldRole.Capacity, Before: c.oldLoad, After: c.newLoad, Gained: c.newLoad - c.kept,
 		Lost:   c.oldLoad - c.kept,
 		Stored: c.bytesBefore, WillStore: c.bytesAfter, Added: m.in.Previous != nil && c.oldRole.Node.IsZero(),
 		Removed: c.newRole.Node.IsZero(), Down: m.in.isDown(c.id),
 	}
-	if m.Next == nil || !c.newRole.Stores() {
+	if m.Next == nil || !c.newRole.IsStorageNode() {
 		return n
 	}
 	n.Used = m.utilization(c.newLoad, n.Capacity)
 	n.BelowSize = n.Capacity < m.Next.Size
-	n.Limits = m.bound.Loss(c.id) > 0
-	n.Price, _ = m.bound.Gain(c.id).Rat().Float64()
+	n.Limits = m.bound.MarginalLoss(c.id) > 0
+	n.Price, _ = m.bound.MarginalGain(c.id).Rat().Float64()
 	return n
 }
 
-func (m *reportBuilder) addToZone(z *Zone, n Node, is layout.Role) {
+func (m *reportBuilder) addToZone(z *ZoneSummary, n NodeSummary, is layout.Role) {
 	z.Capacity += n.Capacity
 	z.Before += n.Before
 	z.After += n.After
 	z.Gained += n.Gained
 	z.Lost += n.Lost
 	z.Limits = z.Limits || n.Limits
-	if is.Stores() {
+	if is.IsStorageNode() {
 		z.Nodes++
 		z.Full = m.Next != nil && m.bound.HasSurplus(&m.bound.Levels[zoneLevel], is.Node)
 	}
 }
 
-// zoneLevel is the index of the zone level in layout.Bound.Levels.
+// zoneLevel is the index of the zone level in layout.CapacityBound.Levels.
 const zoneLevel = 1

@@ -12,7 +12,7 @@ import (
 // linearExpr is a constant plus a sum of terms.
 type linearExpr struct {
 	constant float64
-	terms    []term
+	terms    []linearTerm
 }
 
 func (s *linearExpr) add(o linearExpr) {
@@ -22,9 +22,9 @@ func (s *linearExpr) add(o linearExpr) {
 
 // atLeast adds the constraint s ≥ right.
 func (p *linearProgram) atLeast(right float64, s linearExpr) {
-	terms := make([]term, len(s.terms))
+	terms := make([]linearTerm, len(s.terms))
 	for i, t := range s.terms {
-		terms[i] = term{t.column, -t.factor}
+		terms[i] = linearTerm{t.column, -t.factor}
 	}
 	p.atMost(s.constant-right, terms...)
 }
@@ -33,9 +33,9 @@ func (p *linearProgram) atLeast(right float64, s linearExpr) {
 // target, which is scaled to 1.
 func (p *linearProgram) addCappedColumn(has linearExpr) linearExpr {
 	column := p.addColumn(0)
-	p.atMost(1, term{column, 1})
-	p.atLeast(0, linearExpr{has.constant, append(slices.Clip(has.terms), term{column, -1})})
-	return linearExpr{terms: []term{{column, 1}}}
+	p.atMost(1, linearTerm{column, 1})
+	p.atLeast(0, linearExpr{has.constant, append(slices.Clip(has.terms), linearTerm{column, -1})})
+	return linearExpr{terms: []linearTerm{{column, 1}}}
 }
 
 // none marks a zone that has no column because no capacity can be added to it.
@@ -45,7 +45,7 @@ const none = -1
 // capacity to its usable part as a fraction of the target; each node counts for at most 1. The nodes of a
 // zone share one price, so they form a single variable. In the program, prices are relative to the highest
 // price.
-func (s *purchaseSolver) solveCheapest(useful func(capacity uint64) float64) ([]float64, float64, error) {
+func (s *expansionSolver) solveCheapest(useful func(capacity uint64) float64) ([]float64, float64, error) {
 	p := &linearProgram{}
 	bought := make([]int, len(s.zones))
 	regions := map[string]linearExpr{}
@@ -56,8 +56,8 @@ func (s *purchaseSolver) solveCheapest(useful func(capacity uint64) float64) ([]
 		if room > 0 {
 			bought[z] = p.addColumn(s.Prices[zone] / s.maxPrice)
 			// The tolerance absorbs rounding errors when all of the zone's headroom is needed.
-			p.atMost(room+checkTolerance, term{bought[z], 1})
-			has.terms = []term{{bought[z], 1}}
+			p.atMost(room+checkTolerance, linearTerm{bought[z], 1})
+			has.terms = []linearTerm{{bought[z], 1}}
 		}
 		all.add(has)
 		spread.add(p.addCappedColumn(has))
@@ -97,7 +97,7 @@ func (s *purchaseSolver) solveCheapest(useful func(capacity uint64) float64) ([]
 }
 
 // zoneCapacity returns a zone's current usable capacity and the amount by which it can grow.
-func (s *purchaseSolver) zoneCapacity(zone layout.ZoneName, useful func(uint64) float64) (has linearExpr,
+func (s *expansionSolver) zoneCapacity(zone layout.ZoneName, useful func(uint64) float64) (has linearExpr,
 	room float64) {
 	for i, r := range s.roles {
 		if r.Zone == zone {
@@ -111,7 +111,7 @@ func (s *purchaseSolver) zoneCapacity(zone layout.ZoneName, useful func(uint64) 
 
 // allocateToNodes returns the capacity to add to each role, in whole units. It converts each zone's purchase
 // from a fraction of the target into whole partitions and distributes them over the zone's nodes.
-func (s *purchaseSolver) allocateToNodes(sold []float64) []uint64 {
+func (s *expansionSolver) allocateToNodes(sold []float64) []uint64 {
 	partitions := uint64(s.Params.Partitions)
 	added := make([]uint64, len(s.roles))
 	for z, zone := range s.zones {
@@ -133,7 +133,7 @@ func (s *purchaseSolver) allocateToNodes(sold []float64) []uint64 {
 }
 
 // rolesAfter returns the roles after a purchase, omitting candidate nodes that receive no capacity.
-func (s *purchaseSolver) rolesAfter(added []uint64) []layout.Role {
+func (s *expansionSolver) rolesAfter(added []uint64) []layout.Role {
 	var roles []layout.Role
 	for i, r := range s.roles {
 		r.Capacity += added[i]
@@ -144,8 +144,8 @@ func (s *purchaseSolver) rolesAfter(added []uint64) []layout.Role {
 	return roles
 }
 
-// fillOrder completes o from the capacity bought in each zone.
-func (s *purchaseSolver) fillOrder(o *Order, sold []float64) {
+// fillExpansionPlan completes o from the capacity bought in each zone.
+func (s *expansionSolver) fillExpansionPlan(o *ExpansionPlan, sold []float64) {
 	added := s.allocateToNodes(sold)
 	o.Roles = s.rolesAfter(added)
 	o.Usable = optimalUsable(o.Roles, s.Params)
@@ -154,11 +154,11 @@ func (s *purchaseSolver) fillOrder(o *Order, sold []float64) {
 			continue
 		}
 		cost := float64(added[i]) / bytesPerTerabyte * s.Prices[r.Zone]
-		item := OrderItem{Node: s.nodeName(i), Zone: string(r.Zone), New: s.isNew[i], CapacityBefore: r.Capacity,
+		item := NodeExpansion{Node: s.nodeName(i), Zone: string(r.Zone), New: s.isNew[i], CapacityBefore: r.Capacity,
 			Added: added[i], Cost: cost}
 		o.Added += item.Added
 		o.Cost += item.Cost
 		o.Items = append(o.Items, item)
 	}
-	slices.SortFunc(o.Items, compareItems)
+	slices.SortFunc(o.Items, compareNodeExpansions)
 }

@@ -6,7 +6,7 @@ import "granary/core/layout"
 // replication, and nodes appear by display name. The Text method renders the report for operators.
 type Report struct {
 	// Refusals lists the reasons why the layout is impossible, and is empty if it is possible. With any
-	// refusal other than NoRoom, only Settings, Usable.Before, Zones and Nodes are set, as far as they can be
+	// refusal other than NoRoom, only Settings, UsableCapacity.Before, Zones and Nodes are set, as far as they can be
 	// computed.
 	Refusals []Notice `json:"refusals"`
 	Warnings []Notice `json:"warnings"`
@@ -15,42 +15,42 @@ type Report struct {
 	// Number is the version number that the layout would get.
 	Number uint64 `json:"version"`
 	// Survives summarizes the failures that the layout survives once all nodes are up and in sync, in the
-	// format of outage.Survey.Text. SurvivesBefore is the same for the live version, or empty if there is
+	// format of outage.FaultTolerance.Text. SurvivesBefore is the same for the live version, or empty if there is
 	// none.
-	Survives       string   `json:"survives,omitempty"`
-	SurvivesBefore string   `json:"survives_before,omitempty"`
-	Settings       Settings `json:"settings"`
-	Usable         Usable   `json:"usable"`
-	Limit          Limit    `json:"limit"`
+	Survives       string         `json:"survives,omitempty"`
+	SurvivesBefore string         `json:"survives_before,omitempty"`
+	Settings       Settings       `json:"settings"`
+	Usable         UsableCapacity `json:"usable"`
+	Limit          CapacityLimit  `json:"limit"`
 	// WhatIf lists possible further changes and the usable capacity that each would yield.
-	WhatIf    []WhatIf  `json:"what_if"`
-	Zones     []Zone    `json:"zones"` // sorted by name
-	Nodes     []Node    `json:"nodes"` // sorted by zone and name; removed nodes last
-	Migration Migration `json:"migration"`
+	WhatIf    []WhatIf          `json:"what_if"`
+	Zones     []ZoneSummary     `json:"zones"` // sorted by name
+	Nodes     []NodeSummary     `json:"nodes"` // sorted by zone and name; removed nodes last
+	Migration MigrationEstimate `json:"migration"`
 	// Frontier shows the trade-off between data movement and usable capacity for other tolerances. It is
 	// empty for a first layout, or if it would take too long to compute.
-	Frontier []FrontierPoint `json:"frontier"`
+	Frontier []ToleranceTradeoff `json:"frontier"`
 	// Dispersion measures how evenly nodes share partitions. DispersionBefore is the same for the live
 	// version, if there is one.
 	Dispersion       *Dispersion `json:"dispersion,omitempty"`
 	DispersionBefore *Dispersion `json:"dispersion_before,omitempty"`
 	// Losses gives the usable capacity after the loss of each single zone and node. Nodes are omitted if
 	// there are too many.
-	Losses []Loss `json:"losses"`
+	Losses []CapacityAfterLoss `json:"losses"`
 	// Check is an independent computation of the capacity bound.
-	Check Check `json:"check"`
+	Check BoundCrossCheck `json:"check"`
 
 	// Next is the planned layout, or nil if none is possible.
 	Next *layout.Version `json:"-"`
 	// Rounds lists the replicas to copy, grouped into transfer rounds. It is empty if there are none, or too
 	// many to list.
-	Rounds [][]layout.Move `json:"-"`
+	Rounds [][]layout.ReplicaMove `json:"-"`
 }
 
 // Notice is a warning about a layout, or a reason for refusing it.
 type Notice struct {
 	// Code is a stable identifier for use by programs.
-	Code Code `json:"code"`
+	Code NoticeCode `json:"code"`
 	// Text describes the problem, with the names and numbers involved.
 	Text string `json:"text"`
 	// Remedy suggests a fix. It is empty if there is none.
@@ -59,66 +59,66 @@ type Notice struct {
 	Confirm bool `json:"confirm"`
 }
 
-// Code identifies a kind of notice.
-type Code string
+// NoticeCode identifies a kind of notice.
+type NoticeCode string
 
 // Codes of refusals.
 const (
 	// TooFewNodes means that there are fewer storage nodes than replicas.
-	TooFewNodes Code = "too_few_nodes"
+	TooFewNodes NoticeCode = "too_few_nodes"
 	// TooFewZones means that fewer zones have storage nodes than each partition requires.
-	TooFewZones Code = "too_few_zones"
+	TooFewZones NoticeCode = "too_few_zones"
 	// TooFewRegions means that fewer regions have storage nodes than each partition requires.
-	TooFewRegions Code = "too_few_regions"
+	TooFewRegions NoticeCode = "too_few_regions"
 	// TooLittleCapacity means that the capacities cannot hold even one byte per partition.
-	TooLittleCapacity Code = "too_little_capacity"
+	TooLittleCapacity NoticeCode = "too_little_capacity"
 	// InvalidParameter means that a role or parameter is out of range.
-	InvalidParameter Code = "invalid_parameter"
+	InvalidParameter NoticeCode = "invalid_parameter"
 	// NoRoom means that the data currently in a node's partitions would exceed its capacity.
-	NoRoom Code = "no_room"
+	NoRoom NoticeCode = "no_room"
 )
 
 // Codes of warnings.
 const (
 	// UsableFalls means that the usable capacity decreases. It requires confirmation.
-	UsableFalls Code = "usable_falls"
+	UsableFalls NoticeCode = "usable_falls"
 	// LessSafe means that the loss of a single zone or node would fail requests that currently survive such a
 	// loss. It requires confirmation.
-	LessSafe Code = "less_safe"
+	LessSafe NoticeCode = "less_safe"
 	// SpreadFalls means that partitions will span fewer zones or regions. It requires confirmation.
-	SpreadFalls Code = "spread_falls"
+	SpreadFalls NoticeCode = "spread_falls"
 	// ReplicasFall means that partitions will have fewer replicas. It requires confirmation.
-	ReplicasFall Code = "replicas_fall"
+	ReplicasFall NoticeCode = "replicas_fall"
 	// EncryptionEnds means that all data is currently encrypted at rest, but some no longer will be. It
 	// requires confirmation.
-	EncryptionEnds Code = "encryption_ends"
+	EncryptionEnds NoticeCode = "encryption_ends"
 	// IdleNode means that an added node receives no partitions. It requires confirmation.
-	IdleNode Code = "idle_node"
+	IdleNode NoticeCode = "idle_node"
 	// IdleCapacity means that added capacity does not increase the usable capacity.
-	IdleCapacity Code = "idle_capacity"
+	IdleCapacity NoticeCode = "idle_capacity"
 	// BelowSize means that some nodes are too small to hold a single partition.
-	BelowSize Code = "below_size"
+	BelowSize NoticeCode = "below_size"
 	// FewPartitions means that the partition count is low enough to lose capacity to rounding.
-	FewPartitions Code = "few_partitions"
+	FewPartitions NoticeCode = "few_partitions"
 	// OnlyDoubled means that partitions were split in place without moving data, and that reoptimizing the
 	// table would increase the usable capacity.
-	OnlyDoubled Code = "only_doubled"
+	OnlyDoubled NoticeCode = "only_doubled"
 	// TightRoom means that a node lacks the space to hold its old and new partitions at the same time. It
 	// requires confirmation.
-	TightRoom Code = "tight_room"
+	TightRoom NoticeCode = "tight_room"
 	// DownGains means that an offline node is assigned new partitions. It requires confirmation.
-	DownGains Code = "down_gains"
+	DownGains NoticeCode = "down_gains"
 	// NoSource means that every node holding a partition that must be copied is offline. It requires
 	// confirmation.
-	NoSource Code = "no_source"
+	NoSource NoticeCode = "no_source"
 	// UnevenPartitions means that some partitions are much larger than the mean.
-	UnevenPartitions Code = "uneven_partitions"
+	UnevenPartitions NoticeCode = "uneven_partitions"
 	// Clumped means that nodes share partitions unevenly, so rebuilding a lost node would burden only a few
 	// peers.
-	Clumped Code = "clumped"
+	Clumped NoticeCode = "clumped"
 	// CheckFails means that the capacity bound disagrees with the linear program. This indicates a bug but
 	// does not affect the layout.
-	CheckFails Code = "check_fails"
+	CheckFails NoticeCode = "check_fails"
 )
 
 // Settings are the effective parameters of the layout.
@@ -133,12 +133,12 @@ type Settings struct {
 	// PartitionsAdvised is the recommended partition count: the smallest power of two with at least 12
 	// partitions per storage node, or the largest that the number of zones allows.
 	PartitionsAdvised int `json:"partitions_advised"`
-	// Tolerance is in ten-thousandths of the usable capacity.
+	// Tolerance is the usable capacity that may be given up to move less data, in ten-thousandths.
 	Tolerance int `json:"tolerance"`
 }
 
-// Usable describes the cluster's usable capacity before and after the change.
-type Usable struct {
+// UsableCapacity describes the cluster's usable capacity before and after the change.
+type UsableCapacity struct {
 	Before uint64 `json:"before_bytes"` // 0 for a first layout
 	After  uint64 `json:"after_bytes"`
 	// Optimum is the largest usable capacity of any table with this number of partitions. After is lower if
@@ -156,10 +156,10 @@ type Usable struct {
 	PartitionSize uint64 `json:"partition_size_bytes"`
 }
 
-// Limit identifies the failure domains that limit usable capacity. Each partition spans at least Spread
+// CapacityLimit identifies the failure domains that limit usable capacity. Each partition spans at least Spread
 // domains at Level. The Full domains hold every partition and have capacity to spare; the Limiting domains
 // are fully used.
-type Limit struct {
+type CapacityLimit struct {
 	Level    string   `json:"level"` // "node", "zone", "region"
 	Spread   int      `json:"spread"`
 	Full     []string `json:"full"`
@@ -176,7 +176,7 @@ type WhatIf struct {
 	Added      uint64   `json:"added_bytes,omitempty"`
 	MinZones   int      `json:"min_zones,omitempty"`
 	MinRegions int      `json:"min_regions,omitempty"`
-	// Usable is the optimal usable capacity after the change, and Gain its difference from Usable.Optimum.
+	// Usable is the optimal usable capacity after the change, and Gain its difference from UsableCapacity.Optimum.
 	Usable uint64 `json:"usable_bytes"`
 	Gain   int64  `json:"gain_bytes"`
 	// Until is the capacity that can be added to a single node at its current marginal price, and Then is the
@@ -185,12 +185,12 @@ type WhatIf struct {
 	Then  float64 `json:"then,omitempty"`
 }
 
-// Zone summarizes the nodes of one zone.
-type Zone struct {
+// ZoneSummary summarizes the nodes of one zone.
+type ZoneSummary struct {
 	Name     string `json:"name"`
 	Nodes    int    `json:"nodes"` // number of storage nodes
 	Capacity uint64 `json:"capacity_bytes"`
-	// Used is the share of Capacity in use when the cluster holds Usable.After.
+	// Used is the share of Capacity in use when the cluster holds UsableCapacity.After.
 	Used   float64 `json:"used"`
 	Before int     `json:"partitions_before"` // number of partition replicas
 	After  int     `json:"partitions_after"`
@@ -202,14 +202,14 @@ type Zone struct {
 	Limits bool `json:"limits"`
 }
 
-// Node describes a node of the new or the previous layout.
-type Node struct {
+// NodeSummary describes a node of the new or the previous layout.
+type NodeSummary struct {
 	ID             string  `json:"id"`
 	Name           string  `json:"name"`
 	Zone           string  `json:"zone"`
 	Capacity       uint64  `json:"capacity_bytes"` // 0 for a gateway or a removed node
 	CapacityBefore uint64  `json:"capacity_before_bytes"`
-	Used           float64 `json:"used"` // see Zone.Used
+	Used           float64 `json:"used"` // see ZoneSummary.Used
 	Before         int     `json:"partitions_before"`
 	After          int     `json:"partitions_after"`
 	Gained         int     `json:"gained"`
@@ -229,8 +229,8 @@ type Node struct {
 	Down      bool `json:"down"`
 }
 
-// Migration describes the data that the layout change copies.
-type Migration struct {
+// MigrationEstimate describes the data that the layout change copies.
+type MigrationEstimate struct {
 	Replicas int `json:"replicas"`
 	// Share is the fraction of all replicas that must be copied.
 	Share float64 `json:"share"`
@@ -255,11 +255,11 @@ type Migration struct {
 	PartitionMean uint64 `json:"partition_mean_bytes"`
 }
 
-// FrontierPoint is the data movement and usable capacity that result from one tolerance.
-type FrontierPoint struct {
+// ToleranceTradeoff is the data movement and usable capacity that result from one tolerance.
+type ToleranceTradeoff struct {
 	Tolerance int    `json:"tolerance"` // in ten-thousandths
 	Replicas  int    `json:"replicas"`  // number of replicas moved
-	Bytes     uint64 `json:"bytes"`     // see Migration.Bytes
+	Bytes     uint64 `json:"bytes"`     // see MigrationEstimate.Bytes
 	Usable    uint64 `json:"usable_bytes"`
 	Chosen    bool   `json:"chosen"` // whether the planned layout uses this tolerance
 }
@@ -280,8 +280,8 @@ type Dispersion struct {
 	Rebuild float64 `json:"rebuild"`
 }
 
-// Loss describes the layout that remains possible after a zone or node is lost.
-type Loss struct {
+// CapacityAfterLoss describes the layout that remains possible after a zone or node is lost.
+type CapacityAfterLoss struct {
 	Zone string `json:"zone"`
 	Node string `json:"node,omitempty"` // empty for the whole zone
 	// MinZones is the number of zones that each partition would span, with the default resolved.
@@ -291,14 +291,14 @@ type Loss struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// Check is the capacity bound as computed by a linear program. It does not affect the layout.
-type Check struct {
+// BoundCrossCheck is the capacity bound as computed by a linear program. It does not affect the layout.
+type BoundCrossCheck struct {
 	// Program names the formulation: "classes", with one variable per group of equally sized nodes in a zone,
 	// or "cuts" if there are too many such groups.
 	Program string `json:"program"`
 	Rows    int    `json:"rows"`
 	Columns int    `json:"columns"`
-	// Bound is the result, in bytes, and Difference its relative difference from Usable.Bound.
+	// Bound is the result, in bytes, and Difference its relative difference from UsableCapacity.Bound.
 	Bound      float64 `json:"bound_bytes"`
 	Difference float64 `json:"difference"`
 	// Alarms is 1 if the bounds disagree, else 0.

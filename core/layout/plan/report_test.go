@@ -16,8 +16,8 @@ import (
 func TestReport(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "before")
-		in := Input{Roles: c.roles, Params: c.params}
-		first, err := Make(in)
+		in := ReportInput{Roles: c.roles, Params: c.params}
+		first, err := BuildReport(in)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,7 +26,7 @@ func TestReport(t *testing.T) {
 			return
 		}
 		to := genCluster().Draw(t, "after")
-		in = Input{Previous: first.Next, Roles: to.roles, Params: to.params, AnyBandwidth: 1000}
+		in = ReportInput{Previous: first.Next, Roles: to.roles, Params: to.params, AnyBandwidth: 1000}
 		in.Params.Tolerance = rapid.IntRange(0, 300).Draw(t, "tolerance")
 		if rapid.Bool().Draw(t, "measured") {
 			for range c.params.Partitions {
@@ -39,7 +39,7 @@ func TestReport(t *testing.T) {
 				in.Down = append(in.Down, r.Node)
 			}
 		}
-		second, err := Make(in)
+		second, err := BuildReport(in)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func TestReport(t *testing.T) {
 	})
 }
 
-func checkReport(t *rapid.T, in Input, r *Report) {
+func checkReport(t *rapid.T, in ReportInput, r *Report) {
 	if _, err := json.Marshal(r); err != nil {
 		t.Fatal(err)
 	}
@@ -70,9 +70,9 @@ func checkReport(t *rapid.T, in Input, r *Report) {
 	for _, z := range r.Zones {
 		zoned += z.After
 	}
-	if zoned != len(r.Next.Table) || gained != r.Next.Moves(in.Previous) {
+	if zoned != len(r.Next.Table) || gained != r.Next.CountMovesFrom(in.Previous) {
 		t.Fatalf("%d replicas in zones, %d gained; want %d and %d", zoned, gained, len(r.Next.Table),
-			r.Next.Moves(in.Previous))
+			r.Next.CountMovesFrom(in.Previous))
 	}
 	listed := 0
 	for _, round := range r.Rounds {
@@ -97,7 +97,7 @@ func checkReport(t *rapid.T, in Input, r *Report) {
 }
 
 // checkWhatIf compares an answer with the table of the changed cluster.
-func checkWhatIf(t *rapid.T, in Input, r *Report, w WhatIf) {
+func checkWhatIf(t *rapid.T, in ReportInput, r *Report, w WhatIf) {
 	roles, p := slices.Clone(in.Roles), in.Params
 	if w.MinZones > 0 {
 		p.MinZones = w.MinZones
@@ -117,22 +117,22 @@ func checkWhatIf(t *rapid.T, in Input, r *Report, w WhatIf) {
 		}
 		return
 	}
-	if w.Usable != v.Usable() || w.Gain != int64(w.Usable)-int64(r.Usable.Optimum) {
-		t.Fatalf("%+v: a table of it holds %d", w, v.Usable())
+	if w.Usable != v.UsableCapacity() || w.Gain != int64(w.Usable)-int64(r.Usable.Optimum) {
+		t.Fatalf("%+v: a table of it holds %d", w, v.UsableCapacity())
 	}
 }
 
-// TestReportRebalance checks that a version supplied in Input.Next is described unchanged.
+// TestReportRebalance checks that a version supplied in ReportInput.Next is described unchanged.
 func TestReportRebalance(t *testing.T) {
-	first := make1(t, Input{Roles: talk(), Params: layout.DefaultParams()}).Next
-	grown := make1(t, Input{Previous: first, Roles: append(talk(), role(8, "atuin", 20*terabyte)),
+	first := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams()}).Next
+	grown := make1(t, ReportInput{Previous: first, Roles: append(talk(), role(8, "atuin", 20*terabyte)),
 		Params: layout.DefaultParams()}).Next
 	next, err := layout.Rebalance(grown, 20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := make1(t, Input{Previous: grown, Next: next, Names: map[rt.NodeID]string{}})
-	moves := next.Moves(grown)
+	r := make1(t, ReportInput{Previous: grown, Next: next, Names: map[rt.NodeID]string{}})
+	moves := next.CountMovesFrom(grown)
 	if r.Next != next || r.Number != 3 || r.Migration.Replicas != moves || len(r.Frontier) != 0 {
 		t.Errorf("version %d, %+v; want the rebalance with %d moves", r.Number, r.Migration, moves)
 	}

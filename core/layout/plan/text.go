@@ -24,7 +24,7 @@ func (r *Report) Text() string {
 	w.writeSummary(r)
 	w.writeZones(r)
 	w.writeWhatIf(r)
-	w.writeFrontier(r)
+	w.writeToleranceTradeoffs(r)
 	w.writeLosses(r)
 	if len(r.Warnings) > 0 {
 		w.writeLine("")
@@ -114,7 +114,7 @@ func formatTolerance(tenThousandths int) string {
 	return formatNumber(float64(tenThousandths)/100) + " %"
 }
 
-func (g *Migration) text() string {
+func (g *MigrationEstimate) text() string {
 	if g.Replicas == 0 {
 		return "nothing"
 	}
@@ -127,7 +127,7 @@ func (g *Migration) text() string {
 		g.TransfersMax)
 }
 
-func (g *Migration) timeText() string {
+func (g *MigrationEstimate) timeText() string {
 	switch {
 	case g.Replicas == 0:
 		return "none"
@@ -163,7 +163,7 @@ func (w *textWriter) writeZones(r *Report) {
 	w.writeTable(rows)
 }
 
-func (z *Zone) annotation() string {
+func (z *ZoneSummary) annotation() string {
 	switch {
 	case z.Limits:
 		return "limits"
@@ -173,7 +173,7 @@ func (z *Zone) annotation() string {
 	return ""
 }
 
-func (n *Node) tableRow() string {
+func (n *NodeSummary) tableRow() string {
 	capacity, price := formatBytes(n.Capacity), formatNumber(n.Price)+" TB"
 	switch {
 	case n.Removed:
@@ -202,7 +202,7 @@ func (w *textWriter) writeWhatIf(r *Report) {
 	w.writeLine("")
 	rows := []string{"what if\tusable\tchange\t"}
 	for _, v := range r.WhatIf {
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s", v.Text, formatBytes(v.Usable), formatChange(v.Gain),
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s", v.Text, formatBytes(v.Usable), formatByteDelta(v.Gain),
 			v.untilText()))
 	}
 	w.writeTable(rows)
@@ -218,8 +218,8 @@ func (v *WhatIf) untilText() string {
 	return fmt.Sprintf("until +%s, then %s TB per TB added", formatBytes(v.Until), formatNumber(v.Then))
 }
 
-// writeFrontier writes the table of results for other tolerances.
-func (w *textWriter) writeFrontier(r *Report) {
+// writeToleranceTradeoffs writes the table of moved replicas and usable capacity for each tolerance.
+func (w *textWriter) writeToleranceTradeoffs(r *Report) {
 	if len(r.Frontier) == 0 || r.Migration.Replicas == 0 {
 		return
 	}
@@ -259,7 +259,7 @@ func (w *textWriter) writeLosses(r *Report) {
 }
 
 // Text renders the order for operators.
-func (o *Order) Text() string {
+func (o *ExpansionPlan) Text() string {
 	var b strings.Builder
 	w := &textWriter{out: &b}
 	if len(o.Items) == 0 {

@@ -36,8 +36,8 @@ func formatNumber(value float64) string {
 	return text
 }
 
-// formatChange formats a signed number of bytes.
-func formatChange(n int64) string {
+// formatByteDelta formats a signed number of bytes.
+func formatByteDelta(n int64) string {
 	switch {
 	case n > 0:
 		return "+" + formatBytes(uint64(n))

@@ -19,8 +19,9 @@ const (
 // frontierTolerances are the tolerances shown in Report.Frontier, in ten-thousandths.
 var frontierTolerances = []int{0, 50, 100, 200, 500}
 
-// fillFrontier recomputes the layout with other tolerances and sets Report.Frontier.
-func (m *reportBuilder) fillFrontier() {
+// fillToleranceTradeoffs recomputes the layout with other tolerances, and records in Report.Frontier how much
+// data each would move and how much capacity it would leave usable.
+func (m *reportBuilder) fillToleranceTradeoffs() {
 	if m.in.Previous == nil || m.in.Next != nil || len(m.Next.Table) > frontierMax {
 		return
 	}
@@ -31,7 +32,7 @@ func (m *reportBuilder) fillFrontier() {
 		if m.in.checkInterrupt() != nil {
 			return
 		}
-		f := FrontierPoint{Tolerance: tolerance, Replicas: m.Migration.Replicas, Bytes: m.Migration.Bytes,
+		f := ToleranceTradeoff{Tolerance: tolerance, Replicas: m.Migration.Replicas, Bytes: m.Migration.Bytes,
 			Usable: m.Usable.After, Chosen: true}
 		if tolerance != chosen {
 			f = evaluateTolerance(m.in, tolerance)
@@ -41,7 +42,7 @@ func (m *reportBuilder) fillFrontier() {
 }
 
 // evaluateTolerance computes the layout with the given tolerance. The input must be known to have a layout.
-func evaluateTolerance(in Input, tolerance int) FrontierPoint {
+func evaluateTolerance(in ReportInput, tolerance int) ToleranceTradeoff {
 	in.Params.Tolerance = tolerance
 	v, err := layout.Assign(in.Roles, in.Params, in.Previous)
 	if err != nil {
@@ -49,7 +50,7 @@ func evaluateTolerance(in Input, tolerance int) FrontierPoint {
 	}
 	m := &reportBuilder{Report: &Report{Next: v}, in: in, nodeTable: newNodeTable(&in)}
 	m.nodeTable.loadRows(&in, v)
-	f := FrontierPoint{Tolerance: tolerance, Usable: v.Usable()}
+	f := ToleranceTradeoff{Tolerance: tolerance, Usable: v.UsableCapacity()}
 	for _, mv := range m.listMoves() {
 		f.Replicas++
 		f.Bytes += mv.bytes
@@ -57,21 +58,21 @@ func evaluateTolerance(in Input, tolerance int) FrontierPoint {
 	return f
 }
 
-// fillLosses evaluates the cluster without each single zone and node, and sets Report.Losses.
-func (m *reportBuilder) fillLosses() {
+// fillCapacityAfterLosses evaluates the cluster without each single zone and node, and sets Report.Losses.
+func (m *reportBuilder) fillCapacityAfterLosses() {
 	for _, z := range m.Zones {
 		if m.in.checkInterrupt() != nil {
 			return
 		}
 		if z.Nodes > 0 {
-			m.Losses = append(m.Losses, m.evaluateLoss(Loss{Zone: z.Name}, func(r layout.Role) bool {
+			m.Losses = append(m.Losses, m.evaluateLoss(CapacityAfterLoss{Zone: z.Name}, func(r layout.Role) bool {
 				return string(r.Zone) == z.Name
 			}))
 		}
 	}
 	var storing []layout.Role
 	for _, r := range m.in.Roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			storing = append(storing, r)
 		}
 	}
@@ -85,15 +86,15 @@ func (m *reportBuilder) fillLosses() {
 		if m.in.checkInterrupt() != nil {
 			return
 		}
-		l := Loss{Zone: string(lost.Zone), Node: m.in.nodeName(lost.Node)}
+		l := CapacityAfterLoss{Zone: string(lost.Zone), Node: m.in.nodeName(lost.Node)}
 		m.Losses = append(m.Losses, m.evaluateLoss(l, func(r layout.Role) bool { return r.Node == lost.Node }))
 	}
 }
 
 // evaluateLoss completes l with the layout that is possible without the lost roles.
-func (m *reportBuilder) evaluateLoss(l Loss, lost func(layout.Role) bool) Loss {
+func (m *reportBuilder) evaluateLoss(l CapacityAfterLoss, lost func(layout.Role) bool) CapacityAfterLoss {
 	rest := slices.DeleteFunc(slices.Clone(m.in.Roles), lost)
-	size, err := layout.Optimum(rest, m.in.Params)
+	size, err := layout.OptimalPartitionSize(rest, m.in.Params)
 	l.MinZones = minZones(rest, m.in.Params)
 	l.Usable = layout.SaturatingMul(size, uint64(m.in.Params.Partitions))
 	if err == nil && size == 0 {

@@ -16,12 +16,12 @@ import (
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // addWarning adds a warning that needs no confirmation.
-func (m *reportBuilder) addWarning(code Code, remedy, format string, args ...any) {
+func (m *reportBuilder) addWarning(code NoticeCode, remedy, format string, args ...any) {
 	m.Warnings = append(m.Warnings, Notice{Code: code, Text: fmt.Sprintf(format, args...), Remedy: remedy})
 }
 
 // requireConfirmation adds a warning that the operator must confirm.
-func (m *reportBuilder) requireConfirmation(code Code, remedy, format string, args ...any) {
+func (m *reportBuilder) requireConfirmation(code NoticeCode, remedy, format string, args ...any) {
 	m.addWarning(code, remedy, format, args...)
 	m.Warnings[len(m.Warnings)-1].Confirm = true
 }
@@ -30,13 +30,13 @@ func (m *reportBuilder) requireConfirmation(code Code, remedy, format string, ar
 func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 	storing, zones, regions := 0, map[string]bool{}, map[string]bool{}
 	for _, r := range roles {
-		if r.Stores() {
+		if r.IsStorageNode() {
 			storing++
 			zones[string(r.Zone)] = true
 			regions[r.Zone.Region()] = true
 		}
 	}
-	refuse := func(code Code, remedy, format string, args ...any) []Notice {
+	refuse := func(code NoticeCode, remedy, format string, args ...any) []Notice {
 		return []Notice{{Code: code, Text: fmt.Sprintf(format, args...), Remedy: remedy}}
 	}
 	switch {
@@ -67,15 +67,15 @@ func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 	return nil
 }
 
-// fillSurvives records the fault tolerance of the new and the live layout. If the new layout is less fault
+// fillFaultTolerance records the fault tolerance of the new and the live layout. If the new layout is less fault
 // tolerant, it requires confirmation and returns true.
-func (m *reportBuilder) fillSurvives() (lessSafe bool) {
-	after := outage.ForLayout(m.Next).Survey()
+func (m *reportBuilder) fillFaultTolerance() (lessSafe bool) {
+	after := outage.ForLayout(m.Next).FaultTolerance()
 	m.Survives = after.Text(m.in.nodeName)
 	if m.in.Previous == nil {
 		return false
 	}
-	before := outage.ForLayout(m.in.Previous).Survey()
+	before := outage.ForLayout(m.in.Previous).FaultTolerance()
 	m.SurvivesBefore = before.Text(m.in.nodeName)
 	if !after.WorseThan(before) {
 		return false
@@ -86,17 +86,18 @@ func (m *reportBuilder) fillSurvives() (lessSafe bool) {
 	return true
 }
 
-// fillWarnings sets Report.Warnings.
+// fillWarnings adds the warnings about reduced fault tolerance or capacity, lost encryption, unused capacity,
+// partition sizes, free space and offline nodes.
 func (m *reportBuilder) fillWarnings() {
-	lessSafe := m.fillSurvives()
+	lessSafe := m.fillFaultTolerance()
 	if m.in.Previous != nil {
 		m.warnRegressions(lessSafe)
 		m.warnUnencrypted()
 	}
-	m.warnIdle()
-	m.warnSizes()
+	m.warnUnusedCapacity()
+	m.warnCoarsePartitions()
 	m.warnFreeSpace()
-	m.warnDown()
+	m.warnOfflineNodes()
 }
 
 // warnRegressions warns about reduced capacity, spread or replication compared with the live version. The
@@ -137,8 +138,8 @@ func (m *reportBuilder) warnUnencrypted() {
 	}
 }
 
-// warnIdle warns about added capacity that does not increase the usable capacity.
-func (m *reportBuilder) warnIdle() {
+// warnUnusedCapacity warns about added capacity that does not increase the usable capacity.
+func (m *reportBuilder) warnUnusedCapacity() {
 	for _, n := range m.Nodes {
 		switch {
 		case n.Added && n.Capacity > 0 && n.After == 0 && m.in.Previous != nil:
@@ -152,9 +153,9 @@ func (m *reportBuilder) warnIdle() {
 	}
 }
 
-// warnSizes warns about nodes that are smaller than one partition, and about a partition count that is too
+// warnCoarsePartitions warns about nodes that are smaller than one partition, and about a partition count that is too
 // low.
-func (m *reportBuilder) warnSizes() {
+func (m *reportBuilder) warnCoarsePartitions() {
 	var small []string
 	for _, n := range m.Nodes {
 		if n.BelowSize {
@@ -205,8 +206,8 @@ func (m *reportBuilder) warnFreeSpace() {
 // unevenThreshold is the ratio of the largest to the mean partition size above which the report warns.
 const unevenThreshold = 4
 
-// warnDown warns about moves to offline nodes and moves that have no online source.
-func (m *reportBuilder) warnDown() {
+// warnOfflineNodes warns about moves to offline nodes and moves that have no online source.
+func (m *reportBuilder) warnOfflineNodes() {
 	var gaining []string
 	for _, n := range m.Nodes {
 		if n.Down && n.Gained > 0 {

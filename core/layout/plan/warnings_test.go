@@ -38,43 +38,43 @@ func TestWarnings(t *testing.T) {
 	tests := []struct {
 		name  string
 		first []layout.Role // none: a first layout
-		in    Input
+		in    ReportInput
 		codes string // ! asks
 		text  string // in one of the notices
 	}{
-		{"plain", nil, Input{Roles: three, Params: p}, "", ""},
-		{"unchanged", three, Input{Roles: three, Params: p}, "", ""},
-		{"grows", three, Input{Roles: with(three, fourth), Params: p}, "", ""},
-		{"falls", three, Input{Roles: sized(0, 9*terabyte), Params: p}, "usable_falls!",
+		{"plain", nil, ReportInput{Roles: three, Params: p}, "", ""},
+		{"unchanged", three, ReportInput{Roles: three, Params: p}, "", ""},
+		{"grows", three, ReportInput{Roles: with(three, fourth), Params: p}, "", ""},
+		{"falls", three, ReportInput{Roles: sized(0, 9*terabyte), Params: p}, "usable_falls!",
 			"falls from 10 TB to 9 TB"},
-		{"zone goes", with(three, role(9, "za", 10*terabyte)), Input{Roles: with(three[:2],
+		{"zone goes", with(three, role(9, "za", 10*terabyte)), ReportInput{Roles: with(three[:2],
 			role(9, "za", 10*terabyte)), Params: p}, "less_safe!",
 			"loss of any node; without zone za, everything stops. Now it survives the loss of any zone"},
-		{"fewer replicas", three, Input{Roles: three, Params: two}, "less_safe! replicas_fall!",
+		{"fewer replicas", three, ReportInput{Roles: three, Params: two}, "less_safe! replicas_fall!",
 			"2 replicas instead of 3"},
-		{"idle node", three, Input{Roles: with(sized(2, 5*terabyte), role(9, "za", terabyte)), Params: p},
+		{"idle node", three, ReportInput{Roles: with(sized(2, 5*terabyte), role(9, "za", terabyte)), Params: p},
 			"usable_falls! idle_node!", "adds 1 TB to za but gets no partition"},
-		{"idle capacity", three, Input{Roles: sized(1, 11*terabyte), Params: p}, "idle_capacity",
+		{"idle capacity", three, ReportInput{Roles: sized(1, 11*terabyte), Params: p}, "idle_capacity",
 			"grows by 1 TB, but usable capacity does not increase"},
-		{"below size", three, Input{Roles: with(three, role(9, "za", 1000)), Params: p},
+		{"below size", three, ReportInput{Roles: with(three, role(9, "za", 1000)), Params: p},
 			"idle_node! below_size", "smaller than one partition of 39.1 GB"},
-		{"few partitions", nil, Input{Roles: three, Params: layout.Params{Replicas: 3, Partitions: 2}},
+		{"few partitions", nil, ReportInput{Roles: three, Params: layout.Params{Replicas: 3, Partitions: 2}},
 			"", ""}, // nothing is lost with equal nodes
-		{"lost to rounding", nil, Input{Roles: randomCluster(20, 5),
+		{"lost to rounding", nil, ReportInput{Roles: randomCluster(20, 5),
 			Params: layout.Params{Replicas: 3, Partitions: 64}}, "few_partitions",
 			"64 partitions lose 4.87 % to rounding; with 256, 60.2 TB would be usable"},
-		{"no room", three, Input{Roles: sized(0, terabyte/2), Params: p, PartitionBytes: bytes},
+		{"no room", three, ReportInput{Roles: sized(0, terabyte/2), Params: p, PartitionBytes: bytes},
 			"usable_falls!", "would hold 1 TB at current partition sizes, 500 GB more than its 500 GB"},
-		{"uneven", three, Input{Roles: three, Params: p, PartitionBytes: uneven}, "uneven_partitions",
+		{"uneven", three, ReportInput{Roles: three, Params: p, PartitionBytes: uneven}, "uneven_partitions",
 			"the largest partition holds 19.5 GB, the mean is 3.97 GB"},
-		{"down gains", three, Input{Roles: with(three, fourth), Params: p, Down: []rt.NodeID{node(9)}},
+		{"down gains", three, ReportInput{Roles: with(three, fourth), Params: p, Down: []rt.NodeID{node(9)}},
 			"down_gains!", "assigned to nodes that are down: "},
-		{"no source", three, Input{Roles: with(three, fourth), Params: p,
+		{"no source", three, ReportInput{Roles: with(three, fourth), Params: p,
 			Down: []rt.NodeID{node(1), node(2), node(3)}}, "no_source!", "192 replicas cannot be copied"},
 	}
 	for _, tt := range tests {
 		if tt.first != nil {
-			tt.in.Previous = make1(t, Input{Roles: tt.first, Params: p}).Next
+			tt.in.Previous = make1(t, ReportInput{Roles: tt.first, Params: p}).Next
 		}
 		r := make1(t, tt.in)
 		if got := codes(r.Warnings); got != tt.codes || r.Confirm != strings.Contains(got, "!") {
@@ -91,7 +91,7 @@ func TestWarnings(t *testing.T) {
 // TestHeadline checks that the report begins with the failures that the layout survives and the nodes that
 // must return first.
 func TestHeadline(t *testing.T) {
-	in := Input{Roles: equal(3, terabyte), Params: layout.DefaultParams(), Names: map[rt.NodeID]string{
+	in := ReportInput{Roles: equal(3, terabyte), Params: layout.DefaultParams(), Names: map[rt.NodeID]string{
 		node(2): "beta"}}
 	for _, tt := range []struct {
 		down []rt.NodeID
@@ -110,7 +110,7 @@ func TestNoUnsafeAdvice(t *testing.T) {
 	roles := append(equal(4, 10*terabyte), role(9, "ze", terabyte))
 	for replicas, want := range map[int][]int{3: nil, 5: {4}} {
 		var fewer []int
-		r := make1(t, Input{Roles: roles, Params: layout.Params{Replicas: replicas, Partitions: 64}})
+		r := make1(t, ReportInput{Roles: roles, Params: layout.Params{Replicas: replicas, Partitions: 64}})
 		for _, w := range r.WhatIf {
 			if w.MinZones > 0 && w.MinZones < r.Settings.MinZones {
 				fewer = append(fewer, w.MinZones)
@@ -126,14 +126,14 @@ func TestNoUnsafeAdvice(t *testing.T) {
 func TestTightRoom(t *testing.T) {
 	roles := append(equal(3, 4000), role(9, "za", 4000))
 	p := layout.Params{Replicas: 3, Partitions: 4}
-	first := make1(t, Input{Roles: roles, Params: p}).Next
+	first := make1(t, ReportInput{Roles: roles, Params: p}).Next
 	next := *first
 	next.Number, next.Table = 2, slices.Clone(first.Table)
 	last := uint16(len(roles) - 1)
 	here := slices.IndexFunc(first.Table, func(i uint16) bool { return i == 0 })
 	there := slices.IndexFunc(first.Table, func(i uint16) bool { return i == last })
 	next.Table[here], next.Table[there] = last, 0
-	in := Input{Previous: first, Next: &next, PartitionBytes: slices.Repeat([]uint64{1900}, 4)}
+	in := ReportInput{Previous: first, Next: &next, PartitionBytes: slices.Repeat([]uint64{1900}, 4)}
 	r := make1(t, in)
 	if got := codes(r.Warnings); got != "tight_room! tight_room!" || r.Migration.Bytes != 3800 {
 		t.Errorf("warnings %q, %d bytes", got, r.Migration.Bytes)
@@ -154,19 +154,19 @@ func TestRefusals(t *testing.T) {
 	twoZones := []layout.Role{role(1, "a", 100), role(2, "b", 100), role(3, "b", 100)}
 	tests := []struct {
 		name string
-		in   Input
+		in   ReportInput
 		code string
 		text string
 	}{
-		{"no nodes", Input{Params: p}, "too_few_nodes", "0 storage nodes, 3 needed for 3 replicas"},
-		{"gateways", Input{Roles: append(equal(2, 1), role(3, "c", 0)), Params: p},
+		{"no nodes", ReportInput{Params: p}, "too_few_nodes", "0 storage nodes, 3 needed for 3 replicas"},
+		{"gateways", ReportInput{Roles: append(equal(2, 1), role(3, "c", 0)), Params: p},
 			"too_few_nodes", "2 storage nodes"},
-		{"zones", Input{Roles: twoZones, Params: zones}, "too_few_zones", "in 2 zones (a and b), 3 needed"},
-		{"regions", Input{Roles: []layout.Role{role(1, "eu/a", 1), role(2, "eu/b", 1), role(3, "eu/c", 1)},
+		{"zones", ReportInput{Roles: twoZones, Params: zones}, "too_few_zones", "in 2 zones (a and b), 3 needed"},
+		{"regions", ReportInput{Roles: []layout.Role{role(1, "eu/a", 1), role(2, "eu/b", 1), role(3, "eu/c", 1)},
 			Params: layout.Params{Replicas: 3, Partitions: 1, MinRegions: 2}}, "too_few_regions",
 			"in 1 region (eu), 2 needed"},
-		{"tiny", Input{Roles: equal(3, 100), Params: p}, "too_little_capacity", "one byte in 3 zones"},
-		{"parameters", Input{Roles: equal(3, 100), Params: bad}, "invalid_parameter invalid_parameter",
+		{"tiny", ReportInput{Roles: equal(3, 100), Params: p}, "too_little_capacity", "one byte in 3 zones"},
+		{"parameters", ReportInput{Roles: equal(3, 100), Params: bad}, "invalid_parameter invalid_parameter",
 			"partitions 100: want a power of two"},
 	}
 	for _, tt := range tests {
@@ -180,7 +180,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%s: %d nodes described, want %d", tt.name, len(r.Nodes), len(tt.in.Roles))
 		}
 	}
-	if _, err := Make(Input{Params: p, PartitionBytes: []uint64{1}}); err == nil {
+	if _, err := BuildReport(ReportInput{Params: p, PartitionBytes: []uint64{1}}); err == nil {
 		t.Error("sizes of partitions without a version in force")
 	}
 }
@@ -188,10 +188,10 @@ func TestRefusals(t *testing.T) {
 // TestMeasuredPartitionSizes checks that measured sizes are split and merged along with the partitions.
 func TestMeasuredPartitionSizes(t *testing.T) {
 	p := layout.Params{Replicas: 3, Partitions: 4}
-	first := make1(t, Input{Roles: equal(3, 1<<20), Params: p}).Next
+	first := make1(t, ReportInput{Roles: equal(3, 1<<20), Params: p}).Next
 	for _, partitions := range []int{2, 4, 16} {
 		p.Partitions = partitions
-		in := Input{Previous: first, Roles: first.Roles, Params: p}
+		in := ReportInput{Previous: first, Roles: first.Roles, Params: p}
 		in.PartitionBytes = []uint64{40, 80, 120, 160}
 		r := make1(t, in)
 		for _, n := range r.Nodes {

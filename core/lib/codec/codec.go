@@ -51,24 +51,24 @@ func must[M any](m M, err error) M {
 	return m
 }
 
-// scratch caches one buffer between calls, so that encoding allocates only its result. A concurrent caller
+// cachedBuffer caches one buffer between calls, so that encoding allocates only its result. A concurrent caller
 // that finds the cache empty allocates a new buffer.
-var scratch atomic.Pointer[bytes.Buffer]
+var cachedBuffer atomic.Pointer[bytes.Buffer]
 
-// scratchMax is the capacity in bytes above which a buffer is not cached.
-const scratchMax = 256 << 10
+// cachedBufferMax is the capacity in bytes above which a buffer is not cached.
+const cachedBufferMax = 256 << 10
 
-func takeScratch() *bytes.Buffer {
-	if b := scratch.Swap(nil); b != nil {
+func getEncodeBuffer() *bytes.Buffer {
+	if b := cachedBuffer.Swap(nil); b != nil {
 		b.Reset()
 		return b
 	}
 	return new(bytes.Buffer)
 }
 
-func returnScratch(b *bytes.Buffer) {
-	if b.Cap() <= scratchMax {
-		scratch.Store(b)
+func putEncodeBuffer(b *bytes.Buffer) {
+	if b.Cap() <= cachedBufferMax {
+		cachedBuffer.Store(b)
 	}
 }
 
@@ -77,9 +77,9 @@ func returnScratch(b *bytes.Buffer) {
 // Determinism: equal values have equal encodings; a nil slice differs from an empty slice.
 // Errors: ErrText for a string that is not UTF-8, ErrLimit, ErrType for a Go type that has no encoding.
 func Marshal(v any) ([]byte, error) {
-	b := takeScratch()
-	defer returnScratch(b)
-	if err := encode(b, v); err != nil {
+	b := getEncodeBuffer()
+	defer putEncodeBuffer(b)
+	if err := encodeChecked(b, v); err != nil {
 		return nil, err
 	}
 	return bytes.Clone(b.Bytes()), nil
@@ -89,16 +89,16 @@ func Marshal(v any) ([]byte, error) {
 //
 // Errors: as Marshal.
 func Append(dst []byte, v any) ([]byte, error) {
-	b := takeScratch()
-	defer returnScratch(b)
-	if err := encode(b, v); err != nil {
+	b := getEncodeBuffer()
+	defer putEncodeBuffer(b)
+	if err := encodeChecked(b, v); err != nil {
 		return dst, err
 	}
 	return append(dst, b.Bytes()...), nil
 }
 
-// encode appends the encoding of v to b and verifies that Unmarshal would accept it.
-func encode(b *bytes.Buffer, v any) error {
+// encodeChecked appends the encoding of v to b and verifies that Unmarshal would accept it.
+func encodeChecked(b *bytes.Buffer, v any) error {
 	start := b.Len()
 	if err := encMode.MarshalToBuffer(v, b); err != nil {
 		return &Error{Op: "encode", Subject: typeName(v), Kind: ErrType, Cause: err}

@@ -48,12 +48,12 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %#x", uint8(k))
 }
 
-// Newest returns the newest version of the kind that this program can read, or zero if the kind is not
+// NewestVersion returns the newest version of the kind that this program can read, or zero if the kind is not
 // registered.
-func (k Kind) Newest() uint8 { return kinds[k].newest }
+func (k Kind) NewestVersion() uint8 { return kinds[k].newest }
 
-// Seal encodes v for storage as the given version of kind, in the format shown in the package documentation.
-// It panics with rt.Broken if this program could not read that version.
+// Seal encodes v for storage: a header with the kind and version, the CBOR encoding of v, and a CRC-32C
+// checksum. It does not encrypt. It panics with rt.Broken if this program could not read that version.
 //
 // Errors: as Marshal.
 func Seal(kind Kind, version uint8, v any) ([]byte, error) {
@@ -62,14 +62,14 @@ func Seal(kind Kind, version uint8, v any) ([]byte, error) {
 
 // AppendSeal appends Seal's result to dst and returns the extended slice; on an error it returns dst.
 func AppendSeal(dst []byte, kind Kind, version uint8, v any) ([]byte, error) {
-	if version == 0 || version > kind.Newest() {
-		rt.Break("codec: seal %v version %d, newest known is %d", kind, version, kind.Newest())
+	if version == 0 || version > kind.NewestVersion() {
+		rt.Break("codec: seal %v version %d, newest known is %d", kind, version, kind.NewestVersion())
 	}
-	b := takeScratch()
-	defer returnScratch(b)
+	b := getEncodeBuffer()
+	defer putEncodeBuffer(b)
 	b.WriteByte(byte(kind))
 	b.WriteByte(version)
-	if err := encode(b, v); err != nil {
+	if err := encodeChecked(b, v); err != nil {
 		return dst, err
 	}
 	sum := crc32.Checksum(b.Bytes(), castagnoli)
@@ -80,7 +80,8 @@ func AppendSeal(dst []byte, kind Kind, version uint8, v any) ([]byte, error) {
 	return binary.BigEndian.AppendUint32(dst, sum), nil
 }
 
-// Open verifies a value produced by Seal and returns its version and payload. The payload aliases data.
+// Open verifies the checksum, kind and version of a value produced by Seal, and returns its version and its
+// undecoded CBOR payload. The payload aliases data.
 //
 // Errors, in the order checked: ErrLimit, ErrCorrupt, ErrKind, ErrVersion.
 func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
@@ -102,8 +103,8 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 		return openError(ErrKind, "stored as %v", got)
 	}
 	version = body[1]
-	if version == 0 || version > kind.Newest() {
-		_, _, err := openError(ErrVersion, "stored as version %d, newest known is %d", version, kind.Newest())
+	if version == 0 || version > kind.NewestVersion() {
+		_, _, err := openError(ErrVersion, "stored as version %d, newest known is %d", version, kind.NewestVersion())
 		err.(*Error).Hint = "upgrade granary to at least the release that wrote this data"
 		return version, nil, err
 	}

@@ -75,13 +75,13 @@ type Deletable[T Lattice[T]] struct {
 	Value T `cbor:"2,keyasint,omitzero"`
 }
 
-// Deleted returns the tombstone of a Deletable[T].
-func Deleted[T Lattice[T]]() Deletable[T] { return Deletable[T]{Deleted: true} }
+// Tombstone returns the tombstone of a Deletable[T].
+func Tombstone[T Lattice[T]]() Deletable[T] { return Deletable[T]{Deleted: true} }
 
 // Join returns the tombstone if either operand is deleted, and otherwise joins the values.
 func (d Deletable[T]) Join(o Deletable[T]) Deletable[T] {
 	if d.Deleted || o.Deleted {
-		return Deleted[T]()
+		return Tombstone[T]()
 	}
 	return Deletable[T]{Value: d.Value.Join(o.Value)}
 }

@@ -20,7 +20,7 @@ import (
 
 type counter = crdt.Max[uint64]
 type register = crdt.LWW[string]
-type item = crdt.Deletable[crdt.Map[crdt.Text, register]]
+type item = crdt.Deletable[crdt.Map[crdt.StringKey, register]]
 
 func genCounter() *rapid.Generator[counter] {
 	return rapid.Map(rapid.Uint64Max(3), func(n uint64) counter { return counter{Value: n} })
@@ -35,11 +35,11 @@ func genRegister() *rapid.Generator[register] {
 	})
 }
 
-func genMap[V crdt.Lattice[V]](value *rapid.Generator[V]) *rapid.Generator[crdt.Map[crdt.Text, V]] {
-	return rapid.Custom(func(t *rapid.T) (m crdt.Map[crdt.Text, V]) {
+func genMap[V crdt.Lattice[V]](value *rapid.Generator[V]) *rapid.Generator[crdt.Map[crdt.StringKey, V]] {
+	return rapid.Custom(func(t *rapid.T) (m crdt.Map[crdt.StringKey, V]) {
 		for range rapid.IntRange(0, 5).Draw(t, "n") {
-			key := rapid.SampledFrom([]crdt.Text{"", "a", "aa", "b", "c"}).Draw(t, "key")
-			m = m.With(key, value.Draw(t, "value"))
+			key := rapid.SampledFrom([]crdt.StringKey{"", "a", "aa", "b", "c"}).Draw(t, "key")
+			m = m.JoinKey(key, value.Draw(t, "value"))
 		}
 		return m
 	})
@@ -48,32 +48,32 @@ func genMap[V crdt.Lattice[V]](value *rapid.Generator[V]) *rapid.Generator[crdt.
 func genItem() *rapid.Generator[item] {
 	return rapid.Custom(func(t *rapid.T) item {
 		if rapid.IntRange(0, 4).Draw(t, "deleted") == 0 {
-			return crdt.Deleted[crdt.Map[crdt.Text, register]]()
+			return crdt.Tombstone[crdt.Map[crdt.StringKey, register]]()
 		}
 		return item{Value: genMap(genRegister()).Draw(t, "map")}
 	})
 }
 
 func TestLatticeLaws(t *testing.T) {
-	t.Run("Max", func(t *testing.T) { crdttest.Laws(t, genCounter()) })
-	t.Run("LWW", func(t *testing.T) { crdttest.Laws(t, genRegister()) })
-	t.Run("Map", func(t *testing.T) { crdttest.Laws(t, genMap(genRegister())) })
-	t.Run("Map of Map", func(t *testing.T) { crdttest.Laws(t, genMap(genMap(genCounter()))) })
-	t.Run("Deletable", func(t *testing.T) { crdttest.Laws(t, genItem()) })
+	t.Run("Max", func(t *testing.T) { crdttest.CheckLaws(t, genCounter()) })
+	t.Run("LWW", func(t *testing.T) { crdttest.CheckLaws(t, genRegister()) })
+	t.Run("Map", func(t *testing.T) { crdttest.CheckLaws(t, genMap(genRegister())) })
+	t.Run("Map of Map", func(t *testing.T) { crdttest.CheckLaws(t, genMap(genMap(genCounter()))) })
+	t.Run("Deletable", func(t *testing.T) { crdttest.CheckLaws(t, genItem()) })
 }
 
 // TestMapMatchesGoMap compares Map with a plain Go map.
 func TestMapMatchesGoMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := genMap(genCounter()).Draw(t, "a"), genMap(genCounter()).Draw(t, "b")
-		want := map[crdt.Text]uint64{}
-		for _, m := range []crdt.Map[crdt.Text, counter]{a, b} {
+		want := map[crdt.StringKey]uint64{}
+		for _, m := range []crdt.Map[crdt.StringKey, counter]{a, b} {
 			for k, v := range m.All() {
 				want[k] = max(want[k], v.Value)
 			}
 		}
-		joined, got := a.Join(b), map[crdt.Text]uint64{}
-		last := crdt.Text("")
+		joined, got := a.Join(b), map[crdt.StringKey]uint64{}
+		last := crdt.StringKey("")
 		for k, v := range joined.All() {
 			if len(got) > 0 && k <= last {
 				t.Fatalf("key %q after %q", k, last)
@@ -83,7 +83,7 @@ func TestMapMatchesGoMap(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" || joined.Len() != len(want) {
 			t.Fatalf("-want +got:\n%s", diff)
 		}
-		for _, k := range []crdt.Text{"", "a", "zz"} {
+		for _, k := range []crdt.StringKey{"", "a", "zz"} {
 			v, ok := joined.Get(k)
 			if w, wok := want[k]; ok != wok || v.Value != w {
 				t.Fatalf("Get(%q) = %v, %v; want %v, %v", k, v, ok, w, wok)
@@ -113,8 +113,8 @@ func TestLWW(t *testing.T) {
 
 // TestMapWithDoesNotMutate checks that With does not modify maps that share memory with its result.
 func TestMapWithDoesNotMutate(t *testing.T) {
-	old := crdt.Map[crdt.Text, counter]{}.With("a", counter{1}).With("c", counter{1})
-	_, _ = old.With("a", counter{9}), old.With("b", counter{9})
+	old := crdt.Map[crdt.StringKey, counter]{}.JoinKey("a", counter{1}).JoinKey("c", counter{1})
+	_, _ = old.JoinKey("a", counter{9}), old.JoinKey("b", counter{9})
 	if a, _ := old.Get("a"); a.Value != 1 || old.Len() != 2 {
 		t.Errorf("With changed its receiver: %v", old)
 	}
@@ -127,20 +127,20 @@ func TestMapWithDoesNotMutate(t *testing.T) {
 }
 
 func TestDeletionIsPermanent(t *testing.T) {
-	live := item{Value: crdt.Map[crdt.Text, register]{}.With("k", register{9, "v"})}
-	gone := crdt.Deleted[crdt.Map[crdt.Text, register]]()
+	live := item{Value: crdt.Map[crdt.StringKey, register]{}.JoinKey("k", register{9, "v"})}
+	gone := crdt.Tombstone[crdt.Map[crdt.StringKey, register]]()
 	if got := gone.Join(live); !got.Deleted || !got.Value.IsZero() {
 		t.Errorf("resurrected: %+v", got)
 	}
 }
 
 func TestGolden(t *testing.T) {
-	ids := crdt.Map[rt.NodeID, counter]{}.With(rt.NodeID{2}, counter{2}).With(rt.NodeID{1}, counter{300})
+	ids := crdt.Map[rt.NodeID, counter]{}.JoinKey(rt.NodeID{2}, counter{2}).JoinKey(rt.NodeID{1}, counter{300})
 	var out strings.Builder
 	for _, v := range []any{
 		counter{}, counter{7}, crdt.Max[string]{Value: "x"}, register{}, register{1 << 40, "é"}, ids,
-		item{Value: crdt.Map[crdt.Text, register]{}.With("b", register{2, "y"}).With("a", register{1, ""})},
-		crdt.Deleted[crdt.Map[crdt.Text, register]](), crdt.Map[crdt.Uint, counter]{}.With(3, counter{1}),
+		item{Value: crdt.Map[crdt.StringKey, register]{}.JoinKey("b", register{2, "y"}).JoinKey("a", register{1, ""})},
+		crdt.Tombstone[crdt.Map[crdt.StringKey, register]](), crdt.Map[crdt.UintKey, counter]{}.JoinKey(3, counter{1}),
 	} {
 		b, err := codec.Marshal(v)
 		if err != nil {
@@ -162,7 +162,7 @@ func TestMapRejectsMalformedEncodings(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var m crdt.Map[crdt.Text, counter]
+		var m crdt.Map[crdt.StringKey, counter]
 		if err := codec.Unmarshal(data, &m); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%s: %v, want ErrMalformed; got %d keys", name, err, m.Len())
 		}
@@ -178,7 +178,7 @@ func FuzzItem(f *testing.F) {
 		if codec.Unmarshal(data, &a) != nil || a.Deleted && !a.Value.IsZero() {
 			return
 		}
-		b := item{Value: crdt.Map[crdt.Text, register]{}.With("a", register{5, "x"})}
-		crdttest.Check(t, a, b, a.Join(b))
+		b := item{Value: crdt.Map[crdt.StringKey, register]{}.JoinKey("a", register{5, "x"})}
+		crdttest.CheckLawsOn(t, a, b, a.Join(b))
 	})
 }

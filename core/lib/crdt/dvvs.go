@@ -24,8 +24,8 @@ func (c Context) searchNode(node uint64) (int, bool) {
 	return slices.BinarySearchFunc(c, node, func(d Dot, n uint64) int { return cmp.Compare(d.Node, n) })
 }
 
-// At returns the time up to which c covers the writes of node, or 0 if it covers none.
-func (c Context) At(node uint64) (time uint64) {
+// TimeOf returns the time up to which c covers the writes of node, or 0 if it covers none.
+func (c Context) TimeOf(node uint64) (time uint64) {
 	if len(c) > 0 && c[0].Node == AllNodes {
 		time = c[0].Time
 	}
@@ -35,8 +35,8 @@ func (c Context) At(node uint64) (time uint64) {
 	return time
 }
 
-// WithoutAllNodes returns c without its AllNodes entry. Only the remaining dots indicate changes to a reader,
-// because raising the AllNodes time does not change any value.
+// WithoutAllNodes returns c without its wildcard entry (see AllNodes). Use it to detect changes that a reader
+// can see, because raising the wildcard time does not change any value.
 func (c Context) WithoutAllNodes() Context {
 	if len(c) > 0 && c[0].Node == AllNodes {
 		return c[1:]
@@ -44,16 +44,17 @@ func (c Context) WithoutAllNodes() Context {
 	return c
 }
 
-// NewerThan reports whether c covers a write that o does not.
-func (c Context) NewerThan(o Context) bool {
-	return slices.ContainsFunc(c, func(d Dot) bool { return d.Time > o.At(d.Node) })
+// HasWritesNotIn reports whether c covers a write that o does not.
+func (c Context) HasWritesNotIn(o Context) bool {
+	return slices.ContainsFunc(c, func(d Dot) bool { return d.Time > o.TimeOf(d.Node) })
 }
 
-// With returns c with d added.
+// With returns a context that covers the writes of c, and also the writes of d.Node up to d.Time. It does not
+// modify c.
 func (c Context) With(d Dot) Context {
 	i, ok := c.searchNode(d.Node)
 	switch {
-	case d.Time <= c.At(d.Node):
+	case d.Time <= c.TimeOf(d.Node):
 		return c
 	case d.Node == AllNodes:
 		out := Context{d}
@@ -142,7 +143,7 @@ func (d DVVS) MaxTime() (time uint64) {
 	for _, e := range d.Entries {
 		time = max(time, e.Last, e.Discard)
 	}
-	for _, v := range d.Dots {
+	for _, v := range d.AllValues {
 		time = max(time, v.Time)
 	}
 	for _, s := range d.Superseded {
@@ -151,8 +152,8 @@ func (d DVVS) MaxTime() (time uint64) {
 	return time
 }
 
-// Dots iterates over the stored values and the nodes that wrote them, ordered by node and then by time.
-func (d DVVS) Dots(yield func(node uint64, v DVVSValue) bool) {
+// AllValues iterates over the stored values and the nodes that wrote them, ordered by node and then by time.
+func (d DVVS) AllValues(yield func(node uint64, v DVVSValue) bool) {
 	for _, e := range d.Entries {
 		for _, v := range e.Values {
 			if !yield(e.Node, v) {
@@ -162,11 +163,11 @@ func (d DVVS) Dots(yield func(node uint64, v DVVSValue) bool) {
 	}
 }
 
-// Values returns the concurrent values, ordered by node and then by time. Values with equal IDs or equal
+// DistinctValues returns the concurrent values, ordered by node and then by time. Values with equal IDs or equal
 // bytes are reported once, as are multiple tombstones.
-func (d DVVS) Values() (values []DVVSValue) {
+func (d DVVS) DistinctValues() (values []DVVSValue) {
 	ids, contents := map[WriteID]bool{}, map[string]bool{}
-	for _, v := range d.Dots {
+	for _, v := range d.AllValues {
 		content := string(v.Bytes)
 		if content += "v"; v.Deleted {
 			content = "d"
@@ -184,7 +185,7 @@ func (d DVVS) HasWrite(id WriteID) bool {
 	if _, superseded := findSuperseded(d.Superseded, id); superseded {
 		return true
 	}
-	for _, v := range d.Dots {
+	for _, v := range d.AllValues {
 		if v.ID == id {
 			return true
 		}
@@ -192,7 +193,8 @@ func (d DVVS) HasWrite(id WriteID) bool {
 	return false
 }
 
-// Join implements Lattice.
+// Join merges two replicas of the set. The result keeps each value of d and o that neither side has
+// superseded.
 func (d DVVS) Join(o DVVS) DVVS {
 	out := make([]dvvsEntry, 0, max(len(d.Entries), len(o.Entries)))
 	a, b := d.Entries, o.Entries
@@ -338,7 +340,7 @@ func (d DVVS) Write(node, floor uint64, seen Context, v DVVSValue) (DVVS, uint64
 		cover.Entries = append(cover.Entries, dvvsEntry{Node: dot.Node, Discard: dot.Time, Last: dot.Time})
 	}
 	d = d.Join(cover)
-	v.Time = max(d.Context().At(node), floor) + 1
+	v.Time = max(d.Context().TimeOf(node), floor) + 1
 	written := DVVS{Entries: []dvvsEntry{{Node: node, Last: v.Time, Values: []DVVSValue{v}}}}
 	return d.Join(written), v.Time
 }
@@ -348,10 +350,10 @@ func (d DVVS) Write(node, floor uint64, seen Context, v DVVSValue) (DVVS, uint64
 // as is all history newer than the oldest live value. Applied to the zero DVVS, it records only that every
 // write up to floor is superseded.
 func (d DVVS) RaiseFloor(floor uint64) DVVS {
-	for _, v := range d.Dots {
+	for _, v := range d.AllValues {
 		floor = min(floor, v.Time-1)
 	}
-	if floor <= d.Context().At(AllNodes) {
+	if floor <= d.Context().TimeOf(AllNodes) {
 		return d
 	}
 	return d.Join(DVVS{Entries: []dvvsEntry{{Node: AllNodes, Discard: floor, Last: floor}}})
@@ -370,7 +372,7 @@ func (d DVVS) ValuesAfter(time uint64) DVVS {
 
 // UsageByNode returns the number of values in d that were written by node, and their total length in bytes.
 func (d DVVS) UsageByNode(node uint64) (values, length int) {
-	for n, v := range d.Dots {
+	for n, v := range d.AllValues {
 		if n == node {
 			values, length = values+1, length+len(v.Bytes)
 		}

@@ -33,7 +33,7 @@ func (h *forgetful) write(n int, read moment, v crdt.DVVSValue) {
 		return
 	}
 	node := uint64(n + 1)
-	clock := max(h.clocks[n], read.twin.Context().At(node)) // both get one time
+	clock := max(h.clocks[n], read.twin.Context().TimeOf(node)) // both get one time
 	h.items[n], h.clocks[n] = h.items[n].Write(node, clock, read.item.Context(), v)
 	h.items[n] = h.items[n].RaiseFloor(h.floors[n])
 	h.twins[n], _ = h.twins[n].Write(node, clock, read.twin.Context(), v)
@@ -45,7 +45,7 @@ func (h *forgetful) merge(n int, m moment) {
 	h.twins[n] = h.twins[n].Join(m.twin)
 	in := m.item
 	if len(h.items[n].Entries) == 0 { // what is no newer than the floor is gone
-		if in = in.ValuesAfter(h.floors[n]); len(in.Values()) == 0 {
+		if in = in.ValuesAfter(h.floors[n]); len(in.DistinctValues()) == 0 {
 			return
 		}
 		in = in.RaiseFloor(h.floors[n])
@@ -76,7 +76,7 @@ func (h *forgetful) forget(n int) bool {
 	for _, d := range h.items[n].Context() {
 		newest = max(newest, d.Time)
 	}
-	for _, v := range h.items[n].Dots {
+	for _, v := range h.items[n].AllValues {
 		if !v.Deleted {
 			return false
 		}
@@ -89,7 +89,7 @@ func (h *forgetful) forget(n int) bool {
 }
 
 func live(d crdt.DVVS) (all []string) {
-	for _, v := range d.Values() {
+	for _, v := range d.DistinctValues() {
 		if !v.Deleted {
 			all = append(all, string(v.Bytes))
 		}

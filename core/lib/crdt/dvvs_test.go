@@ -46,7 +46,7 @@ func drawHistory(t *rapid.T) *history {
 func TestDVVSLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := drawHistory(t)
-		crdttest.Check(t, h.replicas[0], h.replicas[1], h.replicas[2])
+		crdttest.CheckLawsOn(t, h.replicas[0], h.replicas[1], h.replicas[2])
 	})
 }
 
@@ -78,12 +78,12 @@ func TestDVVSKeepsUnsupersededWrites(t *testing.T) {
 		var want []byte
 		for i, w := range writes {
 			if !slices.ContainsFunc(writes,
-				func(o write) bool { return o.seen.At(w.dot.Node) >= w.dot.Time }) {
+				func(o write) bool { return o.seen.TimeOf(w.dot.Node) >= w.dot.Time }) {
 				want = append(want, byte(i))
 			}
 		}
 		var got []byte
-		for _, v := range replicas[0].Join(replicas[1]).Join(replicas[2]).Values() {
+		for _, v := range replicas[0].Join(replicas[1]).Join(replicas[2]).DistinctValues() {
 			got = append(got, v.Bytes...)
 		}
 		slices.Sort(got)
@@ -102,10 +102,10 @@ func TestRetriedWriteIsNotResurrected(t *testing.T) {
 	replaced, _ := retried.Write(2, 30, retried.Context(),
 		crdt.DVVSValue{ID: crdt.WriteID{8}, Bytes: []byte("x")})
 	for _, all := range []crdt.DVVS{replaced.Join(cutOff), cutOff.Join(replaced)} {
-		if v := all.Values(); len(v) != 1 || string(v[0].Bytes) != "x" {
+		if v := all.DistinctValues(); len(v) != 1 || string(v[0].Bytes) != "x" {
 			t.Errorf("values %+v, want x alone", v)
 		}
-		if !all.HasWrite(w.ID) || all.Context().At(1) != 11 {
+		if !all.HasWrite(w.ID) || all.Context().TimeOf(1) != 11 {
 			t.Errorf("the copy is forgotten: %+v", all)
 		}
 	}
@@ -118,8 +118,8 @@ func TestSupersededIDsAreBounded(t *testing.T) {
 		v := crdt.DVVSValue{ID: crdt.WriteID{byte(i), byte(i >> 8), 1}, Bytes: []byte(fmt.Sprint(i))}
 		d, now = d.Write(1, now, d.Context(), v)
 	}
-	if len(d.Superseded) != crdt.SupersededMax || len(d.Values()) != 1 {
-		t.Errorf("%d ids, %d values", len(d.Superseded), len(d.Values()))
+	if len(d.Superseded) != crdt.SupersededMax || len(d.DistinctValues()) != 1 {
+		t.Errorf("%d ids, %d values", len(d.Superseded), len(d.DistinctValues()))
 	}
 	newest := 3*crdt.SupersededMax - 2
 	if !d.HasWrite(crdt.WriteID{byte(newest), byte(newest >> 8), 1}) {
@@ -138,7 +138,7 @@ func FuzzDVVS(f *testing.F) {
 			return
 		}
 		x.Join(d)
-		x.Values()
+		x.DistinctValues()
 		_ = x.Context()
 	})
 }

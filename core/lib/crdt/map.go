@@ -14,23 +14,23 @@ type Key[K any] interface {
 	Compare(o K) int
 }
 
-// Text is a string that implements Key.
-type Text string
+// StringKey is a string that implements Key.
+type StringKey string
 
 // Compare orders strings bytewise.
-func (t Text) Compare(o Text) int { return cmp.Compare(t, o) }
+func (t StringKey) Compare(o StringKey) int { return cmp.Compare(t, o) }
 
-// Uint is an unsigned integer that implements Key.
-type Uint uint64
+// UintKey is an unsigned integer that implements Key.
+type UintKey uint64
 
 // Compare orders numerically.
-func (u Uint) Compare(o Uint) int { return cmp.Compare(u, o) }
+func (u UintKey) Compare(o UintKey) int { return cmp.Compare(u, o) }
 
 // Map is an immutable map of lattice values that is joined key by key. Keys are never removed; to support
 // deletion, use a value type such as Deletable. The zero value is the empty map.
 //
 // Determinism: iteration and encoding are in key order.
-// Cost: Get O(log n); With O(n), because it copies; Join O(n + m).
+// Cost: Get O(log n); JoinKey O(n), because it copies; Join O(n + m).
 type Map[K Key[K], V Lattice[V]] struct {
 	entries []entry[K, V] // sorted by key, without duplicates
 }
@@ -71,8 +71,8 @@ func (m Map[K, V]) All() iter.Seq2[K, V] {
 	}
 }
 
-// With returns a copy of m in which value is joined into the value of key.
-func (m Map[K, V]) With(key K, value V) Map[K, V] {
+// JoinKey returns a copy of m in which value is joined into the value of key.
+func (m Map[K, V]) JoinKey(key K, value V) Map[K, V] {
 	i, ok := m.searchKey(key)
 	if ok {
 		out := slices.Clone(m.entries)
@@ -85,8 +85,8 @@ func (m Map[K, V]) With(key K, value V) Map[K, V] {
 	return Map[K, V]{append(out, m.entries[i:]...)}
 }
 
-// Select returns a map of the keys for which f reports true, each with the value that f returned. Cost: O(n).
-func (m Map[K, V]) Select(f func(K, V) (V, bool)) Map[K, V] {
+// FilterMap returns a map of the keys for which f reports true, each with the value that f returned. Cost: O(n).
+func (m Map[K, V]) FilterMap(f func(K, V) (V, bool)) Map[K, V] {
 	var out []entry[K, V]
 	for _, e := range m.entries {
 		if v, ok := f(e.Key, e.Value); ok {

@@ -38,10 +38,10 @@ func Check(t testing.TB, path, got string) {
 	}
 }
 
-// Replay runs a story file: a script in which lines starting with "> " are commands, lines starting with #
+// RunScript runs a story file: a script in which lines starting with "> " are commands, lines starting with #
 // are comments, and other lines are expected output. It returns the story with the actual output of each
 // command, to be passed to [Check].
-func Replay(t testing.TB, path string, run func(command []string) string) string {
+func RunScript(t testing.TB, path string, run func(command []string) string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {

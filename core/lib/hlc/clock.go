@@ -14,17 +14,18 @@ const (
 	// SkewMax is the maximum by which a timestamp issued by a coordinator may be ahead of the receiver's wall
 	// clock.
 	SkewMax = 60 * time.Second
-	// StoredSkewMax is the maximum by which a timestamp in a stored row may be ahead of Clock.Limit. It
+	// StoredSkewMax is the maximum by which a timestamp in a stored row may be ahead of Clock.MergeLimit. It
 	// exceeds the usual mistakes in setting a clock, yet is short enough to wait out.
 	StoredSkewMax = 32 * 24 * time.Hour
-	// CeilingStep is the distance by which a new durable ceiling is set ahead of the wall clock.
+	// CeilingStep is how far ahead of the wall clock a new ceiling is set. The ceiling is a persisted upper
+	// bound on issued timestamps, from which a restarted node resumes.
 	CeilingStep = 10 * time.Second
 	// ceilingMarginMin is the minimum distance between the next timestamp and a new ceiling. A restarted node
 	// resumes at its ceiling and all other clocks follow, so with a margin of a whole CeilingStep, rapid
 	// restarts would push the clocks beyond SkewMax.
 	ceilingMarginMin = 100 * time.Millisecond
-	// RenewInterval is the interval at which a node should call Clock.Renew, so that Now does not have to
-	// wait for the store.
+	// RenewInterval is the interval at which a node should call Clock.RenewCeiling, so that Now does not have
+	// to wait for the store.
 	RenewInterval = CeilingStep / 4
 )
 
@@ -36,15 +37,15 @@ var (
 	ErrExhausted = errors.New("clock at the end of its range")
 )
 
-// Ceiling is a function that persists the clock's ceiling, an upper bound on the timestamps issued. After it
-// returns nil, a restart must pass this ceiling or a higher one to New. Calls never overlap, each passes a
-// higher ceiling than the last, and they may block.
-type Ceiling func(ctx context.Context, ceiling Stamp) error
+// PersistCeilingFunc persists the clock's ceiling, an upper bound on the timestamps issued. After it returns
+// nil, a restart must pass this ceiling or a higher one to New. Calls never overlap, each passes a higher
+// ceiling than the last, and they may block.
+type PersistCeilingFunc func(ctx context.Context, ceiling Stamp) error
 
 // Clock is a node's hybrid logical clock. Create it with New. It is safe for concurrent use.
 type Clock struct {
 	env       rt.Env
-	persist   Ceiling
+	persist   PersistCeilingFunc
 	persistMu *rt.Mutex // serializes calls of persist
 
 	correction atomic.Int64 // added to the wall clock, in ns
@@ -59,7 +60,7 @@ type Clock struct {
 
 // New returns a clock that issues timestamps above stored, which is the last durable ceiling, or zero for a
 // new node.
-func New(env rt.Env, stored Stamp, persist Ceiling) *Clock {
+func New(env rt.Env, stored Stamp, persist PersistCeilingFunc) *Clock {
 	return &Clock{
 		env: env, persist: persist, persistMu: rt.NewMutex(env),
 		lock: env.NewLock(), last: stored, ceiling: stored,
@@ -67,14 +68,14 @@ func New(env rt.Env, stored Stamp, persist Ceiling) *Clock {
 }
 
 // Now issues a timestamp that exceeds every timestamp previously issued or merged, and is not below the wall
-// clock. It waits for the store only when it reaches the ceiling: on the first call after a start, after a
-// jump of the wall clock, or if Renew falls behind. This happens more often while another node's clock is
-// more than CeilingStep ahead.
+// clock. It waits for the store only when it reaches the persisted ceiling: on the first call after a start,
+// after a jump of the wall clock, or if RenewCeiling falls behind. This happens more often while another
+// node's clock is more than CeilingStep ahead.
 //
-// Errors: the error of the Ceiling function or of ctx; ErrExhausted. No timestamp is issued on error.
+// Errors: the error of the PersistCeilingFunc or of ctx; ErrExhausted. No timestamp is issued on error.
 func (c *Clock) Now(ctx context.Context) (Stamp, error) {
 	for {
-		next, ok, err := c.tryIssue()
+		next, ok, err := c.tryIssueStamp()
 		if ok || err != nil {
 			return next, err
 		}
@@ -84,13 +85,13 @@ func (c *Clock) Now(ctx context.Context) (Stamp, error) {
 	}
 }
 
-// After is like Now, but the result also exceeds head, a timestamp that a replica has accepted. If head is
+// NowAfter is like Now, but the result also exceeds head, a timestamp that a replica has accepted. If head is
 // too far ahead for MergeBounded, only this result exceeds it; the clock does not advance, because replicas
 // would reject its later timestamps. Such a result is not unique, but rows are ordered by (timestamp, version
 // ID).
 //
 // Errors: as Now; ErrExhausted if no timestamp exceeds head.
-func (c *Clock) After(ctx context.Context, head Stamp) (Stamp, error) {
+func (c *Clock) NowAfter(ctx context.Context, head Stamp) (Stamp, error) {
 	if head >= StampMax {
 		return 0, fmt.Errorf("hlc: next after %v: %w; a member sent a forged timestamp", head, ErrExhausted)
 	}
@@ -106,8 +107,8 @@ func (c *Clock) SetCorrection(d time.Duration) { c.correction.Store(int64(d)) }
 // Wall returns the corrected wall clock time as a timestamp with a zero counter.
 func (c *Clock) Wall() Stamp { return At(c.env.Wall().Add(time.Duration(c.correction.Load()))) }
 
-// tryIssue returns the next timestamp. If that exceeds the ceiling, it is not issued and ok is false.
-func (c *Clock) tryIssue() (next Stamp, ok bool, err error) {
+// tryIssueStamp returns the next timestamp. If that exceeds the ceiling, it is not issued and ok is false.
+func (c *Clock) tryIssueStamp() (next Stamp, ok bool, err error) {
 	wall := c.Wall()
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -124,12 +125,13 @@ func (c *Clock) tryIssue() (next Stamp, ok bool, err error) {
 	return next, true, nil
 }
 
-// Renew raises the ceiling if less than half a CeilingStep remains. The node calls it every RenewInterval.
+// RenewCeiling raises the persisted upper bound on timestamps if less than half a CeilingStep remains. The
+// node calls it every RenewInterval.
 //
-// Errors: the error of the Ceiling function or of ctx.
-func (c *Clock) Renew(ctx context.Context) error {
+// Errors: the error of the PersistCeilingFunc or of ctx.
+func (c *Clock) RenewCeiling(ctx context.Context) error {
 	next := max(c.Last()+1, c.Wall())
-	return c.raiseCeiling(ctx, next, max(c.Wall().AddVersion(CeilingStep/2), next.AddVersion(ceilingMarginMin/2)))
+	return c.raiseCeiling(ctx, next, max(c.Wall().Add(CeilingStep/2), next.Add(ceilingMarginMin/2)))
 }
 
 // raiseCeiling persists a new ceiling above next, unless the current ceiling is already at least required.
@@ -141,7 +143,7 @@ func (c *Clock) raiseCeiling(ctx context.Context, next, required Stamp) error {
 	if c.Ceiling() >= min(required, StampMax) {
 		return nil
 	}
-	ceiling := min(max(c.Wall().AddVersion(CeilingStep), next.AddVersion(ceilingMarginMin), required), StampMax)
+	ceiling := min(max(c.Wall().Add(CeilingStep), next.Add(ceilingMarginMin), required), StampMax)
 	if err := c.persist(ctx, ceiling); err != nil {
 		return fmt.Errorf("hlc: store ceiling %v: %w", ceiling, err)
 	}
@@ -159,10 +161,10 @@ func (c *Clock) Merge(s Stamp) {
 	c.last, c.reached = max(c.last, s), max(c.reached, s)
 }
 
-// MergeBounded merges the timestamp of a message, but ignores it if it exceeds Limit. A single member can
-// therefore advance this clock by at most SkewMax, however many messages it sends. It never blocks.
+// MergeBounded merges the timestamp of a message, but ignores it if it exceeds MergeLimit. A single member
+// can therefore advance this clock by at most SkewMax, however many messages it sends. It never blocks.
 func (c *Clock) MergeBounded(s Stamp) {
-	if s > c.Limit() {
+	if s > c.MergeLimit() {
 		return
 	}
 	c.lock.Lock()
@@ -180,14 +182,14 @@ func (c *Clock) Reached() Stamp {
 	return max(c.reached, wall)
 }
 
-// Limit returns Reached plus SkewMax: the highest timestamp that another member can legitimately have issued,
-// from this node's point of view.
-func (c *Clock) Limit() Stamp { return c.Reached().AddVersion(SkewMax) }
+// MergeLimit returns Reached plus SkewMax: the highest timestamp that another member can legitimately have
+// issued, from this node's point of view.
+func (c *Clock) MergeLimit() Stamp { return c.Reached().Add(SkewMax) }
 
 // Horizon returns the highest timestamp that this node accepts in a row. It advances faster than writes
 // consume timestamps, so a later write can always exceed the timestamp of any stored row, regardless of its
 // origin.
-func (c *Clock) Horizon() Stamp { return max(c.Limit(), c.Last()).AddVersion(StoredSkewMax) }
+func (c *Clock) Horizon() Stamp { return max(c.MergeLimit(), c.Last()).Add(StoredSkewMax) }
 
 // Last returns the highest timestamp issued or merged.
 func (c *Clock) Last() Stamp {

@@ -30,7 +30,7 @@ func inSim(t interface {
 		t.Fatal(err)
 	}
 	if !done {
-		t.Fatal("the test's task waits for ever:\n" + s.Waiting())
+		t.Fatal("the test's task waits for ever:\n" + s.DescribeTasks())
 	}
 }
 
@@ -99,14 +99,14 @@ func checkMonotone(t *rapid.T, env *sched.Env, steps []step) {
 				last = got
 			}
 		case "merge":
-			merged = max(merged, last.AddVersion(step.by)|0xfffe) // so that the counter soon carries
+			merged = max(merged, last.Add(step.by)|0xfffe) // so that the counter soon carries
 			clock.Merge(merged)
 		case "jump":
 			env.SetWallOffset(step.by)
 		case "pass":
 			_ = env.Sleep(env.Background(), max(step.by, 0))
 		case "renew":
-			_ = clock.Renew(env.Background())
+			_ = clock.RenewCeiling(env.Background())
 		case "fail":
 			disk.fail = errors.New("disk full")
 		case "recover":
@@ -172,7 +172,7 @@ func TestRenewKeepsNowFast(t *testing.T) {
 		clock := hlc.New(env, 0, persist)
 		for passed := time.Duration(0); passed < time.Hour; passed += hlc.RenewInterval {
 			renewing = true
-			if err := clock.Renew(env.Background()); err != nil {
+			if err := clock.RenewCeiling(env.Background()); err != nil {
 				t.Error(err)
 			}
 			renewing = false
@@ -208,7 +208,7 @@ func TestErrors(t *testing.T) {
 				t.Errorf("Now = %v, %v; want ErrExhausted", s, err)
 			}
 			clock.Merge(math.MaxUint64)
-			_ = clock.Renew(env.Background())
+			_ = clock.RenewCeiling(env.Background())
 		}
 	})
 }
@@ -220,17 +220,17 @@ func TestMergeBoundedLimitsSkew(t *testing.T) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		wall := hlc.At(env.Wall())
-		majority := wall.AddVersion(time.Hour)
+		majority := wall.Add(time.Hour)
 		for _, tt := range []struct{ stamp, want hlc.Stamp }{
-			{wall.AddVersion(-time.Hour), wall.AddVersion(-time.Hour)},
-			{wall.AddVersion(hlc.SkewMax + time.Second), wall.AddVersion(-time.Hour)},
-			{wall.AddVersion(hlc.SkewMax), wall.AddVersion(hlc.SkewMax)},
-			{wall, wall.AddVersion(hlc.SkewMax)},
-			{wall.AddVersion(hlc.SkewMax + time.Second), wall.AddVersion(hlc.SkewMax)},
+			{wall.Add(-time.Hour), wall.Add(-time.Hour)},
+			{wall.Add(hlc.SkewMax + time.Second), wall.Add(-time.Hour)},
+			{wall.Add(hlc.SkewMax), wall.Add(hlc.SkewMax)},
+			{wall, wall.Add(hlc.SkewMax)},
+			{wall.Add(hlc.SkewMax + time.Second), wall.Add(hlc.SkewMax)},
 			{majority, majority},
-			{majority.AddVersion(hlc.SkewMax), majority.AddVersion(hlc.SkewMax)},
-			{majority.AddVersion(hlc.SkewMax + time.Second), majority.AddVersion(hlc.SkewMax)},
-			{math.MaxUint64, majority.AddVersion(hlc.SkewMax)},
+			{majority.Add(hlc.SkewMax), majority.Add(hlc.SkewMax)},
+			{majority.Add(hlc.SkewMax + time.Second), majority.Add(hlc.SkewMax)},
+			{math.MaxUint64, majority.Add(hlc.SkewMax)},
 		} {
 			if tt.stamp == majority {
 				clock.Merge(majority)
@@ -253,14 +253,14 @@ func TestHorizon(t *testing.T) {
 		clock := hlc.New(env, 0, st.persist)
 		before := clock.Horizon()
 		clock.MergeBounded(before)
-		clock.MergeBounded(clock.Limit())
-		clock.MergeBounded(clock.Limit())
+		clock.MergeBounded(clock.MergeLimit())
+		clock.MergeBounded(clock.MergeLimit())
 		if moved := clock.Horizon().Sub(before); moved > hlc.SkewMax {
 			t.Errorf("moved by %v", moved)
 		}
 		last := clock.Horizon()
 		_ = env.Sleep(env.Background(), time.Millisecond)
-		next, err := clock.After(env.Background(), last)
+		next, err := clock.NowAfter(env.Background(), last)
 		if err != nil || next <= last || next > clock.Horizon() {
 			t.Errorf("after %v: %v, %v; at most %v", last, next, err, clock.Horizon())
 		}
@@ -273,8 +273,8 @@ func TestAfter(t *testing.T) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		for _, ahead := range []time.Duration{-time.Hour, 0, hlc.SkewMax / 2, 24 * time.Hour} {
-			head := hlc.At(env.Wall()).AddVersion(ahead)
-			stamp, err := clock.After(env.Background(), head)
+			head := hlc.At(env.Wall()).Add(ahead)
+			stamp, err := clock.NowAfter(env.Background(), head)
 			if err != nil || stamp <= head {
 				t.Errorf("after %v: %v, %v", head, stamp, err)
 			}
@@ -284,7 +284,7 @@ func TestAfter(t *testing.T) {
 			}
 		}
 		for _, head := range []hlc.Stamp{hlc.StampMax, math.MaxUint64} {
-			if s, err := clock.After(env.Background(), head); !errors.Is(err, hlc.ErrExhausted) {
+			if s, err := clock.NowAfter(env.Background(), head); !errors.Is(err, hlc.ErrExhausted) {
 				t.Errorf("after %v: %v, %v", head, s, err)
 			}
 		}
@@ -326,7 +326,7 @@ func TestRestartsDoNotAccumulateSkew(t *testing.T) {
 			stamp, err := clocks[i].Now(env.Background())
 			for _, c := range clocks {
 				c.MergeBounded(stamp)
-				err = errors.Join(err, c.Renew(env.Background()))
+				err = errors.Join(err, c.RenewCeiling(env.Background()))
 			}
 			if lead := stamp.Sub(hlc.At(env.Wall())); err != nil || lead > hlc.CeilingStep+time.Second {
 				t.Errorf("restart %d: a stamp is %v ahead; %v", restart, lead, err)

@@ -27,9 +27,9 @@ func At(t time.Time) Stamp {
 	return Stamp(min(max(ms, 0), millisMax)) << counterBits
 }
 
-// AddVersion returns s plus d, truncated to whole milliseconds, with the same counter. The result is clamped
+// Add returns s plus d, truncated to whole milliseconds, with the same counter. The result is clamped
 // to the representable range.
-func (s Stamp) AddVersion(d time.Duration) Stamp {
+func (s Stamp) Add(d time.Duration) Stamp {
 	ms := int64(s>>counterBits) + d.Milliseconds()
 	return Stamp(min(max(ms, 0), millisMax))<<counterBits | s&counterMask
 }

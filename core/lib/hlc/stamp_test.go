@@ -30,13 +30,13 @@ func TestStampArithmetic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Stamp(rapid.Uint64Max(uint64(StampMax)).Draw(t, "s"))
 		d := time.Duration(rapid.Int64Range(0, 1e9).Draw(t, "ms")) * time.Millisecond
-		if got := s.AddVersion(d); got.Sub(s) != d || got.Counter() != s.Counter() || got.AddVersion(-d) != s {
+		if got := s.Add(d); got.Sub(s) != d || got.Counter() != s.Counter() || got.Add(-d) != s {
 			t.Fatalf("%v + %v = %v", s, d, got)
 		}
 		if got := At(s.Time()); got != s&^counterMask {
 			t.Fatalf("%v by its time is %v", s, got)
 		}
-		if s+1 <= s || s.AddVersion(time.Hour) <= s || s.AddVersion(-time.Hour) > s {
+		if s+1 <= s || s.Add(time.Hour) <= s || s.Add(-time.Hour) > s {
 			t.Fatalf("order broken at %v", s)
 		}
 		far := Stamp(rapid.Uint64().Draw(t, "far"))

@@ -3,8 +3,8 @@
 //
 // [Job.Start] runs the worker loop that all jobs share. Work is divided into passes: each starts with
 // [Job.BeginPass] and counts up to its total, and a continuous job then starts another. During long steps, a
-// job calls [Job.Wait], which blocks while the job is paused, or [Job.Pace], which also enforces the speed
-// limit. Pauses and speed limits do not survive a restart of the node.
+// job calls [Job.WaitWhilePaused], or [Job.Throttle], which also enforces the speed limit. Pauses and speed
+// limits do not survive a restart of the node.
 package job
 
 import (
@@ -26,9 +26,9 @@ type Registry struct {
 // NewRegistry returns an empty registry.
 func NewRegistry(env rt.Env) *Registry { return &Registry{env: env, lock: env.NewLock()} }
 
-// New registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
+// NewJob registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
 // that the job counts.
-func (r *Registry) New(name, unit string) *Job {
+func (r *Registry) NewJob(name, unit string) *Job {
 	j := &Job{env: r.env, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), name: name, unit: unit}
 	r.lock.Lock()
 	defer r.lock.Unlock()
@@ -36,8 +36,8 @@ func (r *Registry) New(name, unit string) *Job {
 	return j
 }
 
-// All returns the state of every job, sorted by name.
-func (r *Registry) All() []State {
+// States returns the state of every job, sorted by name.
+func (r *Registry) States() []State {
 	r.lock.Lock()
 	jobs := slices.Clone(r.jobs)
 	r.lock.Unlock()
@@ -135,15 +135,16 @@ func (j *Job) publishMetrics() {
 	j.env.Gauge("job_speed_bytes", float64(j.bytesPerSecond), "job", j.name)
 }
 
-// Add counts units as done, raising the total if necessary.
-func (j *Job) Add(units int64) {
+// AddDone counts units as done, raising the total if necessary.
+func (j *Job) AddDone(units int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	j.addLocked(units)
+	j.addDoneLocked(units)
 }
 
-// addLocked implements Add. The caller must hold j.lock.
-func (j *Job) addLocked(units int64) {
+// addDoneLocked counts units as done, and records the end of the pass if that completes it. The caller must
+// hold j.lock.
+func (j *Job) addDoneLocked(units int64) {
 	j.done += units
 	if j.total = max(j.total, j.done); j.done == j.total {
 		j.passEnd = j.env.Now()
@@ -155,7 +156,7 @@ func (j *Job) addLocked(units int64) {
 func (j *Job) EndPass() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	j.addLocked(j.total - j.done)
+	j.addDoneLocked(j.total - j.done)
 }
 
 // AddToTotal adds newly discovered work to the total of the current pass.
@@ -169,17 +170,17 @@ func (j *Job) AddToTotal(units int64) {
 	j.publishMetrics()
 }
 
-// SetSpeed sets the limit in bytes per second that Pace enforces; 0 means unlimited.
-func (j *Job) SetSpeed(bytesPerSecond int64) {
+// SetSpeedLimit sets the limit in bytes per second that Throttle enforces; 0 means unlimited.
+func (j *Job) SetSpeedLimit(bytesPerSecond int64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	j.bytesPerSecond, j.throttledUntil = max(0, bytesPerSecond), j.env.Now()
 	j.publishMetrics()
 }
 
-// Pace records bytes as transferred, then blocks while the job is paused and for as long as its speed limit
-// requires. Concurrent callers share the limit. If ctx is done first, Pace returns its error.
-func (j *Job) Pace(ctx context.Context, bytes int64) error {
+// Throttle records bytes as transferred, then blocks while the job is paused and for as long as its speed
+// limit requires. Concurrent callers share the limit. If ctx is done first, Throttle returns its error.
+func (j *Job) Throttle(ctx context.Context, bytes int64) error {
 	j.lock.Lock()
 	now := j.env.Now()
 	j.bytes += bytes
@@ -197,7 +198,7 @@ func (j *Job) Pace(ctx context.Context, bytes int64) error {
 			return err
 		}
 	}
-	return j.Wait(ctx)
+	return j.WaitWhilePaused(ctx)
 }
 
 // SetError records the error that is blocking the job; nil clears it.
@@ -214,7 +215,7 @@ func (j *Job) SetError(cause error) {
 // isPassComplete reports whether all units of the current pass are done. The caller must hold j.lock.
 func (j *Job) isPassComplete() bool { return j.done > 0 && j.done == j.total }
 
-// Pause makes the job stop at its next Wait or Pace.
+// Pause makes the job block in its next call of WaitWhilePaused or Throttle, until Resume is called.
 func (j *Job) Pause() {
 	j.lock.Lock()
 	defer j.lock.Unlock()
@@ -238,8 +239,8 @@ func (j *Job) Resume() {
 	j.publishMetrics()
 }
 
-// Wait blocks while the job is paused. If ctx is done first, it returns the context's error.
-func (j *Job) Wait(ctx context.Context) error {
+// WaitWhilePaused blocks while the job is paused. If ctx is done first, it returns the context's error.
+func (j *Job) WaitWhilePaused(ctx context.Context) error {
 	for {
 		j.lock.Lock()
 		paused := j.paused

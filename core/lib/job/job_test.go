@@ -27,13 +27,13 @@ func run(t *testing.T, f func(env rt.Env)) {
 func TestProgress(t *testing.T) {
 	run(t, func(env rt.Env) {
 		book := job.NewRegistry(env)
-		j := book.New("scrub", "blocks")
-		book.New("audit", "rows")
+		j := book.NewJob("scrub", "blocks")
+		book.NewJob("audit", "rows")
 		sleep := func(d time.Duration) { env.Sleep(env.Background(), d) }
 		want := func(w job.State) {
 			t.Helper()
 			w.Name, w.Unit = "scrub", "blocks"
-			if got := book.All()[1]; got != w {
+			if got := book.States()[1]; got != w {
 				t.Errorf("%+v, want %+v", got, w)
 			}
 		}
@@ -42,7 +42,7 @@ func TestProgress(t *testing.T) {
 		j.BeginPass(100)
 		want(job.State{Total: 100})
 		sleep(10 * time.Second)
-		j.Add(20)
+		j.AddDone(20)
 		want(job.State{Total: 100, Done: 20, Rate: 2, ETA: 40 * time.Second})
 		j.Pause()
 		sleep(time.Minute)
@@ -51,7 +51,7 @@ func TestProgress(t *testing.T) {
 		j.Resume()
 		j.SetError(nil)
 		want(job.State{Total: 100, Done: 20, Rate: 2, ETA: 40 * time.Second})
-		j.Add(180)
+		j.AddDone(180)
 		want(job.State{Total: 200, Done: 200, Rate: 20})
 		sleep(time.Hour) // in which there is nothing to do
 		want(job.State{Total: 200, Done: 200, Rate: 20})
@@ -70,21 +70,21 @@ func TestProgress(t *testing.T) {
 // Wait on a paused job blocks until the job is resumed or the context is done.
 func TestWaitBlocksWhilePaused(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).New("scrub", "blocks")
-		if err := j.Wait(env.Background()); err != nil {
+		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		if err := j.WaitWhilePaused(env.Background()); err != nil {
 			t.Error(err)
 		}
 		j.Pause()
 		j.Pause()
 		ctx, cancel := env.WithTimeout(env.Background(), time.Second)
 		defer cancel()
-		if err := j.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		if err := j.WaitWhilePaused(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%v at a closed gate", err)
 		}
 		g := rt.NewGroup(env, env.Background())
 		var passed time.Duration
 		g.Go("waits", func(ctx context.Context) error {
-			err := j.Wait(ctx)
+			err := j.WaitWhilePaused(ctx)
 			passed = env.Now()
 			return err
 		})
@@ -100,14 +100,14 @@ func TestWaitBlocksWhilePaused(t *testing.T) {
 // Concurrent tasks share the job's speed limit. A new limit applies from the next call.
 func TestPace(t *testing.T) {
 	run(t, func(env rt.Env) {
-		j := job.NewRegistry(env).New("scrub", "blocks")
-		j.SetSpeed(1000)
+		j := job.NewRegistry(env).NewJob("scrub", "blocks")
+		j.SetSpeedLimit(1000)
 		j.BeginPass(8)
 		took := func(tasks int, bytes int64) time.Duration {
 			began := env.Now()
 			g := rt.NewGroup(env, env.Background())
 			for range tasks {
-				g.Go("mover", func(ctx context.Context) error { return j.Pace(ctx, bytes) })
+				g.Go("mover", func(ctx context.Context) error { return j.Throttle(ctx, bytes) })
 			}
 			if err := g.Wait(); err != nil {
 				t.Error(err)
@@ -119,7 +119,7 @@ func TestPace(t *testing.T) {
 			want         time.Duration
 		}{{1000, 500, 2 * time.Second}, {2000, 500, time.Second}, {0, 1 << 40, 0},
 			{3, 1, 1333332 * time.Microsecond}} {
-			j.SetSpeed(tt.speed)
+			j.SetSpeedLimit(tt.speed)
 			if got := took(4, tt.bytes); got != tt.want {
 				t.Errorf("4 times %d bytes at %d/s took %v, want %v", tt.bytes, tt.speed, got, tt.want)
 			}

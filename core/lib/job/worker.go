@@ -22,7 +22,7 @@ var errorBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 // 0, the worker backs off exponentially, and Wake does not shorten that delay.
 func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration, err error)) {
 	g.Go(j.name, func(ctx context.Context) error {
-		for backoff := errorBackoff.Min; ctx.Err() == nil && j.Wait(ctx) == nil; {
+		for backoff := errorBackoff.Min; ctx.Err() == nil && j.WaitWhilePaused(ctx) == nil; {
 			var idle time.Duration
 			err := rt.Guard(j.env, j.name, func() (err error) { idle, err = step(ctx); return err })
 			if ctx.Err() != nil {

@@ -28,8 +28,8 @@ func ClientPrefix(ip netip.Addr) netip.Prefix {
 	return network
 }
 
-// RequestContext returns the context of an HTTP request, with a Client identified only by the remote address.
-func RequestContext(r *http.Request) context.Context {
+// ContextForRequest returns the context of an HTTP request, with a Client identified only by the remote address.
+func ContextForRequest(r *http.Request) context.Context {
 	var c Client
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
 		c.Address = ClientPrefix(from.Addr()).String()

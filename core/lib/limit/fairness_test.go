@@ -31,7 +31,7 @@ func TestRequestContext(t *testing.T) {
 		"192.0.2.1:80": "192.0.2.1/32", "[::ffff:192.0.2.1]:80": "192.0.2.1/32",
 		"[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64", "[fe80::1%eth0]:80": "fe80::/64", "": "", "@": "",
 	} {
-		if got := ClientFrom(RequestContext(&http.Request{RemoteAddr: remote})).Address; got != want {
+		if got := ClientFrom(ContextForRequest(&http.Request{RemoteAddr: remote})).Address; got != want {
 			t.Errorf("%q is %q, want %q", remote, got, want)
 		}
 	}
@@ -60,7 +60,7 @@ func TestSlowClientDoesNotStarveOthers(t *testing.T) {
 		if err := env.Sleep(ctx, hold/2); err != nil {
 			t.Fatal(err)
 		}
-		if n := s.InUse(); n != units {
+		if n := s.UnitsInUse(); n != units {
 			t.Errorf("alone, it holds %d of %d", n, units)
 		}
 		began := env.Now()
@@ -76,8 +76,8 @@ func TestSlowClientDoesNotStarveOthers(t *testing.T) {
 		}
 		g.Cancel()
 		g.Wait()
-		if s.InUse() != 0 || len(s.held) != 0 || len(s.waiting) != 0 {
-			t.Errorf("at rest: %d in use, %v, %d wait", s.InUse(), s.held, len(s.waiting))
+		if s.UnitsInUse() != 0 || len(s.held) != 0 || len(s.waiting) != 0 {
+			t.Errorf("at rest: %d in use, %v, %d wait", s.UnitsInUse(), s.held, len(s.waiting))
 		}
 	})
 }
@@ -118,8 +118,8 @@ func TestReserveGoesToNewClients(t *testing.T) {
 				s.Release(other, 1)
 			}
 		}
-		if s.Release(greedy, 1); s.Held(greedy) != 6 {
-			t.Errorf("one client holds %d of 8, want 6", s.Held(greedy))
+		if s.Release(greedy, 1); s.UnitsHeldBy(greedy) != 6 {
+			t.Errorf("one client holds %d of 8, want 6", s.UnitsHeldBy(greedy))
 		}
 		g.Cancel()
 		g.Wait()
@@ -159,7 +159,7 @@ func TestLimiter(t *testing.T) {
 func TestClientRates(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		const perSecond = 1 << 20
-		r, c := NewClientRates(env, 10, perSecond), Client{Address: "192.0.2.1"}
+		r, c := NewClientRateLimiter(env, 10, perSecond), Client{Address: "192.0.2.1"}
 		refused := func() (fast *RateError) {
 			if err := r.Admit(c.Address); err != nil && !errors.As(err, &fast) {
 				t.Fatal(err)
@@ -198,7 +198,7 @@ func TestClientRates(t *testing.T) {
 		if err := refused(); err == nil || err.RetryAfter() != 10 || err.Resource != "bytes" {
 			t.Errorf("20 s behind: %v", err)
 		}
-		if err := (*ClientRates)(nil).Admit("a"); err != nil {
+		if err := (*ClientRateLimiter)(nil).Admit("a"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -208,7 +208,7 @@ func TestClientRates(t *testing.T) {
 // done, and not only when its connection closes.
 func TestThrottledTransferIsCancellable(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		r, limit := NewClientRates(env, 0, 1), 10*time.Second
+		r, limit := NewClientRateLimiter(env, 0, 1), 10*time.Second
 		ctx = WithClient(ctx, Client{Address: "192.0.2.1"})
 		w, _ := r.Throttle(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), &ctx)
 		ctx, cancel := env.WithTimeout(ctx, limit)

@@ -7,7 +7,8 @@ import (
 	"granary/core/rt"
 )
 
-// Limiter is a rate limiter with a separate token bucket for each name. A nil Limiter imposes no limit.
+// Limiter is a rate limiter with a separate token bucket for each client name (an address or a credential). A
+// nil Limiter imposes no limit.
 type Limiter struct {
 	env   rt.Env
 	lock  rt.Locker

@@ -28,7 +28,7 @@ type RateError struct {
 	Wait     time.Duration
 }
 
-// Error implements error.
+// Error names the exceeded limit and the time to wait.
 func (e *RateError) Error() string {
 	return fmt.Sprintf("%s per second: %v: try again in %v", e.Resource, ErrRateExceeded,
 		e.Wait.Round(time.Millisecond))
@@ -40,16 +40,16 @@ func (e *RateError) RetryAfter() int { return int((e.Wait + time.Second - 1) / t
 // Unwrap returns ErrRateExceeded.
 func (e *RateError) Unwrap() error { return ErrRateExceeded }
 
-// ClientRates enforces a node's per-client limits on requests and bytes per second, across all of its
-// endpoints. A nil *ClientRates imposes no limit.
-type ClientRates struct {
+// ClientRateLimiter enforces a node's per-client limits on requests and bytes per second, across all of its
+// endpoints. A nil *ClientRateLimiter imposes no limit.
+type ClientRateLimiter struct {
 	env             rt.Env
 	requests, bytes *Limiter
 }
 
-// NewClientRates returns per-client limits of the given requests and bytes per second; 0 means unlimited.
-func NewClientRates(env rt.Env, requests, bytes int64) *ClientRates {
-	r := &ClientRates{env: env}
+// NewClientRateLimiter returns per-client limits of the given requests and bytes per second; 0 means unlimited.
+func NewClientRateLimiter(env rt.Env, requests, bytes int64) *ClientRateLimiter {
+	r := &ClientRateLimiter{env: env}
 	if requests > 0 {
 		r.requests = NewLimiter(env, requests, burstDuration)
 	}
@@ -63,7 +63,7 @@ func NewClientRates(env rt.Env, requests, bytes int64) *ClientRates {
 // limits.
 //
 // Errors: *RateError.
-func (r *ClientRates) AdmitByCredential(ctx context.Context, credential string) (context.Context, error) {
+func (r *ClientRateLimiter) AdmitByCredential(ctx context.Context, credential string) (context.Context, error) {
 	c := ClientFrom(ctx)
 	c.Credential = credential
 	return WithClient(ctx, c), r.Admit(credential)
@@ -81,7 +81,7 @@ func WithAdmitted(ctx context.Context) context.Context {
 // WithAdmitted.
 //
 // Errors: *RateError.
-func (r *ClientRates) AdmitByAddress(ctx context.Context) error {
+func (r *ClientRateLimiter) AdmitByAddress(ctx context.Context) error {
 	if ctx.Value(admittedKey{}) != nil {
 		return nil
 	}
@@ -91,7 +91,7 @@ func (r *ClientRates) AdmitByAddress(ctx context.Context) error {
 // Admit counts a request against the limits of name, which is an address or a credential.
 //
 // Errors: *RateError.
-func (r *ClientRates) Admit(name string) error {
+func (r *ClientRateLimiter) Admit(name string) error {
 	if r == nil || name == "" {
 		return nil
 	}

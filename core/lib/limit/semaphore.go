@@ -15,12 +15,12 @@ type Semaphore struct {
 	lock     rt.Locker
 	size     int64
 	free     int64
-	reserved int64            // see WithReserve
-	held     map[string]int64 // units held per name; no zero entries
-	waiting  []*waiter        // in arrival order
+	reserved int64              // see WithReserve
+	held     map[string]int64   // units held per name; no zero entries
+	waiting  []*semaphoreWaiter // in arrival order
 }
 
-type waiter struct {
+type semaphoreWaiter struct {
 	rt.Waiter
 	client  Client
 	granted bool
@@ -55,7 +55,7 @@ func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 		s.lock.Unlock()
 		return nil
 	}
-	w := &waiter{Waiter: s.env.NewWaiter(), client: c}
+	w := &semaphoreWaiter{Waiter: s.env.NewWaiter(), client: c}
 	s.waiting = append(s.waiting, w)
 	s.lock.Unlock()
 	err := w.Park(ctx)
@@ -104,7 +104,7 @@ func (s *Semaphore) HoldsMoreThanWaiter(c Client) bool {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	own := s.heldBy(c)
-	return slices.ContainsFunc(s.waiting, func(w *waiter) bool { return s.heldBy(w.client) < own })
+	return slices.ContainsFunc(s.waiting, func(w *semaphoreWaiter) bool { return s.heldBy(w.client) < own })
 }
 
 // Release returns n units held by c.
@@ -114,22 +114,22 @@ func (s *Semaphore) Release(c Client, n int64) {
 	s.releaseLocked(c, n)
 }
 
-// Held returns the number of units held by c.
-func (s *Semaphore) Held(c Client) int64 {
+// UnitsHeldBy returns the number of units held by c.
+func (s *Semaphore) UnitsHeldBy(c Client) int64 {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	return s.heldBy(c)
 }
 
-// InUse returns the number of units held by all clients.
-func (s *Semaphore) InUse() int64 {
+// UnitsInUse returns the number of units held by all clients.
+func (s *Semaphore) UnitsInUse() int64 {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	return s.size - s.free
 }
 
 // Full reports whether no unit is free.
-func (s *Semaphore) Full() bool { return s.InUse() == s.size }
+func (s *Semaphore) Full() bool { return s.UnitsInUse() == s.size }
 
 // heldBy returns the units held under the client's address or under its credential, whichever is greater.
 func (s *Semaphore) heldBy(c Client) int64 { return max(s.held[c.Address], s.held[c.Credential]) }

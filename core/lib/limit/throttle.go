@@ -11,7 +11,8 @@ import (
 // Throttle wraps a response writer and its request so that both bodies are limited to the byte rate of the
 // client in *ctx. Waits are aborted when *ctx is done. ctx is a pointer so that the handler can replace the
 // context while it serves the request.
-func (r *ClientRates) Throttle(w http.ResponseWriter, req *http.Request, ctx *context.Context) (http.ResponseWriter,
+func (r *ClientRateLimiter) Throttle(w http.ResponseWriter, req *http.Request,
+	ctx *context.Context) (http.ResponseWriter,
 	*http.Request) {
 	if r == nil || r.bytes == nil {
 		return w, req
@@ -27,7 +28,7 @@ func (r *ClientRates) Throttle(w http.ResponseWriter, req *http.Request, ctx *co
 
 // throttler delays a body transfer according to its client's byte rate.
 type throttler struct {
-	rates *ClientRates
+	rates *ClientRateLimiter
 	ctx   *context.Context
 }
 
@@ -52,7 +53,7 @@ type throttledBody struct {
 	throttler
 }
 
-// Read implements io.Reader.
+// Read reads from the request body and then sleeps until the client's byte rate allows the bytes read.
 func (b *throttledBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if waitErr := b.waitForBytes(n); waitErr != nil {
@@ -72,7 +73,8 @@ func (w *throttledWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter
 // writeChunkMax is the maximum number of response bytes written between two waits.
 const writeChunkMax = 64 << 10
 
-// Write implements http.ResponseWriter.
+// Write sends p in chunks of at most writeChunkMax bytes, sleeping before each until the client's byte rate
+// allows it.
 func (w *throttledWriter) Write(p []byte) (n int, err error) {
 	for err == nil && n < len(p) {
 		piece := p[n:min(len(p), n+writeChunkMax)]

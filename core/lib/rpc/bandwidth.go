@@ -33,7 +33,7 @@ func (b *bandwidthEstimator) sampleIfSaturated(now time.Duration, queued int) {
 	if queued == 0 {
 		b.busyChecks = -1
 	} else if b.busyChecks > 1 && elapsed > 0 {
-		b.addSample(perSecond(sent-b.sentAtCheck, elapsed))
+		b.addSample(bytesPerSecond(sent-b.sentAtCheck, elapsed))
 	}
 	b.checkedAt, b.sentAtCheck, b.busyChecks = now, sent, b.busyChecks+1
 }
@@ -44,8 +44,8 @@ func (b *bandwidthEstimator) addSample(sample int64) {
 	b.mean.Store(max(mean+(sample-mean)/b.samples, 1))
 }
 
-// perSecond converts a byte count over a positive duration into bytes per second.
-func perSecond(bytes int64, elapsed time.Duration) int64 {
+// bytesPerSecond converts a byte count over a positive duration into bytes per second.
+func bytesPerSecond(bytes int64, elapsed time.Duration) int64 {
 	hi, lo := bits.Mul64(uint64(bytes), uint64(time.Second))
 	if hi >= uint64(elapsed) {
 		return 0

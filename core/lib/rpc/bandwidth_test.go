@@ -12,7 +12,7 @@ import (
 func TestBandwidth(t *testing.T) {
 	w := newTown(t, nil)
 	const rate = 5 << 20
-	path := netsim.Path{Delay: 50 * time.Millisecond, Bandwidth: netsim.Rate(rate * 8)}
+	path := netsim.Path{Delay: 50 * time.Millisecond, Bandwidth: netsim.BitRate(rate * 8)}
 	for _, way := range [][2]string{{"a", "b"}, {"b", "a"}} {
 		if err := w.net.Model().SetLink(netsim.Link{From: way[0], To: way[1], Path: path}); err != nil {
 			t.Fatal(err)

@@ -17,7 +17,7 @@ type outgoingCall struct {
 
 // callWithRedial sends a request to a peer and waits for the response message, which is left in the returned
 // stream. If the connection turns out to be dead and the request was not sent, it retries once on a new
-// connection. If the connection has been retired, it retries as often as necessary.
+// connection. If the connection has run out of stream numbers, it retries as often as necessary.
 func (ep *Endpoint) callWithRedial(ctx context.Context, to *peer, out outgoingCall) (*stream, error) {
 	for attempt := 0; ; attempt++ {
 		c, err := ep.getConn(ctx, to, out.info.class)
@@ -70,8 +70,8 @@ func (c *conn) roundTrip(ctx context.Context, out outgoingCall) (st *stream, kin
 	if err != nil {
 		return nil, ErrUnsent, err
 	}
-	err = st.sendRest(ctx, rest, out.body)
-	if broken := (*bodyError)(nil); err == nil || !errors.As(err, &broken) {
+	err = st.sendRemainderAndBody(ctx, rest, out.body)
+	if broken := (*bodyReadError)(nil); err == nil || !errors.As(err, &broken) {
 		err = st.awaitResponse(ctx) // the response may arrive before the request is fully sent
 	}
 	if err != nil {
@@ -92,7 +92,7 @@ const streamMax = math.MaxUint32
 // message that did not fit.
 func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (rest []byte, err error) {
 	name := out.info.name
-	size := headerSize + min(1+len(name)+requestFixed+len(out.msg), payloadMax)
+	size := headerSize + min(1+len(name)+requestFixedSize+len(out.msg), payloadMax)
 	if err := c.reserveQueueSpace(ctx, st, size); err != nil {
 		return nil, err
 	}
@@ -100,9 +100,9 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 	if left, ok := c.env.Remaining(ctx); ok {
 		head.timeout = max(left, 1)
 	}
-	frame, rest := requestFrame(0, out.body.headFlags(), head, out.msg)
+	frame, rest := encodeRequestFrame(0, out.body.firstFrameFlags(), head, out.msg)
 	c.lock.Lock()
-	if err := c.checkOpenable(st); err != nil {
+	if err := c.checkCanOpenStream(st); err != nil {
 		c.releaseQueueSpace(size)
 		c.lock.Unlock()
 		return nil, err
@@ -115,14 +115,14 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 	}
 	binary.BigEndian.PutUint32(frame[5:], st.id)
 	c.streams[st.id] = st
-	c.leaveIdle()
+	c.resetSilenceIfIdle()
 	c.activeStreams.Add(1)
-	c.pushHead(st, frame)
+	c.enqueueHeadFrame(st, frame)
 	c.lock.Unlock()
 	return rest, nil
 }
 
-func (c *conn) checkOpenable(st *stream) error {
+func (c *conn) checkCanOpenStream(st *stream) error {
 	if c.retired {
 		return errRetired
 	}
@@ -145,7 +145,7 @@ func (st *stream) awaitResponse(ctx context.Context) error {
 		if st.recvErr != nil {
 			return st.recvErr
 		}
-		if err := st.waitSend(ctx); err != nil {
+		if err := st.waitForSendEvent(ctx); err != nil {
 			return err
 		}
 	}
@@ -162,10 +162,11 @@ func (c *conn) cancelCall(st *stream) (kind error) {
 	if !st.sent {
 		kind = ErrUnsent
 		if c.closeErr == nil {
-			c.withdrawFrames(st)
+			c.dropQueuedFrames(st)
 		}
 	} else if c.closeErr == nil && st.recvErr == nil && !st.ended {
-		err = c.pushControl(wireError{code: codeCanceled, text: "cancelled by the caller"}.resetFrame(st.id))
+		err = c.enqueueControlFrame(wireError{code: codeCanceled,
+			text: "cancelled by the caller"}.encodeResetFrame(st.id))
 	}
 	if c.closeErr == nil {
 		done = c.removeStream(st)

@@ -80,7 +80,7 @@ type Config struct {
 	// BulkConnsMax is the maximum number of Bulk connections dialled to one peer. An additional connection is
 	// opened when each existing connection has two calls in progress.
 	BulkConnsMax int
-	// ParallelMax is the maximum number of parallel connections to one peer (see Endpoint.ParallelConns).
+	// ParallelMax is the maximum number of parallel connections to one peer (see Endpoint.EnsureParallelConns).
 	// ParallelTotalMax is the maximum across all peers, allocated first come, first served. A parallel
 	// connection is closed after being unused for ParallelIdleTimeout.
 	ParallelMax         int

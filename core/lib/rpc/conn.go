@@ -39,7 +39,7 @@ type conn struct {
 	closeErr      error
 	ready         bool // hellos have been exchanged
 	retired       bool // out of stream numbers; closes after its last call
-	peerHello     hello
+	peerHello     helloPayload
 	streams       map[uint32]*stream
 	lastStreamID  uint32 // the highest stream number used so far
 	priorityQueue frameQueue
@@ -71,7 +71,7 @@ func newConn(ep *Endpoint, raw Conn, dialled bool) *conn {
 
 // exchangeHellos performs the handshake. If it exceeds HelloTimeout, keepaliveLoop closes the connection.
 func (c *conn) exchangeHellos(r *frameReader) error {
-	mine := hello{
+	mine := helloPayload{
 		lowest: VersionLowest, highest: VersionHighest, feature: c.ep.cfg.Feature,
 		window: uint32(c.ep.cfg.windowFor(c.class)), envelope: c.ep.currentEnvelope(), parallel: c.parallel,
 	}
@@ -112,9 +112,10 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 	return c.closeErr
 }
 
-// run is the reader task: it performs the handshake, calls established, and reads frames until the connection
+// handshakeAndRead is the reader task: it performs the handshake, calls established, and reads frames until
+// the connection
 // closes.
-func (c *conn) run(established func()) {
+func (c *conn) handshakeAndRead(established func()) {
 	r := newFrameReader(c)
 	err := c.exchangeHellos(r)
 	if err == nil {
@@ -136,12 +137,12 @@ func (c *conn) closeWithError(err error) {
 	c.closeErr = err
 	c.unusable.Store(true)
 	affected := make([]*stream, 0, len(c.streams)+len(c.spaceWaiters))
-	for _, id := range sortedIDs(c.streams) {
+	for _, id := range sortedStreamIDs(c.streams) {
 		affected = append(affected, c.streams[id])
 	}
 	affected = append(affected, c.spaceWaiters...)
 	for _, st := range affected {
-		st.stop(err)
+		st.failWithError(err)
 	}
 	clear(c.streams)
 	c.activeStreams.Store(0)
@@ -168,7 +169,7 @@ func (st *stream) notifyStopped() {
 	}
 }
 
-func sortedIDs(m map[uint32]*stream) []uint32 {
+func sortedStreamIDs(m map[uint32]*stream) []uint32 {
 	ids := make([]uint32, 0, len(m))
 	for id := range m {
 		ids = append(ids, id)
@@ -178,7 +179,7 @@ func sortedIDs(m map[uint32]*stream) []uint32 {
 }
 
 // removeStream removes st from the connection and reports whether the connection must now be closed, because
-// it is retired and this was its last call. The caller must hold c.lock.
+// it has run out of stream numbers and this was its last call. The caller must hold c.lock.
 func (c *conn) removeStream(st *stream) (done bool) {
 	if c.streams[st.id] != st {
 		return false
@@ -235,13 +236,13 @@ func (c *conn) checkLiveness(now time.Duration) error {
 // sendPing sends a ping. A non-zero token is the send time, and makes the ping measure the round-trip time;
 // only one such ping is outstanding at a time. With a zero token the ping is only a keepalive.
 func (c *conn) sendPing(token uint64) {
-	frame := ping{token: token, envelope: c.ep.currentEnvelope(),
+	frame := pingPayload{token: token, envelope: c.ep.currentEnvelope(),
 		piggyback: c.piggybackData(false)}.encodeFrame(kindPing)
 	c.lock.Lock()
 	if token != 0 {
 		c.pingAt, c.pingToken = time.Duration(token), token
 	}
-	err := c.pushControl(frame)
+	err := c.enqueueControlFrame(frame)
 	c.lock.Unlock()
 	if err != nil {
 		c.closeWithError(err)
@@ -258,14 +259,14 @@ func (c *conn) piggybackData(answer bool) []byte {
 
 // onPiggyback passes the bytes attached to a ping or pong to Hooks.OnPiggyback. For a pong, pingSentAt is the
 // send time of the matching ping; otherwise it is 0.
-func (c *conn) onPiggyback(p ping, pingSentAt time.Duration) {
+func (c *conn) onPiggyback(p pingPayload, pingSentAt time.Duration) {
 	if len(p.piggyback) > 0 && c.ep.hooks.OnPiggyback != nil {
 		c.ep.hooks.OnPiggyback(c.peer.id, p.piggyback, pingSentAt)
 	}
 }
 
 // onPong handles a pong, recording the round-trip time if it matches the outstanding ping.
-func (c *conn) onPong(p ping) {
+func (c *conn) onPong(p pingPayload) {
 	now := c.env.Now()
 	c.lock.Lock()
 	measures := p.token != 0 && p.token == c.pingToken

@@ -195,7 +195,7 @@ func (ep *Endpoint) acceptLoop(ctx context.Context) error {
 		}
 		if c := ep.registerConn(raw, false, false); c != nil {
 			ep.group.Go("rpc.read", func(context.Context) error {
-				c.run(func() { ep.onPeerConnected(c) })
+				c.handshakeAndRead(func() { ep.onPeerConnected(c) })
 				return nil
 			})
 		}
@@ -213,13 +213,13 @@ func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 		raw.Close()
 		return nil
 	}
-	p := ep.peerOf(raw.Peer())
+	p := ep.getOrCreatePeer(raw.Peer())
 	c.peer = p
 	ep.conns = append(ep.conns, c)
 	p.conns++
 	var surplus *conn
 	if !dialled {
-		surplus = ep.excessConn(p, c.class)
+		surplus = ep.acceptedConnToEvict(p, c.class)
 	}
 	ep.lock.Unlock()
 	if surplus != nil {
@@ -228,9 +228,9 @@ func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 	return c
 }
 
-// excessConn returns a peer's oldest accepted connection of a class if there are more than AcceptedMax, and
+// acceptedConnToEvict returns a peer's oldest accepted connection of a class if there are more than AcceptedMax, and
 // nil otherwise. The caller must hold ep.lock.
-func (ep *Endpoint) excessConn(p *peer, class Class) *conn {
+func (ep *Endpoint) acceptedConnToEvict(p *peer, class Class) *conn {
 	var oldest *conn
 	n := 0
 	for _, c := range ep.conns {
@@ -363,8 +363,8 @@ func (ep *Endpoint) callLocal(
 	return resp, out.localReader(), nil
 }
 
-// callEncoded is like callLocal, but passes encoded messages; see Config.EncodeSelf.
-func (ep *Endpoint) callEncoded(
+// callLocalEncoded is like callLocal, but passes encoded messages; see Config.EncodeSelf.
+func (ep *Endpoint) callLocalEncoded(
 	ctx context.Context, info *methodInfo, msg []byte, b Body,
 ) ([]byte, io.ReadCloser, error) {
 	h, err := ep.localHandler(ctx, info)

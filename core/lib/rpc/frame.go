@@ -20,12 +20,12 @@ const (
 	codeMax   = 64
 	textMax   = 1 << 10
 
-	magic         = "granary"
-	helloSize     = len(magic) + 2 + 2 + 4 + 4 + 8 + 8
-	requestFixed  = 8 + 8 + 8 + 4 // the fields after the method name
-	responseFixed = 1 + 8 + 8 + 4
-	pingSize      = 8 + 8 + 8
-	creditSize    = 4
+	magic             = "granary"
+	helloSize         = len(magic) + 2 + 2 + 4 + 4 + 8 + 8
+	requestFixedSize  = 8 + 8 + 8 + 4 // the fields after the method name
+	responseFixedSize = 1 + 8 + 8 + 4
+	pingSize          = 8 + 8 + 8
+	creditSize        = 4
 
 	helloParallel = 1 // hello flag: a parallel connection
 )
@@ -61,8 +61,8 @@ type frameHeader struct {
 // errFrame is wrapped by every protocol violation of a peer. It causes the connection to be closed.
 var errFrame = errors.New("malformed frame")
 
-// put writes h into the first headerSize bytes of b.
-func (h frameHeader) put(b []byte) {
+// encodeInto writes h into the first headerSize bytes of b.
+func (h frameHeader) encodeInto(b []byte) {
 	_ = b[headerSize-1]
 	b[0], b[1] = byte(h.kind), h.flags
 	b[2], b[3], b[4] = byte(h.length>>16), byte(h.length>>8), byte(h.length)
@@ -92,9 +92,9 @@ func (h frameHeader) validate() error {
 	case kindPing, kindPong:
 		low, high, onStream = pingSize, pingSize+PiggybackMax, false
 	case kindRequest:
-		low, flags = 1+1+requestFixed, flagEnd|flagBody
+		low, flags = 1+1+requestFixedSize, flagEnd|flagBody
 	case kindResponse:
-		low, flags = responseFixed, flagEnd|flagBody
+		low, flags = responseFixedSize, flagEnd|flagBody
 	case kindData:
 		flags = flagEnd
 	case kindCredit:
@@ -116,8 +116,8 @@ func (h frameHeader) validate() error {
 	return nil
 }
 
-// hello is the payload of the handshake frame that each side sends first.
-type hello struct {
+// helloPayload is the payload of the handshake frame that each side sends first.
+type helloPayload struct {
 	lowest, highest uint16
 	feature         uint32
 	window          uint32 // initial credit per stream, in bytes
@@ -145,11 +145,11 @@ func newFrame(size int) []byte { return make([]byte, headerSize, headerSize+size
 
 // finishFrame fills in the header of a frame whose payload is complete.
 func finishFrame(frame []byte, k frameKind, flags uint8, stream uint32) []byte {
-	frameHeader{kind: k, flags: flags, length: uint32(len(frame) - headerSize), stream: stream}.put(frame)
+	frameHeader{kind: k, flags: flags, length: uint32(len(frame) - headerSize), stream: stream}.encodeInto(frame)
 	return frame
 }
 
-func (h hello) encodeFrame() []byte {
+func (h helloPayload) encodeFrame() []byte {
 	b := append(newFrame(helloSize), magic...)
 	b = binary.BigEndian.AppendUint16(b, h.lowest)
 	b = binary.BigEndian.AppendUint16(b, h.highest)
@@ -162,12 +162,12 @@ func (h hello) encodeFrame() []byte {
 	return finishFrame(b, kindHello, 0, 0)
 }
 
-func parseHello(b []byte) (hello, error) {
+func parseHello(b []byte) (helloPayload, error) {
 	if len(b) < helloSize || string(b[:len(magic)]) != magic {
-		return hello{}, fmt.Errorf("%w: not a hello", errFrame)
+		return helloPayload{}, fmt.Errorf("%w: not a hello", errFrame)
 	}
 	b = b[len(magic):]
-	h := hello{
+	h := helloPayload{
 		lowest:   binary.BigEndian.Uint16(b),
 		highest:  binary.BigEndian.Uint16(b[2:]),
 		feature:  binary.BigEndian.Uint32(b[4:]),
@@ -176,32 +176,32 @@ func parseHello(b []byte) (hello, error) {
 		parallel: len(b) > helloSize-len(magic) && b[helloSize-len(magic)]&helloParallel != 0,
 	}
 	if h.lowest > h.highest {
-		return hello{}, fmt.Errorf("%w: versions %d to %d", errFrame, h.lowest, h.highest)
+		return helloPayload{}, fmt.Errorf("%w: versions %d to %d", errFrame, h.lowest, h.highest)
 	}
 	return h, nil
 }
 
-// ping is the payload of ping and pong frames.
-type ping struct {
+// pingPayload is the payload of ping and pong frames.
+type pingPayload struct {
 	token     uint64
 	envelope  envelope
 	piggyback []byte
 }
 
-func (p ping) encodeFrame(k frameKind) []byte {
+func (p pingPayload) encodeFrame(k frameKind) []byte {
 	b := binary.BigEndian.AppendUint64(newFrame(pingSize+len(p.piggyback)), p.token)
 	return finishFrame(append(p.envelope.append(b), p.piggyback...), k, 0, 0)
 }
 
 // parsePing decodes a ping or pong. The piggyback bytes alias b.
-func parsePing(b []byte) (ping, error) {
+func parsePing(b []byte) (pingPayload, error) {
 	if len(b) < pingSize || len(b) > pingSize+PiggybackMax {
-		return ping{}, fmt.Errorf("%w: ping of %d bytes", errFrame, len(b))
+		return pingPayload{}, fmt.Errorf("%w: ping of %d bytes", errFrame, len(b))
 	}
-	return ping{token: binary.BigEndian.Uint64(b), envelope: parseEnvelope(b[8:]), piggyback: b[pingSize:]}, nil
+	return pingPayload{token: binary.BigEndian.Uint64(b), envelope: parseEnvelope(b[8:]), piggyback: b[pingSize:]}, nil
 }
 
-func creditFrame(stream uint32, more uint32) []byte {
+func encodeCreditFrame(stream uint32, more uint32) []byte {
 	return finishFrame(binary.BigEndian.AppendUint32(newFrame(creditSize), more), kindCredit, 0, stream)
 }
 

@@ -20,24 +20,24 @@ func samples() (names []string, frames [][]byte) {
 		names, frames = append(names, name), append(frames, frame)
 	}
 	now := envelope{stamp: 0x0102030405060708, layout: 9}
-	add("hello", hello{lowest: 1, highest: 3, feature: 7, window: 1 << 20, envelope: now}.encodeFrame())
+	add("hello", helloPayload{lowest: 1, highest: 3, feature: 7, window: 1 << 20, envelope: now}.encodeFrame())
 	r := requestHead{method: []byte("table.read"), timeout: 1500 * time.Microsecond, envelope: now}
-	f, _ := requestFrame(5, flagEnd, r, []byte("question"))
+	f, _ := encodeRequestFrame(5, flagEnd, r, []byte("question"))
 	add("request", f)
-	f, _ = requestFrame(6, flagBody, requestHead{method: []byte("m"), envelope: now}, nil)
+	f, _ = encodeRequestFrame(6, flagBody, requestHead{method: []byte("m"), envelope: now}, nil)
 	add("request with body", f)
-	f, _ = responseFrame(5, flagEnd, responseHead{envelope: now}, []byte("answer"))
+	f, _ = encodeResponseFrame(5, flagEnd, responseHead{envelope: now}, []byte("answer"))
 	add("response", f)
 	no := wireError{"table.fenced", "no"}.encode()
-	f, _ = responseFrame(5, flagEnd, responseHead{status: statusError, envelope: now}, no)
+	f, _ = encodeResponseFrame(5, flagEnd, responseHead{status: statusError, envelope: now}, no)
 	add("response error", f)
 	add("data", finishFrame(append(newFrame(4), "data"...), kindData, 0, 5))
 	add("data end", finishFrame(newFrame(0), kindData, flagEnd, 5))
-	add("credit", creditFrame(5, 65536))
-	add("reset", wireError{codeCanceled, "gone"}.resetFrame(5))
-	add("ping", ping{token: 11, envelope: now}.encodeFrame(kindPing))
-	add("pong", ping{token: 11, envelope: now}.encodeFrame(kindPong))
-	add("ping with news", ping{token: 11, envelope: now, piggyback: []byte("news")}.encodeFrame(kindPing))
+	add("credit", encodeCreditFrame(5, 65536))
+	add("reset", wireError{codeCanceled, "gone"}.encodeResetFrame(5))
+	add("ping", pingPayload{token: 11, envelope: now}.encodeFrame(kindPing))
+	add("pong", pingPayload{token: 11, envelope: now}.encodeFrame(kindPong))
+	add("ping with news", pingPayload{token: 11, envelope: now, piggyback: []byte("news")}.encodeFrame(kindPing))
 	return names, frames
 }
 
@@ -62,21 +62,21 @@ func reencode(h frameHeader, b []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		f, _ := requestFrame(h.stream, h.flags, m, m.part)
+		f, _ := encodeRequestFrame(h.stream, h.flags, m, m.part)
 		return patchSize(f, 1+len(m.method)+24, m.size), nil
 	case kindResponse:
 		m, err := parseResponse(b)
 		if err != nil {
 			return nil, err
 		}
-		f, _ := responseFrame(h.stream, h.flags, m, m.part)
+		f, _ := encodeResponseFrame(h.stream, h.flags, m, m.part)
 		return patchSize(f, 17, m.size), nil
 	case kindCredit:
 		n, err := parseCredit(b)
-		return creditFrame(h.stream, n), err
+		return encodeCreditFrame(h.stream, n), err
 	case kindReset:
 		f, err := parseWireError(b)
-		return f.resetFrame(h.stream), err
+		return f.encodeResetFrame(h.stream), err
 	case kindPing, kindPong:
 		p, err := parsePing(b)
 		return p.encodeFrame(h.kind), err
@@ -130,7 +130,7 @@ func TestMessageSplit(t *testing.T) {
 		name := rapid.StringMatching(`[a-z.]{1,64}`).Draw(t, "method")
 		msg := bytes.Repeat([]byte{7, 1, 9}, n/3+1)[:n]
 		left := time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "left"))
-		frame, rest := requestFrame(3, flagEnd, requestHead{method: []byte(name), timeout: left}, msg)
+		frame, rest := encodeRequestFrame(3, flagEnd, requestHead{method: []byte(name), timeout: left}, msg)
 		h, err := parseHeader(frame)
 		if err != nil {
 			t.Fatal(err)

@@ -20,8 +20,8 @@ const (
 // isIdleBulk reports whether c is a Bulk connection without calls in progress.
 func (c *conn) isIdleBulk() bool { return c.class == Bulk && c.activeStreams.Load() == 0 }
 
-// leaveIdle restarts the silence timer when a call begins on an idle connection. The caller must hold c.lock.
-func (c *conn) leaveIdle() {
+// resetSilenceIfIdle restarts the silence timer when a call begins on an idle connection. The caller must hold c.lock.
+func (c *conn) resetSilenceIfIdle() {
 	if c.isIdleBulk() {
 		c.usedAt = c.env.Now()
 		c.lastRead.Store(int64(c.usedAt))

@@ -15,9 +15,9 @@ type requestHead struct {
 	part     []byte // the part of the message in this frame
 }
 
-// requestFrame encodes the first frame of a request with message m. rest is the part of m that did not fit.
-func requestFrame(stream uint32, flags uint8, r requestHead, m []byte) (frame, rest []byte) {
-	fixed := 1 + len(r.method) + requestFixed
+// encodeRequestFrame encodes the first frame of a request with message m. rest is the part of m that did not fit.
+func encodeRequestFrame(stream uint32, flags uint8, r requestHead, m []byte) (frame, rest []byte) {
+	fixed := 1 + len(r.method) + requestFixedSize
 	part := min(len(m), payloadMax-fixed)
 	b := append(newFrame(fixed+part), byte(len(r.method)))
 	b = append(b, r.method...)
@@ -36,7 +36,7 @@ func parseRequest(b []byte) (requestHead, error) {
 	if len(b) > 0 {
 		n = int(b[0])
 	}
-	if n == 0 || n > methodMax || len(b) < 1+n+requestFixed {
+	if n == 0 || n > methodMax || len(b) < 1+n+requestFixedSize {
 		return requestHead{}, fmt.Errorf("%w: request of %d bytes with a method of %d", errFrame, len(b), n)
 	}
 	r := requestHead{method: b[1 : 1+n]}
@@ -44,7 +44,7 @@ func parseRequest(b []byte) (requestHead, error) {
 	r.timeout = fromMicros(binary.BigEndian.Uint64(b))
 	r.envelope = parseEnvelope(b[8:])
 	r.size = binary.BigEndian.Uint32(b[24:])
-	r.part = b[requestFixed:]
+	r.part = b[requestFixedSize:]
 	if uint64(len(r.part)) > uint64(r.size) {
 		return requestHead{}, fmt.Errorf("%w: request of %d bytes carries %d", errFrame, r.size, len(r.part))
 	}
@@ -80,10 +80,10 @@ type responseHead struct {
 	part     []byte
 }
 
-// responseFrame encodes the first frame of a response with message m. rest is the part of m that did not fit.
-func responseFrame(stream uint32, flags uint8, r responseHead, m []byte) (frame, rest []byte) {
-	part := min(len(m), payloadMax-responseFixed)
-	b := append(newFrame(responseFixed+part), byte(r.status))
+// encodeResponseFrame encodes the first frame of a response with message m. rest is the part of m that did not fit.
+func encodeResponseFrame(stream uint32, flags uint8, r responseHead, m []byte) (frame, rest []byte) {
+	part := min(len(m), payloadMax-responseFixedSize)
+	b := append(newFrame(responseFixedSize+part), byte(r.status))
 	b = r.envelope.append(b)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(m)))
 	b = append(b, m[:part]...)
@@ -94,14 +94,14 @@ func responseFrame(stream uint32, flags uint8, r responseHead, m []byte) (frame,
 }
 
 func parseResponse(b []byte) (responseHead, error) {
-	if len(b) < responseFixed || responseStatus(b[0]) > statusLast {
+	if len(b) < responseFixedSize || responseStatus(b[0]) > statusLast {
 		return responseHead{}, fmt.Errorf("%w: response of %d bytes", errFrame, len(b))
 	}
 	r := responseHead{
 		status:   responseStatus(b[0]),
 		envelope: parseEnvelope(b[1:]),
 		size:     binary.BigEndian.Uint32(b[17:]),
-		part:     b[responseFixed:],
+		part:     b[responseFixedSize:],
 	}
 	if uint64(len(r.part)) > uint64(r.size) {
 		return responseHead{}, fmt.Errorf("%w: response of %d bytes carries %d", errFrame, r.size, len(r.part))
@@ -124,7 +124,7 @@ func (f wireError) append(b []byte) []byte {
 
 func (f wireError) encode() []byte { return f.append(nil) }
 
-func (f wireError) resetFrame(stream uint32) []byte {
+func (f wireError) encodeResetFrame(stream uint32) []byte {
 	return finishFrame(f.append(newFrame(1+len(f.code)+len(f.text))), kindReset, 0, stream)
 }
 

@@ -131,7 +131,7 @@ func (m Method[Req, Resp]) callBody(
 	var answer []byte
 	var body io.ReadCloser = noBody{}
 	if to == ep.self {
-		answer, body, err = ep.callEncoded(ctx, m.info, msg, b)
+		answer, body, err = ep.callLocalEncoded(ctx, m.info, msg, b)
 	} else {
 		answer, body, err = ep.callPeer(ctx, to, outgoingCall{info: m.info, msg: msg, body: b})
 	}
@@ -149,7 +149,7 @@ func (m Method[Req, Resp]) callBody(
 
 func (ep *Endpoint) callPeer(ctx context.Context, to rt.NodeID, out outgoingCall) ([]byte, io.ReadCloser, error) {
 	ep.lock.Lock()
-	p := ep.peerOf(to)
+	p := ep.getOrCreatePeer(to)
 	p.called = true
 	ep.lock.Unlock()
 	st, err := ep.callWithRedial(ctx, p, out)
@@ -169,15 +169,15 @@ type Body struct {
 	reader  io.Reader
 }
 
-// Bytes returns a Body that sends p. p must not be modified until the call has finished or the response has
+// BytesBody returns a Body that sends p. p must not be modified until the call has finished or the response has
 // been sent, and is not retained afterwards. A slice returned by a handler must never be modified, because a
 // local caller reads it directly.
-func Bytes(p []byte) Body { return Body{present: true, bytes: p} }
+func BytesBody(p []byte) Body { return Body{present: true, bytes: p} }
 
-// Stream returns a Body that is read from r as it is sent. If r is an io.Closer, it is closed afterwards,
+// ReaderBody returns a Body that is read from r as it is sent. If r is an io.Closer, it is closed afterwards,
 // even on failure. Each Read produces at least one frame, so r should return 64 KiB at a time. A read error
 // aborts the call.
-func Stream(r io.Reader) Body { return Body{present: true, reader: r} }
+func ReaderBody(r io.Reader) Body { return Body{present: true, reader: r} }
 
 func (b Body) close() {
 	if c, ok := b.reader.(io.Closer); ok {
@@ -185,9 +185,9 @@ func (b Body) close() {
 	}
 }
 
-// headFlags returns the flags for the first frame of a message with this body, assuming that the message fits
+// firstFrameFlags returns the flags for the first frame of a message with this body, assuming that the message fits
 // into that frame.
-func (b Body) headFlags() uint8 {
+func (b Body) firstFrameFlags() uint8 {
 	if b.present {
 		return flagBody
 	}

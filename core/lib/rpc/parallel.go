@@ -32,10 +32,10 @@ const (
 // errIdleTimeout closes a parallel connection that has been unused for ParallelIdleTimeout.
 var errIdleTimeout = fmt.Errorf("%w: idle timeout", ErrConnLost)
 
-// ParallelConns returns the number of parallel connections to a peer that are not busy, up to want and
+// EnsureParallelConns returns the number of parallel connections to a peer that are not busy, up to want and
 // Config.ParallelMax. If the peer is connected, it opens any missing connections in the background. It does
 // not block.
-func (ep *Endpoint) ParallelConns(id rt.NodeID, want int) int {
+func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) int {
 	want = min(want, ep.cfg.ParallelMax)
 	if id == ep.self || want <= 0 {
 		return 0
@@ -43,10 +43,10 @@ func (ep *Endpoint) ParallelConns(id rt.NodeID, want int) int {
 	now := ep.env.Now()
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
-	p := ep.peerOf(id)
+	p := ep.getOrCreatePeer(id)
 	p.called = true
 	p.parallelWanted = max(p.parallelWanted, want)
-	ep.openParallel(p, now)
+	ep.startParallelDials(p, now)
 	free := 0
 	for _, c := range p.parallel {
 		if c.activeStreams.Load() < parallelCallsMax && !c.unusable.Load() {
@@ -56,9 +56,9 @@ func (ep *Endpoint) ParallelConns(id rt.NodeID, want int) int {
 	return min(free, want)
 }
 
-// openParallel dials parallel connections up to the wanted number, a few at a time. The caller must hold
+// startParallelDials dials parallel connections up to the wanted number, a few at a time. The caller must hold
 // ep.lock.
-func (ep *Endpoint) openParallel(p *peer, now time.Duration) {
+func (ep *Endpoint) startParallelDials(p *peer, now time.Duration) {
 	if ep.closed || now < p.retryAt || !p.meta.isUsable() {
 		return
 	}
@@ -88,11 +88,11 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		defer ep.lock.Unlock()
 		p.parallelDials--
 		if c == nil {
-			p.parallelWanted = 0 // stop dialling until the next ParallelConns
+			p.parallelWanted = 0 // stop dialling until the next EnsureParallelConns
 			return
 		}
 		p.parallel = append(p.parallel, c)
-		ep.openParallel(p, now)
+		ep.startParallelDials(p, now)
 	}
 	raw, err := ep.dialRaw(p, Bulk, true)
 	if err != nil {
@@ -106,7 +106,7 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		return
 	}
 	open := false
-	c.run(func() {
+	c.handshakeAndRead(func() {
 		open = true
 		dialled(c)
 	})
@@ -138,7 +138,7 @@ var errNoParallel = errors.New("no parallel connection is open")
 func (ep *Endpoint) parallelConnsByLoad(id rt.NodeID) (*peer, []*conn) {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
-	p := ep.peerOf(id)
+	p := ep.getOrCreatePeer(id)
 	lanes := slices.DeleteFunc(slices.Clone(p.parallel), func(c *conn) bool { return c.unusable.Load() })
 	slices.SortStableFunc(lanes, func(a, b *conn) int {
 		return cmp.Compare(a.activeStreams.Load(),

@@ -61,7 +61,7 @@ func (l *lines) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 
 func newTown(t *testing.T, tune func(*rpc.Config)) *town {
 	t.Helper()
-	topology := netsim.Regular("two", 2, 1, netsim.Path{Delay: 50 * time.Millisecond}, netsim.Path{})
+	topology := netsim.UniformTopology("two", 2, 1, netsim.Path{Delay: 50 * time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func newTown(t *testing.T, tune func(*rpc.Config)) *town {
 	ids, addrs := [2]rt.NodeID{}, [2]string{}
 	for i, n := range topology.Nodes {
 		id := rpc.Identity{Seed: [32]byte{byte(i + 1)}}
-		ids[i], addrs[i] = net.PeerOf(id), n.Addr()
+		ids[i], addrs[i] = net.NodeIDOf(id), n.Addr()
 		w.env[i] = w.s.NewEnv(ids[i], n.Name)
 		tr, err := w.net.NewTransport(w.env[i], n.Name, id)
 		if err != nil {
@@ -114,7 +114,7 @@ func newTown(t *testing.T, tune func(*rpc.Config)) *town {
 		})
 		w.until(func() bool { return done })
 	}
-	w.do(func() { w.ep[0].Warm(ids[1]) })
+	w.do(func() { w.ep[0].Preconnect(ids[1]) })
 	w.pass(time.Second)
 	return w
 }
@@ -146,9 +146,9 @@ func (w *town) do(f func()) {
 // parallel opens n lanes and returns how many there are a second later.
 func (w *town) parallel(n int) (open int) {
 	w.t.Helper()
-	w.do(func() { w.ep[0].ParallelConns(w.peer(), n) })
+	w.do(func() { w.ep[0].EnsureParallelConns(w.peer(), n) })
 	w.pass(3 * time.Second)
-	w.do(func() { open = w.ep[0].ParallelConns(w.peer(), n) })
+	w.do(func() { open = w.ep[0].EnsureParallelConns(w.peer(), n) })
 	return open
 }
 
@@ -213,7 +213,7 @@ func TestParallelConnsLimitPerPeer(t *testing.T) {
 		t.Errorf("a message longer than a frame: %v, want ErrUnsent and ErrTooLarge", err)
 	}
 	w.do(func() {
-		if n := w.ep[0].ParallelConns(w.ep[0].Self(), 5); n != 0 {
+		if n := w.ep[0].EnsureParallelConns(w.ep[0].Self(), 5); n != 0 {
 			t.Errorf("%d lanes to the node itself", n)
 		}
 	})
@@ -288,10 +288,10 @@ func TestParallelConnsCloseWithMetaConn(t *testing.T) {
 	if _, err := w.double(even(2), 10); !errors.Is(err, rpc.ErrUnsent) {
 		t.Errorf("a call of a silent peer: %v, want ErrUnsent at once", err)
 	}
-	w.net.Model().Clear()
-	w.do(func() { w.ep[0].Warm(w.peer()) })
+	w.net.Model().ClearFaults()
+	w.do(func() { w.ep[0].Preconnect(w.peer()) })
 	w.pass(10 * time.Second)
-	w.do(func() { w.ep[0].Warm(w.peer()) })
+	w.do(func() { w.ep[0].Preconnect(w.peer()) })
 	w.pass(10 * time.Second)
 	if n := w.parallel(8); n != 8 {
 		t.Errorf("%d lanes after the line was healed, want 8", n)

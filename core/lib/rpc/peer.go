@@ -75,8 +75,8 @@ type connSlot struct {
 
 func (s *connSlot) isUsable() bool { return s.c != nil && !s.c.unusable.Load() }
 
-// peerOf returns the state for a peer, creating it if necessary. The caller must hold ep.lock.
-func (ep *Endpoint) peerOf(id rt.NodeID) *peer {
+// getOrCreatePeer returns the state for a peer, creating it if necessary. The caller must hold ep.lock.
+func (ep *Endpoint) getOrCreatePeer(id rt.NodeID) *peer {
 	p := ep.peers[id]
 	if p == nil {
 		p = &peer{id: id, bulk: make([]connSlot, ep.cfg.BulkConnsMax)}
@@ -100,9 +100,9 @@ func (ep *Endpoint) RTT(id rt.NodeID) (rtt RTT, ok bool) {
 	return p.rtt, true
 }
 
-// Feature returns the feature level that the peer announced in its latest hello. ok is false before the first
+// FeatureLevel returns the feature level that the peer announced in its latest hello. ok is false before the first
 // hello.
-func (ep *Endpoint) Feature(id rt.NodeID) (level uint32, ok bool) {
+func (ep *Endpoint) FeatureLevel(id rt.NodeID) (level uint32, ok bool) {
 	if id == ep.self {
 		return ep.cfg.Feature, true
 	}
@@ -144,16 +144,16 @@ func (ep *Endpoint) Disconnect(id rt.NodeID) {
 	}
 }
 
-// Warm starts dialling any missing Meta and Bulk connection to a peer, so that the first call does not have
+// Preconnect starts dialling any missing Meta and Bulk connection to a peer, so that the first call does not have
 // to wait for it. It does not block, and has no effect during a dial backoff.
-func (ep *Endpoint) Warm(id rt.NodeID) {
+func (ep *Endpoint) Preconnect(id rt.NodeID) {
 	if id == ep.self {
 		return
 	}
 	now := ep.env.Now()
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
-	p := ep.peerOf(id)
+	p := ep.getOrCreatePeer(id)
 	p.called = true
 	for _, class := range []Class{Meta, Bulk} {
 		_, _, _ = ep.pickConn(p, class, now) // any error is reported by the next call
@@ -252,7 +252,7 @@ func (ep *Endpoint) dialAndRun(p *peer, class Class, s *connSlot, future *rt.Fut
 		ep.finishDial(p, s, future, nil, ErrClosed)
 		return
 	}
-	c.run(func() {
+	c.handshakeAndRead(func() {
 		ep.finishDial(p, s, future, c, nil)
 		c.sendPing(uint64(max(ep.env.Now(), 1)))
 	})

@@ -48,7 +48,7 @@ func (f *frameReader) readPayload(h frameHeader) ([]byte, error) {
 	}
 	b, err := f.peek(n)
 	if err != nil {
-		return nil, unexpectedEOF(err)
+		return nil, asUnexpectedEOF(err)
 	}
 	f.r += n
 	return b, nil
@@ -80,7 +80,7 @@ func (f *frameReader) readFull(b []byte) error {
 		m, err := f.read(b[n:])
 		n += m
 		if err != nil && n < len(b) {
-			return unexpectedEOF(err)
+			return asUnexpectedEOF(err)
 		}
 	}
 	return nil
@@ -100,7 +100,7 @@ func (f *frameReader) peek(n int) ([]byte, error) {
 		f.w += m
 		if err != nil && f.w-f.r < n {
 			if f.w > f.r {
-				err = unexpectedEOF(err)
+				err = asUnexpectedEOF(err)
 			}
 			return nil, err
 		}
@@ -117,7 +117,7 @@ func (f *frameReader) read(p []byte) (int, error) {
 	return n, err
 }
 
-func unexpectedEOF(err error) error {
+func asUnexpectedEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
 	}
@@ -185,11 +185,11 @@ func (c *conn) onPing(h frameHeader, b []byte) error {
 		return nil
 	}
 	c.onPiggyback(p, 0)
-	answer := ping{token: p.token, envelope: c.ep.currentEnvelope(),
+	answer := pingPayload{token: p.token, envelope: c.ep.currentEnvelope(),
 		piggyback: c.piggybackData(true)}.encodeFrame(kindPong)
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return c.pushControl(answer)
+	return c.enqueueControlFrame(answer)
 }
 
 // onResponse handles the first frame of a response. Responses to cancelled calls are discarded.
@@ -249,7 +249,7 @@ func (c *conn) onData(h frameHeader, b []byte) error {
 	}
 	complete, grant, err := st.receiveData(b, h.flags&flagEnd != 0)
 	if err == nil && grant > 0 {
-		err = c.pushControl(creditFrame(st.id, grant))
+		err = c.enqueueControlFrame(encodeCreditFrame(st.id, grant))
 	}
 	done := false
 	if err == nil && !st.server {
@@ -298,7 +298,7 @@ func (c *conn) onReset(h frameHeader, b []byte) error {
 		defer c.lock.Unlock()
 		return c.onUnknownStream(h)
 	}
-	st.stop(fmt.Errorf("%w: %w", ErrBodyEnded, f.toError()))
+	st.failWithError(fmt.Errorf("%w: %w", ErrBodyEnded, f.toError()))
 	done := !st.started && c.removeStream(st)
 	c.lock.Unlock()
 	st.notifyStopped()

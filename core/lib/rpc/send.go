@@ -57,7 +57,7 @@ func (q *frameQueue) pop() (queuedFrame, bool) {
 func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 	c.lock.Lock()
 	for st.queued >= streamFramesMax && st.sendErr == nil && c.closeErr == nil {
-		if err := st.waitSend(ctx); err != nil {
+		if err := st.waitForSendEvent(ctx); err != nil {
 			c.lock.Unlock()
 			return err
 		}
@@ -73,7 +73,7 @@ func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 	st.spaceNeeded, st.granted = n, false
 	c.spaceWaiters = append(c.spaceWaiters, st)
 	for {
-		err := st.waitSend(ctx)
+		err := st.waitForSendEvent(ctx)
 		if stopped := c.checkSendable(st); stopped != nil {
 			err = stopped
 		}
@@ -128,22 +128,23 @@ func (c *conn) removeSpaceWaiter(st *stream) {
 	}
 }
 
-// pushHead queues the first frame of a message, and pushData queues a data frame. For both, the caller must
+// enqueueHeadFrame queues the first frame of a message, and enqueueDataFrame queues a data frame. For both,
+// the caller must
 // hold c.lock and a reservation, and the connection must be open.
-func (c *conn) pushHead(st *stream, buf []byte) {
+func (c *conn) enqueueHeadFrame(st *stream, buf []byte) {
 	c.priorityQueue.push(queuedFrame{buf: buf, st: st})
 	c.wakeWriter()
 }
 
-func (c *conn) pushData(st *stream, buf []byte) {
+func (c *conn) enqueueDataFrame(st *stream, buf []byte) {
 	st.queued++
 	c.dataQueue.push(queuedFrame{buf: buf, st: st, data: true})
 	c.wakeWriter()
 }
 
-// pushControl queues a small control frame without a reservation. An error means that the peer has stopped
+// enqueueControlFrame queues a small control frame without a reservation. An error means that the peer has stopped
 // reading and the connection must be closed. The caller must hold c.lock.
-func (c *conn) pushControl(buf []byte) error {
+func (c *conn) enqueueControlFrame(buf []byte) error {
 	if c.closeErr != nil {
 		return nil
 	}
@@ -163,8 +164,8 @@ func (c *conn) wakeWriter() {
 	}
 }
 
-// withdrawFrames removes the frames of st that are still queued. The caller must hold c.lock.
-func (c *conn) withdrawFrames(st *stream) {
+// dropQueuedFrames removes the frames of st that are still queued. The caller must hold c.lock.
+func (c *conn) dropQueuedFrames(st *stream) {
 	for _, q := range []*frameQueue{&c.priorityQueue, &c.dataQueue} {
 		for i := q.head; i < len(q.items); i++ {
 			if f := &q.items[i]; f.st == st {
@@ -268,14 +269,14 @@ func (st *stream) sendBytes(ctx context.Context, p []byte, last bool) error {
 		}
 		buf := append(st.c.ep.bufs.get()[:headerSize], p[:n]...)
 		p = p[n:]
-		if err := st.sendFrame(ctx, buf, last && len(p) == 0); err != nil || len(p) == 0 {
+		if err := st.sendDataFrame(ctx, buf, last && len(p) == 0); err != nil || len(p) == 0 {
 			return err
 		}
 	}
 }
 
 // sendFrom sends the contents of r and then ends this direction of the stream. Read errors are returned as a
-// *bodyError.
+// *bodyReadError.
 func (st *stream) sendFrom(ctx context.Context, r io.Reader) error {
 	for {
 		n, err := st.waitCredit(ctx, dataMax)
@@ -285,12 +286,12 @@ func (st *stream) sendFrom(ctx context.Context, r io.Reader) error {
 		buf := st.c.ep.bufs.get()[:headerSize+n]
 		n, err = r.Read(buf[headerSize:])
 		if err != nil && err != io.EOF {
-			return &bodyError{err}
+			return &bodyReadError{err}
 		}
 		if n == 0 && err == nil {
 			continue
 		}
-		if err := st.sendFrame(ctx, buf[:headerSize+n], err == io.EOF); err != nil {
+		if err := st.sendDataFrame(ctx, buf[:headerSize+n], err == io.EOF); err != nil {
 			return err
 		}
 		if err == io.EOF {
@@ -299,14 +300,15 @@ func (st *stream) sendFrom(ctx context.Context, r io.Reader) error {
 	}
 }
 
-// bodyError distinguishes an error from a body's reader from an error of the connection.
-type bodyError struct{ err error }
+// bodyReadError distinguishes an error from a body's reader from an error of the connection.
+type bodyReadError struct{ err error }
 
-func (e *bodyError) Error() string { return "reading the body: " + e.err.Error() }
-func (e *bodyError) Unwrap() error { return e.err }
+func (e *bodyReadError) Error() string { return "reading the body: " + e.err.Error() }
+func (e *bodyReadError) Unwrap() error { return e.err }
 
-// waitCredit blocks until the stream has send credit, and returns the number of bytes it may send, at most
-// want and dataMax. The credit stays available, because only the stream's single sending task consumes it.
+// waitCredit blocks until the receiver has granted flow-control credit, and returns the number of bytes the
+// stream may send, at most want and dataMax. The credit stays available, because only the stream's single
+// sending task consumes it.
 func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 	c := st.c
 	c.lock.Lock()
@@ -318,14 +320,14 @@ func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 		if want == 0 || st.credit.available > 0 {
 			return int(min(int64(want), dataMax, st.credit.available)), nil
 		}
-		if err := st.waitSend(ctx); err != nil {
+		if err := st.waitForSendEvent(ctx); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// sendFrame queues a data frame. buf holds space for the header, followed by the payload.
-func (st *stream) sendFrame(ctx context.Context, buf []byte, last bool) error {
+// sendDataFrame queues a data frame. buf holds space for the header, followed by the payload.
+func (st *stream) sendDataFrame(ctx context.Context, buf []byte, last bool) error {
 	c := st.c
 	if err := c.reserveQueueSpace(ctx, st, len(buf)); err != nil {
 		c.ep.bufs.put(buf)
@@ -345,6 +347,6 @@ func (st *stream) sendFrame(ctx context.Context, buf []byte, last bool) error {
 		return err
 	}
 	st.credit.take(len(buf) - headerSize)
-	c.pushData(st, finishFrame(buf, kindData, flags, st.id))
+	c.enqueueDataFrame(st, finishFrame(buf, kindData, flags, st.id))
 	return nil
 }

@@ -63,7 +63,7 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 	st.ctx, st.cancel = c.ep.handlerContext(m.timeout)
 	st.started = complete
 	c.streams[st.id] = st
-	c.leaveIdle()
+	c.resetSilenceIfIdle()
 	c.activeStreams.Add(1)
 	c.lock.Unlock()
 	if complete {
@@ -76,8 +76,9 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 // discarded. The caller must hold c.lock.
 func (c *conn) rejectRequest(st *stream, status responseStatus) error {
 	text := wireError{text: status.errorKind().Error()}.encode()
-	frame, _ := responseFrame(st.id, flagEnd, responseHead{status: status, envelope: c.ep.currentEnvelope()}, text)
-	return c.pushControl(frame)
+	frame, _ := encodeResponseFrame(st.id, flagEnd, responseHead{status: status, envelope: c.ep.currentEnvelope()},
+		text)
+	return c.enqueueControlFrame(frame)
 }
 
 // startHandler starts a task to serve st, whose request message is complete.
@@ -127,18 +128,18 @@ func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 		head.status = statusError
 		out = encodedResponse{msg: handlerWireError(err).encode()}
 	}
-	flags := out.body.headFlags()
-	frame, rest := responseFrame(st.id, flags, head, out.msg)
+	flags := out.body.firstFrameFlags()
+	frame, rest := encodeResponseFrame(st.id, flags, head, out.msg)
 	if c.sendHead(st.ctx, st, frame) != nil {
 		return // the caller has cancelled
 	}
-	err = st.sendRest(st.ctx, rest, out.body)
+	err = st.sendRemainderAndBody(st.ctx, rest, out.body)
 	if err == nil {
 		return
 	}
 	c.lock.Lock()
 	if st.sendErr == nil && c.closeErr == nil {
-		err = c.pushControl(handlerWireError(err).resetFrame(st.id))
+		err = c.enqueueControlFrame(handlerWireError(err).encodeResetFrame(st.id))
 	} else {
 		err = nil
 	}
@@ -166,12 +167,12 @@ func (c *conn) sendHead(ctx context.Context, st *stream, frame []byte) error {
 		c.releaseQueueSpace(len(frame))
 		return err
 	}
-	c.pushHead(st, frame)
+	c.enqueueHeadFrame(st, frame)
 	return nil
 }
 
-// sendRest sends the part of the message that did not fit into the first frame, followed by the body.
-func (st *stream) sendRest(ctx context.Context, rest []byte, b Body) error {
+// sendRemainderAndBody sends the part of the message that did not fit into the first frame, followed by the body.
+func (st *stream) sendRemainderAndBody(ctx context.Context, rest []byte, b Body) error {
 	if len(rest) > 0 {
 		if err := st.sendBytes(ctx, rest, !b.present); err != nil {
 			return err

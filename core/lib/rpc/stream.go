@@ -48,8 +48,8 @@ type stream struct {
 	released bool // guarded by the endpoint's lock
 }
 
-// stop fails both directions of the stream with err. The caller must hold the connection's lock.
-func (st *stream) stop(err error) {
+// failWithError fails both directions of the stream with err. The caller must hold the connection's lock.
+func (st *stream) failWithError(err error) {
 	if st.sendErr == nil {
 		st.sendErr = err
 	}
@@ -68,11 +68,12 @@ func (st *stream) wake() {
 	}
 }
 
-// waitSend and waitRecv release the connection's lock, wait for an event on the stream, and reacquire the
+// waitForSendEvent and waitForRecvEvent release the connection's lock, wait for an event on the stream, and
+// reacquire the
 // lock. Wake-ups may be spurious, so callers must recheck their condition.
-func (st *stream) waitSend(ctx context.Context) error { return st.wait(ctx, &st.sendWaiter) }
+func (st *stream) waitForSendEvent(ctx context.Context) error { return st.wait(ctx, &st.sendWaiter) }
 
-func (st *stream) waitRecv(ctx context.Context) error { return st.wait(ctx, &st.recvWaiter) }
+func (st *stream) waitForRecvEvent(ctx context.Context) error { return st.wait(ctx, &st.recvWaiter) }
 
 func (st *stream) wait(ctx context.Context, at *rt.Waiter) error {
 	if *at == nil {
@@ -206,7 +207,7 @@ func (b *bodyReader) nextChunk() error {
 		case st.recvErr != nil:
 			return st.recvErr
 		}
-		if err := st.waitRecv(b.ctx); err != nil {
+		if err := st.waitForRecvEvent(b.ctx); err != nil {
 			return err
 		}
 	}
@@ -224,7 +225,7 @@ func (b *bodyReader) returnCredit(n int) {
 	var err error
 	if !st.ended && !st.closed && st.recvErr == nil {
 		if more := st.recv.recordConsumed(n); more > 0 {
-			err = c.pushControl(creditFrame(st.id, more))
+			err = c.enqueueControlFrame(encodeCreditFrame(st.id, more))
 		}
 	}
 	c.lock.Unlock()
@@ -246,7 +247,7 @@ func (b *bodyReader) Close() error {
 	var err error
 	done := false
 	if !st.server && !st.ended && st.recvErr == nil && c.closeErr == nil {
-		err = c.pushControl(wireError{code: codeCanceled}.resetFrame(st.id))
+		err = c.enqueueControlFrame(wireError{code: codeCanceled}.encodeResetFrame(st.id))
 		done = c.removeStream(st)
 	}
 	c.lock.Unlock()
@@ -255,7 +256,7 @@ func (b *bodyReader) Close() error {
 }
 
 // closeIfNeeded closes the connection if err is not nil, which means that the peer has stopped reading, or if
-// done reports that a retired connection has finished its last call.
+// done reports that the connection has run out of stream numbers and finished its last call.
 func (c *conn) closeIfNeeded(err error, done bool) {
 	switch {
 	case err != nil:

@@ -10,15 +10,15 @@ import (
 // appendMax is the maximum number of messages in one APPEND command (MULTIAPPEND, RFC 3502).
 const appendMax = 1000
 
-// readMessage parses the optional flags, the optional date and the literal of a message to append.
-func (p *parser) readMessage() (m mail.NewMessage) {
+// readAppendMessage parses the optional flags, the optional date and the literal of a message to append.
+func (p *parser) readAppendMessage() (m mail.MessageToAppend) {
 	if p.hasPrefix(" (") {
-		m.Flags = p.skipSpace().readFlags()
+		m.Flags = p.expectSpace().readFlags()
 	}
 	if p.hasPrefix(` "`) {
-		m.Date = p.skipSpace().readTime(dateTimeLayout)
+		m.Date = p.expectSpace().readDate(dateTimeLayout)
 	}
-	wrapped := p.skipSpace().accept("UTF8 (") // RFC 6855
+	wrapped := p.expectSpace().accept("UTF8 (") // RFC 6855
 	binary := p.accept("~")
 	if m.Bytes = p.readLiteral(); wrapped {
 		p.expect(")")
@@ -50,11 +50,11 @@ func withCRLF(message []byte) []byte {
 	return out
 }
 
-func parseAppend(p *parser) action {
-	name := p.skipSpace().readMailboxName()
-	list := []mail.NewMessage{p.readMessage()}
+func parseAppend(p *parser) commandFunc {
+	name := p.expectSpace().readMailboxName()
+	list := []mail.MessageToAppend{p.readAppendMessage()}
 	for len(p.rest) > 1 {
-		if list = append(list, p.readMessage()); len(list) > appendMax {
+		if list = append(list, p.readAppendMessage()); len(list) > appendMax {
 			p.fail(statusNo("LIMIT", fmt.Sprintf("APPEND accepts at most %d messages.", appendMax)))
 		}
 	}
@@ -65,17 +65,17 @@ func parseAppend(p *parser) action {
 }
 
 // appendMessages adds messages to the named mailbox and returns the APPENDUID response code.
-func (s *session) appendMessages(name string, list ...mail.NewMessage) (code string, err error) {
+func (s *session) appendMessages(name string, list ...mail.MessageToAppend) (code string, err error) {
 	info, uids, err := s.account.Append(s.ctx, name, list...)
 	if err != nil {
 		return "", withTryCreate(err)
 	}
-	return fmt.Sprintf("APPENDUID %d %v", info.UIDValidity, setOf(uids)), s.syncAppended(info, uids)
+	return fmt.Sprintf("APPENDUID %d %v", info.UIDValidity, uidSetOf(uids)), s.syncOwnAppends(info, uids)
 }
 
-// syncAppended ensures that messages which the client has added to its selected mailbox are in the view, so
+// syncOwnAppends ensures that messages which the client has added to its selected mailbox are in the view, so
 // that the command reports them.
-func (s *session) syncAppended(to mail.MailboxInfo, uids []mail.UID) error {
+func (s *session) syncOwnAppends(to mail.MailboxInfo, uids []mail.UID) error {
 	if s.box == nil || s.box.id != to.ID {
 		return nil
 	}
@@ -86,12 +86,12 @@ func (s *session) syncAppended(to mail.MailboxInfo, uids []mail.UID) error {
 }
 
 // parseReplace parses the REPLACE command (RFC 8508).
-func parseReplace(p *parser) action {
-	old := p.skipSpace().readSequenceSet(p.uid)
+func parseReplace(p *parser) commandFunc {
+	old := p.expectSpace().readSequenceSet(p.uid)
 	if !old.isSingle() {
 		p.fail(statusBad("REPLACE requires exactly one message."))
 	}
-	name, message := p.skipSpace().readMailboxName(), p.readMessage()
+	name, message := p.expectSpace().readMailboxName(), p.readAppendMessage()
 	return func(s *session) error {
 		list, uids, err := s.currentMessages(old)
 		if err != nil {
@@ -106,7 +106,7 @@ func parseReplace(p *parser) action {
 		}
 		s.out.writeLine("* OK [%s] Replacement message stored.", code)
 		_, err = s.box.Expunge(s.ctx, uids)
-		return selectedError(err)
+		return byeIfMailboxDeleted(err)
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *session) currentMessages(set sequenceSet) (list []mail.Message, uids ma
 	}
 	for _, i := range indexes {
 		if at, exists := v.Messages.Find(s.box.messages.At(i).UID); exists {
-			list, uids = append(list, *v.Messages.At(at)), uids.AddVersion(v.Messages.At(at).UID)
+			list, uids = append(list, *v.Messages.At(at)), uids.Add(v.Messages.At(at).UID)
 		} else if !set.uid {
 			return nil, nil, errExpunged
 		}
@@ -133,9 +133,9 @@ func (s *session) currentMessages(set sequenceSet) (list []mail.Message, uids ma
 }
 
 // parseCopy returns the parser for COPY, or for MOVE (RFC 6851) if move is true.
-func parseCopy(move bool) func(*parser) action {
-	return func(p *parser) action {
-		set, name := p.skipSpace().readSequenceSet(p.uid), p.skipSpace().readMailboxName()
+func parseCopy(move bool) func(*parser) commandFunc {
+	return func(p *parser) commandFunc {
+		set, name := p.expectSpace().readSequenceSet(p.uid), p.expectSpace().readMailboxName()
 		return func(s *session) error {
 			list, from, err := s.currentMessages(set)
 			if err != nil || len(list) == 0 {
@@ -151,12 +151,12 @@ func parseCopy(move bool) func(*parser) action {
 			if err != nil {
 				return withTryCreate(err)
 			}
-			if code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, setOf(to)); move {
+			if code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, uidSetOf(to)); move {
 				s.out.writeLine("* OK [%s] Moved.", code) // must precede the EXPUNGE responses
 			} else {
 				s.command.code = code
 			}
-			return s.syncAppended(info, to)
+			return s.syncOwnAppends(info, to)
 		}
 	}
 }

@@ -59,11 +59,11 @@ var enableArguments = []struct {
 }
 
 // parseEnable parses the ENABLE command (RFC 5161). Unknown extension names are ignored.
-func parseEnable(p *parser) action {
+func parseEnable(p *parser) commandFunc {
 	var set extensionSet
 	names := ""
 	for more := true; more; more = len(p.rest) > 1 {
-		word := p.skipSpace().readWord()
+		word := p.expectSpace().readWord()
 		for _, e := range enableArguments {
 			if strings.EqualFold(word, e.name) && !strings.Contains(names, e.name) {
 				set, names = set|e.set, names+" "+e.name
@@ -87,10 +87,10 @@ func (s *session) enableExtensions(set extensionSet) {
 }
 
 // parseID parses the ID command (RFC 2971). The client's parameters are ignored.
-func parseID(p *parser) action {
-	if !p.skipSpace().accept("NIL") {
+func parseID(p *parser) commandFunc {
+	if !p.expectSpace().accept("NIL") {
 		p.readList(func() {
-			if p.readString(); !p.skipSpace().accept("NIL") {
+			if p.readString(); !p.expectSpace().accept("NIL") {
 				p.readString()
 			}
 		})
@@ -106,7 +106,7 @@ func parseID(p *parser) action {
 }
 
 // parseCompress parses the COMPRESS command (RFC 4978).
-func parseCompress(p *parser) action {
+func parseCompress(p *parser) commandFunc {
 	p.expect(" DEFLATE")
 	return func(s *session) error {
 		if s.compressed {

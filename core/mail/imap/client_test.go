@@ -17,7 +17,7 @@ const roundTrip = 100 * time.Millisecond
 
 // cluster is a simulated world with an IMAP server in each of its three zones.
 type cluster struct {
-	*world.Mail
+	*world.MailWorld
 	servers []*imap.Server
 	clients []*client
 }
@@ -30,11 +30,11 @@ func newCluster(t testing.TB) *cluster {
 }
 
 func openCluster(t testing.TB) *cluster {
-	w, err := world.NewMail(world.ThreeZones(1, roundTrip))
+	w, err := world.NewMailWorld(world.ThreeZoneOptions(1, roundTrip))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{Mail: w}
+	c := &cluster{MailWorld: w}
 	for _, store := range w.Stores {
 		c.servers = append(c.servers, imap.New(w.Env, store, imap.Options{Version: "1.0"}))
 	}

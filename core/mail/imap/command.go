@@ -2,9 +2,9 @@ package imap
 
 import "strings"
 
-// action executes a parsed command. It writes the untagged responses, and its error determines the tagged
+// commandFunc executes a parsed command. It writes the untagged responses, and its error determines the tagged
 // response.
-type action func(s *session) error
+type commandFunc func(s *session) error
 
 // stateSet is a bit set of IMAP connection states (RFC 9051 §3).
 type stateSet uint8
@@ -34,7 +34,7 @@ type commandSpec struct {
 	states stateSet
 	flags  commandFlags
 	// parse parses the command's arguments. It has no side effects outside the parser.
-	parse func(p *parser) action
+	parse func(p *parser) commandFunc
 }
 
 var commandSpecs = map[string]commandSpec{
@@ -66,7 +66,7 @@ var commandSpecs = map[string]commandSpec{
 	"UNSUBSCRIBE":  {loggedIn, 0, parseSubscribe(false)},
 
 	"CHECK":      {selected, 0, noArguments((*session).syncMailbox)},
-	"CLOSE":      {selected, 0, noArguments((*session).closeMailbox)},
+	"CLOSE":      {selected, 0, noArguments((*session).expungeAndClose)},
 	"COPY":       {selected, hasUIDForm, parseCopy(false)},
 	"EXPUNGE":    {selected, hasUIDForm, parseExpunge},
 	"FETCH":      {selected, hasUIDForm | freezesSeqNums, parseFetch},
@@ -79,7 +79,9 @@ var commandSpecs = map[string]commandSpec{
 }
 
 // noArguments returns the parser for a command that takes no arguments.
-func noArguments(a action) func(*parser) action { return func(*parser) action { return a } }
+func noArguments(a commandFunc) func(*parser) commandFunc {
+	return func(*parser) commandFunc { return a }
+}
 
 // command is a parsed IMAP command, together with the data for its tagged response.
 type command struct {
@@ -87,7 +89,7 @@ type command struct {
 	tag  string // "*" if the tag is missing or malformed
 	name string // without the UID prefix
 	uid  bool
-	run  action
+	run  commandFunc
 	// rejection, if not nil, is sent as the tagged response instead of running the command.
 	rejection *statusResponse
 	// freezeSeqNums is true if message sequence numbers must not change while the command runs.
@@ -104,7 +106,7 @@ func (p *parser) readCommandName() *command {
 	if p.err != nil || len(p.rest) > 0 && !p.hasPrefix(" ") {
 		c.tag = "*"
 	}
-	c.uid = p.skipSpace().accept("UID ")
+	c.uid = p.expectSpace().accept("UID ")
 	c.name = p.readWord()
 	c.commandSpec, p.uid = commandSpecs[c.name], c.uid
 	if c.parse == nil || c.uid && c.flags&hasUIDForm == 0 {
@@ -114,14 +116,14 @@ func (p *parser) readCommandName() *command {
 	return c
 }
 
-// hasMessages reports whether the request is a command whose literals are message contents, such as APPEND.
-func (r *request) hasMessages() bool {
+// hasMessageLiterals reports whether the request is a command whose literals are message contents, such as APPEND.
+func (r *rawCommand) hasMessageLiterals() bool {
 	return (&parser{rest: r.text}).readCommandName().flags&carriesMessages != 0
 }
 
 // parseCommand parses a request in the given connection state. A syntax or state error is recorded in the
 // command's rejection field.
-func parseCommand(r *request, in stateSet, enabled extensionSet) *command {
+func parseCommand(r *rawCommand, in stateSet, enabled extensionSet) *command {
 	p := &parser{rest: r.text, literals: r.literals, enabled: enabled}
 	c := p.readCommandName()
 	switch {

@@ -18,18 +18,18 @@ type fetchCommand struct {
 	markedSeen mail.UIDSet
 }
 
-func parseFetch(p *parser) action {
-	f := &fetchCommand{set: p.skipSpace().readSequenceSet(p.uid), items: p.skipSpace().readFetchItems()}
+func parseFetch(p *parser) commandFunc {
+	f := &fetchCommand{set: p.expectSpace().readSequenceSet(p.uid), items: p.expectSpace().readFetchItems()}
 	conditional := false
 	p.readOptionsIfAny(func(name string) bool {
 		switch {
 		case name == "CHANGEDSINCE":
-			f.changedSince, conditional = p.skipSpace().readNumber(63), true
+			f.changedSince, conditional = p.expectSpace().readNumber(63), true
 			f.addItem("MODSEQ")
 		case name == "VANISHED":
 			f.vanished = true
 		case name == "PARTIAL" && p.uid:
-			f.partial = p.skipSpace().readPartialRange()
+			f.partial = p.expectSpace().readPartialRange()
 		default:
 			return false
 		}
@@ -89,7 +89,7 @@ func (f *fetchCommand) run(s *session) error {
 // selectMessages returns the indexes of the messages to fetch, after applying PARTIAL and CHANGEDSINCE. It
 // also sends the VANISHED response, if requested.
 func (f *fetchCommand) selectMessages(s *session) ([]int, error) {
-	if err := s.sendUpdates(); err != nil {
+	if err := s.sendMailboxUpdates(); err != nil {
 		return nil, err
 	}
 	b := s.box
@@ -113,17 +113,17 @@ func (f *fetchCommand) markSeen(s *session, indexes []int) error {
 	}
 	for _, i := range indexes {
 		if m := b.messages.At(i); !m.Flags.Has(mail.Seen) {
-			f.markedSeen = f.markedSeen.AddVersion(m.UID)
+			f.markedSeen = f.markedSeen.Add(m.UID)
 		}
 	}
 	if len(f.markedSeen) == 0 {
 		return nil
 	}
-	v, err := b.Store(s.ctx, f.markedSeen, mail.AddFlags, mail.Seen)
+	v, err := b.StoreFlags(s.ctx, f.markedSeen, mail.AddFlags, mail.Seen)
 	if err == nil {
 		s.advanceViewInPlace(v, f.markedSeen)
 	}
-	return selectedError(err)
+	return byeIfMailboxDeleted(err)
 }
 
 // streamMessages sends the FETCH responses for items that need summaries. It continues past unreadable
@@ -131,7 +131,7 @@ func (f *fetchCommand) markSeen(s *session, indexes []int) error {
 func (f *fetchCommand) streamMessages(s *session, indexes []int) (firstErr error) {
 	contents := s.loadSummaries
 	if len(indexes) == 1 {
-		contents = func(one []int) ([]messageContent, error) { return f.loadPipelined(s, one[0]) }
+		contents = func(one []int) ([]messageContent, error) { return f.loadWithReadAhead(s, one[0]) }
 	}
 	for batch := range slices.Chunk(indexes, summaryBatchSize) {
 		list, err := contents(batch)
@@ -139,7 +139,7 @@ func (f *fetchCommand) streamMessages(s *session, indexes []int) (firstErr error
 			return err
 		}
 		for len(list) > 0 {
-			if err := s.checkPassword(); err != nil {
+			if err := s.checkPasswordNotRevoked(); err != nil {
 				return err
 			}
 			n := f.prefetchContent(s, list)
@@ -148,7 +148,7 @@ func (f *fetchCommand) streamMessages(s *session, indexes []int) (firstErr error
 				if err == nil {
 					err = f.sendMessage(s, &list[i])
 				}
-				if s.out.err != nil || err != nil && statusOf(err).code == errUnavailable.code {
+				if s.out.err != nil || err != nil && statusForError(err).code == errUnavailable.code {
 					return err
 				}
 				firstErr, list[i] = cmp.Or(firstErr, err), messageContent{}

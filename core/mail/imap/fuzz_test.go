@@ -34,8 +34,8 @@ var samples = []string{
 func parseAll(data []byte, in stateSet, enabled extensionSet) (list []*command) {
 	reader := bufio.NewReaderSize(bytes.NewReader(data), 64)
 	for {
-		r, err := readRequest(reader, preAuthCommandMax, func(r *request, n, total int64, wait bool) error {
-			if total > 1000 && !r.hasMessages() || total > 2000 {
+		r, err := readRequest(reader, preAuthCommandMax, func(r *rawCommand, n, total int64, wait bool) error {
+			if total > 1000 && !r.hasMessageLiterals() || total > 2000 {
 				return statusNo("LIMIT", "Too long.")
 			}
 			return nil
@@ -75,11 +75,11 @@ func FuzzCommand(f *testing.F) {
 				t.Fatalf("the response would have the tag %q and %q", c.tag, text)
 			}
 		}
-		if address, password, _ := parsePlain(string(data)); strings.Contains(address+password, "\x00") {
+		if address, password, _ := parseSASLPlain(string(data)); strings.Contains(address+password, "\x00") {
 			t.Fatalf("PLAIN made %q and %q", address, password)
 		}
 		if text := string(data); utf8.ValidString(text) {
-			if name, ok := decodeName(encodeName(text)); !ok || name != text {
+			if name, ok := decodeUTF7(encodeUTF7(text)); !ok || name != text {
 				t.Fatalf("the name %q came back as %q", text, name)
 			}
 		}

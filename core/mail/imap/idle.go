@@ -26,7 +26,7 @@ func (s *session) runIdle() error {
 	writer := rt.NewGroup(s.env, s.ctx)
 	writer.Go("imap idle", func(ctx context.Context) error {
 		defer stop()
-		return s.pushUpdates(ctx)
+		return s.sendUpdatesWhileIdle(ctx)
 	})
 	s.reader.ctx, s.reader.deadline = reading, s.env.Now()+idleTimeout
 	line, err := readLine(s.in, preAuthCommandMax)
@@ -43,11 +43,11 @@ func (s *session) runIdle() error {
 	return nil
 }
 
-// pushUpdates sends mailbox changes to an idling client until ctx is done. An error ends the session.
-func (s *session) pushUpdates(ctx context.Context) error {
+// sendUpdatesWhileIdle sends mailbox changes to an idling client until ctx is done. An error ends the session.
+func (s *session) sendUpdatesWhileIdle(ctx context.Context) error {
 	for {
 		if s.box != nil {
-			if err := s.sendUpdates(); err != nil {
+			if err := s.sendMailboxUpdates(); err != nil {
 				return err
 			}
 			s.sendHighestModSeq(nil)
@@ -59,7 +59,7 @@ func (s *session) pushUpdates(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := s.checkPassword(); err != nil {
+		if err := s.checkPasswordNotRevoked(); err != nil {
 			return err
 		}
 		if timedOut {
@@ -76,6 +76,6 @@ func (s *session) waitForChange(ctx context.Context) (timedOut bool) {
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, keepAliveInterval)
 	defer cancel()
-	_, err := s.box.Wait(ctx, s.box.view)
+	_, err := s.box.WaitForChange(ctx, s.box.view)
 	return err != nil && ctx.Err() != nil
 }

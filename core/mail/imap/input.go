@@ -42,7 +42,8 @@ type deadlineReader struct {
 	deadline time.Duration // relative to Env.Now
 }
 
-// Read implements io.Reader.
+// Read reads from the connection until the deadline. After the deadline, it fails with a BYE status that
+// reports the timeout to the client.
 func (s *deadlineReader) Read(p []byte) (int, error) {
 	ctx, cancel := s.env.WithTimeout(s.ctx, s.deadline-s.env.Now())
 	defer cancel()
@@ -53,28 +54,27 @@ func (s *deadlineReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// request is an unparsed command as received from the client.
-type request struct {
-	// text holds the command's lines, joined by "
-	// ". Every line except the last ends with a literal's size.
+// rawCommand is an unparsed command as received from the client.
+type rawCommand struct {
+	// text holds the command's lines, joined by LF. Every line except the last ends with a literal's size.
 	text     []byte
 	literals [][]byte
 	// rejection is non-nil if a literal was rejected, in which case only the first line is meaningful.
 	rejection *statusResponse
 }
 
-// admitFunc decides whether to accept a literal of n bytes that brings the request's literals to total bytes.
+// admitLiteralFunc decides whether to accept a literal of n bytes that brings the request's literals to total bytes.
 // wait is true for a synchronizing literal, where the client awaits a continuation request. A NO status
 // rejects the literal, and any other error closes the connection.
-type admitFunc func(r *request, n, total int64, wait bool) error
+type admitLiteralFunc func(r *rawCommand, n, total int64, wait bool) error
 
 // readRequest reads one command and its literals. limit bounds the total length of its lines in bytes.
-func readRequest(in *bufio.Reader, limit int, admit admitFunc) (*request, error) {
-	r := &request{}
+func readRequest(in *bufio.Reader, limit int, admit admitLiteralFunc) (*rawCommand, error) {
+	r := &rawCommand{}
 	for total := int64(0); ; r.text = append(r.text, '\n') {
 		line, err := readLine(in, limit-len(r.text))
 		r.text = append(r.text, line...)
-		n, wait, ok := literalSize(line)
+		n, wait, ok := parseLiteralSize(line)
 		if err != nil || !ok {
 			return r, err
 		}
@@ -115,9 +115,9 @@ func readLine(in *bufio.Reader, limit int) (line []byte, err error) {
 	}
 }
 
-// literalSize parses a trailing {n} or {n+}. wait is true for {n}, where the client awaits a continuation
+// parseLiteralSize parses a trailing {n} or {n+}. wait is true for {n}, where the client awaits a continuation
 // request.
-func literalSize(line []byte) (n int64, wait, ok bool) {
+func parseLiteralSize(line []byte) (n int64, wait, ok bool) {
 	line, ok = bytes.CutSuffix(line, []byte("}"))
 	open := bytes.LastIndexByte(line, '{')
 	if !ok || open < 0 {
@@ -129,7 +129,7 @@ func literalSize(line []byte) (n int64, wait, ok bool) {
 }
 
 // readNextRequest reads the client's next command, with the limits for the session's state.
-func (s *session) readNextRequest() (*request, error) {
+func (s *session) readNextRequest() (*rawCommand, error) {
 	if s.account == nil {
 		return readRequest(s.in, preAuthCommandMax, s.admitLiteral)
 	}
@@ -137,14 +137,14 @@ func (s *session) readNextRequest() (*request, error) {
 	return readRequest(s.in, commandMax, s.admitLiteral)
 }
 
-// admitLiteral is the session's admitFunc. It enforces the size limits, reserves memory, extends the read
-// deadline and sends the continuation request.
-func (s *session) admitLiteral(r *request, n, total int64, wait bool) error {
+// admitLiteral decides whether to accept an IMAP literal that the client has announced. It enforces the size
+// limits, reserves memory, extends the read deadline and sends the continuation request.
+func (s *session) admitLiteral(r *rawCommand, n, total int64, wait bool) error {
 	switch {
 	case s.account == nil && total > preAuthCommandMax:
 		return errTooLong
 	case s.account == nil:
-	case total > commandMax && !r.hasMessages():
+	case total > commandMax && !r.hasMessageLiterals():
 		return statusNo("LIMIT", fmt.Sprintf("The command exceeds the limit of %d bytes.", commandMax))
 	case n > s.messageMax || total > s.messageMax+commandMax:
 		return statusNo("TOOBIG", fmt.Sprintf("The messages in this command exceed the limit of %d bytes.",

@@ -18,8 +18,8 @@ const (
 
 // fetchItem is a message data item requested by FETCH, such as FLAGS or BODY[TEXT].
 type fetchItem struct {
-	name    string   // as it appears in the response
-	section *section // nil unless the item is derived from the message's bytes
+	name    string          // as it appears in the response
+	section *messageSection // nil unless the item is derived from the message's bytes
 }
 
 // viewItems lists the FETCH items that can be answered from the mailbox view, without a summary.
@@ -44,8 +44,8 @@ const (
 	formBinarySize                    // BINARY.SIZE
 )
 
-// section identifies a part of a message in a FETCH item (RFC 9051 §6.4.5).
-type section struct {
+// messageSection identifies a part of a message in a FETCH item (RFC 9051 §6.4.5).
+type messageSection struct {
 	path      []int
 	specifier mime.Specifier
 	form      sectionForm
@@ -82,7 +82,7 @@ func (p *parser) readFetchItems() (items []fetchItem) {
 
 // readFetchItem parses one FETCH data item, or a macro that expands to several.
 func (p *parser) readFetchItem() (items []fetchItem) {
-	name := strings.ToUpper(p.readWhile("an item", func(c byte) bool { return isAtom(c) && c != '[' }))
+	name := strings.ToUpper(p.readWhile("an item", func(c byte) bool { return isAtomChar(c) && c != '[' }))
 	switch {
 	case p.accept("["):
 		return []fetchItem{p.readSectionItem(name)}
@@ -95,13 +95,13 @@ func (p *parser) readFetchItem() (items []fetchItem) {
 		it, all := fetchItem{name: name}, int64(math.MaxInt64)
 		switch name {
 		case "ENVELOPE":
-			it.section = &section{specifier: mime.SectionHeader, form: formEnvelope}
+			it.section = &messageSection{specifier: mime.SectionHeader, form: formEnvelope}
 		case "RFC822":
-			it.section = &section{n: all, marksSeen: true}
+			it.section = &messageSection{n: all, marksSeen: true}
 		case "RFC822.HEADER":
-			it.section = &section{specifier: mime.SectionHeader, n: all}
+			it.section = &messageSection{specifier: mime.SectionHeader, n: all}
 		case "RFC822.TEXT":
-			it.section = &section{specifier: mime.SectionText, n: all, marksSeen: true}
+			it.section = &messageSection{specifier: mime.SectionText, n: all, marksSeen: true}
 		case "BODY", "BODYSTRUCTURE", "PREVIEW":
 		default:
 			if !slices.Contains(viewItems, name) {
@@ -116,7 +116,7 @@ func (p *parser) readFetchItem() (items []fetchItem) {
 // readSectionItem parses the rest of an item such as BODY.PEEK[1.TEXT]<0.100>, after the opening bracket.
 func (p *parser) readSectionItem(name string) fetchItem {
 	base, peek := strings.CutSuffix(name, ".PEEK")
-	c := &section{n: math.MaxInt64, marksSeen: !peek}
+	c := &messageSection{n: math.MaxInt64, marksSeen: !peek}
 	switch {
 	case base == "BINARY":
 		c.form = formBinary
@@ -152,7 +152,7 @@ func (p *parser) readSectionItem(name string) fetchItem {
 
 // readSpecifier parses the section text that follows the part numbers, such as HEADER.FIELDS (TO), and
 // returns its spelling for the response.
-func (p *parser) readSpecifier(c *section) string {
+func (p *parser) readSpecifier(c *messageSection) string {
 	word := p.readWord()
 	switch c.specifier = mime.SectionHeader; {
 	case word == "HEADER":
@@ -165,7 +165,7 @@ func (p *parser) readSpecifier(c *section) string {
 			c.form = formFieldsNot
 		}
 		var names []string
-		p.skipSpace().readList(func() {
+		p.expectSpace().readList(func() {
 			name := strings.ToUpper(p.readAstring())
 			c.fields, names = append(c.fields, name), append(names, formatAstring(name, false))
 		})
@@ -185,15 +185,15 @@ type byteRange struct{ offset, n int64 }
 func (e byteRange) end() int64 { return e.offset + e.n }
 
 // clampRange returns the partial range that the client requested, clamped to a result of size bytes.
-func (c *section) clampRange(size int64) byteRange {
+func (c *messageSection) clampRange(size int64) byteRange {
 	offset := min(c.offset, size)
 	return byteRange{offset, min(c.n, size-offset)}
 }
 
 // sourceRange returns the range of message bytes from which the section is computed. It is empty if the part
 // does not exist.
-func (c *section) sourceRange(root *mime.Part) byteRange {
-	offset, n, ok := root.Section(c.path, c.specifier)
+func (c *messageSection) sourceRange(root *mime.Part) byteRange {
+	offset, n, ok := root.SectionRange(c.path, c.specifier)
 	switch {
 	case !ok:
 		return byteRange{}

@@ -23,7 +23,7 @@ const (
 	definiteMatch
 )
 
-func resultOf(b bool) matchResult {
+func matchResultOf(b bool) matchResult {
 	if b {
 		return definiteMatch
 	}
@@ -49,8 +49,8 @@ func (c *searchCandidate) message() *mail.Message { return c.box.messages.At(c.i
 // searchKey is a compiled SEARCH criterion (RFC 9051 §6.4.4).
 type searchKey func(c *searchCandidate) matchResult
 
-// keyParser parses search keys and records which features they use.
-type keyParser struct {
+// searchKeyParser parses search keys and records which features they use.
+type searchKeyParser struct {
 	*parser
 	charset     string // charset of the search strings
 	count       int
@@ -62,19 +62,19 @@ type keyParser struct {
 }
 
 // readSearchString parses a search string and returns it in case-folded form.
-func (p *keyParser) readSearchString() string {
-	text, _ := mime.FromCharset(p.skipSpace().readAstring(), p.charset) // parseSearch rejects an unknown charset
-	if text = mime.Fold(text); len(text) > mime.NeedleMax {
+func (p *searchKeyParser) readSearchString() string {
+	text, _ := mime.DecodeCharset(p.expectSpace().readAstring(), p.charset) // parseSearch rejects an unknown charset
+	if text = mime.FoldForSearch(text); len(text) > mime.NeedleMax {
 		p.fail(statusNo("LIMIT", fmt.Sprintf("A search string can be at most %d bytes long.", mime.NeedleMax)))
 	}
 	return text
 }
 
-// readKeys parses one or more search keys and returns their conjunction.
-func (p *keyParser) readKeys() searchKey {
-	keys := []searchKey{p.readKey()}
+// readSearchKeys parses one or more search keys and returns their conjunction.
+func (p *searchKeyParser) readSearchKeys() searchKey {
+	keys := []searchKey{p.readSearchKey()}
 	for len(p.rest) > 1 && p.accept(" ") {
-		keys = append(keys, p.readKey())
+		keys = append(keys, p.readSearchKey())
 	}
 	return func(c *searchCandidate) matchResult {
 		v := definiteMatch
@@ -85,33 +85,33 @@ func (p *keyParser) readKeys() searchKey {
 	}
 }
 
-func (p *keyParser) readKey() searchKey {
+func (p *searchKeyParser) readSearchKey() searchKey {
 	if p.count++; p.count > keysMax {
 		p.fail(statusNo("LIMIT", fmt.Sprintf("SEARCH accepts at most %d keys.", keysMax)))
 	}
 	switch {
 	case p.accept("("):
 		defer p.expect(")")
-		return p.readKeys()
+		return p.readSearchKeys()
 	case p.atDigit() || p.hasPrefix("*") || p.hasPrefix("$"):
 		p.usesSeqNums = p.usesSeqNums || !p.hasPrefix("$")
 		return sequenceSetKey(p.readSequenceSet(false))
 	}
 	switch word := p.readWord(); word {
 	case "NOT":
-		p.skipSpace()
-		return notKey(p.readKey())
+		p.expectSpace()
+		return notKey(p.readSearchKey())
 	case "OR":
-		p.skipSpace()
-		a := p.readKey()
-		p.skipSpace()
-		return orKey(a, p.readKey())
+		p.expectSpace()
+		a := p.readSearchKey()
+		p.expectSpace()
+		return orKey(a, p.readSearchKey())
 	case "UID":
-		return sequenceSetKey(p.skipSpace().readSequenceSet(true))
+		return sequenceSetKey(p.expectSpace().readSequenceSet(true))
 	case "BCC", "CC", "FROM", "SUBJECT", "TO":
 		return headerFieldKey(word, p.readSearchString())
 	case "HEADER":
-		return headerFieldKey(p.skipSpace().readAstring(), p.readSearchString())
+		return headerFieldKey(p.expectSpace().readAstring(), p.readSearchString())
 	case "BODY":
 		return p.fullTextKey(0, p.readSearchString())
 	case "TEXT":
@@ -120,12 +120,12 @@ func (p *keyParser) readKey() searchKey {
 		return sentDateKey(p.readDateTest(strings.TrimPrefix(word, "SENT")))
 	default:
 		test := p.readAttributeKey(word)
-		return func(c *searchCandidate) matchResult { return resultOf(test(c.message())) }
+		return func(c *searchCandidate) matchResult { return matchResultOf(test(c.message())) }
 	}
 }
 
 // readAttributeKey parses the arguments of a search key that can be evaluated from the mailbox view alone.
-func (p *keyParser) readAttributeKey(word string) func(*mail.Message) bool {
+func (p *searchKeyParser) readAttributeKey(word string) func(*mail.Message) bool {
 	switch word {
 	case "ALL", "OLD", "NEW", "RECENT": // no message has the \Recent flag
 		return func(*mail.Message) bool { return word == "ALL" || word == "OLD" }
@@ -133,28 +133,28 @@ func (p *keyParser) readAttributeKey(word string) func(*mail.Message) bool {
 		test := p.readDateTest(word)
 		return func(m *mail.Message) bool { return test(m.Date()) }
 	case "LARGER":
-		n := p.skipSpace().readNumber(63)
+		n := p.expectSpace().readNumber(63)
 		return func(m *mail.Message) bool { return uint64(m.Size) > n }
 	case "SMALLER":
-		n := p.skipSpace().readNumber(63)
+		n := p.expectSpace().readNumber(63)
 		return func(m *mail.Message) bool { return uint64(m.Size) < n }
 	case "MODSEQ":
-		if p.skipSpace().hasPrefix(`"`) { // skip the entry name and type; all flags of a message share one ModSeq
+		if p.expectSpace().hasPrefix(`"`) { // skip the entry name and type; all flags of a message share one ModSeq
 			p.readString()
-			p.skipSpace().readWord()
-			p.skipSpace()
+			p.expectSpace().readWord()
+			p.expectSpace()
 		}
 		n := p.readNumber(63)
 		p.usesModSeq = true
 		return func(m *mail.Message) bool { return m.ModSeq >= n }
 	case "EMAILID", "THREADID":
-		id := p.skipSpace().readAstring()
+		id := p.expectSpace().readAstring()
 		return func(m *mail.Message) bool { return word == "EMAILID" && emailID(m.Blob) == id }
 	}
 	name, negated := strings.CutPrefix(word, "UN")
 	flag := `\` + name
 	if name == "KEYWORD" {
-		flag = p.skipSpace().readAstring()
+		flag = p.expectSpace().readAstring()
 	} else if !systemFlags.Has(flag) {
 		p.failUnknown("search key", word)
 	}
@@ -163,8 +163,8 @@ func (p *keyParser) readAttributeKey(word string) func(*mail.Message) bool {
 
 // readDateTest parses the date after BEFORE, ON or SINCE. The returned test ignores the time of day and the
 // time zone.
-func (p *keyParser) readDateTest(relation string) func(time.Time) bool {
-	day := p.skipSpace().readTime(dateLayout)
+func (p *searchKeyParser) readDateTest(relation string) func(time.Time) bool {
+	day := p.expectSpace().readDate(dateLayout)
 	return func(t time.Time) bool {
 		y, m, d := t.Date()
 		order := time.Date(y, m, d, 0, 0, 0, 0, time.UTC).Compare(day)
@@ -190,11 +190,11 @@ func sequenceSetKey(s sequenceSet) searchKey {
 	return func(c *searchCandidate) matchResult {
 		switch {
 		case s.saved:
-			return resultOf(c.box.saved.Has(c.message().UID))
+			return matchResultOf(c.box.saved.Has(c.message().UID))
 		case s.uid:
-			return resultOf(s.containsNumber(c.message().UID, c.box.starValue(true)))
+			return matchResultOf(s.containsNumber(c.message().UID, c.box.starValue(true)))
 		}
-		return resultOf(s.containsNumber(mail.UID(c.index+1), c.box.starValue(false)))
+		return matchResultOf(s.containsNumber(mail.UID(c.index+1), c.box.starValue(false)))
 	}
 }
 
@@ -206,7 +206,7 @@ func sentDateKey(test func(time.Time) bool) searchKey {
 			return undecided
 		}
 		t, _ := mime.SentDate(c.header)
-		return resultOf(test(t))
+		return matchResultOf(test(t))
 	}
 }
 
@@ -216,10 +216,10 @@ func headerFieldKey(name, text string) searchKey {
 			return undecided
 		}
 		for field := range mime.Fields(c.header) {
-			if !field.Is(name) {
+			if !field.HasName(name) {
 				continue
 			}
-			for piece := range mime.FoldChunks(field.Text()) {
+			for piece := range mime.FoldChunks(field.DecodedValue()) {
 				if strings.Contains(piece, text) {
 					return definiteMatch
 				}
@@ -230,7 +230,7 @@ func headerFieldKey(name, text string) searchKey {
 }
 
 // fullTextKey registers a search string and returns its search key. kind is 0 for BODY and 1 for TEXT.
-func (p *keyParser) fullTextKey(kind int, text string) searchKey {
+func (p *searchKeyParser) fullTextKey(kind int, text string) searchKey {
 	i := len(p.needles[kind])
 	p.needles[kind] = append(p.needles[kind], text)
 	return func(c *searchCandidate) matchResult {
@@ -240,14 +240,14 @@ func (p *keyParser) fullTextKey(kind int, text string) searchKey {
 		case c.root == nil:
 			return undecided
 		case c.found[kind] == nil:
-			c.found[kind] = findNeedles(p.needles[kind], mime.SearchTexts(c.text, c.root, kind == 1))
+			c.found[kind] = findSearchStrings(p.needles[kind], mime.SearchTexts(c.text, c.root, kind == 1))
 		}
-		return resultOf(c.found[kind][i])
+		return matchResultOf(c.found[kind][i])
 	}
 }
 
-// findNeedles reports, for each needle, whether it occurs in any of the texts after case folding.
-func findNeedles(needles []string, texts iter.Seq[string]) []bool {
+// findSearchStrings reports, for each needle, whether it occurs in any of the texts after case folding.
+func findSearchStrings(needles []string, texts iter.Seq[string]) []bool {
 	found := make([]bool, len(needles))
 	for text := range texts {
 		for piece := range mime.FoldChunks(text) {

@@ -12,8 +12,8 @@ import (
 // in memory.
 func TestSearchKeepsNoFoldedText(t *testing.T) {
 	text := []byte("\r\n" + strings.Repeat("\ufdfa", 50_000) + " end")
-	p := keyParser{parser: &parser{rest: []byte("BODY end NOT BODY other TEXT END")}, charset: "UTF-8"}
-	k, c := p.readKeys(), &searchCandidate{text: text, root: mime.Parse(text)}
+	p := searchKeyParser{parser: &parser{rest: []byte("BODY end NOT BODY other TEXT END")}, charset: "UTF-8"}
+	k, c := p.readSearchKeys(), &searchCandidate{text: text, root: mime.Parse(text)}
 	before := LiveBytes()
 	if v, grown := k(c), LiveBytes()-before; v != definiteMatch || grown > 1<<20 {
 		t.Errorf("the verdict is %d, and %d bytes are kept", v, grown)

@@ -57,7 +57,7 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 			{"STATUS INBOX (MESSAGES)", "MESSAGES 1024", 1},
 			{`LIST "" * RETURN (STATUS (MESSAGES))`, "MESSAGES 1024", 1},
 		} {
-			c.servers[1] = imap.New(c.Env, c.RunMail(c.Env, c.MailConfig(c.Env, 1, c.Key)), imap.Options{})
+			c.servers[1] = imap.New(c.Env, c.StartMailServer(c.Env, c.MailConfig(c.Env, 1, c.Key)), imap.Options{})
 			b := c.login(ctx, 1)
 			b.ask("SELECT INBOX")
 			began := c.Env.Now()
@@ -116,7 +116,7 @@ func TestLargeMessage(t *testing.T) {
 	config := c.MailConfig(c.Env, 0, c.Key)
 	s3 := &faulty{Client: config.S3.HTTP, left: 1000}
 	config.S3.HTTP = s3
-	c.servers[0] = imap.New(c.Env, c.RunMail(c.Env, config), imap.Options{})
+	c.servers[0] = imap.New(c.Env, c.StartMailServer(c.Env, config), imap.Options{})
 	var body strings.Builder
 	for i := 0; body.Len() < 2200_000; i++ {
 		fmt.Fprintf(&body, "line %d\r\n", i)

@@ -23,7 +23,7 @@ type listCommand struct {
 	status                        []string
 }
 
-func parseList(p *parser) action {
+func parseList(p *parser) commandFunc {
 	l := &listCommand{extended: p.hasPrefix(" (")}
 	p.readOptionsIfAny(func(name string) bool {
 		option := map[string]*bool{"SUBSCRIBED": &l.onlySubscribed, "SPECIAL-USE": &l.onlySpecial,
@@ -38,7 +38,7 @@ func parseList(p *parser) action {
 		l.extended = true
 		p.readOptions(func(name string) bool {
 			if name == "STATUS" {
-				l.status = p.skipSpace().readStatusItems()
+				l.status = p.expectSpace().readStatusItems()
 				return true
 			}
 			return enableOption(map[string]*bool{"SUBSCRIBED": &l.subscribed, "CHILDREN": &l.children,
@@ -59,7 +59,7 @@ func enableOption(option *bool) bool {
 	return option != nil
 }
 
-func parseLsub(p *parser) action {
+func parseLsub(p *parser) commandFunc {
 	l := &listCommand{lsub: true, onlySubscribed: true, recursive: true, special: true, patterns: p.readPatterns()}
 	return l.run
 }
@@ -67,13 +67,13 @@ func parseLsub(p *parser) action {
 // readPatterns parses a reference name followed by a pattern or a list of patterns. The results remain in the
 // client's encoding.
 func (p *parser) readPatterns() (patterns []string) {
-	reference, size := p.skipSpace().readAstring(), 0
+	reference, size := p.expectSpace().readAstring(), 0
 	pattern := func() {
 		var text string
 		if p.hasPrefix(`"`) || p.hasPrefix("{") {
 			text = p.readString()
 		} else {
-			text = p.readWhile("a pattern", func(c byte) bool { return isAstring(c) || c == '*' || c == '%' })
+			text = p.readWhile("a pattern", func(c byte) bool { return isAstringChar(c) || c == '*' || c == '%' })
 		}
 		if size += len(reference) + len(text) + 1; size > patternsMax {
 			p.fail(statusNo("LIMIT", "The patterns are too long."))
@@ -81,7 +81,7 @@ func (p *parser) readPatterns() (patterns []string) {
 			patterns = append(patterns, normalizeInbox(reference+text))
 		}
 	}
-	if p.skipSpace().hasPrefix("(") {
+	if p.expectSpace().hasPrefix("(") {
 		p.readList(pattern)
 	} else {
 		pattern()
@@ -175,7 +175,7 @@ func (l *listCommand) run(s *session) error {
 		return nil
 	}
 	hasStatus := func(e *listEntry) bool { return l.status != nil && e.selected && e.exists() }
-	boxes, views, err := s.account.List(s.ctx, func(boxes []mail.MailboxInfo) (wanted []mail.MailboxInfo) {
+	boxes, views, err := s.account.ListWithViews(s.ctx, func(boxes []mail.MailboxInfo) (wanted []mail.MailboxInfo) {
 		if l.status == nil {
 			return nil
 		}

@@ -31,10 +31,10 @@ func (p *parser) readCredentials(form string, read func()) {
 	}
 }
 
-func parseLogin(p *parser) action {
+func parseLogin(p *parser) commandFunc {
 	var address, password string
 	p.readCredentials("an address and a password", func() {
-		address, password = p.skipSpace().readAstring(), p.skipSpace().readAstring()
+		address, password = p.expectSpace().readAstring(), p.expectSpace().readAstring()
 	})
 	return func(s *session) error {
 		if !s.conn.Secure() {
@@ -45,10 +45,10 @@ func parseLogin(p *parser) action {
 }
 
 // parseAuthenticate parses the AUTHENTICATE command, with an optional initial response (RFC 4959).
-func parseAuthenticate(p *parser) action {
+func parseAuthenticate(p *parser) commandFunc {
 	var mechanism, response string
 	p.readCredentials("a mechanism and an optional base64 initial response", func() {
-		if mechanism = p.skipSpace().readWord(); p.accept(" ") {
+		if mechanism = p.expectSpace().readWord(); p.accept(" ") {
 			response = p.readAstring()
 		}
 	})
@@ -69,7 +69,7 @@ func parseAuthenticate(p *parser) action {
 			}
 			response = string(line)
 		}
-		address, password, err := parsePlain(response)
+		address, password, err := parseSASLPlain(response)
 		if err != nil {
 			return err
 		}
@@ -77,8 +77,8 @@ func parseAuthenticate(p *parser) action {
 	}
 }
 
-// parsePlain decodes a SASL PLAIN response (RFC 4616).
-func parsePlain(response string) (address, password string, err error) {
+// parseSASLPlain decodes a SASL PLAIN response (RFC 4616).
+func parseSASLPlain(response string) (address, password string, err error) {
 	raw, err := base64.StdEncoding.DecodeString(response)
 	fields := strings.Split(string(raw), "\x00")
 	switch {

@@ -30,7 +30,7 @@ func TestExpungeSparesWhatWasUndeleted(t *testing.T) {
 	config := c.MailConfig(c.Env, 1, c.Key)
 	k2v := &outage{Client: config.K2V.HTTP}
 	config.K2V.HTTP = k2v
-	c.servers[1] = imap.New(c.Env, c.RunMail(c.Env, config), imap.Options{})
+	c.servers[1] = imap.New(c.Env, c.StartMailServer(c.Env, config), imap.Options{})
 	c.do(t, func(ctx context.Context) {
 		a, b := c.login(ctx, 0), c.login(ctx, 1)
 		a.ask("SELECT INBOX")

@@ -13,8 +13,8 @@ import (
 // denote virtual mailboxes.
 var specialUses = []string{`\Archive`, `\Drafts`, `\Junk`, `\Sent`, `\Trash`}
 
-func parseCreate(p *parser) action {
-	name, use := strings.TrimSuffix(p.skipSpace().readMailboxName(), mail.Separator), ""
+func parseCreate(p *parser) commandFunc {
+	name, use := strings.TrimSuffix(p.expectSpace().readMailboxName(), mail.Separator), ""
 	attribute := func() {
 		p.expect(`\`)
 		word := `\` + p.readWord()
@@ -28,21 +28,21 @@ func parseCreate(p *parser) action {
 	}
 	p.readOptionsIfAny(func(option string) bool {
 		if option == "USE" {
-			p.skipSpace().readList(attribute)
+			p.expectSpace().readList(attribute)
 		}
 		return option == "USE"
 	})
 	return func(s *session) error {
-		info, err := s.account.Create(s.ctx, name, use)
+		info, err := s.account.CreateMailbox(s.ctx, name, use)
 		s.command.code = "MAILBOXID (" + mailboxID(info.ID) + ")"
 		return err
 	}
 }
 
-func parseDelete(p *parser) action {
-	name := p.skipSpace().readMailboxName()
+func parseDelete(p *parser) commandFunc {
+	name := p.expectSpace().readMailboxName()
 	return func(s *session) error {
-		if err := s.account.Delete(s.ctx, name); err != nil || s.box == nil {
+		if err := s.account.DeleteMailbox(s.ctx, name); err != nil || s.box == nil {
 			return err
 		}
 		// the client deleted its own mailbox, so the session continues
@@ -54,14 +54,14 @@ func parseDelete(p *parser) action {
 	}
 }
 
-func parseRename(p *parser) action {
-	from, to := p.skipSpace().readMailboxName(), p.skipSpace().readMailboxName()
-	return func(s *session) error { return s.account.Rename(s.ctx, from, to) }
+func parseRename(p *parser) commandFunc {
+	from, to := p.expectSpace().readMailboxName(), p.expectSpace().readMailboxName()
+	return func(s *session) error { return s.account.RenameMailbox(s.ctx, from, to) }
 }
 
-func parseSubscribe(on bool) func(*parser) action {
-	return func(p *parser) action {
-		name := p.skipSpace().readMailboxName()
+func parseSubscribe(on bool) func(*parser) commandFunc {
+	return func(p *parser) commandFunc {
+		name := p.expectSpace().readMailboxName()
 		return func(s *session) error { return s.account.Subscribe(s.ctx, name, on) }
 	}
 }
@@ -82,10 +82,10 @@ func (p *parser) readStatusItems() []string {
 	return slices.DeleteFunc(slices.Clone(statusItems), func(name string) bool { return !asked[name] })
 }
 
-func parseStatus(p *parser) action {
-	name, items := p.skipSpace().readMailboxName(), p.skipSpace().readStatusItems()
+func parseStatus(p *parser) commandFunc {
+	name, items := p.expectSpace().readMailboxName(), p.expectSpace().readStatusItems()
 	return func(s *session) error {
-		box, info, err := s.account.Open(s.ctx, name)
+		box, info, err := s.account.OpenMailbox(s.ctx, name)
 		if err != nil {
 			return err
 		}

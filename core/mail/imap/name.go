@@ -13,8 +13,8 @@ import (
 var utf7Base64 = base64.NewEncoding("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+,").
 	WithPadding(base64.NoPadding)
 
-// encodeName converts a mailbox name from UTF-8 to modified UTF-7.
-func encodeName(name string) string {
+// encodeUTF7 converts a mailbox name from UTF-8 to modified UTF-7.
+func encodeUTF7(name string) string {
 	var out, units []byte
 	for _, r := range name + " " { // the extra space flushes the last base64 run
 		if r < ' ' || r > '~' {
@@ -33,9 +33,9 @@ func encodeName(name string) string {
 	return string(out[:len(out)-1])
 }
 
-// decodeName converts a mailbox name from modified UTF-7 to UTF-8. It accepts only the canonical encoding
-// that encodeName produces.
-func decodeName(text string) (string, bool) {
+// decodeUTF7 converts a mailbox name from modified UTF-7 to UTF-8. It accepts only the canonical encoding
+// that encodeUTF7 produces.
+func decodeUTF7(text string) (string, bool) {
 	var name strings.Builder
 	for rest := text; rest != ""; {
 		plain, run, found := strings.Cut(rest, "&")
@@ -53,7 +53,7 @@ func decodeName(text string) (string, bool) {
 		}
 		name.WriteString(string(utf16.Decode(units)))
 	}
-	return name.String(), encodeName(name.String()) == text
+	return name.String(), encodeUTF7(name.String()) == text
 }
 
 // readMailboxName parses a mailbox name and returns it in UTF-8.
@@ -65,7 +65,7 @@ func (p *parser) readMailboxName() string {
 	case strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf }):
 		name = strings.ReplaceAll(name, "&-", "&") // some clients send UTF-8 without enabling it
 	default:
-		name, ok = decodeName(name)
+		name, ok = decodeUTF7(name)
 	}
 	if !ok {
 		p.fail(statusNo("CANNOT", "The name must be in modified UTF-7, or in UTF-8 after ENABLE UTF8=ACCEPT."))
@@ -79,7 +79,7 @@ func (s *session) clientEncodedName(name string) string {
 	if s.enabled.hasAny(utf8Names) {
 		return name
 	}
-	return encodeName(name)
+	return encodeUTF7(name)
 }
 
 // formatMailboxName encodes and quotes a mailbox name for a response.

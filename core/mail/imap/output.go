@@ -47,7 +47,7 @@ func writeData[T string | []byte](o *responseWriter, p T) {
 	}
 }
 
-// Write implements io.Writer.
+// Write passes p on and always reports it as fully written; only the error indicates a failure.
 func (o *responseWriter) Write(p []byte) (int, error) {
 	writeData(o, p)
 	return len(p), o.err
@@ -98,7 +98,7 @@ func formatString(text string, utf8 bool) string {
 
 // formatAstring is like formatString but leaves a valid atom unquoted.
 func formatAstring(text string, utf8 bool) string {
-	special := func(r rune) bool { return r > '~' || !isAtom(byte(r)) }
+	special := func(r rune) bool { return r > '~' || !isAtomChar(byte(r)) }
 	if text == "" || strings.EqualFold(text, "NIL") || strings.ContainsFunc(text, special) {
 		return formatString(text, utf8)
 	}

@@ -9,7 +9,7 @@ import (
 	"granary/core/mail"
 )
 
-// parser parses a request according to the grammar of RFC 9051 §9. After the first error it behaves as if the
+// parser parses a command according to the grammar of RFC 9051 §9. After the first error it behaves as if the
 // input were exhausted and its methods return zero values, so callers check err only once.
 type parser struct {
 	rest     []byte
@@ -62,8 +62,8 @@ func (p *parser) expect(text string) {
 	}
 }
 
-// skipSpace consumes a mandatory space. It returns p so that reading the next argument can be chained.
-func (p *parser) skipSpace() *parser {
+// expectSpace consumes a mandatory space. It returns p so that reading the next argument can be chained.
+func (p *parser) expectSpace() *parser {
 	p.expect(" ")
 	return p
 }
@@ -83,12 +83,12 @@ func (p *parser) readWhile(description string, is func(byte) bool) string {
 	return text
 }
 
-func isDigit(c byte) bool { return '0' <= c && c <= '9' }
-func isAtom(c byte) bool  { return ' ' < c && c <= '~' && strings.IndexByte(`(){%*"\]`, c) < 0 }
+func isDigit(c byte) bool    { return '0' <= c && c <= '9' }
+func isAtomChar(c byte) bool { return ' ' < c && c <= '~' && strings.IndexByte(`(){%*"\]`, c) < 0 }
 
-// isAstring reports whether c may appear in an unquoted astring. It also accepts UTF-8, which some clients
+// isAstringChar reports whether c may appear in an unquoted astring. It also accepts UTF-8, which some clients
 // send unquoted.
-func isAstring(c byte) bool { return isAtom(c) || c == ']' || c >= 0x80 }
+func isAstringChar(c byte) bool { return isAtomChar(c) || c == ']' || c >= 0x80 }
 
 func (p *parser) atDigit() bool { return len(p.rest) > 0 && isDigit(p.rest[0]) }
 
@@ -96,7 +96,7 @@ func (p *parser) atDigit() bool { return len(p.rest) > 0 && isDigit(p.rest[0]) }
 const tagMax = 256
 
 func (p *parser) readTag() string {
-	tag := p.readWhile("a tag", func(c byte) bool { return c != '+' && isAtom(c) || c == ']' })
+	tag := p.readWhile("a tag", func(c byte) bool { return c != '+' && isAtomChar(c) || c == ']' })
 	if len(tag) > tagMax {
 		p.fail(statusBad("A tag can be at most %d bytes long.", tagMax))
 	}
@@ -104,7 +104,7 @@ func (p *parser) readTag() string {
 }
 
 // readWord parses an atom and returns it in upper case.
-func (p *parser) readWord() string { return strings.ToUpper(p.readWhile("a word", isAtom)) }
+func (p *parser) readWord() string { return strings.ToUpper(p.readWhile("a word", isAtomChar)) }
 
 // readNumber parses an unsigned number that fits in the given number of bits.
 func (p *parser) readNumber(bits int) uint64 {
@@ -164,7 +164,7 @@ func (p *parser) readAstring() string {
 	if p.hasPrefix(`"`) || p.hasPrefix("{") {
 		return p.readString()
 	}
-	return p.readWhile("a string", isAstring)
+	return p.readWhile("a string", isAstringChar)
 }
 
 // readList parses a parenthesized list, calling item to parse each element.
@@ -183,7 +183,7 @@ func (p *parser) readList(item func()) {
 // unknown.
 func (p *parser) readOptionsIfAny(option func(name string) bool) {
 	if p.hasPrefix(" (") {
-		p.skipSpace().readOptions(option)
+		p.expectSpace().readOptions(option)
 	}
 }
 
@@ -207,7 +207,7 @@ func (p *parser) readFlags() mail.Flags {
 		if p.accept(`\`) {
 			name = `\`
 		}
-		if name += p.readWhile("a flag", isAtom); name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
+		if name += p.readWhile("a flag", isAtomChar); name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
 			p.failUnknown("flag", name)
 		}
 		if names = append(names, name); len(names) > flagsMax {
@@ -230,8 +230,8 @@ const (
 	dateTimeLayout = "02-Jan-2006 15:04:05 -0700"
 )
 
-// readTime parses a date in the given layout. The day may have one or two digits.
-func (p *parser) readTime(layout string) time.Time {
+// readDate parses a date in the given layout. The day may have one or two digits.
+func (p *parser) readDate(layout string) time.Time {
 	text := p.readAstring()
 	t, err := time.ParseInLocation(strings.TrimPrefix(layout, "0"), strings.TrimPrefix(text, " "), time.UTC)
 	if err != nil {

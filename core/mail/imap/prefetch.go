@@ -65,10 +65,10 @@ func (c *messageContent) bufferedBytes(e byteRange) ([]byte, bool) {
 	return nil, false
 }
 
-// readRange reads a byte range of a message into memory.
-func (s *session) readRange(ctx context.Context, summary *mail.Summary, e byteRange) ([]byte, error) {
+// readMessageRange reads a byte range of a message into memory.
+func (s *session) readMessageRange(ctx context.Context, summary *mail.Summary, e byteRange) ([]byte, error) {
 	b := bytes.NewBuffer(make([]byte, 0, e.n))
-	err := s.account.Read(ctx, summary, e.offset, e.n, b)
+	err := s.account.ReadMessage(ctx, summary, e.offset, e.n, b)
 	return b.Bytes(), err
 }
 
@@ -90,7 +90,7 @@ func (f *fetchCommand) prefetchContent(s *session, list []messageContent) (n int
 	}
 	read := func(ctx context.Context, i int) error {
 		c := reads[i]
-		c.bytes, c.err = s.readRange(ctx, c.summary, c.prefetched)
+		c.bytes, c.err = s.readMessageRange(ctx, c.summary, c.prefetched)
 		return nil
 	}
 	// only a panic causes an error here
@@ -115,10 +115,10 @@ func (f *fetchCommand) coveringRange(summary *mail.Summary) byteRange {
 	return byteRange{from, max(0, to-from)}
 }
 
-// loadPipelined is like loadSummaries for a single message. Some clients pipeline one FETCH per message, so
-// it also prefetches the messages of the FETCH commands that are already buffered, and keeps them in the
-// session.
-func (f *fetchCommand) loadPipelined(s *session, index int) ([]messageContent, error) {
+// loadWithReadAhead loads the summary and content of a single message. Some clients pipeline one FETCH per
+// message, so it also prefetches the messages of the FETCH commands that are already buffered, and keeps them
+// in the session.
+func (f *fetchCommand) loadWithReadAhead(s *session, index int) ([]messageContent, error) {
 	if len(s.prefetched) == 0 || s.prefetched[0].blob != s.box.messages.At(index).Blob {
 		list, err := s.loadSummaries(append([]int{index}, s.peekPipelinedFetches()...))
 		if err != nil {
@@ -141,7 +141,7 @@ func (s *session) peekPipelinedFetches() (indexes []int) {
 		uid := p.accept(" UID")
 		p.expect(" FETCH ")
 		set := p.readSequenceSet(uid)
-		if p.skipSpace(); p.err != nil || !set.isSingle() || len(indexes) == summaryBatchSize-1 {
+		if p.expectSpace(); p.err != nil || !set.isSingle() || len(indexes) == summaryBatchSize-1 {
 			break
 		}
 		resolved, _ := s.box.resolveSet(set) // the error is reported when the command runs

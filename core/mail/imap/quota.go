@@ -9,8 +9,8 @@ func (s *session) sendQuota(used, quota int64) {
 	s.out.writeLine(`* QUOTA "" (STORAGE %d %d)`, toKiB(used), toKiB(quota))
 }
 
-func parseGetQuota(p *parser) action {
-	root := p.skipSpace().readAstring()
+func parseGetQuota(p *parser) commandFunc {
+	root := p.expectSpace().readAstring()
 	return func(s *session) error {
 		used, quota, err := s.account.Usage(s.ctx)
 		switch {
@@ -24,8 +24,8 @@ func parseGetQuota(p *parser) action {
 	}
 }
 
-func parseGetQuotaRoot(p *parser) action {
-	name := p.skipSpace().readMailboxName()
+func parseGetQuotaRoot(p *parser) commandFunc {
+	name := p.expectSpace().readMailboxName()
 	return func(s *session) error {
 		used, quota, err := s.account.Usage(s.ctx)
 		switch {
@@ -41,10 +41,10 @@ func parseGetQuotaRoot(p *parser) action {
 	}
 }
 
-func parseSetQuota(p *parser) action {
-	p.skipSpace().readAstring()
-	p.skipSpace().readOptions(func(string) bool {
-		p.skipSpace().readNumber(63)
+func parseSetQuota(p *parser) commandFunc {
+	p.expectSpace().readAstring()
+	p.expectSpace().readOptions(func(string) bool {
+		p.expectSpace().readNumber(63)
 		return true
 	})
 	return func(*session) error { return statusNo("NOPERM", "Only the operator can set quotas.") }

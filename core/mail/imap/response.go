@@ -90,7 +90,7 @@ func (r *fetchResponse) writeSection(it fetchItem, c *messageContent) (err error
 		if err := r.reserveMemory(2 * source.n); err != nil { // the source and the data derived from it
 			return err
 		}
-		if data, err = r.readRange(r.ctx, c.summary, source); err != nil {
+		if data, err = r.readMessageRange(r.ctx, c.summary, source); err != nil {
 			return err
 		}
 	}
@@ -100,10 +100,10 @@ func (r *fetchResponse) writeSection(it fetchItem, c *messageContent) (err error
 		return nil
 	case formFields, formFieldsNot:
 		if source.n > 0 {
-			data = mime.AppendFields(nil, data, sec.fields, sec.form == formFieldsNot)
+			data = mime.AppendMatchingFields(nil, data, sec.fields, sec.form == formFieldsNot)
 		}
 	case formBinary, formBinarySize:
-		if data, err = c.summary.Root.Binary(sec.path, data); err != nil {
+		if data, err = c.summary.Root.DecodeBinary(sec.path, data); err != nil {
 			return err
 		}
 	}
@@ -141,14 +141,14 @@ func writeLiteralData(out *responseWriter, data []byte) {
 // writerFunc adapts a function to io.Writer.
 type writerFunc func(p []byte) error
 
-// Write implements io.Writer.
+// Write passes p on and always reports it as fully written; only the error indicates a failure.
 func (w writerFunc) Write(p []byte) (int, error) { return len(p), w(p) }
 
 // streamSection streams a byte range of a message to the client. The item starts only when the first bytes
 // arrive. After that, a read error cannot be reported in the protocol and closes the connection.
 func (r *fetchResponse) streamSection(name string, summary *mail.Summary, e byteRange) error {
 	sent := int64(0)
-	err := r.account.Read(r.ctx, summary, e.offset, e.n, writerFunc(func(p []byte) error {
+	err := r.account.ReadMessage(r.ctx, summary, e.offset, e.n, writerFunc(func(p []byte) error {
 		if sent == 0 && len(p) > 0 {
 			r.beginItem(name).writeLine("{%d}", e.n)
 		}

@@ -27,7 +27,7 @@ type searchCommand struct {
 	partial                    partialRange
 }
 
-func parseSearch(p *parser) action {
+func parseSearch(p *parser) commandFunc {
 	c := &searchCommand{extended: p.enabled.hasAny(rev2)}
 	if !p.uid && p.enabled.hasAny(uidOnly) {
 		p.fail(errUIDRequired)
@@ -36,7 +36,7 @@ func parseSearch(p *parser) action {
 		c.extended = true
 		p.readOptions(func(name string) bool {
 			if name == "PARTIAL" && c.partial.first == 0 {
-				c.partial = p.skipSpace().readPartialRange()
+				c.partial = p.expectSpace().readPartialRange()
 				return true
 			}
 			return enableOption(map[string]*bool{"MIN": &c.min, "MAX": &c.max, "ALL": &c.all, "COUNT": &c.count,
@@ -51,10 +51,10 @@ func parseSearch(p *parser) action {
 	if p.accept(" CHARSET ") {
 		charset = p.readAstring()
 	}
-	keys := keyParser{parser: p.skipSpace(), charset: charset}
-	c.key = keys.readKeys()
+	keys := searchKeyParser{parser: p.expectSpace(), charset: charset}
+	c.key = keys.readSearchKeys()
 	c.usesModSeq, c.usesSeqNums = keys.usesModSeq, keys.usesSeqNums
-	if _, known := mime.FromCharset("", charset); !known {
+	if _, known := mime.DecodeCharset("", charset); !known {
 		return func(s *session) error {
 			c.saveResult(s, nil)
 			return statusNo("BADCHARSET (UTF-8 US-ASCII)", "Unsupported charset. Use UTF-8.")
@@ -80,7 +80,7 @@ func (c *searchCommand) run(s *session) error {
 	if c.usesModSeq {
 		s.enableExtensions(condStore)
 	}
-	if err := s.sendUpdates(); err != nil {
+	if err := s.sendMailboxUpdates(); err != nil {
 		return err
 	}
 	found, err := c.findMatches(s)
@@ -95,7 +95,7 @@ func (c *searchCommand) run(s *session) error {
 		highest = max(highest, s.box.messages.At(returned[i]).ModSeq)
 	}
 	if !c.extended {
-		sendSearch(s, found, highest)
+		sendSearchResponse(s, found, highest)
 	} else if c.wantsResponse() {
 		c.sendESearch(s, found, highest)
 	}
@@ -202,7 +202,7 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 		return noMatch, err
 	}
 	defer s.searchMemory.Release(memory)
-	text, err := s.readRange(ctx, m.summary, byteRange{0, size})
+	text, err := s.readMessageRange(ctx, m.summary, byteRange{0, size})
 	switch {
 	case errors.Is(err, mail.ErrNoMessage):
 		return noMatch, nil
@@ -221,7 +221,7 @@ func (s *session) messageNumber(i int) uint64 {
 	return uint64(i + 1)
 }
 
-func sendSearch(s *session, found []int, modSeq uint64) {
+func sendSearchResponse(s *session, found []int, modSeq uint64) {
 	s.out.writeText("* SEARCH")
 	for _, i := range found {
 		s.out.writeText(" ")

@@ -16,14 +16,14 @@ type qresyncParams struct {
 	known       mail.UIDSet
 }
 
-func parseSelect(readOnly bool) func(*parser) action {
-	return func(p *parser) action {
-		name := p.skipSpace().readMailboxName()
+func parseSelect(readOnly bool) func(*parser) commandFunc {
+	return func(p *parser) commandFunc {
+		name := p.expectSpace().readMailboxName()
 		var enable extensionSet
 		var since qresyncParams
 		p.readOptionsIfAny(func(option string) bool {
 			if enable = condStore; option == "QRESYNC" {
-				since = p.skipSpace().readQResyncParams()
+				since = p.expectSpace().readQResyncParams()
 			}
 			return option == "QRESYNC" || option == "CONDSTORE"
 		})
@@ -39,7 +39,7 @@ func (p *parser) readQResyncParams() (r qresyncParams) {
 		p.fail(statusBad("The QRESYNC parameter requires ENABLE QRESYNC."))
 	}
 	p.expect("(")
-	r.uidValidity, r.modSeq = p.readNonZero(), p.skipSpace().readNumber(63)
+	r.uidValidity, r.modSeq = p.readNonZero(), p.expectSpace().readNumber(63)
 	r.known = mail.UIDSet{{First: 1, Last: math.MaxUint32}}
 	if !p.hasPrefix(" (") && p.accept(" ") {
 		known := p.readSequenceSet(true)
@@ -47,7 +47,7 @@ func (p *parser) readQResyncParams() (r qresyncParams) {
 	}
 	if p.accept(" (") { // ignore the optional sequence match data, which only lets a server shorten its response
 		p.readSequenceSet(false)
-		p.skipSpace().readSequenceSet(true)
+		p.expectSpace().readSequenceSet(true)
 		p.expect(")")
 	}
 	p.expect(")")
@@ -60,7 +60,7 @@ const unseenScanMax = 1000
 // selectMailbox implements SELECT and EXAMINE. It scans all messages only if the client resynchronizes with
 // QRESYNC.
 func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams) error {
-	box, info, err := s.account.Open(s.ctx, name)
+	box, info, err := s.account.OpenMailbox(s.ctx, name)
 	if err != nil {
 		return err
 	}
@@ -121,8 +121,8 @@ func (s *session) unselectMailbox() {
 	}
 }
 
-// closeMailbox implements CLOSE, which expunges without sending EXPUNGE responses.
-func (s *session) closeMailbox() error {
+// expungeAndClose implements CLOSE, which expunges without sending EXPUNGE responses.
+func (s *session) expungeAndClose() error {
 	if err := s.expungeDeleted(nil); err != nil && !errors.Is(err, errMailboxDeleted) {
 		return err
 	}
@@ -138,8 +138,8 @@ const (
 
 // parseUIDBatches parses the UIDBATCHES command, which divides the mailbox into UID ranges, starting from the
 // newest message.
-func parseUIDBatches(p *parser) action {
-	size, first, last := int64(p.skipSpace().readNonZero()), int64(1), int64(math.MaxUint32)
+func parseUIDBatches(p *parser) commandFunc {
+	size, first, last := int64(p.expectSpace().readNonZero()), int64(1), int64(math.MaxUint32)
 	if p.accept(" ") {
 		first = int64(p.readNonZero())
 		p.expect(":")
@@ -154,7 +154,7 @@ func parseUIDBatches(p *parser) action {
 		p.fail(statusNo("TOOFEW", fmt.Sprintf("The batch size must be at least %d messages.", uidBatchSizeMin)))
 	}
 	return func(s *session) error {
-		if err := s.sendUpdates(); err != nil {
+		if err := s.sendMailboxUpdates(); err != nil {
 			return err
 		}
 		s.out.writeText("* UIDBATCHES (TAG ", formatString(s.command.tag, false), ")")

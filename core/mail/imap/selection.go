@@ -71,7 +71,7 @@ func (b *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
 // uidsOf returns the UIDs of the messages at the given ascending indexes.
 func (b *selectedMailbox) uidsOf(indexes []int) (uids mail.UIDSet) {
 	for _, i := range indexes {
-		uids = uids.AddVersion(b.messages.At(i).UID)
+		uids = uids.Add(b.messages.At(i).UID)
 	}
 	return uids
 }
@@ -83,7 +83,7 @@ func (b *selectedMailbox) numbersOf(indexes []int, uid bool) (numbers mail.UIDSe
 		return b.uidsOf(indexes)
 	}
 	for _, i := range indexes {
-		numbers = numbers.AddVersion(mail.UID(i + 1))
+		numbers = numbers.Add(mail.UID(i + 1))
 	}
 	return numbers
 }
@@ -111,7 +111,7 @@ func (b *selectedMailbox) diffView(v *mail.View, freezeSeqNums bool) (d viewDiff
 	for c := range b.messages.Diff(v.Messages) {
 		switch {
 		case c.Old == nil && c.New.UID < b.uidNext:
-			hidden = hidden.AddVersion(c.New.UID)
+			hidden = hidden.Add(c.New.UID)
 		case c.Old == nil:
 			d.added = true
 		case c.New != nil:
@@ -128,21 +128,21 @@ func (b *selectedMailbox) diffView(v *mail.View, freezeSeqNums bool) (d viewDiff
 
 // latestView returns this server's latest view of the selected mailbox, without a round trip.
 func (s *session) latestView() (*mail.View, error) {
-	v, err := s.box.Wait(s.ctx, nil)
-	return v, selectedError(err)
+	v, err := s.box.WaitForChange(s.ctx, nil)
+	return v, byeIfMailboxDeleted(err)
 }
 
-// selectedError translates an error from the selected mailbox: ErrNoMailbox becomes a BYE that ends the
+// byeIfMailboxDeleted translates an error from the selected mailbox: ErrNoMailbox becomes a BYE that ends the
 // session.
-func selectedError(err error) error {
+func byeIfMailboxDeleted(err error) error {
 	if errors.Is(err, mail.ErrNoMailbox) {
 		return errMailboxDeleted
 	}
 	return err
 }
 
-// sendUpdates sends untagged responses for the changes in this server's latest view of the selected mailbox.
-func (s *session) sendUpdates() error {
+// sendMailboxUpdates sends untagged responses for the changes in this server's latest view of the selected mailbox.
+func (s *session) sendMailboxUpdates() error {
 	v, err := s.latestView()
 	if err == nil {
 		s.advanceView(v, s.command.freezeSeqNums, nil)
@@ -158,7 +158,7 @@ func (s *session) syncMailbox() error {
 		return nil
 	}
 	if _, err := s.box.Sync(s.ctx); err != nil && !errors.Is(err, mail.ErrNoMailbox) {
-		s.out.writeLine("* %v", statusOf(err))
+		s.out.writeLine("* %v", statusForError(err))
 	}
 	return nil
 }

@@ -79,12 +79,12 @@ func TestNamesInUTF7(t *testing.T) {
 	for _, c := range [][2]string{
 		{"~peter/mail/台北/日本語", "~peter/mail/&U,BTFw-/&ZeVnLIqe-"}, {"&📬", "&-&2D3c7A-"},
 	} {
-		if name, ok := decodeName(c[1]); !ok || name != c[0] || encodeName(c[0]) != c[1] {
-			t.Errorf("%q is encoded as %q, and %q decoded as %q", c[0], encodeName(c[0]), c[1], name)
+		if name, ok := decodeUTF7(c[1]); !ok || name != c[0] || encodeUTF7(c[0]) != c[1] {
+			t.Errorf("%q is encoded as %q, and %q decoded as %q", c[0], encodeUTF7(c[0]), c[1], name)
 		}
 	}
 	for _, text := range []string{"&", "&Jjo!", "&U,BTFw-&ZeVnLIqe-", "&AGE-", "&2D0-", "ä"} {
-		if name, ok := decodeName(text); ok {
+		if name, ok := decodeUTF7(text); ok {
 			t.Errorf("%q was accepted, as %q", text, name)
 		}
 	}

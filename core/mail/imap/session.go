@@ -87,7 +87,7 @@ func (s *session) handleCommand() error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkPassword(); err != nil {
+	if err := s.checkPasswordNotRevoked(); err != nil {
 		return err
 	}
 	c := parseCommand(r, s.currentState(), s.enabled)
@@ -107,8 +107,8 @@ func (s *session) handleCommand() error {
 	return s.completeCommand(c.run(s))
 }
 
-// checkPassword returns a BYE status if the password used to log in has been revoked.
-func (s *session) checkPassword() error {
+// checkPasswordNotRevoked returns a BYE status if the password used to log in has been revoked.
+func (s *session) checkPasswordNotRevoked() error {
 	if s.account != nil && !s.account.PasswordValid(s.password) {
 		return statusBye("EXPIRED", "The password is no longer valid. Log in again.")
 	}
@@ -130,7 +130,7 @@ func (s *session) completeCommand(result error) error {
 	}
 	answer := &statusResponse{"OK", c.code, c.name + " completed."}
 	if result != nil {
-		answer = statusOf(result)
+		answer = statusForError(result)
 	}
 	if answer.kind == "BYE" {
 		return s.handleBye(answer)
@@ -140,7 +140,7 @@ func (s *session) completeCommand(result error) error {
 	}
 	var deleted error
 	if s.box != nil && answer.kind != "BAD" && c.afterResponse == nil {
-		deleted = s.sendUpdates()
+		deleted = s.sendMailboxUpdates()
 		s.sendHighestModSeq(answer)
 	}
 	s.out.writeLine("%s %v", c.tag, answer)

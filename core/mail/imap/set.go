@@ -47,7 +47,7 @@ func (p *parser) readSequenceSet(uid bool) sequenceSet {
 		}
 		s.star = s.star || a == 0
 	}
-	s.fixed = mail.Union(ranges)
+	s.fixed = mail.UnionRanges(ranges)
 	return s
 }
 
@@ -69,7 +69,7 @@ func (s *sequenceSet) expandStar(last mail.UID) mail.UIDSet {
 	if !s.star {
 		return s.fixed
 	}
-	return mail.Union(append([]mail.UIDRange{s.starRange(last)}, s.fixed...))
+	return mail.UnionRanges(append([]mail.UIDRange{s.starRange(last)}, s.fixed...))
 }
 
 // containsNumber is equivalent to s.expandStar(last).Has(n), but does not allocate.
@@ -93,10 +93,10 @@ func intersectUIDs(a, b mail.UIDSet) (both mail.UIDSet) {
 	return both
 }
 
-// setOf converts an ascending list of UIDs to a set.
-func setOf(uids []mail.UID) (s mail.UIDSet) {
+// uidSetOf converts an ascending list of UIDs to a set.
+func uidSetOf(uids []mail.UID) (s mail.UIDSet) {
 	for _, uid := range uids {
-		s = s.AddVersion(uid)
+		s = s.Add(uid)
 	}
 	return s
 }

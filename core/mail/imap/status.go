@@ -72,9 +72,9 @@ var responseCodes = []struct {
 	{mime.ErrUnknownEncoding, "UNKNOWN-CTE"},
 }
 
-// statusOf converts an error to the status response for the client. Unrecognized errors become NO
+// statusForError converts an error to the status response for the client. Unrecognized errors become NO
 // [UNAVAILABLE].
-func statusOf(err error) *statusResponse {
+func statusForError(err error) *statusResponse {
 	if s, ok := errors.AsType[*statusResponse](err); ok {
 		return s
 	}

@@ -18,22 +18,22 @@ type storeCommand struct {
 	unchangedSince uint64
 }
 
-func parseStore(p *parser) action {
-	c := &storeCommand{set: p.skipSpace().readSequenceSet(p.uid), op: mail.ReplaceFlags}
+func parseStore(p *parser) commandFunc {
+	c := &storeCommand{set: p.expectSpace().readSequenceSet(p.uid), op: mail.ReplaceFlags}
 	p.readOptionsIfAny(func(name string) bool {
 		if c.conditional = name == "UNCHANGEDSINCE"; c.conditional {
-			c.unchangedSince = p.skipSpace().readNumber(63)
+			c.unchangedSince = p.expectSpace().readNumber(63)
 		}
 		return c.conditional
 	})
-	if p.skipSpace().accept("+") {
+	if p.expectSpace().accept("+") {
 		c.op = mail.AddFlags
 	} else if p.accept("-") {
 		c.op = mail.RemoveFlags
 	}
 	p.expect("FLAGS")
 	c.silent = p.accept(".SILENT")
-	c.flags = p.skipSpace().readFlags()
+	c.flags = p.expectSpace().readFlags()
 	return c.run
 }
 
@@ -47,9 +47,9 @@ func (c *storeCommand) run(s *session) error {
 		return c.runConditional(s, indexes)
 	}
 	uids := b.uidsOf(indexes)
-	v, err := b.Store(s.ctx, uids, c.op, c.flags)
+	v, err := b.StoreFlags(s.ctx, uids, c.op, c.flags)
 	if err != nil {
-		return selectedError(err)
+		return byeIfMailboxDeleted(err)
 	}
 	// memoized, as adjacent messages often have the same flags
 	var from, to mail.Flags = "", mail.Flags("").Apply(c.op, c.flags)
@@ -76,9 +76,9 @@ func (c *storeCommand) run(s *session) error {
 func (c *storeCommand) runConditional(s *session, indexes []int) error {
 	s.enableExtensions(condStore)
 	b, uids := s.box, s.box.uidsOf(indexes)
-	v, modified, err := b.StoreIf(s.ctx, uids, c.op, c.flags, c.unchangedSince)
+	v, modified, err := b.StoreFlagsIfUnchanged(s.ctx, uids, c.op, c.flags, c.unchangedSince)
 	if err != nil {
-		return selectedError(err)
+		return byeIfMailboxDeleted(err)
 	}
 	before := b.messages
 	s.advanceViewInPlace(v, uids)
@@ -97,11 +97,11 @@ func (c *storeCommand) runConditional(s *session, indexes []int) error {
 }
 
 // parseExpunge parses the EXPUNGE and UID EXPUNGE (RFC 4315) commands.
-func parseExpunge(p *parser) action {
+func parseExpunge(p *parser) commandFunc {
 	if !p.uid {
 		return func(s *session) error { return s.expungeDeleted(nil) }
 	}
-	set := p.skipSpace().readSequenceSet(true)
+	set := p.expectSpace().readSequenceSet(true)
 	return func(s *session) error {
 		indexes, err := s.box.resolveSet(set)
 		if err != nil {
@@ -123,7 +123,7 @@ func (s *session) expungeDeleted(include func(mail.UID) bool) error {
 	marked := func(v *mail.View) (uids mail.UIDSet) {
 		for _, m := range v.Messages.All() {
 			if (include == nil || include(m.UID)) && m.Flags.Has(mail.Deleted) {
-				uids = uids.AddVersion(m.UID)
+				uids = uids.Add(m.UID)
 			}
 		}
 		return uids
@@ -134,5 +134,5 @@ func (s *session) expungeDeleted(include func(mail.UID) bool) error {
 	if v, err = s.box.Sync(s.ctx); err == nil { // another server may have cleared the flag
 		_, err = s.box.Expunge(s.ctx, marked(v))
 	}
-	return selectedError(err)
+	return byeIfMailboxDeleted(err)
 }

@@ -39,7 +39,7 @@ func TestStories(t *testing.T) {
 			s := &story{cluster: newCluster(t), named: map[string]*client{}, values: map[string][]string{}}
 			var told string
 			s.do(t, func(ctx context.Context) {
-				told = golden.Replay(t, path, func(words []string) string { return s.step(ctx, words) })
+				told = golden.RunScript(t, path, func(words []string) string { return s.step(ctx, words) })
 			})
 			golden.Check(t, path, told)
 		})

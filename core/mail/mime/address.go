@@ -98,7 +98,7 @@ func (s *scanner) readSourceRoute() string {
 }
 
 func (s *scanner) readAddrSpec() (local, domain string) {
-	if local = s.readDotted(); s.accept('@') {
+	if local = s.readDottedWords(); s.accept('@') {
 		domain = s.readDomain()
 	}
 	return local, domain
@@ -106,16 +106,16 @@ func (s *scanner) readAddrSpec() (local, domain string) {
 
 func (s *scanner) readDomain() string {
 	if !s.nextIs('[') {
-		return s.readDotted()
+		return s.readDottedWords()
 	}
-	literal, rest := cutEnclosed(s.rest, ']')
+	literal, rest := cutQuotedOrComment(s.rest, ']')
 	s.rest = rest
 	s.advance(0)
 	return "[" + literal + "]"
 }
 
-// readDotted parses dot-separated words, as in a local part or a domain.
-func (s *scanner) readDotted() string {
+// readDottedWords parses dot-separated words, as in a local part or a domain.
+func (s *scanner) readDottedWords() string {
 	var words []string
 	for more := true; more; more = s.accept('.') {
 		word, _ := s.readWordOrQuoted(atomSpecials)

@@ -17,13 +17,13 @@ import (
 // response code UNKNOWN-CTE.
 var ErrUnknownEncoding = errors.New("unknown transfer encoding")
 
-// Binary returns the value of the FETCH item BINARY[path], which is the section with its transfer encoding
-// removed. p must be the message's root, and section must hold the bytes of p.Section(path, SectionWhole).
-// The result may alias section.
+// DecodeBinary returns the value of the FETCH item BINARY[path], which is the section with its transfer
+// encoding removed. p must be the message's root, and section must hold the bytes of p.SectionRange(path,
+// SectionWhole). The result may alias section.
 //
 // Errors: ErrUnknownEncoding.
-func (p *Part) Binary(path []int, section []byte) ([]byte, error) {
-	if p = p.Find(path); p == nil || len(path) == 0 || p.kind == kindMultipart {
+func (p *Part) DecodeBinary(path []int, section []byte) ([]byte, error) {
+	if p = p.FindPart(path); p == nil || len(path) == 0 || p.kind == kindMultipart {
 		return section, nil
 	}
 	return p.decodeBody(section)
@@ -51,14 +51,14 @@ func decodeBase64(text []byte) []byte {
 		decoded, err := base64.RawStdEncoding.AppendDecode(out, run)
 		if err != nil {
 			// The only remaining error is a single trailing character, which encodes no byte.
-			decoded, _ = base64.RawStdEncoding.AppendDecode(out, bytes.Map(base64Only, run))
+			decoded, _ = base64.RawStdEncoding.AppendDecode(out, bytes.Map(keepBase64Rune, run))
 		}
 		out = decoded
 	}
 	return out
 }
 
-func base64Only(r rune) rune {
+func keepBase64Rune(r rune) rune {
 	if 'A' <= r && r <= 'Z' || 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || r == '+' || r == '/' {
 		return r
 	}
@@ -95,8 +95,8 @@ func appendUnescaped(dst, text []byte) []byte {
 	}
 }
 
-// FromCharset converts text from the named charset to UTF-8. It reports false if the charset is unknown.
-func FromCharset(text, charset string) (string, bool) {
+// DecodeCharset converts text from the named charset to UTF-8. It reports false if the charset is unknown.
+func DecodeCharset(text, charset string) (string, bool) {
 	_, err := htmlindex.Get(charset)
 	return toUTF8([]byte(text), charset), err == nil
 }
@@ -117,9 +117,9 @@ func toUTF8(text []byte, charset string) string {
 	return strings.ToValidUTF8(string(text), "\uFFFD")
 }
 
-// decodeWords converts a header value to UTF-8, decoding its encoded words (RFC 2047). Some mailers split a
+// decodeEncodedWords converts a header value to UTF-8, decoding its encoded words (RFC 2047). Some mailers split a
 // character across words, so adjacent words in the same charset are converted together.
-func decodeWords(value []byte) string {
+func decodeEncodedWords(value []byte) string {
 	var out strings.Builder
 	var pending []byte // decoded bytes of the preceding words, not yet converted
 	charset, plain := "", 0

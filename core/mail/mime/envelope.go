@@ -30,7 +30,7 @@ func AppendEnvelope(dst, header []byte) []byte {
 	var lists [len(envelopeFields)][]envelopeAddress
 	budget := envelopeMax
 	for f := range Fields(header) {
-		i := slices.IndexFunc(envelopeFields[:], f.Is)
+		i := slices.IndexFunc(envelopeFields[:], f.HasName)
 		if i < 0 || len(f.Raw) > budget {
 			continue
 		}
@@ -44,9 +44,9 @@ func AppendEnvelope(dst, header []byte) []byte {
 	for i, text := range texts {
 		switch {
 		case i == subjectField && text != nil:
-			dst = appendString(dst, collapseSpaces(string(text)))
+			dst = appendIMAPString(dst, collapseSpaces(string(text)))
 		case i < fromField || i > bccField:
-			dst = appendValue(dst, text)
+			dst = appendHeaderValue(dst, text)
 		case i <= replyToField && lists[i] == nil:
 			dst = appendAddressList(dst, lists[fromField])
 		default:
@@ -54,7 +54,7 @@ func AppendEnvelope(dst, header []byte) []byte {
 		}
 		dst = append(dst, ' ')
 	}
-	return closeList(dst)
+	return closeParenList(dst)
 }
 
 func appendAddressList(dst []byte, list []envelopeAddress) []byte {
@@ -68,16 +68,16 @@ func appendAddressList(dst []byte, list []envelopeAddress) []byte {
 			if text == "" {
 				dst = append(dst, "NIL "...)
 			} else {
-				dst = append(appendString(dst, text), ' ')
+				dst = append(appendIMAPString(dst, text), ' ')
 			}
 		}
-		dst = closeList(dst)
+		dst = closeParenList(dst)
 	}
 	return append(dst, ')')
 }
 
-// closeList replaces the space after the last element of a list with a closing parenthesis.
-func closeList(dst []byte) []byte { return append(dst[:len(dst)-1], ')') }
+// closeParenList replaces the space after the last element of a list with a closing parenthesis.
+func closeParenList(dst []byte) []byte { return append(dst[:len(dst)-1], ')') }
 
 // collapseSpaces trims text and replaces each run of white space with a single space.
 func collapseSpaces(text string) string {
@@ -88,17 +88,17 @@ func collapseSpaces(text string) string {
 	return strings.Join(words, " ")
 }
 
-// appendValue appends an unfolded header value as an IMAP string, or NIL if value is nil.
-func appendValue(dst, value []byte) []byte {
+// appendHeaderValue appends an unfolded header value as an IMAP string, or NIL if value is nil.
+func appendHeaderValue(dst, value []byte) []byte {
 	if value == nil {
 		return append(dst, "NIL"...)
 	}
-	return appendString(dst, string(unfoldValue(value)))
+	return appendIMAPString(dst, string(unfoldValue(value)))
 }
 
-// appendString appends text as an IMAP quoted string. It uses a literal if quoting is impossible or would
+// appendIMAPString appends text as an IMAP quoted string. It uses a literal if quoting is impossible or would
 // need escapes, which some clients cannot parse.
-func appendString(dst []byte, text string) []byte {
+func appendIMAPString(dst []byte, text string) []byte {
 	text = strings.ReplaceAll(text, "\x00", "\uFFFD")
 	for _, c := range []byte(text) {
 		if c > 0x7f || c == '"' || c == '\\' || c == '\r' || c == '\n' {

@@ -38,7 +38,7 @@ func FuzzStoredPart(f *testing.F) {
 			return
 		}
 		root.AppendStructure(nil, StructureOptions{Extended: true, Rev2: true})
-		if offset, n, _ := root.Section([]int{1, 1}, SectionText); offset < 0 || n < 0 || n > root.End-offset {
+		if offset, n, _ := root.SectionRange([]int{1, 1}, SectionText); offset < 0 || n < 0 || n > root.End-offset {
 			t.Fatalf("%d bytes at %d, of %d", n, offset, root.End)
 		}
 	})
@@ -65,7 +65,7 @@ func checkMessage(t *testing.T, message []byte) *Part {
 	root, size := Parse(message), int64(len(message))
 	if !root.isWellNested(0, size) || root.Header != 0 || root.End != size ||
 		root.Body != int64(HeaderSize(message)) {
-		t.Fatalf("the parts do not nest in %d bytes: %+v", size, root.appendStored(nil, 0))
+		t.Fatalf("the parts do not nest in %d bytes: %+v", size, root.appendFlattened(nil, 0))
 	}
 	stored, err := codec.Marshal(root)
 	if err != nil || len(stored) > 256<<10 {
@@ -73,16 +73,16 @@ func checkMessage(t *testing.T, message []byte) *Part {
 	}
 	var loaded Part
 	if err := codec.Unmarshal(stored, &loaded); err != nil || !reflect.DeepEqual(&loaded, root) {
-		t.Fatalf("stored %+v, loaded %+v: %v", root.appendStored(nil, 0), loaded.appendStored(nil, 0), err)
+		t.Fatalf("stored %+v, loaded %+v: %v", root.appendFlattened(nil, 0), loaded.appendFlattened(nil, 0), err)
 	}
 	for _, f := range []StructureOptions{{}, {Extended: true}, {Extended: true, Rev2: true}} {
 		g := grammar{t: t, rest: string(root.AppendStructure(nil, f)), format: f}
 		g.body(func(path []int, size int64) {
-			offset, n, ok := root.Section(path, SectionWhole)
+			offset, n, ok := root.SectionRange(path, SectionWhole)
 			if n != size || !ok && size > 0 {
 				t.Fatalf("part %v has %d bytes, and the structure says %d", path, n, size)
 			}
-			if data, _ := root.Binary(path, message[offset:offset+n]); int64(len(data)) > n {
+			if data, _ := root.DecodeBinary(path, message[offset:offset+n]); int64(len(data)) > n {
 				t.Fatalf("part %v grew from %d to %d bytes when it was decoded", path, n, len(data))
 			}
 		}, nil, true)
@@ -90,7 +90,7 @@ func checkMessage(t *testing.T, message []byte) *Part {
 	}
 	checkHeader(t, message[:root.Body])
 	for text := range SearchTexts(message, root, true) {
-		if !utf8.ValidString(Fold(text)) || !utf8.ValidString(text) {
+		if !utf8.ValidString(FoldForSearch(text)) || !utf8.ValidString(text) {
 			t.Fatalf("text %q", text)
 		}
 	}
@@ -106,7 +106,7 @@ func checkHeader(t *testing.T, header []byte) {
 	g := grammar{t: t, rest: string(AppendEnvelope(nil, header))}
 	g.envelope()
 	g.end()
-	if all := AppendFields(nil, header, nil, true); !bytes.Equal(all, header) {
+	if all := AppendMatchingFields(nil, header, nil, true); !bytes.Equal(all, header) {
 		t.Fatalf("all fields of %q are %q", header, all)
 	}
 	if date, ok := SentDate(header); ok && (date.Year() < 1000 || date.Year() > 9999) {

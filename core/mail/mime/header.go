@@ -65,13 +65,13 @@ func Fields(header []byte) iter.Seq[Field] {
 	}
 }
 
-// Is reports whether the field has the given name, ignoring case.
-func (f Field) Is(name string) bool {
+// HasName reports whether the field has the given name, ignoring case.
+func (f Field) HasName(name string) bool {
 	return len(f.Name) == len(name) && name != "" && strings.EqualFold(string(f.Name), name)
 }
 
-// Text returns the field's value in UTF-8, unfolded and with encoded words decoded.
-func (f Field) Text() string { return decodeWords(unfoldValue(f.Value)) }
+// DecodedValue returns the field's value in UTF-8, unfolded and with encoded words decoded.
+func (f Field) DecodedValue() string { return decodeEncodedWords(unfoldValue(f.Value)) }
 
 // unfoldValue removes the line breaks from a folded header value.
 func unfoldValue(value []byte) []byte {
@@ -88,19 +88,19 @@ func unfoldValue(value []byte) []byte {
 // lookupField returns the value of the first header field with the given name, or nil.
 func lookupField(header []byte, name string) []byte {
 	for f := range Fields(header) {
-		if f.Is(name) {
+		if f.HasName(name) {
 			return f.Value
 		}
 	}
 	return nil
 }
 
-// AppendFields implements HEADER.FIELDS: it appends the header fields that match one of names, ignoring case,
+// AppendMatchingFields implements HEADER.FIELDS: it appends the header fields that match one of names, ignoring case,
 // followed by a blank line. If exclude is true it appends the other fields instead, for HEADER.FIELDS.NOT.
-func AppendFields(dst, header []byte, names []string, exclude bool) []byte {
+func AppendMatchingFields(dst, header []byte, names []string, exclude bool) []byte {
 	size := 0
 	for f := range Fields(header) {
-		if size += len(f.Raw); slices.ContainsFunc(names, f.Is) != exclude {
+		if size += len(f.Raw); slices.ContainsFunc(names, f.HasName) != exclude {
 			dst = append(dst, f.Raw...)
 		}
 	}

@@ -83,8 +83,8 @@ func (s *scanner) readParams() paramList {
 	}
 }
 
-// continuation is one segment of an RFC 2231 §3 parameter, named name*, name*0, name*1* and so on.
-type continuation struct {
+// paramSegment is one segment of an RFC 2231 §3 parameter, named name*, name*0, name*1* and so on.
+type paramSegment struct {
 	param
 	base     string
 	index    int
@@ -94,7 +94,7 @@ type continuation struct {
 // joinContinuations reassembles continued parameters. It returns the ordinary parameters first, followed by
 // the reassembled parameters sorted by name.
 func joinContinuations(list paramList) paramList {
-	var pieces []continuation
+	var pieces []paramSegment
 	list = slices.DeleteFunc(list, func(p param) bool {
 		base, number, ok := strings.Cut(p.name, "*")
 		if !ok {
@@ -103,11 +103,11 @@ func joinContinuations(list paramList) paramList {
 		extended := strings.HasSuffix(p.name, "*")
 		index, err := strconv.ParseUint(cmp.Or(strings.TrimSuffix(number, "*"), "0"), 10, 16)
 		if err == nil {
-			pieces = append(pieces, continuation{p, base, int(index), extended})
+			pieces = append(pieces, paramSegment{p, base, int(index), extended})
 		}
 		return err == nil
 	})
-	slices.SortStableFunc(pieces, func(a, b continuation) int {
+	slices.SortStableFunc(pieces, func(a, b paramSegment) int {
 		return cmp.Or(cmp.Compare(a.base, b.base), cmp.Compare(a.index, b.index))
 	})
 	for len(pieces) > 0 {
@@ -115,14 +115,14 @@ func joinContinuations(list paramList) paramList {
 		for n < len(pieces) && pieces[n].base == pieces[0].base {
 			n++
 		}
-		list, pieces = appendJoined(list, pieces[:n]), pieces[n:]
+		list, pieces = appendJoinedParam(list, pieces[:n]), pieces[n:]
 	}
 	return list
 }
 
-// appendJoined appends the sorted segments of one parameter as a single parameter, or unchanged if a segment
+// appendJoinedParam appends the sorted segments of one parameter as a single parameter, or unchanged if a segment
 // is missing.
-func appendJoined(list paramList, pieces []continuation) paramList {
+func appendJoinedParam(list paramList, pieces []paramSegment) paramList {
 	extended, complete := false, true
 	for i, p := range pieces {
 		extended, complete = extended || p.extended, complete && p.index == i

@@ -29,12 +29,12 @@ func describe(message []byte) string {
 	var walk func(path []int)
 	walk = func(path []int) {
 		for s, name := range []string{"whole", "HEADER", "TEXT", "MIME"} {
-			if offset, n, ok := root.Section(path, Specifier(s)); ok {
+			if offset, n, ok := root.SectionRange(path, Specifier(s)); ok {
 				fmt.Fprintf(&out, "%v %s: %d bytes, %.40q\n", path, name, n, message[offset:offset+n])
 			}
 		}
-		container := len(path) == 0 || root.Find(path).Parts != nil
-		for i := 1; container && root.Find(append(path, i)) != nil; i++ {
+		container := len(path) == 0 || root.FindPart(path).Parts != nil
+		for i := 1; container && root.FindPart(append(path, i)) != nil; i++ {
 			walk(append(path, i))
 		}
 	}
@@ -55,7 +55,7 @@ func TestBareLineFeeds(t *testing.T) {
 		a := read(t, path)
 		b := bare(a)
 		rootA, rootB := Parse(a), checkMessage(t, b)
-		if !slices.EqualFunc(rootA.appendStored(nil, 0), rootB.appendStored(nil, 0), func(x, y storedPart) bool {
+		if !slices.EqualFunc(rootA.appendFlattened(nil, 0), rootB.appendFlattened(nil, 0), func(x, y storedPart) bool {
 			return bytes.Equal(bare(a[x.Header:x.Body]), b[y.Header:y.Body]) &&
 				bytes.Equal(bare(a[x.Body:x.End]), b[y.Body:y.End]) &&
 				x.Lines == y.Lines && x.Depth == y.Depth
@@ -72,7 +72,7 @@ func TestBareLineFeeds(t *testing.T) {
 func TestMissingSections(t *testing.T) {
 	root := Parse(read(t, "testdata/nested.eml"))
 	for _, path := range [][]int{{0}, {-1}, {4}, {1, 3}, {2, 2}, {2, 1, 1}, {3, 3}} {
-		if _, _, ok := root.Section(path, SectionWhole); ok {
+		if _, _, ok := root.SectionRange(path, SectionWhole); ok {
 			t.Errorf("part %v exists", path)
 		}
 	}
@@ -130,7 +130,7 @@ func TestLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			last := checkMessage(t, []byte(tt.message))
-			parts := len(last.appendStored(nil, 0))
+			parts := len(last.appendFlattened(nil, 0))
 			for len(last.Parts) > 0 {
 				last = last.Parts[len(last.Parts)-1]
 			}
@@ -173,7 +173,7 @@ func TestAppendFields(t *testing.T) {
 	for not, want := range map[bool]string{
 		false: "To: a,\r\n b\r\nto : d\r\n\r\n", true: "no colon\r\nTop: c\r\n\r\n",
 	} {
-		if got := AppendFields(nil, []byte(header), []string{"TO", ""}, not); string(got) != want {
+		if got := AppendMatchingFields(nil, []byte(header), []string{"TO", ""}, not); string(got) != want {
 			t.Errorf("not=%v: %q", not, got)
 		}
 	}
@@ -190,7 +190,7 @@ func TestFieldText(t *testing.T) {
 		"Gr\xfc\xdfe":                                "Grüße",
 		"Grüße":                                      "Grüße",
 	} {
-		if got := (Field{Value: []byte(value)}).Text(); got != want {
+		if got := (Field{Value: []byte(value)}).DecodedValue(); got != want {
 			t.Errorf("%q: got %q, want %q", value, got, want)
 		}
 	}
@@ -205,7 +205,7 @@ func TestSearch(t *testing.T) {
 		for i, headers := range []bool{false, true} {
 			found := false
 			for text := range SearchTexts(message, Parse(message), headers) {
-				if found = strings.Contains(Fold(text), Fold(needle)); found {
+				if found = strings.Contains(FoldForSearch(text), FoldForSearch(needle)); found {
 					break
 				}
 			}
@@ -222,7 +222,7 @@ func TestFoldChunks(t *testing.T) {
 	for short := range 8 {
 		text := strings.Repeat("x", foldChunkSize-short) + "ü\u0301\u0323\ufdfa end"
 		pieces := slices.Collect(FoldChunks(text))
-		if len(pieces) != 2 || pieces[0]+pieces[1][NeedleMax:] != Fold(text) {
+		if len(pieces) != 2 || pieces[0]+pieces[1][NeedleMax:] != FoldForSearch(text) {
 			t.Errorf("%d bytes before the step: %d other pieces", short, len(pieces))
 		}
 	}
@@ -242,7 +242,7 @@ func FuzzFolded(f *testing.F) {
 		for piece := range FoldChunks(text) {
 			whole += piece[min(len(whole), NeedleMax):]
 		}
-		if whole != Fold(text) {
+		if whole != FoldForSearch(text) {
 			t.Errorf("%q, %d bytes before the step", end, short)
 		}
 	})
@@ -268,7 +268,7 @@ func TestSentDate(t *testing.T) {
 
 func binary(encoding, body string) (string, error) {
 	root := Parse([]byte("Content-Transfer-Encoding: " + encoding + "\r\n\r\n" + body))
-	data, err := root.Binary([]int{1}, []byte(body))
+	data, err := root.DecodeBinary([]int{1}, []byte(body))
 	return string(data), err
 }
 

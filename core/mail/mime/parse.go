@@ -55,7 +55,7 @@ func (p *parser) parsePart(start int, parent partContext) (*Part, delimiter) {
 	p.parts++
 	body := p.headerEnd(start)
 	part := &Part{Header: int64(start), Body: int64(body)}
-	complete := p.copyFields(part, parent.enclosed)
+	complete := p.copyStructureFields(part, parent.enclosed)
 	media := part.contentType()
 	switch {
 	case media.matchesType("multipart", ""):
@@ -137,14 +137,14 @@ func (p *parser) headerEnd(offset int) int {
 	return offset
 }
 
-// copyFields copies the header fields needed for BODYSTRUCTURE into the part. It reports whether the
+// copyStructureFields copies the header fields needed for BODYSTRUCTURE into the part. It reports whether the
 // essential fields fit in the budget.
-func (p *parser) copyFields(part *Part, enclosed bool) bool {
+func (p *parser) copyStructureFields(part *Part, enclosed bool) bool {
 	complete := true
 	for f := range Fields(p.message[part.Header:part.Body]) {
-		essential := slices.ContainsFunc(essentialFields, f.Is)
-		shown := slices.ContainsFunc(contentFields, f.Is) ||
-			enclosed && slices.ContainsFunc(envelopeFields[:], f.Is)
+		essential := slices.ContainsFunc(essentialFields, f.HasName)
+		shown := slices.ContainsFunc(contentFields, f.HasName) ||
+			enclosed && slices.ContainsFunc(envelopeFields[:], f.HasName)
 		switch {
 		case essential && len(f.Raw) > min(p.fieldBudget, essentialReserve):
 			complete = false

@@ -42,12 +42,12 @@ type storedPart struct {
 }
 
 // MarshalCBOR encodes the part and its descendants as a flat list.
-func (p Part) MarshalCBOR() ([]byte, error) { return codec.Marshal(p.appendStored(nil, 0)) }
+func (p Part) MarshalCBOR() ([]byte, error) { return codec.Marshal(p.appendFlattened(nil, 0)) }
 
-func (p *Part) appendStored(list []storedPart, depth int) []storedPart {
+func (p *Part) appendFlattened(list []storedPart, depth int) []storedPart {
 	list = append(list, storedPart{p.Header, p.Body, p.End, p.lines, p.kind, depth, p.fields})
 	for _, child := range p.Parts {
-		list = child.appendStored(list, depth+1)
+		list = child.appendFlattened(list, depth+1)
 	}
 	return list
 }
@@ -97,9 +97,9 @@ func (p *Part) isWellNested(from, to int64) bool {
 	return p.kind == kindMultipart || len(p.Parts) == 0
 }
 
-// Find returns the part of message p with the given IMAP part numbers, or nil if there is none. An empty path
+// FindPart returns the part of message p with the given IMAP part numbers, or nil if there is none. An empty path
 // returns p itself.
-func (p *Part) Find(path []int) *Part {
+func (p *Part) FindPart(path []int) *Part {
 	for i, number := range path {
 		inner := i < len(path)-1
 		switch {
@@ -122,15 +122,15 @@ type Specifier uint8
 // The section specifiers of RFC 9051 §6.4.5.1.
 const (
 	SectionWhole  Specifier = iota // BODY[] and BODY[1.2]
-	SectionHeader                  // HEADER; for HEADER.FIELDS, pass these bytes to AppendFields
+	SectionHeader                  // HEADER; for HEADER.FIELDS, pass these bytes to AppendMatchingFields
 	SectionText                    // TEXT
 	SectionMIME                    // MIME
 )
 
-// Section returns the byte range of an IMAP section of message p. ok is false if the section does not exist,
+// SectionRange returns the byte range of an IMAP section of message p. ok is false if the section does not exist,
 // in which case Dovecot responds with an empty string.
-func (p *Part) Section(path []int, s Specifier) (offset, n int64, ok bool) {
-	if p = p.Find(path); p == nil {
+func (p *Part) SectionRange(path []int, s Specifier) (offset, n int64, ok bool) {
+	if p = p.FindPart(path); p == nil {
 		return 0, 0, false
 	}
 	if len(path) > 0 && (s == SectionHeader || s == SectionText) {

@@ -24,18 +24,18 @@ func Preview(message []byte, root *Part) string {
 	}
 	body := message[p.Body:p.End]
 	if p.contentType().matchesType("text", "html") {
-		return previewText(stripTags(p.bodyText(firstLines(body, htmlScanMax))), false)
+		return previewText(stripTags(p.bodyText(truncateAtLineBreak(body, htmlScanMax))), false)
 	}
-	text := p.bodyText(firstLines(body, plainScanMax))
+	text := p.bodyText(truncateAtLineBreak(body, plainScanMax))
 	if own := previewText(text, true); own != "" {
 		return own
 	}
 	return previewText(text, false)
 }
 
-// firstLines returns at most n bytes of body. Where possible it cuts at a line break, so that no character is
+// truncateAtLineBreak returns at most n bytes of body. Where possible it cuts at a line break, so that no character is
 // split.
-func firstLines(body []byte, n int) []byte {
+func truncateAtLineBreak(body []byte, n int) []byte {
 	if len(body) <= n {
 		return body
 	}

@@ -29,7 +29,7 @@ func (s *scanner) advance(n int) {
 		case isSpace(s.rest[0]):
 			s.rest = s.rest[1:]
 		case s.nextIs('('):
-			s.comment, s.rest = cutEnclosed(s.rest, ')')
+			s.comment, s.rest = cutQuotedOrComment(s.rest, ')')
 		default:
 			return
 		}
@@ -67,15 +67,15 @@ func (s *scanner) readWordOrQuoted(specials string) (string, bool) {
 		return word, word != ""
 	}
 	var text string
-	text, s.rest = cutEnclosed(s.rest, '"')
+	text, s.rest = cutQuotedOrComment(s.rest, '"')
 	s.advance(0)
 	return text, true
 }
 
-// cutEnclosed splits text, which must start with a quoted string or a comment, into the unescaped content and
+// cutQuotedOrComment splits text, which must start with a quoted string or a comment, into the unescaped content and
 // the remainder. Comments may nest. If the closing character is missing, the content extends to the end of
 // text.
-func cutEnclosed(text string, closing byte) (content, rest string) {
+func cutQuotedOrComment(text string, closing byte) (content, rest string) {
 	var out []byte
 	for i, depth := 1, 1; i < len(text); i++ {
 		switch c := text[i]; {

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Fold returns text in the canonical form that SEARCH compares: case-folded and Unicode-decomposed (RFC
+// FoldForSearch returns text in the canonical form that SEARCH compares: case-folded and Unicode-decomposed (RFC
 // 5051). Both the search string and the searched text must be folded.
-func Fold(text string) string {
+func FoldForSearch(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
 		return strings.ToUpper(text)
 	}
@@ -27,7 +27,8 @@ const NeedleMax = 4 << 10
 // foldChunkSize is the approximate number of bytes folded at a time. Folding can expand each byte to eleven.
 const foldChunkSize = 64 << 10
 
-// FoldChunks yields Fold(text) in one or more chunks that overlap by NeedleMax bytes. text must be UTF-8.
+// FoldChunks yields FoldForSearch(text) in one or more chunks that overlap by NeedleMax bytes, so that a
+// search string cannot be missed at a boundary. text must be UTF-8.
 func FoldChunks(text string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for rest, piece := text, ""; ; {
@@ -36,7 +37,7 @@ func FoldChunks(text string) iter.Seq[string] {
 				n++
 			}
 			n += norm.NFKD.NextBoundaryInString(rest[n:], true) // keep combining marks with their base character
-			piece, rest = piece[max(0, len(piece)-NeedleMax):]+Fold(rest[:n]), rest[n:]
+			piece, rest = piece[max(0, len(piece)-NeedleMax):]+FoldForSearch(rest[:n]), rest[n:]
 			if !yield(piece) || rest == "" {
 				return
 			}
@@ -54,7 +55,7 @@ func SearchTexts(message []byte, root *Part, headers bool) iter.Seq[string] {
 func (p *Part) yieldTexts(message []byte, headers bool, yield func(string) bool) bool {
 	if headers {
 		for f := range Fields(message[p.Header:p.Body]) {
-			if !yield(toUTF8(f.Name, "") + ": " + f.Text()) {
+			if !yield(toUTF8(f.Name, "") + ": " + f.DecodedValue()) {
 				return false
 			}
 		}

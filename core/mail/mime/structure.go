@@ -13,7 +13,7 @@ func (p *Part) AppendStructure(dst []byte, f StructureOptions) []byte {
 	if dst = append(dst, '('); p.kind == kindMultipart {
 		dst = p.appendMultipart(dst, f)
 	} else {
-		dst = p.appendSingle(dst, f)
+		dst = p.appendSinglePart(dst, f)
 	}
 	if f.Extended {
 		dst = p.appendDisposition(append(dst, ' '))
@@ -31,13 +31,13 @@ func (p *Part) appendMultipart(dst []byte, f StructureOptions) []byte {
 		dst = new(Part).AppendStructure(dst, f)
 	}
 	m := p.contentType()
-	if dst = appendString(append(dst, ' '), m.sub); f.Extended {
+	if dst = appendIMAPString(append(dst, ' '), m.sub); f.Extended {
 		dst = appendParams(append(dst, ' '), m.params)
 	}
 	return dst
 }
 
-func (p *Part) appendSingle(dst []byte, f StructureOptions) []byte {
+func (p *Part) appendSinglePart(dst []byte, f StructureOptions) []byte {
 	m := p.contentType()
 	switch {
 	case p.kind == kindOpaque:
@@ -48,12 +48,12 @@ func (p *Part) appendSingle(dst []byte, f StructureOptions) []byte {
 	if _, ok := m.params.get("charset"); !ok && m.matchesType("text", "") {
 		m.params = append(m.params, param{"charset", "us-ascii"})
 	}
-	dst = appendString(dst, m.main)
-	dst = appendString(append(dst, ' '), m.sub)
+	dst = appendIMAPString(dst, m.main)
+	dst = appendIMAPString(append(dst, ' '), m.sub)
 	dst = appendParams(append(dst, ' '), m.params)
 	dst = p.appendField(dst, "Content-ID")
 	dst = p.appendField(dst, "Content-Description")
-	dst = appendString(append(dst, ' '), p.transferEncoding())
+	dst = appendIMAPString(append(dst, ' '), p.transferEncoding())
 	dst = strconv.AppendInt(append(dst, ' '), p.End-p.Body, 10)
 	message := p.kind == kindMessage && (f.Rev2 || m.matchesType("message", "rfc822"))
 	if message {
@@ -71,7 +71,7 @@ func (p *Part) appendSingle(dst []byte, f StructureOptions) []byte {
 
 // appendField appends a space followed by the value of the named header field, or NIL.
 func (p *Part) appendField(dst []byte, name string) []byte {
-	return appendValue(append(dst, ' '), lookupField(p.fields, name))
+	return appendHeaderValue(append(dst, ' '), lookupField(p.fields, name))
 }
 
 func appendParams(dst []byte, list paramList) []byte {
@@ -80,17 +80,17 @@ func appendParams(dst []byte, list paramList) []byte {
 	}
 	dst = append(dst, '(')
 	for _, p := range list {
-		dst = append(appendString(dst, p.name), ' ')
-		dst = append(appendString(dst, p.value), ' ')
+		dst = append(appendIMAPString(dst, p.name), ' ')
+		dst = append(appendIMAPString(dst, p.value), ' ')
 	}
-	return closeList(dst)
+	return closeParenList(dst)
 }
 
 // contentDisposition returns the type and parameters of the part's last Content-Disposition field.
 func (p *Part) contentDisposition() (string, paramList) {
 	var value []byte
 	for f := range Fields(p.fields) {
-		if f.Is("Content-Disposition") {
+		if f.HasName("Content-Disposition") {
 			value = f.Value
 		}
 	}
@@ -103,7 +103,7 @@ func (p *Part) appendDisposition(dst []byte) []byte {
 	if disposition == "" {
 		return append(dst, "NIL"...)
 	}
-	dst = appendString(append(dst, '('), disposition)
+	dst = appendIMAPString(append(dst, '('), disposition)
 	return append(appendParams(append(dst, ' '), list), ')')
 }
 
@@ -114,9 +114,9 @@ func (p *Part) appendLanguages(dst []byte) []byte {
 		return append(dst, "NIL"...)
 	}
 	for dst = append(dst, '('); language != ""; language = s.readWord(atomSpecials) {
-		if dst = append(appendString(dst, language), ' '); !s.accept(',') {
+		if dst = append(appendIMAPString(dst, language), ' '); !s.accept(',') {
 			break
 		}
 	}
-	return closeList(dst)
+	return closeParenList(dst)
 }

@@ -74,7 +74,7 @@ func benchBody(b *testing.B, mode PayloadMode) {
 	b.SetBytes(int64(c.decoded))
 	b.ReportAllocs()
 	for b.Loop() {
-		body := NewBody(bytes.NewReader(c.wire), c.payload, spec)
+		body := NewBodyVerifier(bytes.NewReader(c.wire), c.payload, spec)
 		var err error
 		for err == nil {
 			_, err = body.Read(p)
@@ -91,7 +91,7 @@ func BenchmarkUnsignedTrailer(b *testing.B) { benchBody(b, UnsignedTrailer) }
 func BenchmarkCombine(b *testing.B) {
 	sum := sumOf(CRC64NVME, []byte("part"))
 	for b.Loop() {
-		if _, err := Combine(sum, sum, 5<<20); err != nil {
+		if _, err := CombineCRCs(sum, sum, 5<<20); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -32,7 +32,7 @@ type BodySpec struct {
 // ErrUnknownAlgorithm, ErrMalformedTrailer.
 func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 	s := BodySpec{Length: r.ContentLength}
-	if err := s.readLength(r, p.Mode); err != nil {
+	if err := s.parseDecodedLength(r, p.Mode); err != nil {
 		return BodySpec{}, err
 	}
 	if value, n := r.firstHeader("Content-Md5"); n > 0 {
@@ -45,14 +45,14 @@ func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 		return BodySpec{}, err
 	}
 	s.HasChecksum = s.Checksum.Algorithm != NoAlgorithm
-	if err := s.readTrailer(r, p.Mode); err != nil {
+	if err := s.parseTrailerHeader(r, p.Mode); err != nil {
 		return BodySpec{}, err
 	}
 	return s, s.checkSDKAlgorithm(r)
 }
 
-// readLength reads the decoded length of a chunked body from x-amz-decoded-content-length.
-func (s *BodySpec) readLength(r *Request, mode PayloadMode) error {
+// parseDecodedLength reads the decoded length of a chunked body from x-amz-decoded-content-length.
+func (s *BodySpec) parseDecodedLength(r *Request, mode PayloadMode) error {
 	if !mode.Chunked() {
 		return nil
 	}
@@ -69,9 +69,9 @@ func (s *BodySpec) readLength(r *Request, mode PayloadMode) error {
 	return nil
 }
 
-// readTrailer reads from x-amz-trailer which checksum the trailer will carry. Other trailer fields are not
+// parseTrailerHeader reads from x-amz-trailer which checksum the trailer will carry. Other trailer fields are not
 // supported.
-func (s *BodySpec) readTrailer(r *Request, mode PayloadMode) error {
+func (s *BodySpec) parseTrailerHeader(r *Request, mode PayloadMode) error {
 	value, n := r.firstHeader("X-Amz-Trailer")
 	if n == 0 {
 		return nil
@@ -107,11 +107,11 @@ func (s *BodySpec) checkSDKAlgorithm(r *Request) error {
 	return nil
 }
 
-// Body reads the content of a request while verifying its framing, signatures, length and digests.
+// BodyVerifier reads the content of a request while verifying its framing, signatures, length and digests.
 //
 // Bytes are returned before they are verified: only io.EOF confirms that all of them were correct. Any other
 // error is permanent, and means that all bytes must be discarded.
-type Body struct {
+type BodyVerifier struct {
 	src     io.Reader
 	payload Payload
 	spec    BodySpec
@@ -121,17 +121,17 @@ type Body struct {
 	err     error
 }
 
-// NewBody returns a verifying reader of the content of src, the raw request body. s comes from NewBodySpec;
+// NewBodyVerifier returns a verifying reader of the content of src, the raw request body. s comes from NewBodySpec;
 // if it has no checksum algorithm, the caller may set one.
-func NewBody(src io.Reader, p Payload, s BodySpec) *Body {
-	b := &Body{src: src, payload: p, spec: s}
+func NewBodyVerifier(src io.Reader, p Payload, s BodySpec) *BodyVerifier {
+	b := &BodyVerifier{src: src, payload: p, spec: s}
 	b.hasher = NewHasher(HasherOptions{
 		SkipMD5: s.SkipMD5 && !s.HasMD5, SHA256: p.Mode == Hashed, Algorithm: s.Checksum.Algorithm,
 	})
 	if p.Mode.Chunked() {
 		var declared []string
 		if s.InTrailer {
-			declared = []string{strings.ToLower(s.Checksum.Algorithm.Header())}
+			declared = []string{strings.ToLower(s.Checksum.Algorithm.HeaderName())}
 		}
 		b.parser = NewChunkParser(p, s.Length, declared)
 	}
@@ -142,7 +142,7 @@ func NewBody(src io.Reader, p Payload, s BodySpec) *Body {
 // are decoded in place in p, so a large p is most efficient.
 //
 // Errors: an *Error for an invalid body or digest; errors of src are returned unwrapped.
-func (b *Body) Read(p []byte) (int, error) {
+func (b *BodyVerifier) Read(p []byte) (int, error) {
 	if b.err != nil || len(p) == 0 {
 		return 0, b.err
 	}
@@ -167,10 +167,10 @@ func (b *Body) Read(p []byte) (int, error) {
 }
 
 // Sums returns the digests of the content. They are zero until Read has returned io.EOF.
-func (b *Body) Sums() Sums { return b.sums }
+func (b *BodyVerifier) Sums() Sums { return b.sums }
 
 // decodeAndHash strips chunk framing from p in place, hashes the content, and returns its length.
-func (b *Body) decodeAndHash(p []byte) (int, error) {
+func (b *BodyVerifier) decodeAndHash(p []byte) (int, error) {
 	kept := len(p)
 	if b.parser != nil {
 		kept = 0
@@ -192,7 +192,7 @@ func (b *Body) decodeAndHash(p []byte) (int, error) {
 }
 
 // verifyAtEOF handles the error that ended src. It returns io.EOF only if the whole body is valid.
-func (b *Body) verifyAtEOF(err error) error {
+func (b *BodyVerifier) verifyAtEOF(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		e := bodyError(ErrIncompleteBody, "", "the connection closed before the end of the body")
 		e.Cause = err
@@ -219,7 +219,7 @@ func (b *Body) verifyAtEOF(err error) error {
 }
 
 // verifyDigests compares the computed digests with the digests declared by the client.
-func (b *Body) verifyDigests(sums *Sums) error {
+func (b *BodyVerifier) verifyDigests(sums *Sums) error {
 	if b.payload.Mode == Hashed && !constantTimeEqual(&sums.SHA256, &b.payload.SHA256) {
 		return checksumError(ErrContentSHA256Mismatch, "", "hash the body exactly as it is sent")
 	}
@@ -235,14 +235,14 @@ func (b *Body) verifyDigests(sums *Sums) error {
 		known = true
 	}
 	if known && sums.Checksum != want {
-		return checksumError(ErrChecksumMismatch, strings.ToLower(want.Algorithm.Header()), "")
+		return checksumError(ErrChecksumMismatch, strings.ToLower(want.Algorithm.HeaderName()), "")
 	}
 	return nil
 }
 
-// StripChunked removes aws-chunked from a Content-Encoding value, because it describes the transfer rather
+// StripChunkedEncoding removes aws-chunked from a Content-Encoding value, because it describes the transfer rather
 // than the object.
-func StripChunked(encoding string) string {
+func StripChunkedEncoding(encoding string) string {
 	var kept []string
 	for piece := range strings.SplitSeq(encoding, ",") {
 		if piece = strings.TrimSpace(piece); piece != "" && !strings.EqualFold(piece, "aws-chunked") {

@@ -20,7 +20,7 @@ func newReader(s string) *bufio.Reader { return bufio.NewReader(strings.NewReade
 func TestBodyErrorIsFinal(t *testing.T) {
 	c := newChunked(t, SignedChunks, "hello")
 	c.wire[len(c.wire)/3] ^= 1
-	b := NewBody(bytes.NewReader(c.wire), c.payload, c.spec())
+	b := NewBodyVerifier(bytes.NewReader(c.wire), c.payload, c.spec())
 	_, first := io.ReadAll(b)
 	n, second := b.Read(make([]byte, 10))
 	if first == nil || n != 0 || second != first || b.Sums() != (Sums{}) {
@@ -73,7 +73,7 @@ func TestPlainBodies(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			b := NewBody(c.src, c.payload, c.spec)
+			b := NewBodyVerifier(c.src, c.payload, c.spec)
 			_, err := io.ReadAll(b)
 			if c.want == nil && err != nil || c.want != nil && !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
@@ -185,7 +185,7 @@ func TestStripChunked(t *testing.T) {
 		"aws-chunked": "", "aws-chunked,gzip": "gzip", "gzip, AWS-Chunked": "gzip",
 		"gzip, br": "gzip,br", "": "",
 	} {
-		if got := StripChunked(in); got != want {
+		if got := StripChunkedEncoding(in); got != want {
 			t.Errorf("%q: %q, want %q", in, got, want)
 		}
 	}

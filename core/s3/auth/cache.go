@@ -5,9 +5,9 @@ import "strings"
 // cacheSlots is the number of derived keys that a Verifier caches. Each slot takes about 100 bytes.
 const cacheSlots = 64
 
-// keyCache is a direct-mapped cache of derived signing keys, indexed by a hash of the access key ID. Every
+// signingKeyCache is a direct-mapped cache of derived signing keys, indexed by a hash of the access key ID. Every
 // lookup compares the secret, so changing a secret invalidates its entry.
-type keyCache struct {
+type signingKeyCache struct {
 	slots [cacheSlots]struct {
 		id     KeyID
 		secret Secret
@@ -17,7 +17,7 @@ type keyCache struct {
 }
 
 // get returns the cached signing key for a secret and day.
-func (c *keyCache) get(id KeyID, secret Secret, day string) (signingKey, bool) {
+func (c *signingKeyCache) get(id KeyID, secret Secret, day string) (signingKey, bool) {
 	s := &c.slots[cacheSlot(id)]
 	if s.day == "" || s.id != id || s.secret != secret || s.day != day {
 		return signingKey{}, false
@@ -26,7 +26,7 @@ func (c *keyCache) get(id KeyID, secret Secret, day string) (signingKey, bool) {
 }
 
 // put caches a signing key. It copies the strings that alias the request's memory.
-func (c *keyCache) put(id KeyID, secret Secret, day string, key signingKey) {
+func (c *signingKeyCache) put(id KeyID, secret Secret, day string, key signingKey) {
 	s := &c.slots[cacheSlot(id)]
 	s.id, s.secret, s.key = KeyID(strings.Clone(string(id))), secret, key
 	s.day = strings.Clone(day)

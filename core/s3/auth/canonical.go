@@ -44,10 +44,10 @@ func unescapeAt(s string, i int) (byte, bool) {
 	return hi<<4 | lo, ok1 && ok2
 }
 
-// appendPath appends the canonical URI of an S3 path. Each segment is re-escaped canonically, so a client may
+// appendCanonicalURI appends the canonical URI of an S3 path. Each segment is re-escaped canonically, so a client may
 // escape different bytes on the wire than in its signature. The path is not normalized: "//", "." and ".."
 // are valid in object keys, and an escaped slash remains distinct from a slash.
-func appendPath(dst []byte, path string) ([]byte, error) {
+func appendCanonicalURI(dst []byte, path string) ([]byte, error) {
 	if path == "" {
 		return append(dst, '/'), nil
 	}
@@ -140,11 +140,11 @@ func canonicalComponent(s string) (string, bool) {
 	if i == len(s) {
 		return s, true
 	}
-	return rewriteComponent(s, i)
+	return canonicalComponentSlow(s, i)
 }
 
-// rewriteComponent is the slow path of canonicalComponent; s[:from] is already canonical.
-func rewriteComponent(s string, from int) (string, bool) {
+// canonicalComponentSlow is the slow path of canonicalComponent; s[:from] is already canonical.
+func canonicalComponentSlow(s string, from int) (string, bool) {
 	out := append(make([]byte, 0, len(s)+16), s[:from]...)
 	for i := from; i < len(s); i++ {
 		b := s[i]
@@ -205,8 +205,8 @@ func compareParams(a, b queryParam) int {
 	return strings.Compare(a.value, b.value)
 }
 
-// appendQuery sorts params in place and appends the canonical query string, omitting X-Amz-Signature.
-func appendQuery(dst []byte, params []queryParam) []byte {
+// appendCanonicalQuery sorts params in place and appends the canonical query string, omitting X-Amz-Signature.
+func appendCanonicalQuery(dst []byte, params []queryParam) []byte {
 	if !slices.IsSortedFunc(params, compareParams) {
 		slices.SortFunc(params, compareParams)
 	}
@@ -226,9 +226,9 @@ func appendQuery(dst []byte, params []queryParam) []byte {
 	return dst
 }
 
-// appendFolded appends a header value with outer whitespace trimmed and each run of whitespace folded to one
+// appendHeaderValue appends a header value with outer whitespace trimmed and each run of whitespace folded to one
 // space.
-func appendFolded(dst []byte, value string) []byte {
+func appendHeaderValue(dst []byte, value string) []byte {
 	value = strings.Trim(value, " \t")
 	if strings.IndexByte(value, '\t') < 0 && !strings.Contains(value, "  ") {
 		return append(dst, value...)
@@ -249,8 +249,8 @@ func appendFolded(dst []byte, value string) []byte {
 	return dst
 }
 
-// appendHeaders appends one canonical line for each header in signed, which must be lower-case and sorted.
-func appendHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
+// appendCanonicalHeaders appends one canonical line for each header in signed, which must be lower-case and sorted.
+func appendCanonicalHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
 	var one [1]string
 	for _, name := range signed {
 		values, ok := r.signedValues(name, &one)
@@ -261,28 +261,28 @@ func appendHeaders(dst []byte, r *Request, signed []string) ([]byte, error) {
 		dst = append(dst, name...)
 		for i, v := range values {
 			dst = append(dst, ":,"[min(i, 1)])
-			dst = appendFolded(dst, v)
+			dst = appendHeaderValue(dst, v)
 		}
 		dst = append(dst, '\n')
 	}
 	return dst, nil
 }
 
-// appendCanonical appends the SigV4 canonical request: method, path, query, headers, signed header names and
+// appendCanonicalRequest appends the SigV4 canonical request: method, path, query, headers, signed header names and
 // payload hash.
-func appendCanonical(dst []byte, r *Request, c *authClaim, pathTwice bool) ([]byte, error) {
+func appendCanonicalRequest(dst []byte, r *Request, c *authClaim, pathTwice bool) ([]byte, error) {
 	dst = append(dst, r.Method...)
 	dst = append(dst, '\n')
 	var err error
 	if pathTwice {
 		dst = appendEscapedPath(dst, r.Path)
-	} else if dst, err = appendPath(dst, r.Path); err != nil {
+	} else if dst, err = appendCanonicalURI(dst, r.Path); err != nil {
 		return dst, err
 	}
 	dst = append(dst, '\n')
-	dst = appendQuery(dst, c.params)
+	dst = appendCanonicalQuery(dst, c.params)
 	dst = append(dst, '\n')
-	if dst, err = appendHeaders(dst, r, c.signedHeaders); err != nil {
+	if dst, err = appendCanonicalHeaders(dst, r, c.signedHeaders); err != nil {
 		return dst, err
 	}
 	for i, name := range c.signedHeaders {

@@ -24,7 +24,7 @@ func slowEscape(s, keep string) string {
 	return b.String()
 }
 
-// slowQuery is a simple reference implementation of parseQuery and appendQuery: decode all, encode all, sort.
+// slowQuery is a simple reference implementation of parseQuery and appendCanonicalQuery: decode all, encode all, sort.
 func slowQuery(raw string) (string, bool) {
 	var pairs [][2]string
 	for _, piece := range strings.Split(raw, "&") {
@@ -68,7 +68,7 @@ func TestQueryMatchesReference(t *testing.T) {
 		if (err == nil) != ok {
 			t.Fatalf("%q: %v, the twin says %v", raw, err, ok)
 		}
-		if got := string(appendQuery(nil, params)); ok && got != want {
+		if got := string(appendCanonicalQuery(nil, params)); ok && got != want {
 			t.Fatalf("%q: %q, the twin %q", raw, got, want)
 		}
 	})
@@ -84,7 +84,7 @@ func TestPathMatchesReference(t *testing.T) {
 			ok = ok && err == nil
 			want = append(want, slowEscape(s, ""))
 		}
-		got, err := appendPath(nil, raw)
+		got, err := appendCanonicalURI(nil, raw)
 		if (err == nil) != ok || ok && string(got) != strings.Join(want, "/") {
 			t.Fatalf("%q: %q, %v; the twin %q", raw, got, err, want)
 		}
@@ -103,7 +103,7 @@ func TestPathIsNotNormalised(t *testing.T) {
 		"/a+b$c":               "/a%2Bb%24c",
 		"/%7Euser/%c3%a9t%C3é": "/~user/%C3%A9t%C3%C3%A9",
 	} {
-		if got, err := appendPath(nil, raw); err != nil || string(got) != want {
+		if got, err := appendCanonicalURI(nil, raw); err != nil || string(got) != want {
 			t.Errorf("%q: %q, %v, want %q", raw, got, err, want)
 		}
 	}
@@ -118,7 +118,7 @@ func TestFoldedValues(t *testing.T) {
 		" \t ":                 "",
 		"\u00a0a\u00a0\u00a0b": "\u00a0a\u00a0\u00a0b",
 	} {
-		if got := string(appendFolded(nil, value)); got != want {
+		if got := string(appendHeaderValue(nil, value)); got != want {
 			t.Errorf("%q: %q, want %q", value, got, want)
 		}
 	}
@@ -129,7 +129,7 @@ func TestHeadersRemovedByServersAreSigned(t *testing.T) {
 		Host: "h", ContentLength: 7, TransferEncoding: []string{"chunked"},
 		Header: map[string][]string{"X-Amz-Meta-A": {"1", " 2 "}, "Host": {"forged"}},
 	}
-	got, err := appendHeaders(nil, r, []string{"content-length", "expect", "host", "transfer-encoding",
+	got, err := appendCanonicalHeaders(nil, r, []string{"content-length", "expect", "host", "transfer-encoding",
 		"x-amz-meta-a"})
 	want := "content-length:7\nexpect:100-continue\nhost:h\ntransfer-encoding:chunked\nx-amz-meta-a:1,2\n"
 	if err != nil || string(got) != want {
@@ -139,7 +139,7 @@ func TestHeadersRemovedByServersAreSigned(t *testing.T) {
 
 func TestLongHeaderNames(t *testing.T) {
 	long := "X-Amz-Meta-" + strings.Repeat("Abc-", 40) + "D"
-	if _, ok := lookupFolded(map[string][]string{long: {"v"}}, strings.ToLower(long)); !ok {
+	if _, ok := lookupLowerCaseHeader(map[string][]string{long: {"v"}}, strings.ToLower(long)); !ok {
 		t.Fatal("a long header name is not found")
 	}
 }

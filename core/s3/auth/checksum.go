@@ -74,8 +74,8 @@ func (a Algorithm) String() string {
 	return algorithms[a].name
 }
 
-// Header returns the canonical name of the algorithm's HTTP header, or "" for NoAlgorithm.
-func (a Algorithm) Header() string {
+// HeaderName returns the canonical name of the algorithm's HTTP header, or "" for NoAlgorithm.
+func (a Algorithm) HeaderName() string {
 	if int(a) >= len(algorithms) {
 		return ""
 	}
@@ -206,7 +206,7 @@ func (c Checksum) String() string { return base64.StdEncoding.EncodeToString(c.B
 func ParseChecksum(a Algorithm, s string) (Checksum, error) {
 	c := Checksum{Algorithm: a}
 	if !decodeBase64(c.Bytes(), s) {
-		return Checksum{}, checksumError(ErrMalformedChecksum, strings.ToLower(a.Header()),
+		return Checksum{}, checksumError(ErrMalformedChecksum, strings.ToLower(a.HeaderName()),
 			"must be the base64 encoding of "+strconv.Itoa(a.Size())+" bytes")
 	}
 	return c, nil
@@ -252,5 +252,5 @@ func headerChecksum(header map[string][]string) (Checksum, error) {
 	case count > 1:
 		return Checksum{}, checksumError(ErrMalformedChecksum, "x-amz-checksum-*", "send only one checksum header")
 	}
-	return ParseChecksum(sum.Algorithm, header[sum.Algorithm.Header()][0])
+	return ParseChecksum(sum.Algorithm, header[sum.Algorithm.HeaderName()][0])
 }

@@ -71,8 +71,8 @@ func TestAlgorithms(t *testing.T) {
 		if a.newHash().Size() != a.Size() {
 			t.Errorf("%v: size %d", a, a.Size())
 		}
-		if got, ok := algorithmOfHeader(a.Header()); !ok || got != a {
-			t.Errorf("%v: header %s", a, a.Header())
+		if got, ok := algorithmOfHeader(a.HeaderName()); !ok || got != a {
+			t.Errorf("%v: header %s", a, a.HeaderName())
 		}
 		sum := sumOf(a, []byte("content"))
 		if got, err := ParseChecksum(a, sum.String()); err != nil || got != sum {
@@ -88,7 +88,7 @@ func TestAlgorithms(t *testing.T) {
 		}
 	}
 	for _, none := range []Algorithm{NoAlgorithm, XXHash128 + 1} {
-		if none.String() != "" || none.Header() != "" || none.Size() != 0 {
+		if none.String() != "" || none.HeaderName() != "" || none.Size() != 0 {
 			t.Errorf("algorithm %d has a name", none)
 		}
 	}
@@ -140,12 +140,12 @@ func TestCombineIsConcatenation(t *testing.T) {
 		a := rapid.SampledFrom([]Algorithm{CRC32, CRC32C, CRC64NVME}).Draw(t, "algorithm")
 		pieces := rapid.SliceOfN(rapid.SliceOfN(rapid.Byte(), 0, 300), 1, 5).Draw(t, "pieces")
 		var whole []byte
-		var parts []PartSum
+		var parts []PartChecksum
 		for _, p := range pieces {
 			whole = append(whole, p...)
-			parts = append(parts, PartSum{sumOf(a, p), int64(len(p))})
+			parts = append(parts, PartChecksum{sumOf(a, p), int64(len(p))})
 		}
-		got, err := FullObjectSum(parts)
+		got, err := FullObjectChecksum(parts)
 		if want := sumOf(a, whole); err != nil || got != want {
 			t.Fatalf("%v of %d parts: %v, %v, want %v", a, len(parts), got, err, want)
 		}
@@ -173,7 +173,7 @@ func TestCombineLongRuns(t *testing.T) {
 	// Zero bytes, doubled again and again, against hashing them.
 	sum, size := sumOf(CRC32, []byte{0}), int64(1)
 	for size < 1<<20 {
-		next, err := Combine(sum, sum, size)
+		next, err := CombineCRCs(sum, sum, size)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -191,20 +191,20 @@ func TestCombineRejectsInvalidInput(t *testing.T) {
 	for name, pair := range map[string][2]Checksum{
 		"two kinds": {crc, sumOf(CRC32C, nil)}, "hashes": {sha, sha}, "nothing": {},
 	} {
-		if _, err := Combine(pair[0], pair[1], 1); !errors.Is(err, ErrUnknownAlgorithm) {
+		if _, err := CombineCRCs(pair[0], pair[1], 1); !errors.Is(err, ErrUnknownAlgorithm) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := Combine(crc, crc, -1); !errors.Is(err, ErrUnknownAlgorithm) {
+	if _, err := CombineCRCs(crc, crc, -1); !errors.Is(err, ErrUnknownAlgorithm) {
 		t.Errorf("negative length: %v", err)
 	}
-	for _, parts := range [][]PartSum{nil, {{Checksum: sha}}, {{Checksum: crc}, {Checksum: sha}}} {
-		if _, err := FullObjectSum(parts); !errors.Is(err, ErrUnknownAlgorithm) {
+	for _, parts := range [][]PartChecksum{nil, {{Checksum: sha}}, {{Checksum: crc}, {Checksum: sha}}} {
+		if _, err := FullObjectChecksum(parts); !errors.Is(err, ErrUnknownAlgorithm) {
 			t.Errorf("full object of %v: %v", parts, err)
 		}
 	}
 	for _, parts := range [][]Checksum{nil, {{}}, {crc, sha}} {
-		if _, _, err := CompositeSum(parts); !errors.Is(err, ErrUnknownAlgorithm) {
+		if _, _, err := CompositeChecksum(parts); !errors.Is(err, ErrUnknownAlgorithm) {
 			t.Errorf("composite of %v: %v", parts, err)
 		}
 	}
@@ -214,7 +214,7 @@ func TestComposite(t *testing.T) {
 	for a := CRC32; a <= SHA256; a++ {
 		one, two := sumOf(a, []byte("one")), sumOf(a, []byte("two"))
 		want := sumOf(a, append(append([]byte(nil), one.Bytes()...), two.Bytes()...))
-		sum, text, err := CompositeSum([]Checksum{one, two})
+		sum, text, err := CompositeChecksum([]Checksum{one, two})
 		if err != nil || sum != want || text != base64.StdEncoding.EncodeToString(want.Bytes())+"-2" {
 			t.Errorf("%v: %v, %s, %v", a, sum, text, err)
 		}

@@ -164,7 +164,7 @@ func (c *ChunkParser) parseLine(line []byte) error {
 		return bodyError(ErrMalformedChunk, "a line of the chunked body", "the line must end with CRLF")
 	}
 	if c.state == wantHeader {
-		return c.parseHeader(body)
+		return c.parseChunkHeader(body)
 	}
 	if len(body) > 0 {
 		return bodyError(ErrMalformedChunk, "the end of a chunk", "the data is longer than the chunk size")
@@ -172,22 +172,22 @@ func (c *ChunkParser) parseLine(line []byte) error {
 	switch c.state {
 	case wantDataEnd:
 		c.state = wantHeader
-		return c.checkChunk()
+		return c.verifyChunkSignature()
 	default: // wantLastEnd or wantOptionalBlank
 		c.state = wantEOF
 		return nil
 	}
 }
 
-// parseHeader parses a chunk header: SIZE or SIZE;chunk-signature=HEX.
-func (c *ChunkParser) parseHeader(line []byte) error {
+// parseChunkHeader parses a chunk header: SIZE or SIZE;chunk-signature=HEX.
+func (c *ChunkParser) parseChunkHeader(line []byte) error {
 	digits, signature, extended := bytes.Cut(line, []byte(";chunk-signature="))
-	size, ok := parseSize(digits)
+	size, ok := parseChunkSize(digits)
 	if !ok {
 		return bodyError(ErrMalformedChunk, "the size of a chunk",
 			"must be 1 to 16 hexadecimal digits, with no extension other than chunk-signature")
 	}
-	if extended != (c.chain != nil) || extended && !decodeHash(&c.chunkSignature, string(signature)) {
+	if extended != (c.chain != nil) || extended && !decodeHexSHA256(&c.chunkSignature, string(signature)) {
 		return bodyError(ErrMalformedChunk, "the signature of a chunk",
 			"must be 64 hexadecimal digits in a signed chunk, and absent in an unsigned chunk")
 	}
@@ -205,11 +205,11 @@ func (c *ChunkParser) parseHeader(line []byte) error {
 	if c.mode.hasTrailer() {
 		c.state = wantTrailer
 	}
-	return c.checkChunk()
+	return c.verifyChunkSignature()
 }
 
-// parseSize parses 1 to 16 hexadecimal digits that fit in 63 bits.
-func parseSize(digits []byte) (int64, bool) {
+// parseChunkSize parses 1 to 16 hexadecimal digits that fit in 63 bits.
+func parseChunkSize(digits []byte) (int64, bool) {
 	if len(digits) == 0 || len(digits) > 16 {
 		return 0, false
 	}
@@ -224,8 +224,8 @@ func parseSize(digits []byte) (int64, bool) {
 	return int64(size), size>>63 == 0
 }
 
-// checkChunk verifies the signature of the chunk that has just ended.
-func (c *ChunkParser) checkChunk() error {
+// verifyChunkSignature verifies the signature of the chunk that has just ended.
+func (c *ChunkParser) verifyChunkSignature() error {
 	if c.chain == nil {
 		return nil
 	}
@@ -243,7 +243,7 @@ func (c *ChunkParser) checkChunk() error {
 // parseTrailerLine parses NAME:VALUE, or the empty line that ends the trailer.
 func (c *ChunkParser) parseTrailerLine(line []byte) error {
 	if len(line) == 0 {
-		return c.endTrailer()
+		return c.handleBlankTrailerLine()
 	}
 	name, value, ok := strings.Cut(string(line), ":")
 	name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
@@ -253,7 +253,7 @@ func (c *ChunkParser) parseTrailerLine(line []byte) error {
 	}
 	if name == "x-amz-trailer-signature" && c.chain != nil {
 		c.trailerSigned = true
-		return c.checkTrailer(value)
+		return c.verifyTrailerSignature(value)
 	}
 	if c.blankLines > 0 || len(c.trailer) == trailersMax {
 		return bodyError(ErrMalformedTrailer, name, "at most 4 fields, then the signature")
@@ -262,10 +262,10 @@ func (c *ChunkParser) parseTrailerLine(line []byte) error {
 	return nil
 }
 
-// checkTrailer verifies the trailer's signature.
-func (c *ChunkParser) checkTrailer(value string) error {
+// verifyTrailerSignature verifies the trailer's signature.
+func (c *ChunkParser) verifyTrailerSignature(value string) error {
 	var want [32]byte
-	if !decodeHash(&want, value) {
+	if !decodeHexSHA256(&want, value) {
 		return bodyError(ErrMalformedTrailer, "x-amz-trailer-signature", "must be 64 hexadecimal digits")
 	}
 	got := c.chain.signTrailer(sha256.Sum256(appendTrailer(nil, c.trailer)))
@@ -286,8 +286,8 @@ func appendTrailer(dst []byte, fields []TrailerField) []byte {
 	return dst
 }
 
-// endTrailer handles an empty line in the trailer.
-func (c *ChunkParser) endTrailer() error {
+// handleBlankTrailerLine handles an empty line in the trailer.
+func (c *ChunkParser) handleBlankTrailerLine() error {
 	if c.chain != nil && !c.trailerSigned {
 		if c.blankLines++; c.blankLines > 1 {
 			return bodyError(ErrTrailerSignature, "x-amz-trailer-signature", "the line is missing")
@@ -298,11 +298,11 @@ func (c *ChunkParser) endTrailer() error {
 	if c.chain != nil {
 		c.state = wantEOF
 	}
-	return c.checkDeclared()
+	return c.checkDeclaredTrailers()
 }
 
-// checkDeclared verifies that the trailer has exactly the fields declared in x-amz-trailer.
-func (c *ChunkParser) checkDeclared() error {
+// checkDeclaredTrailers verifies that the trailer has exactly the fields declared in x-amz-trailer.
+func (c *ChunkParser) checkDeclaredTrailers() error {
 	if len(c.trailer) != len(c.declared) {
 		return bodyError(ErrMalformedTrailer, "", "send exactly the fields listed in x-amz-trailer")
 	}

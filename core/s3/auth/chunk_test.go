@@ -65,7 +65,7 @@ func (c chunked) spec() BodySpec {
 
 // read decodes a body.
 func (c chunked) read(src io.Reader) ([]byte, error) {
-	return io.ReadAll(NewBody(src, c.payload, c.spec()))
+	return io.ReadAll(NewBodyVerifier(src, c.payload, c.spec()))
 }
 
 var chunkModes = []PayloadMode{SignedChunks, SignedChunksTrailer, UnsignedTrailer}
@@ -75,7 +75,7 @@ func TestChunkedBodiesDecodeInAnyPieces(t *testing.T) {
 		mode := rapid.SampledFrom(chunkModes).Draw(t, "mode")
 		chunks := rapid.SliceOfN(rapid.StringN(1, 40, -1), 0, 4).Draw(t, "chunks")
 		c := newChunked(testingTB{}, mode, chunks...)
-		body := NewBody(&pieces{c.wire, func() int { return rapid.IntRange(1, 50).Draw(t, "piece") }},
+		body := NewBodyVerifier(&pieces{c.wire, func() int { return rapid.IntRange(1, 50).Draw(t, "piece") }},
 			c.payload, c.spec())
 		var got []byte
 		var err error

@@ -147,7 +147,7 @@ func isLowerToken(s string) bool {
 
 // setSignature parses a signature of 64 hexadecimal digits.
 func (c *authClaim) setSignature(s string) error {
-	if !decodeHash(&c.signature, s) {
+	if !decodeHexSHA256(&c.signature, s) {
 		return c.malformedError("Signature", "must be 64 hexadecimal digits")
 	}
 	return nil
@@ -165,8 +165,8 @@ func (c *authClaim) setAmzDate(s string) error {
 	return nil
 }
 
-// decodeHash parses the 64 hexadecimal digits of a SHA-256 value.
-func decodeHash(dst *[32]byte, s string) bool {
+// decodeHexSHA256 parses the 64 hexadecimal digits of a SHA-256 value.
+func decodeHexSHA256(dst *[32]byte, s string) bool {
 	if len(s) != 2*len(dst) {
 		return false
 	}

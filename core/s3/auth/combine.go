@@ -47,13 +47,13 @@ func (f crcField) shiftFactor(n uint64) uint64 {
 	return power
 }
 
-// Combine returns the CRC of the concatenation of two byte strings, given their CRCs a and b and the length
+// CombineCRCs returns the CRC of the concatenation of two byte strings, given their CRCs a and b and the length
 // of the second. Both must use the same algorithm.
 //
 // Errors: ErrUnknownAlgorithm for algorithms other than CRCs, which cannot be combined.
 // Cost: about 2·log2(lengthB) multiplications of 32 or 64 steps.
 // Source: the linearity of CRCs over GF(2); their initial and final inversions cancel out.
-func Combine(a, b Checksum, lengthB int64) (Checksum, error) {
+func CombineCRCs(a, b Checksum, lengthB int64) (Checksum, error) {
 	if a.Algorithm != b.Algorithm || a.Algorithm < CRC32 || a.Algorithm > CRC64NVME || lengthB < 0 {
 		return Checksum{}, checksumError(ErrUnknownAlgorithm, "combine",
 			"only CRCs of the same algorithm can be combined")
@@ -72,17 +72,17 @@ func Combine(a, b Checksum, lengthB int64) (Checksum, error) {
 	return out, nil
 }
 
-// PartSum is the checksum and size of one part of a multipart upload.
-type PartSum struct {
+// PartChecksum is the checksum and size of one part of a multipart upload.
+type PartChecksum struct {
 	Checksum Checksum
 	Size     int64 // bytes
 }
 
-// FullObjectSum computes the FULL_OBJECT checksum of a multipart object from the checksums of its parts, in
+// FullObjectChecksum computes the FULL_OBJECT checksum of a multipart object from the checksums of its parts, in
 // order.
 //
 // Errors: ErrUnknownAlgorithm if there are no parts or they do not all use the same CRC.
-func FullObjectSum(parts []PartSum) (Checksum, error) {
+func FullObjectChecksum(parts []PartChecksum) (Checksum, error) {
 	if len(parts) == 0 {
 		return Checksum{}, checksumError(ErrUnknownAlgorithm, "full object checksum", "there are no parts")
 	}
@@ -93,18 +93,18 @@ func FullObjectSum(parts []PartSum) (Checksum, error) {
 	}
 	for _, p := range parts[1:] {
 		var err error
-		if sum, err = Combine(sum, p.Checksum, p.Size); err != nil {
+		if sum, err = CombineCRCs(sum, p.Checksum, p.Size); err != nil {
 			return Checksum{}, err
 		}
 	}
 	return sum, nil
 }
 
-// CompositeSum computes the COMPOSITE checksum of a multipart object from the checksums of its parts, in
+// CompositeChecksum computes the COMPOSITE checksum of a multipart object from the checksums of its parts, in
 // order. It also returns S3's text form: the base64 value, "-" and the number of parts.
 //
 // Errors: ErrUnknownAlgorithm if there are no parts or they do not all use the same algorithm.
-func CompositeSum(parts []Checksum) (Checksum, string, error) {
+func CompositeChecksum(parts []Checksum) (Checksum, string, error) {
 	if len(parts) == 0 || parts[0].Algorithm.Size() == 0 {
 		return Checksum{}, "", checksumError(ErrUnknownAlgorithm, "composite checksum", "parts need checksums")
 	}

@@ -9,7 +9,7 @@ type Kind uint8
 const (
 	ErrMalformedAuthorization Kind = iota + 1 // unparsable credentials, or the wrong scope
 	ErrTwoMechanisms                          // both a header and a query signature, or a repeated one
-	ErrUnsupportedMechanism                   // SigV2, SigV4A, Bearer and the like
+	ErrUnsupportedMechanism                   // SigV2Mode, SigV4A, Bearer and the like
 	ErrSessionToken                           // temporary credentials, which are not supported
 	ErrUnknownKey                             // no such access key
 	ErrKeyExpired                             // the access key has expired

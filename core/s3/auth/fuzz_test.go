@@ -96,7 +96,8 @@ func FuzzPresigned(f *testing.F) {
 		}
 		got, err1 := parseQuery(query)
 		want, err2 := parseQuery(good)
-		if err1 != nil || err2 != nil || string(appendQuery(nil, got)) != string(appendQuery(nil, want)) {
+		if err1 != nil || err2 != nil || string(appendCanonicalQuery(nil, got)) != string(appendCanonicalQuery(nil,
+			want)) {
 			t.Fatalf("%q verifies", query)
 		}
 	})
@@ -137,7 +138,7 @@ func FuzzV2(f *testing.F) {
 			return
 		}
 		params, _ := parseQuery(query)
-		signed, _ := appendResourcesV2([]byte(path), params)
+		signed, _ := appendSubresourcesV2([]byte(path), params)
 		byHeader := (authorization == byDate || authorization == byAmzDate) && v.At.Equal(v2Time)
 		if v.Key != docKey || string(signed) != resource || !byHeader &&
 			v.PresignedSignature != linked.PresignedSignature {
@@ -152,7 +153,7 @@ func FuzzPolicy(f *testing.F) {
 	f.Add(`{"expiration":"2015-12-30T12:00:00Z","conditions":[["content-length-range",0,1]]}`)
 	f.Add(`{"expiration":"","conditions":[[[[[]]]]]}`)
 	f.Fuzz(func(t *testing.T, policy string) {
-		p, err := ParsePolicy(base64.StdEncoding.EncodeToString([]byte(policy)))
+		p, err := ParsePostPolicy(base64.StdEncoding.EncodeToString([]byte(policy)))
 		wantRefusal(t, err)
 		if err == nil {
 			wantRefusal(t, p.Check(postForm(policy), "sigv4examplebucket", "k", postTime))

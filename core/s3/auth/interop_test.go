@@ -184,7 +184,7 @@ func TestServerSideRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(explain(err))
 	}
-	if _, err := io.ReadAll(NewBody(req.Body, v.Payload, BodySpec{Length: 2})); !errors.Is(err,
+	if _, err := io.ReadAll(NewBodyVerifier(req.Body, v.Payload, BodySpec{Length: 2})); !errors.Is(err,
 		ErrContentSHA256Mismatch) {
 		t.Fatalf("a body that hashes to something else: %v", err)
 	}

@@ -34,7 +34,7 @@ const (
 	// policyConditionsMax is the maximum number of conditions in a POST policy.
 	policyConditionsMax = 256
 
-	// emptyReadsMax is the number of reads returning neither data nor an error after which Body.Read fails
-	// with io.ErrNoProgress.
+	// emptyReadsMax is the number of reads returning neither data nor an error after which BodyVerifier.Read
+	// fails with io.ErrNoProgress.
 	emptyReadsMax = 100
 )

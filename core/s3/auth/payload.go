@@ -54,7 +54,7 @@ func parsePayload(value string) (Payload, error) {
 		return Payload{}, verifyError(ErrUnsupportedMechanism, "SigV4A", "sign chunks with AWS4-HMAC-SHA256")
 	}
 	p := Payload{Mode: Hashed}
-	if !decodeHash(&p.SHA256, value) {
+	if !decodeHexSHA256(&p.SHA256, value) {
 		return Payload{}, verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",
 			"must be UNSIGNED-PAYLOAD, a STREAMING- value or 64 hexadecimal digits")
 	}

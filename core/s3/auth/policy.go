@@ -10,28 +10,29 @@ import (
 	"time"
 )
 
-// Policy is a parsed POST policy document.
-type Policy struct {
+// PostPolicy is the parsed policy of a browser-based POST upload: its expiration, and its conditions on the
+// form fields and the file size.
+type PostPolicy struct {
 	Expiration time.Time
 	// SizeMin and SizeMax are the inclusive limits on the file size, in bytes. A SizeMax of -1 means no
 	// limit.
 	SizeMin, SizeMax int64
 
-	conditions []condition
+	conditions []postCondition
 }
 
-// condition is a POST policy's requirement on the value of one form field.
-type condition struct {
+// postCondition is a POST policy's requirement on the value of one form field.
+type postCondition struct {
 	prefix bool   // starts-with instead of eq
 	field  string // lower-case, without '$'
 	value  string
 }
 
-// ParsePolicy parses a base64-encoded POST policy document.
+// ParsePostPolicy parses a base64-encoded POST policy document.
 //
 // Errors: ErrMalformedPolicy, naming the invalid part.
-func ParsePolicy(document string) (Policy, error) {
-	p := Policy{SizeMax: -1}
+func ParsePostPolicy(document string) (PostPolicy, error) {
+	p := PostPolicy{SizeMax: -1}
 	raw, err := base64.StdEncoding.DecodeString(document)
 	if err != nil || len(document) > PolicyMax {
 		return p, policyError("policy", "encode the document in base64, at most 20 KiB")
@@ -77,9 +78,9 @@ func decodeJSON(raw []byte, to any) error {
 }
 
 // addCondition parses one condition: {"field": "value"} or [op, a, b].
-func (p *Policy) addCondition(raw json.RawMessage) *Error {
+func (p *PostPolicy) addCondition(raw json.RawMessage) *Error {
 	if len(raw) > 0 && raw[0] == '{' {
-		return p.addObject(raw)
+		return p.addExactMatch(raw)
 	}
 	var list []any
 	if err := decodeJSON(raw, &list); err != nil || len(list) != 3 {
@@ -94,16 +95,16 @@ func (p *Policy) addCondition(raw json.RawMessage) *Error {
 			return policyError("", `write ["`+strings.ToLower(op)+`", "$field", "value"]`)
 		}
 		prefix := strings.EqualFold(op, "starts-with")
-		p.conditions = append(p.conditions, condition{prefix, strings.ToLower(field[1:]), value})
+		p.conditions = append(p.conditions, postCondition{prefix, strings.ToLower(field[1:]), value})
 		return nil
 	case "content-length-range":
-		return p.addRange(list[1], list[2])
+		return p.addSizeRange(list[1], list[2])
 	}
 	return policyError("", "known operators: eq, starts-with, content-length-range")
 }
 
-// addObject parses an exact-match condition of the form {"field": "value"}.
-func (p *Policy) addObject(raw json.RawMessage) *Error {
+// addExactMatch parses an exact-match condition of the form {"field": "value"}.
+func (p *PostPolicy) addExactMatch(raw json.RawMessage) *Error {
 	var object map[string]any
 	if err := decodeJSON(raw, &object); err != nil || len(object) != 1 {
 		return policyError("", "the object must have exactly one field")
@@ -113,13 +114,13 @@ func (p *Policy) addObject(raw json.RawMessage) *Error {
 		if !ok || field == "" {
 			return policyError("", "the value must be a string")
 		}
-		p.conditions = append(p.conditions, condition{false, strings.ToLower(field), value})
+		p.conditions = append(p.conditions, postCondition{false, strings.ToLower(field), value})
 	}
 	return nil
 }
 
-// addRange applies a content-length-range condition to the limits on the file size.
-func (p *Policy) addRange(low, high any) *Error {
+// addSizeRange applies a content-length-range condition to the limits on the file size.
+func (p *PostPolicy) addSizeRange(low, high any) *Error {
 	l, ok1 := jsonScalar(low)
 	h, ok2 := jsonScalar(high)
 	lo, err1 := strconv.ParseInt(l, 10, 64)
@@ -149,7 +150,7 @@ func jsonScalar(v any) (string, bool) {
 // every field that is not exempt is covered by a condition.
 //
 // Errors: ErrExpired; ErrPolicyViolated, naming the condition or field.
-func (p *Policy) Check(f Form, bucket, key string, now time.Time) error {
+func (p *PostPolicy) Check(f Form, bucket, key string, now time.Time) error {
 	if !now.Before(p.Expiration) {
 		return verifyError(ErrExpired, "policy", "expired at "+p.Expiration.UTC().Format(time.RFC3339))
 	}
@@ -182,7 +183,7 @@ func (p *Policy) Check(f Form, bucket, key string, now time.Time) error {
 // CheckSize verifies that a file of the given size in bytes satisfies the policy.
 //
 // Errors: ErrPolicyTooSmall, ErrPolicyTooLarge.
-func (p *Policy) CheckSize(size int64) error {
+func (p *PostPolicy) CheckSize(size int64) error {
 	if size < p.SizeMin {
 		return verifyError(ErrPolicyTooSmall, strconv.FormatInt(size, 10)+" bytes",
 			"at least "+strconv.FormatInt(p.SizeMin, 10))
@@ -206,7 +207,7 @@ func isExemptField(lower string) bool {
 
 // matches reports whether a field's value satisfies the condition. For Content-Type, a prefix must match
 // every element of a comma-separated list.
-func (c condition) matches(value string) bool {
+func (c postCondition) matches(value string) bool {
 	if !c.prefix {
 		return value == c.value
 	}
@@ -222,7 +223,7 @@ func (c condition) matches(value string) bool {
 }
 
 // String formats the condition in the syntax of a policy document.
-func (c condition) String() string {
+func (c postCondition) String() string {
 	op := "eq"
 	if c.prefix {
 		op = "starts-with"

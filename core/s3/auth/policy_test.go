@@ -39,7 +39,7 @@ func postForm(policy string) Form {
 }
 
 // post verifies a form posted to the example's bucket.
-func post(f Form, now time.Time) (PostVerified, error) {
+func post(f Form, now time.Time) (VerifiedPost, error) {
 	return docVerifier().VerifyPost(f, "sigv4examplebucket", "user/user1/photo.png", now, docLookup)
 }
 
@@ -59,7 +59,7 @@ func TestDocumentedPostSignature(t *testing.T) {
 	if want := "8afdbf4008c03f22c2cd3cdb72e4afbb1f6a588f3255ac628749a66d7f09699e"; got != want {
 		t.Fatalf("signed %s, want %s", got, want)
 	}
-	if p, err := ParsePolicy(document); err != nil || len(p.conditions) != 11 || p.SizeMax != -1 {
+	if p, err := ParsePostPolicy(document); err != nil || len(p.conditions) != 11 || p.SizeMax != -1 {
 		t.Fatalf("%+v, %v", p, err)
 	}
 }
@@ -86,18 +86,18 @@ func TestPost(t *testing.T) {
 func TestBadPosts(t *testing.T) {
 	set := func(name, value string) func(*Form) {
 		return func(f *Form) {
-			i := slices.IndexFunc(*f, func(field Field) bool { return strings.EqualFold(field.Name, name) })
+			i := slices.IndexFunc(*f, func(field FormField) bool { return strings.EqualFold(field.Name, name) })
 			(*f)[i].Value = value
 		}
 	}
 	drop := func(name string) func(*Form) {
 		return func(f *Form) {
-			*f = slices.DeleteFunc(*f, func(field Field) bool { return strings.EqualFold(field.Name, name) })
+			*f = slices.DeleteFunc(*f, func(field FormField) bool { return strings.EqualFold(field.Name, name) })
 		}
 	}
 	add := func(name, value string) func(*Form) {
 		return func(f *Form) {
-			*f = append(*f, Field{name,
+			*f = append(*f, FormField{name,
 				value})
 		}
 	}
@@ -177,15 +177,15 @@ func TestBadPolicies(t *testing.T) {
 		with(`["content-length-range",-1,1]`), with(`["content-length-range","a",1]`),
 		with(`["content-length-range",0,1.5]`), with(strings.Repeat(`{"a":"b"},`, 300) + `{"a":"b"}`),
 	} {
-		if _, err := ParsePolicy(base64.StdEncoding.EncodeToString([]byte(bad))); !errors.Is(err,
+		if _, err := ParsePostPolicy(base64.StdEncoding.EncodeToString([]byte(bad))); !errors.Is(err,
 			ErrMalformedPolicy) {
 			t.Errorf("%.80s: %v", bad, err)
 		}
 	}
-	if _, err := ParsePolicy("***"); !errors.Is(err, ErrMalformedPolicy) {
+	if _, err := ParsePostPolicy("***"); !errors.Is(err, ErrMalformedPolicy) {
 		t.Errorf("no base64: %v", err)
 	}
-	p, err := ParsePolicy(base64.StdEncoding.EncodeToString([]byte(with(`{"bucket":"b"}`))))
+	p, err := ParsePostPolicy(base64.StdEncoding.EncodeToString([]byte(with(`{"bucket":"b"}`))))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,11 +6,11 @@ import (
 	"unicode"
 )
 
-// Field is a field of a POST form, other than the file.
-type Field struct{ Name, Value string }
+// FormField is a field of a POST form, other than the file.
+type FormField struct{ Name, Value string }
 
 // Form holds the fields of a POST form in the order received. Names are case-insensitive.
-type Form []Field
+type Form []FormField
 
 // get returns the first value of a field and the number of its occurrences.
 func (f Form) get(name string) (value string, n int) {
@@ -25,55 +25,55 @@ func (f Form) get(name string) (value string, n int) {
 	return value, n
 }
 
-// PostVerified identifies the signer of a POST form, and holds the policy that the uploaded file must still
+// VerifiedPost identifies the signer of a POST form, and holds the policy that the uploaded file must still
 // satisfy.
-type PostVerified struct {
+type VerifiedPost struct {
 	Verified
-	Policy Policy
+	Policy PostPolicy
 }
 
 // VerifyPost verifies the signature of a form's policy, the policy's expiration, and its conditions on the
 // form. bucket is the target bucket, and key is the object key with ${filename} substituted.
 //
 // A form without a signature is Anonymous, regardless of its policy. The caller must check the file size with
-// [Policy.CheckSize] once it is known.
+// [PostPolicy.CheckSize] once it is known.
 //
 // Errors: as Verify, and ErrMalformedPolicy, ErrPolicyViolated, ErrExpired.
 // Source: "Browser-Based Uploads Using POST" in the S3 API reference.
 func (v *Verifier) VerifyPost(
-	f Form, bucket, key string, now time.Time, lookup Lookup,
-) (PostVerified, error) {
-	if err := checkFields(f); err != nil {
-		return PostVerified{}, err
+	f Form, bucket, key string, now time.Time, lookup SecretLookup,
+) (VerifiedPost, error) {
+	if err := checkFormFields(f); err != nil {
+		return VerifiedPost{}, err
 	}
 	verify := v.verifyForm
 	if _, n := f.get("x-amz-signature"); n == 0 {
 		if _, v2 := f.get("AWSAccessKeyId"); v2 == 0 {
-			return PostVerified{Policy: Policy{SizeMax: -1}}, nil
+			return VerifiedPost{Policy: PostPolicy{SizeMax: -1}}, nil
 		}
 		verify = v.verifyFormV2
 	}
 	signer, document, err := verify(f, lookup)
 	if err != nil {
-		return PostVerified{}, err
+		return VerifiedPost{}, err
 	}
-	policy, err := ParsePolicy(document)
+	policy, err := ParsePostPolicy(document)
 	if err != nil {
-		return PostVerified{}, err
+		return VerifiedPost{}, err
 	}
 	if err := policy.Check(f, bucket, key, now); err != nil {
-		return PostVerified{}, err
+		return VerifiedPost{}, err
 	}
-	return PostVerified{signer, policy}, nil
+	return VerifiedPost{signer, policy}, nil
 }
 
 // verifyForm verifies the SigV4 signature of a form and returns the signed policy, in base64.
-func (v *Verifier) verifyForm(f Form, lookup Lookup) (Verified, string, error) {
+func (v *Verifier) verifyForm(f Form, lookup SecretLookup) (Verified, string, error) {
 	c, document, err := v.parseForm(f)
 	if err != nil {
 		return Verified{}, "", err
 	}
-	secret, _, err := v.matchSecret(&c, []byte(document), lookup)
+	secret, _, err := v.findSigningSecret(&c, []byte(document), lookup)
 	if err != nil {
 		return Verified{}, "", err
 	}
@@ -87,9 +87,9 @@ func (v *Verifier) verifyForm(f Form, lookup Lookup) (Verified, string, error) {
 		document, nil
 }
 
-// checkFields rejects duplicate fields and session tokens. It also rejects non-ASCII field names, for which
+// checkFormFields rejects duplicate fields and session tokens. It also rejects non-ASCII field names, for which
 // case-insensitive comparison is ambiguous.
-func checkFields(f Form) error {
+func checkFormFields(f Form) error {
 	for i, field := range f {
 		if strings.ContainsFunc(field.Name, func(r rune) bool { return r > unicode.MaxASCII }) {
 			return verifyError(ErrMalformedPolicy, field.Name, "field names must be ASCII")

@@ -55,7 +55,7 @@ func (r *Request) signedValues(lower string, scratch *[1]string) (values []strin
 		scratch[0] = r.Host
 		return scratch[:], r.Host != ""
 	}
-	if values, ok = lookupFolded(r.Header, lower); ok && len(values) > 0 {
+	if values, ok = lookupLowerCaseHeader(r.Header, lower); ok && len(values) > 0 {
 		return values, true
 	}
 	switch lower {
@@ -74,8 +74,8 @@ func (r *Request) signedValues(lower string, scratch *[1]string) (values []strin
 	return scratch[:], true
 }
 
-// lookupFolded looks up a header by its lower-case name, without allocating for names of normal length.
-func lookupFolded(h map[string][]string, lower string) ([]string, bool) {
+// lookupLowerCaseHeader looks up a header by its lower-case name, without allocating for names of normal length.
+func lookupLowerCaseHeader(h map[string][]string, lower string) ([]string, bool) {
 	var buf [64]byte
 	name := buf[:0]
 	if len(lower) > len(buf) {

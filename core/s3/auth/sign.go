@@ -88,7 +88,7 @@ func (s *Signer) Presign(r *Request, now time.Time, lifetime time.Duration) (str
 	if _, err := s.computeSignature(r, &c); err != nil {
 		return "", err
 	}
-	query := appendQuery(nil, c.params)
+	query := appendCanonicalQuery(nil, c.params)
 	return string(query) + "&X-Amz-Signature=" + hex.EncodeToString(c.signature[:]), nil
 }
 
@@ -120,7 +120,7 @@ func (s *Signer) formatCredential(c *authClaim) string {
 
 // computeSignature stores the request's signature in c and returns the signing key.
 func (s *Signer) computeSignature(r *Request, c *authClaim) (signingKey, error) {
-	canonical, err := appendCanonical(nil, r, c, s.PathTwice)
+	canonical, err := appendCanonicalRequest(nil, r, c, s.PathTwice)
 	if err != nil {
 		return signingKey{}, err
 	}

@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// SigV2 selects the requests for which Signature Version 2 is accepted in addition to Version 4.
-type SigV2 uint8
+// SigV2Mode selects the requests for which Signature Version 2 is accepted in addition to Version 4.
+type SigV2Mode uint8
 
-// The values of SigV2.
+// The values of SigV2Mode. SigV2None rejects all Version 2 signatures.
 const (
-	SigV2None  SigV2 = iota
-	SigV2Links       // presigned URLs of objects, and POST forms
-	SigV2All         // also the Authorization header
+	SigV2None  SigV2Mode = iota
+	SigV2Links           // presigned URLs of objects, and POST forms
+	SigV2All             // also the Authorization header
 )
 
 // ParseSigV2 parses "none", "links" or "all".
-func ParseSigV2(s string) (SigV2, error) {
+func ParseSigV2(s string) (SigV2Mode, error) {
 	for i, name := range [...]string{SigV2None: "none", SigV2Links: "links", SigV2All: "all"} {
 		if s == name {
-			return SigV2(i), nil
+			return SigV2Mode(i), nil
 		}
 	}
 	return 0, fmt.Errorf("%.40q: want links, all or none", s)
@@ -72,8 +72,9 @@ func isV2(r *Request, params []queryParam) bool {
 	return has("AWSAccessKeyId") && has("Signature")
 }
 
-// verifyV2 implements Verify for Signature Version 2.
-func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, lookup Lookup) (Verified, error) {
+// verifyV2 authenticates a request signed with Signature Version 2, in the Authorization header or as a
+// presigned URL, if the verifier's SigV2Mode allows that form.
+func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, lookup SecretLookup) (Verified, error) {
 	if _, n := r.firstHeader("Authorization"); v.V2 == SigV2None || v.V2 == SigV2Links && n > 0 {
 		return Verified{}, verifyError(ErrUnsupportedMechanism, "SigV2", useV4Hint)
 	}
@@ -84,18 +85,18 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 	if err := c.checkTime(now); err != nil {
 		return Verified{}, err
 	}
-	if err := c.checkUnsigned(r, params); err != nil {
+	if err := c.rejectUnsignedParams(r, params); err != nil {
 		return Verified{}, err
 	}
 	verified, err := verifyAnonymous(r)
 	if err != nil {
 		return Verified{}, err
 	}
-	toSign, err := appendStringV2(make([]byte, 0, 512), r, &c, params)
+	toSign, err := appendStringToSignV2(make([]byte, 0, 512), r, &c, params)
 	if err != nil {
 		return Verified{}, err
 	}
-	if verified.Secret, err = c.matchSecret(toSign, lookup); err != nil {
+	if verified.Secret, err = c.findSigningSecret(toSign, lookup); err != nil {
 		return Verified{}, err
 	}
 	verified.Mechanism, verified.Key, verified.At = c.mechanism, c.key, c.signedAt
@@ -136,7 +137,7 @@ func parseV2(r *Request, params []queryParam) (authClaimV2, error) {
 		c.date = values["Expires"]
 		key, signature = values["AWSAccessKeyId"], values["Signature"]
 	}
-	return c, c.setKey(key, signature)
+	return c, c.setKeyAndSignature(key, signature)
 }
 
 // malformedError returns the error for credentials that cannot be parsed.
@@ -146,8 +147,8 @@ func (c *authClaimV2) malformedError(subject, hint string) *Error {
 	return e
 }
 
-// setKey validates and stores the access key ID and the base64-encoded signature.
-func (c *authClaimV2) setKey(key, signature string) error {
+// setKeyAndSignature validates and stores the access key ID and the base64-encoded signature.
+func (c *authClaimV2) setKeyAndSignature(key, signature string) error {
 	if key == "" || len(key) > keyIDMax || !isPrintable(key) {
 		return c.malformedError("AWSAccessKeyId", "the access key id is empty, too long or not printable")
 	}
@@ -198,13 +199,13 @@ func (c *authClaimV2) checkTime(now time.Time) error {
 	return nil
 }
 
-// checkUnsigned rejects parameters that Version 2 does not sign and that could change the meaning of the
+// rejectUnsignedParams rejects parameters that Version 2 does not sign and that could change the meaning of the
 // request.
 //
 // A presigned URL must name an object: listing parameters are unsigned, so a URL for one prefix could list
 // every prefix. They are allowed with header authentication, because the holder of the key may list every
 // prefix anyway.
-func (c *authClaimV2) checkUnsigned(r *Request, params []queryParam) error {
+func (c *authClaimV2) rejectUnsignedParams(r *Request, params []queryParam) error {
 	_, key, _ := strings.Cut(strings.TrimPrefix(r.resourceV2(), "/"), "/")
 	if key == "" && c.mechanism == ByQuery {
 		return verifyError(ErrUnsignedParameter, "a URL signed by Version 2 must name an object", useV4Hint)
@@ -224,8 +225,8 @@ func (c *authClaimV2) checkUnsigned(r *Request, params []queryParam) error {
 	return nil
 }
 
-// matchSecret returns the secret of the access key that produces the claimed signature over text.
-func (c *authClaimV2) matchSecret(text []byte, lookup Lookup) (Secret, error) {
+// findSigningSecret returns the secret of the access key that produces the claimed signature over text.
+func (c *authClaimV2) findSigningSecret(text []byte, lookup SecretLookup) (Secret, error) {
 	secrets, err := lookupSecrets(c.key, lookup)
 	if err != nil {
 		return "", err
@@ -250,11 +251,11 @@ func (r *Request) resourceV2() string {
 	return r.Path
 }
 
-// appendStringV2 appends the Version 2 string to sign: method, Content-MD5, Content-Type, date, x-amz-*
+// appendStringToSignV2 appends the Version 2 string to sign: method, Content-MD5, Content-Type, date, x-amz-*
 // headers and resource.
 //
 // The parts are not escaped, so any value that would make the string ambiguous is rejected.
-func appendStringV2(dst []byte, r *Request, c *authClaimV2, params []queryParam) ([]byte, error) {
+func appendStringToSignV2(dst []byte, r *Request, c *authClaimV2, params []queryParam) ([]byte, error) {
 	dst = append(dst, r.Method...)
 	for _, name := range [...]string{"Content-Md5", "Content-Type"} {
 		value, err := r.singleHeader(name)
@@ -264,19 +265,19 @@ func appendStringV2(dst []byte, r *Request, c *authClaimV2, params []queryParam)
 		dst = append(append(dst, '\n'), strings.TrimSpace(value)...)
 	}
 	dst = append(append(append(dst, '\n'), c.date...), '\n')
-	headers, err := headersV2(r, params)
+	headers, err := amzHeadersV2(r, params)
 	if err != nil {
 		return dst, err
 	}
 	for _, h := range headers {
 		dst = append(append(append(append(dst, h.name...), ':'), h.value...), '\n')
 	}
-	return appendResourcesV2(append(dst, r.resourceV2()...), params)
+	return appendSubresourcesV2(append(dst, r.resourceV2()...), params)
 }
 
-// headersV2 returns the x-amz-* headers, lower-case and sorted. Presigned URLs carry them as query
+// amzHeadersV2 returns the x-amz-* headers, lower-case and sorted. Presigned URLs carry them as query
 // parameters, which the client may repeat as headers.
-func headersV2(r *Request, params []queryParam) ([]queryParam, error) {
+func amzHeadersV2(r *Request, params []queryParam) ([]queryParam, error) {
 	var out []queryParam
 	for name, values := range r.Header { //det:ok sorted below
 		if isAmzHeader(name) {
@@ -312,8 +313,8 @@ func headersV2(r *Request, params []queryParam) ([]queryParam, error) {
 	return out, nil
 }
 
-// appendResourcesV2 appends the signed query parameters, decoded, to the string to sign.
-func appendResourcesV2(dst []byte, params []queryParam) ([]byte, error) {
+// appendSubresourcesV2 appends the signed query parameters, decoded, to the string to sign.
+func appendSubresourcesV2(dst []byte, params []queryParam) ([]byte, error) {
 	sorted := slices.SortedFunc(slices.Values(params), compareParams)
 	separator := byte('?')
 	for _, p := range sorted {
@@ -335,8 +336,9 @@ func appendResourcesV2(dst []byte, params []queryParam) ([]byte, error) {
 	return dst, nil
 }
 
-// verifyFormV2 is the Signature Version 2 counterpart of verifyForm.
-func (v *Verifier) verifyFormV2(f Form, lookup Lookup) (Verified, string, error) {
+// verifyFormV2 verifies the Signature Version 2 signature of a POST form and returns the signed policy, in
+// base64.
+func (v *Verifier) verifyFormV2(f Form, lookup SecretLookup) (Verified, string, error) {
 	if v.V2 == SigV2None {
 		return Verified{}, "", verifyError(ErrUnsupportedMechanism, "SigV2", useV4Hint)
 	}
@@ -348,10 +350,10 @@ func (v *Verifier) verifyFormV2(f Form, lookup Lookup) (Verified, string, error)
 			"the field is required and must be at most 20 KiB")
 	}
 	c := authClaimV2{mechanism: ByForm}
-	if err := c.setKey(key, signature); err != nil {
+	if err := c.setKeyAndSignature(key, signature); err != nil {
 		return Verified{}, "", err
 	}
-	secret, err := c.matchSecret([]byte(document), lookup)
+	secret, err := c.findSigningSecret([]byte(document), lookup)
 	form := Verified{Mechanism: ByForm, Key: c.key, Secret: secret, PresignedSignature: string(c.signature[:])}
 	return form, document, err
 }

@@ -18,7 +18,7 @@ import (
 // v2Time is the day of the examples of "Signing and Authenticating REST Requests" in the S3 developer guide.
 var v2Time = time.Date(2007, 3, 27, 19, 40, 0, 0, time.UTC)
 
-func v2Verifier(allowed SigV2) *Verifier {
+func v2Verifier(allowed SigV2Mode) *Verifier {
 	v := docVerifier()
 	v.V2 = allowed
 	return v
@@ -252,7 +252,7 @@ func TestFormsV2(t *testing.T) {
 	document := base64.StdEncoding.EncodeToString([]byte(policy))
 	form := Form{{"key", "user/${filename}"}, {"policy", document}, {"AWSAccessKeyId", string(docKey)},
 		{"signature", signer.PostPresignSignatureV2(document, string(docSecret))}}
-	verify := func(f Form, allowed SigV2) error {
+	verify := func(f Form, allowed SigV2Mode) error {
 		v, err := v2Verifier(allowed).VerifyPost(f, "sigv4examplebucket", "user/a", postTime, docLookup)
 		if err == nil && (v.Key != docKey || v.Mechanism != ByForm || v.Policy.SizeMax != -1) {
 			t.Errorf("%+v", v)
@@ -266,16 +266,16 @@ func TestFormsV2(t *testing.T) {
 		t.Errorf("none allowed: %v", err)
 	}
 	for name, bad := range map[string]struct {
-		field Field
+		field FormField
 		kind  error
 	}{
-		"signature":     {Field{"signature", signV2("x")}, ErrSignature},
-		"no signature":  {Field{"signature", ""}, ErrMalformedAuthorization},
-		"another field": {Field{"acl", "public-read"}, ErrPolicyViolated},
-		"unknown key":   {Field{"AWSAccessKeyId", "x"}, ErrUnknownKey},
-		"other policy":  {Field{"policy", "e30="}, ErrSignature},
+		"signature":     {FormField{"signature", signV2("x")}, ErrSignature},
+		"no signature":  {FormField{"signature", ""}, ErrMalformedAuthorization},
+		"another field": {FormField{"acl", "public-read"}, ErrPolicyViolated},
+		"unknown key":   {FormField{"AWSAccessKeyId", "x"}, ErrUnknownKey},
+		"other policy":  {FormField{"policy", "e30="}, ErrSignature},
 	} {
-		f := append(Form{bad.field}, slices.DeleteFunc(slices.Clone(form), func(f Field) bool {
+		f := append(Form{bad.field}, slices.DeleteFunc(slices.Clone(form), func(f FormField) bool {
 			return f.Name == bad.field.Name
 		})...)
 		if err := verify(f, SigV2Links); !errors.Is(err, bad.kind) {

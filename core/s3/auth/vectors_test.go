@@ -152,7 +152,7 @@ func verifyBody(t *testing.T, r *Request, body io.Reader, now time.Time) ([]byte
 	if err != nil {
 		return nil, Sums{}, err
 	}
-	b := NewBody(body, v.Payload, spec)
+	b := NewBodyVerifier(body, v.Payload, spec)
 	content, err := io.ReadAll(b)
 	return content, b.Sums(), err
 }

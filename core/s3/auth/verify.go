@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// Lookup returns the valid secrets of an access key: normally one, or the new and the previous secret during
+// SecretLookup returns the valid secrets of an access key: normally one, or the new and the previous secret during
 // a rotation. It returns ErrUnknownKey or ErrKeyExpired, possibly wrapped, if the key is not valid, and any
 // other error if the lookup failed. It may block; Verify holds no lock while calling it.
-type Lookup func(KeyID) ([]Secret, error)
+type SecretLookup func(KeyID) ([]Secret, error)
 
-// Locker guards the Verifier's cache. It is held for tens of nanoseconds and never across a Lookup.
+// Locker guards the Verifier's cache of signing keys. It is held for tens of nanoseconds and never across a
+// SecretLookup.
 type Locker interface {
 	Lock()
 	Unlock()
@@ -29,11 +30,11 @@ type Verifier struct {
 	// PathTwice escapes the path a second time before signing, as every AWS service except S3 does.
 	PathTwice bool
 	// V2 selects the requests for which Signature Version 2 is accepted.
-	V2 SigV2
+	V2 SigV2Mode
 	// Lock guards the cache of derived keys. If nil, the cache is disabled.
 	Lock Locker
 
-	cache keyCache
+	cache signingKeyCache
 }
 
 // Verified is the result of authenticating a request: its signer, and how the signature covers its body.
@@ -58,7 +59,7 @@ type Verified struct {
 // Errors: an *Error for invalid credentials, dates, headers or signature; errors of lookup, wrapped.
 // Cost: under 10 µs and about 10 allocations with a cached key; linear in the size of the request head.
 // Source: "Authenticating Requests (AWS Signature Version 4)" in the S3 API reference.
-func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, error) {
+func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verified, error) {
 	params, err := parseQuery(r.Query)
 	if err != nil {
 		return Verified{}, err
@@ -77,12 +78,12 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, e
 	if err != nil {
 		return Verified{}, err
 	}
-	canonical, err := appendCanonical(make([]byte, 0, 1024), r, &c, v.PathTwice)
+	canonical, err := appendCanonicalRequest(make([]byte, 0, 1024), r, &c, v.PathTwice)
 	if err != nil {
 		return Verified{}, err
 	}
 	toSign := appendStringToSign(make([]byte, 0, 256), c.amzDate, c.scope, canonical)
-	secret, key, err := v.matchSecret(&c, toSign, lookup)
+	secret, key, err := v.findSigningSecret(&c, toSign, lookup)
 	if err != nil {
 		return Verified{}, err
 	}
@@ -103,9 +104,9 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup Lookup) (Verified, e
 	return verified, nil
 }
 
-// matchSecret returns the secret of the access key that produces the claimed signature over text, and the
+// findSigningSecret returns the secret of the access key that produces the claimed signature over text, and the
 // signing key derived from it. The secret is empty if there is no match.
-func (v *Verifier) matchSecret(c *authClaim, text []byte, lookup Lookup) (Secret, signingKey, error) {
+func (v *Verifier) findSigningSecret(c *authClaim, text []byte, lookup SecretLookup) (Secret, signingKey, error) {
 	secrets, err := lookupSecrets(c.key, lookup)
 	if err != nil {
 		return "", signingKey{}, err
@@ -194,7 +195,7 @@ func (v *Verifier) validateClaim(r *Request, c *authClaim, now time.Time) (Paylo
 	if err := c.checkSignedHeaders(r); err != nil {
 		return Payload{}, err
 	}
-	return c.readPayload(r)
+	return c.parsePayloadMode(r)
 }
 
 // checkScope compares the credential's region and service with the verifier's.
@@ -308,8 +309,8 @@ func compareLower(lower, name string) int {
 	return len(lower) - len(name)
 }
 
-// readPayload reads the payload mode from the header, or from the query of a presigned URL.
-func (c *authClaim) readPayload(r *Request) (Payload, error) {
+// parsePayloadMode reads the payload mode from the header, or from the query of a presigned URL.
+func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 	value, err := r.singleHeader("X-Amz-Content-Sha256")
 	if err != nil {
 		return Payload{}, err
@@ -354,7 +355,7 @@ func (v *Verifier) cachedSigningKey(id KeyID, secret Secret, s credentialScope) 
 }
 
 // lookupSecrets calls lookup and converts its errors to the errors of this package.
-func lookupSecrets(id KeyID, lookup Lookup) ([]Secret, error) {
+func lookupSecrets(id KeyID, lookup SecretLookup) ([]Secret, error) {
 	secrets, err := lookup(id)
 	for _, kind := range [...]Kind{ErrUnknownKey, ErrKeyExpired} {
 		if errors.Is(err, kind) {
@@ -367,11 +368,11 @@ func lookupSecrets(id KeyID, lookup Lookup) ([]Secret, error) {
 	return secrets, nil
 }
 
-// lookupError wraps a failure of a Lookup, which is not the client's fault.
+// lookupError wraps a failure of a SecretLookup, which is not the client's fault.
 type lookupError struct{ cause error }
 
 // Error names the operation that failed.
 func (e *lookupError) Error() string { return "auth: look up access key: " + e.cause.Error() }
 
-// Unwrap returns the Lookup's error.
+// Unwrap returns the error of the SecretLookup.
 func (e *lookupError) Unwrap() error { return e.cause }

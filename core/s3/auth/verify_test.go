@@ -438,10 +438,10 @@ func TestClaimedKey(t *testing.T) {
 // rotated.
 func TestBothSecretsValidDuringRotation(t *testing.T) {
 	link := linkV2("GET", "/b/k", "", "/b/k")
-	for name, verify := range map[string]func(Lookup) (Verified, error){
-		"header": func(l Lookup) (Verified, error) { return docVerifier().Verify(signed(t), docTime, l) },
-		"query":  func(l Lookup) (Verified, error) { return docVerifier().Verify(presigned(t), docTime, l) },
-		"v2":     func(l Lookup) (Verified, error) { return v2Verifier(SigV2Links).Verify(link, v2Time, l) },
+	for name, verify := range map[string]func(SecretLookup) (Verified, error){
+		"header": func(l SecretLookup) (Verified, error) { return docVerifier().Verify(signed(t), docTime, l) },
+		"query":  func(l SecretLookup) (Verified, error) { return docVerifier().Verify(presigned(t), docTime, l) },
+		"v2":     func(l SecretLookup) (Verified, error) { return v2Verifier(SigV2Links).Verify(link, v2Time, l) },
 	} {
 		for secrets, want := range map[[2]Secret]Secret{{"new", docSecret}: docSecret,
 			{docSecret, "old"}: docSecret, {"new", "newer"}: ""} {

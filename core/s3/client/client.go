@@ -72,7 +72,7 @@ type Error struct {
 	Message string `xml:"Message"`
 }
 
-// Error implements error.
+// Error formats the request, the HTTP status, and the S3 error code and message, each cut to 200 characters.
 func (e *Error) Error() string {
 	text := fmt.Sprintf("%s: status %d", e.Op, e.Status)
 	for _, s := range []string{e.Code, e.Message} {
@@ -89,9 +89,9 @@ func IsNotFound(err error) bool {
 	return errors.As(err, &e) && e.Status == http.StatusNotFound
 }
 
-// IsRejected reports whether err is a permanent client error, so that repeating the request would fail again:
+// IsPermanentError reports whether err is a permanent client error, so that repeating the request would fail again:
 // any 4xx status except 408 and 429.
-func IsRejected(err error) bool {
+func IsPermanentError(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Status/100 == 4 && e.Status != http.StatusRequestTimeout &&
 		e.Status != http.StatusTooManyRequests
@@ -185,7 +185,7 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 	if q.key != "" {
 		target += "/" + auth.EscapePath(q.key)
 	}
-	body := &requestBody{Reader: q.body, closed: rt.NewFuture[struct{}](b.Env)}
+	body := &closeSignalingBody{Reader: q.body, closed: rt.NewFuture[struct{}](b.Env)}
 	r, err = http.NewRequestWithContext(ctx, q.method, target, body)
 	if err != nil {
 		return nil, nil, err
@@ -209,15 +209,15 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 	return r, body.closed, err
 }
 
-// requestBody is a request body that signals when it is closed. The HTTP client closes it after its last
+// closeSignalingBody is a request body that signals when it is closed. The HTTP client closes it after its last
 // read, which may be after the response has arrived.
-type requestBody struct {
+type closeSignalingBody struct {
 	io.Reader
 	closed *rt.Future[struct{}]
 }
 
-// Close implements io.Closer.
-func (b *requestBody) Close() error {
+// Close signals that the HTTP client has finished with the body. It does not close the underlying reader.
+func (b *closeSignalingBody) Close() error {
 	b.closed.Set(struct{}{}, nil)
 	return nil
 }

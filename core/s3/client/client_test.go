@@ -84,7 +84,7 @@ func TestErrorResponses(t *testing.T) {
 		}, func(ctx context.Context, b *Bucket) {
 			if err := tt.do(ctx, b); err == nil || err.Error() != tt.want {
 				t.Errorf("%v, want %s", err, tt.want)
-			} else if IsNotFound(err) != (tt.status == 404) || IsRejected(err) != (tt.status == 404) {
+			} else if IsNotFound(err) != (tt.status == 404) || IsPermanentError(err) != (tt.status == 404) {
 				t.Errorf("%v is of the wrong kind", err)
 			}
 		})
@@ -132,7 +132,7 @@ func TestGet(t *testing.T) {
 		w.Header().Set("Content-Length", "4") // the store ignores the range
 		fmt.Fprint(w, "0123")
 	}, func(ctx context.Context, b *Bucket) {
-		err := b.Get(ctx, &Version{Key: "k", ETag: "e"}, 1, 2, func(io.Reader) error { return nil })
+		err := b.GetRange(ctx, &Version{Key: "k", ETag: "e"}, 1, 2, func(io.Reader) error { return nil })
 		if !errors.Is(err, ErrLength) {
 			t.Errorf("%v, want %v", err, ErrLength)
 		}

@@ -25,22 +25,22 @@ type Version struct {
 // IsDeleteMarker reports whether v is a delete marker.
 func (v *Version) IsDeleteMarker() bool { return v.XMLName.Local == "DeleteMarker" }
 
-// Page is one page of a listing, sorted by key and then from the newest version to the oldest.
-type Page struct {
+// ListPage is one page of a listing, sorted by key and then from the newest version to the oldest.
+type ListPage struct {
 	Versions []Version
 	Prefixes []string // common prefixes, if a delimiter was given
 	// NextKey and NextVersion are the markers for requesting the next page. They are empty on the last page.
 	NextKey, NextVersion string
 }
 
-// getDocument sends a GET request for the bucket and decodes the XML response into doc.
-func (b *Bucket) getDocument(ctx context.Context, query url.Values, doc any) error {
+// getBucketXML sends a GET request for the bucket and decodes the XML response into doc.
+func (b *Bucket) getBucketXML(ctx context.Context, query url.Values, doc any) error {
 	return b.doRequest(ctx, request{method: http.MethodGet, query: query},
 		func(answer *http.Response) error { return decodeXML(answer, doc) })
 }
 
 // ListVersions returns a page of the versions of all keys with a prefix, starting after the markers.
-func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMarker string) (Page, error) {
+func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMarker string) (ListPage, error) {
 	q := url.Values{"versions": {""}, "prefix": {prefix}}
 	if keyMarker != "" {
 		q.Set("key-marker", keyMarker)
@@ -51,8 +51,8 @@ func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMar
 
 // List returns a page of the objects whose keys start with prefix. marker is the NextKey of the previous
 // page.
-func (b *Bucket) List(ctx context.Context, prefix, marker string) (Page, error) {
-	return b.ListBy(ctx, ListQuery{Prefix: prefix, Marker: marker})
+func (b *Bucket) List(ctx context.Context, prefix, marker string) (ListPage, error) {
+	return b.ListWithQuery(ctx, ListQuery{Prefix: prefix, Marker: marker})
 }
 
 // ListQuery holds the parameters of a ListObjectsV2 request.
@@ -63,8 +63,8 @@ type ListQuery struct {
 	Max               int    // maximum number of keys; 0 for the endpoint's default
 }
 
-// ListBy returns the page of objects selected by a ListQuery.
-func (b *Bucket) ListBy(ctx context.Context, by ListQuery) (Page, error) {
+// ListWithQuery returns the page of objects selected by a ListQuery.
+func (b *Bucket) ListWithQuery(ctx context.Context, by ListQuery) (ListPage, error) {
 	q := url.Values{"list-type": {"2"}, "prefix": {by.Prefix}}
 	if by.Delimiter != "" {
 		q.Set("delimiter", by.Delimiter)
@@ -80,7 +80,7 @@ func (b *Bucket) ListBy(ctx context.Context, by ListQuery) (Page, error) {
 	return b.listPage(ctx, q)
 }
 
-func (b *Bucket) listPage(ctx context.Context, q url.Values) (page Page, err error) {
+func (b *Bucket) listPage(ctx context.Context, q url.Values) (page ListPage, err error) {
 	q.Set("encoding-type", "url")
 	var doc struct {
 		EncodingType, NextKeyMarker, NextVersionIdMarker, NextContinuationToken string
@@ -89,7 +89,7 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values) (page Page, err err
 		CommonPrefixes []struct{ Prefix string }
 		All            []Version `xml:",any"`
 	}
-	if err := b.getDocument(ctx, q, &doc); err != nil {
+	if err := b.getBucketXML(ctx, q, &doc); err != nil {
 		return page, err
 	}
 	unescape := url.QueryUnescape
@@ -130,7 +130,7 @@ func (b *Bucket) ListBuckets(ctx context.Context) (names []string, err error) {
 	var doc struct {
 		Name []string `xml:"Buckets>Bucket>Name"`
 	}
-	err = all.getDocument(ctx, nil, &doc)
+	err = all.getBucketXML(ctx, nil, &doc)
 	return doc.Name, err
 }
 
@@ -144,8 +144,8 @@ func (b *Bucket) DeleteBucket(ctx context.Context) error {
 	return b.doRequest(ctx, request{method: http.MethodDelete}, nil)
 }
 
-// GetSetting returns the document of a bucket sub-resource, such as "policy", and the response header.
-func (b *Bucket) GetSetting(ctx context.Context, name string) (doc []byte, h http.Header, err error) {
+// GetSubresource returns the document of a bucket sub-resource, such as "policy", and the response header.
+func (b *Bucket) GetSubresource(ctx context.Context, name string) (doc []byte, h http.Header, err error) {
 	err = b.doRequest(ctx, request{method: http.MethodGet, query: url.Values{name: {""}}},
 		func(answer *http.Response) error {
 			h = answer.Header
@@ -155,9 +155,9 @@ func (b *Bucket) GetSetting(ctx context.Context, name string) (doc []byte, h htt
 	return doc, h, err
 }
 
-// PutSetting replaces the document of a bucket sub-resource and returns the response header.
-func (b *Bucket) PutSetting(ctx context.Context, name string, doc []byte) (h http.Header, err error) {
-	err = b.doRequest(ctx, withDocument(request{method: http.MethodPut, query: url.Values{name: {""}}}, doc),
+// PutSubresource replaces the document of a bucket sub-resource and returns the response header.
+func (b *Bucket) PutSubresource(ctx context.Context, name string, doc []byte) (h http.Header, err error) {
+	err = b.doRequest(ctx, withBodyAndMD5(request{method: http.MethodPut, query: url.Values{name: {""}}}, doc),
 		func(answer *http.Response) error {
 			h = answer.Header
 			return nil
@@ -168,11 +168,11 @@ func (b *Bucket) PutSetting(ctx context.Context, name string, doc []byte) (h htt
 // VersioningEnabled is the status of a bucket with versioning enabled.
 const VersioningEnabled = "Enabled"
 
-// Versioning returns the bucket's versioning status: "Enabled", "Suspended", or "" if versioning was never
+// VersioningStatus returns the bucket's versioning status: "Enabled", "Suspended", or "" if versioning was never
 // enabled or is not supported.
-func (b *Bucket) Versioning(ctx context.Context) (string, error) {
+func (b *Bucket) VersioningStatus(ctx context.Context) (string, error) {
 	var doc struct{ Status string }
-	err := b.getDocument(ctx, url.Values{"versioning": {""}}, &doc)
+	err := b.getBucketXML(ctx, url.Values{"versioning": {""}}, &doc)
 	if IsUnsupported(err) {
 		err = nil
 	}
@@ -181,7 +181,7 @@ func (b *Bucket) Versioning(ctx context.Context) (string, error) {
 
 // EnableVersioning enables versioning on the bucket.
 func (b *Bucket) EnableVersioning(ctx context.Context) error {
-	return b.putDocument(ctx, "", url.Values{"versioning": {""}}, struct {
+	return b.putXML(ctx, "", url.Values{"versioning": {""}}, struct {
 		XMLName xml.Name `xml:"VersioningConfiguration"`
 		Status  string
 	}{Status: VersioningEnabled})
@@ -190,7 +190,7 @@ func (b *Bucket) EnableVersioning(ctx context.Context) error {
 // ObjectLockEnabled reports whether the bucket has Object Lock enabled.
 func (b *Bucket) ObjectLockEnabled(ctx context.Context) (bool, error) {
 	var doc struct{ ObjectLockEnabled string }
-	err := b.getDocument(ctx, url.Values{"object-lock": {""}}, &doc)
+	err := b.getBucketXML(ctx, url.Values{"object-lock": {""}}, &doc)
 	if IsNotFound(err) || IsUnsupported(err) {
 		err = nil
 	}

@@ -52,7 +52,7 @@ func (b *Bucket) putVerified(ctx context.Context, q request) (stored PutResult, 
 		stored = parsePutResult(answer.Header)
 		sent := sums.Sums()
 		if stored.ETag != hex.EncodeToString(sent.MD5[:]) &&
-			answer.Header.Get(auth.CRC64NVME.Header()) != sent.Checksum.String() {
+			answer.Header.Get(auth.CRC64NVME.HeaderName()) != sent.Checksum.String() {
 			return ErrUnconfirmed
 		}
 		return nil
@@ -71,9 +71,9 @@ func (b *Bucket) Head(ctx context.Context, key, id string) (h http.Header, size 
 	return b.headObject(ctx, key, versionQuery(id))
 }
 
-// HeadPart is like Head, but for the first part of the object. If the endpoint does not track parts, size is
+// HeadFirstPart is like Head, but for the first part of the object. If the endpoint does not track parts, size is
 // the size of the whole object.
-func (b *Bucket) HeadPart(ctx context.Context, key, id string) (h http.Header, size int64, err error) {
+func (b *Bucket) HeadFirstPart(ctx context.Context, key, id string) (h http.Header, size int64, err error) {
 	query := versionQuery(id)
 	query.Set("partNumber", "1")
 	return b.headObject(ctx, key, query)
@@ -92,9 +92,9 @@ func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (
 // ErrLength means that the length of a response differs from the length requested.
 var ErrLength = errors.New("unexpected response length")
 
-// Get passes a reader of n bytes of v, starting at off, to use. If v has no version ID, it reads the current
+// GetRange passes a reader of n bytes of v, starting at off, to use. If v has no version ID, it reads the current
 // object, conditional on v.ETag if that is set. The reader is valid until use returns.
-func (b *Bucket) Get(ctx context.Context, v *Version, off, n int64, use func(io.Reader) error) error {
+func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use func(io.Reader) error) error {
 	h := http.Header{}
 	if v.VersionId == "" && v.ETag != "" {
 		h.Set("If-Match", `"`+v.ETag+`"`)
@@ -123,17 +123,17 @@ func (b *Bucket) Delete(ctx context.Context, key, id string) error {
 	return b.doRequest(ctx, request{method: http.MethodDelete, key: key, query: versionQuery(id)}, nil)
 }
 
-// putDocument sends doc as XML in a PUT request for an object or, if key is empty, for the bucket.
-func (b *Bucket) putDocument(ctx context.Context, key string, query url.Values, doc any) error {
+// putXML sends doc as XML in a PUT request for an object or, if key is empty, for the bucket.
+func (b *Bucket) putXML(ctx context.Context, key string, query url.Values, doc any) error {
 	raw, err := xml.Marshal(doc)
 	if err != nil {
 		return err
 	}
-	return b.doRequest(ctx, withDocument(request{method: http.MethodPut, key: key, query: query}, raw), nil)
+	return b.doRequest(ctx, withBodyAndMD5(request{method: http.MethodPut, key: key, query: query}, raw), nil)
 }
 
-// withDocument returns q with doc as its body and the matching Content-MD5 header.
-func withDocument(q request, doc []byte) request {
+// withBodyAndMD5 returns q with doc as its body and the matching Content-MD5 header.
+func withBodyAndMD5(q request, doc []byte) request {
 	sum := md5.Sum(doc)
 	q.header = http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
 	q.body, q.size = bytes.NewReader(doc), int64(len(doc))
@@ -167,13 +167,13 @@ func (b *Bucket) SetTags(ctx context.Context, key, id string, tags tagging.Set) 
 	if len(tags) == 0 {
 		return b.doRequest(ctx, request{method: http.MethodDelete, key: key, query: versionQuery(id, "tagging")}, nil)
 	}
-	return b.putDocument(ctx, key, versionQuery(id, "tagging"), doc)
+	return b.putXML(ctx, key, versionQuery(id, "tagging"), doc)
 }
 
 // SetRetention sets the Object Lock retention of a version. mode and until have the format of the
 // corresponding headers.
 func (b *Bucket) SetRetention(ctx context.Context, key, id, mode, until string) error {
-	return b.putDocument(ctx, key, versionQuery(id, "retention"), struct {
+	return b.putXML(ctx, key, versionQuery(id, "retention"), struct {
 		XMLName               xml.Name `xml:"Retention"`
 		Mode, RetainUntilDate string
 	}{Mode: mode, RetainUntilDate: until})
@@ -181,7 +181,7 @@ func (b *Bucket) SetRetention(ctx context.Context, key, id, mode, until string) 
 
 // SetLegalHold places or removes a legal hold on a version.
 func (b *Bucket) SetLegalHold(ctx context.Context, key, id string, on bool) error {
-	return b.putDocument(ctx, key, versionQuery(id, "legal-hold"), struct {
+	return b.putXML(ctx, key, versionQuery(id, "legal-hold"), struct {
 		XMLName xml.Name `xml:"LegalHold"`
 		Status  string
 	}{Status: map[bool]string{true: "ON", false: "OFF"}[on]})
@@ -240,7 +240,7 @@ func (b *Bucket) ListUploads(ctx context.Context, key string) (ids []string, err
 	var doc struct {
 		Upload []struct{ Key, UploadId string }
 	}
-	err = b.getDocument(ctx, url.Values{"uploads": {""}, "prefix": {key}}, &doc)
+	err = b.getBucketXML(ctx, url.Values{"uploads": {""}, "prefix": {key}}, &doc)
 	for _, u := range doc.Upload {
 		if u.Key == key {
 			ids = append(ids, u.UploadId)

@@ -78,14 +78,14 @@ func TestPreflight(t *testing.T) {
 	}
 	for _, tt := range tests {
 		out := http.Header{}
-		if err := shop.Preflight(out, head(tt.in...)); !errors.Is(err, tt.err) {
+		if err := shop.SetPreflightHeaders(out, head(tt.in...)); !errors.Is(err, tt.err) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.err)
 		}
 		if d := cmp.Diff(head(tt.out...), out); d != "" {
 			t.Errorf("%s (-want +got):\n%s", tt.name, d)
 		}
 	}
-	if err := (Rules)(nil).Preflight(http.Header{}, head(origin("x"), method("GET"))); !errors.Is(err,
+	if err := (Rules)(nil).SetPreflightHeaders(http.Header{}, head(origin("x"), method("GET"))); !errors.Is(err,
 		ErrRefused) {
 		t.Errorf("without rules: %v", err)
 	}
@@ -213,7 +213,7 @@ func FuzzPreflight(f *testing.F) {
 			}
 		}
 		out := http.Header{}
-		err := rules.Preflight(out, in)
+		err := rules.SetPreflightHeaders(out, in)
 		if want = want && len(names) <= 100; want != (err == nil) {
 			t.Fatalf("%q %q of %q %q: %v", method, names, pattern, header, err)
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Errors returned by Rules.Preflight, for use with errors.Is.
+// Errors returned by Rules.SetPreflightHeaders, for use with errors.Is.
 var (
 	ErrNotPreflight = errors.New("not a preflight request")
 	ErrRefused      = errors.New("no CORS rule of the bucket allows this request")
@@ -43,11 +43,11 @@ func (rs Rules) SetResponseHeaders(out, in http.Header, method string) {
 	}
 }
 
-// Preflight sets the response headers for a preflight request, which permit the browser to send the actual
+// SetPreflightHeaders sets the response headers for a preflight request, which permit the browser to send the actual
 // request.
 //
 // Errors: ErrNotPreflight; ErrRefused if no rule allows the request. out is unchanged on error.
-func (rs Rules) Preflight(out, in http.Header) error {
+func (rs Rules) SetPreflightHeaders(out, in http.Header) error {
 	method := in.Get(headerMethod)
 	if !HasOrigin(in) || method == "" {
 		return ErrNotPreflight

@@ -58,7 +58,7 @@ func (rs Rules) Check() error {
 	for i, r := range rs {
 		f.prefix = fmt.Sprintf("rule %d: ", i+1)
 		f.checkRule(r)
-		size += r.textSize()
+		size += r.totalStringBytes()
 	}
 	if f.prefix = ""; size > SizeMax {
 		f.addProblem("%d bytes; at most %d", size, SizeMax)
@@ -66,7 +66,7 @@ func (rs Rules) Check() error {
 	return f.err()
 }
 
-func (r Rule) textSize() int {
+func (r Rule) totalStringBytes() int {
 	n := len(r.ID)
 	for _, list := range [][]string{r.Origins, r.Methods, r.Headers, r.Expose} {
 		for _, s := range list {

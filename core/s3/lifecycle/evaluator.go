@@ -25,9 +25,9 @@ type Version struct {
 	Modified time.Time
 }
 
-// Expires returns the earliest time at which a rule expires the current version of an object, and that rule's
+// ExpirationTime returns the earliest time at which a rule expires the current version of an object, and that rule's
 // ID. ok is false if no rule expires it.
-func (r Rules) Expires(day Day, key string, v Version) (at time.Time, rule string, ok bool) {
+func (r Rules) ExpirationTime(day DayLength, key string, v Version) (at time.Time, rule string, ok bool) {
 	for i := range r {
 		candidate := &r[i]
 		if candidate.Disabled || candidate.Days == 0 && candidate.Date == 0 || !candidate.matches(key, &v) {
@@ -58,11 +58,11 @@ const (
 	RemoveMarker
 )
 
-// Evaluator applies lifecycle rules to the versions of one object. Call AddVersion for each version, from
-// newest to oldest, and then CurrentAction.
+// Evaluator applies lifecycle rules to the versions of one object. Call Add for each version, from newest to
+// oldest, and then CurrentAction.
 type Evaluator struct {
 	rules           Rules
-	day             Day
+	day             DayLength
 	now             time.Time
 	key             string
 	current         Version
@@ -71,13 +71,13 @@ type Evaluator struct {
 }
 
 // NewEvaluator returns an Evaluator for the object with the given key at the time now.
-func (r Rules) NewEvaluator(day Day, now time.Time, key string) *Evaluator {
+func (r Rules) NewEvaluator(day DayLength, now time.Time, key string) *Evaluator {
 	return &Evaluator{rules: r, day: day, now: now, key: key}
 }
 
-// AddVersion adds the next older version, and reports whether it is an expired noncurrent version that must
+// Add adds the next older version, and reports whether it is an expired noncurrent version that must
 // be deleted permanently.
-func (o *Evaluator) AddVersion(v Version) (expired bool) {
+func (o *Evaluator) Add(v Version) (expired bool) {
 	if o.count == 0 {
 		o.current = v
 	} else {
@@ -92,7 +92,7 @@ func (o *Evaluator) CurrentAction() Action {
 	if o.count == 0 {
 		return Keep
 	}
-	at, _, expires := o.rules.Expires(o.day, o.key, o.current)
+	at, _, expires := o.rules.ExpirationTime(o.day, o.key, o.current)
 	expired := expires && !o.now.Before(at)
 	switch {
 	case !o.current.Marker && expired:
@@ -116,7 +116,7 @@ func (r Rules) removesExpiredMarker(key string, v *Version) bool {
 
 // isNoncurrentExpired reports whether a rule expires a noncurrent version. newer is the number of newer
 // noncurrent versions.
-func (r Rules) isNoncurrentExpired(day Day, now time.Time, key string, v *Version, newer int,
+func (r Rules) isNoncurrentExpired(day DayLength, now time.Time, key string, v *Version, newer int,
 	noncurrentSince time.Time) bool {
 	for i := range r {
 		rule := &r[i]
@@ -130,7 +130,7 @@ func (r Rules) isNoncurrentExpired(day Day, now time.Time, key string, v *Versio
 
 // ShouldAbortUpload reports whether an incomplete multipart upload is due to be aborted. Matching rules count
 // days from initiated. If no rule matches, DefaultUploadDays are counted from lastPart.
-func (r Rules) ShouldAbortUpload(day Day, now time.Time, key string, initiated, lastPart time.Time) bool {
+func (r Rules) ShouldAbortUpload(day DayLength, now time.Time, key string, initiated, lastPart time.Time) bool {
 	hasRule := false
 	for i := range r {
 		rule := &r[i]

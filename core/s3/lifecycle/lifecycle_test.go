@@ -53,7 +53,7 @@ func TestExpires(t *testing.T) {
 		{Rules{{ID: "r", Days: 1, Filter: Filter{SizeMax: 5}}}, "k", Version{Modified: at(1, 0), Size: 6},
 			time.Time{}, ""},
 	} {
-		when, rule, ok := tt.rules.Expires(CalendarDay, tt.key, tt.v)
+		when, rule, ok := tt.rules.ExpirationTime(CalendarDay, tt.key, tt.v)
 		if !when.Equal(tt.want) || rule != tt.rule || ok != !tt.want.IsZero() {
 			t.Errorf("%+v: %s %+v: %v by %q, want %v", tt.rules, tt.key, tt.v, when, rule, tt.want)
 		}
@@ -101,7 +101,7 @@ func TestEvaluator(t *testing.T) {
 			if _, err := fmt.Sscan(v[1:], &date); err != nil {
 				t.Fatal(err)
 			}
-			if o.AddVersion(Version{Marker: v[0] == 'M', Modified: at(date, 12)}) {
+			if o.Add(Version{Marker: v[0] == 'M', Modified: at(date, 12)}) {
 				got = append(got, fmt.Sprint(i))
 			}
 		}
@@ -166,14 +166,14 @@ func TestCheck(t *testing.T) {
 		{"the size range", Rules{{Days: 1, Filter: Filter{SizeMin: 2, SizeMax: 1}}}},
 		{"is duplicated", Rules{{Days: 1, Filter: Filter{Tags: tagging.Set{{Key: "a"}, {Key: "a"}}}}}},
 	} {
-		err := tt.rules.Check()
+		err := tt.rules.CheckAndAssignIDs()
 		if (err == nil) != (tt.fault == "") || err != nil && (!errors.Is(err, ErrInvalid) ||
 			!strings.Contains(err.Error(), tt.fault)) {
 			t.Errorf("%.200v: %v, want %q", tt.rules, err, tt.fault)
 		}
 	}
 	named := Rules{{Days: 1}, {ID: "rule-1", Days: 1}, {Days: 1}}
-	if err := named.Check(); err != nil || named[0].ID != "rule-2" || named[2].ID != "rule-3" {
+	if err := named.CheckAndAssignIDs(); err != nil || named[0].ID != "rule-2" || named[2].ID != "rule-3" {
 		t.Errorf("%v, %v", named, err)
 	}
 }

@@ -78,10 +78,10 @@ func (f *Filter) matches(key string, v *Version) bool {
 	return v.Size >= f.SizeMin && (f.SizeMax == 0 || v.Size <= f.SizeMax)
 }
 
-// Check validates the rules and assigns an ID to each rule that has none.
+// CheckAndAssignIDs validates the rules and assigns an ID to each rule that has none.
 //
 // Errors: ErrInvalid, naming the rule.
-func (r Rules) Check() error {
+func (r Rules) CheckAndAssignIDs() error {
 	if len(r) == 0 || len(r) > RulesMax {
 		return fmt.Errorf("%w: %d rules: want 1 to %d", ErrInvalid, len(r), RulesMax)
 	}

@@ -172,12 +172,12 @@ var actionByName = func() map[Action]actionInfo {
 	return m
 }()
 
-// Permissions returns the grant permissions that each allow the action, or 0 if it is not a bucket or object
+// GrantedBy returns the grant permissions that each allow the action, or 0 if it is not a bucket or object
 // action. Unlike in policies, the name is case-sensitive.
-func (a Action) Permissions() Permission { return actionByName[a].grantedBy }
+func (a Action) GrantedBy() Permission { return actionByName[a].grantedBy }
 
-// OnObject reports whether the action applies to an object rather than a bucket.
-func (a Action) OnObject() bool { return actionByName[a].kind == onObject }
+// IsObjectAction reports whether the action applies to an object rather than a bucket.
+func (a Action) IsObjectAction() bool { return actionByName[a].kind == onObject }
 
 // versionActions maps each action to the action required when the request names a version ID.
 var versionActions = map[Action]Action{
@@ -191,8 +191,9 @@ var versionActions = map[Action]Action{
 	"s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
 }
 
-// OnVersion returns the action that the same request requires when it names a version ID.
-func (a Action) OnVersion() Action { return cmp.Or(versionActions[a], a) }
+// WithVersionID returns the action that the same request requires when it names a version ID, such as
+// s3:GetObjectVersion for s3:GetObject. Other actions are returned unchanged.
+func (a Action) WithVersionID() Action { return cmp.Or(versionActions[a], a) }
 
 // isListing reports whether the action lists the contents of a bucket.
 func (a Action) isListing() bool { return strings.HasPrefix(string(a), "s3:ListBucket") }

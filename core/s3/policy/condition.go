@@ -17,7 +17,7 @@ import (
 // compare.
 type condition struct {
 	op       *operator // nil for Null, whose single value is "true" or "false"
-	key      *contextKey
+	key      *conditionKey
 	ifExists bool // also true if the request lacks the key
 	forAll   bool // every value of a multivalued key must match
 	values   []string
@@ -78,8 +78,8 @@ const (
 var typeNames = [...]string{stringType: "a string", numberType: "a number", boolType: "a Boolean",
 	addressType: "an address", dateType: "a time"}
 
-// contextKey is a condition key: a property of a request that conditions can test.
-type contextKey struct {
+// conditionKey is a condition key: a property of a request that conditions can test.
+type conditionKey struct {
 	name        string
 	typ         valueType
 	listingOnly bool // present only in list requests, even if others send it
@@ -115,24 +115,24 @@ func requestTagKeys(r *Request) (keys []string) {
 	return keys
 }
 
-// findContextKey returns the condition key with the given name, or nil if it is not supported.
-func findContextKey(name string) *contextKey {
-	for i := range contextKeys {
-		if strings.EqualFold(contextKeys[i].name, name) {
-			return &contextKeys[i]
+// findConditionKey returns the condition key with the given name, or nil if it is not supported.
+func findConditionKey(name string) *conditionKey {
+	for i := range conditionKeys {
+		if strings.EqualFold(conditionKeys[i].name, name) {
+			return &conditionKeys[i]
 		}
 	}
 	for _, k := range tagKeys {
 		if n := len(k.name); len(name) > n && strings.EqualFold(name[:n], k.name) {
 			of := func(r *Request) (string, bool) { return k.of(r).Get(name[n:]) }
-			return &contextKey{name: name, value: of}
+			return &conditionKey{name: name, value: of}
 		}
 	}
 	return nil
 }
 
-// contextKeys lists the condition keys with fixed names. Names are case-insensitive.
-var contextKeys = []contextKey{
+// conditionKeys lists the condition keys with fixed names. Names are case-insensitive.
+var conditionKeys = []conditionKey{
 	{"aws:SourceIp", addressType, false, func(r *Request) (string, bool) {
 		return r.Peer.String(), r.Peer.IsValid()
 	}, nil},

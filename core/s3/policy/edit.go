@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Statement is a policy statement in its JSON form, for adding to a policy with Policy.With.
+// Statement is a policy statement in its JSON form, for adding to a policy with Policy.WithStatements.
 type Statement struct {
 	Sid       string
 	Effect    string
@@ -64,40 +64,41 @@ func FolderSid(prefix, key string, access Access) string {
 	return strings.TrimSpace(key + " " + string(access) + " " + prefix)
 }
 
-// With returns the policy with the given statements added, replacing any statements with the same Sid.
+// WithStatements returns the policy with the given statements added, replacing any statements with the same Sid.
 //
 // Errors: ErrMalformed.
-func (p *Policy) With(bucket string, statements ...Statement) (*Policy, error) {
+func (p *Policy) WithStatements(bucket string, statements ...Statement) (*Policy, error) {
 	return p.editStatements(bucket, statements, func(s *statement) bool {
 		return slices.ContainsFunc(statements, func(add Statement) bool { return add.Sid == s.sid })
 	})
 }
 
-// Without returns the policy without the statements with the given Sids, or nil if no statement remains.
+// WithoutStatements returns the policy without the statements with the given Sids, or nil if no statement remains.
 //
 // Errors: ErrMalformed.
-func (p *Policy) Without(bucket string, sids ...string) (*Policy, error) {
+func (p *Policy) WithoutStatements(bucket string, sids ...string) (*Policy, error) {
 	return p.editStatements(bucket, nil, func(s *statement) bool { return slices.Contains(sids, s.sid) })
 }
 
-// WithoutPublic returns the policy without the statements that make it public, or nil if no statement
+// WithoutPublicAccess returns the policy without the statements that make it public, or nil if no statement
 // remains.
 //
 // Errors: ErrMalformed.
-func (p *Policy) WithoutPublic(bucket string) (*Policy, error) {
-	p, err := p.editStatements(bucket, nil, func(s *statement) bool { return exceedsPublicThreshold(s.openNetworks()) })
+func (p *Policy) WithoutPublicAccess(bucket string) (*Policy, error) {
+	p, err := p.editStatements(bucket, nil,
+		func(s *statement) bool { return exceedsPublicThreshold(s.publicSourceNetworks()) })
 	if err != nil || !p.IsPublic() {
 		return p, err
 	}
 	// The remaining statements are public only in combination.
-	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.openNetworks()) > 0 })
+	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.publicSourceNetworks()) > 0 })
 }
 
-// WithoutKey returns the policy without the statements whose only principal is key, or nil if no statement
-// remains. It returns p itself if there are no such statements.
+// WithoutAccessKey returns the policy without the statements whose only principal is the given access key, or
+// nil if no statement remains. It returns p itself if there are no such statements.
 //
 // Errors: ErrMalformed.
-func (p *Policy) WithoutKey(bucket, key string) (*Policy, error) {
+func (p *Policy) WithoutAccessKey(bucket, key string) (*Policy, error) {
 	alone := func(s *statement) bool {
 		of := s.principals
 		return !of.negated && !of.everyone && len(of.keys) == 1 && of.keys[0] == key
@@ -119,7 +120,7 @@ type rawDocument struct {
 // brackets.
 type rawStatements []json.RawMessage
 
-// UnmarshalJSON implements json.Unmarshaler.
+// UnmarshalJSON accepts either a list of statements or a single statement object.
 func (l *rawStatements) UnmarshalJSON(b []byte) error {
 	if b[0] == '{' {
 		*l = rawStatements{slices.Clone(b)}

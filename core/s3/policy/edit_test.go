@@ -19,9 +19,10 @@ func TestEdit(t *testing.T) {
 		`"Resource":"arn:aws:s3:::b/x"}`
 	p := step(Parse("b", `{"Id":"I","Statement":`+theirs+`}`))
 	for range 2 { // the second time changes nothing
-		p = step(p.With("b", FolderStatement("b", "home/", "GK1", AccessRead), FolderStatement("b", "home/", "GK1",
-			AccessList)))
-		p = step(p.With("b", FolderStatement("b", "", "", AccessRead)))
+		p = step(p.WithStatements("b", FolderStatement("b", "home/", "GK1", AccessRead),
+			FolderStatement("b", "home/", "GK1",
+				AccessList)))
+		p = step(p.WithStatements("b", FolderStatement("b", "", "", AccessRead)))
 	}
 	judge := func(r Request) Effect {
 		r.Bucket = "b"
@@ -46,15 +47,15 @@ func TestEdit(t *testing.T) {
 	if !p.IsPublic() || len(p.statements) != 4 || !strings.Contains(p.Document(), `"Id":"I"`) {
 		t.Errorf("%s", p.Document())
 	}
-	p = step(p.WithoutPublic("b"))
-	p = step(p.Without("b", FolderSid("home/", "GK1", AccessRead), FolderSid("home/", "GK1", AccessList)))
+	p = step(p.WithoutPublicAccess("b"))
+	p = step(p.WithoutStatements("b", FolderSid("home/", "GK1", AccessRead), FolderSid("home/", "GK1", AccessList)))
 	if p.IsPublic() || len(p.statements) != 1 || p.statements[0].sid != "mine" {
 		t.Errorf("%s", p.Document())
 	}
-	if p = step(p.Without("b", "mine")); p != nil {
+	if p = step(p.WithoutStatements("b", "mine")); p != nil {
 		t.Errorf("an empty policy: %s", p.Document())
 	}
-	if _, err := Load("b", `{"Statement":"new"}`).WithoutPublic("b"); err == nil {
+	if _, err := ParseOrDenyAll("b", `{"Statement":"new"}`).WithoutPublicAccess("b"); err == nil {
 		t.Error("a policy that is not understood was edited")
 	}
 }

@@ -78,7 +78,7 @@ func (r *parser) parseConditions(v any) (list []condition) {
 // parseCondition parses one condition key and its values into c. It returns false if the key is unsupported
 // or does not suit the operator.
 func (r *parser) parseCondition(c *condition, m jsonMember) bool {
-	if c.key = findContextKey(m.name); c.key == nil {
+	if c.key = findConditionKey(m.name); c.key == nil {
 		r.addProblem("Condition: the key %.80q is not supported", m.name)
 		return false
 	}
@@ -109,14 +109,14 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 	return true
 }
 
-// checkResources checks that every action has a resource to which it can apply. For example, a listing
+// checkActionsHaveResources checks that every action has a resource to which it can apply. For example, a listing
 // applies to the bucket, so allowing it on bucket/* would have no effect.
-func (r *parser) checkResources(s *statement) {
+func (r *parser) checkActionsHaveResources(s *statement) {
 	if s.actions.negated || s.resources.negated || len(s.resources.patterns) == 0 {
 		return
 	}
 	about := map[resourceKind]bool{
-		onBucket: s.resources.contains(new(matcher), arnPrefix+r.bucket),
+		onBucket: s.resources.contains(new(wildcardMatcher), arnPrefix+r.bucket),
 		onObject: slices.ContainsFunc(s.resources.patterns,
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}
@@ -133,9 +133,9 @@ func (r *parser) checkResources(s *statement) {
 	}
 }
 
-// checkListing rejects a statement that combines a listing-only condition key with an action that is not a
-// listing.
-func (r *parser) checkListing(s *statement) {
+// checkListingOnlyKeys rejects a statement that combines a condition key found only in list requests, such as
+// s3:prefix, with an action that is not a listing.
+func (r *parser) checkListingOnlyKeys(s *statement) {
 	at := slices.IndexFunc(s.conditions, func(c condition) bool { return c.key.listingOnly })
 	if at < 0 || s.actions.negated {
 		return

@@ -32,7 +32,7 @@ type Request struct {
 	// principal "*".
 	NamedOnly bool
 
-	matcher matcher
+	matcher wildcardMatcher
 }
 
 // Effect is the result of evaluating a policy for a request.
@@ -63,7 +63,7 @@ func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 	if r.Object != "" {
 		resource += "/" + r.Object
 	}
-	r.matcher = matcher{}
+	r.matcher = wildcardMatcher{}
 	for i := range p.statements {
 		s := &p.statements[i]
 		if r.NamedOnly && !s.deny && !slices.Contains(s.principals.keys, r.Key) {
@@ -127,15 +127,15 @@ func (p *principalSet) contains(key string) bool {
 	return (p.everyone || key != "" && slices.Contains(p.keys, key)) != p.negated
 }
 
-// NamesKey reports whether an Allow statement explicitly names the access key.
-func (p *Policy) NamesKey(key string) bool {
+// NamesAccessKey reports whether an Allow statement explicitly names the access key.
+func (p *Policy) NamesAccessKey(key string) bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
 		return !s.deny && slices.Contains(s.principals.keys, key)
 	})
 }
 
-// Keys returns the access key IDs named in the policy, sorted and without duplicates.
-func (p *Policy) Keys() (keys []string) {
+// AccessKeys returns the access key IDs named in the policy, sorted and without duplicates.
+func (p *Policy) AccessKeys() (keys []string) {
 	if p == nil {
 		return nil
 	}

@@ -28,10 +28,10 @@ func (p *Policy) Document() string {
 	return p.document
 }
 
-// Load returns the policy for a stored document that Parse accepted earlier, possibly on another node. It
+// ParseOrDenyAll returns the policy for a stored document that Parse accepted earlier, possibly on another node. It
 // returns nil for an empty document. If this node cannot parse the document, the returned policy denies every
 // request.
-func Load(bucket, document string) *Policy {
+func ParseOrDenyAll(bucket, document string) *Policy {
 	if document == "" {
 		return nil
 	}
@@ -148,8 +148,8 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 		r.addProblem("NotPrincipal is allowed only with Deny, because with Allow it would grant access to " +
 			"everyone else")
 	}
-	r.checkResources(&s)
-	r.checkListing(&s)
+	r.checkActionsHaveResources(&s)
+	r.checkListingOnlyKeys(&s)
 	return s
 }
 

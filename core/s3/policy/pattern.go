@@ -6,14 +6,14 @@ import "strings"
 // take the product of the pattern and text lengths.
 const stepsMax = 1 << 20
 
-// matcher matches wildcard patterns and counts its steps. Its results are invalid once the count exceeds
+// wildcardMatcher matches wildcard patterns and counts its steps. Its results are invalid once the count exceeds
 // stepsMax.
-type matcher struct{ steps int }
+type wildcardMatcher struct{ steps int }
 
 // matchPattern reports whether s matches a pattern, in which * stands for any text and ? for any byte.
-func matchPattern(pattern, s string) bool { return new(matcher).match(pattern, s) }
+func matchPattern(pattern, s string) bool { return new(wildcardMatcher).match(pattern, s) }
 
-func (m *matcher) match(pattern, s string) bool {
+func (m *wildcardMatcher) match(pattern, s string) bool {
 	head, rest, wild := strings.Cut(pattern, "*")
 	if !wild {
 		return len(s) == len(pattern) && m.matchPrefix(pattern, s)
@@ -39,7 +39,7 @@ func (m *matcher) match(pattern, s string) bool {
 }
 
 // matchPrefix reports whether a prefix of s matches a pattern that contains no *.
-func (m *matcher) matchPrefix(pattern, s string) bool {
+func (m *wildcardMatcher) matchPrefix(pattern, s string) bool {
 	if len(s) < len(pattern) {
 		return false
 	}
@@ -58,7 +58,7 @@ type patternSet struct {
 }
 
 // contains reports whether s is in the set.
-func (t *patternSet) contains(m *matcher, s string) bool {
+func (t *patternSet) contains(m *wildcardMatcher, s string) bool {
 	for _, p := range t.patterns {
 		if m.match(p, s) {
 			return !t.negated

@@ -242,7 +242,7 @@ func TestPublic(t *testing.T) {
 
 // TestCostlyPatterns checks that a request is denied if matching its patterns takes too many steps.
 func TestCostlyPatterns(t *testing.T) {
-	p := Load("b", with(`"Condition":{"StringNotLike":{"aws:UserAgent":"*`+strings.Repeat("a", 999)+`b*"}}`))
+	p := ParseOrDenyAll("b", with(`"Condition":{"StringNotLike":{"aws:UserAgent":"*`+strings.Repeat("a", 999)+`b*"}}`))
 	for length, want := range map[int]Effect{1500: Allow, 3000: Deny} {
 		r := Request{Key: "GK1", Action: "s3:GetObject", Bucket: "b", Object: "a",
 			Header: map[string][]string{"User-Agent": {strings.Repeat("a", length)}}}
@@ -254,7 +254,7 @@ func TestCostlyPatterns(t *testing.T) {
 
 func TestUnparsablePolicyDeniesAll(t *testing.T) {
 	document := with(`"Condition":{"StringEquals":{"s3:new":"x"}}`)
-	p := Load("b", document)
+	p := ParseOrDenyAll("b", document)
 	if got, _ := p.Evaluate(&Request{Key: "GK1", Action: "s3:GetObject", Bucket: "b",
 		Object: "a"}); got != Deny {
 		t.Errorf("effect %d", got)
@@ -262,7 +262,8 @@ func TestUnparsablePolicyDeniesAll(t *testing.T) {
 	if p.Document() != document || p.IsPublic() {
 		t.Errorf("%q, public %v", p.Document(), p.IsPublic())
 	}
-	if p := Load("b", ""); p != nil || p.Document() != "" || p.IsPublic() || p.Keys() != nil || p.NamesKey("GK1") {
+	if p := ParseOrDenyAll("b", ""); p != nil || p.Document() != "" || p.IsPublic() || p.AccessKeys() != nil ||
+		p.NamesAccessKey("GK1") {
 		t.Errorf("no policy: %+v", p)
 	}
 }

@@ -31,13 +31,13 @@ func (p *Policy) IsPublic() bool {
 	}
 	var networks []netip.Prefix
 	for i := range p.statements {
-		networks = append(networks, p.statements[i].openNetworks()...)
+		networks = append(networks, p.statements[i].publicSourceNetworks()...)
 	}
 	return exceedsPublicThreshold(networks)
 }
 
-// openNetworks returns the Internet networks from which the statement allows requests by any principal.
-func (s *statement) openNetworks() (networks []netip.Prefix) {
+// publicSourceNetworks returns the Internet networks from which the statement allows requests by any principal.
+func (s *statement) publicSourceNetworks() (networks []netip.Prefix) {
 	if s.deny || !s.principals.everyone {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // TestPublicNetworks checks that networks are counted together, even across statements, and that
-// WithoutPublic removes them.
+// WithoutPublicAccess removes them.
 func TestPublicNetworks(t *testing.T) {
 	var all []string
 	for i := range 256 {
@@ -39,7 +39,7 @@ func TestPublicNetworks(t *testing.T) {
 			t.Errorf("%s: public %v, %v", tt.name, p.IsPublic(), err)
 			continue
 		}
-		private, err := p.WithoutPublic("b")
+		private, err := p.WithoutPublicAccess("b")
 		if err != nil || private.IsPublic() || !tt.public && len(private.statements) != len(p.statements) {
 			t.Errorf("%s: Private returned %s, %v", tt.name, private.Document(), err)
 		}

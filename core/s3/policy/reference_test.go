@@ -81,7 +81,7 @@ func TestEvaluateMatchesReference(t *testing.T) {
 		r := Request{Key: rapid.SampledFrom([]string{"", "GK1", "GK3"}).Draw(t, "key"), Bucket: "bucket",
 			Action: rapid.SampledFrom([]Action{"s3:ListBucket", "s3:GetObject"}).Draw(t, "action"),
 			Param:  params()}
-		if r.Action.OnObject() {
+		if r.Action.IsObjectAction() {
 			r.Object = rapid.StringMatching(`[ab/]{1,5}`).Draw(t, "object")
 		}
 		if rapid.Bool().Draw(t, "prefix sent") {
@@ -134,7 +134,7 @@ func FuzzParse(f *testing.F) {
 		for _, r := range requests {
 			r.Bucket, r.Key = "b", key
 			effect, by := p.Evaluate(&r)
-			if again, _ := Load("b", p.Document()).Evaluate(&r); again != effect ||
+			if again, _ := ParseOrDenyAll("b", p.Document()).Evaluate(&r); again != effect ||
 				(effect == None) != (by == "") {
 				t.Errorf("effect %d by %q, then %d", effect, by, again)
 			}
@@ -149,7 +149,7 @@ func BenchmarkLoad(b *testing.B) {
 	r := Request{Action: "s3:GetObject", Bucket: "b", Object: "a/b/c"}
 	b.ReportAllocs()
 	for b.Loop() {
-		if effect, _ := Load("b", document).Evaluate(&r); effect != Allow {
+		if effect, _ := ParseOrDenyAll("b", document).Evaluate(&r); effect != Allow {
 			b.Fatal(effect)
 		}
 	}

@@ -37,8 +37,8 @@ var ErrOpen = errors.New("decryption failed: wrong key or modified content")
 // Key is a customer-provided encryption key. It prints as a placeholder, so that it cannot leak into logs.
 type Key struct{ secret [KeySize]byte }
 
-// New returns the Key with the given secret bytes.
-func New(secret [KeySize]byte) *Key { return &Key{secret} }
+// NewKey returns the Key with the given secret bytes.
+func NewKey(secret [KeySize]byte) *Key { return &Key{secret} }
 
 // Format implements fmt.Formatter, printing a placeholder for every verb.
 func (k Key) Format(f fmt.State, _ rune) { io.WriteString(f, "[customer key]") }

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var testKey = New([KeySize]byte([]byte("0123456789abcdef0123456789abcdef")))
+var testKey = NewKey([KeySize]byte([]byte("0123456789abcdef0123456789abcdef")))
 
 // TestKnownAnswer pins the stored format. The expected value was computed independently in Python: HKDF with
 // SHA-256, then AES-256-GCM with a zero nonce.
@@ -46,7 +46,7 @@ func TestRoundTrip(t *testing.T) {
 			"changed":         func() ([]byte, error) { return testKey.Open(context, changed) },
 			"cut":             func() ([]byte, error) { return testKey.Open(context, sealed[1:]) },
 			"another context": func() ([]byte, error) { return testKey.Open(append(context, 0), sealed) },
-			"another key":     func() ([]byte, error) { return New([KeySize]byte{}).Open(context, sealed) },
+			"another key":     func() ([]byte, error) { return NewKey([KeySize]byte{}).Open(context, sealed) },
 		} {
 			copy(sealed, whole)
 			if _, err := open(); !errors.Is(err, ErrOpen) {

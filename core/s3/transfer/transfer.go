@@ -24,8 +24,8 @@ type Upload struct {
 	Parts []client.Part
 }
 
-// Resume lists the stored parts of an interrupted upload. It returns nil if the upload no longer exists.
-func Resume(ctx context.Context, b *client.Bucket, key, id string) (*Upload, error) {
+// ResumeUpload lists the stored parts of an interrupted upload. It returns nil if the upload no longer exists.
+func ResumeUpload(ctx context.Context, b *client.Bucket, key, id string) (*Upload, error) {
 	u := &Upload{ID: id, Stored: map[int]client.Part{}}
 	for last := 0; ; {
 		page, err := b.ListParts(ctx, key, id, last)
@@ -56,9 +56,9 @@ func (u *Upload) AddPart(number int, size int64, send func() (client.Part, error
 	return nil
 }
 
-// Verify returns ErrStaleParts if the upload was resumed and its parts do not yield the source's ETag. It
+// VerifyResumedParts returns ErrStaleParts if the upload was resumed and its parts do not yield the source's ETag. It
 // calls sourceETag only for a resumed upload, since computing the ETag may read the whole source.
-func (u *Upload) Verify(sourceETag func() (string, error)) error {
+func (u *Upload) VerifyResumedParts(sourceETag func() (string, error)) error {
 	if len(u.Stored) == 0 {
 		return nil
 	}
@@ -80,10 +80,11 @@ type throttledReader struct {
 	r   io.Reader
 }
 
-// Read implements io.Reader.
+// Read reads from the underlying reader, counts the bytes towards the job, and then blocks while the job is
+// paused or over its speed limit.
 func (t throttledReader) Read(b []byte) (int, error) {
 	n, err := t.r.Read(b)
-	if waitErr := t.job.Pace(t.ctx, int64(n)); waitErr != nil {
+	if waitErr := t.job.Throttle(t.ctx, int64(n)); waitErr != nil {
 		return n, waitErr
 	}
 	return n, err

@@ -37,7 +37,7 @@ func TestUploadReusesStoredParts(t *testing.T) {
 			if !slices.Equal(sent, c.wantSent) {
 				t.Errorf("sent parts %v, want %v", sent, c.wantSent)
 			}
-			err := up.Verify(func() (string, error) { return client.MultipartETag(source), nil })
+			err := up.VerifyResumedParts(func() (string, error) { return client.MultipartETag(source), nil })
 			if !errors.Is(err, c.wantErr) {
 				t.Errorf("Verify = %v, want %v", err, c.wantErr)
 			}

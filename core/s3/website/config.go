@@ -26,13 +26,13 @@ type Config struct {
 	// Error is the key of the error document. If empty, a plain error page is served.
 	Error string `cbor:"2,keyasint,omitempty"`
 	// All, if not nil, is the target to which all requests are redirected (RedirectAllRequestsTo).
-	All *Target `cbor:"3,keyasint,omitempty"`
+	All *RedirectTarget `cbor:"3,keyasint,omitempty"`
 	// Rules holds the routing rules. The first matching rule applies.
 	Rules []Rule `cbor:"4,keyasint,omitempty"`
 }
 
-// Target is the host and protocol to which a request is redirected.
-type Target struct {
+// RedirectTarget is the host and protocol to which a request is redirected.
+type RedirectTarget struct {
 	Host     string `cbor:"1,keyasint,omitempty"` // defaults to the request's host
 	Protocol string `cbor:"2,keyasint,omitempty"` // http or https; defaults to the request's
 }
@@ -45,7 +45,7 @@ type Rule struct {
 	// object is read.
 	Error int `cbor:"2,keyasint,omitempty"`
 
-	Target Target `cbor:"3,keyasint"`
+	Target RedirectTarget `cbor:"3,keyasint"`
 	// Status is the HTTP status of the redirect; 0 means 301.
 	Status int `cbor:"4,keyasint,omitempty"`
 	// Key replaces the whole key, and NewPrefix replaces the part matched by Prefix. At most one of them is
@@ -79,9 +79,9 @@ func (s *Config) ObjectKey(key string) string {
 	return key
 }
 
-// Redirect returns the redirect for a request, if any. Call it with status 0 before reading the object, and
+// FindRedirect returns the redirect for a request, if any. Call it with status 0 before reading the object, and
 // again with the HTTP status if the read fails.
-func (s *Config) Redirect(r Request, status int) (to Redirect, ok bool) {
+func (s *Config) FindRedirect(r Request, status int) (to Redirect, ok bool) {
 	if s.All != nil {
 		return Redirect{301, s.All.redirectURL(r, r.Key)}, true
 	}
@@ -108,10 +108,10 @@ func (r *Rule) rewriteKey(key string) string {
 
 // redirectURL returns the URL of key at the target. It is relative if the target sets neither host nor
 // protocol.
-func (t *Target) redirectURL(r Request, key string) string {
+func (t *RedirectTarget) redirectURL(r Request, key string) string {
 	host, protocol := t.Host, t.Protocol
 	if host == "" && protocol == "" {
-		return Path(key)
+		return URLPath(key)
 	}
 	host = cmp.Or(host, r.Host)
 	if protocol == "" && r.TLS {
@@ -119,12 +119,12 @@ func (t *Target) redirectURL(r Request, key string) string {
 	} else if protocol == "" {
 		protocol = "http"
 	}
-	return protocol + "://" + host + Path(key)
+	return protocol + "://" + host + URLPath(key)
 }
 
-// Path returns the escaped URL path of a key. The result never starts with two slashes, which a browser would
+// URLPath returns the escaped URL path of a key. The result never starts with two slashes, which a browser would
 // interpret as a host name.
-func Path(key string) string {
+func URLPath(key string) string {
 	path := (&url.URL{Path: "/" + key}).EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "//"); ok {
 		return "/%2F" + rest
@@ -138,17 +138,17 @@ func Path(key string) string {
 func (s *Config) Check() error {
 	var f validator
 	if s.All != nil {
-		f.addIf(s.Index != "" || s.Error != "" || len(s.Rules) > 0,
+		f.addProblemIf(s.Index != "" || s.Error != "" || len(s.Rules) > 0,
 			"RedirectAllRequestsTo cannot be combined with any other element")
-		f.addIf(s.All.Host == "", "RedirectAllRequestsTo needs a HostName")
+		f.addProblemIf(s.All.Host == "", "RedirectAllRequestsTo needs a HostName")
 		f.checkTarget("RedirectAllRequestsTo", s.All)
 	} else {
-		f.addIf(s.Index == "" || strings.Contains(s.Index, "/"),
+		f.addProblemIf(s.Index == "" || strings.Contains(s.Index, "/"),
 			"IndexDocument needs a Suffix without slash, as index.html")
 	}
 	f.checkText("Suffix", s.Index)
 	f.checkText("Key of the ErrorDocument", s.Error)
-	f.addIf(len(s.Rules) > rulesMax, "%d routing rules; at most %d", len(s.Rules), rulesMax)
+	f.addProblemIf(len(s.Rules) > rulesMax, "%d routing rules; at most %d", len(s.Rules), rulesMax)
 	for i := range s.Rules {
 		f.checkRule(fmt.Sprintf("routing rule %d: ", i+1), &s.Rules[i])
 	}
@@ -161,21 +161,21 @@ func (s *Config) Check() error {
 // validator collects the problems found in a website configuration.
 type validator []string
 
-func (f *validator) addIf(invalid bool, format string, args ...any) {
+func (f *validator) addProblemIf(invalid bool, format string, args ...any) {
 	if invalid {
 		*f = append(*f, fmt.Sprintf(format, args...))
 	}
 }
 
 func (f *validator) checkText(element, text string) {
-	f.addIf(len(text) > textMax || !utf8.ValidString(text), "%s: want at most %d bytes of UTF-8",
+	f.addProblemIf(len(text) > textMax || !utf8.ValidString(text), "%s: want at most %d bytes of UTF-8",
 		element, textMax)
 }
 
-func (f *validator) checkTarget(element string, t *Target) {
-	f.addIf(t.Protocol != "" && t.Protocol != "http" && t.Protocol != "https",
+func (f *validator) checkTarget(element string, t *RedirectTarget) {
+	f.addProblemIf(t.Protocol != "" && t.Protocol != "http" && t.Protocol != "https",
 		"%s: Protocol %.40q: want http or https", element, t.Protocol)
-	f.addIf(len(t.Host) > 255 || strings.ContainsFunc(t.Host, isInvalidHostRune),
+	f.addProblemIf(len(t.Host) > 255 || strings.ContainsFunc(t.Host, isInvalidHostRune),
 		"%s: HostName %.80q: want a host name, with or without port", element, t.Host)
 }
 
@@ -187,12 +187,12 @@ func isInvalidHostRune(r rune) bool {
 func (f *validator) checkRule(prefix string, r *Rule) {
 	f.checkTarget(prefix+"Redirect", &r.Target)
 	f.checkText(prefix+"KeyPrefixEquals", r.Prefix)
-	f.addIf(r.Error != 0 && (r.Error < 400 || r.Error > 599),
+	f.addProblemIf(r.Error != 0 && (r.Error < 400 || r.Error > 599),
 		"%sHttpErrorCodeReturnedEquals %d: want 400 to 599", prefix, r.Error)
-	f.addIf(r.Status != 0 && !slices.Contains(redirectStatuses, r.Status),
+	f.addProblemIf(r.Status != 0 && !slices.Contains(redirectStatuses, r.Status),
 		"%sHttpRedirectCode %d: want 301, 302, 303, 307 or 308", prefix, r.Status)
-	f.addIf(r.Key != nil && r.NewPrefix != nil, "%sReplaceKeyWith excludes ReplaceKeyPrefixWith", prefix)
-	f.addIf(r.Key == nil && r.NewPrefix == nil && r.Target == (Target{}) && r.Status == 0,
+	f.addProblemIf(r.Key != nil && r.NewPrefix != nil, "%sReplaceKeyWith excludes ReplaceKeyPrefixWith", prefix)
+	f.addProblemIf(r.Key == nil && r.NewPrefix == nil && r.Target == (RedirectTarget{}) && r.Status == 0,
 		"%sRedirect is empty", prefix)
 	for _, text := range []*string{r.Key, r.NewPrefix} {
 		if text != nil {
@@ -204,10 +204,10 @@ func (f *validator) checkRule(prefix string, r *Rule) {
 // locationMax is the maximum length of an object's redirect location, in bytes.
 const locationMax = 2 << 10
 
-// CheckLocation validates an object's website redirect location.
+// CheckRedirectLocation validates an object's website redirect location.
 //
 // Errors: ErrInvalid.
-func CheckLocation(location string) error {
+func CheckRedirectLocation(location string) error {
 	for _, start := range []string{"/", "http://", "https://"} {
 		if strings.HasPrefix(location, start) && len(location) <= locationMax &&
 			!strings.ContainsFunc(location, func(r rune) bool { return r < ' ' || r == 0x7f }) {

@@ -11,14 +11,14 @@ func text(s string) *string { return &s }
 
 var docs = Config{Index: "index.html", Error: "error.html", Rules: []Rule{
 	{Prefix: "old/", NewPrefix: text("new/")},
-	{Prefix: "gone/", Error: 404, Target: Target{Host: "archive.example"}, Status: 302},
-	{Prefix: "secret/", Target: Target{Protocol: "https"}, Key: text("")},
+	{Prefix: "gone/", Error: 404, Target: RedirectTarget{Host: "archive.example"}, Status: 302},
+	{Prefix: "secret/", Target: RedirectTarget{Protocol: "https"}, Key: text("")},
 	{Error: 404, Key: text("found?.html")},
-	{Error: 503, Target: Target{Host: "status.example:8443", Protocol: "https"}, Status: 307},
+	{Error: 503, Target: RedirectTarget{Host: "status.example:8443", Protocol: "https"}, Status: 307},
 }}
 
 func TestRedirect(t *testing.T) {
-	all := Config{All: &Target{Host: "example.org"}}
+	all := Config{All: &RedirectTarget{Host: "example.org"}}
 	tests := []struct {
 		site   Config
 		key    string
@@ -41,7 +41,7 @@ func TestRedirect(t *testing.T) {
 			"301 /%2Fevil.example/"},
 	}
 	for _, c := range tests {
-		to, ok := c.site.Redirect(Request{Key: c.key, Host: "site.example:80", TLS: c.tls}, c.status)
+		to, ok := c.site.FindRedirect(Request{Key: c.key, Host: "site.example:80", TLS: c.tls}, c.status)
 		got := fmt.Sprint(to.Status, " ", to.Location)
 		if got != c.want || ok != (c.want != "0 ") {
 			t.Errorf("%q after %d: %s, %v; want %s", c.key, c.status, got, ok, c.want)
@@ -69,13 +69,13 @@ func TestCheck(t *testing.T) {
 		want string // part of the error; empty: none
 	}{
 		{docs, ""},
-		{Config{All: &Target{Host: "a", Protocol: "https"}}, ""},
+		{Config{All: &RedirectTarget{Host: "a", Protocol: "https"}}, ""},
 		{Config{}, "IndexDocument"},
 		{Config{Index: "a/b"}, "IndexDocument"},
-		{Config{All: &Target{Host: "a"}, Index: "b"}, "any other element"},
-		{Config{All: &Target{}}, "HostName"},
-		{Config{All: &Target{Host: "a/b"}}, "HostName"},
-		{Config{All: &Target{Host: "a", Protocol: "ftp"}}, "Protocol"},
+		{Config{All: &RedirectTarget{Host: "a"}, Index: "b"}, "any other element"},
+		{Config{All: &RedirectTarget{}}, "HostName"},
+		{Config{All: &RedirectTarget{Host: "a/b"}}, "HostName"},
+		{Config{All: &RedirectTarget{Host: "a", Protocol: "ftp"}}, "Protocol"},
 		{Config{Index: "i", Error: strings.Repeat("e", textMax+1)}, "ErrorDocument"},
 		{index(Rule{}), "Redirect is empty"},
 		{index(Rule{Key: text("a"), NewPrefix: text("b")}), "excludes"},
@@ -83,7 +83,7 @@ func TestCheck(t *testing.T) {
 		{index(Rule{Status: 304}), "HttpRedirectCode"},
 		{index(Rule{Status: 305}), "HttpRedirectCode"},
 		{index(Rule{Error: 200, Status: 301}), "HttpErrorCodeReturnedEquals"},
-		{index(Rule{Target: Target{Host: "a"}, Prefix: "\xff"}), "KeyPrefixEquals"},
+		{index(Rule{Target: RedirectTarget{Host: "a"}, Prefix: "\xff"}), "KeyPrefixEquals"},
 		{index(many...), "51 routing rules"},
 	}
 	for _, c := range tests {
@@ -96,7 +96,7 @@ func TestCheck(t *testing.T) {
 	for location, ok := range map[string]bool{"/a": true, "http://a/b": true, "https://a": true, "a": false,
 		"": false, "//a": true, "ftp://a": false, "/a\nb": false,
 		"/" + strings.Repeat("a", locationMax): false} {
-		if err := CheckLocation(location); (err == nil) != ok {
+		if err := CheckRedirectLocation(location); (err == nil) != ok {
 			t.Errorf("location %.20q: %v", location, err)
 		}
 	}

@@ -23,17 +23,17 @@ type Topology interface {
 	FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool)
 }
 
-// Node returns the node to which a bucket is assigned, or ErrUnassigned.
-func Node(t Topology, b bucket.BucketID) (rt.NodeID, error) {
-	node, ok := t.FirstInSyncReplica(object.PrefixOf(b))
+// NodeForBucket returns the node to which a bucket is assigned, or ErrUnassigned.
+func NodeForBucket(t Topology, b bucket.BucketID) (rt.NodeID, error) {
+	node, ok := t.FirstInSyncReplica(object.HashPrefixOf(b))
 	if !ok {
 		return node, ErrUnassigned
 	}
 	return node, nil
 }
 
-// IsLocal reports whether a bucket is assigned to the node of env.
-func IsLocal(env rt.Env, t Topology, b bucket.BucketID) bool {
-	node, err := Node(t, b)
+// IsAssignedHere reports whether a bucket is assigned to the node of env.
+func IsAssignedHere(env rt.Env, t Topology, b bucket.BucketID) bool {
+	node, err := NodeForBucket(t, b)
 	return err == nil && node == env.Self()
 }

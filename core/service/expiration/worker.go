@@ -23,8 +23,8 @@ import (
 	"granary/core/store/object"
 )
 
-// Job is the name of the lifecycle expiration job.
-const Job = "lifecycle"
+// JobName is the name of the lifecycle expiration job.
+const JobName = "lifecycle"
 
 const (
 	// pollsPerDay is how often per lifecycle day the job checks for buckets to scan: hourly, unless the day
@@ -36,15 +36,15 @@ const (
 
 // Objects is the part of *object.Store that deletes expired objects.
 type Objects interface {
-	// Expire deletes the expired objects, versions and uploads in the page of a bucket that starts at cursor
+	// ExpirePage deletes the expired objects, versions and uploads in the page of a bucket that starts at cursor
 	// from.
-	Expire(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
+	ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
 }
 
 // Buckets is the part of *bucket.Store that provides buckets and their lifecycle rules.
 type Buckets interface {
-	// All lists the buckets in this node's local copy of the bucket table.
-	All() ([]bucket.Bucket, error)
+	// LocalBuckets lists the buckets in this node's local copy of the bucket table.
+	LocalBuckets() ([]bucket.Bucket, error)
 	// ByName looks up a bucket by its name.
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// AwaitLease waits until this node has every bucket change that is more than a few seconds old.
@@ -59,7 +59,7 @@ type Config struct {
 	Buckets  Buckets
 	Topology assignment.Topology
 	Jobs     *job.Registry
-	Day      lifecycle.Day // length of a lifecycle day; zero means a calendar day
+	Day      lifecycle.DayLength // length of a lifecycle day; zero means a calendar day
 }
 
 // Worker runs the lifecycle expiration job on one node.
@@ -89,7 +89,7 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	return &Worker{Config: c, job: c.Jobs.New(Job, "buckets scanned"), done: map[bucket.BucketID]bool{}}
+	return &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{}}
 }
 
 // Start runs the job in group g.
@@ -110,7 +110,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		return 0, err
 	}
 	now := w.Env.Wall()
-	today := w.Day.Number(now)
+	today := w.Day.DaysSinceEpoch(now)
 	// start a new day only between passes, since a pass may outlast its day
 	if today != w.cursor.Day && w.cursor.Bucket == (bucket.BucketID{}) {
 		w.cursor = scanCursor{Day: today}
@@ -130,13 +130,13 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.cursor.Bucket, w.cursor.Next, w.bucketFailed = b.ID, nil, false
 	}
 	w.bucketName = b.Name
-	page, err := w.Objects.Expire(ctx, b, now, w.cursor.Next)
+	page, err := w.Objects.ExpirePage(ctx, b, now, w.cursor.Next)
 	if w.cursor.Next = page.Next; err != nil { // continue after the failed page, so that it does not block the rest
 		w.lastErr, w.bucketFailed = fmt.Errorf("bucket %q: %w", b.Name, err), true
 	}
 	if page.Next == nil && !w.bucketFailed {
 		w.done[b.ID] = true
-		w.job.Add(1)
+		w.job.AddDone(1)
 	}
 	w.recordMetrics(page)
 	return pagePause, w.saveCursor(ctx)
@@ -147,11 +147,11 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 	// continue with the current bucket unless it was deleted or reassigned
 	if w.cursor.Next != nil && w.bucketName != "" {
 		b, err := w.Buckets.ByName(ctx, w.bucketName)
-		if err == nil && b.ID == w.cursor.Bucket && assignment.IsLocal(w.Env, w.Topology, b.ID) {
+		if err == nil && b.ID == w.cursor.Bucket && assignment.IsAssignedHere(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
-	all, err := w.Buckets.All()
+	all, err := w.Buckets.LocalBuckets()
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 	for _, b := range all {
 		order := bytes.Compare(b.ID[:], w.cursor.Bucket[:])
 		unfinished := order > 0 || order == 0 && w.cursor.Next != nil
-		if unfinished && !w.done[b.ID] && assignment.IsLocal(w.Env, w.Topology, b.ID) {
+		if unfinished && !w.done[b.ID] && assignment.IsAssignedHere(w.Env, w.Topology, b.ID) {
 			return &b, nil
 		}
 	}
@@ -194,8 +194,8 @@ func (w *Worker) saveCursor(ctx context.Context) error {
 	return w.KV.Update(ctx, func(tx kv.Writer) error { tx.Put(keyCursor, raw); return nil })
 }
 
-// CheckRecord validates this package's record in the metadata store during an offline check. known is false
-// for records of other packages.
+// CheckRecord checks that the saved scan cursor can be decoded, during an offline check of the metadata
+// store. known is false for any other key.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if !bytes.Equal(key, keyCursor) {
 		return false, nil

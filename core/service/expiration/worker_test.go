@@ -42,7 +42,7 @@ func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 	return bucket.Bucket{ID: bucket.BucketID{name[0] - 'a' + 1}, Name: name}, nil
 }
 
-func (w *town) All() ([]bucket.Bucket, error) {
+func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
 	w.lists++
 	return []bucket.Bucket{{ID: bucket.BucketID{2}, Name: "b"}, {ID: bucket.BucketID{1}, Name: "a"}}, nil
 }
@@ -53,7 +53,7 @@ type node struct {
 	env *sched.Env
 }
 
-func (n node) Expire(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (object.ExpirationStats,
+func (n node) ExpirePage(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (object.ExpirationStats,
 	error) {
 	hour := int(n.s.Now() / time.Hour)
 	n.log = append(n.log, fmt.Sprintf("%d:%d%s%d", hour, n.env.Self()[0], b.Name, len(from)))
@@ -67,7 +67,7 @@ func (n node) Expire(ctx context.Context, b *bucket.Bucket, _ time.Time, from []
 }
 
 // start starts a node on its store.
-func (w *town) start(id rt.NodeID, image *memkv.Image) (*sched.Env, *job.Registry) {
+func (w *town) start(id rt.NodeID, image *memkv.DiskImage) (*sched.Env, *job.Registry) {
 	env := w.s.NewEnv(id, fmt.Sprint("node", id[0]))
 	jobs := job.NewRegistry(env)
 	env.Go("start", func() {
@@ -95,7 +95,7 @@ func TestWorker(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{},
 		fails: map[string]error{}}
 	t.Cleanup(w.s.Stop)
-	images := []*memkv.Image{memkv.NewImage(), memkv.NewImage()}
+	images := []*memkv.DiskImage{memkv.NewDiskImage(), memkv.NewDiskImage()}
 	first, _ := w.start(nodes[0], images[0])
 	_, jobs := w.start(nodes[1], images[1])
 	midnight := 24 - first.Wall().UTC().Hour() // hours until then, at most
@@ -105,7 +105,7 @@ func TestWorker(t *testing.T) {
 	w.down[nodes[0]] = true
 	w.fails["a"] = errors.New("a replica is away")
 	w.expect(midnight+4, fmt.Sprintf("%d:2a0 %[1]d:2a1 %[1]d:2b0 %[1]d:2b1", midnight+3))
-	if s := jobs.Find(Job).State(); !strings.Contains(s.Error, `bucket "a": a replica is away`) {
+	if s := jobs.Find(JobName).State(); !strings.Contains(s.Error, `bucket "a": a replica is away`) {
 		t.Errorf("%+v", s)
 	}
 	delete(w.fails, "a")
@@ -117,7 +117,7 @@ func TestWorker(t *testing.T) {
 func TestScanLongerThanADayFinishes(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), lag: 9 * time.Hour}
 	t.Cleanup(w.s.Stop)
-	w.start(nodes[0], memkv.NewImage())
+	w.start(nodes[0], memkv.NewDiskImage())
 	w.expect(36, "1:1a0 10:1a1 19:1b0 28:1b1")
 	if w.lists != 2 {
 		t.Errorf("listed all buckets %d times, want 2", w.lists)
@@ -129,7 +129,7 @@ func TestScanLongerThanADayFinishes(t *testing.T) {
 func TestRestartResumesFromCursor(t *testing.T) {
 	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), down: map[rt.NodeID]bool{}}
 	t.Cleanup(w.s.Stop)
-	image := memkv.NewImage()
+	image := memkv.NewDiskImage()
 	env, _ := w.start(nodes[0], image)
 	if err := w.s.RunUntil(2*time.Hour, func() bool { return len(w.log) == 1 }); err != nil {
 		t.Fatal(err)

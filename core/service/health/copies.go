@@ -8,9 +8,10 @@ import (
 	"granary/core/rt"
 )
 
-// splitReplicas divides a partition's reachable, in-sync replicas into complete and partial ones. A replica
-// is partial if its report failed or includes the partition in the list that list selects.
-func (s Survey) splitReplicas(p int, list func(nodeReport) []layout.Prefix) (complete, partial []rt.NodeID) {
+// classifyReplicas divides a partition's reachable, in-sync replicas into complete ones and partial ones,
+// which are missing blocks. list selects the partitions that count as incomplete from a node's report. A node
+// that failed to report counts as partial.
+func (s ClusterSurvey) classifyReplicas(p int, list func(nodeReport) []layout.Prefix) (complete, partial []rt.NodeID) {
 	parts := s.cluster.Needs.Partitions
 	first, _ := layout.Partition(p).Range(len(parts))
 	for _, id := range parts[p].Read.Set.Nodes {
@@ -28,11 +29,11 @@ func (s Survey) splitReplicas(p int, list func(nodeReport) []layout.Prefix) (com
 
 // Status returns the cluster status, with each partition's read requirements adjusted for replicas that are
 // missing blocks. A block that no replica has does not prevent any node from stopping.
-func (s Survey) Status() membership.Status {
+func (s ClusterSurvey) Status() membership.Status {
 	c := s.cluster
 	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)
 	for p := range c.Needs.Partitions {
-		complete, partial := s.splitReplicas(p, func(r nodeReport) []layout.Prefix { return r.Recoverable })
+		complete, partial := s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Recoverable })
 		if len(complete) == 0 {
 			c.Needs.Partitions[p].Partial = partial
 		} else if len(partial) > 0 {
@@ -42,13 +43,13 @@ func (s Survey) Status() membership.Status {
 	return c
 }
 
-// PartitionsByCopies returns a histogram of redundancy: entry i is the number of partitions with i complete
+// ReplicaCountHistogram returns a histogram of redundancy: entry i is the number of partitions with i complete
 // replicas. The last entry counts the partitions at the layout's full replication factor.
-func (s Survey) PartitionsByCopies() []int {
+func (s ClusterSurvey) ReplicaCountHistogram() []int {
 	wanted := s.cluster.Layout.Params.Replicas
 	counts := make([]int, wanted+1)
 	for p := range s.cluster.Needs.Partitions {
-		nodes, _ := s.splitReplicas(p, func(r nodeReport) []layout.Prefix { return r.Missing })
+		nodes, _ := s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Missing })
 		counts[min(wanted, len(nodes))]++
 	}
 	return counts
@@ -56,11 +57,11 @@ func (s Survey) PartitionsByCopies() []int {
 
 // DegradedPartitions returns the number of partitions with fewer complete replicas than the layout's
 // replication factor.
-func (s Survey) DegradedPartitions() int {
-	return len(s.cluster.Needs.Partitions) - s.PartitionsByCopies()[s.cluster.Layout.Params.Replicas]
+func (s ClusterSurvey) DegradedPartitions() int {
+	return len(s.cluster.Needs.Partitions) - s.ReplicaCountHistogram()[s.cluster.Layout.Params.Replicas]
 }
 
 // HasMissingBlocks reports whether node n reported any missing blocks.
-func (s Survey) HasMissingBlocks(n membership.NodeStatus) bool {
+func (s ClusterSurvey) HasMissingBlocks(n membership.NodeStatus) bool {
 	return len(s.reports[n.ID].Missing) > 0
 }

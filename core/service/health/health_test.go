@@ -61,7 +61,7 @@ func TestLastCopy(t *testing.T) {
 	ids, first := []rt.NodeID{{1}, {2}, {3}}, []layout.Prefix{0}
 	lacks, lost := nodeReport{Missing: first, Recoverable: first}, nodeReport{Missing: first}
 	silent := nodeReport{failed: true}
-	needs := outage.Requirements{Read: outage.Quorum{Set: layout.QuorumSet{Nodes: ids, Write: 2},
+	needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{Set: layout.QuorumSet{Nodes: ids, Write: 2},
 		Eligible: func(rt.NodeID) bool { return true }}}
 	for name, c := range map[string]struct {
 		own, second, third nodeReport
@@ -72,9 +72,9 @@ func TestLastCopy(t *testing.T) {
 		"one does not tell": {nodeReport{}, silent, lacks, false},
 		"no replica has it": {lost, lost, lost, true},
 	} {
-		s := Survey{reports: map[rt.NodeID]nodeReport{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
-		s.cluster.Needs = outage.Cluster{Global: needs, Partitions: []outage.Requirements{needs}}
-		e := s.Status().Needs.Without(func(id rt.NodeID) bool { return id == ids[0] })
+		s := ClusterSurvey{reports: map[rt.NodeID]nodeReport{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
+		s.cluster.Needs = outage.ClusterQuorums{Global: needs, Partitions: []outage.PartitionQuorums{needs}}
+		e := s.Status().Needs.FailuresWithout(func(id rt.NodeID) bool { return id == ids[0] })
 		if e.IsZero() != c.may {
 			t.Errorf("%s: %+v", name, e)
 		}

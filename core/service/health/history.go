@@ -50,8 +50,8 @@ func (h usageHistory) dailyGrowth() int64 {
 	return mulDiv(last.Used-first.Used, 24*60*60, last.Time-first.Time)
 }
 
-// runSampler periodically recounts the node's blocks and samples its used space, until ctx ends.
-func (m *Monitor) runSampler(ctx context.Context) error {
+// runUsageSampler periodically recounts the node's blocks and samples its used space, until ctx ends.
+func (m *Monitor) runUsageSampler(ctx context.Context) error {
 	var h usageHistory
 	err := m.KV.View(func(r kv.Reader) (err error) {
 		if raw := r.Get(keyHistory); raw != nil {
@@ -61,7 +61,7 @@ func (m *Monitor) runSampler(ctx context.Context) error {
 	})
 	for up := time.Duration(0); ; up += sampleInterval {
 		if err == nil && (up%recountInterval == 0 || !m.counted.Load()) {
-			err = m.Blocks.Recount(ctx)
+			err = m.Blocks.RecountUsedBytes(ctx)
 			m.counted.Store(err == nil)
 		}
 		if err != nil && ctx.Err() == nil {
@@ -71,13 +71,13 @@ func (m *Monitor) runSampler(ctx context.Context) error {
 		if m.Env.Sleep(ctx, sampleInterval) != nil {
 			return nil
 		}
-		h, err = m.addSample(ctx, h)
+		h, err = m.recordUsageSample(ctx, h)
 	}
 }
 
-// addSample appends the current usage to the history and persists it. It takes no sample during a migration
+// recordUsageSample appends the current usage to the history and persists it. It takes no sample during a migration
 // or resync, when changes in usage do not reflect growth.
-func (m *Monitor) addSample(ctx context.Context, h usageHistory) (usageHistory, error) {
+func (m *Monitor) recordUsageSample(ctx context.Context, h usageHistory) (usageHistory, error) {
 	lacks, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0))
 	if err != nil || m.isMigrating() || lacks || !m.counted.Load() {
 		return h, err
@@ -90,8 +90,8 @@ func (m *Monitor) addSample(ctx context.Context, h usageHistory) (usageHistory, 
 	return h, m.KV.Update(ctx, func(w kv.Writer) error { w.Put(keyHistory, raw); return nil })
 }
 
-// CheckRecord validates this package's record in the metadata store during an offline check. known is false
-// for records of other packages.
+// CheckRecord checks that the saved usage history can be decoded, during an offline check of the metadata
+// store. known is false for any other key.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	if known = bytes.Equal(key, keyHistory); known {
 		_, err = codec.Load[usageHistory](value, kindHistory)

@@ -74,15 +74,15 @@ func New(c Config) *Monitor {
 
 // Start runs the periodic measurements in group g.
 func (m *Monitor) Start(g *rt.Group) {
-	g.Keep("capacity", m.runLimitUpdater)
-	g.Keep("growth", m.runSampler)
+	g.Keep("capacity", m.runCapacityUpdater)
+	g.Keep("growth", m.runUsageSampler)
 }
 
 func (m *Monitor) usedBytes() int64 { return m.Blocks.UsedBytes() + m.metadata.Load() }
 
-// CheckSpace returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
+// CheckCapacity returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
 // progress may exceed the capacity. It does not block.
-func (m *Monitor) CheckSpace() error {
+func (m *Monitor) CheckCapacity() error {
 	if limit := m.limit.Load(); limit > 0 && m.usedBytes() >= limit {
 		return fmt.Errorf("%w: the node has reached its capacity of %d bytes: see granary usage",
 			replica.ErrFull, limit)
@@ -96,10 +96,10 @@ func (m *Monitor) isMigrating() bool {
 	return pending || m.Cluster.Layouts().Migrating()
 }
 
-// runLimitUpdater keeps the enforced capacity in step with the layout. No limit applies during a migration,
+// runCapacityUpdater keeps the enforced capacity in step with the layout. No limit applies during a migration,
 // because the node then holds both its old and new partitions, and no new layout could raise the capacity
 // until the migration ends.
-func (m *Monitor) runLimitUpdater(ctx context.Context) error {
+func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 	var migrated time.Duration // when a migration was last seen, or startup
 	for {
 		stats, layouts, limit := m.KV.Stats(), m.Cluster.Layouts(), int64(0)
@@ -110,7 +110,7 @@ func (m *Monitor) runLimitUpdater(ctx context.Context) error {
 		}
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limit)
-		m.Cluster.NoteCapacity(m.CheckSpace() != nil)
+		m.Cluster.SetAtCapacity(m.CheckCapacity() != nil)
 		if m.Env.Sleep(ctx, measureInterval) != nil {
 			return nil
 		}
@@ -134,7 +134,7 @@ func (m *Monitor) LocalSpace(ctx context.Context) SpaceUsage {
 	return SpaceUsage{Unknown: true}
 }
 
-// localReport returns this node's report, without the Missing and Recoverable lists.
+// localReport returns this node's space usage, without the lists of partitions that are missing blocks.
 func (m *Monitor) localReport(ctx context.Context) nodeReport {
 	disk, err := m.Disk.Usage(ctx) // the node's status reports this error separately
 	return nodeReport{Blocks: m.Blocks.UsedBytes(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
@@ -172,13 +172,13 @@ func (m *Monitor) Status(ctx context.Context) membership.Status {
 //
 // Errors: membership.ErrNoLayout; the context's error.
 // Cost: one round trip to each node, at most once per second unless a node has just connected.
-func (m *Monitor) Survey(ctx context.Context) (Survey, error) {
+func (m *Monitor) Survey(ctx context.Context) (ClusterSurvey, error) {
 	c := m.Cluster.Status()
 	if c.Layout == nil || c.Removed {
-		return Survey{}, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
+		return ClusterSurvey{}, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
 	}
 	if err := m.surveyMu.Lock(ctx); err != nil {
-		return Survey{}, err
+		return ClusterSurvey{}, err
 	}
 	defer m.surveyMu.Unlock()
 	unasked := func(n membership.NodeStatus) bool {
@@ -189,7 +189,7 @@ func (m *Monitor) Survey(ctx context.Context) (Survey, error) {
 		m.reports = m.collectReports(c.Nodes)
 		m.surveyedAt = m.Env.Now()
 	}
-	return Survey{c, m.reports}, nil
+	return ClusterSurvey{c, m.reports}, nil
 }
 
 // collectReports requests a report from every connected node. The result is shared between callers, so it

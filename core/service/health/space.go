@@ -13,7 +13,7 @@ import (
 // WarnPercent is the percentage of a node's space in use at which operators are warned.
 const WarnPercent = 85
 
-// forecastDaysMax is the longest forecast that is reported, in days.
+// forecastDaysMax is the longest forecast of the time until a disk is full that is reported, in days.
 const forecastDaysMax = 3650
 
 // ClusterSpace describes the used and free space of the cluster, its zones and its nodes.
@@ -27,7 +27,7 @@ type ClusterSpace struct {
 	// Estimated is set if the usage of some nodes was inferred from other nodes, because they did not respond
 	// or are still copying data.
 	Estimated bool `json:"estimated,omitempty"`
-	// DaysLeft is the shortest forecast of any node, or 0 if no node has a forecast.
+	// DaysLeft is the forecast number of days until the first node is full, or 0 if no node has a forecast.
 	DaysLeft int         `json:"days_left,omitempty"`
 	Zones    []ZoneSpace `json:"sites"` // ordered by zone
 	Nodes    []NodeSpace `json:"nodes"` // storage nodes, ordered by zone and then name
@@ -90,16 +90,16 @@ func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 	free := max(0, min(capacity-used, r.DiskFree))
 	other := max(0, min(capacity, r.DiskTotal)-used-free)
 	return SpaceUsage{Capacity: capacity, Used: used, Free: free, Other: other,
-		growth: r.Growth, Unknown: !r.Counted}.withDerived()
+		growth: r.Growth, Unknown: !r.Counted}.withPercentAndForecast()
 }
 
 func (f SpaceUsage) plus(o SpaceUsage) SpaceUsage {
 	return SpaceUsage{Capacity: f.Capacity + o.Capacity, Used: f.Used + o.Used, Free: f.Free + o.Free,
-		Other: f.Other + o.Other, growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.withDerived()
+		Other: f.Other + o.Other, growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.withPercentAndForecast()
 }
 
-// withDerived returns f with Percent and DaysLeft computed from the other fields.
-func (f SpaceUsage) withDerived() SpaceUsage {
+// withPercentAndForecast returns f with Percent and DaysLeft computed from the other fields.
+func (f SpaceUsage) withPercentAndForecast() SpaceUsage {
 	if f.Unknown {
 		return SpaceUsage{Capacity: f.Capacity, Unknown: true}
 	}
@@ -115,20 +115,21 @@ func mulDiv(n, by, per int64) int64 {
 	return int64(min(float64(n)*float64(by)/float64(per), 1<<62))
 }
 
-// Survey is the status of a cluster that has a layout, together with the reports of the nodes that responded.
-type Survey struct {
+// ClusterSurvey is a snapshot of the cluster status together with each responding node's report of its used
+// space and missing blocks. The cluster always has a layout.
+type ClusterSurvey struct {
 	cluster membership.Status
 	reports map[rt.NodeID]nodeReport
 }
 
 // Space returns the used and free space of the cluster.
-func (s Survey) Space() *ClusterSpace {
+func (s ClusterSurvey) Space() *ClusterSpace {
 	v := s.cluster.Layout
-	out := &ClusterSpace{Free: math.MaxInt64, Usable: int64(min(v.Usable(), math.MaxInt64))}
-	perPartition := s.PartitionBytes()
+	out := &ClusterSpace{Free: math.MaxInt64, Usable: int64(min(v.UsableCapacity(), math.MaxInt64))}
+	perPartition := s.EstimatePartitionBytes()
 	for _, n := range s.cluster.Nodes {
 		role, _ := v.Role(n.ID)
-		if !role.Stores() || n.Lost || n.Removed {
+		if !role.IsStorageNode() || n.Lost || n.Removed {
 			continue
 		}
 		node := NodeSpace{n.ID.String(), cmp.Or(n.Member.Name, n.ID.Short()), string(role.Zone),
@@ -162,29 +163,29 @@ func (s Survey) Space() *ClusterSpace {
 
 // freeAfterMigration returns the free space that a node will have once it holds exactly the data of its
 // partitions.
-func (s Survey) freeAfterMigration(n membership.NodeStatus, now SpaceUsage, perPartition int64) (free int64,
+func (s ClusterSurvey) freeAfterMigration(n membership.NodeStatus, now SpaceUsage, perPartition int64) (free int64,
 	estimated bool) {
 	r, share := s.reports[n.ID], perPartition*int64(n.Partitions)
 	switch {
 	case now.Unknown:
 		return max(0, now.Capacity-share), true
-	case !s.isSettled(n):
+	case !s.isFullySynced(n):
 		return max(0, min(now.Capacity, now.Used+r.DiskFree)-r.Metadata-share), true
 	}
 	return now.Free, false
 }
 
-// isSettled reports whether a node has reported its usage and holds all data of its partitions, with no
+// isFullySynced reports whether a node has reported its usage and holds all data of its partitions, with no
 // layout change in progress.
-func (s Survey) isSettled(n membership.NodeStatus) bool {
+func (s ClusterSurvey) isFullySynced(n membership.NodeStatus) bool {
 	r := s.reports[n.ID]
 	return r.Counted && len(r.Missing) == 0 && s.cluster.Change == nil && n.Synced >= s.cluster.Layout.Number
 }
 
-// PartitionBytes estimates the total size of the blocks in one partition. Hashing spreads blocks evenly, so
-// every node yields an estimate. A settled node may overestimate because it still holds blocks that moved
-// away, and any other node may underestimate.
-func (s Survey) PartitionBytes() (size int64) {
+// EstimatePartitionBytes estimates the total size of the blocks in one partition. Hashing spreads blocks
+// evenly, so every node yields an estimate. A fully synced node may overestimate because it still holds
+// blocks that moved away, and any other node may underestimate.
+func (s ClusterSurvey) EstimatePartitionBytes() (size int64) {
 	var settled []int64
 	partitions := s.cluster.Layout.Params.Partitions
 	for _, n := range s.cluster.Nodes {
@@ -196,7 +197,7 @@ func (s Survey) PartitionBytes() (size int64) {
 			continue
 		}
 		estimate := s.reports[n.ID].Blocks / int64(held)
-		if size = max(size, estimate); s.isSettled(n) {
+		if size = max(size, estimate); s.isFullySynced(n) {
 			settled = append(settled, estimate)
 		}
 	}

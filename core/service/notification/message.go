@@ -23,20 +23,21 @@ func signBody(secret string, body []byte) string {
 	return "sha256=" + hex.EncodeToString(mac.Sum(nil))
 }
 
-// bodyMax is the size in bytes at which a message is closed. The last record may exceed it.
-const bodyMax = 64 << 10
+// messageSizeMax is the size in bytes at which no more events are added to a webhook request body. The last
+// event may exceed it.
+const messageSizeMax = 64 << 10
 
 // eventRecord is one event in the S3 notification format. Some receivers require fields that granary leaves
 // empty.
 //
 // Source: "Event message structure" in the S3 user guide.
 type eventRecord struct {
-	Version string   `json:"eventVersion"`
-	Source  string   `json:"eventSource"`
-	Region  string   `json:"awsRegion"`
-	Time    string   `json:"eventTime"`
-	Name    string   `json:"eventName"`
-	User    identity `json:"userIdentity"`
+	Version string            `json:"eventVersion"`
+	Source  string            `json:"eventSource"`
+	Region  string            `json:"awsRegion"`
+	Time    string            `json:"eventTime"`
+	Name    string            `json:"eventName"`
+	User    principalIdentity `json:"userIdentity"`
 	Request struct {
 		SourceIP string `json:"sourceIPAddress"`
 	} `json:"requestParameters"`
@@ -44,7 +45,7 @@ type eventRecord struct {
 	S3       s3Entity `json:"s3"`
 }
 
-type identity struct {
+type principalIdentity struct {
 	Principal string `json:"principalId"`
 }
 
@@ -52,9 +53,9 @@ type s3Entity struct {
 	Version       string `json:"s3SchemaVersion"`
 	Configuration string `json:"configurationId"`
 	Bucket        struct {
-		Name  string   `json:"name"`
-		Owner identity `json:"ownerIdentity"`
-		ARN   string   `json:"arn"`
+		Name  string            `json:"name"`
+		Owner principalIdentity `json:"ownerIdentity"`
+		ARN   string            `json:"arn"`
 	} `json:"bucket"`
 	Object struct {
 		Key       string `json:"key"`
@@ -87,7 +88,7 @@ func newEventRecord(region, bucketName string, c *object.Change) (r eventRecord)
 // buildMessage encodes the first n changes of page as one webhook request body. The body is nil if the
 // bucket's notification filter matches none of them.
 func buildMessage(region string, b *bucket.Bucket, page []object.Change) (body []byte, n int, err error) {
-	for n < len(page) && len(body) < bodyMax {
+	for n < len(page) && len(body) < messageSizeMax {
 		c := &page[n]
 		n++
 		if !b.Notification.Matches(eventNames[c.Kind], string(c.Key)) {

@@ -15,7 +15,7 @@ import (
 // TestMessage pins the message format. The expected signature was computed with openssl dgst -sha256 -hmac.
 func TestMessage(t *testing.T) {
 	at := time.Date(2026, 3, 4, 5, 6, 7, 890e6, time.UTC)
-	b := &bucket.Bucket{Name: "photos", Notification: &bucket.Notification{Events: []string{"*"}}}
+	b := &bucket.Bucket{Name: "photos", Notification: &bucket.NotificationConfig{Events: []string{"*"}}}
 	body, n, err := buildMessage("north", b, []object.Change{
 		{Key: "a b/ü", Kind: object.Created, Version: "v1", ETag: "0123", At: at,
 			Sequence: bytes.Repeat([]byte{10}, 32)},
@@ -36,17 +36,17 @@ func TestMessage(t *testing.T) {
 	}
 }
 
-// TestLongMessageIsSplit: a message is closed soon after it reaches bodyMax, and the next message continues
+// TestLongMessageIsSplit: a message is closed soon after it reaches messageSizeMax, and the next message continues
 // from there.
 func TestLongMessageIsSplit(t *testing.T) {
-	b := &bucket.Bucket{Name: "photos", Notification: &bucket.Notification{Events: []string{"*"}}}
+	b := &bucket.Bucket{Name: "photos", Notification: &bucket.NotificationConfig{Events: []string{"*"}}}
 	page := make([]object.Change, 1000)
 	for i := range page {
 		page[i] = object.Change{Key: object.Key(strings.Repeat("ü", 512)), Kind: object.Created}
 	}
 	for told := 0; told < len(page); {
 		body, n, err := buildMessage("north", b, page[told:])
-		if err != nil || n == 0 || len(body) > bodyMax+8<<10 || !json.Valid(body) {
+		if err != nil || n == 0 || len(body) > messageSizeMax+8<<10 || !json.Valid(body) {
 			t.Fatalf("%d bytes about %d changes: %v", len(body), n, err)
 		}
 		told += n

@@ -59,7 +59,7 @@ func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (s DeliveryStatu
 	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, b, bucket.Notifier); err != nil {
 		return s, err
 	}
-	node, err := assignment.Node(w.Topology, b)
+	node, err := assignment.NodeForBucket(w.Topology, b)
 	if err != nil {
 		return s, err
 	}

@@ -28,8 +28,8 @@ import (
 	"granary/core/store/object"
 )
 
-// Job is the name of the event notification job.
-const Job = "notifications"
+// JobName is the name of the event notification job.
+const JobName = "notifications"
 
 const (
 	// pollInterval is the interval between polls of the change feeds. discoverInterval is the interval
@@ -45,10 +45,10 @@ const (
 	// rewindInterval is the minimum interval between rescans of a feed from its start, which find changes
 	// that arrived late.
 	rewindInterval = time.Minute
-	// settleTime is how long the event for a new version is held back, in case a retry of the write gives the
-	// version another ID. Changes older than settledAge can no longer be retried and are not held back.
-	settleTime = time.Second
-	settledAge = 2 * time.Minute
+	// retryHoldback is how long the event for a new version is held back, in case a retry of the write gives the
+	// version another ID. Changes older than retryWindow can no longer be retried and are not held back.
+	retryHoldback = time.Second
+	retryWindow   = 2 * time.Minute
 	// responseMax is how many bytes of a response body are drained so that the connection can be reused.
 	responseMax = 4 << 10
 )
@@ -65,21 +65,22 @@ const (
 
 // Objects is the part of *object.Store that provides the change feeds.
 type Objects interface {
-	// Changes returns a page of a consumer's unacknowledged changes, oldest first.
-	Changes(ctx context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (page []object.Change,
+	// ListChanges returns a page of a consumer's unacknowledged changes, oldest first.
+	ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (page []object.Change,
 		next []byte, err error)
 	// AckChanges records that a consumer has processed the given changes.
-	AckChanges(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
-	// MarkPublished records that the version IDs of provisional changes are about to be sent.
-	MarkPublished(context.Context, bucket.BucketID, bucket.Consumer, []object.Change) error
+	AckChanges(context.Context, bucket.BucketID, bucket.ChangeConsumers, []object.Change) error
+	// MarkPublished records that the version IDs of provisional changes, which a retry of the write could
+	// still replace, are about to be sent.
+	MarkPublished(context.Context, bucket.BucketID, bucket.ChangeConsumers, []object.Change) error
 	// ChangeBacklog returns the number of a consumer's unacknowledged changes.
-	ChangeBacklog(context.Context, bucket.BucketID, bucket.Consumer) (int64, error)
+	ChangeBacklog(context.Context, bucket.BucketID, bucket.ChangeConsumers) (int64, error)
 }
 
 // Buckets is the part of *bucket.Store that provides buckets and their notification settings.
 type Buckets interface {
-	// All lists the buckets in this node's local copy of the bucket table.
-	All() ([]bucket.Bucket, error)
+	// LocalBuckets lists the buckets in this node's local copy of the bucket table.
+	LocalBuckets() ([]bucket.Bucket, error)
 	// ByName looks up a bucket by its name. Its settings are at most a few seconds old.
 	ByName(context.Context, string) (bucket.Bucket, error)
 }
@@ -105,11 +106,11 @@ type Worker struct {
 	discoverAt time.Duration // when to scan for webhooks again
 
 	lock  rt.Locker
-	hooks []*webhook // webhooks assigned to this node
+	hooks []*webhookState // webhooks assigned to this node
 }
 
-// webhook is the delivery state of one bucket's webhook.
-type webhook struct {
+// webhookState is the delivery state of one bucket's webhook.
+type webhookState struct {
 	id      bucket.BucketID
 	name    string // bucket name
 	busy    bool
@@ -129,7 +130,7 @@ type deliveryProgress struct {
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.New(Job, "changes"), tasks: rt.NewSemaphore(c.Env, deliveriesMax),
+	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "changes"), tasks: rt.NewSemaphore(c.Env, deliveriesMax),
 		lock: c.Env.NewLock()}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	return w
@@ -167,24 +168,24 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 
 // discoverWebhooks refreshes the list of webhooks assigned to this node.
 func (w *Worker) discoverWebhooks() error {
-	all, err := w.Buckets.All()
+	all, err := w.Buckets.LocalBuckets()
 	if err != nil {
 		return err
 	}
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	former := map[bucket.BucketID]*webhook{}
+	former := map[bucket.BucketID]*webhookState{}
 	for _, h := range w.hooks {
 		former[h.id] = h
 	}
 	w.hooks = nil
 	for _, b := range all {
-		if b.Notification == nil || !assignment.IsLocal(w.Env, w.Topology, b.ID) {
+		if b.Notification == nil || !assignment.IsAssignedHere(w.Env, w.Topology, b.ID) {
 			continue
 		}
 		h := former[b.ID]
 		if h == nil {
-			h = &webhook{id: b.ID, name: b.Name}
+			h = &webhookState{id: b.ID, name: b.Name}
 		}
 		w.hooks = append(w.hooks, h)
 	}
@@ -192,7 +193,7 @@ func (w *Worker) discoverWebhooks() error {
 }
 
 // runDelivery delivers a webhook's backlog, and then records the outcome and schedules the next attempt.
-func (w *Worker) runDelivery(ctx context.Context, h *webhook) {
+func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
 	updated := h.deliveryProgress // no lock needed: only this task modifies it
 	err := rt.Guard(w.Env, "notify", func() error { return w.deliverBacklog(ctx, h, &updated) })
 	w.lock.Lock()
@@ -208,7 +209,7 @@ func (w *Worker) runDelivery(ctx context.Context, h *webhook) {
 
 // deliverBacklog delivers up to pagesPerPoll pages of changes to a webhook, dropping changes that exceed the
 // backlog limits.
-func (w *Worker) deliverBacklog(ctx context.Context, h *webhook, p *deliveryProgress) error {
+func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliveryProgress) error {
 	backlog, err := w.Objects.ChangeBacklog(ctx, h.id, bucket.Notifier)
 	if err != nil || backlog == 0 {
 		p.oldest = time.Time{}
@@ -221,14 +222,14 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhook, p *deliveryProg
 	delivered, more := 0, true
 	for more && delivered < pagesPerPoll {
 		var page []object.Change
-		if page, more, err = w.readSettled(ctx, b.ID, p.cursor); err != nil {
+		if page, more, err = w.readStableChanges(ctx, b.ID, p.cursor); err != nil {
 			return err
 		}
 		if len(page) == 0 {
 			break
 		}
 		p.oldest = page[0].At
-		expired := w.countExpired(page, backlog)
+		expired := w.countChangesToDrop(page, backlog)
 		if err := w.dropChanges(ctx, &b, page[:expired], p); err != nil {
 			return err
 		}
@@ -246,27 +247,27 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhook, p *deliveryProg
 	return nil
 }
 
-// readSettled returns the next page of changes and whether more follow. If the page contains recent
-// provisional changes, it is reread after settleTime and cut before the first provisional change that has
-// appeared since. The webhook therefore does not normally see the version ID of an attempt that is being
-// retried.
-func (w *Worker) readSettled(ctx context.Context, b bucket.BucketID, from []byte) (page []object.Change,
+// readStableChanges returns the next page of changes and whether more follow. A recent change may be
+// provisional: a retry of its write would give the version another ID. If the page contains such changes, it
+// is reread after retryHoldback and cut before the first provisional change that has appeared since. The
+// webhook therefore does not normally see the version ID of an attempt that is being retried.
+func (w *Worker) readStableChanges(ctx context.Context, b bucket.BucketID, from []byte) (page []object.Change,
 	more bool, err error) {
-	settled, old := map[string]bool{}, w.Env.Wall().Add(-settledAge)
+	settled, old := map[string]bool{}, w.Env.Wall().Add(-retryWindow)
 	unsettled := func(c object.Change) bool {
 		return c.Provisional && c.At.After(old) && !settled[string(c.Position)]
 	}
-	page, next, err := w.Objects.Changes(ctx, b, bucket.Notifier, from)
+	page, next, err := w.Objects.ListChanges(ctx, b, bucket.Notifier, from)
 	if err != nil || !slices.ContainsFunc(page, unsettled) {
 		return page, next != nil, err
 	}
 	for _, c := range page {
 		settled[string(c.Position)] = true
 	}
-	if err := w.Env.Sleep(ctx, settleTime); err != nil {
+	if err := w.Env.Sleep(ctx, retryHoldback); err != nil {
 		return nil, false, err
 	}
-	page, next, err = w.Objects.Changes(ctx, b, bucket.Notifier, from)
+	page, next, err = w.Objects.ListChanges(ctx, b, bucket.Notifier, from)
 	if i := slices.IndexFunc(page, unsettled); i >= 0 {
 		return page[:i], true, err
 	}
@@ -288,9 +289,9 @@ func (w *Worker) dropChanges(ctx context.Context, b *bucket.Bucket, page []objec
 	return nil
 }
 
-// countExpired returns how many changes at the start of page must be dropped because they are too old or the
+// countChangesToDrop returns how many changes at the start of page must be dropped because they are too old or the
 // backlog is too long.
-func (w *Worker) countExpired(page []object.Change, backlog int64) int {
+func (w *Worker) countChangesToDrop(page []object.Change, backlog int64) int {
 	n := int(min(max(backlog-BacklogMax, 0), int64(len(page))))
 	for limit := w.Env.Wall().Add(-BacklogAgeMax); n < len(page) && page[n].At.Before(limit); {
 		n++
@@ -309,7 +310,7 @@ func (w *Worker) deliverPage(ctx context.Context, b *bucket.Bucket, page []objec
 		return err
 	}
 	for len(page) > 0 {
-		if err := w.job.Wait(ctx); err != nil {
+		if err := w.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
 		body, n, err := buildMessage(w.Region, b, page)
@@ -330,13 +331,13 @@ func (w *Worker) deliverPage(ctx context.Context, b *bucket.Bucket, page []objec
 func (w *Worker) ackChanges(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
 	err := w.Objects.AckChanges(ctx, b.ID, bucket.Notifier, page)
 	if err == nil {
-		w.job.Add(int64(len(page)))
+		w.job.AddDone(int64(len(page)))
 	}
 	return err
 }
 
 // postMessage sends one signed message to a webhook. Any status other than 2xx is an error.
-func (w *Worker) postMessage(ctx context.Context, n *bucket.Notification, body []byte) error {
+func (w *Worker) postMessage(ctx context.Context, n *bucket.NotificationConfig, body []byte) error {
 	ctx, cancel := w.Env.WithTimeout(ctx, postTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, n.URL, bytes.NewReader(body))

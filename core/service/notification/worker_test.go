@@ -55,7 +55,7 @@ func newTown(t *testing.T) *town {
 		feed: map[bucket.BucketID][]object.Change{}, down: make([]bool, 2),
 		hooks: map[string]*receiver{"photos": {}, "docs": {}}}
 	t.Cleanup(w.s.Stop)
-	topology := netsim.Regular("flat", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
+	topology := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err == nil {
 		w.network, err = simnet.New(w.s, model, simnet.DefaultOptions())
@@ -66,7 +66,7 @@ func newTown(t *testing.T) *town {
 	for i, n := range topology.Nodes {
 		id := rpc.Identity{}
 		copy(id.Seed[:], n.Name)
-		w.nodes, w.workers = append(w.nodes, w.s.NewEnv(simnet.PeerOf(id), n.Name)), append(w.workers, nil)
+		w.nodes, w.workers = append(w.nodes, w.s.NewEnv(simnet.NodeIDOf(id), n.Name)), append(w.workers, nil)
 		w.start(i, n.Name, id)
 	}
 	w.run(time.Second)
@@ -109,13 +109,13 @@ func (w *town) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
 }
 
 func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
-	all, err := w.All()
+	all, err := w.LocalBuckets()
 	return all[slices.IndexFunc(all, func(b bucket.Bucket) bool { return b.Name == name })], err
 }
 
-func (w *town) All() ([]bucket.Bucket, error) {
-	hook := func(name string) *bucket.Notification {
-		return &bucket.Notification{URL: "http://" + name + "/hook", Secret: "secret",
+func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
+	hook := func(name string) *bucket.NotificationConfig {
+		return &bucket.NotificationConfig{URL: "http://" + name + "/hook", Secret: "secret",
 			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}
 	}
 	return []bucket.Bucket{{ID: docs, Name: "docs", Notification: hook("docs")}, {Name: "empty"},
@@ -130,7 +130,7 @@ func (w *town) change(b bucket.BucketID, kind object.ChangeKind, key string) {
 		Position: append(order, make([]byte, 16)...), Sequence: order})
 }
 
-func (w *town) Changes(_ context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (
+func (w *town) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []object.Change, next []byte, err error) {
 	for _, one := range w.feed[b] {
 		if one.Kind == 0 || string(one.Position) <= string(from) {
@@ -144,14 +144,14 @@ func (w *town) Changes(_ context.Context, b bucket.BucketID, c bucket.Consumer, 
 	return page, nil, nil
 }
 
-func (w *town) AckChanges(_ context.Context, b bucket.BucketID, c bucket.Consumer, page []object.Change) error {
+func (w *town) AckChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, page []object.Change) error {
 	for _, one := range page {
 		w.feed[b][binary.BigEndian.Uint64(one.Position)-1].Kind = 0
 	}
 	return nil
 }
 
-func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.Consumer,
+func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.ChangeConsumers,
 	page []object.Change) error {
 	for _, one := range page {
 		if one.Provisional {
@@ -161,7 +161,7 @@ func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.Cons
 	return nil
 }
 
-func (w *town) ChangeBacklog(_ context.Context, b bucket.BucketID, c bucket.Consumer) (n int64, err error) {
+func (w *town) ChangeBacklog(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (n int64, err error) {
 	for _, one := range w.feed[b] {
 		if one.Kind != 0 {
 			n++
@@ -240,7 +240,7 @@ func TestLateChangeIsDelivered(t *testing.T) {
 }
 
 // TestRetriedWriteIsHeldBack: the first attempt of a write is not published if its retry follows within
-// settleTime, wherever the attempt falls between two polls. The retry is marked as published, and sent.
+// retryHoldback, wherever the attempt falls between two polls. The retry is marked as published, and sent.
 func TestRetriedWriteIsHeldBack(t *testing.T) {
 	w := newTown(t)
 	w.run(discoverInterval)
@@ -248,7 +248,7 @@ func TestRetriedWriteIsHeldBack(t *testing.T) {
 		w.change(photos, object.Created, "first.jpg")
 		first := len(w.feed[photos]) - 1
 		w.feed[photos][first].Provisional = true
-		w.run(settleTime - time.Millisecond)
+		w.run(retryHoldback - time.Millisecond)
 		w.change(photos, object.Created, "retry.jpg")
 		w.feed[photos][first].Kind, w.feed[photos][first+1].Provisional = 0, true
 		w.run(4*pollInterval + pollInterval/4)

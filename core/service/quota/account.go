@@ -14,19 +14,21 @@ const (
 	usageTTL = 10 * time.Second
 	// recheckAfter is the age at which cached usage is fetched again before a write is refused.
 	recheckAfter = time.Second
-	// accountsMax limits the number of cached accounts, not counting those with requests in progress.
-	accountsMax = 10_000
+	// cacheEntriesMax limits the number of buckets and access keys whose usage is cached, not counting those
+	// with requests in progress.
+	cacheEntriesMax = 10_000
 )
 
-// Size is an amount of stored data. Bytes includes the charge for metadata.
+// Size is an amount of stored data, as counted against a quota. Bytes includes the estimated size of the
+// metadata rows.
 type Size struct{ Objects, Bytes int64 }
 
 func (s Size) plus(o Size) Size  { return Size{s.Objects + o.Objects, s.Bytes + o.Bytes} }
 func (s Size) minus(o Size) Size { return Size{s.Objects - o.Objects, s.Bytes - o.Bytes} }
 
-// account is this node's cached usage of one bucket, or of all buckets owned by one access key, plus the
+// cachedUsage is this node's cached usage of one bucket, or of all buckets owned by one access key, plus the
 // writes admitted since. Enforcer.lock guards all fields except the first two.
-type account struct {
+type cachedUsage struct {
 	fetchMu  *rt.Mutex // held by the request that is fetching the usage
 	fetchErr error     // error of the last failed fetch; guarded by fetchMu
 	usageSnapshot
@@ -48,31 +50,32 @@ type usageSnapshot struct {
 
 // chargedSize returns the size that counts against the quota: the fetched usage plus the writes admitted
 // since.
-func (a *account) chargedSize() Size {
+func (a *cachedUsage) chargedSize() Size {
 	return Size{a.usage.Objects, a.usage.ChargedBytes()}.plus(a.inFlight).plus(a.completed)
 }
 
-// accountFor returns the account for id, a bucket.BucketID or a bucket.KeyID, creating it if necessary.
-func (k *Enforcer) accountFor(id any) *account {
+// cacheEntryFor returns the cached usage for id, a bucket.BucketID or a bucket.KeyID, creating an empty entry
+// if necessary.
+func (k *Enforcer) cacheEntryFor(id any) *cachedUsage {
 	k.lock.Lock()
 	defer k.lock.Unlock()
-	a := k.accounts[id]
+	a := k.cache[id]
 	if a != nil {
 		return a
 	}
-	if len(k.accounts) >= accountsMax {
-		maps.DeleteFunc(k.accounts, func(_ any, a *account) bool { return a.inFlight == Size{} })
+	if len(k.cache) >= cacheEntriesMax {
+		maps.DeleteFunc(k.cache, func(_ any, a *cachedUsage) bool { return a.inFlight == Size{} })
 	}
-	a = &account{fetchMu: rt.NewMutex(k.Env)}
-	k.accounts[id] = a
+	a = &cachedUsage{fetchMu: rt.NewMutex(k.Env)}
+	k.cache[id] = a
 	return a
 }
 
-// refreshAccount returns the account for id with a snapshot younger than maxAge. Concurrent requests share
-// one call of fetch, and its result or error.
-func (k *Enforcer) refreshAccount(ctx context.Context, id any, maxAge time.Duration,
-	fetch func(context.Context) (usageSnapshot, error)) (*account, error) {
-	a := k.accountFor(id)
+// refreshUsage returns the cached usage for id, calling fetch first if it is older than maxAge. Concurrent
+// requests share one call of fetch, and its result or error.
+func (k *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duration,
+	fetch func(context.Context) (usageSnapshot, error)) (*cachedUsage, error) {
+	a := k.cacheEntryFor(id)
 	fresh, failures := k.isFresh(a, maxAge)
 	if fresh {
 		return a, nil
@@ -102,9 +105,8 @@ func (k *Enforcer) refreshAccount(ctx context.Context, id any, maxAge time.Durat
 	return a, nil
 }
 
-// isFresh reports whether the account's snapshot is younger than maxAge, and returns the number of failed
-// fetches.
-func (k *Enforcer) isFresh(a *account, maxAge time.Duration) (fresh bool, failures int) {
+// isFresh reports whether the cached usage is younger than maxAge, and returns the number of failed fetches.
+func (k *Enforcer) isFresh(a *cachedUsage, maxAge time.Duration) (fresh bool, failures int) {
 	k.lock.Lock()
 	defer k.lock.Unlock()
 	return a.fetched && k.Env.Now()-a.fetchedAt < maxAge, a.failures

@@ -29,8 +29,8 @@ type Items interface {
 
 // Buckets is the part of *bucket.Store that quota enforcement needs.
 type Buckets interface {
-	// QuotaOf returns the quota of an access key, and if it has one, the buckets that the key owns.
-	QuotaOf(bucket.KeyID) (bucket.Quota, []bucket.BucketID, error)
+	// KeyQuota returns the quota of an access key, and if it has one, the buckets that the key owns.
+	KeyQuota(bucket.KeyID) (bucket.Quota, []bucket.BucketID, error)
 }
 
 // Config holds the dependencies of an Enforcer. All fields are required.
@@ -44,13 +44,13 @@ type Config struct {
 // Enforcer enforces quotas on the writes that one node coordinates. It is safe for concurrent use.
 type Enforcer struct {
 	Config
-	lock     rt.Locker
-	accounts map[any]*account // keyed by bucket.BucketID or bucket.KeyID
+	lock  rt.Locker
+	cache map[any]*cachedUsage // keyed by bucket.BucketID or bucket.KeyID
 }
 
 // New returns an Enforcer with an empty usage cache.
 func New(c Config) *Enforcer {
-	return &Enforcer{Config: c, lock: c.Env.NewLock(), accounts: map[any]*account{}}
+	return &Enforcer{Config: c, lock: c.Env.NewLock(), cache: map[any]*cachedUsage{}}
 }
 
 // Usage returns the storage used by a bucket. It is meant for display, so the result is at most one second
@@ -58,7 +58,7 @@ func New(c Config) *Enforcer {
 //
 // Errors: *quorum.Error.
 func (k *Enforcer) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
-	a, err := k.bucketAccount(ctx, b, recheckAfter)
+	a, err := k.bucketUsage(ctx, b, recheckAfter)
 	if err != nil {
 		return Usage{}, err
 	}
@@ -67,8 +67,8 @@ func (k *Enforcer) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) 
 	return a.usage, nil
 }
 
-func (k *Enforcer) bucketAccount(ctx context.Context, b bucket.BucketID, age time.Duration) (*account, error) {
-	return k.refreshAccount(ctx, b, age, func(ctx context.Context) (now usageSnapshot, err error) {
+func (k *Enforcer) bucketUsage(ctx context.Context, b bucket.BucketID, age time.Duration) (*cachedUsage, error) {
+	return k.refreshUsage(ctx, b, age, func(ctx context.Context) (now usageSnapshot, err error) {
 		now.usage, err = k.fetchUsage(ctx, b)
 		return now, err
 	})
@@ -77,8 +77,8 @@ func (k *Enforcer) bucketAccount(ctx context.Context, b bucket.BucketID, age tim
 // sumTasks is the number of buckets whose usage Sum fetches concurrently.
 const sumTasks = 16
 
-// Sum returns the total usage of the listed buckets, calling usage concurrently for each.
-func Sum[U interface{ AddVersion(U) U }](ctx context.Context, env rt.Env, list []bucket.BucketID,
+// SumUsage returns the total usage of the listed buckets, calling usage concurrently for each.
+func SumUsage[U interface{ Add(U) U }](ctx context.Context, env rt.Env, list []bucket.BucketID,
 	usage func(context.Context, bucket.BucketID) (U, error)) (sum U, err error) {
 	all := make([]U, len(list))
 	err = rt.Each(ctx, env, "usage of bucket", sumTasks, len(list),
@@ -87,27 +87,27 @@ func Sum[U interface{ AddVersion(U) U }](ctx context.Context, env rt.Env, list [
 			return err
 		})
 	for _, u := range all {
-		sum = sum.AddVersion(u)
+		sum = sum.Add(u)
 	}
 	return sum, err
 }
 
-// ownerAccount returns the account of an access key. If the key has a quota, the account sums all buckets
-// that the key owns.
-func (k *Enforcer) ownerAccount(ctx context.Context, id bucket.KeyID, age time.Duration) (*account, error) {
-	return k.refreshAccount(ctx, id, age, func(ctx context.Context) (now usageSnapshot, err error) {
-		quota, owned, err := k.Buckets.QuotaOf(id)
+// ownerUsage returns the cached quota of an access key and, if it has one, the total usage of all buckets
+// that it owns.
+func (k *Enforcer) ownerUsage(ctx context.Context, id bucket.KeyID, age time.Duration) (*cachedUsage, error) {
+	return k.refreshUsage(ctx, id, age, func(ctx context.Context) (now usageSnapshot, err error) {
+		quota, owned, err := k.Buckets.KeyQuota(id)
 		if err != nil {
 			return now, err
 		}
 		now.quota = quota
-		now.usage, err = Sum(ctx, k.Env, owned, k.fetchUsage)
+		now.usage, err = SumUsage(ctx, k.Env, owned, k.fetchUsage)
 		return now, err
 	})
 }
 
-// Write is a request that adds content or rows to a bucket.
-type Write struct {
+// WriteRequest is a request that adds content or rows to a bucket.
+type WriteRequest struct {
 	Bucket *bucket.Bucket
 	// Replaces is the key whose current object the write would overwrite, or empty if it cannot overwrite an
 	// object.
@@ -122,7 +122,7 @@ type Write struct {
 // *quorum.Error if the usage cannot be fetched.
 // Cost: none without a quota. With a quota, one round trip every ten seconds, and one or two more before a
 // refusal.
-func (k *Enforcer) Admit(ctx context.Context, w Write) (done func(), err error) {
+func (k *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err error) {
 	done, err = k.tryAdmit(ctx, &w, w.Size, usageTTL)
 	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errOverwritesPending) {
 		return done, err
@@ -144,9 +144,9 @@ func (k *Enforcer) Admit(ctx context.Context, w Write) (done func(), err error) 
 func bytesFreedByOverwrite(b *bucket.Bucket, k object.Key, old object.Info) int64 {
 	hasID := old.VersionName != "" && old.VersionName != object.NullVersion
 	if hasID || b.Versioning == bucket.Versioned {
-		return object.EstimateCharge(k, old.Headers)
+		return object.EstimateQuotaBytes(k, old.Headers)
 	}
-	return old.Size + ObjectCharge(b, k, old.Headers)
+	return old.Size + ObjectMetadataBytes(b, k, old.Headers)
 }
 
 // errOverwritesPending is a retryable refusal: the write will fit once concurrent overwrites have freed their
@@ -157,18 +157,18 @@ var errOverwritesPending = fmt.Errorf("%w: the write will fit within the quota o
 
 // tryAdmit implements Admit with usage snapshots no older than maxAge. It checks the net growth against the
 // quotas but reserves the write's full size, since the old object is not freed until the write ends.
-func (k *Enforcer) tryAdmit(ctx context.Context, w *Write, growth Size, maxAge time.Duration) (done func(),
+func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, maxAge time.Duration) (done func(),
 	err error) {
 	b := w.Bucket
-	counted := make([]*account, 0, 2)
+	counted := make([]*cachedUsage, 0, 2)
 	if b.Quota != (bucket.Quota{}) {
-		a, err := k.bucketAccount(ctx, b.ID, maxAge)
+		a, err := k.bucketUsage(ctx, b.ID, maxAge)
 		if err != nil {
 			return nil, err
 		}
 		counted = append(counted, a)
 	}
-	owner, err := k.ownerAccount(ctx, b.Owner, maxAge)
+	owner, err := k.ownerUsage(ctx, b.Owner, maxAge)
 	if err != nil {
 		return nil, err
 	}
@@ -192,14 +192,14 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *Write, growth Size, maxAge t
 	if len(counted) == 0 {
 		return func() {}, nil
 	}
-	// the write may fail, so never credit a shrinkage
+	// the write may fail, so do not count the space that it would free
 	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
 	return k.reserveWrite(counted, w.Size, growth), nil
 }
 
-// reserveWrite adds a write's size to the accounts and returns the function to call when the write ends,
-// after which only its growth is counted. The caller must hold k.lock.
-func (k *Enforcer) reserveWrite(accounts []*account, size, growth Size) (done func()) {
+// reserveWrite adds a write's size to the cached usage of its bucket and owner. It returns the function to
+// call when the write ends, after which only its net growth is counted. The caller must hold k.lock.
+func (k *Enforcer) reserveWrite(accounts []*cachedUsage, size, growth Size) (done func()) {
 	replaced := size.minus(growth)
 	for _, a := range accounts {
 		a.inFlight, a.replaced = a.inFlight.plus(size), a.replaced.plus(replaced)

@@ -28,7 +28,7 @@ func (w *town) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err 
 	w.asked++
 	w.lag()
 	for _, size := range w.objects[b] {
-		u = u.AddVersion(object.Usage{Objects: 1, Bytes: size})
+		u = u.Add(object.Usage{Objects: 1, Bytes: size})
 	}
 	return u, w.fails
 }
@@ -38,7 +38,7 @@ func (w *town) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string
 	if !ok {
 		return object.Info{}, fmt.Errorf("%s: %w", k, object.ErrNoSuchKey)
 	}
-	return object.Info{Size: size - object.EstimateCharge(k, nil)}, nil
+	return object.Info{Size: size - object.EstimateQuotaBytes(k, nil)}, nil
 }
 
 // noItems is a store without K2V items.
@@ -48,7 +48,7 @@ func (noItems) Usage(context.Context, bucket.BucketID) (merkle.Usage, error) {
 	return merkle.Usage{}, nil
 }
 
-func (w *town) QuotaOf(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
+func (w *town) KeyQuota(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
 	if w.quota == q {
 		return q, nil, nil
 	}
@@ -63,7 +63,7 @@ type client struct {
 
 // put stores an object if the quotas allow it.
 func (c client) put(b *bucket.Bucket, k object.Key, size int64) error {
-	done, err := c.Admit(context.Background(), Write{Bucket: b, Replaces: k, Size: Size{1, size}})
+	done, err := c.Admit(context.Background(), WriteRequest{Bucket: b, Replaces: k, Size: Size{1, size}})
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func TestReplacementFreesNothingEarly(t *testing.T) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
 		wants(t, "first", a.put(b, "a", 100), "")
 		pass(env, usageTTL)
-		_, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 1}})
+		_, err := a.Admit(context.Background(), WriteRequest{Bucket: b, Replaces: "a", Size: Size{1, 1}})
 		wants(t, "a replacement that does not end", err, "")
 		wants(t, "another object", a.put(b, "b", 99),
 			"the quota of bucket photos is 100 bytes: 101 are in use, and this would add 99")
@@ -145,7 +145,7 @@ func TestParallelReplacements(t *testing.T) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
 		wants(t, "first", errors.Join(a.put(b, "a", 45), a.put(b, "b", 45)), "")
 		pass(env, usageTTL)
-		done, err := a.Admit(context.Background(), Write{Bucket: b, Replaces: "a", Size: Size{1, 46}})
+		done, err := a.Admit(context.Background(), WriteRequest{Bucket: b, Replaces: "a", Size: Size{1, 46}})
 		if wants(t, "a replacement", err, ""); !errors.Is(a.put(b, "b", 46), rpc.ErrOverloaded) {
 			t.Error("another one meanwhile is not told to try again")
 		}
@@ -180,7 +180,7 @@ func TestUsageIsCached(t *testing.T) {
 			t.Errorf("asked %d times without a quota", w.asked)
 		}
 		b.Quota.Bytes = 1000
-		done, err := a.Admit(context.Background(), Write{Bucket: b, Size: Size{0, 800}})
+		done, err := a.Admit(context.Background(), WriteRequest{Bucket: b, Size: Size{0, 800}})
 		if err != nil {
 			t.Error(err)
 			return
@@ -229,7 +229,7 @@ func TestOutageSharesOneFetch(t *testing.T) {
 		puts(1)
 		puts(1)
 		ctx, cancel := env.WithCancel(context.Background())
-		env.Go("cancelled", func() { _, _ = a.Admit(ctx, Write{Bucket: b}) })
+		env.Go("cancelled", func() { _, _ = a.Admit(ctx, WriteRequest{Bucket: b}) })
 		pass(env, time.Second)
 		cancel()
 		puts(1)
@@ -253,14 +253,14 @@ func TestOvershootIsBounded(t *testing.T) {
 
 func TestAccountsAreBounded(t *testing.T) {
 	visit(t, func(_ *sched.Env, _ *town, a, _ client) {
-		for i := range 3 * accountsMax {
+		for i := range 3 * cacheEntriesMax {
 			id := bucket.BucketID{byte(i), byte(i >> 8), 7}
 			if _, err := a.Enforcer.Usage(context.Background(), id); err != nil {
 				t.Error(err)
 			}
 		}
-		if n := len(a.accounts); n > accountsMax {
-			t.Errorf("%d accounts, at most %d", n, accountsMax)
+		if n := len(a.cache); n > cacheEntriesMax {
+			t.Errorf("%d accounts, at most %d", n, cacheEntriesMax)
 		}
 	})
 }

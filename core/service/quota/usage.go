@@ -15,9 +15,9 @@ type Usage struct {
 	Items merkle.Usage
 }
 
-// AddVersion returns the sum of u and o.
-func (u Usage) AddVersion(o Usage) Usage {
-	return Usage{u.Usage.AddVersion(o.Usage), u.Items.AddVersion(o.Items)}
+// Add returns the sum of u and o.
+func (u Usage) Add(o Usage) Usage {
+	return Usage{u.Usage.Add(o.Usage), u.Items.Add(o.Items)}
 }
 
 // ChargedBytes returns the bytes that count against a quota.
@@ -38,11 +38,11 @@ func (k *Enforcer) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, 
 	return u, err
 }
 
-// ObjectCharge approximates the metadata bytes of a new object or delete marker. In a versioned bucket it has
-// two rows, the object row and the version row.
-func ObjectCharge(b *bucket.Bucket, k object.Key, headers []object.Header) int64 {
+// ObjectMetadataBytes estimates the metadata bytes that a new object or delete marker counts against a quota.
+// In a versioned bucket it has two rows, the object row and the version row.
+func ObjectMetadataBytes(b *bucket.Bucket, k object.Key, headers []object.Header) int64 {
 	if b.Versioning == bucket.Unversioned {
-		return object.EstimateCharge(k, headers)
+		return object.EstimateQuotaBytes(k, headers)
 	}
-	return 2 * object.EstimateCharge(k, headers)
+	return 2 * object.EstimateQuotaBytes(k, headers)
 }

@@ -18,9 +18,9 @@ const (
 	reportBackoffDivisor = 8
 )
 
-// copyWithProgress calls copyRows. While that runs, it periodically reports completed steps and drops surplus
-// rows, since incoming rows may need their space.
-func (m *Mover) copyWithProgress(ctx context.Context, copyRows func(context.Context) error) error {
+// copyWithProgress calls copyRows. While that runs, it periodically reports completed migration steps and
+// deletes rows that now belong to other nodes, since incoming rows may need their space.
+func (m *Migrator) copyWithProgress(ctx context.Context, copyRows func(context.Context) error) error {
 	finished, wake := false, m.Env.NewWaiter()
 	return rt.Each(ctx, m.Env, "layout", 2, 2, func(ctx context.Context, i int) error {
 		if i == 0 {
@@ -41,16 +41,17 @@ func (m *Mover) copyWithProgress(ctx context.Context, copyRows func(context.Cont
 			if stop {
 				return nil
 			}
-			if err := errors.Join(m.reportSteps(ctx), m.dropSurplus(ctx)); err != nil {
+			if err := errors.Join(m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx)); err != nil {
 				return err
 			}
 		}
 	})
 }
 
-// reportSteps reports the migration steps for which this node holds all data. A replacement store instead
-// reports all steps at once, after it has also copied the registers.
-func (m *Mover) reportSteps(ctx context.Context) error {
+// reportCompletedSteps reports to the cluster the migration steps for which this node holds all data. A node
+// whose store replaces a lost one instead reports all steps at once, after it has also copied the Paxos
+// registers.
+func (m *Migrator) reportCompletedSteps(ctx context.Context) error {
 	if m.pending.Version != m.pending.Newest || m.pending.Lost {
 		return nil
 	}
@@ -72,9 +73,9 @@ func (m *Mover) reportSteps(ctx context.Context) error {
 
 // lastCompletedStep returns the last migration step up to which this node holds all data, or 0 if there is
 // none or no migration is in progress.
-func (m *Mover) lastCompletedStep() (step int, err error) {
+func (m *Migrator) lastCompletedStep() (step int, err error) {
 	step = layout.LastStep
-	for _, s := range m.assignments() { // sorted by step
+	for _, s := range m.partitionsToCopy() { // sorted by step
 		switch {
 		case s.step == 0:
 			return 0, nil
@@ -84,7 +85,7 @@ func (m *Mover) lastCompletedStep() (step int, err error) {
 			continue
 		}
 		m.lock.Lock()
-		done := s.Done(func(peer rt.NodeID) bool { return m.copied[s.copyKeyFor(peer)] })
+		done := s.HasEnoughSources(func(peer rt.NodeID) bool { return m.copied[s.sourceKey(peer)] })
 		m.lock.Unlock()
 		missing := int64(0)
 		if done {

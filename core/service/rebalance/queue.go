@@ -14,8 +14,9 @@ import (
 // transferPartitionsMax is the maximum number of partitions copied by one transfer.
 const transferPartitionsMax = 16
 
-// copyKey identifies the copy of a partition from one peer in the replica set of one layout version.
-type copyKey struct {
+// partitionSource identifies a source from which a partition is copied: one peer in the replica set of one
+// layout version.
+type partitionSource struct {
 	partition
 	set  uint64
 	peer rt.NodeID
@@ -27,37 +28,39 @@ type partition struct {
 	global      bool
 }
 
-// assignment is a partition that this node must hold, with its sources and its position in the transfer
-// schedule.
-type assignment struct {
+// partitionToCopy is a partition that this node must hold, with the nodes that can supply it and its position
+// in the transfer schedule.
+type partitionToCopy struct {
 	partition
 	migration.SyncTarget
 	step int // migration step; 0 if no migration is in progress
 	layout.Transfer
 }
 
-// compare orders assignments by migration step and then by transfer round.
-func (s assignment) compare(o assignment) int {
+// compare orders partitions for copying: by migration step and then by transfer round.
+func (s partitionToCopy) compare(o partitionToCopy) int {
 	return cmp.Or(cmp.Compare(s.step, o.step), cmp.Compare(s.Round, o.Round))
 }
 
-// sourceRequirement returns the sync state that a node must have to serve as a source for the assignment.
-func (s assignment) sourceRequirement() migration.SourceRequirement {
+// sourceRequirement returns the layout version and migration step that a node must have synced before the
+// partition may be copied from it.
+func (s partitionToCopy) sourceRequirement() migration.SourceRequirement {
 	return migration.SourceRequirement{Synced: s.Set.Version, Step: s.step}
 }
 
-func (s assignment) copyKeyFor(peer rt.NodeID) copyKey {
-	return copyKey{s.partition, s.Set.Version, peer}
+func (s partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {
+	return partitionSource{s.partition, s.Set.Version, peer}
 }
 
-// transferQueue schedules the partitions that a node still has to copy. It is guarded by Mover.lock.
+// transferQueue schedules the partitions that a node still has to copy. It is guarded by Migrator.lock.
 type transferQueue struct {
 	self      rt.NodeID
-	remaining []assignment // in transfer order
-	sources   []rt.NodeID  // nearest first
-	// copied records the finished copies. done reports whether they suffice for an assignment.
-	copied   map[copyKey]bool
-	done     func(assignment) bool
+	remaining []partitionToCopy // in transfer order
+	sources   []rt.NodeID       // nearest first
+	// copied records the finished copies. done reports whether a partition has been copied from enough
+	// sources.
+	copied   map[partitionSource]bool
+	done     func(partitionToCopy) bool
 	inFlight map[partition]bool // partitions being copied
 	busy     map[rt.NodeID]bool // sources with a running transfer
 	failed   map[rt.NodeID]sourceFailure
@@ -70,35 +73,35 @@ type sourceFailure struct {
 	retryAt time.Duration
 }
 
-// failureBackoff is how long a source is skipped after a failure other than ErrBusy.
+// failureBackoff is how long a source is skipped after a failure other than ErrSourceBusy.
 const failureBackoff = 30 * time.Second
 
-// newTransferQueue returns a queue of assignments, which must be in transfer order. sources lists their
-// sources, nearest first.
-func newTransferQueue(self rt.NodeID, assignments []assignment, sources []rt.NodeID,
-	copied map[copyKey]bool) *transferQueue {
+// newTransferQueue returns a queue of partitions to copy, which must be in transfer order. sources lists the
+// nodes that can supply them, nearest first.
+func newTransferQueue(self rt.NodeID, assignments []partitionToCopy, sources []rt.NodeID,
+	copied map[partitionSource]bool) *transferQueue {
 	q := &transferQueue{self: self, sources: sources, copied: copied, inFlight: map[partition]bool{},
 		busy:   map[rt.NodeID]bool{},
 		failed: map[rt.NodeID]sourceFailure{}}
-	q.done = func(s assignment) bool {
-		return s.Done(func(peer rt.NodeID) bool { return copied[s.copyKeyFor(peer)] })
+	q.done = func(s partitionToCopy) bool {
+		return s.HasEnoughSources(func(peer rt.NodeID) bool { return copied[s.sourceKey(peer)] })
 	}
 	q.remaining = slices.Clone(assignments)
-	q.removeDone()
+	q.removeCopied()
 	return q
 }
 
-// removeDone removes the assignments that have been copied from enough sources, and returns their number.
-func (q *transferQueue) removeDone() int {
+// removeCopied removes the partitions that have been copied from enough sources, and returns their number.
+func (q *transferQueue) removeCopied() int {
 	before := len(q.remaining)
 	q.remaining = slices.DeleteFunc(q.remaining, q.done)
 	return before - len(q.remaining)
 }
 
-// beginTransfer picks the next transfer, the earliest assignments that one source can serve now, and marks it
-// as running. The batch is empty if no source is available. idle reports that no transfer is running either,
-// so waiting for one to end is pointless.
-func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch []assignment, idle bool) {
+// beginTransfer picks the next transfer, the earliest queued partitions that one source can serve now, and
+// marks it as running. The batch is empty if no source is available. idle reports that no transfer is running
+// either, so waiting for one to end is pointless.
+func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch []partitionToCopy, idle bool) {
 	for _, s := range q.remaining {
 		if q.inFlight[s.partition] || len(batch) > 0 && s.sourceRequirement() != batch[0].sourceRequirement() {
 			continue
@@ -119,11 +122,11 @@ func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch 
 	return peer, batch, len(q.busy) == 0
 }
 
-// pickSource returns the planned source of an assignment if it is available, otherwise the nearest available
+// pickSource returns the planned source of a partition if it is available, otherwise the nearest available
 // source, or zero if there is none.
-func (q *transferQueue) pickSource(s assignment, now time.Duration) rt.NodeID {
+func (q *transferQueue) pickSource(s partitionToCopy, now time.Duration) rt.NodeID {
 	eligible := func(id rt.NodeID) bool {
-		return id != q.self && !q.busy[id] && q.failed[id].retryAt <= now && !q.copied[s.copyKeyFor(id)] &&
+		return id != q.self && !q.busy[id] && q.failed[id].retryAt <= now && !q.copied[s.sourceKey(id)] &&
 			slices.Contains(s.Set.Nodes, id)
 	}
 	if eligible(s.From) {
@@ -135,18 +138,18 @@ func (q *transferQueue) pickSource(s assignment, now time.Duration) rt.NodeID {
 	return rt.NodeID{}
 }
 
-// endTransfer records the result of a transfer and returns the number of assignments it completed. A source
+// endTransfer records the result of a transfer and returns the number of partitions it completed. A source
 // that failed is skipped for a while.
-func (q *transferQueue) endTransfer(now time.Duration, peer rt.NodeID, batch []assignment, err error) int {
+func (q *transferQueue) endTransfer(now time.Duration, peer rt.NodeID, batch []partitionToCopy, err error) int {
 	delete(q.busy, peer)
 	for _, s := range batch {
 		delete(q.inFlight, s.partition)
 		if err == nil {
-			q.copied[s.copyKeyFor(peer)] = true
+			q.copied[s.sourceKey(peer)] = true
 		}
 	}
 	switch {
-	case errors.Is(err, ErrBusy):
+	case errors.Is(err, ErrSourceBusy):
 		q.failed[peer] = sourceFailure{err, now + retryInterval}
 	case err != nil:
 		q.failed[peer] = sourceFailure{err, now + failureBackoff}
@@ -156,7 +159,7 @@ func (q *transferQueue) endTransfer(now time.Duration, peer rt.NodeID, batch []a
 	for _, w := range q.waiters {
 		w.Unpark()
 	}
-	return q.removeDone()
+	return q.removeCopied()
 }
 
 // sourceErrors joins the last error of each source, nearest first.

@@ -29,16 +29,16 @@ type fleet struct {
 // mover is a node of the fleet.
 type mover struct {
 	id     rt.NodeID
-	shares []assignment
+	shares []partitionToCopy
 	near   []rt.NodeID
-	taken  map[copyKey]bool
+	taken  map[partitionSource]bool
 	queue  *transferQueue
 	going  []transfer
 }
 
 type transfer struct {
 	peer  rt.NodeID
-	batch []assignment
+	batch []partitionToCopy
 }
 
 // change returns two versions of a cluster in four zones. The second has up to four new nodes, and may lack
@@ -70,26 +70,26 @@ func newFleet(t *testing.T, seed uint64) *fleet {
 		sending: map[rt.NodeID]int{}}
 	before, newest := change(t, f.r)
 	for _, id := range newest.StorageNodes() {
-		m := &mover{id: id, near: before.StorageNodes(), taken: map[copyKey]bool{}}
+		m := &mover{id: id, near: before.StorageNodes(), taken: map[partitionSource]bool{}}
 		pending := migration.PendingWork{Version: 2, Newest: 2}
 		if slices.Contains(m.near, id) {
 			pending.Synced = 1
 		}
 		f.r.Shuffle(len(m.near), func(i, j int) { m.near[i], m.near[j] = m.near[j], m.near[i] })
-		transfers, steps := layout.Transfers(before, newest, id), layout.MigrationSteps(before, newest)
+		transfers, steps := layout.IncomingTransfers(before, newest, id), layout.MigrationSteps(before, newest)
 		for p := range layout.Partition(newest.Params.Partitions) {
 			first, last := p.Range(newest.Params.Partitions)
 			view := migration.View{Layout: 2, Live: []layout.QuorumSet{before.QuorumSet(first),
 				newest.QuorumSet(first)}}
-			if s, ok := pending.SyncTarget(id, view); ok {
+			if s, ok := pending.SyncTargetFor(id, view); ok {
 				transfer, moves := transfers[p]
 				if !moves {
 					transfer.Round = 1 << 20
 				}
-				m.shares = append(m.shares, assignment{partition{first, last, false}, s, steps[p], transfer})
+				m.shares = append(m.shares, partitionToCopy{partition{first, last, false}, s, steps[p], transfer})
 			}
 		}
-		slices.SortStableFunc(m.shares, assignment.compare)
+		slices.SortStableFunc(m.shares, partitionToCopy.compare)
 		f.nodes = append(f.nodes, m)
 	}
 	for _, id := range before.StorageNodes() {
@@ -115,7 +115,7 @@ func (f *fleet) begin(m *mover) {
 	case peer == f.dead:
 		m.queue.endTransfer(f.now, peer, batch, errors.New("dead"))
 	case !f.slots[peer].tryLease(m.id, f.now):
-		m.queue.endTransfer(f.now, peer, batch, ErrBusy)
+		m.queue.endTransfer(f.now, peer, batch, ErrSourceBusy)
 	default:
 		m.going = append(m.going, transfer{peer, batch})
 		if f.sending[peer]++; f.sending[peer] > layout.TransfersPerNode {
@@ -189,7 +189,7 @@ func TestTransferOrder(t *testing.T) {
 						batch[0].step, s.Round, s.step)
 				}
 			}
-			if s := batch[0]; !s.From.IsZero() && !m.taken[s.copyKeyFor(s.From)] && peer != s.From {
+			if s := batch[0]; !s.From.IsZero() && !m.taken[s.sourceKey(s.From)] && peer != s.From {
 				t.Errorf("%v: from %v, and %v was planned", m.id, peer, s.From)
 			}
 			if len(batch) > transferPartitionsMax {
@@ -206,13 +206,13 @@ func TestTransferOrder(t *testing.T) {
 // TestTransferSlots: a source leases a bounded number of slots. Renewed leases are kept, and released or
 // expired slots are reused.
 func TestTransferSlots(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: a source serves everybody") {
+	for _, mutant := range sched.MutantsToTest("migration: a source serves everybody") {
 		s := sched.New(sched.Options{Seed: 1, Mutants: []string{mutant}})
 		env := s.NewEnv(rt.NodeID{1}, "source")
-		m := &Mover{Config: Config{Env: env}, lock: env.NewLock(), slots: newTransferSlots(2)}
+		m := &Migrator{Config: Config{Env: env}, lock: env.NewLock(), slots: newTransferSlots(2)}
 		ask := func(node byte, leave bool) bool {
 			_, err := m.handleSlot(context.Background(), rt.NodeID{node}, &slotRequest{Release: leave})
-			if err != nil && !errors.Is(err, ErrBusy) {
+			if err != nil && !errors.Is(err, ErrSourceBusy) {
 				t.Error(err)
 			}
 			return err == nil

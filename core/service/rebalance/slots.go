@@ -11,9 +11,9 @@ import (
 	"granary/core/rt"
 )
 
-// ErrBusy means that a source has no free transfer slot. The caller should try another source first, and this
+// ErrSourceBusy means that a source has no free transfer slot. The caller should try another source first, and this
 // one again later.
-var ErrBusy = rpc.RegisterError("transition.busy", errors.New("the source has no free transfer slot"))
+var ErrSourceBusy = rpc.RegisterError("transition.busy", errors.New("the source has no free transfer slot"))
 
 const (
 	// leaseTTL is how long a source keeps a slot for a node that has stopped renewing it, and may be dead or
@@ -59,7 +59,7 @@ func (p transferSlots) tryLease(node rt.NodeID, now time.Duration) bool {
 }
 
 // handleSlot grants, renews or releases one of this node's transfer slots.
-func (m *Mover) handleSlot(_ context.Context, from rt.NodeID, req *slotRequest) (*slotResponse, error) {
+func (m *Migrator) handleSlot(_ context.Context, from rt.NodeID, req *slotRequest) (*slotResponse, error) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	switch {
@@ -67,7 +67,7 @@ func (m *Mover) handleSlot(_ context.Context, from rt.NodeID, req *slotRequest) 
 		delete(m.slots.expiry, from)
 	case !m.slots.tryLease(from, m.Env.Now()):
 		m.Env.Sometimes("a source had no place", true)
-		return nil, fmt.Errorf("%d transfers at once: %w", layout.TransfersPerNode, ErrBusy)
+		return nil, fmt.Errorf("%d transfers at once: %w", layout.TransfersPerNode, ErrSourceBusy)
 	}
 	m.Env.Gauge("layout_served", float64(len(m.slots.expiry)))
 	return &slotResponse{}, nil
@@ -75,7 +75,7 @@ func (m *Mover) handleSlot(_ context.Context, from rt.NodeID, req *slotRequest) 
 
 // slotLease is this node's lease on a transfer slot at a source.
 type slotLease struct {
-	m         *Mover
+	m         *Migrator
 	source    rt.NodeID
 	renewedAt time.Duration
 }
@@ -83,7 +83,7 @@ type slotLease struct {
 // acquireOrRenew acquires the slot on the first call, and renews the lease on later calls if renewInterval
 // has passed.
 //
-// Errors: ErrBusy; RPC errors.
+// Errors: ErrSourceBusy; RPC errors.
 func (p *slotLease) acquireOrRenew(ctx context.Context) error {
 	now := p.m.Env.Now()
 	if p.renewedAt > 0 && now < p.renewedAt+renewInterval {

@@ -28,12 +28,12 @@ const (
 	// replacementDelay is how long a replacement store waits before it starts copying: 1.5 times the longest
 	// request deadline. By then every operation that counted a response from the lost store has been decided.
 	replacementDelay = replica.WriteTimeout * 3 / 2
-	// dropRowsMax is the number of surplus rows dropped per transaction, and dropPause the pause between
-	// transactions.
+	// dropRowsMax is the number of rows deleted per transaction from partitions that moved to other nodes,
+	// and dropPause the pause between transactions.
 	dropRowsMax = 256
 	dropPause   = 10 * time.Millisecond
-	// dropInterval is how often surplus ranges are rechecked, because writes addressed to the previous
-	// layout's replicas may arrive late.
+	// dropInterval is how often partitions that moved to other nodes are checked for leftover rows, because
+	// writes addressed to the previous layout's replicas may arrive late.
 	dropInterval = 10 * time.Minute
 )
 
@@ -42,9 +42,9 @@ const JobName = "layout"
 
 // Blocks is the part of a *block.Store that a Mover needs.
 type Blocks interface {
-	// Recoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
+	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
 	// this node and that another replica may hold.
-	Recoverable(first, last layout.Prefix) (int64, error)
+	CountRecoverable(first, last layout.Prefix) (int64, error)
 }
 
 // Config holds the dependencies of a Mover. All fields are required.
@@ -59,8 +59,9 @@ type Config struct {
 	Jobs      *job.Registry
 }
 
-// Mover migrates one node's store to the newest layout.
-type Mover struct {
+// Migrator copies the data that a new layout assigns to one node, and deletes the rows that it assigns
+// elsewhere.
+type Migrator struct {
 	Config
 	job          *job.Job
 	started      time.Duration
@@ -69,44 +70,46 @@ type Mover struct {
 	planVersion  uint64                               // layout version that transferPlan was computed for
 	begun        time.Duration                        // when this node learned of the newest version
 	reportAt     time.Duration                        // earliest time of the next progress report
-	dropped      surplusSummary                       // the surplus that was dropped last
-	dropAt       time.Duration                        // when to recheck for surplus rows
+	dropped      unassignedPartitions                 // the partitions whose rows were deleted last
+	dropAt       time.Duration                        // when to check those partitions for late rows
 	lock         rt.Locker                            // guards the fields below
-	// copied records the finished copies from sources fenced for the newest layout version.
-	copied map[copyKey]bool
+	// copied records the finished copies. Their sources already reject writes from coordinators that do not
+	// know the newest layout version.
+	copied map[partitionSource]bool
 	slots  transferSlots
 }
 
-// surplusSummary counts the partitions that this node holds but a layout version assigns to other nodes. The
+// unassignedPartitions counts the partitions that this node holds but a layout version assigns to other nodes. The
 // count only grows during a migration.
-type surplusSummary struct {
+type unassignedPartitions struct {
 	version    uint64
 	partitions int
 }
 
 // New returns a node's Mover and registers its job and RPC handler.
-func New(c Config) *Mover {
-	m := &Mover{Config: c, lock: c.Env.NewLock(), copied: map[copyKey]bool{},
+func New(c Config) *Migrator {
+	m := &Migrator{Config: c, lock: c.Env.NewLock(), copied: map[partitionSource]bool{},
 		slots: newTransferSlots(layout.TransfersPerNode),
-		job:   c.Jobs.New(JobName, "partitions copied for the newest layout")}
-	m.job.SetSpeed(defaultSpeed)
+		job:   c.Jobs.NewJob(JobName, "partitions copied for the newest layout")}
+	m.job.SetSpeedLimit(defaultSpeed)
 	rpc.Handle(c.Endpoint, methodSlot, m.handleSlot)
 	c.Cluster.OnChange(m.job.Wake)
 	return m
 }
 
 // Start starts the migration task.
-func (m *Mover) Start() {
+func (m *Migrator) Start() {
 	m.started = m.Env.Now()
 	m.job.Start(m.Group, m.runStep)
 }
 
-// runStep advances a pending migration as far as currently possible. If there is none, it drops surplus rows.
-func (m *Mover) runStep(ctx context.Context) (rest time.Duration, err error) {
+// runStep advances a pending layout migration as far as currently possible. If there is none, it deletes rows
+// that now belong to other nodes.
+func (m *Migrator) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if pending, ok := m.Cluster.PendingMigration(); ok {
 		err = m.advanceMigration(ctx, pending)
 	} else {
-		err = m.dropSurplus(ctx)
+		err = m.dropUnassignedRows(ctx)
 	}
 	if err != nil {
 		return rt.Jitter(m.Env.Rand("transition"), retryInterval), err
@@ -116,8 +119,9 @@ func (m *Mover) runStep(ctx context.Context) (rest time.Duration, err error) {
 
 // advanceMigration transfers the registers and copies the rows of a pending migration; a failure of one does
 // not block the other. A non-nil error explains why work remains.
-func (m *Mover) advanceMigration(ctx context.Context, pending migration.PendingWork) (err error) {
-	if pending.Newest != m.pending.Newest { // earlier copies were made behind an older fence
+func (m *Migrator) advanceMigration(ctx context.Context, pending migration.PendingWork) (err error) {
+	// the sources of earlier copies may have accepted more writes under the previous version
+	if pending.Newest != m.pending.Newest {
 		clear(m.copied)
 		m.begun, m.reportAt = m.Env.Now(), 0
 	}
@@ -133,9 +137,9 @@ func (m *Mover) advanceMigration(ctx context.Context, pending migration.PendingW
 
 // syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
 // have arrived, and reports the result to the cluster.
-func (m *Mover) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
+func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
 	// this node is the only replica, so no data needs copying
-	if s := m.assignments(); len(s) > 0 && len(peersOf(s, m.Env.Self())) == 0 {
+	if s := m.partitionsToCopy(); len(s) > 0 && len(sourceNodesOf(s, m.Env.Self())) == 0 {
 		return m.Cluster.SetSynced(ctx, pending.Version)
 	}
 	if wait := m.started + replacementDelay - m.Env.Now(); pending.Lost && wait > 0 {
@@ -149,7 +153,7 @@ func (m *Mover) syncWithLayout(ctx context.Context, pending migration.PendingWor
 	if err := m.copyRows(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(m.reportSteps(ctx), m.dropSurplus(ctx)); err != nil {
+	if err := errors.Join(m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx)); err != nil {
 		return err
 	}
 	if err := m.checkBlocksArrived(); err != nil {
@@ -161,19 +165,19 @@ func (m *Mover) syncWithLayout(ctx context.Context, pending migration.PendingWor
 	return m.Cluster.SetSynced(ctx, pending.Version)
 }
 
-// transferRegisters ensures that the values of this node's registers are also decided among the voters of the
-// new layout version.
-func (m *Mover) transferRegisters(ctx context.Context, version uint64) error {
-	if err := m.Registers.Transfer(ctx); err != nil {
+// transferRegisters ensures that the values of this node's Paxos registers are also decided among the
+// acceptors of the new layout version, and reports that to the cluster.
+func (m *Migrator) transferRegisters(ctx context.Context, version uint64) error {
+	if err := m.Registers.TransferToNewVoters(ctx); err != nil {
 		return fmt.Errorf("transfer the registers to the new voters: %w", err)
 	}
 	return m.Cluster.SetRegistersTransferred(ctx, version)
 }
 
-// dropSurplus deletes the local rows of partitions that now belong only to other nodes.
-func (m *Mover) dropSurplus(ctx context.Context) error {
-	version, ranges, partitions := m.Cluster.Surplus()
-	found := surplusSummary{version, partitions}
+// dropUnassignedRows deletes the local rows of partitions that now belong only to other nodes.
+func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
+	version, ranges, partitions := m.Cluster.DroppableRanges()
+	found := unassignedPartitions{version, partitions}
 	again := found == m.dropped
 	if partitions == 0 || again && m.Env.Now() < m.dropAt {
 		return nil
@@ -193,12 +197,12 @@ func (m *Mover) dropSurplus(ctx context.Context) error {
 }
 
 // dropRange drops the rows of a prefix range in small transactions, pausing between them.
-func (m *Mover) dropRange(ctx context.Context, version uint64, r migration.Range) (total int, err error) {
+func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.PrefixRange) (total int, err error) {
 	for {
-		if err := m.job.Wait(ctx); err != nil {
+		if err := m.job.WaitWhilePaused(ctx); err != nil {
 			return total, err
 		}
-		n, err := m.Tables.DropSurplus(ctx, r.First, r.Last, version, dropRowsMax)
+		n, err := m.Tables.DropMovedRows(ctx, r.First, r.Last, version, dropRowsMax)
 		m.Env.Count("layout_dropped_rows_total", float64(n))
 		if total += n; err != nil || n < dropRowsMax {
 			return total, err
@@ -209,12 +213,14 @@ func (m *Mover) dropRange(ctx context.Context, version uint64, r migration.Range
 	}
 }
 
-// copyRows copies each assignment from as many replicas as it requires.
-func (m *Mover) copyRows(ctx context.Context) error {
-	assigned := m.assignments()
+// copyRows copies the rows of each partition that this node must hold from as many replicas as that partition
+// requires.
+func (m *Migrator) copyRows(ctx context.Context) error {
+	assigned := m.partitionsToCopy()
 	m.job.BeginPass(int64(len(assigned)))
-	queue := newTransferQueue(m.Env.Self(), assigned, m.Cluster.Nearest(peersOf(assigned, m.Env.Self())), m.copied)
-	m.job.Add(int64(len(assigned) - len(queue.remaining)))
+	queue := newTransferQueue(m.Env.Self(), assigned, m.Cluster.Nearest(sourceNodesOf(assigned, m.Env.Self())),
+		m.copied)
+	m.job.AddDone(int64(len(assigned) - len(queue.remaining)))
 	err := m.copyWithProgress(ctx, func(ctx context.Context) error {
 		return rt.Each(ctx, m.Env, "layout transfer", layout.TransfersPerNode, layout.TransfersPerNode,
 			func(ctx context.Context, _ int) error { return m.runTransfers(ctx, queue) })
@@ -228,13 +234,13 @@ func (m *Mover) copyRows(ctx context.Context) error {
 }
 
 // runTransfers runs transfers one after another, until none is running and no other can start.
-func (m *Mover) runTransfers(ctx context.Context, queue *transferQueue) error {
+func (m *Migrator) runTransfers(ctx context.Context, queue *transferQueue) error {
 	wake := m.Env.NewWaiter()
 	m.lock.Lock()
 	queue.waiters = append(queue.waiters, wake)
 	m.lock.Unlock()
 	for {
-		if err := m.job.Wait(ctx); err != nil {
+		if err := m.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
 		m.lock.Lock()
@@ -256,13 +262,13 @@ func (m *Mover) runTransfers(ctx context.Context, queue *transferQueue) error {
 		m.lock.Lock()
 		done := queue.endTransfer(m.Env.Now(), peer, batch, err)
 		m.lock.Unlock()
-		m.job.Add(int64(done))
+		m.job.AddDone(int64(done))
 	}
 }
 
-// copyFromPeer copies a batch of assignments from one peer. Their replica sets must all belong to the same
+// copyFromPeer copies a batch of partitions from one peer. Their replica sets must all belong to the same
 // layout version.
-func (m *Mover) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []assignment) error {
+func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []partitionToCopy) error {
 	lease := &slotLease{m: m, source: peer}
 	if err := lease.acquireOrRenew(ctx); err != nil {
 		return err
@@ -276,11 +282,11 @@ func (m *Mover) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []assign
 		if global = global || s.global; s.global {
 			ranges = append(ranges, m.Tables.GlobalRanges()...)
 		} else {
-			ranges = append(ranges, rowkey.Under(s.first, s.last))
+			ranges = append(ranges, rowkey.RangeOfPrefixes(s.first, s.last))
 		}
 	}
 	done, err := m.Tables.TakeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
-		if err := m.job.Pace(ctx, int64(bytes)); err != nil {
+		if err := m.job.Throttle(ctx, int64(bytes)); err != nil {
 			return err
 		}
 		return lease.acquireOrRenew(ctx)
@@ -294,18 +300,18 @@ func (m *Mover) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []assign
 	return err
 }
 
-// assignments returns the partitions that this node must hold, in transfer order: by migration step, with the
+// partitionsToCopy returns the partitions that this node must hold, in transfer order: by migration step, with the
 // global tables first. Within a step, partitions that move to this node precede partitions that it may
 // already hold.
 //
 // A replacement store needs its register votes before it can be in sync with any version. It therefore copies
 // the global tables even if its layout version does not assign them, since that version may already be
 // retired for them.
-func (m *Mover) assignments() (all []assignment) {
+func (m *Migrator) partitionsToCopy() (all []partitionToCopy) {
 	add := func(p partition, v migration.View, transfer layout.Transfer) {
-		s, ok := m.pending.SyncTarget(m.Env.Self(), v)
+		s, ok := m.pending.SyncTargetFor(m.Env.Self(), v)
 		if ok || p.global && m.pending.Lost {
-			all = append(all, assignment{p, s, v.Step, transfer})
+			all = append(all, partitionToCopy{p, s, v.Step, transfer})
 		}
 	}
 	if v, err := m.Cluster.GlobalView(); err == nil {
@@ -320,23 +326,23 @@ func (m *Mover) assignments() (all []assignment) {
 		}
 		add(partition{first, last, false}, v, transfer)
 	})
-	slices.SortStableFunc(all, assignment.compare)
+	slices.SortStableFunc(all, partitionToCopy.compare)
 	return all
 }
 
 // planTransfers computes the transfers to this node, once per layout version.
-func (m *Mover) planTransfers(live migration.Layouts) {
-	if m.planVersion == live.Number() {
+func (m *Migrator) planTransfers(live migration.Layouts) {
+	if m.planVersion == live.NewestNumber() {
 		return
 	}
-	m.transferPlan, m.planVersion = nil, live.Number()
+	m.transferPlan, m.planVersion = nil, live.NewestNumber()
 	if live.Before != nil {
-		m.transferPlan = layout.Transfers(live.Before, live.Layout, m.Env.Self())
+		m.transferPlan = layout.IncomingTransfers(live.Before, live.Layout, m.Env.Self())
 	}
 }
 
-// peersOf returns the distinct sources of the assignments, excluding self.
-func peersOf(assigned []assignment, self rt.NodeID) (peers []rt.NodeID) {
+// sourceNodesOf returns the distinct nodes that can supply the given partitions, excluding self.
+func sourceNodesOf(assigned []partitionToCopy, self rt.NodeID) (peers []rt.NodeID) {
 	seen := map[rt.NodeID]bool{self: true}
 	for _, s := range assigned {
 		for _, id := range s.Set.Nodes {
@@ -352,9 +358,9 @@ func peersOf(assigned []assignment, self rt.NodeID) (peers []rt.NodeID) {
 // checkBlocksArrived returns an error while blocks referenced by the copied rows are missing. It ignores
 // blocks that no replica has, which may belong to an aborted upload whose references remain until the
 // migration ends.
-func (m *Mover) checkBlocksArrived() error {
+func (m *Migrator) checkBlocksArrived() error {
 	var missing int64
-	for _, s := range m.assignments() {
+	for _, s := range m.partitionsToCopy() {
 		n, err := m.countMissingBlocks(s)
 		if err != nil {
 			return err
@@ -367,10 +373,11 @@ func (m *Mover) checkBlocksArrived() error {
 	return nil
 }
 
-// countMissingBlocks returns the number of an assignment's recoverable blocks that this node is missing.
-func (m *Mover) countMissingBlocks(s assignment) (int64, error) {
+// countMissingBlocks returns the number of a partition's blocks that this node is missing and another replica
+// may hold.
+func (m *Migrator) countMissingBlocks(s partitionToCopy) (int64, error) {
 	if s.global {
 		return 0, nil
 	}
-	return m.Blocks.Recoverable(s.first, s.last)
+	return m.Blocks.CountRecoverable(s.first, s.last)
 }

@@ -21,8 +21,8 @@ const (
 	// itself before a restart. By then the destination has finished most earlier requests, so they are not
 	// duplicated.
 	takeoverDelay = time.Minute
-	// failuresMax is the number of failed keys at which no new keys are attempted until some succeed.
-	failuresMax = 10_000
+	// failedKeysMax is the number of failed keys at which no new keys are attempted until some succeed.
+	failedKeysMax = 10_000
 )
 
 // retryBackoff is the delay after consecutive failures of a key or of a whole bucket.
@@ -65,7 +65,7 @@ func (c *bucketReplicator) run(ctx context.Context) {
 		_ = tasks.Wait()
 		c.cleanUp(ctx)
 	}()
-	if hasFeed, _ := c.w.hasChangeFeed(c.id); hasFeed {
+	if hasFeed, _ := c.w.isChangeFeedEnabled(c.id); hasFeed {
 		_ = c.w.Env.Sleep(ctx, takeoverDelay)
 	}
 	var from []byte
@@ -80,7 +80,7 @@ func (c *bucketReplicator) run(ctx context.Context) {
 		}
 		var idle bool
 		if err == nil {
-			from, idle, err = c.processPage(ctx, tasks, from)
+			from, idle, err = c.processChangePage(ctx, tasks, from)
 		}
 		if c.setError(err); err != nil && ctx.Err() == nil {
 			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
@@ -101,7 +101,7 @@ func (c *bucketReplicator) cleanUp(ctx context.Context) {
 	if ctx.Err() != nil || c.dest == nil {
 		return
 	}
-	if err := errors.Join(c.ackCompleted(ctx), c.abortAll(ctx, c.dest)); err != nil {
+	if err := errors.Join(c.ackCompleted(ctx), c.abortAllUploads(ctx, c.dest)); err != nil {
 		c.w.Env.Warn("failed to clean up after bucket replication ended", "bucket", c.name, "err", err)
 	}
 }
@@ -111,12 +111,12 @@ func (c *bucketReplicator) cleanUp(ctx context.Context) {
 func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket, error) {
 	b, err := c.w.Buckets.ByName(ctx, c.name)
 	if errors.Is(err, bucket.ErrNoSuchBucket) ||
-		err == nil && (b.ID != c.id || !assignment.IsLocal(c.w.Env, c.w.Topology, b.ID)) {
+		err == nil && (b.ID != c.id || !assignment.IsAssignedHere(c.w.Env, c.w.Topology, b.ID)) {
 		return nil, nil
 	}
 	var hasFeed bool
 	if err == nil {
-		hasFeed, err = c.w.hasChangeFeed(b.ID)
+		hasFeed, err = c.w.isChangeFeedEnabled(b.ID)
 	}
 	switch {
 	case err != nil:
@@ -124,14 +124,14 @@ func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket,
 	case b.Replication != nil && !hasFeed:
 		err = c.enableChangeFeed(ctx, b)
 	case b.Replication == nil && hasFeed:
-		err = c.w.Buckets.SetConsumers(ctx, b, func(all bucket.Consumer) bucket.Consumer {
+		err = c.w.Buckets.SetConsumers(ctx, b, func(all bucket.ChangeConsumers) bucket.ChangeConsumers {
 			return all &^ bucket.Replicator
 		})
 	}
 	if b.Replication == nil || err != nil {
 		return nil, err
 	}
-	return &b, c.probeCapabilities(ctx, &b)
+	return &b, c.probeDestination(ctx, &b)
 }
 
 // enableChangeFeed starts the backfill of existing keys and registers replication as a consumer of the
@@ -140,7 +140,7 @@ func (c *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket
 	if err := c.w.Objects.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
 		return err
 	}
-	return c.w.Buckets.SetConsumers(ctx, b, func(c bucket.Consumer) bucket.Consumer {
+	return c.w.Buckets.SetConsumers(ctx, b, func(c bucket.ChangeConsumers) bucket.ChangeConsumers {
 		return c | bucket.Replicator
 	})
 }
@@ -151,22 +151,22 @@ type keyChanges struct {
 	changes []object.Change
 }
 
-// processPage reads a page of changes and starts replicating their keys. idle reports that no work could be
+// processChangePage reads a page of changes and starts replicating their keys. idle reports that no work could be
 // started.
-func (c *bucketReplicator) processPage(ctx context.Context, tasks *rt.Group, from []byte) (next []byte, idle bool,
+func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Group, from []byte) (next []byte, idle bool,
 	err error) {
 	if err := c.ackCompleted(ctx); err != nil {
 		return from, false, err
 	}
-	page, next, err := c.w.Objects.Changes(ctx, c.id, bucket.Replicator, from)
+	page, next, err := c.w.Objects.ListChanges(ctx, c.id, bucket.Replicator, from)
 	if err == nil && from == nil {
-		err = c.measureLag(ctx, page, next != nil)
+		err = c.updateLagMetrics(ctx, page, next != nil)
 	}
 	if err != nil {
 		return from, false, err
 	}
 	if len(page) == 0 && from == nil && c.isIdle() {
-		return nil, true, c.abortAll(ctx, c.dest)
+		return nil, true, c.abortAllUploads(ctx, c.dest)
 	}
 	if len(page) > 0 {
 		// The page may hold changes made since the settings were read, for example just after versioning was
@@ -183,7 +183,7 @@ func (c *bucketReplicator) processPage(ctx context.Context, tasks *rt.Group, fro
 		case it.changes[0].Kind == object.BackfillCursor:
 			err = c.continueBackfill(ctx, it.changes[0])
 		default:
-			err = c.startKey(ctx, tasks, it)
+			err = c.startKeyReplication(ctx, tasks, it)
 		}
 		if err != nil {
 			return from, false, err
@@ -199,8 +199,8 @@ func (c *bucketReplicator) isIdle() bool {
 	return len(c.busy) == 0
 }
 
-// startKey waits for a free slot and starts a task that replicates one key.
-func (c *bucketReplicator) startKey(ctx context.Context, tasks *rt.Group, it keyChanges) error {
+// startKeyReplication waits for a free slot and starts a task that replicates one key.
+func (c *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.Group, it keyChanges) error {
 	if err := c.acquireSlots(ctx); err != nil {
 		return err
 	}
@@ -219,13 +219,13 @@ func (c *bucketReplicator) startKey(ctx context.Context, tasks *rt.Group, it key
 // acquireSlots waits until the per-bucket and per-node limits allow another key. If all recent attempts
 // failed, it returns the last failure instead.
 func (c *bucketReplicator) acquireSlots(ctx context.Context) error {
-	if err := c.w.job.Wait(ctx); err != nil {
+	if err := c.w.job.WaitWhilePaused(ctx); err != nil {
 		return err
 	}
 	if err := c.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	err := c.checkStalled()
+	err := c.checkCircuitBreaker()
 	if err == nil {
 		err = c.w.nodeSlots.Acquire(ctx, 1)
 	}
@@ -235,9 +235,9 @@ func (c *bucketReplicator) acquireSlots(ctx context.Context) error {
 	return err
 }
 
-// checkStalled is a circuit breaker: after keysPerBucketMax consecutive failures it returns the last error,
+// checkCircuitBreaker is a circuit breaker: after keysPerBucketMax consecutive failures it returns the last error,
 // and then allows one more attempt.
-func (c *bucketReplicator) checkStalled() error {
+func (c *bucketReplicator) checkCircuitBreaker() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.failureStreak < keysPerBucketMax {
@@ -260,7 +260,7 @@ func (c *bucketReplicator) groupByKey(page []object.Change) (items []keyChanges)
 		}
 		i := at[change.Key]
 		if i == 0 {
-			if c.isDeferred(change.Key) {
+			if c.mustKeyWait(change.Key) {
 				continue
 			}
 			items = append(items, keyChanges{key: change.Key})
@@ -272,14 +272,15 @@ func (c *bucketReplicator) groupByKey(page []object.Change) (items []keyChanges)
 	return items
 }
 
-// isDeferred reports whether a key must wait because it is in progress, is backing off, or too many other
+// mustKeyWait reports whether a key must wait because it is in progress, is backing off, or too many other
 // keys have failed. The caller must hold c.lock.
-func (c *bucketReplicator) isDeferred(k object.Key) bool {
+func (c *bucketReplicator) mustKeyWait(k object.Key) bool {
 	f := c.failed[k]
-	return c.busy[k] || f != nil && c.w.Env.Now() < f.retryAt || f == nil && len(c.failed) >= failuresMax
+	return c.busy[k] || f != nil && c.w.Env.Now() < f.retryAt || f == nil && len(c.failed) >= failedKeysMax
 }
 
-// continueBackfill adds the next page of existing keys to the change feed and acknowledges the cursor.
+// continueBackfill adds the next page of keys that existed before replication began to the change feed, and
+// acknowledges the change that held the scan position.
 func (c *bucketReplicator) continueBackfill(ctx context.Context, cursor object.Change) error {
 	n, more, err := c.w.Objects.ContinueBackfill(ctx, c.id, bucket.Replicator, cursor)
 	if err != nil {

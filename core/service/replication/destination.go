@@ -12,7 +12,8 @@ import (
 	"granary/core/store/object"
 )
 
-// destination is the remote bucket of a replication, with the capabilities that were probed.
+// destination is the remote bucket that objects are replicated to, with a record of whether it supports
+// versions, object lock and tags.
 type destination struct {
 	s3client.Bucket
 	target   bucket.ReplicationTarget
@@ -26,15 +27,16 @@ type destination struct {
 	noTags atomic.Bool
 }
 
-// sourceFeatures holds the settings of the source bucket on which the result of a probe depends.
+// sourceFeatures records whether the source bucket has versioning and object lock. The destination is probed
+// again when either changes.
 type sourceFeatures struct{ versions, locks bool }
 
 // probeInterval is how often the destination's capabilities are probed again.
 const probeInterval = time.Hour
 
-// probeCapabilities determines whether the destination supports versioning and object lock, unless a recent
+// probeDestination determines whether the destination supports versioning and object lock, unless a recent
 // result for the same target and source features is cached.
-func (c *bucketReplicator) probeCapabilities(ctx context.Context, b *bucket.Bucket) (err error) {
+func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucket) (err error) {
 	c.lock.Lock()
 	dest := c.dest
 	c.b = *b
@@ -50,7 +52,7 @@ func (c *bucketReplicator) probeCapabilities(ctx context.Context, b *bucket.Buck
 		Key: to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments}}
 	if source.versions {
 		var versioning string
-		versioning, err = dest.Versioning(ctx)
+		versioning, err = dest.VersioningStatus(ctx)
 		dest.versions = versioning == s3client.VersioningEnabled
 	}
 	if err == nil {
@@ -66,11 +68,11 @@ func (c *bucketReplicator) probeCapabilities(ctx context.Context, b *bucket.Buck
 	return nil
 }
 
-// headerVersion is the user metadata header in which a replicated version records its source version.
-const headerVersion = "X-Amz-Meta-Granary-Version"
+// headerSourceVersion is the user metadata header in which a replicated version records its source version.
+const headerSourceVersion = "X-Amz-Meta-Granary-Version"
 
-// sourceVersionID returns the value of headerVersion for a version. Successive null versions share one
-// version ID, so their internal ID is appended.
+// sourceVersionID returns the string that identifies a source version in the metadata of its replica.
+// Successive null versions share one version ID, so their internal ID is appended.
 func sourceVersionID(name string, id object.VersionID) string {
 	if name == object.NullVersion {
 		return name + "." + id.String()
@@ -88,7 +90,7 @@ func replicatedHeaders(info *object.Info) http.Header {
 			h.Set(header.Name, header.Value)
 		}
 	}
-	h.Del(headerVersion)
+	h.Del(headerSourceVersion)
 	return h
 }
 
@@ -97,7 +99,7 @@ func replicatedHeaders(info *object.Info) http.Header {
 func matchesSource(info *object.Info, h http.Header, size int64) bool {
 	equal, metadata := true, 0
 	count := func(name string, n int) {
-		if strings.HasPrefix(name, "X-Amz-Meta-") && name != headerVersion {
+		if strings.HasPrefix(name, "X-Amz-Meta-") && name != headerSourceVersion {
 			metadata += n
 		}
 	}

@@ -31,7 +31,7 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
 	check := func(step string, probed, versions, locks bool) {
 		remote.requests = 0
-		if err := c.probeCapabilities(env.Background(), &b); err != nil {
+		if err := c.probeDestination(env.Background(), &b); err != nil {
 			t.Errorf("%s: %v", step, err)
 		} else if remote.requests > 0 != probed || c.dest.versions != versions || c.dest.locks != locks {
 			t.Errorf("%s: probed %v, versions %v, locks %v; want %v, %v, %v", step,

@@ -22,7 +22,7 @@ const (
 
 // setLockHeaders sets the headers that lock a new version at the destination. It omits an expired retention,
 // which the destination would refuse.
-func setLockHeaders(h http.Header, l object.Lock, now time.Time) {
+func setLockHeaders(h http.Header, l object.LockState, now time.Time) {
 	if l.Mode != bucket.NoRetention && l.RetainUntil().After(now) {
 		h.Set(headerMode, l.Mode.String())
 		h.Set(headerUntil, l.RetainUntil().Format(lockTimeLayout))
@@ -58,7 +58,7 @@ func (c *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, 
 
 // syncLock updates the object lock at the destination to match the source. It never shortens a retention,
 // since the destination may apply its own, and it removes a legal hold only if deletions are replicated.
-func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, key, id string, l object.Lock,
+func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, key, id string, l object.LockState,
 	h http.Header) error {
 	until, _ := time.Parse(time.RFC3339, h.Get(headerUntil))
 	if l.Mode != bucket.NoRetention && l.RetainUntil().After(until) && l.RetainUntil().After(c.w.Env.Wall()) {

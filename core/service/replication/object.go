@@ -57,12 +57,12 @@ func (it keyChanges) metadataChanged() bool {
 }
 
 // putObject writes an object to the destination with its headers, tags and lock. sourceID is the value of
-// headerVersion for a version, and empty otherwise.
+// headerSourceVersion for a version, and empty otherwise.
 func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object, sourceID string) error {
 	info := o.Info()
 	h := replicatedHeaders(&info)
 	if sourceID != "" {
-		h.Set(headerVersion, sourceID)
+		h.Set(headerSourceVersion, sourceID)
 	}
 	tags := object.TaggingOf(info.Headers)
 	if tags != "" && !dest.noTags.Load() {
@@ -78,7 +78,7 @@ func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *
 		err = c.uploadObject(ctx, dest, o, h)
 	}
 	if err == nil {
-		c.w.job.Add(1)
+		c.w.job.AddDone(1)
 	}
 	return err
 }
@@ -88,7 +88,7 @@ func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *
 func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, o *object.Object, h http.Header) error {
 	info := o.Info()
 	if info.Parts > 0 {
-		return c.sendParts(ctx, dest, o, h)
+		return c.uploadMultipart(ctx, dest, o, h)
 	}
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))

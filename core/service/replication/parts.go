@@ -35,8 +35,9 @@ func uploadRecordKey(b bucket.BucketID, k object.Key) []byte {
 	return append(append(bytes.Clone(prefixUpload), b[:]...), k...)
 }
 
-// sendParts uploads an object with the same part boundaries as the source, so that both have the same ETag.
-func (c *bucketReplicator) sendParts(ctx context.Context, dest *destination, o *object.Object, h http.Header) error {
+// uploadMultipart uploads an object with the same part boundaries as the source, so that both have the same ETag.
+func (c *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
+	h http.Header) error {
 	info := o.Info()
 	key := dest.target.Prefix + string(info.Key)
 	up, err := c.resumeUpload(ctx, dest, &info)
@@ -53,13 +54,13 @@ func (c *bucketReplicator) sendParts(ctx context.Context, dest *destination, o *
 	var off int64
 	for _, p := range o.Parts() {
 		if err := up.AddPart(p.Number, p.Size, func() (s3client.Part, error) {
-			return c.sendPart(ctx, dest, o, up.ID, p.Number, off, p.Size)
+			return c.uploadPart(ctx, dest, o, up.ID, p.Number, off, p.Size)
 		}); err != nil {
 			return err
 		}
 		off += p.Size
 	}
-	if err := up.Verify(func() (string, error) { return info.ETag, nil }); err != nil {
+	if err := up.VerifyResumedParts(func() (string, error) { return info.ETag, nil }); err != nil {
 		return errors.Join(err, c.abortUpload(ctx, dest, info.Key, &uploadRecord{ID: up.ID, To: dest.target.String()}))
 	}
 	if err := dest.CompleteUpload(ctx, key, up.ID, nil, up.Parts); err != nil {
@@ -68,8 +69,8 @@ func (c *bucketReplicator) sendParts(ctx context.Context, dest *destination, o *
 	return c.saveUploadRecord(ctx, info.Key, nil)
 }
 
-// sendPart uploads part n, the size bytes at offset off, to the destination.
-func (c *bucketReplicator) sendPart(ctx context.Context, dest *destination, o *object.Object, id string, n int,
+// uploadPart uploads part n, the size bytes at offset off, to the destination.
+func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o *object.Object, id string, n int,
 	off, size int64) (part s3client.Part, err error) {
 	h := http.Header{}
 	if dest.requiresMD5 { // computing the MD5 up front means reading the part twice
@@ -113,7 +114,7 @@ func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 	if up.Version != info.Version || up.To != dest.target.String() {
 		return nil, c.abortUpload(ctx, dest, info.Key, up)
 	}
-	resumed, err := transfer.Resume(ctx, &dest.Bucket, dest.target.Prefix+string(info.Key), up.ID)
+	resumed, err := transfer.ResumeUpload(ctx, &dest.Bucket, dest.target.Prefix+string(info.Key), up.ID)
 	if err == nil && resumed == nil {
 		err = c.saveUploadRecord(ctx, info.Key, nil)
 	}
@@ -124,7 +125,8 @@ func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 // already have discarded the upload.
 func (c *bucketReplicator) abortUpload(ctx context.Context, dest *destination, k object.Key, up *uploadRecord) error {
 	if up.To == dest.target.String() {
-		if err := dest.AbortUpload(ctx, dest.target.Prefix+string(k), up.ID); err != nil && !s3client.IsRejected(err) {
+		if err := dest.AbortUpload(ctx, dest.target.Prefix+string(k), up.ID); err != nil &&
+			!s3client.IsPermanentError(err) {
 			return err
 		}
 	}
@@ -144,8 +146,8 @@ func (c *bucketReplicator) saveUploadRecord(ctx context.Context, k object.Key, u
 	})
 }
 
-// abortAll aborts every multipart upload that this node has started for the bucket.
-func (c *bucketReplicator) abortAll(ctx context.Context, dest *destination) error {
+// abortAllUploads aborts every multipart upload that this node has started for the bucket.
+func (c *bucketReplicator) abortAllUploads(ctx context.Context, dest *destination) error {
 	prefix := uploadRecordKey(c.id, "")
 	var keys [][]byte
 	var uploads []uploadRecord

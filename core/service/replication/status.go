@@ -48,7 +48,7 @@ var methodStatus = rpc.NewMethod[statusRequest, Status]("copier.state", rpc.Meta
 //
 // Errors: no in-sync replica is reachable, or the call to the replicating node failed.
 func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (Status, error) {
-	node, err := assignment.Node(w.Topology, b)
+	node, err := assignment.NodeForBucket(w.Topology, b)
 	if err != nil {
 		return Status{}, err
 	}
@@ -64,7 +64,7 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 	if c := w.replicatorFor(q.Bucket); c != nil {
 		s = c.localStatus()
 	}
-	hasFeed, err := w.hasChangeFeed(q.Bucket)
+	hasFeed, err := w.isChangeFeedEnabled(q.Bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, q.Bucket, bucket.Replicator); err != nil {
 		return nil, err
 	}
-	page, _, err := w.Objects.Changes(ctx, q.Bucket, bucket.Replicator, nil)
+	page, _, err := w.Objects.ListChanges(ctx, q.Bucket, bucket.Replicator, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +126,8 @@ func (c *bucketReplicator) keyError(k object.Key) string {
 	return ""
 }
 
-// measureLag exports the backlog and lag metrics. page must be the first page of the change feed.
-func (c *bucketReplicator) measureLag(ctx context.Context, page []object.Change, more bool) error {
+// updateLagMetrics exports the backlog and lag metrics. page must be the first page of the change feed.
+func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.Change, more bool) error {
 	waiting, lag := int64(len(page)), time.Duration(0)
 	if len(page) > 0 {
 		lag = max(0, c.w.Env.Wall().Sub(page[0].At))

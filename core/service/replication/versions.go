@@ -16,9 +16,9 @@ const versionsMax = 100_000
 
 var errTooManyVersions = errors.New("the key has more than 100,000 versions that have not been replicated")
 
-// sourceHistory is the list of a key's versions in the source bucket, newest first. It is read lazily, page
+// sourceVersionList is the list of a key's versions in the source bucket, newest first. It is read lazily, page
 // by page.
-type sourceHistory struct {
+type sourceVersionList struct {
 	c        *bucketReplicator
 	key      object.Key
 	versions []object.VersionEntry
@@ -27,7 +27,7 @@ type sourceHistory struct {
 }
 
 // readPage appends the next page of the key's versions.
-func (h *sourceHistory) readPage(ctx context.Context) error {
+func (h *sourceVersionList) readPage(ctx context.Context) error {
 	if len(h.versions) >= versionsMax {
 		return errTooManyVersions
 	}
@@ -49,7 +49,7 @@ func (h *sourceHistory) readPage(ctx context.Context) error {
 
 // findVersion returns the index, at or after from, of the version whose sourceVersionID is sourceID, or -1 if
 // there is none.
-func (h *sourceHistory) findVersion(ctx context.Context, sourceID string, from int) (int, error) {
+func (h *sourceVersionList) findVersion(ctx context.Context, sourceID string, from int) (int, error) {
 	for {
 		for i := from; i < len(h.versions); i++ {
 			if v := h.versions[i]; !v.Marker && sourceVersionID(v.Version, v.ID) == sourceID {
@@ -65,12 +65,12 @@ func (h *sourceHistory) findVersion(ctx context.Context, sourceID string, from i
 	}
 }
 
-// versionSync compares a key's versions at the destination with its versions in the source bucket.
-type versionSync struct {
+// versionReconciler compares a key's versions at the destination with its versions in the source bucket.
+type versionReconciler struct {
 	c      *bucketReplicator
 	dest   *destination
 	key    string // key at the destination
-	source *sourceHistory
+	source *sourceVersionList
 	// changed holds the IDs of source versions that were deleted or amended and have not yet been found at
 	// the destination.
 	changed  map[string]bool
@@ -85,7 +85,7 @@ type versionSync struct {
 // syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
 // changes to the versions that the destination already has.
 func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
-	s := &versionSync{c: c, dest: dest, key: dest.target.Prefix + string(it.key), source: &sourceHistory{c: c,
+	s := &versionReconciler{c: c, dest: dest, key: dest.target.Prefix + string(it.key), source: &sourceVersionList{c: c,
 		key: it.key},
 		changed: map[string]bool{}, newest: -1, last: -1}
 	for _, change := range it.changes {
@@ -94,7 +94,7 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 		}
 		s.fullScan = s.fullScan || change.Kind == object.BackfillKey
 	}
-	missing, err := s.findMissing(ctx)
+	missing, err := s.findMissingVersions(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,9 +106,9 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 	return nil
 }
 
-// findMissing scans the destination's versions, newest first, until it has found the newest replicated
+// findMissingVersions scans the destination's versions, newest first, until it has found the newest replicated
 // version and all changed versions. It returns the source versions that the destination lacks.
-func (s *versionSync) findMissing(ctx context.Context) (missing []object.VersionEntry, err error) {
+func (s *versionReconciler) findMissingVersions(ctx context.Context) (missing []object.VersionEntry, err error) {
 	for after, id := "", ""; ; {
 		page, err := s.dest.ListVersions(ctx, s.key, after, id)
 		if err != nil {
@@ -137,16 +137,16 @@ func (s *versionSync) findMissing(ctx context.Context) (missing []object.Version
 			return nil, err
 		}
 	}
-	return s.reconcileGap(ctx, len(s.source.versions), missing)
+	return s.reconcileUnmatchedVersions(ctx, len(s.source.versions), missing)
 }
 
 // matchVersion matches one destination version, which is not a delete marker, with its source version, and
 // applies any pending change to it.
-func (s *versionSync) matchVersion(ctx context.Context, id string,
+func (s *versionReconciler) matchVersion(ctx context.Context, id string,
 	missing []object.VersionEntry) ([]object.VersionEntry,
 	error) {
 	h, _, err := s.dest.Head(ctx, s.key, id)
-	sourceID := h.Get(headerVersion)
+	sourceID := h.Get(headerSourceVersion)
 	if err != nil || sourceID == "" {
 		return missing, err
 	}
@@ -160,13 +160,14 @@ func (s *versionSync) matchVersion(ctx context.Context, id string,
 	if at < 0 || err != nil {
 		return missing, err
 	}
-	return s.reconcileGap(ctx, at, missing)
+	return s.reconcileUnmatchedVersions(ctx, at, missing)
 }
 
-// reconcileGap compares the versions between the previous match and the match at source index at. Delete
-// markers carry no metadata, so they are compared by count: any surplus at the destination was deleted at the
-// source.
-func (s *versionSync) reconcileGap(ctx context.Context, at int, missing []object.VersionEntry) ([]object.VersionEntry,
+// reconcileUnmatchedVersions handles the source versions between the last one found at the destination and
+// the next, at source index at. Before the first match, they are the versions to replicate. Delete markers
+// carry no metadata, so they are compared by count: any surplus at the destination was deleted at the source.
+func (s *versionReconciler) reconcileUnmatchedVersions(ctx context.Context, at int,
+	missing []object.VersionEntry) ([]object.VersionEntry,
 	error) {
 	between, extra := s.source.versions[s.last+1:at], len(s.markers)
 	if s.newest < 0 {
@@ -198,7 +199,7 @@ func (s *versionSync) reconcileGap(ctx context.Context, at int, missing []object
 
 // applyVersionChange deletes or amends a destination version to match the current state of its source
 // version. h holds the destination version's headers.
-func (s *versionSync) applyVersionChange(ctx context.Context, id, sourceID string, h http.Header) error {
+func (s *versionReconciler) applyVersionChange(ctx context.Context, id, sourceID string, h http.Header) error {
 	name, _, _ := strings.Cut(sourceID, ".")
 	info, err := s.c.w.Objects.Head(ctx, s.c.id, s.source.key, name)
 	gone := errors.Is(err, object.ErrNoSuchVersion) ||
@@ -215,11 +216,11 @@ func (s *versionSync) applyVersionChange(ctx context.Context, id, sourceID strin
 	return s.c.syncMetadata(ctx, s.dest, &info, id, h, true)
 }
 
-// replicatedFrom returns the headerVersion of a version that was itself created by replication, or ""
-// otherwise.
+// replicatedFrom returns the source version ID recorded in an object that was itself created by replication,
+// or "" for any other object.
 func replicatedFrom(info *object.Info) string {
 	for _, h := range info.Headers {
-		if strings.EqualFold(h.Name, headerVersion) {
+		if strings.EqualFold(h.Name, headerSourceVersion) {
 			return h.Value
 		}
 	}
@@ -227,7 +228,7 @@ func replicatedFrom(info *object.Info) string {
 }
 
 // replicateVersion replicates one version or delete marker.
-func (s *versionSync) replicateVersion(ctx context.Context, v object.VersionEntry) error {
+func (s *versionReconciler) replicateVersion(ctx context.Context, v object.VersionEntry) error {
 	if v.Marker {
 		if !s.dest.target.Deletions {
 			return nil
@@ -248,7 +249,7 @@ func (s *versionSync) replicateVersion(ctx context.Context, v object.VersionEntr
 		h, size, err := s.dest.Head(ctx, s.key, name)
 		if err == nil && matchesSource(&info, h, size) {
 			return nil
-		} else if err != nil && !s3client.IsRejected(err) {
+		} else if err != nil && !s3client.IsPermanentError(err) {
 			return err
 		}
 	}

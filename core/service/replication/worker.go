@@ -1,7 +1,7 @@
 // Package replication implements asynchronous bucket replication to another cluster or any S3 endpoint.
 //
 // Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
-// consumes the bucket's change feed (see object.Store.Changes), which starts with a backfill of all existing
+// consumes the bucket's change feed (see object.Store.ListChanges), which starts with a backfill of all existing
 // keys. A change only identifies a key: the node compares source and destination and brings the destination
 // to the key's current state. Every step is therefore idempotent, and concurrent work by two nodes is safe. A
 // change is acknowledged once the destination has it. A key that fails is retried with exponential backoff
@@ -26,8 +26,8 @@ import (
 	"granary/core/store/object"
 )
 
-// Job is the name of the bucket replication job.
-const Job = "copy"
+// JobName is the name of the bucket replication job.
+const JobName = "copy"
 
 const (
 	// pollInterval is the interval between scans for buckets to replicate, and between polls of an idle
@@ -64,7 +64,8 @@ type Worker struct {
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.New(Job, "objects copied"), nodeSlots: rt.NewSemaphore(c.Env, keysPerNodeMax),
+	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "objects copied"), nodeSlots: rt.NewSemaphore(c.Env,
+		keysPerNodeMax),
 		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{}}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	return w
@@ -86,7 +87,7 @@ func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket
 		return err
 	}
 	defer w.job.Wake()
-	hasFeed, err := w.hasChangeFeed(b.ID)
+	hasFeed, err := w.isChangeFeedEnabled(b.ID)
 	if err != nil || to == nil || !hasFeed {
 		return err // without a feed, the bucket's replicator starts the backfill
 	}
@@ -100,7 +101,7 @@ func (w *Worker) startReplicators(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return pollInterval, err
 	}
-	all, err := w.Buckets.All()
+	all, err := w.Buckets.LocalBuckets()
 	if err != nil {
 		return pollInterval, err
 	}
@@ -110,17 +111,17 @@ func (w *Worker) startReplicators(ctx context.Context) (time.Duration, error) {
 			failed = append(failed, c.jobError())
 			continue
 		}
-		hasFeed, err := w.hasChangeFeed(all[i].ID)
+		hasFeed, err := w.isChangeFeedEnabled(all[i].ID)
 		failed = append(failed, err)
-		if (hasFeed || all[i].Replication != nil) && assignment.IsLocal(w.Env, w.Topology, all[i].ID) {
+		if (hasFeed || all[i].Replication != nil) && assignment.IsAssignedHere(w.Env, w.Topology, all[i].ID) {
 			w.startReplicator(all[i])
 		}
 	}
 	return pollInterval, errors.Join(failed...)
 }
 
-// hasChangeFeed reports whether replication is registered as a consumer of a bucket's changes.
-func (w *Worker) hasChangeFeed(b bucket.BucketID) (bool, error) {
+// isChangeFeedEnabled reports whether replication is registered as a consumer of a bucket's changes.
+func (w *Worker) isChangeFeedEnabled(b bucket.BucketID) (bool, error) {
 	all, err := w.Buckets.ConsumersOf(b)
 	return all&bucket.Replicator != 0, err
 }

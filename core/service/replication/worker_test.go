@@ -20,7 +20,7 @@ func TestMatchesSource(t *testing.T) {
 		{Name: "Content-Type", Value: "text/plain"}, {Name: object.HeaderClass, Value: "GLACIER"},
 		{Name: object.HeaderTagging, Value: "a=b"}, {Name: "x-amz-meta-color", Value: "red"}}}
 	there := http.Header{"Etag": {`"00"`}, "Content-Type": {"text/plain"}, "X-Amz-Meta-Color": {"red"},
-		headerVersion: {"v1"}, "Server": {"other"}}
+		headerSourceVersion: {"v1"}, "Server": {"other"}}
 	if !matchesSource(&info, there, 3) {
 		t.Error("an equal object counts as another one")
 	}
@@ -70,7 +70,8 @@ func TestKeySchedulingAndBackoff(t *testing.T) {
 		for range keysPerBucketMax {
 			c.recordResult(keyChanges{key: "c"}, refused)
 		}
-		if first, second := c.checkStalled(), c.checkStalled(); !errors.Is(first, refused) || second != nil {
+		if first, second := c.checkCircuitBreaker(), c.checkCircuitBreaker(); !errors.Is(first, refused) ||
+			second != nil {
 			t.Errorf("%v, then %v", first, second)
 		}
 	})

@@ -25,32 +25,32 @@ import (
 // PermitTTL is how long a node has to stop after it is granted a permit.
 const PermitTTL = 2 * time.Minute
 
-// responseGrace is how long a node waits before restarting, so that its RPC response can be delivered.
-const responseGrace = time.Second
+// restartDelay is how long a node waits before restarting, so that its RPC response can be delivered.
+const restartDelay = time.Second
 
 const registerKey = "stop permits"
 
 var kindPermits = codec.Register(0x8a, 1, "permits to stop")
 
-// permit allows one incarnation of a node to stop.
-type permit struct {
+// stopPermit allows a node to stop once. It ends when the node restarts or after PermitTTL.
+type stopPermit struct {
 	Node      rt.NodeID `cbor:"1,keyasint"`
 	Starts    uint64    `cbor:"2,keyasint"` // the node's start count, as in membership.NodeStatus
 	GrantedAt int64     `cbor:"3,keyasint"` // seconds since the Unix epoch
 }
 
 // isActive reports whether the permit has not expired and its node has not restarted yet.
-func (p permit) isActive(c membership.Status, now time.Time) bool {
+func (p stopPermit) isActive(c membership.Status, now time.Time) bool {
 	return now.Sub(time.Unix(p.GrantedAt, 0).UTC()).Abs() < PermitTTL &&
 		!slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
 			return n.ID == p.Node && n.Starts > p.Starts
 		})
 }
 
-// Decision is the answer to a request to stop nodes. Stops describes the outage that stopping them would
+// StopDecision is the answer to a request to stop nodes. Stops describes the outage that stopping them would
 // cause; they may stop only if it is empty.
-type Decision struct {
-	Stops outage.Effect `cbor:"1,keyasint"`
+type StopDecision struct {
+	Stops outage.FailedRequests `cbor:"1,keyasint"`
 	// Others are the other nodes that hold permits and were therefore treated as stopped.
 	Others []rt.NodeID `cbor:"2,keyasint,omitempty"`
 }
@@ -70,12 +70,13 @@ type Config struct {
 	Restart func()
 }
 
-// Permits grants nodes permission to stop. It is safe for concurrent use.
-type Permits struct{ config Config }
+// Coordinator grants nodes permits to stop, so that nodes that must not be down together never stop at the
+// same time. It is safe for concurrent use.
+type Coordinator struct{ config Config }
 
 // New returns a node's Permits and registers its RPC handler with the endpoint.
-func New(c Config) *Permits {
-	p := &Permits{c}
+func New(c Config) *Coordinator {
+	p := &Coordinator{c}
 	rpc.Handle(c.Endpoint, methodRestart, p.handleRestart)
 	return p
 }
@@ -87,12 +88,12 @@ var errUnchanged = errors.New("no permit is given")
 // them permits.
 //
 // Errors: *quorum.Error. Cost: 2 round trips, plus one for the cluster status.
-func (p *Permits) RequestStop(ctx context.Context, nodes []rt.NodeID, reserve bool) (d Decision, err error) {
+func (p *Coordinator) RequestStop(ctx context.Context, nodes []rt.NodeID, reserve bool) (d StopDecision, err error) {
 	c := p.config.Status(ctx)
 	_, err = p.config.Registers.Change(ctx, registerKey, func(raw []byte) (_ []byte, err error) {
-		var held []permit
+		var held []stopPermit
 		if raw != nil {
-			if held, err = codec.Load[[]permit](raw, kindPermits); err != nil {
+			if held, err = codec.Load[[]stopPermit](raw, kindPermits); err != nil {
 				return nil, err
 			}
 		}
@@ -108,7 +109,8 @@ func (p *Permits) RequestStop(ctx context.Context, nodes []rt.NodeID, reserve bo
 }
 
 // decideStop returns the decision for nodes, and the list of permits to store if they are granted theirs.
-func (p *Permits) decideStop(c membership.Status, held []permit, nodes []rt.NodeID) (d Decision, next []permit) {
+func (p *Coordinator) decideStop(c membership.Status, held []stopPermit, nodes []rt.NodeID) (d StopDecision,
+	next []stopPermit) {
 	now := p.config.Env.Wall()
 	for _, other := range held {
 		if other.isActive(c, now) && !slices.Contains(nodes, other.Node) {
@@ -117,30 +119,30 @@ func (p *Permits) decideStop(c membership.Status, held []permit, nodes []rt.Node
 	}
 	for _, n := range c.Nodes {
 		if slices.Contains(nodes, n.ID) {
-			next = append(next, permit{n.ID, n.Starts, now.Unix()})
+			next = append(next, stopPermit{n.ID, n.Starts, now.Unix()})
 		}
 	}
-	d.Stops = c.Needs.Without(func(id rt.NodeID) bool {
+	d.Stops = c.Needs.FailuresWithout(func(id rt.NodeID) bool {
 		return slices.Contains(nodes, id) || slices.Contains(d.Others, id)
 	})
 	return d, next
 }
 
 // methodRestart asks a node to restart itself, provided that it obtains a permit to stop.
-var methodRestart = rpc.NewMethod[struct{}, Decision]("restart.node", rpc.Meta)
+var methodRestart = rpc.NewMethod[struct{}, StopDecision]("restart.node", rpc.Meta)
 
 // Restart asks a node to restart. The node requests a permit itself, and restarts only if it is granted.
 //
 // Errors: RPC errors, and the errors of RequestStop.
-func (p *Permits) Restart(ctx context.Context, node rt.NodeID) (Decision, error) {
+func (p *Coordinator) Restart(ctx context.Context, node rt.NodeID) (StopDecision, error) {
 	d, err := methodRestart.Call(ctx, p.config.Endpoint, node, &struct{}{})
 	if err != nil {
-		return Decision{}, err
+		return StopDecision{}, err
 	}
 	return *d, nil
 }
 
-func (p *Permits) handleRestart(ctx context.Context, from rt.NodeID, _ *struct{}) (*Decision, error) {
+func (p *Coordinator) handleRestart(ctx context.Context, from rt.NodeID, _ *struct{}) (*StopDecision, error) {
 	c := p.config
 	if c.Restart == nil {
 		return nil, errors.New("this node cannot restart itself")
@@ -149,7 +151,7 @@ func (p *Permits) handleRestart(ctx context.Context, from rt.NodeID, _ *struct{}
 	if err == nil && d.Stops.IsZero() {
 		c.Env.Info("restarting", "asked by", c.Cluster.Describe(from))
 		c.Group.Go("restart", func(ctx context.Context) error {
-			if c.Env.Sleep(ctx, responseGrace) == nil {
+			if c.Env.Sleep(ctx, restartDelay) == nil {
 				c.Restart()
 			}
 			return nil

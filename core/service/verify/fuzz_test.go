@@ -16,16 +16,16 @@ func FuzzParse(f *testing.F) {
 	at := time.Unix(1e9, 0).UTC()
 	good := &Report{Cluster: "c", Node: "n", Began: at, Ended: at, Verdict: Degraded, CopiesWanted: 2}
 	good.addObject(ObjectRedundancy{Bucket: "b", Key: "k", Redundancy: Redundancy{Copies: 1, Zones: 1}})
-	good.faultsOf("n").Missing++
+	good.faultsEntryFor("n").Missing++
 	failed := good.signWith(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
 	seed, err := json.Marshal(good)
-	if _, refused := Parse(seed); errors.Join(failed, err, refused) != nil {
+	if _, refused := ParseSignedReport(seed); errors.Join(failed, err, refused) != nil {
 		f.Fatal(failed, err, refused)
 	}
 	f.Add(seed)
 	f.Add(bytes.Replace(seed, []byte(Degraded), []byte(Intact), 1))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		r, err := Parse(raw)
+		r, err := ParseSignedReport(raw)
 		if err != nil || r.Signer() != good.Signer() {
 			return
 		}

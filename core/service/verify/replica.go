@@ -13,7 +13,8 @@ import (
 	"granary/core/store/object"
 )
 
-// roundObjectsMax and roundBlocksMax limit the objects and blocks inspected per round, and thus per message.
+// roundObjectsMax and roundBlocksMax limit the objects and blocks that are verified in one batch, and thus
+// the size of one message to a replica.
 const (
 	roundObjectsMax = 512
 	roundBlocksMax  = 128
@@ -30,8 +31,8 @@ const (
 	copyReplaced // rows only: the node has a newer version
 )
 
-// stateOf maps the error of an inspection to a copyState.
-func stateOf(err error) copyState {
+// copyStateFromError maps the error of an inspection to a copyState.
+func copyStateFromError(err error) copyState {
 	switch {
 	case err == nil:
 		return copyIntact
@@ -75,28 +76,28 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 	resp := &inspectResponse{}
 	for _, q := range req.Objects {
 		q.Max = min(q.Max, roundBlocksMax)
-		content, err := v.Objects.Inspect(req.Bucket, q)
-		resp.Copies = append(resp.Copies, copyResult{State: stateOf(err), Content: content})
+		content, err := v.Objects.InspectVersion(req.Bucket, q)
+		resp.Copies = append(resp.Copies, copyResult{State: copyStateFromError(err), Content: content})
 	}
 	for _, h := range req.Blocks {
-		resp.Copies = append(resp.Copies, copyResult{State: stateOf(v.Blocks.Inspect(ctx, h))})
+		resp.Copies = append(resp.Copies, copyResult{State: copyStateFromError(v.Blocks.VerifyLocalCopy(ctx, h))})
 	}
 	return resp, ctx.Err()
 }
 
-type keyRequest struct {
+type randomKeyRequest struct {
 	Bucket bucket.BucketID `cbor:"1,keyasint"`
 	Rank   uint64          `cbor:"2,keyasint"`
 }
 
-type keyResponse struct {
+type randomKeyResponse struct {
 	Key object.Key `cbor:"1,keyasint"`
 }
 
-// methodKey asks a replica of a bucket for the key at a random rank, where a spot check will start.
-var methodKey = rpc.NewMethod[keyRequest, keyResponse]("verify.key", rpc.Meta)
+// methodRandomKey asks a replica of a bucket for the key at a random rank, where a spot check will start.
+var methodRandomKey = rpc.NewMethod[randomKeyRequest, randomKeyResponse]("verify.key", rpc.Meta)
 
-func (v *Verifier) handleKey(_ context.Context, _ rt.NodeID, req *keyRequest) (*keyResponse, error) {
-	key, err := v.Objects.KeyAt(req.Bucket, req.Rank)
-	return &keyResponse{key}, err
+func (v *Verifier) handleRandomKey(_ context.Context, _ rt.NodeID, req *randomKeyRequest) (*randomKeyResponse, error) {
+	key, err := v.Objects.KeyAtRank(req.Bucket, req.Rank)
+	return &randomKeyResponse{key}, err
 }

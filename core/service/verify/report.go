@@ -13,9 +13,9 @@ import (
 	"granary/core/rt"
 )
 
-// listedMax limits the objects and failed buckets that a report lists individually. The counts include all of
+// reportExamplesMax limits the objects and failed buckets that a report lists individually. The counts include all of
 // them.
-const listedMax = 20
+const reportExamplesMax = 20
 
 // Verdict summarizes the result of a verification in one word.
 type Verdict string
@@ -46,8 +46,8 @@ type Report struct {
 	Changed int64 `json:"changed,omitempty"`
 	// CopiesWanted is the layout's replication factor.
 	CopiesWanted int `json:"copies_wanted"`
-	// Classes counts the objects by redundancy, highest first.
-	Classes []RedundancyClass `json:"classes,omitempty"`
+	// Classes counts the objects by their number of intact copies and zones, most redundant first.
+	Classes []RedundancyCount `json:"classes,omitempty"`
 	// Nodes lists the nodes with faulty copies, ordered by name.
 	Nodes []NodeFaults `json:"nodes,omitempty"`
 	// Worst lists some of the objects that lack copies, fewest copies first.
@@ -72,8 +72,8 @@ func (r Redundancy) compare(o Redundancy) int {
 	return cmp.Or(cmp.Compare(r.Copies, o.Copies), cmp.Compare(r.Zones, o.Zones))
 }
 
-// RedundancyClass is the number of objects that have a given Redundancy.
-type RedundancyClass struct {
+// RedundancyCount is the number of objects that have a given Redundancy.
+type RedundancyCount struct {
 	Redundancy
 	Objects int64 `json:"objects"`
 }
@@ -97,11 +97,11 @@ type ObjectRedundancy struct {
 // Running reports whether the verification has started and not yet ended. r may be nil.
 func (r *Report) Running() bool { return r != nil && r.Ended.IsZero() }
 
-// Complete reports whether the verification covered every object in the cluster.
-func (r *Report) Complete() bool { return r.Bucket == "" && !r.Sample && r.Unlisted == 0 }
+// CoversAllData reports whether the verification covered every object in the cluster.
+func (r *Report) CoversAllData() bool { return r.Bucket == "" && !r.Sample && r.Unlisted == 0 }
 
-// CountBelow returns the number of objects that have fewer than the given number of copies.
-func (r *Report) CountBelow(copies int) (n int64) {
+// ObjectsWithFewerCopies returns the number of objects that have fewer than the given number of copies.
+func (r *Report) ObjectsWithFewerCopies(copies int) (n int64) {
 	for _, c := range r.Classes {
 		if c.Copies < copies {
 			n += c.Objects
@@ -113,22 +113,22 @@ func (r *Report) CountBelow(copies int) (n int64) {
 // addObject adds a verified object to the report's counts, and to Worst if it lacks copies.
 func (r *Report) addObject(o ObjectRedundancy) {
 	r.Objects++
-	i, found := slices.BinarySearchFunc(r.Classes, o, func(c RedundancyClass, o ObjectRedundancy) int {
+	i, found := slices.BinarySearchFunc(r.Classes, o, func(c RedundancyCount, o ObjectRedundancy) int {
 		return o.compare(c.Redundancy)
 	})
 	if !found {
-		r.Classes = slices.Insert(r.Classes, i, RedundancyClass{Redundancy: o.Redundancy})
+		r.Classes = slices.Insert(r.Classes, i, RedundancyCount{Redundancy: o.Redundancy})
 	}
 	r.Classes[i].Objects++
 	if o.Copies < r.CopiesWanted {
 		r.Worst = append(r.Worst, o)
 		slices.SortStableFunc(r.Worst, func(a, b ObjectRedundancy) int { return a.compare(b.Redundancy) })
-		r.Worst = r.Worst[:min(len(r.Worst), listedMax)]
+		r.Worst = r.Worst[:min(len(r.Worst), reportExamplesMax)]
 	}
 }
 
-// faultsOf returns a node's entry in Nodes, adding it if necessary.
-func (r *Report) faultsOf(node string) *NodeFaults {
+// faultsEntryFor returns a node's entry in Nodes, adding it if necessary.
+func (r *Report) faultsEntryFor(node string) *NodeFaults {
 	i, found := slices.BinarySearchFunc(r.Nodes, node, func(f NodeFaults, node string) int {
 		return cmp.Compare(f.Node, node)
 	})
@@ -140,11 +140,11 @@ func (r *Report) faultsOf(node string) *NodeFaults {
 
 func (r *Report) computeVerdict() Verdict {
 	switch {
-	case r.CountBelow(1) > 0:
+	case r.ObjectsWithFewerCopies(1) > 0:
 		return Unreadable
 	case r.Unlisted > 0:
 		return Unknown
-	case r.CountBelow(r.CopiesWanted) > 0:
+	case r.ObjectsWithFewerCopies(r.CopiesWanted) > 0:
 		return Degraded
 	}
 	return Intact
@@ -181,10 +181,10 @@ func (r *Report) Signer() (id rt.NodeID) {
 // ErrSignature means that a report's signature does not match its content.
 var ErrSignature = errors.New("the signature does not match: the report was modified or is unfinished")
 
-// Parse decodes a JSON report and verifies that it was signed by its Signer.
+// ParseSignedReport decodes a JSON report and verifies that it was signed by its Signer.
 //
 // Errors: ErrSignature; JSON decoding errors.
-func Parse(raw []byte) (*Report, error) {
+func ParseSignedReport(raw []byte) (*Report, error) {
 	d, r := json.NewDecoder(bytes.NewReader(raw)), &Report{}
 	d.DisallowUnknownFields()
 	if err := d.Decode(r); err != nil {

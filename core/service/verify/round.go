@@ -14,7 +14,7 @@ import (
 	"granary/core/store/object"
 )
 
-// inspectTimeout is the time a replica has to read its copies for one round.
+// inspectTimeout is the time a replica has to read its copies of one batch of objects or blocks.
 const inspectTimeout = time.Minute
 
 // pendingObject is a listed object that has not been added to the report yet.
@@ -27,9 +27,9 @@ type pendingObject struct {
 	done       bool
 }
 
-// runRound verifies the rows of the next objects, and up to roundBlocksMax of their blocks.
-func (w *verification) runRound(ctx context.Context) error {
-	view, err := w.Cluster.View(object.PrefixOf(w.At.ID))
+// verifyNextBatch verifies the rows of the next objects, and up to roundBlocksMax of their blocks.
+func (w *verification) verifyNextBatch(ctx context.Context) error {
+	view, err := w.Cluster.View(object.HashPrefixOf(w.At.ID))
 	if err != nil {
 		return err
 	}
@@ -45,14 +45,14 @@ func (w *verification) runRound(ctx context.Context) error {
 	var hashes []block.Hash
 	var owners []*pendingObject
 	for _, o := range batch {
-		for _, h := range w.tallyRows(ctx, o, results.popEach(view.Targets())) {
+		for _, h := range w.tallyRows(ctx, o, results.popNextPerNode(view.Targets())) {
 			hashes, owners = append(hashes, h), append(owners, o)
 		}
 	}
-	return w.readBlocks(ctx, hashes, owners)
+	return w.verifyBlocks(ctx, hashes, owners)
 }
 
-// nextBatch selects the objects for a round, and how many blocks of each to verify.
+// nextBatch selects the objects to verify next, and how many blocks of each, up to roundBlocksMax in total.
 func (w *verification) nextBatch() (batch []*pendingObject) {
 	left := roundBlocksMax
 	for _, o := range w.page {
@@ -113,9 +113,9 @@ func (w *verification) wasReplaced(ctx context.Context, o *pendingObject) bool {
 		errors.As(err, new(*object.DeleteMarkerError))
 }
 
-// readBlocks has every replica verify the given blocks, and counts the copies toward each block's object in
+// verifyBlocks has every replica verify the given blocks, and counts the copies toward each block's object in
 // owners.
-func (w *verification) readBlocks(ctx context.Context, hashes []block.Hash, owners []*pendingObject) error {
+func (w *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, owners []*pendingObject) error {
 	requests, replicas := map[rt.NodeID]*inspectRequest{}, make([][]rt.NodeID, len(hashes))
 	for i, h := range hashes {
 		view, err := w.Cluster.View(layout.PrefixOf(h[:]))
@@ -132,7 +132,7 @@ func (w *verification) readBlocks(ctx context.Context, hashes []block.Hash, owne
 	}
 	results := w.inspectReplicas(ctx, requests)
 	for i, o := range owners {
-		w.tallyCopies(o, results.popEach(replicas[i]))
+		w.tallyCopies(o, results.popNextPerNode(replicas[i]))
 	}
 	return ctx.Err()
 }
@@ -152,7 +152,7 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 		if c.State == copyIntact || c.State != copyCorrupt && n >= w.Report.CopiesWanted {
 			continue
 		}
-		switch faults := w.Report.faultsOf(w.Cluster.Describe(c.node)); c.State {
+		switch faults := w.Report.faultsEntryFor(w.Cluster.Describe(c.node)); c.State {
 		case copyCorrupt:
 			faults.Damaged++
 		case copyMissing, copyReplaced:
@@ -166,8 +166,8 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 // replicaResults holds each node's inspection results, in the order of its request.
 type replicaResults map[rt.NodeID][]copyResult
 
-// popEach removes and returns the next result of each of the given nodes.
-func (a replicaResults) popEach(nodes []rt.NodeID) []copyResult {
+// popNextPerNode removes and returns the next result of each of the given nodes.
+func (a replicaResults) popNextPerNode(nodes []rt.NodeID) []copyResult {
 	copies := make([]copyResult, len(nodes))
 	for i, node := range nodes {
 		if queued := a[node]; len(queued) > 0 {

@@ -27,8 +27,8 @@ var (
 	kindProgress = codec.Register(0x88, 1, "progress of a verification")
 )
 
-// runner is a background job that runs one verification at a time.
-type runner struct {
+// verificationRunner is a background job that runs one verification at a time.
+type verificationRunner struct {
 	*Verifier
 	job    *job.Job
 	latest atomic.Pointer[Report] // the report is immutable once stored
@@ -40,14 +40,14 @@ type runner struct {
 	resumeAt time.Duration
 }
 
-func newRunner(v *Verifier, name string) *runner {
-	r := &runner{Verifier: v, job: v.Jobs.New(name, "objects"), mu: rt.NewMutex(v.Env)}
-	r.job.SetSpeed(defaultSpeed)
+func newRunner(v *Verifier, name string) *verificationRunner {
+	r := &verificationRunner{Verifier: v, job: v.Jobs.NewJob(name, "objects"), mu: rt.NewMutex(v.Env)}
+	r.job.SetSpeedLimit(defaultSpeed)
 	return r
 }
 
-// ifCurrent runs f under the mutex if w is still the current verification, and reports whether it did.
-func (r *runner) ifCurrent(ctx context.Context, w *verification, f func() error) (ran bool, err error) {
+// runIfCurrent runs f under the mutex if w is still the current verification, and reports whether it did.
+func (r *verificationRunner) runIfCurrent(ctx context.Context, w *verification, f func() error) (ran bool, err error) {
 	if err := r.mu.Lock(ctx); err != nil {
 		return false, err
 	}
@@ -58,11 +58,11 @@ func (r *runner) ifCurrent(ctx context.Context, w *verification, f func() error)
 	return true, f()
 }
 
-func (r *runner) startVerification(ctx context.Context, w *verification) error {
-	ran, err := r.ifCurrent(ctx, nil, func() error {
+func (r *verificationRunner) startVerification(ctx context.Context, w *verification) error {
+	ran, err := r.runIfCurrent(ctx, nil, func() error {
 		err := r.saveProgress(ctx, w)
 		if err == nil {
-			r.activate(w)
+			r.setCurrentVerification(w)
 		}
 		return err
 	})
@@ -72,16 +72,16 @@ func (r *runner) startVerification(ctx context.Context, w *verification) error {
 	return err
 }
 
-// activate makes w the current verification and wakes the job.
-func (r *runner) activate(w *verification) {
+// setCurrentVerification makes w the current verification and wakes the job.
+func (r *verificationRunner) setCurrentVerification(w *verification) {
 	r.job.BeginPass(w.Total)
-	r.job.Add(w.Report.Objects)
+	r.job.AddDone(w.Report.Objects)
 	r.latest.Store(w.Report.clone())
 	r.current.Store(w)
 	r.job.Wake()
 }
 
-func (r *runner) cancelCurrent(ctx context.Context) error {
+func (r *verificationRunner) cancelCurrent(ctx context.Context) error {
 	if w := r.current.Load(); w != nil {
 		return r.endVerification(ctx, w, nil)
 	}
@@ -89,8 +89,8 @@ func (r *runner) cancelCurrent(ctx context.Context) error {
 }
 
 // endVerification discards a verification and its saved progress, and makes result the latest report.
-func (r *runner) endVerification(ctx context.Context, w *verification, result *Report) error {
-	_, err := r.ifCurrent(ctx, w, func() error {
+func (r *verificationRunner) endVerification(ctx context.Context, w *verification, result *Report) error {
+	_, err := r.runIfCurrent(ctx, w, func() error {
 		r.current.Store(nil)
 		r.latest.Store(result)
 		r.job.EndPass()
@@ -103,7 +103,7 @@ func (r *runner) endVerification(ctx context.Context, w *verification, result *R
 }
 
 // runStep advances the current verification by one step. It is the job's step function.
-func (r *runner) runStep(ctx context.Context) (rest time.Duration, err error) {
+func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, err error) {
 	w := r.current.Load()
 	if w == nil {
 		return job.Idle, nil
@@ -119,9 +119,9 @@ func (r *runner) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if !more {
 		return 0, r.publishAndEnd(ctx, w)
 	}
-	_, err = r.ifCurrent(ctx, w, func() error {
+	_, err = r.runIfCurrent(ctx, w, func() error {
 		r.latest.Store(w.Report.clone())
-		r.job.Add(w.Report.Objects - objects)
+		r.job.AddDone(w.Report.Objects - objects)
 		if r.Env.Now()-r.saved < saveInterval {
 			return nil
 		}
@@ -130,12 +130,12 @@ func (r *runner) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return 0, r.job.Pace(ctx, w.Report.Bytes-bytes)
+	return 0, r.job.Throttle(ctx, w.Report.Bytes-bytes)
 }
 
 // publishAndEnd signs and publishes the report. Without a quorum, the report is visible only on this node and
 // the job retries.
-func (r *runner) publishAndEnd(ctx context.Context, w *verification) error {
+func (r *verificationRunner) publishAndEnd(ctx context.Context, w *verification) error {
 	if w.Report.Running() {
 		if err := r.finalizeReport(w.Report); err != nil {
 			return err
@@ -145,18 +145,18 @@ func (r *runner) publishAndEnd(ctx context.Context, w *verification) error {
 	if failed == nil {
 		return r.endVerification(ctx, w, w.Report)
 	}
-	if _, err := r.ifCurrent(ctx, w, func() error { r.latest.Store(w.Report); return nil }); err != nil {
+	if _, err := r.runIfCurrent(ctx, w, func() error { r.latest.Store(w.Report); return nil }); err != nil {
 		return err
 	}
 	return fmt.Errorf("failed to publish the report to the other nodes: %w", failed)
 }
 
 // saveProgress persists the progress of a full verification. The caller must hold r.mu.
-func (r *runner) saveProgress(ctx context.Context, w *verification) error {
+func (r *verificationRunner) saveProgress(ctx context.Context, w *verification) error {
 	if r.saved = r.Env.Now(); w.spot {
 		return nil
 	}
-	text, err := json.Marshal(w.progress)
+	text, err := json.Marshal(w.savedProgress)
 	if err != nil {
 		return err
 	}
@@ -168,29 +168,29 @@ func (r *runner) saveProgress(ctx context.Context, w *verification) error {
 }
 
 // resumeSaved resumes the verification persisted by saveProgress, if there is one.
-func (r *runner) resumeSaved() error {
+func (r *verificationRunner) resumeSaved() error {
 	w := &verification{Verifier: r.Verifier}
 	err := r.KV.View(func(tx kv.Reader) (err error) {
 		if raw := tx.Get(keyProgress); raw != nil {
-			w.progress, err = decodeProgress(raw)
+			w.savedProgress, err = decodeProgress(raw)
 		}
 		return err
 	})
 	if err != nil || w.Report == nil {
 		return err
 	}
-	if err := w.findBuckets(); err != nil {
+	if err := w.collectRemainingBuckets(); err != nil {
 		return err
 	}
 	if after := w.After; w.At.Name != "" {
 		w.next = &after
 	}
 	w.Report.Bytes, r.resumeAt = w.Counted, r.Env.Now()+resumeDelay
-	r.activate(w)
+	r.setCurrentVerification(w)
 	return nil
 }
 
-func decodeProgress(raw []byte) (p progress, err error) {
+func decodeProgress(raw []byte) (p savedProgress, err error) {
 	text, err := codec.Load[[]byte](raw, kindProgress)
 	if err == nil {
 		err = json.Unmarshal(text, &p)

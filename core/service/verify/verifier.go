@@ -34,7 +34,7 @@ const (
 	countTimeout = 5 * time.Second
 )
 
-// Names of the cluster-wide files that hold the latest report and the latest complete report.
+// Names under which the latest report and the latest report on all data are replicated to every node.
 const (
 	fileLast     = "verify/last"
 	fileComplete = "verify/complete"
@@ -60,7 +60,7 @@ type Config struct {
 // concurrent use.
 type Verifier struct {
 	Config
-	spotRunner, fullRunner *runner
+	spotRunner, fullRunner *verificationRunner
 }
 
 // New returns a node's Verifier and registers its jobs and RPC handlers.
@@ -68,7 +68,7 @@ func New(c Config) *Verifier {
 	v := &Verifier{Config: c}
 	v.spotRunner, v.fullRunner = newRunner(v, SpotJob), newRunner(v, FullJob)
 	rpc.Handle(c.Endpoint, methodInspect, v.handleInspect)
-	rpc.Handle(c.Endpoint, methodKey, v.handleKey)
+	rpc.Handle(c.Endpoint, methodRandomKey, v.handleRandomKey)
 	return v
 }
 
@@ -81,10 +81,10 @@ func (v *Verifier) Start(g *rt.Group) {
 	v.fullRunner.job.Start(g, v.fullRunner.runStep)
 }
 
-// Begin starts a full verification or a spot check of the named bucket, or of all buckets if name is empty.
+// BeginVerification starts a full verification or a spot check of the named bucket, or of all buckets if name is empty.
 //
 // Errors: ErrRunning, bucket.ErrNoSuchBucket, membership.ErrNoLayout, *quorum.Error.
-func (v *Verifier) Begin(ctx context.Context, name string, full bool) (*Report, error) {
+func (v *Verifier) BeginVerification(ctx context.Context, name string, full bool) (*Report, error) {
 	c := v.Cluster.Status()
 	if c.Layout == nil {
 		return nil, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
@@ -95,7 +95,7 @@ func (v *Verifier) Begin(ctx context.Context, name string, full bool) (*Report, 
 	w := &verification{Verifier: v, spot: !full, deadline: v.Env.Now() + spotCheckTime}
 	w.Report = &Report{Cluster: hex.EncodeToString(c.ID), Node: v.Cluster.Describe(v.Env.Self()),
 		Bucket: name, Began: v.Env.Wall().UTC(), CopiesWanted: c.Layout.Params.Replicas}
-	if err := w.findBuckets(); err != nil {
+	if err := w.collectRemainingBuckets(); err != nil {
 		return nil, err
 	}
 	if name != "" && len(w.remaining) == 0 {
@@ -116,7 +116,7 @@ func (v *Verifier) countObjects(ctx context.Context, buckets []bucketRef) int64 
 	for i, b := range buckets {
 		ids[i] = b.ID
 	}
-	sum, err := quota.Sum(ctx, v.Env, ids,
+	sum, err := quota.SumUsage(ctx, v.Env, ids,
 		func(ctx context.Context, b bucket.BucketID) (object.Usage, error) {
 			u, err := v.Objects.Usage(ctx, b)
 			return object.Usage{Objects: max(u.Objects, u.Versions)}, err
@@ -138,17 +138,17 @@ func (v *Verifier) LocalReports() (spot, full *Report) {
 	return v.spotRunner.latest.Load(), v.fullRunner.latest.Load()
 }
 
-// Latest returns the latest report from any node, and the latest complete report. Either is nil if there is
+// LatestReports returns the latest report from any node, and the latest complete report. Either is nil if there is
 // none. It reads only local data.
 //
 // Errors: errors of the metadata store and of Parse.
-func (v *Verifier) Latest() (last, complete *Report, err error) {
+func (v *Verifier) LatestReports() (last, complete *Report, err error) {
 	read := func(name string) (*Report, error) {
 		raw, err := v.Buckets.LocalFile(name)
 		if raw == nil {
 			return nil, err
 		}
-		return Parse(raw)
+		return ParseSignedReport(raw)
 	}
 	last, err = read(fileLast)
 	complete, failed := read(fileComplete)
@@ -158,14 +158,15 @@ func (v *Verifier) Latest() (last, complete *Report, err error) {
 // finalizeReport sets a report's end time and verdict, and signs it.
 func (v *Verifier) finalizeReport(r *Report) error {
 	r.Ended, r.Verdict = v.Env.Wall().UTC(), r.computeVerdict()
-	v.Env.Info("verification ended", "verdict", r.Verdict, "objects", r.Objects, "complete", r.Complete())
+	v.Env.Info("verification ended", "verdict", r.Verdict, "objects", r.Objects, "complete", r.CoversAllData())
 	return r.signWith(ed25519.NewKeyFromSeed(v.Identity.Seed[:]))
 }
 
-// publishReport stores a report in the cluster-wide files that every node replicates.
+// publishReport replicates a report to every node as the latest one, and also as the latest complete one if
+// it covers all data.
 func (v *Verifier) publishReport(ctx context.Context, r *Report) error {
 	raw, err := json.Marshal(r)
-	if err == nil && r.Complete() {
+	if err == nil && r.CoversAllData() {
 		err = v.Buckets.WriteFile(ctx, fileComplete, raw)
 	}
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// spotCheckTime is the time after which a spot check starts no further round.
+	// spotCheckTime is the time after which a spot check, a time-limited sample verification, starts no
+	// further batch.
 	spotCheckTime = 45 * time.Second
 	// settleTime is the minimum age of an object when it is verified, because its last copy is written after
 	// the client's response.
@@ -35,8 +36,8 @@ type bucketRef struct {
 	Name string
 }
 
-// progress is the persistent state from which a full verification resumes after a restart.
-type progress struct {
+// savedProgress is the persistent state from which a full verification resumes after a restart.
+type savedProgress struct {
 	Report  *Report
 	At      bucketRef  // current bucket; buckets are verified in name order
 	After   listMarker // the last object added to the report
@@ -47,7 +48,7 @@ type progress struct {
 // verification is the state of one full verification or spot check. Only its job's task uses it.
 type verification struct {
 	*Verifier
-	progress
+	savedProgress
 	remaining []bucketRef // buckets to verify after At
 	page      []*pendingObject
 	next      *listMarker // start of the next page; nil if the bucket has no more pages
@@ -61,16 +62,17 @@ type verification struct {
 	deadline, bucketDeadline time.Duration // on the Env.Now clock
 }
 
-// advance performs the next unit of work, and reports whether more remains.
+// advance verifies one batch, lists one page or moves to the next bucket, and reports whether more work
+// remains.
 func (w *verification) advance(ctx context.Context) (more bool, err error) {
-	w.endBucketIfLate(w.deadline)
+	w.stopBucketAfterDeadline(w.deadline)
 	switch {
 	case len(w.page) > 0:
-		if err := w.runRound(ctx); err != nil {
+		if err := w.verifyNextBatch(ctx); err != nil {
 			return true, err
 		}
-		w.reportFinished()
-		w.endBucketIfLate(w.bucketDeadline)
+		w.addFinishedToReport()
+		w.stopBucketAfterDeadline(w.bucketDeadline)
 	case w.next != nil:
 		err = w.listNextPage(ctx)
 	case len(w.remaining) == 0:
@@ -78,13 +80,13 @@ func (w *verification) advance(ctx context.Context) (more bool, err error) {
 	case w.spot && w.Env.Now() >= w.deadline:
 		w.Report.Sample, w.remaining = true, nil
 	default:
-		w.enterBucket(ctx)
+		w.startNextBucket(ctx)
 	}
 	return true, err
 }
 
-// enterBucket moves on to the next bucket. A spot check gives it an equal share of the remaining time.
-func (w *verification) enterBucket(ctx context.Context) {
+// startNextBucket moves on to the next bucket. A spot check gives it an equal share of the remaining time.
+func (w *verification) startNextBucket(ctx context.Context) {
 	w.At, w.After, w.start, w.wrapped, w.tries = w.remaining[0], listMarker{}, "", false, 0
 	if w.spot {
 		w.start = w.randomKey(ctx)
@@ -96,13 +98,13 @@ func (w *verification) enterBucket(ctx context.Context) {
 
 // randomKey returns the key of a random object in the current bucket, or "" if no replica provides one.
 func (w *verification) randomKey(ctx context.Context) string {
-	node, err := assignment.Node(w.Cluster, w.At.ID)
+	node, err := assignment.NodeForBucket(w.Cluster, w.At.ID)
 	if err != nil {
 		return ""
 	}
 	ctx, cancel := w.Env.WithTimeout(ctx, keyTimeout)
 	defer cancel()
-	resp, err := methodKey.Call(ctx, w.Endpoint, node, &keyRequest{w.At.ID, w.Env.Rand("verify").Uint64()})
+	resp, err := methodRandomKey.Call(ctx, w.Endpoint, node, &randomKeyRequest{w.At.ID, w.Env.Rand("verify").Uint64()})
 	if err != nil {
 		w.Env.Warn("failed to pick a random key: the spot check starts at the first key",
 			"bucket", w.At.Name, "err", err)
@@ -111,15 +113,15 @@ func (w *verification) randomKey(ctx context.Context) string {
 	return string(resp.Key)
 }
 
-// endBucketIfLate stops a spot check's scan of the current bucket once the deadline has passed. A partly
+// stopBucketAfterDeadline stops a spot check's scan of the current bucket once the deadline has passed. A partly
 // verified object is reported based on the verified part.
-func (w *verification) endBucketIfLate(deadline time.Duration) {
+func (w *verification) stopBucketAfterDeadline(deadline time.Duration) {
 	if !w.spot || w.Env.Now() < deadline || len(w.page) == 0 && w.next == nil {
 		return
 	}
 	for _, o := range w.page {
 		if o.done || o.From > 0 {
-			w.reportObject(o)
+			w.addObjectToReport(o)
 		}
 	}
 	w.Report.Sample, w.page, w.next = true, nil, nil
@@ -130,7 +132,7 @@ func (w *verification) listNextPage(ctx context.Context) error {
 	page, err := w.Objects.ListVersions(ctx, w.At.ID, object.VersionsQuery{KeyMarker: w.next.Key,
 		VersionMarker: w.next.Version, Max: roundObjectsMax})
 	if err != nil {
-		return w.listFailed(ctx, err)
+		return w.handleListError(ctx, err)
 	}
 	w.next, w.tries = nil, 0
 	var wait time.Duration
@@ -158,15 +160,15 @@ func (w *verification) listNextPage(ctx context.Context) error {
 	return w.Env.Sleep(ctx, min(wait, settleTime))
 }
 
-// listFailed waits before the next listing attempt or, after the last attempt, reports the bucket as
+// handleListError waits before the next listing attempt or, after the last attempt, reports the bucket as
 // unlisted.
-func (w *verification) listFailed(ctx context.Context, cause error) error {
+func (w *verification) handleListError(ctx context.Context, cause error) error {
 	w.tries++
 	last := w.tries >= fullTries || w.spot && (w.tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
 	if !last || ctx.Err() != nil {
 		return w.Env.Sleep(ctx, listRetryDelay)
 	}
-	if w.Report.Unlisted++; w.Report.Unlisted <= listedMax {
+	if w.Report.Unlisted++; w.Report.Unlisted <= reportExamplesMax {
 		text := fmt.Sprintf("bucket %s: %.500v", w.At.Name, cause)
 		w.Report.Errors = append(w.Report.Errors, strings.ToValidUTF8(text, "?"))
 	}
@@ -174,14 +176,14 @@ func (w *verification) listFailed(ctx context.Context, cause error) error {
 	return nil
 }
 
-// reportFinished adds the finished objects at the start of the page to the report.
-func (w *verification) reportFinished() {
+// addFinishedToReport adds the finished objects at the start of the page to the report.
+func (w *verification) addFinishedToReport() {
 	for ; len(w.page) > 0 && w.page[0].done; w.page = w.page[1:] {
-		w.reportObject(w.page[0])
+		w.addObjectToReport(w.page[0])
 	}
 }
 
-func (w *verification) reportObject(o *pendingObject) {
+func (w *verification) addObjectToReport(o *pendingObject) {
 	w.Counted += o.bytes
 	if w.After = (listMarker{string(o.Key), o.Version}); o.changed {
 		w.Report.Changed++
@@ -194,9 +196,9 @@ func (w *verification) reportObject(o *pendingObject) {
 	w.Report.addObject(found)
 }
 
-// findBuckets collects the buckets that remain to be verified. A spot check starts at a random one.
-func (w *verification) findBuckets() error {
-	all, err := w.Buckets.All()
+// collectRemainingBuckets collects the buckets that remain to be verified. A spot check starts at a random one.
+func (w *verification) collectRemainingBuckets() error {
+	all, err := w.Buckets.LocalBuckets()
 	for _, b := range all {
 		if b.Name > w.At.Name && (w.Report.Bucket == "" || b.Name == w.Report.Bucket) {
 			w.remaining = append(w.remaining, bucketRef{b.ID, b.Name})

@@ -41,7 +41,7 @@ func (b *queueBacklog) countDequeued() {
 	b.lock.Lock()
 	defer b.lock.Unlock()
 	b.length--
-	b.job.Add(1)
+	b.job.AddDone(1)
 }
 
 func (b *queueBacklog) len() int64 {

@@ -54,8 +54,8 @@ type Buffer struct {
 	refs   atomic.Int32
 }
 
-// straggler is a buffer held only by background writes to the replicas beyond a block's write quorum.
-type straggler struct {
+// stragglingWrite is a buffer held only by background writes to the replicas beyond a block's write quorum.
+type stragglingWrite struct {
 	buffer       *Buffer
 	since        time.Duration
 	cancel       func()      // cancels the background writes
@@ -75,11 +75,11 @@ func (b *Buffer) Release() {
 	}
 }
 
-// markStraggler registers b as a straggler, so that its writes can be cancelled if other requests need the
-// memory.
+// markStraggler records that b is now held only by background writes to replicas beyond the write quorum, so
+// that these writes can be cancelled if other requests need the memory.
 func (b *Buffer) markStraggler(cancel func(), unresponsive func() bool) {
 	p := b.pool
-	l := &straggler{b, p.env.Now(), cancel, unresponsive}
+	l := &stragglingWrite{b, p.env.Now(), cancel, unresponsive}
 	p.lock.Lock()
 	held := b.refs.Load() > 0
 	if held {
@@ -100,7 +100,7 @@ type bufferPool struct {
 	lock       rt.Locker
 	limit      *limit.Semaphore
 	free       rt.Pool // free list of *blockMemory, shared by all pools
-	stragglers []*straggler
+	stragglers []*stragglingWrite
 	waiting    int  // number of requests waiting for a buffer
 	watching   bool // watchStragglers is running
 }
@@ -118,7 +118,8 @@ func (p *bufferPool) tryAcquire(ctx context.Context) *Buffer {
 	return p.newBuffer(c)
 }
 
-// acquire waits up to bufferTimeout for a buffer. While it waits, overdue stragglers are cancelled.
+// acquire waits up to bufferTimeout for a buffer, and then fails with rpc.ErrOverloaded. While it waits, slow
+// background writes that hold buffers are cancelled.
 func (p *bufferPool) acquire(ctx context.Context) (*Buffer, error) {
 	if b := p.tryAcquire(ctx); b != nil {
 		return b, nil
@@ -152,7 +153,8 @@ func (p *bufferPool) addWaiting(n int) {
 	}
 }
 
-// watchStragglers periodically cancels overdue stragglers for as long as any request is waiting for a buffer.
+// watchStragglers periodically cancels slow background writes to free their buffers, for as long as any
+// request is waiting for a buffer.
 func (p *bufferPool) watchStragglers(ctx context.Context) error {
 	for {
 		p.lock.Lock()
@@ -171,9 +173,9 @@ func (p *bufferPool) watchStragglers(ctx context.Context) error {
 	}
 }
 
-// cancelIfOverdue cancels a straggler's writes if stragglerGrace has passed or their replicas are
-// unresponsive.
-func (p *bufferPool) cancelIfOverdue(l *straggler) {
+// cancelIfOverdue cancels the background writes of a block if it reached its quorum stragglerGrace ago, or if
+// the remaining replicas are unresponsive.
+func (p *bufferPool) cancelIfOverdue(l *stragglingWrite) {
 	if p.env.Now()-l.since < stragglerGrace && !l.unresponsive() {
 		return
 	}
@@ -202,7 +204,7 @@ func (p *bufferPool) release(b *Buffer) {
 	p.lock.Lock()
 	p.free.Put((*blockMemory)(b.mem[:cap(b.mem)]))
 	b.Data, b.mem = nil, nil
-	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *straggler) bool { return l.buffer == b })
+	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *stragglingWrite) bool { return l.buffer == b })
 	p.lock.Unlock()
 	p.limit.Release(b.client, 1)
 }

@@ -15,7 +15,7 @@ import (
 // CheckRecord validates one key and value of a metadata store during an offline check. known is false if the
 // record does not belong to this package.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	if known, err := checkQueues(key, value); known {
+	if known, err := checkQueueRecord(key, value); known {
 		return true, err
 	}
 	h, ok := bytes.CutPrefix(key, keyPresent)
@@ -29,8 +29,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	return true, nil
 }
 
-// Inventory holds the block counts found by a Checker.
-type Inventory struct {
+// CheckCounts holds the block counts that an OfflineChecker found on a stopped node.
+type CheckCounts struct {
 	Blocks int64 // blocks recorded as present
 	Bytes  int64 // their total stored size
 	// Missing counts referenced blocks that are not present, typically because they were written while this
@@ -46,11 +46,11 @@ type Inventory struct {
 	Leftover int64
 }
 
-// Checker compares the block files of a stopped node with the records in its metadata store.
-type Checker struct {
+// OfflineChecker compares the block files of a stopped node with the records in its metadata store.
+type OfflineChecker struct {
 	Env  rt.Env
 	KV   kv.Reader
-	Rows *Rows
+	Rows *RefTable
 	Disk Disk
 	// Content enables reading every block and verifying it against its hash.
 	Content bool
@@ -59,7 +59,7 @@ type Checker struct {
 	// Fault is called for each inconsistency, such as a recorded block whose file is missing or corrupt.
 	Fault func(format string, args ...any)
 
-	codecs  *codecs
+	codecs  *blockCodec
 	buf     []byte
 	partial bool // at least one disk is offline
 }
@@ -67,12 +67,13 @@ type Checker struct {
 // listMax is the page size of the disk listings in offline checks.
 const listMax = 4096
 
-// Run checks every record, file and reference.
-func (c *Checker) Run(ctx context.Context) (Inventory, error) {
-	var found Inventory
-	c.codecs = newCodecs(c.Env, false)
+// Run checks that every block recorded as present has its file, and that every referenced block is present or
+// queued for repair. Inconsistencies are reported through Fault, not as an error.
+func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
+	var found CheckCounts
+	c.codecs = newBlockCodec(c.Env, false)
 	if multi, ok := c.Disk.(MultiDisk); ok {
-		for _, p := range multi.Parts() {
+		for _, p := range multi.MemberDisks() {
 			c.partial = c.partial || p.Failed != nil
 		}
 	}
@@ -89,13 +90,13 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 			return true
 		}
 		last = h
-		if c.KV.Get(presentKey(h)) != nil {
+		if c.KV.Get(presenceKey(h)) != nil {
 			return true
 		}
 		found.Missing++
-		if queued := c.KV.Get(repairKey(h)); len(queued) != 2 {
+		if queued := c.KV.Get(repairQueueKey(h)); len(queued) != 2 {
 			c.Fault("block %v: referenced, not present, and not in the repair queue", h)
-		} else if c.KV.Get(rankKey(repairRank(queued[0]), h)) == nil {
+		} else if c.KV.Get(repairRankKey(repairRank(queued[0]), h)) == nil {
 			c.Fault("block %v: in the repair queue, but missing from the rank index", h)
 		}
 		return true
@@ -104,23 +105,23 @@ func (c *Checker) Run(ctx context.Context) (Inventory, error) {
 }
 
 // checkFiles compares presence records with block files by merging both in hash order.
-func (c *Checker) checkFiles(ctx context.Context, found *Inventory) error {
+func (c *OfflineChecker) checkFiles(ctx context.Context, found *CheckCounts) error {
 	for after, more := (Hash{}), true; more; {
 		page, err := c.Disk.List(ctx, after, listMax)
 		if err != nil {
 			return err
 		}
-		from, to := append(presentKey(after), 0), presentEnd()
+		from, to := append(presenceKey(after), 0), presenceKeysEnd()
 		if after == (Hash{}) {
-			from = presentKey(after)
+			from = presenceKey(after)
 		}
 		if more = len(page) == listMax; more {
 			after = page[len(page)-1]
-			to = append(presentKey(after), 0)
+			to = append(presenceKey(after), 0)
 		}
 		c.KV.Ascend(from, to, func(key, value []byte) bool {
 			if known, err := CheckRecord(key, value); !known || err != nil {
-				return true // already reported
+				return true // malformed records are reported by the caller of CheckRecord
 			}
 			h := Hash(key[len(keyPresent):])
 			for len(page) > 0 && page[0].Compare(h) < 0 {
@@ -141,15 +142,17 @@ func (c *Checker) checkFiles(ctx context.Context, found *Inventory) error {
 	return nil
 }
 
-// presentEnd returns the exclusive upper bound of the presence record keys.
-func presentEnd() []byte {
+// presenceKeysEnd returns the exclusive upper bound of the presence record keys.
+func presenceKeysEnd() []byte {
 	end := bytes.Clone(keyPresent)
 	end[len(end)-1]++
 	return end
 }
 
-// checkPresent checks one block that is recorded as present.
-func (c *Checker) checkPresent(ctx context.Context, h Hash, value []byte, hasFile bool, found *Inventory) error {
+// checkPresent counts a block that is recorded as present, and reports a fault if its file is missing or,
+// with Content set, corrupt.
+func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte, hasFile bool,
+	found *CheckCounts) error {
 	size := int64(binary.BigEndian.Uint64(value))
 	found.Blocks++
 	found.Bytes += size
@@ -183,27 +186,27 @@ func (c *Checker) checkPresent(ctx context.Context, h Hash, value []byte, hasFil
 }
 
 // isReferenced reports whether a block has a live reference.
-func (c *Checker) isReferenced(h Hash) (live bool) {
-	err := c.Rows.refs.ScanAt(c.KV, h[:], func(_ []byte, v refRow) bool {
+func (c *OfflineChecker) isReferenced(h Hash) (live bool) {
+	err := c.Rows.refs.ScanKV(c.KV, h[:], func(_ []byte, v refRow) bool {
 		live = v.isLive()
 		return !live
 	})
 	return live || err != nil // an unreadable reference may be live
 }
 
-// ForgetMissing deletes the presence records of blocks that are not on disk, queues those blocks for repair,
+// QueueMissingForRepair deletes the presence records of blocks that are not on disk, queues those blocks for repair,
 // and returns their number. Use it when the metadata store is older or newer than the disk, as after a
 // restore.
-func ForgetMissing(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
+func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
 	for after, more := (Hash{}), true; more; {
 		page, err := disk.List(ctx, after, listMax)
 		if err != nil {
 			return gone, err
 		}
-		from, to := append(presentKey(after), 0), presentEnd()
+		from, to := append(presenceKey(after), 0), presenceKeysEnd()
 		if more = len(page) == listMax; more {
 			after = page[len(page)-1]
-			to = append(presentKey(after), 0)
+			to = append(presenceKey(after), 0)
 		}
 		onDisk := map[Hash]bool{}
 		for _, h := range page {

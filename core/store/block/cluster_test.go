@@ -35,14 +35,14 @@ type testCluster struct {
 	// commit is how long commits take, of nodes that boot from now on.
 	commit time.Duration
 	// markers says when deleted references go, of nodes that boot from now on.
-	gc table.GC
+	gc table.GCConfig
 }
 
 // testNode is a machine of a cluster and the block store that runs on it.
 type testNode struct {
 	*testcluster.Host
 	c     *testCluster
-	kv    *memkv.Image
+	kv    *memkv.DiskImage
 	disk  *disk.Image
 	more  []*disk.Image // further disks, of nodes that boot from now on
 	drain bool          // the first disk, if there are more
@@ -76,9 +76,9 @@ func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error { o.n.stale 
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
 	t.Helper()
 	c := &testCluster{
-		Cluster: testcluster.New(t, testcluster.Flat(n, roundTrip), roundTrip, o, simnet.DefaultOptions())}
+		Cluster: testcluster.New(t, testcluster.FlatTopology(n, roundTrip), roundTrip, o, simnet.DefaultOptions())}
 	for _, host := range c.Hosts {
-		h := &testNode{Host: host, c: c, kv: memkv.NewImage(), disk: disk.NewImage()}
+		h := &testNode{Host: host, c: c, kv: memkv.NewDiskImage(), disk: disk.NewImage()}
 		c.nodes = append(c.nodes, h)
 		h.boot()
 	}
@@ -109,7 +109,7 @@ func (h *testNode) compose() {
 	h.store = block.New(block.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows,
 		Rows: refs, Topology: topology, Quorum: h.Quorum, Endpoint: h.Endpoint, Group: h.Group, Jobs: h.Jobs,
 		Spool: h.disk.Spool})
-	if err := h.store.Prepare(); err != nil {
+	if err := h.store.LoadJobState(); err != nil {
 		panic(err)
 	}
 	h.Endpoint.Start()
@@ -122,9 +122,9 @@ func (h *testNode) openDisks() (block.Disk, error) {
 	if len(h.more) == 0 {
 		return disk.Open(h.Env, h.disk)
 	}
-	var parts []block.Part
+	var parts []block.MemberDisk
 	for i, image := range append([]*disk.Image{h.disk}, h.more...) {
-		p := block.Part{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
+		p := block.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
 		if d, err := disk.Open(h.Env, image); err != nil {
 			p.Failed = err
 		} else {
@@ -168,7 +168,7 @@ func (h *testNode) put(data []byte, owner byte) error {
 }
 
 func put(ctx context.Context, s *block.Store, data []byte, owner byte) error {
-	buf, _, err := s.Fill(ctx, bytes.NewReader(data), block.SizeMax)
+	buf, _, err := s.BufferUpload(ctx, bytes.NewReader(data), block.SizeMax)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func refOf(owner byte) block.Ref {
 // release marks the owner's reference to a block deleted.
 func (h *testNode) release(owner byte, hashes ...block.Hash) error {
 	return h.do(func(ctx context.Context, s *block.Store) error {
-		return s.Release(ctx, block.Owner{owner}, hashes)
+		return s.DeleteReferences(ctx, block.Owner{owner}, hashes)
 	})
 }
 
@@ -199,7 +199,7 @@ func (h *testNode) fence(g migration.Guard) {
 func (h *testNode) refers(hash block.Hash) (n int) {
 	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) error {
-		refs, _, err := s.References(nil, 1000)
+		refs, _, err := s.ListReferences(nil, 1000)
 		for _, r := range refs {
 			if r.Hash == hash {
 				n++
@@ -256,7 +256,7 @@ func (c *testCluster) wantAll(blocks ...[]byte) {
 func (h *testNode) wantMissing(want int64) {
 	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) error {
-		n, err := s.Missing(0, 0xffff)
+		n, err := s.CountMissing(0, 0xffff)
 		if err == nil && (n != want || s.Backlog() != want) {
 			h.c.T.Errorf("%s misses %d blocks, by its own count %d, want %d", h.Name, n, s.Backlog(), want)
 		}
@@ -276,7 +276,7 @@ func some(n, size int) (blocks [][]byte) {
 // A node that was down while blocks were written resyncs them automatically, except for blocks whose last
 // reference was deleted in the meantime.
 func TestResyncAfterAbsence(t *testing.T) {
-	for _, mutant := range sched.Variants("block: reference does not fetch its block") {
+	for _, mutant := range sched.MutantsToTest("block: reference does not fetch its block") {
 		c := newTestCluster(t, 3, sched.Options{Seed: 1, Shuffle: true, YieldPerMille: 30,
 			Mutants: []string{mutant}})
 		a, late := c.nodes[0], c.nodes[2]
@@ -347,7 +347,7 @@ func TestResyncWaitsForACopy(t *testing.T) {
 
 // Resync fetches blocks with fewer copies first, regardless of their hashes.
 func TestResyncOrder(t *testing.T) {
-	for _, mutant := range sched.Variants("block: resync in the order of hashes") {
+	for _, mutant := range sched.MutantsToTest("block: resync in the order of hashes") {
 		first := rareFirst(t, mutant)
 		if caught := first < 40; caught != (mutant != "") {
 			t.Errorf("mutant %q: of the rare blocks %d of 40 came first", mutant, first)
@@ -378,7 +378,7 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 		}
 	}
 	late.boot()
-	late.Jobs.Find(block.ResyncJob).SetSpeed(10_000)
+	late.Jobs.Find(block.ResyncJob).SetSpeedLimit(10_000)
 	if err := c.Sched.RunUntil(time.Minute, func() bool { return len(late.disk.Files()) == 48 }); err != nil {
 		t.Fatal(err)
 	}
@@ -387,7 +387,7 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 			first++
 		}
 	}
-	late.Jobs.Find(block.ResyncJob).SetSpeed(0)
+	late.Jobs.Find(block.ResyncJob).SetSpeedLimit(0)
 	c.Run(time.Minute)
 	late.wantMissing(0)
 	return first

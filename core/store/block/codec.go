@@ -37,21 +37,21 @@ var ErrCorrupt = rpc.RegisterError("block.corrupt", errors.New("block corrupt"))
 // HashOf returns the hash of a block's content.
 func HashOf(data []byte) Hash { return blake3.Sum256(data) }
 
-// codecs converts blocks to and from their stored form.
-type codecs struct {
+// blockCodec converts blocks to and from their stored form.
+type blockCodec struct {
 	env      rt.Env
 	compress bool
 	encoders *coderPool[*encoder]
 	decoders *coderPool[*decoder]
 }
 
-func newCodecs(env rt.Env, compress bool) *codecs {
-	return &codecs{env: env, compress: compress, encoders: newCoderPool(env, newEncoder),
+func newBlockCodec(env rt.Env, compress bool) *blockCodec {
+	return &blockCodec{env: env, compress: compress, encoders: newCoderPool(env, newEncoder),
 		decoders: newCoderPool(env, newDecoder)}
 }
 
 // encodeStored converts buf's content to its stored form, in place.
-func (f *codecs) encodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
+func (f *blockCodec) encodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
 	if len(buf.Data) > SizeMax {
 		rt.Break("block of %d bytes, at most %d", len(buf.Data), SizeMax)
 	}
@@ -67,7 +67,7 @@ func (f *codecs) encodeStored(ctx context.Context, buf *Buffer) ([]byte, error) 
 
 // tryCompress compresses buf's content if compression is enabled and saves at least gainMin percent, and
 // reports whether it did.
-func (f *codecs) tryCompress(ctx context.Context, buf *Buffer) (bool, error) {
+func (f *blockCodec) tryCompress(ctx context.Context, buf *Buffer) (bool, error) {
 	data := buf.Data
 	if !f.compress || len(data) < compressMin {
 		return false, nil
@@ -77,25 +77,25 @@ func (f *codecs) tryCompress(ctx context.Context, buf *Buffer) (bool, error) {
 		return false, err
 	}
 	defer f.encoders.release(e)
-	if n := min(len(data), sampleSize); n < len(data) && gainPercent(n, len(e.encode(data[:n]))) < gainMin {
+	if n := min(len(data), sampleSize); n < len(data) && compressionGainPercent(n, len(e.encode(data[:n]))) < gainMin {
 		return false, nil
 	}
 	out := e.encode(data)
 	f.env.Charge(rt.Zstd, len(data))
-	if gainPercent(len(data), len(out)) < gainMin {
+	if compressionGainPercent(len(data), len(out)) < gainMin {
 		return false, nil
 	}
 	buf.Data = append(buf.mem[:0], out...)
 	return true, nil
 }
 
-// gainPercent returns the size reduction from a to b, as a percentage of a.
-func gainPercent(a, b int) int { return (a - b) * 100 / a }
+// compressionGainPercent returns the size reduction from a to b, as a percentage of a.
+func compressionGainPercent(a, b int) int { return (a - b) * 100 / a }
 
 // verifyStored checks that stored is a valid stored form of block h.
 //
 // Errors: ErrCorrupt, or the context's error.
-func (f *codecs) verifyStored(ctx context.Context, stored []byte, h Hash) error {
+func (f *blockCodec) verifyStored(ctx context.Context, stored []byte, h Hash) error {
 	_, err := f.decodeAndVerify(ctx, stored, h, nil)
 	return err
 }
@@ -104,11 +104,11 @@ func (f *codecs) verifyStored(ctx context.Context, stored []byte, h Hash) error 
 // which may overlap stored.
 //
 // Errors: as verifyStored.
-func (f *codecs) decodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+func (f *blockCodec) decodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
 	return f.decodeAndVerify(ctx, stored, h, dst[:0])
 }
 
-func (f *codecs) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+func (f *blockCodec) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
 	if len(stored) == 0 || len(stored) > SizeMax+trailerLen {
 		return nil, fmt.Errorf("block %v: invalid stored size of %d bytes: %w", h, len(stored), ErrCorrupt)
 	}
@@ -135,7 +135,7 @@ func (f *codecs) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst
 	return append(dst, out...), nil
 }
 
-func (f *codecs) checkHash(content []byte, h Hash) error {
+func (f *blockCodec) checkHash(content []byte, h Hash) error {
 	f.env.Charge(rt.BLAKE3, len(content))
 	if got := HashOf(content); got != h {
 		return fmt.Errorf("block %v: %d bytes hash to %v: %w", h, len(content), got, ErrCorrupt)

@@ -51,11 +51,11 @@ type Disk interface {
 	// may not be included.
 	List(ctx context.Context, after Hash, max int) ([]Hash, error)
 	// Usage returns the disk's total and free space.
-	Usage(ctx context.Context) (Usage, error)
+	Usage(ctx context.Context) (DiskUsage, error)
 }
 
-// Usage is the total and free space of a disk, in bytes.
-type Usage struct {
+// DiskUsage is the total and free space of a disk, in bytes.
+type DiskUsage struct {
 	Total int64
 	Free  int64 // space available to Write, excluding any reserve
 }

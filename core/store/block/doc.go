@@ -2,14 +2,18 @@
 // bytes, is addressed by the BLAKE3 hash of its content, and is stored, optionally compressed, on the
 // replicas that the cluster layout assigns to that hash. Identical blocks are stored once per replica.
 //
-// A block is kept for as long as it has a live reference ([Ref]). Each reference names an [Owner], such as an
-// object version, and is a replicated table row stored on the block's own replicas by the same call that
-// stores the block.
+// A block is kept for as long as it has a live, that is undeleted, reference ([Ref]). Each reference names an
+// [Owner], such as an object version, and is a replicated table row stored on the block's own replicas by the
+// same call that stores the block.
 //
-// [Store] is the entry point. A node calls [RegisterTables], [New], [Store.Prepare] and [Store.Start].
-// Writers use [Store.Fill] and [Store.Put], readers use [Store.Get] and [Store.Deliver], and [Store.Release]
-// deletes references. Three background jobs maintain the local [Disk]: resync fetches missing blocks, removal
-// deletes unreferenced blocks, and scrub detects corruption.
+// A presence record is an entry in a node's metadata store, not replicated, which states that the block's
+// file is durable on that node. A block is present on a node if it has such a record. The stored form of a
+// block is its plain or compressed content followed by one byte that identifies the encoding.
+//
+// [Store] is the entry point. A node calls [RegisterTables], [New], [Store.LoadJobState] and [Store.Start].
+// Writers use [Store.BufferUpload] and [Store.Put], readers use [Store.Get] and [Store.NewDownloadReader],
+// and [Store.DeleteReferences] deletes references. Three background jobs maintain the local [Disk]: resync
+// fetches missing blocks, removal deletes unreferenced blocks, and scrub detects corruption.
 //
 // # Guarantees
 //
@@ -19,8 +23,8 @@
 //  3. A replica serializes all operations on one hash. A write first makes the file durable, then commits the
 //     presence record and the reference in one transaction, and only then responds.
 //  4. A replica fetches every block that has a live local reference but is not present, starting with the
-//     blocks that have the fewest copies; [Store.Missing] counts them. A block without live references is
-//     removed after a delay.
+//     blocks that have the fewest copies; [Store.CountMissing] counts them. A block without live references
+//     is removed after a delay.
 //  5. All transfers use buffers from fixed-size pools, which bounds a node's memory use.
 //
 // DESIGN.md describes the invariants and protocols.

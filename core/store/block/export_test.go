@@ -24,7 +24,7 @@ func (s *Store) Known(h Hash) (bool, error) { return s.isPresent(h) }
 
 // Forget deletes the record of a present block, without a change to the queues.
 func (s *Store) Forget(ctx context.Context, h Hash) error {
-	return s.kv.Update(ctx, func(w kv.Writer) error { w.Delete(presentKey(h)); return nil })
+	return s.kv.Update(ctx, func(w kv.Writer) error { w.Delete(presenceKey(h)); return nil })
 }
 
 // Backlog is the counted length of the repair queue.
@@ -37,7 +37,7 @@ func (s *Store) DiskOf() Disk { return s.disk }
 func (s *Store) ReportCorruption(h Hash) { s.reportUnreadable(h, ErrCorrupt) }
 
 // AwaitPending waits at this node for the blocks that a row refers to.
-func (s *Store) AwaitPending(ctx context.Context, pending ...Pending) error {
+func (s *Store) AwaitPending(ctx context.Context, pending ...PendingBlock) error {
 	needs, err := MarshalPending(pending)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (s *Store) RefRow(h Hash, o Owner) (row replica.Row, err error) {
 			err = errors.New("no such reference")
 		}
 		if err == nil {
-			row, err = s.rows.refs.Row(o[:], v)
+			row, err = s.rows.refs.EncodeRow(o[:], v)
 		}
 		return err
 	})

@@ -30,8 +30,8 @@ type fetchCall struct {
 	bytesSeen int64 // total bytes received from the replica at the last progress check
 }
 
-// beginCall records the start time and initial byte count of a fetch from a replica.
-func (s *Store) beginCall(c *fetchCall, from rt.NodeID) {
+// markFetchStart records the start time and initial byte count of a fetch from a replica.
+func (s *Store) markFetchStart(c *fetchCall, from rt.NodeID) {
 	c.started = s.env.Now()
 	c.bytesSeen, _ = s.transferStats(from)
 }
@@ -51,12 +51,12 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 	if calls[0].buf, err = s.reading.acquire(ctx); err != nil {
 		return nil, err
 	}
-	s.beginCall(&calls[0], nodes[0])
-	round := quorum.Start(s.quorum, nodes, 1, getTimeout,
+	s.markFetchStart(&calls[0], nodes[0])
+	round := quorum.StartRound(s.quorum, nodes, 1, getTimeout,
 		func(ctx context.Context, from rt.NodeID) (*Buffer, error) {
 			return s.fetchInto(ctx, h, from, size, calls[slices.Index(nodes, from)].buf)
 		})
-	defer s.closeRound(round)
+	defer s.closeFetchRound(round)
 	e := &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", h), Need: 1, Of: len(nodes)}
 	for asked := 1; ; {
 		reply, err := round.Next(ctx, s.topology.HedgeDelay(nodes[asked-1:asked])+hedgeSlack)
@@ -78,7 +78,7 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 		case reply.Err == nil:
 			return reply.Value, nil
 		default:
-			e.Causes = append(e.Causes, quorum.Cause{Node: s.topology.Describe(reply.Node), Err: reply.Err})
+			e.Causes = append(e.Causes, quorum.ReplicaCause{Node: s.topology.Describe(reply.Node), Err: reply.Err})
 			if asked == len(nodes) {
 				continue
 			}
@@ -86,7 +86,7 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 				return nil, err
 			}
 		}
-		s.beginCall(&calls[asked], nodes[asked])
+		s.markFetchStart(&calls[asked], nodes[asked])
 		asked++
 		round.CallNext()
 	}
@@ -101,10 +101,11 @@ func (s *Store) isProgressing(from rt.NodeID, c *fetchCall) bool {
 	return progressed && (usual == 0 || s.env.Now()-c.started < usual)
 }
 
-// closeRound cancels the remaining fetches of a round and releases the buffers of late responses.
-func (s *Store) closeRound(round *quorum.Round[*Buffer]) {
+// closeFetchRound cancels the remaining fetches of a block from its replicas, and releases the buffers of
+// late responses.
+func (s *Store) closeFetchRound(round *quorum.Round[*Buffer]) {
 	round.Close()
-	round.Drain(func(late *Buffer) { late.Release() })
+	round.DrainReplies(func(late *Buffer) { late.Release() })
 }
 
 // fetchInto reads a block from one node into buf, verifies it, and returns buf. It releases buf on error.
@@ -158,24 +159,24 @@ func (s *Store) receiveStored(ctx context.Context, h Hash, from rt.NodeID, size 
 		return nil, err
 	}
 	defer body.Close()
-	return readAll(buf.Data[:0], countingReader{body, arrived})
+	return readAllBounded(buf.Data[:0], byteCountingReader{body, arrived})
 }
 
-// countingReader adds the number of bytes read to a shared counter.
-type countingReader struct {
+// byteCountingReader adds the number of bytes read to a shared counter.
+type byteCountingReader struct {
 	io.Reader
 	n *atomic.Int64
 }
 
 // Read implements io.Reader.
-func (p countingReader) Read(b []byte) (int, error) {
+func (p byteCountingReader) Read(b []byte) (int, error) {
 	n, err := p.Reader.Read(b)
 	p.n.Add(int64(n))
 	return n, err
 }
 
-// readAll reads a stored block into dst. It returns ErrCorrupt if the block exceeds the capacity of dst.
-func readAll(dst []byte, r io.Reader) ([]byte, error) {
+// readAllBounded reads a stored block into dst. It returns ErrCorrupt if the block exceeds the capacity of dst.
+func readAllBounded(dst []byte, r io.Reader) ([]byte, error) {
 	for {
 		if len(dst) == cap(dst) {
 			var more [1]byte

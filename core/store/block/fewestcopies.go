@@ -9,10 +9,10 @@ import (
 	"granary/core/lib/kv"
 )
 
-// byFewestCopies returns up to limit queued blocks that some replica holds, those with the fewest copies
+// listQueuedByFewestCopies returns up to limit queued blocks that some replica holds, those with the fewest copies
 // first. During a layout migration, ties are broken by migration step, because a partition can leave its old
 // node only after its last block has arrived here.
-func (s *Store) byFewestCopies(limit int) ([]Hash, error) {
+func (s *Store) listQueuedByFewestCopies(limit int) ([]Hash, error) {
 	page, err := s.listByRank(rankUnknown+1, rankMany, limit)
 	parts := s.migratingRanges()
 	if err != nil || len(page) == 0 || len(parts) == 0 {
@@ -20,7 +20,7 @@ func (s *Store) byFewestCopies(limit int) ([]Hash, error) {
 	}
 	var ordered []Hash
 	err = s.kv.View(func(r kv.Reader) error {
-		least := r.Get(repairKey(page[0]))
+		least := r.Get(repairQueueKey(page[0]))
 		for _, p := range parts {
 			if least == nil || len(ordered) == limit {
 				return nil

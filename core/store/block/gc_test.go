@@ -19,7 +19,7 @@ import (
 // collectingCluster is a cluster of three that collects deleted references after a minute.
 func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 	c := newTestCluster(t, 3, o)
-	c.gc = table.GC{WriteMax: time.Minute, Interval: 15 * time.Second}
+	c.gc = table.GCConfig{WriteMax: time.Minute, Interval: 15 * time.Second}
 	for _, n := range c.nodes {
 		n.crash()
 		n.boot()
@@ -31,7 +31,7 @@ func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 func (h *testNode) references() (n int) {
 	h.c.T.Helper()
 	h.must(func(context.Context, *block.Store) error {
-		return inventory.ForEachRow(h.rows.Store, func(s inventory.Row) { n++ })
+		return inventory.ForEachRow(h.rows.Store, func(s inventory.RowSummary) { n++ })
 	})
 	return n
 }
@@ -125,7 +125,7 @@ func TestStoryRolledBackStoreDropsReference(t *testing.T) {
 		old.fence(migration.Guard{Newest: 1, ReadFence: 1, Replacement: true})
 		for _, n := range c.nodes[:2] {
 			old.must(func(ctx context.Context, _ *block.Store) error {
-				_, err := old.rows.TakeOver(ctx, n.ID, []rowkey.Range{rowkey.Under(0, 0xffff)},
+				_, err := old.rows.TakeOver(ctx, n.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 					migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 				return err
 			})

@@ -8,16 +8,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Inspect reads this node's copy of a block from disk and verifies it against its hash. It returns nil if the
+// VerifyLocalCopy reads this node's copy of a block from disk and verifies it against its hash. It returns nil if the
 // copy is intact and has a live reference. A corrupt or missing file is queued for repair.
 //
 // Errors: ErrNotFound; ErrCorrupt, also for an unreadable file; errors of the context and the metadata store.
-func (s *Store) Inspect(ctx context.Context, h Hash) error {
+func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 	return s.withHashLock(ctx, h, func() error {
 		kept := false
 		err := s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
 			live, err := s.rows.hasLiveRef(r)
-			kept = live && r.Records().Get(presentKey(h)) != nil
+			kept = live && r.Records().Get(presenceKey(h)) != nil
 			return err
 		})
 		if err != nil || !kept {

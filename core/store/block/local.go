@@ -19,7 +19,7 @@ import (
 // the stored size.
 var keyPresent = []byte("\x02block/present/")
 
-func presentKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...), h[:]...) }
+func presenceKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...), h[:]...) }
 
 // ErrNeedBody means that a replica received a reference without the block's content, and does not have the
 // block.
@@ -55,12 +55,12 @@ func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error 
 	return f()
 }
 
-func sizeRecord(size int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(size)) }
+func encodeStoredSize(size int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(size)) }
 
-func sizeOf(record []byte) int64 { return int64(binary.BigEndian.Uint64(record)) }
+func decodeStoredSize(record []byte) int64 { return int64(binary.BigEndian.Uint64(record)) }
 
 func (s *Store) isPresent(h Hash) (ok bool, err error) {
-	key := presentKey(h)
+	key := presenceKey(h)
 	err = s.kv.View(func(r kv.Reader) error { ok = r.Get(key) != nil; return nil })
 	return ok, err
 }
@@ -108,8 +108,8 @@ func (s *Store) storeLocal(ctx context.Context, h Hash, stored []byte, release f
 	return err
 }
 
-// removeUnrecorded removes a block's file unless the block is recorded as present. The caller must hold the
-// hash lock.
+// removeUnrecorded removes a block's file from disk unless the block has a presence record. The caller must
+// hold the hash lock.
 func (s *Store) removeUnrecorded(ctx context.Context, h Hash) error {
 	if here, err := s.isPresent(h); err != nil || here {
 		return err
@@ -117,9 +117,9 @@ func (s *Store) removeUnrecorded(ctx context.Context, h Hash) error {
 	return s.disk.Remove(ctx, h)
 }
 
-// referLocal durably stores a reference on this node if the block is present and intact. Otherwise it returns
+// addReferenceLocal durably stores a reference on this node if the block is present and intact. Otherwise it returns
 // ErrNeedBody.
-func (s *Store) referLocal(ctx context.Context, h Hash, ref replica.Row, p migration.Plan) error {
+func (s *Store) addReferenceLocal(ctx context.Context, h Hash, ref replica.Row, p migration.Plan) error {
 	return s.withHashLock(ctx, h, func() error {
 		have, err := s.isIntact(ctx, h)
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 
 const (
 	// LostMax is the maximum number of blocks per call of ListLost or MarkLost.
-	LostMax = haveBatchMax
+	LostMax = presenceQueryMax
 	// lostRefsMax is the maximum number of references reported per LostBlock.
 	lostRefsMax = 64
 	// searchTimeout is the time a cluster member has to search its disks for blocks.
@@ -54,7 +54,7 @@ func (s *Store) CountUnavailable() (int64, error) {
 func (s *Store) ListLost(after Hash) ([]LostBlock, error) {
 	var list []LostBlock
 	for _, r := range []repairRank{rankConfirmedMissing, rankMarkedLost, rankUnavailable} {
-		lo := append(rankKey(r, after), 0)
+		lo := append(repairRankKey(r, after), 0)
 		page, err := s.listRankRange(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), LostMax)
 		if err != nil {
 			return nil, err
@@ -106,7 +106,7 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 		if rejections[i] != nil {
 			continue
 		}
-		lost, err := s.lostRows(h)
+		lost, err := s.refsWithLostMark(h)
 		if err != nil {
 			return nil, err
 		}
@@ -127,8 +127,8 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 	return rejections, nil
 }
 
-// lostRows returns this node's live references to a block, with the lost mark set.
-func (s *Store) lostRows(h Hash) (rows []replica.Row, err error) {
+// refsWithLostMark returns this node's live references to a block, with the lost mark set.
+func (s *Store) refsWithLostMark(h Hash) (rows []replica.Row, err error) {
 	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
 		var failed error
 		err := s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
@@ -136,7 +136,7 @@ func (s *Store) lostRows(h Hash) (rows []replica.Row, err error) {
 				return true
 			}
 			v.Lost |= 1
-			row, err := s.rows.refs.Row(slices.Clone(owner), v)
+			row, err := s.rows.refs.EncodeRow(slices.Clone(owner), v)
 			rows, failed = append(rows, row), err
 			return err == nil
 		})
@@ -149,15 +149,15 @@ func (s *Store) lostRows(h Hash) (rows []replica.Row, err error) {
 // error naming a member that has a copy, or nil.
 func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, error) {
 	members := s.topology.DataHolders()
-	req := &haveRequest{}
+	req := &presenceQuery{}
 	for _, h := range hashes {
 		req.Hashes = append(req.Hashes, h[:])
 	}
-	have, failed := make([]*haveResponse, len(members)), make([]error, len(members))
+	have, failed := make([]*presenceResponse, len(members)), make([]error, len(members))
 	err := rt.Each(ctx, s.env, "seek", len(members), len(members), func(ctx context.Context, i int) error {
 		ctx, cancel := s.env.WithTimeout(ctx, searchTimeout)
 		defer cancel()
-		resp, err := methodSeek.Call(ctx, s.endpoint, members[i], req)
+		resp, err := methodSearchDisks.Call(ctx, s.endpoint, members[i], req)
 		if err == nil && len(resp.Have) != len(hashes) {
 			err = rpc.ErrMalformed
 		}
@@ -181,21 +181,21 @@ func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, e
 	return rejections, nil
 }
 
-// methodSeek is sent to every member before blocks are marked lost, to ask which of them are on its disks,
+// methodSearchDisks is sent to every member before blocks are marked lost, to ask which of them are on its disks,
 // regardless of its presence records.
-var methodSeek = rpc.NewMethod[haveRequest, haveResponse]("block.seek", rpc.Meta)
+var methodSearchDisks = rpc.NewMethod[presenceQuery, presenceResponse]("block.seek", rpc.Meta)
 
-// handleSeek searches this node's disks for blocks, ignoring presence records. It fails if any disk is
+// handleSearchDisks searches this node's disks for blocks, ignoring presence records. It fails if any disk is
 // offline.
-func (s *Store) handleSeek(ctx context.Context, _ rt.NodeID, req *haveRequest) (*haveResponse, error) {
-	hashes, err := parseHashes(req.Hashes, haveBatchMax)
+func (s *Store) handleSearchDisks(ctx context.Context, _ rt.NodeID, req *presenceQuery) (*presenceResponse, error) {
+	hashes, err := parseHashes(req.Hashes, presenceQueryMax)
 	if err != nil {
 		return nil, err
 	}
-	if absent := OfflineDisks(s.Parts()); len(absent) > 0 {
+	if absent := OfflineDiskErrors(s.MemberDisks()); len(absent) > 0 {
 		return nil, errors.Join(absent...)
 	}
-	resp := &haveResponse{Have: make([]byte, len(hashes))}
+	resp := &presenceResponse{Have: make([]byte, len(hashes))}
 	for i, h := range hashes {
 		err := s.withHashLock(ctx, h, func() error {
 			whole, err := s.searchDisks(ctx, h)
@@ -269,8 +269,8 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 	if len(req.Rows) != len(hashes) {
 		return nil, fmt.Errorf("%d rows for %d blocks: %w", len(req.Rows), len(hashes), rpc.ErrMalformed)
 	}
-	return nil, s.changeFenced(ctx, hashes, req.Plan, func(tx *replica.Tx, i int) error {
-		if tx.Records().Get(presentKey(hashes[i])) != nil {
+	return nil, s.updateRefsIfPlanCurrent(ctx, hashes, req.Plan, func(tx *replica.Tx, i int) error {
+		if tx.Records().Get(presenceKey(hashes[i])) != nil {
 			return fmt.Errorf("block %v: %w", hashes[i], errBlockPresent)
 		}
 		if err := tx.ApplyRows(req.Rows[i : i+1]); err != nil {

@@ -22,7 +22,7 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 	for _, n := range c.nodes[:3] {
 		ids = append(ids, n.ID)
 	}
-	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.Majority(1, ids)}}
+	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, ids)}}
 	if err := c.nodes[0].put(data, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func (h *testNode) markLost(hash block.Hash) (why error) {
 func (h *testNode) missing() (n int64) {
 	h.c.T.Helper()
 	h.must(func(_ context.Context, s *block.Store) (err error) {
-		n, err = s.Missing(0, 0xffff)
+		n, err = s.CountMissing(0, 0xffff)
 		return err
 	})
 	return n
@@ -100,7 +100,7 @@ func TestMarkLost(t *testing.T) {
 	c.Run(time.Minute)
 	a.crash()
 	a.boot()
-	c.View.Live = append(c.View.Live, layout.Majority(1, []rt.NodeID{a.ID, late.ID, c.nodes[4].ID}))
+	c.View.Live = append(c.View.Live, layout.MajorityQuorumSet(1, []rt.NodeID{a.ID, late.ID, c.nodes[4].ID}))
 	c.Run(5 * time.Minute)
 	for _, n := range c.nodes {
 		if n.refers(h) != 1 {
@@ -190,7 +190,7 @@ func TestStoryMarkedLostAndFound(t *testing.T) {
 			t.Fatal("what turned up was not adopted")
 		}
 		b.crash() // before anybody else has it
-		c.View.Live = append(c.View.Live, layout.Majority(1, []rt.NodeID{late.ID}))
+		c.View.Live = append(c.View.Live, layout.MajorityQuorumSet(1, []rt.NodeID{late.ID}))
 		c.Run(5 * time.Minute)
 		if late.refers(h) != 1 {
 			t.Fatal("the references were not taken over")

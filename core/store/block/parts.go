@@ -2,8 +2,8 @@ package block
 
 import "fmt"
 
-// Part describes one member disk of a MultiDisk.
-type Part struct {
+// MemberDisk describes one member disk of a MultiDisk.
+type MemberDisk struct {
 	ID   string // permanent identifier; empty only for an unknown disk
 	Name string // path of the disk, for messages
 	Disk Disk   // nil if it could not be opened
@@ -18,36 +18,36 @@ type Part struct {
 // a block on its home disk and removes it from the others.
 type MultiDisk interface {
 	Disk
-	// Parts returns the current state of the member disks, in a stable order.
-	Parts() []Part
-	// Home returns the index in Parts of the disk on which a block belongs, or -1 if no disk is in use.
-	Home(Hash) int
-	// Watch registers f to be called whenever a disk fails, replacing any earlier function. f must not block.
-	Watch(f func())
+	// MemberDisks returns the current state of the member disks, in a stable order.
+	MemberDisks() []MemberDisk
+	// HomeDisk returns the index in Parts of the disk on which a block belongs, or -1 if no disk is in use.
+	HomeDisk(Hash) int
+	// OnDiskFailure registers f to be called whenever a disk fails, replacing any earlier function. f must not block.
+	OnDiskFailure(f func())
 }
 
 // soleDisk is the ID and name of a node's disk if it is not a MultiDisk.
 const soleDisk = "the disk"
 
-// Parts returns this node's disks.
-func (s *Store) Parts() []Part {
+// MemberDisks returns this node's disks.
+func (s *Store) MemberDisks() []MemberDisk {
 	if p, ok := s.disk.(MultiDisk); ok {
-		return p.Parts()
+		return p.MemberDisks()
 	}
-	return []Part{{ID: soleDisk, Name: soleDisk, Disk: s.disk, Weight: 1}}
+	return []MemberDisk{{ID: soleDisk, Name: soleDisk, Disk: s.disk, Weight: 1}}
 }
 
 // homeDisk returns the index in Parts of the disk on which a block belongs.
 func (s *Store) homeDisk(h Hash) int {
 	if p, ok := s.disk.(MultiDisk); ok {
-		return p.Home(h)
+		return p.HomeDisk(h)
 	}
 	return 0
 }
 
-// OfflineDisks returns one error for each offline disk in parts, in order, with the disk's path and the
+// OfflineDiskErrors returns one error for each offline disk in parts, in order, with the disk's path and the
 // cause.
-func OfflineDisks(parts []Part) (errs []error) {
+func OfflineDiskErrors(parts []MemberDisk) (errs []error) {
 	for _, p := range parts {
 		if p.Failed != nil {
 			errs = append(errs, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Failed))

@@ -14,51 +14,52 @@ import (
 	"granary/core/store/table"
 )
 
-// Pending describes a block that is one copy short of its write quorum. Copies are in flight to Holders, and
+// PendingBlock describes a block that is one copy short of its write quorum. Copies are in flight to Holders, and
 // any one of them makes the block durable.
-type Pending struct {
+type PendingBlock struct {
 	Hash    Hash           `cbor:"1,keyasint"`
 	Owner   Owner          `cbor:"2,keyasint"`
 	Holders []rt.NodeID    `cbor:"3,keyasint"`
 	Plan    migration.Plan `cbor:"4,keyasint,omitzero"` // layout plan under which the block is being written
 }
 
-// MarshalPending encodes pending blocks as the preconditions of table.Speculative.
-func MarshalPending(pending []Pending) ([]byte, error) { return codec.Marshal(pending) }
+// MarshalPending encodes blocks that are one copy short of their write quorum as the preconditions of a
+// table.SpeculativeCommit write, which commits only once they are durable.
+func MarshalPending(pending []PendingBlock) ([]byte, error) { return codec.Marshal(pending) }
 
 const (
 	// pendingMax and holdersMax limit the pending blocks per speculative write and the holders per pending
 	// block.
 	pendingMax = 64
 	holdersMax = 64
-	// heldCallsMax limits the methodHeld calls waiting on this node. It is half of the concurrent calls
+	// awaitDurableCallsMax limits the methodAwaitDurable calls waiting on this node. It is half of the concurrent calls
 	// allowed per peer (see rpc.Config), so that they cannot crowd out a peer's other calls.
-	heldCallsMax = 512
+	awaitDurableCallsMax = 512
 )
 
-type heldRequest struct {
+type awaitDurableRequest struct {
 	Hash  Hash           `cbor:"1,keyasint"`
 	Owner Owner          `cbor:"2,keyasint"`
 	Plan  migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
-type heldResponse struct{}
+type awaitDurableResponse struct{}
 
-// methodHeld is sent by a replica of an object row to a replica of one of its blocks. It returns once the
+// methodAwaitDurable is sent by a replica of an object row to a replica of one of its blocks. It returns once the
 // block is durable there, so that a speculative write can commit.
-var methodHeld = rpc.NewMethod[heldRequest, heldResponse]("block.held", rpc.Meta)
+var methodAwaitDurable = rpc.NewMethod[awaitDurableRequest, awaitDurableResponse]("block.held", rpc.Meta)
 
-// pendingOf reports whether a block is exactly one copy short of its quorum and all outstanding replicas are
-// distant. Speculation gains no time with a nearby replica, which can respond to the coordinator as quickly
-// as to any other node.
-func (s *Store) pendingOf(h Hash, owner Owner, view migration.View, tally *quorum.Tally) (p Pending,
+// asPendingBlock returns the PendingBlock for a block write that is exactly one copy short of its quorum, if
+// all outstanding replicas are distant. A speculative write gains no time with a nearby replica, which can
+// respond to the coordinator as quickly as to any other node.
+func (s *Store) asPendingBlock(h Hash, owner Owner, view migration.View, tally *quorum.Tally) (p PendingBlock,
 	ok bool) {
 	if len(view.Live) != 1 || tally.StoredCount() == 0 || tally.StoredCount() != view.Live[0].Write-1 {
 		return p, false
 	}
 	left := slices.DeleteFunc(slices.Clone(view.Targets()), tally.Answered)
 	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.isFar(n) })
-	return Pending{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
+	return PendingBlock{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
 }
 
 // awaitPending waits until the pending blocks of a speculative write are durable, by asking their replicas in
@@ -66,7 +67,7 @@ func (s *Store) pendingOf(h Hash, owner Owner, view migration.View, tally *quoru
 //
 // Errors: table.ErrPrecondition if a block has no outstanding replica in this zone.
 func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
-	var pending []Pending
+	var pending []PendingBlock
 	if err := codec.Unmarshal(needs, &pending); err != nil {
 		return err
 	}
@@ -85,8 +86,8 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 	defer group.Cancel()
 	for i, p := range pending {
 		group.Go("wait for a block", func(ctx context.Context) error {
-			_, err := methodHeld.Call(ctx, s.endpoint, near[i],
-				&heldRequest{Hash: p.Hash, Owner: p.Owner, Plan: p.Plan})
+			_, err := methodAwaitDurable.Call(ctx, s.endpoint, near[i],
+				&awaitDurableRequest{Hash: p.Hash, Owner: p.Owner, Plan: p.Plan})
 			if err != nil {
 				group.Cancel() // one failure decides the outcome
 			}
@@ -96,12 +97,13 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 	return group.Wait()
 }
 
-// handleHeld waits until a block and its owner's reference are durable on this node under the coordinator's
+// handleAwaitDurable waits until a block and its owner's reference are durable on this node under the coordinator's
 // plan. A copy stored behind the fence of a newer layout does not count toward that plan's quorum.
 //
 // Errors: table.ErrPrecondition, ErrReferenceDeleted, migration.ErrOldLayout, or the error from storing the
 // block.
-func (s *Store) handleHeld(ctx context.Context, _ rt.NodeID, req *heldRequest) (*heldResponse, error) {
+func (s *Store) handleAwaitDurable(ctx context.Context, _ rt.NodeID,
+	req *awaitDurableRequest) (*awaitDurableResponse, error) {
 	if !s.heldCalls.TryAcquire(1) {
 		return nil, table.ErrPrecondition
 	}
@@ -171,11 +173,11 @@ func (s *Store) isDurable(h Hash, owner Owner, p migration.Plan) (held bool, err
 		if _, err := migration.AdmitWrite(s.env, r, p); err != nil {
 			return err
 		}
-		ref, ok, err := s.rows.refs.GetAt(r, h[:], owner[:])
+		ref, ok, err := s.rows.refs.GetKV(r, h[:], owner[:])
 		if err == nil && ok && !ref.isLive() {
 			err = fmt.Errorf("block %v: %w", h, ErrReferenceDeleted)
 		}
-		held = ok && r.Get(presentKey(h)) != nil
+		held = ok && r.Get(presenceKey(h)) != nil
 		return err
 	})
 	return held, err

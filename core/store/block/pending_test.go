@@ -21,9 +21,9 @@ func (h *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, 
 		ctx, cancel := h.Env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		start := h.Env.Now()
-		var pending []block.Pending
+		var pending []block.PendingBlock
 		for _, b := range blocks {
-			pending = append(pending, block.Pending{Hash: block.HashOf(b), Owner: block.Owner{1},
+			pending = append(pending, block.PendingBlock{Hash: block.HashOf(b), Owner: block.Owner{1},
 				Holders: []rt.NodeID{h.ID}, Plan: p})
 		}
 		err := s.AwaitPending(ctx, pending...)
@@ -37,7 +37,7 @@ func (h *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, 
 // live and the store is not fenced off from that plan.
 func TestAwaitPending(t *testing.T) {
 	old, later := migration.Plan{Newest: 1, Anchor: 1}, migration.Guard{Newest: 2, Since: 1, Synced: 2}
-	for _, mutant := range sched.Variants("speculative: copies of any layout count") {
+	for _, mutant := range sched.MutantsToTest("speculative: copies of any layout count") {
 		c := newTestCluster(t, 3, sched.Options{Seed: 1, Mutants: []string{mutant}})
 		b, data := c.nodes[1], some(1, 4000)[0]
 		if err := c.nodes[0].put(data, 1); err != nil {

@@ -75,8 +75,8 @@ func TestPoolIsBounded(t *testing.T) {
 		if err := g.Wait(); err != nil || got != 8 {
 			t.Errorf("%d of 8 got a buffer: %v", got, err)
 		}
-		if p.limit.InUse() != 0 {
-			t.Errorf("at rest: %d used", p.limit.InUse())
+		if p.limit.UnitsInUse() != 0 {
+			t.Errorf("at rest: %d used", p.limit.UnitsInUse())
 		}
 	})
 }
@@ -137,14 +137,14 @@ func TestStragglersYieldBuffers(t *testing.T) {
 		lag()
 		stuck = true
 		waits("stuck calls", 0)
-		if len(p.stragglers) != 0 || p.limit.InUse() != 0 {
-			t.Errorf("%d lag, %d used", len(p.stragglers), p.limit.InUse())
+		if len(p.stragglers) != 0 || p.limit.UnitsInUse() != 0 {
+			t.Errorf("%d lag, %d used", len(p.stragglers), p.limit.UnitsInUse())
 		}
 	})
 }
 
 func TestRefLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) refRow {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) refRow {
 		if rapid.Bool().Draw(t, "zero") {
 			return refRow{}
 		}
@@ -161,7 +161,7 @@ func TestStoredFormRoundTrip(t *testing.T) {
 	rand.NewChaCha8([32]byte{}).Read(random)
 	for _, compress := range []bool{false, true} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
-			p, f := newBufferPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
+			p, f := newBufferPool(env, env.NewPool(), "test", 2), newBlockCodec(env, compress)
 			for name, data := range map[string][]byte{
 				"empty": nil, "byte": {7}, "small": bytes.Repeat([]byte("ab"), 300), "random": random,
 				"zeros": make([]byte, SizeMax), "half": append(bytes.Clone(random[:SizeMax/2]),
@@ -170,14 +170,14 @@ func TestStoredFormRoundTrip(t *testing.T) {
 			} {
 				checkForm(ctx, t, p, f, name, data)
 			}
-			if p.limit.InUse() != 0 {
-				t.Errorf("%d buffers in use", p.limit.InUse())
+			if p.limit.UnitsInUse() != 0 {
+				t.Errorf("%d buffers in use", p.limit.UnitsInUse())
 			}
 		})
 	}
 }
 
-func checkForm(ctx context.Context, t *testing.T, p *bufferPool, f *codecs, name string, data []byte) {
+func checkForm(ctx context.Context, t *testing.T, p *bufferPool, f *blockCodec, name string, data []byte) {
 	t.Helper()
 	buf, err := p.acquire(ctx)
 	if err != nil {
@@ -222,7 +222,7 @@ func checkForm(ctx context.Context, t *testing.T, p *bufferPool, f *codecs, name
 // bounded memory.
 func TestDecompressionBomb(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		f := newCodecs(env, true)
+		f := newBlockCodec(env, true)
 		e := newEncoder()
 		bomb := bytes.Clone(e.encode(make([]byte, 64<<20)))
 		frame := e.encode(make([]byte, SizeMax))
@@ -241,7 +241,7 @@ func TestDecompressionBomb(t *testing.T) {
 // TestReadAll: a replica's response is limited to exactly the buffer's capacity.
 func TestReadAll(t *testing.T) {
 	for n := range 12 {
-		got, err := readAll(make([]byte, 0, 8), bytes.NewReader(make([]byte, n)))
+		got, err := readAllBounded(make([]byte, 0, 8), bytes.NewReader(make([]byte, n)))
 		if n <= 8 && (err != nil || len(got) != n) || n > 8 && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%d bytes into 8: %d, %v", n, len(got), err)
 		}
@@ -253,7 +253,7 @@ func BenchmarkForm(b *testing.B) {
 	for name, compress := range map[string]bool{"plain": false, "zstd": true} {
 		b.Run(name, func(b *testing.B) {
 			inSim(b, func(ctx context.Context, env *sched.Env) {
-				p, f := newBufferPool(env, env.NewPool(), "test", 2), newCodecs(env, compress)
+				p, f := newBufferPool(env, env.NewPool(), "test", 2), newBlockCodec(env, compress)
 				b.SetBytes(SizeMax)
 				b.ReportAllocs()
 				for range b.N {

@@ -52,48 +52,48 @@ const (
 	rankUnavailable      repairRank = 0xff // no reachable replica holds the block, and some replicas did not respond
 )
 
-func repairKey(h Hash) []byte {
+func repairQueueKey(h Hash) []byte {
 	k := binary.BigEndian.AppendUint16(append([]byte(nil), keyRepair...), uint16(layout.PrefixOf(h[:])))
 	return append(k, h[:]...)
 }
 
-func rankKey(r repairRank, h Hash) []byte {
+func repairRankKey(r repairRank, h Hash) []byte {
 	return append(append(append([]byte(nil), keyRank...), byte(r)), h[:]...)
 }
 
-func deleteKey(due int64, h Hash) []byte {
+func deleteQueueKey(due int64, h Hash) []byte {
 	k := binary.BigEndian.AppendUint64(append([]byte(nil), keyDelete...), uint64(due))
 	return append(k, h[:]...)
 }
 
 // queueRepair adds a block to the repair queue, and reports whether it was newly added.
 func queueRepair(w kv.Writer, h Hash, why repairCause) bool {
-	key := repairKey(h)
+	key := repairQueueKey(h)
 	if w.Get(key) != nil {
 		return false
 	}
 	w.Put(key, []byte{byte(rankUnknown), byte(why)})
-	w.Put(rankKey(rankUnknown, h), []byte{})
+	w.Put(repairRankKey(rankUnknown, h), []byte{})
 	return true
 }
 
 // unqueueRepair removes a block from the repair queue. It reports whether the block was queued, and for which
 // cause.
 func unqueueRepair(w kv.Writer, h Hash) (was bool, why repairCause) {
-	key := repairKey(h)
+	key := repairQueueKey(h)
 	old := w.Get(key)
 	if old == nil {
 		return false, 0
 	}
 	why = repairCause(old[1])
-	w.Delete(rankKey(repairRank(old[0]), h))
+	w.Delete(repairRankKey(repairRank(old[0]), h))
 	w.Delete(key)
 	return true, why
 }
 
 // repairReason returns why a block is in the repair queue; ok is false if it is not queued.
 func repairReason(r kv.Reader, h Hash) (why repairCause, ok bool) {
-	old := r.Get(repairKey(h))
+	old := r.Get(repairQueueKey(h))
 	if old == nil {
 		return 0, false
 	}
@@ -103,14 +103,14 @@ func repairReason(r kv.Reader, h Hash) (why repairCause, ok bool) {
 // setRepairRank changes the rank of a block if it is still in the repair queue. A block marked lost gets
 // rankMarkedLost instead of rankConfirmedMissing or rankUnavailable.
 func setRepairRank(w kv.Writer, h Hash, to repairRank) {
-	if old := w.Get(repairKey(h)); old != nil {
+	if old := w.Get(repairQueueKey(h)); old != nil {
 		rewriteRepairEntry(w, h, repairRank(old[0]), to, repairCause(old[1]))
 	}
 }
 
 // setMarkedLost changes whether a block in the repair queue is marked lost.
 func setMarkedLost(w kv.Writer, h Hash, markedLost bool) {
-	old := w.Get(repairKey(h))
+	old := w.Get(repairQueueKey(h))
 	switch {
 	case old == nil || (repairCause(old[1]) == reasonMarkedLost) == markedLost:
 	case markedLost:
@@ -124,13 +124,13 @@ func rewriteRepairEntry(w kv.Writer, h Hash, was, to repairRank, why repairCause
 	if (to == rankUnavailable || to == rankConfirmedMissing) && why == reasonMarkedLost {
 		to = rankMarkedLost
 	}
-	w.Delete(rankKey(was, h))
-	w.Put(repairKey(h), []byte{byte(to), byte(why)})
-	w.Put(rankKey(to, h), []byte{})
+	w.Delete(repairRankKey(was, h))
+	w.Put(repairQueueKey(h), []byte{byte(to), byte(why)})
+	w.Put(repairRankKey(to, h), []byte{})
 }
 
-// checkQueues validates a queue record or the scrub state. known is false for any other record.
-func checkQueues(key, value []byte) (known bool, err error) {
+// checkQueueRecord validates a queue record or the scrub state. known is false for any other record.
+func checkQueueRecord(key, value []byte) (known bool, err error) {
 	if bytes.Equal(key, keyScrub) {
 		_, err := codec.Load[scrubState](value, kindScrub)
 		return true, err
@@ -154,7 +154,7 @@ func checkQueues(key, value []byte) (known bool, err error) {
 
 // listByRank returns up to limit queued blocks with ranks in [from, to], in rank order.
 func (s *Store) listByRank(from, to repairRank, limit int) ([]Hash, error) {
-	return s.listRankRange(rankKey(from, Hash{}), kv.PrefixEnd(rankKey(to, Hash{})[:len(keyRank)+1]), limit)
+	return s.listRankRange(repairRankKey(from, Hash{}), kv.PrefixEnd(repairRankKey(to, Hash{})[:len(keyRank)+1]), limit)
 }
 
 // listRankRange returns up to limit blocks from the key range [lo, hi) of the rank index.
@@ -169,20 +169,21 @@ func (s *Store) listRankRange(lo, hi []byte, limit int) (page []Hash, err error)
 	return page, err
 }
 
-// countMax is the number of records counted per read transaction.
+// countMax is the number of records that countKeys scans per read transaction.
 const countMax = 10_000
 
-// Missing returns the number of blocks with hash prefixes from first to last that have live references on
+// CountMissing returns the number of blocks with hash prefixes from first to last that have live references on
 // this node but are not present. It excludes blocks that are marked lost and held by no reachable replica.
 //
 // Errors: any error from the metadata store. Cost: one scan of the repair queue, in short transactions.
-func (s *Store) Missing(first, last layout.Prefix) (n int64, err error) {
+func (s *Store) CountMissing(first, last layout.Prefix) (n int64, err error) {
 	return s.countQueued(first, last, rankMarkedLost)
 }
 
-// Recoverable is like Missing, but excludes blocks that every other replica has confirmed it lacks. No copy
-// of such a block will arrive; most are left by uploads that ended before a second replica had the block.
-func (s *Store) Recoverable(first, last layout.Prefix) (n int64, err error) {
+// CountRecoverable is like CountMissing, but excludes blocks that every other replica has confirmed it lacks.
+// No copy of such a block will arrive; most are left by uploads that ended before a second replica had the
+// block.
+func (s *Store) CountRecoverable(first, last layout.Prefix) (n int64, err error) {
 	return s.countQueued(first, last, rankConfirmedMissing, rankMarkedLost)
 }
 
@@ -193,9 +194,9 @@ func (s *Store) countQueued(first, last layout.Prefix, except ...repairRank) (n 
 	return s.countKeys(lo, hi, func(record []byte) bool { return !slices.Contains(except, repairRank(record[0])) })
 }
 
-// countRank counts the queued blocks of a rank.
+// countRank counts the blocks in the repair queue that have the given priority.
 func (s *Store) countRank(r repairRank) (int64, error) {
-	lo := rankKey(r, Hash{})[:len(keyRank)+1]
+	lo := repairRankKey(r, Hash{})[:len(keyRank)+1]
 	return s.countKeys(lo, kv.PrefixEnd(lo), nil)
 }
 
@@ -221,15 +222,15 @@ func (s *Store) countKeys(lo, hi []byte, counts func(record []byte) bool) (n int
 	}
 }
 
-// deleteEntry is an entry of the delete queue.
-type deleteEntry struct {
+// deleteQueueEntry is an unreferenced block that is scheduled for removal, with its key in the delete queue.
+type deleteQueueEntry struct {
 	key  []byte
 	hash Hash
 }
 
 // dueDeletions returns up to limit entries of the delete queue that are due, and the time until the next
 // entry is due.
-func (s *Store) dueDeletions(limit int) (page []deleteEntry, next time.Duration, err error) {
+func (s *Store) dueDeletions(limit int) (page []deleteQueueEntry, next time.Duration, err error) {
 	now := s.wallMillis(0)
 	next = s.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
 	err = s.kv.View(func(r kv.Reader) error {
@@ -239,7 +240,7 @@ func (s *Store) dueDeletions(limit int) (page []deleteEntry, next time.Duration,
 				next = min(next, time.UnixMilli(due).UTC().Sub(time.UnixMilli(now).UTC()))
 				return false
 			}
-			page = append(page, deleteEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
+			page = append(page, deleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
 			return len(page) < limit
 		})
 		return nil

@@ -5,21 +5,21 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Reference is a live reference together with the hash of its block.
-type Reference struct {
+// BlockRef is a live reference together with the hash of its block.
+type BlockRef struct {
 	Hash Hash
 	Ref
 }
 
-// References returns up to max of this node's live references in storage order, starting at cursor from, or
+// ListReferences returns up to max of this node's live references in storage order, starting at cursor from, or
 // at the beginning if from is nil. next is the cursor of the following page, or nil at the end. A page may be
 // empty even though more follow.
-func (s *Store) References(from []byte, max int) (page []Reference, next []byte, err error) {
+func (s *Store) ListReferences(from []byte, max int) (page []BlockRef, next []byte, err error) {
 	next, err = s.rows.refs.Walk(s.tables.Store, from, max, func(at replica.Address, row refRow) {
 		if !row.isLive() || len(at.Sort) != len(Owner{}) {
 			return
 		}
-		page = append(page, Reference{Hash: Hash(at.PK), Ref: row.toRef(at.Sort)})
+		page = append(page, BlockRef{Hash: Hash(at.PK), Ref: row.toRef(at.Sort)})
 	})
 	return page, next, err
 }

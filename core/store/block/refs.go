@@ -70,17 +70,17 @@ const RefDeleted = "reference-deleted"
 var ErrReferenceDeleted = rpc.RegisterError("block.given_up",
 	errors.New("the upload of this block was aborted"))
 
-// Rows holds the reference table of this package, as registered by RegisterTables.
-type Rows struct {
+// RefTable holds the reference table of this package, as registered by RegisterTables.
+type RefTable struct {
 	refs *replica.Table[refRow]
 	// store owns the queues that the table hooks update. New sets it before any row is merged.
 	store *Store
 }
 
 // RegisterTables adds this package's tables to a node's registry.
-func RegisterTables(r *replica.Registry) *Rows {
-	rows := &Rows{}
-	rows.refs = replica.Register(r, replica.Def[refRow]{ID: replica.BlockRef, Name: "block reference",
+func RegisterTables(r *replica.Registry) *RefTable {
+	rows := &RefTable{}
+	rows.refs = replica.Register(r, replica.TableDef[refRow]{ID: replica.BlockRef, Name: "block reference",
 		Kind: kindRef, Version: 1, PKLen: len(Hash{}), Join: refRow.Join,
 		ListHooks: replica.ListHooks[refRow]{Live: refRow.isLive},
 		GCHooks: replica.GCHooks[refRow]{
@@ -103,7 +103,7 @@ func RegisterTables(r *replica.Registry) *Rows {
 }
 
 // onMove updates the repair and delete queues when a layout migration moves a reference to other nodes.
-func (r *Rows) onMove(tx *replica.Tx, at replica.Address, _ refRow) error {
+func (r *RefTable) onMove(tx *replica.Tx, at replica.Address, _ refRow) error {
 	if r.store == nil {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (r *Rows) onMove(tx *replica.Tx, at replica.Address, _ refRow) error {
 
 // onCollect updates the repair and delete queues when a reference is removed because other replicas have
 // collected it.
-func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, was refRow) error {
+func (r *RefTable) onCollect(tx *replica.Tx, at replica.Address, was refRow) error {
 	if r.store == nil || !was.isLive() {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, was refRow) error {
 
 // onRepair updates the repair and delete queues after a corrupt reference row is repaired. The row's previous
 // value is unknown.
-func (r *Rows) onRepair(tx *replica.Tx, at replica.Address, is *refRow) error {
+func (r *RefTable) onRepair(tx *replica.Tx, at replica.Address, is *refRow) error {
 	switch {
 	case r.store == nil:
 		return nil
@@ -133,7 +133,7 @@ func (r *Rows) onRepair(tx *replica.Tx, at replica.Address, is *refRow) error {
 
 // onReferenceRemoved updates the queues after a reference is deleted or removed. If no live reference
 // remains, the block leaves the repair queue and, if present, enters the delete queue.
-func (r *Rows) onReferenceRemoved(tx *replica.Tx, at replica.Address) error {
+func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error {
 	h, w := Hash(at.PK), tx.Records()
 	live, err := r.anyRef(&tx.Reader, at.Sort, refRow.isLive)
 	if err != nil {
@@ -145,8 +145,8 @@ func (r *Rows) onReferenceRemoved(tx *replica.Tx, at replica.Address) error {
 	if was, _ := unqueueRepair(w, h); was {
 		tx.AfterCommit(r.store.resync.countDequeued)
 	}
-	if w.Get(presentKey(h)) != nil {
-		w.Put(deleteKey(r.store.wallMillis(r.store.currentRemoveDelay()), h), []byte{})
+	if w.Get(presenceKey(h)) != nil {
+		w.Put(deleteQueueKey(r.store.wallMillis(r.store.currentRemoveDelay()), h), []byte{})
 		tx.AfterCommit(r.store.removal.countEnqueued)
 	}
 	return nil
@@ -155,14 +155,14 @@ func (r *Rows) onReferenceRemoved(tx *replica.Tx, at replica.Address) error {
 // onMerge updates the queues in the transaction that merges a reference, regardless of its origin. The first
 // live reference to an absent block queues its repair, and the deletion of the last live reference queues its
 // removal.
-func (r *Rows) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, joined refRow) error {
+func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, joined refRow) error {
 	h, w := Hash(at.PK), tx.Records()
 	switch {
 	case r.store == nil:
 	case !joined.isLive() && (old == nil || old.isLive()):
 		return r.onReferenceRemoved(tx, at)
 	case !joined.isLive() || old != nil && old.isMarkedLost() == joined.isMarkedLost():
-	case w.Get(presentKey(h)) != nil:
+	case w.Get(presenceKey(h)) != nil:
 		if joined.isMarkedLost() {
 			return r.refs.Merge(tx, at.Sort, joined.clearLost())
 		}
@@ -183,7 +183,7 @@ func (r refRow) clearLost() refRow {
 
 // updateMarkedLost updates a block's repair queue entry, which is marked lost exactly if all of the block's
 // live references are.
-func (r *Rows) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
+func (r *RefTable) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
 	h := Hash(at.PK)
 	why, needed := repairReason(tx.Records(), h)
 	if !needed {
@@ -201,13 +201,13 @@ func (r *Rows) updateMarkedLost(tx *replica.Tx, at replica.Address) error {
 }
 
 // clearLostRows returns the rows that clear the lost mark from a block's live references.
-func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err error) {
+func (r *RefTable) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err error) {
 	var failed error
-	err = r.refs.ScanAt(at, h[:], func(sort []byte, v refRow) bool {
+	err = r.refs.ScanKV(at, h[:], func(sort []byte, v refRow) bool {
 		if !v.isLive() || !v.isMarkedLost() {
 			return true
 		}
-		row, err := r.refs.Row(bytes.Clone(sort), v.clearLost())
+		row, err := r.refs.EncodeRow(bytes.Clone(sort), v.clearLost())
 		rows, failed = append(rows, row), err
 		return err == nil
 	})
@@ -215,14 +215,14 @@ func (r *Rows) clearLostRows(at kv.Reader, h Hash) (rows []replica.Row, err erro
 }
 
 // hasLiveRef reports whether the block selected by the reader has a live reference.
-func (r *Rows) hasLiveRef(rows *replica.Reader) (bool, error) {
+func (r *RefTable) hasLiveRef(rows *replica.Reader) (bool, error) {
 	return r.anyRef(rows, nil, refRow.isLive)
 }
 
 // anyRef reports whether any reference to a block satisfies matches. The search starts at owner from and
 // wraps around. References often change in order, so starting at the first one would rescan all changed
 // references every time.
-func (r *Rows) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
+func (r *RefTable) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bool) (found bool, err error) {
 	visit := func(_ []byte, v refRow) bool {
 		found = matches(v)
 		return !found
@@ -235,8 +235,8 @@ func (r *Rows) anyRef(rows *replica.Reader, from []byte, matches func(refRow) bo
 
 // tombstoneRow returns the row that marks an owner's reference as deleted, whether or not the reference
 // exists.
-func (r *Rows) tombstoneRow(o Owner, at hlc.Stamp) (replica.Row, error) {
-	return r.refs.Row(o[:], refRow{Deleted: at})
+func (r *RefTable) tombstoneRow(o Owner, at hlc.Stamp) (replica.Row, error) {
+	return r.refs.EncodeRow(o[:], refRow{Deleted: at})
 }
 
 // toRef converts the row of the given owner to a Ref.
@@ -246,10 +246,10 @@ func (r refRow) toRef(owner []byte) Ref {
 	return ref
 }
 
-func (r *Rows) encodeRef(ref Ref) (replica.Row, error) {
+func (r *RefTable) encodeRef(ref Ref) (replica.Row, error) {
 	row := refRow{Bucket: ref.Bucket, Key: []byte(ref.Key), Part: ref.Part, Created: ref.Created}
 	if ref.Upload != [16]byte{} {
 		row.Upload = ref.Upload[:]
 	}
-	return r.refs.Row(ref.Owner[:], row)
+	return r.refs.EncodeRow(ref.Owner[:], row)
 }

@@ -37,14 +37,14 @@ type releaseResponse struct{}
 // references.
 var methodRelease = rpc.NewMethod[releaseRequest, releaseResponse]("block.release", rpc.Meta)
 
-// Release permanently marks an owner's references to the given blocks as deleted. The caller must have
+// DeleteReferences permanently marks an owner's references to the given blocks as deleted. The caller must have
 // established that the owner no longer exists. Release returns once a write quorum of every live replica set
 // of each block has the marks, and updates the remaining replicas in the background. References that a
 // replica has not seen are marked too, so that a late write is refused. Release is idempotent.
 //
 // Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been released.
 // Cost: 1 round trip per 256 hashes.
-func (s *Store) Release(ctx context.Context, owner Owner, hashes []Hash) error {
+func (s *Store) DeleteReferences(ctx context.Context, owner Owner, hashes []Hash) error {
 	for page := range slices.Chunk(hashes, releaseBatchMax) {
 		if err := s.releaseBatch(ctx, owner, page); err != nil {
 			return err
@@ -92,15 +92,15 @@ func (s *Store) updateReferences(ctx context.Context, page []Hash, call func(con
 
 func samePlan(a, b migration.View) bool { return a.Plan() == b.Plan() }
 
-// updateReferencesOnce makes one attempt at updateReferences. It returns the failures of the first block that
-// misses its quorum.
+// updateReferencesOnce sends a reference change to the replicas once, without retrying under a newer layout.
+// It returns the failures of the first block that misses its quorum.
 func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches []replicaBatch, views []migration.View,
-	call func(context.Context, replicaBatch) error) ([]quorum.Failure, error) {
+	call func(context.Context, replicaBatch) error) ([]quorum.ReplicaFailure, error) {
 	nodes := make([]rt.NodeID, len(batches))
 	for i, a := range batches {
 		nodes[i] = a.node
 	}
-	round := quorum.Start(s.quorum, nodes, 0, markTimeout,
+	round := quorum.StartRound(s.quorum, nodes, 0, markTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 			return struct{}{}, call(ctx, batches[slices.Index(nodes, to)])
 		})
@@ -110,7 +110,7 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 	}
 	for reply := range round.Gather(ctx, 0, tallies...) {
 		for _, tally := range tallies {
-			tally.Add(reply.Node, reply.Answer(quorum.Stored))
+			tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		}
 	}
 	for i, tally := range tallies {
@@ -119,7 +119,7 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 			return tally.Failures(), s.quorumError(page[i], tally, round.Err())
 		}
 	}
-	round.Detach(int64(len(page) * len(Hash{})))
+	round.FinishInBackground(int64(len(page) * len(Hash{})))
 	return nil, nil
 }
 
@@ -136,14 +136,14 @@ func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequ
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.changeFenced(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
+	return nil, s.updateRefsIfPlanCurrent(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
 		return s.tables.MergeUnvoted(tx, []replica.Row{row})
 	})
 }
 
-// changeFenced calls change for each block in a single transaction, after checking the plan against the
-// layout fence.
-func (s *Store) changeFenced(ctx context.Context, hashes []Hash, p migration.Plan,
+// updateRefsIfPlanCurrent calls change for each block in a single transaction. It fails with
+// migration.ErrOldLayout if the sender chose the replicas under a layout that this node no longer accepts.
+func (s *Store) updateRefsIfPlanCurrent(ctx context.Context, hashes []Hash, p migration.Plan,
 	change func(tx *replica.Tx, i int) error) error {
 	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range hashes {

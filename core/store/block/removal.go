@@ -29,7 +29,7 @@ type removalJob struct {
 }
 
 func newRemovalJob(s *Store, jobs *job.Registry) *removalJob {
-	return &removalJob{queueBacklog: newBacklog(s.env, jobs.New(RemovalJob, "blocks")), s: s}
+	return &removalJob{queueBacklog: newBacklog(s.env, jobs.NewJob(RemovalJob, "blocks")), s: s}
 }
 
 // currentRemoveDelay returns how long a block is kept after its last live reference is deleted. The delay is
@@ -59,7 +59,7 @@ func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 		if err != nil {
 			return err
 		}
-		return q.job.Pace(ctx, freed)
+		return q.job.Throttle(ctx, freed)
 	})
 	if err != nil {
 		return 0, err
@@ -93,9 +93,9 @@ func (s *Store) removeBlock(ctx context.Context, h Hash) (freed int64, err error
 			if live {
 				return nil
 			}
-			if size := tx.Records().Get(presentKey(h)); size != nil {
-				freed = sizeOf(size)
-				tx.Records().Delete(presentKey(h))
+			if size := tx.Records().Get(presenceKey(h)); size != nil {
+				freed = decodeStoredSize(size)
+				tx.Records().Delete(presenceKey(h))
 			}
 			return nil
 		})
@@ -120,7 +120,7 @@ func (s *Store) removeBlock(ctx context.Context, h Hash) (freed int64, err error
 // queueDelete queues the removal of an unreferenced block.
 func (s *Store) queueDelete(ctx context.Context, h Hash) error {
 	err := s.kv.Update(ctx, func(w kv.Writer) error {
-		w.Put(deleteKey(s.wallMillis(s.currentRemoveDelay()), h), []byte{})
+		w.Put(deleteQueueKey(s.wallMillis(s.currentRemoveDelay()), h), []byte{})
 		return nil
 	})
 	if err == nil {
@@ -130,11 +130,13 @@ func (s *Store) queueDelete(ctx context.Context, h Hash) error {
 }
 
 // ListPresent returns up to max blocks stored on this node, in hash order, starting after the given hash.
-func (s *Store) ListPresent(after Hash, max int) ([]Hash, error) { return s.presentAfter(after, max) }
+func (s *Store) ListPresent(after Hash, max int) ([]Hash, error) {
+	return s.listPresentAfter(after, max)
+}
 
-// presentAfter returns up to limit present blocks in hash order, starting after the given hash.
-func (s *Store) presentAfter(after Hash, limit int) (page []Hash, err error) {
-	lo := append(presentKey(after), 0)
+// listPresentAfter returns up to limit present blocks in hash order, starting after the given hash.
+func (s *Store) listPresentAfter(after Hash, limit int) (page []Hash, err error) {
+	lo := append(presenceKey(after), 0)
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, kv.PrefixEnd(keyPresent), func(k, _ []byte) bool {
 			page = append(page, Hash(k[len(keyPresent):]))

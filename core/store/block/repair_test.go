@@ -37,9 +37,9 @@ func TestStoryCorruptReference(t *testing.T) {
 		head := []byte{rowkey.First, byte(p >> 8), byte(p), byte(replica.BlockRef)}
 		row := slices.Concat(head, h[:], owner[:])
 		draws := []uint64{0, 77} // the first record from the row on, and the bit
-		late.kv.FlipBitFrom(row, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
+		late.kv.FlipValueBitFrom(row, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
 	}
-	if err := c.Model.Rejoin(late.Name); err != nil {
+	if err := c.Model.EndIsolation(late.Name); err != nil {
 		t.Fatal(err)
 	}
 	late.rows.StartScrub()

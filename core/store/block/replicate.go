@@ -30,7 +30,7 @@ type replicatedWrite struct {
 	raw []byte
 	buf *Buffer
 	// pending is the callback described at Store.Put, or nil.
-	pending func(Pending)
+	pending func(PendingBlock)
 }
 
 // payloadSize returns the number of bytes sent to each replica.
@@ -44,12 +44,14 @@ func (c *replicatedWrite) payloadSize() int64 {
 // writeToReplicas sends the write to all replicas and returns once every live replica set has a write quorum.
 func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
 	view := func() (migration.View, error) { return s.topology.View(layout.PrefixOf(c.hash[:])) }
-	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(v migration.View) ([]quorum.Failure, error) {
+	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(v migration.View) ([]quorum.ReplicaFailure,
+		error) {
 		return s.writeToReplicasOnce(ctx, c, v)
 	})
 }
 
-func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, view migration.View) ([]quorum.Failure,
+func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
+	view migration.View) ([]quorum.ReplicaFailure,
 	error) {
 	targets := s.topology.Nearest(view.Targets())
 	if c.buf != nil {
@@ -58,10 +60,10 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, vie
 		}
 	}
 	ended := make([]atomic.Bool, len(targets))
-	round := quorum.Start(s.quorum, targets, 0, putTimeout,
+	round := quorum.StartRound(s.quorum, targets, 0, putTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 			if c.buf == nil {
-				return struct{}{}, s.referAt(ctx, c, to, view.Plan())
+				return struct{}{}, s.addReferenceOnReplica(ctx, c, to, view.Plan())
 			}
 			release := func() {
 				ended[slices.Index(targets, to)].Store(true)
@@ -71,15 +73,15 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, vie
 				release()
 				return struct{}{}, err
 			}
-			return struct{}{}, s.storeAt(ctx, c, to, view.Plan(), release)
+			return struct{}{}, s.storeOnReplica(ctx, c, to, view.Plan(), release)
 		})
 	tally := quorum.NewTally(view, false)
 	for reply := range round.Gather(ctx, 0, tally) {
-		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		s.notifyPending(c, view, tally)
 	}
 	if tally.Verdict(false) == quorum.Acked {
-		round.Detach(c.payloadSize())
+		round.FinishInBackground(c.payloadSize())
 		if c.buf != nil {
 			c.buf.markStraggler(round.Close, func() bool { return s.allUnresponsive(targets, ended) })
 		}
@@ -102,9 +104,9 @@ func (s *Store) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	return open > 0 && silent == open
 }
 
-// storeAt stores the block and its reference on one replica. It calls release as soon as c.raw is no longer
+// storeOnReplica stores the block and its reference on one replica. It calls release as soon as c.raw is no longer
 // needed.
-func (s *Store) storeAt(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan,
+func (s *Store) storeOnReplica(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan,
 	release func()) error {
 	if to == s.env.Self() {
 		return s.storeLocal(ctx, c.hash, c.raw, release, c.row, p)
@@ -117,7 +119,7 @@ func (s *Store) storeAt(ctx context.Context, c *replicatedWrite, to rt.NodeID, p
 // enough parallel connections are free and little other data is in flight to it, and otherwise a single call.
 func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
 	p migration.Plan) (err error) {
-	target, size := s.targetFor(to), int64(len(raw))
+	target, size := s.sendTargetFor(to), int64(len(raw))
 	if s.isFar(to) {
 		target.window.Overdraw(size)
 	} else if err := target.window.Acquire(ctx, size); err != nil {
@@ -136,28 +138,29 @@ func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, h Hash, raw []byte,
 		s.env.Sometimes("a block's lanes failed it", true)
 	}
 	_, body, err := methodPut.CallBody(ctx, s.endpoint, to, &putRequest{Hash: h, Ref: ref, Plan: p},
-		rpc.Bytes(raw))
+		rpc.BytesBody(raw))
 	if err == nil {
 		body.Close()
 	}
 	return err
 }
 
-// referAt stores only the reference on one replica, which must already have the block.
-func (s *Store) referAt(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan) error {
+// addReferenceOnReplica stores only the reference on one replica, which must already have the block.
+func (s *Store) addReferenceOnReplica(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan) error {
 	if to == s.env.Self() {
-		return s.referLocal(ctx, c.hash, c.row, p)
+		return s.addReferenceLocal(ctx, c.hash, c.row, p)
 	}
 	_, err := methodRefer.Call(ctx, s.endpoint, to, &putRequest{Hash: c.hash, Ref: c.row, Plan: p})
 	return err
 }
 
-// notifyPending calls c.pending if the block is now one copy short of its quorum; see pendingOf.
+// notifyPending calls c.pending if the block is now one copy short of its quorum and all outstanding replicas
+// are distant.
 func (s *Store) notifyPending(c *replicatedWrite, view migration.View, tally *quorum.Tally) {
 	if c.pending == nil {
 		return
 	}
-	if p, ok := s.pendingOf(c.hash, c.owner, view, tally); ok {
+	if p, ok := s.asPendingBlock(c.hash, c.owner, view, tally); ok {
 		c.pending(p)
 	}
 }
@@ -180,7 +183,7 @@ func (s *Store) quorumError(h Hash, tally *quorum.Tally, localErr error) error {
 	e := tally.QuorumError(fmt.Sprintf("block %v", h), s.topology.Describe, false)
 	e.Unknown = false
 	if localErr != nil {
-		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: localErr})
+		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: localErr})
 	}
 	return e
 }

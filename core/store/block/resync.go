@@ -47,8 +47,8 @@ type resyncJob struct {
 }
 
 func newResyncJob(s *Store, jobs *job.Registry) *resyncJob {
-	j := jobs.New(ResyncJob, "blocks")
-	j.SetSpeed(resyncSpeed)
+	j := jobs.NewJob(ResyncJob, "blocks")
+	j.SetSpeedLimit(resyncSpeed)
 	return &resyncJob{queueBacklog: newBacklog(s.env, j), s: s}
 }
 
@@ -71,7 +71,7 @@ func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error)
 	if now < q.retryAt {
 		lost, err := q.s.CountUnavailable()
 		noSpace, failed := q.s.countRank(rankNoSpace)
-		return q.retryAt - now, cmp.Or(err, failed, stalledError(lost, noSpace, n-lost-noSpace))
+		return q.retryAt - now, cmp.Or(err, failed, resyncStalledError(lost, noSpace, n-lost-noSpace))
 	}
 	if q.fetched.Swap(0) > 0 {
 		q.backoff = 0
@@ -84,7 +84,7 @@ func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error)
 // It reports whether there was any work.
 func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	for range surveyPagesPerBatch {
-		page, err := q.s.listByRank(rankUnknown, rankUnknown, haveBatchMax)
+		page, err := q.s.listByRank(rankUnknown, rankUnknown, presenceQueryMax)
 		if err != nil {
 			return false, err
 		}
@@ -96,7 +96,7 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 			return true, err
 		}
 	}
-	batch, err := q.s.byFewestCopies(resyncBatch)
+	batch, err := q.s.listQueuedByFewestCopies(resyncBatch)
 	if err != nil {
 		return false, err
 	}
@@ -115,8 +115,8 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	return busy || len(batch) > 0, err
 }
 
-// stalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
-func stalledError(lost, noSpace, markedLost int64) error {
+// resyncStalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
+func resyncStalledError(lost, noSpace, markedLost int64) error {
 	if lost > 0 {
 		return fmt.Errorf("%d blocks are on no reachable replica; granary block lost lists them",
 			lost)
@@ -131,7 +131,7 @@ func stalledError(lost, noSpace, markedLost int64) error {
 // surveyed again.
 func (q *resyncJob) resetStalledRanks(ctx context.Context) error {
 	for {
-		page, err := q.s.listByRank(rankNoSpace, rankUnavailable, haveBatchMax)
+		page, err := q.s.listByRank(rankNoSpace, rankUnavailable, presenceQueryMax)
 		if err != nil || len(page) == 0 {
 			return err
 		}
@@ -211,7 +211,7 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 			s.env.Count("block_resync_total", 1)
 			s.env.Count("block_resync_bytes_total", float64(len(stored)))
 			s.env.Sometimes("resync brought a block", true)
-			return q.job.Pace(ctx, int64(len(stored)))
+			return q.job.Throttle(ctx, int64(len(stored)))
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -234,7 +234,7 @@ func (s *Store) fetchStored(ctx context.Context, h Hash, from rt.NodeID, buf *Bu
 		return nil, err
 	}
 	defer body.Close()
-	stored, err := readAll(buf.mem[:0], body)
+	stored, err := readAllBounded(buf.mem[:0], body)
 	if err != nil {
 		return nil, err
 	}
@@ -309,7 +309,7 @@ func (s *Store) restoreBlock(ctx context.Context, h Hash, stored []byte) error {
 // recordPresent writes a block's presence record. why is the cause of its repair; if the block was marked
 // lost, the mark is cleared from its references.
 func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why repairCause) error {
-	tx.Records().Put(presentKey(h), sizeRecord(size))
+	tx.Records().Put(presenceKey(h), encodeStoredSize(size))
 	s.used.add(h, int64(size))
 	if why != reasonMarkedLost {
 		return nil
@@ -322,34 +322,34 @@ func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why repairCause)
 	return tx.ApplyRows(found)
 }
 
-// haveBatchMax is the maximum number of blocks in one haveRequest.
-const haveBatchMax = 512
+// presenceQueryMax is the maximum number of blocks in one presenceQuery.
+const presenceQueryMax = 512
 
-// haveRequest asks a node which of the listed blocks it holds.
-type haveRequest struct {
+// presenceQuery asks a node which of the listed blocks it holds.
+type presenceQuery struct {
 	Hashes [][]byte `cbor:"1,keyasint"`
 }
 
-// haveResponse has one byte per requested hash: 1 if the block is present, 0 otherwise.
-type haveResponse struct {
+// presenceResponse has one byte per requested hash: 1 if the block is present, 0 otherwise.
+type presenceResponse struct {
 	Have []byte `cbor:"1,keyasint"`
 }
 
-// methodHave is sent between the replicas of blocks to count their copies, so that resync can repair the
+// methodPresenceQuery is sent between the replicas of blocks to count their copies, so that resync can repair the
 // least replicated blocks first.
-var methodHave = rpc.NewMethod[haveRequest, haveResponse]("block.have", rpc.Meta)
+var methodPresenceQuery = rpc.NewMethod[presenceQuery, presenceResponse]("block.have", rpc.Meta)
 
-const haveTimeout = 10 * time.Second
+const presenceQueryTimeout = 10 * time.Second
 
-func (s *Store) handleHave(_ context.Context, _ rt.NodeID, req *haveRequest) (*haveResponse, error) {
-	hashes, err := parseHashes(req.Hashes, haveBatchMax)
+func (s *Store) handlePresenceQuery(_ context.Context, _ rt.NodeID, req *presenceQuery) (*presenceResponse, error) {
+	hashes, err := parseHashes(req.Hashes, presenceQueryMax)
 	if err != nil {
 		return nil, err
 	}
-	resp := &haveResponse{Have: make([]byte, len(hashes))}
+	resp := &presenceResponse{Have: make([]byte, len(hashes))}
 	return resp, s.kv.View(func(r kv.Reader) error {
 		for i, h := range hashes {
-			if r.Get(presentKey(h)) != nil {
+			if r.Get(presenceKey(h)) != nil {
 				resp.Have[i] = 1
 			}
 		}
@@ -380,17 +380,17 @@ func (s *Store) countCopies(ctx context.Context, page []Hash) (counts []int, una
 		return nil, nil, err
 	}
 	counts, unanswered = make([]int, len(page)), make([]bool, len(page))
-	answers := make([]*haveResponse, len(asked))
+	answers := make([]*presenceResponse, len(asked))
 	ask := func(ctx context.Context, i int) error {
-		req := &haveRequest{}
+		req := &presenceQuery{}
 		for _, at := range asked[i].indexes {
 			req.Hashes = append(req.Hashes, page[at][:])
 		}
-		ctx, cancel := s.env.WithTimeout(ctx, haveTimeout)
+		ctx, cancel := s.env.WithTimeout(ctx, presenceQueryTimeout)
 		defer cancel()
 		if asked[i].node != s.env.Self() {
 			// A replica that does not respond counts as having no copy.
-			answers[i], _ = methodHave.Call(ctx, s.endpoint, asked[i].node, req)
+			answers[i], _ = methodPresenceQuery.Call(ctx, s.endpoint, asked[i].node, req)
 		}
 		return nil
 	}

@@ -43,8 +43,8 @@ var (
 
 // ScrubResult is the result of a scrub pass for one disk.
 type ScrubResult struct {
-	Disk    string `cbor:"1,keyasint"` // Part.ID
-	Name    string `cbor:"2,keyasint"` // Part.Name
+	Disk    string `cbor:"1,keyasint"` // MemberDisk.ID
+	Name    string `cbor:"2,keyasint"` // MemberDisk.Name
 	Checked int64  `cbor:"3,keyasint"` // blocks whose content was verified
 	Bytes   int64  `cbor:"4,keyasint"` // bytes read to verify them
 	Bad     int64  `cbor:"5,keyasint"` // corrupt blocks found and queued for repair
@@ -103,8 +103,8 @@ type scrubJob struct {
 }
 
 func newScrubJob(s *Store, jobs *job.Registry) *scrubJob {
-	j := jobs.New(ScrubJob, "blocks")
-	j.SetSpeed(scrubSpeed)
+	j := jobs.NewJob(ScrubJob, "blocks")
+	j.SetSpeedLimit(scrubSpeed)
 	return &scrubJob{s: s, job: j, lock: s.env.NewLock(),
 		reported: rt.NewQueue[Hash](s.env, reportedMax)}
 }
@@ -172,10 +172,11 @@ func (c *scrubJob) saveState(ctx context.Context) error {
 	return c.s.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
 }
 
-// runStep performs the next unit of scrub work. If there is none, it returns how long to sleep.
+// runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or checks the next
+// page of the running pass. If there is no work, it returns how long to sleep.
 func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 	for h, ok := c.reported.TryGet(); ok; h, ok = c.reported.TryGet() {
-		if err := c.checkReported(ctx, h); err != nil {
+		if err := c.checkReportedCorruption(ctx, h); err != nil {
 			return 0, err
 		}
 	}
@@ -211,7 +212,7 @@ func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 
 // disksInUse returns a sorted fingerprint of the disks in use, including whether each accepts new blocks.
 func (c *scrubJob) disksInUse() (ids []string) {
-	for _, p := range c.s.Parts() {
+	for _, p := range c.s.MemberDisks() {
 		if p.Failed == nil {
 			ids = append(ids, fmt.Sprintf("%s %t", p.ID, p.Weight > 0))
 		}
@@ -223,7 +224,7 @@ func (c *scrubJob) disksInUse() (ids []string) {
 // beginPass starts a scrub pass over the current set of disks.
 func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string) error {
 	var disks []ScrubResult
-	for _, p := range c.s.Parts() {
+	for _, p := range c.s.MemberDisks() {
 		r := ScrubResult{Disk: p.ID, Name: p.Name}
 		if p.Failed != nil {
 			r.Failed = p.Failed.Error()
@@ -250,7 +251,7 @@ func (c *scrubJob) resumePass(ctx context.Context) error {
 	c.lock.Lock()
 	seen := c.state.Seen
 	c.lock.Unlock()
-	c.job.Add(seen)
+	c.job.AddDone(seen)
 	return c.saveState(ctx)
 }
 
@@ -279,7 +280,7 @@ func (c *scrubJob) checkNextPage(ctx context.Context) error {
 	}
 	c.state.Seen += int64(n)
 	c.lock.Unlock()
-	c.job.Add(int64(n))
+	c.job.AddDone(int64(n))
 	return c.saveState(ctx)
 }
 
@@ -295,8 +296,8 @@ func (c *scrubJob) endPass(ctx context.Context) error {
 	return c.saveState(ctx)
 }
 
-// updateResult applies f to the current result of the disk with index part.
-func (c *scrubJob) updateResult(part int, f func(*ScrubResult)) {
+// updateDiskResult applies f to the current result of the disk with index part.
+func (c *scrubJob) updateDiskResult(part int, f func(*ScrubResult)) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if part >= 0 && part < len(c.state.Current.Disks) {
@@ -307,7 +308,7 @@ func (c *scrubJob) updateResult(part int, f func(*ScrubResult)) {
 // findMissing looks for recorded blocks that have no file. It merges one page of presence records with the
 // disk listing, in hash order, starting after the given hash.
 func (c *scrubJob) findMissing(ctx context.Context, after Hash) (last Hash, n int, err error) {
-	known, err := c.s.presentAfter(after, listPageSize)
+	known, err := c.s.listPresentAfter(after, listPageSize)
 	if err != nil || len(known) == 0 {
 		return after, 0, err
 	}
@@ -370,10 +371,10 @@ func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 		if err != nil {
 			return err
 		}
-		if size := tx.Records().Get(presentKey(h)); size != nil {
-			s.used.add(h, -sizeOf(size))
+		if size := tx.Records().Get(presenceKey(h)); size != nil {
+			s.used.add(h, -decodeStoredSize(size))
 		}
-		tx.Records().Delete(presentKey(h))
+		tx.Records().Delete(presenceKey(h))
 		if live && queueRepair(tx.Records(), h, reasonLost) {
 			tx.AfterCommit(s.resync.countEnqueued)
 		}
@@ -383,14 +384,14 @@ func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 
 // checkDiskPage checks the next page of files on one disk, starting after the given hash.
 func (c *scrubJob) checkDiskPage(ctx context.Context, part int, after Hash) (last Hash, n int, err error) {
-	parts := c.s.Parts()
+	parts := c.s.MemberDisks()
 	if part >= len(parts) || parts[part].Failed != nil {
 		return after, 0, nil
 	}
 	if c.listedPart != part || len(c.listed) == 0 || c.listed[0].Compare(after) <= 0 {
 		c.listedPart = part
 		if c.listed, err = parts[part].Disk.List(ctx, after, listPageSize); err != nil {
-			c.updateResult(part, func(r *ScrubResult) { r.Failed = err.Error() })
+			c.updateDiskResult(part, func(r *ScrubResult) { r.Failed = err.Error() })
 			return after, 0, nil // continue with the other disks
 		}
 	}
@@ -403,7 +404,8 @@ func (c *scrubJob) checkDiskPage(ctx context.Context, part int, after Hash) (las
 	return last, n, nil
 }
 
-// checkFile checks one file of a disk.
+// checkFile verifies one block file on a disk, and repairs, moves, adopts or removes it as needed. A
+// names-only pass skips files that are recorded as present and on their home disk.
 func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) error {
 	var read int64
 	err := c.s.withHashLock(ctx, h, func() error {
@@ -430,16 +432,16 @@ func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) erro
 		case err != nil:
 			return err
 		case here && intact:
-			return c.checkKnown(ctx, part, d, h, stored)
+			return c.handleIntactFile(ctx, part, d, h, stored)
 		case here:
 			return c.repairDamaged(ctx, part, d, h, buf)
 		}
-		return c.checkUnknown(ctx, part, d, h, stored, intact)
+		return c.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
 	if err != nil {
 		return err
 	}
-	return c.job.Pace(ctx, read)
+	return c.job.Throttle(ctx, read)
 }
 
 // readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
@@ -461,20 +463,20 @@ func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (
 	return stored, false, err
 }
 
-// checkKnown handles an intact file of a present block: it queues the block's removal if it is unreferenced,
+// handleIntactFile handles an intact file of a present block: it queues the block's removal if it is unreferenced,
 // and moves it to its home disk. The caller must hold the hash lock.
-func (c *scrubJob) checkKnown(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	c.updateResult(part, func(r *ScrubResult) { r.Checked, r.Bytes = r.Checked+1, r.Bytes+int64(len(stored)) })
+func (c *scrubJob) handleIntactFile(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	c.updateDiskResult(part, func(r *ScrubResult) { r.Checked, r.Bytes = r.Checked+1, r.Bytes+int64(len(stored)) })
 	if err := c.queueUnreferenced(ctx, h); err != nil {
 		return err
 	}
-	return c.moveHome(ctx, part, d, h, stored)
+	return c.moveToHomeDisk(ctx, part, d, h, stored)
 }
 
 // repairDamaged handles a corrupt file of a present block. If another disk has an intact copy, the corrupt
 // file is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
 func (c *scrubJob) repairDamaged(ctx context.Context, part int, d Disk, h Hash, buf *Buffer) error {
-	c.updateResult(part, func(r *ScrubResult) { r.Bad++ })
+	c.updateDiskResult(part, func(r *ScrubResult) { r.Bad++ })
 	_, whole, err := c.s.readVerified(ctx, c.s.disk, h, buf)
 	switch {
 	case err != nil && !errors.Is(err, ErrNotFound):
@@ -487,13 +489,14 @@ func (c *scrubJob) repairDamaged(ctx context.Context, part int, d Disk, h Hash, 
 	return nil
 }
 
-// moveHome moves an intact block to its home disk. The caller must hold the hash lock.
-func (c *scrubJob) moveHome(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+// moveToHomeDisk moves an intact block to the disk that its hash assigns it to, unless that disk is full. The
+// caller must hold the hash lock.
+func (c *scrubJob) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
 	home := c.s.homeDisk(h)
 	if home == part || home < 0 {
 		return nil
 	}
-	err := c.s.Parts()[home].Disk.Write(ctx, h, stored)
+	err := c.s.MemberDisks()[home].Disk.Write(ctx, h, stored)
 	if errors.Is(err, ErrDiskFull) {
 		return nil // the home disk is full, so leave the block in place
 	}
@@ -501,7 +504,7 @@ func (c *scrubJob) moveHome(ctx context.Context, part int, d Disk, h Hash, store
 		err = d.Remove(ctx, h)
 	}
 	if err == nil {
-		c.updateResult(part, func(r *ScrubResult) { r.Moved++ })
+		c.updateDiskResult(part, func(r *ScrubResult) { r.Moved++ })
 		c.s.env.Sometimes("a block moved to another disk", true)
 	}
 	return err
@@ -521,10 +524,11 @@ func (c *scrubJob) queueUnreferenced(ctx context.Context, h Hash) error {
 	return c.s.queueDelete(ctx, h)
 }
 
-// checkUnknown handles a file without a presence record, left by an interrupted write or removal or unknown
+// handleUnrecordedFile handles a file without a presence record, left by an interrupted write or removal or unknown
 // to a restored metadata store. An intact, referenced file is recorded as present; an unreferenced file is
 // removed after scrubGrace. The caller must hold the hash lock.
-func (c *scrubJob) checkUnknown(ctx context.Context, part int, d Disk, h Hash, stored []byte, intact bool) error {
+func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
+	intact bool) error {
 	s, now := c.s, c.s.wallMillis(0)
 	old, adopted, was := false, false, false
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
@@ -535,15 +539,15 @@ func (c *scrubJob) checkUnknown(ctx context.Context, part int, d Disk, h Hash, s
 			return err
 		}
 		if adopted = live && intact; adopted {
-			w.Delete(unknownKey(h))
+			w.Delete(unrecordedFileKey(h))
 			var why repairCause
 			was, why = unqueueRepair(w, h)
 			return s.recordPresent(tx, h, len(stored), why)
 		}
-		if seen := w.Get(unknownKey(h)); seen == nil {
-			w.Put(unknownKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
-		} else if old = !live && now-sizeOf(seen) > scrubGrace.Milliseconds(); old {
-			w.Delete(unknownKey(h))
+		if seen := w.Get(unrecordedFileKey(h)); seen == nil {
+			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
+		} else if old = !live && now-decodeStoredSize(seen) > scrubGrace.Milliseconds(); old {
+			w.Delete(unrecordedFileKey(h))
 		}
 		return nil
 	})
@@ -553,7 +557,7 @@ func (c *scrubJob) checkUnknown(ctx context.Context, part int, d Disk, h Hash, s
 	if was {
 		s.resync.countDequeued()
 	}
-	c.updateResult(part, func(r *ScrubResult) {
+	c.updateDiskResult(part, func(r *ScrubResult) {
 		r.Unknown++
 		if adopted {
 			r.Adopted++
@@ -563,17 +567,17 @@ func (c *scrubJob) checkUnknown(ctx context.Context, part int, d Disk, h Hash, s
 		if err := d.Remove(ctx, h); err != nil {
 			return err
 		}
-		c.updateResult(part, func(r *ScrubResult) { r.Removed++ })
+		c.updateDiskResult(part, func(r *ScrubResult) { r.Removed++ })
 		s.env.Sometimes("unknown file removed", true)
 	}
 	return nil
 }
 
-func unknownKey(h Hash) []byte { return append(append([]byte(nil), keyUnknown...), h[:]...) }
+func unrecordedFileKey(h Hash) []byte { return append(append([]byte(nil), keyUnknown...), h[:]...) }
 
-// checkReported verifies a block that a reader reported as corrupt, and queues its repair if the report is
+// checkReportedCorruption verifies a block that a reader reported as corrupt, and queues its repair if the report is
 // confirmed.
-func (c *scrubJob) checkReported(ctx context.Context, h Hash) error {
+func (c *scrubJob) checkReportedCorruption(ctx context.Context, h Hash) error {
 	return c.s.withHashLock(ctx, h, func() error {
 		if here, err := c.s.isPresent(h); err != nil || !here {
 			return err

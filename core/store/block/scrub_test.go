@@ -52,7 +52,7 @@ func (h *testNode) scrubbed(names bool) block.ScrubPass {
 // A scrub finds bit rot, unreadable sectors and vanished files, and resync repairs them from the other
 // replicas.
 func TestScrubHeals(t *testing.T) {
-	for _, mutant := range sched.Variants("block: scrub does not repair") {
+	for _, mutant := range sched.MutantsToTest("block: scrub does not repair") {
 		blocks := some(90, 5000)
 		c := clusterWithBlocks(t, sched.Options{Seed: 1, Mutants: []string{mutant}}, blocks)
 		a := c.nodes[0]
@@ -122,11 +122,11 @@ func TestResyncDetectsStaleSurvey(t *testing.T) {
 	c.Run(10 * time.Minute)
 	for i, n := range c.nodes {
 		n.must(func(_ context.Context, s *block.Store) error {
-			missing, err := s.Missing(0, 0xffff)
+			missing, err := s.CountMissing(0, 0xffff)
 			if err != nil {
 				return err
 			}
-			awaited, err := s.Recoverable(0, 0xffff)
+			awaited, err := s.CountRecoverable(0, 0xffff)
 			if missing != 1 || awaited != 0 {
 				t.Errorf("node %d misses %d blocks and waits for %d", i, missing, awaited)
 			}
@@ -138,7 +138,7 @@ func TestResyncDetectsStaleSurvey(t *testing.T) {
 // Files without a presence record are removed after a day. An intact file with a live reference is adopted
 // immediately.
 func TestScrubUnknownFiles(t *testing.T) {
-	for _, mutant := range sched.Variants("block: unknown files stay") {
+	for _, mutant := range sched.MutantsToTest("block: unknown files stay") {
 		blocks := some(9, 5000)
 		c := clusterWithBlocks(t, sched.Options{Seed: 3, Mutants: []string{mutant}}, blocks)
 		a := c.nodes[0]
@@ -178,7 +178,7 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 		}
 	}
 	job := a.Jobs.Find(block.ScrubJob)
-	job.SetSpeed(10_000)
+	job.SetSpeedLimit(10_000)
 	a.Env.SetWallOffset(block.ScrubEvery - 2*time.Hour)
 	c.Run(time.Hour)
 	if now, _ := a.store.ScrubStatus(); now.Began != 0 {

@@ -17,7 +17,7 @@ func (s *Store) handlePut(ctx context.Context, _ rt.NodeID, req *putRequest, bod
 		return nil, rpc.Body{}, err
 	}
 	defer buf.Release()
-	stored, err := readAll(buf.Data[:0], body)
+	stored, err := readAllBounded(buf.Data[:0], body)
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
@@ -28,7 +28,7 @@ func (s *Store) handlePut(ctx context.Context, _ rt.NodeID, req *putRequest, bod
 }
 
 func (s *Store) handleRefer(ctx context.Context, _ rt.NodeID, req *putRequest) (*putResponse, error) {
-	return nil, s.referLocal(ctx, req.Hash, req.Ref, req.Plan)
+	return nil, s.addReferenceLocal(ctx, req.Hash, req.Ref, req.Plan)
 }
 
 // handleGet sends a block's stored form, which the receiver verifies. For resync requests this node verifies
@@ -54,7 +54,7 @@ func (s *Store) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ i
 		}
 		return nil, rpc.Body{}, err
 	}
-	return nil, rpc.Stream(&bufferBody{buf: buf, rest: stored}), nil
+	return nil, rpc.ReaderBody(&bufferBody{buf: buf, rest: stored}), nil
 }
 
 // bufferBody is an RPC response body backed by a Buffer. Close releases the buffer.

@@ -38,8 +38,8 @@ func (r *sourceStats) addSample(d time.Duration) {
 	r.dev += (max(diff, -diff) - r.dev) / 4
 }
 
-// sourceFor returns the statistics of a node, creating them if necessary. The caller must hold s.lock.
-func (s *Store) sourceFor(id rt.NodeID) *sourceStats {
+// sourceStatsFor returns the statistics of a node, creating them if necessary. The caller must hold s.lock.
+func (s *Store) sourceStatsFor(id rt.NodeID) *sourceStats {
 	r := s.sources[id]
 	if r == nil {
 		r = &sourceStats{}
@@ -64,7 +64,7 @@ func (s *Store) orderForRead(replicas []rt.NodeID) []rt.NodeID {
 			rtt.Mean = unknownRTT
 		}
 		s.lock.Lock()
-		cost[id] = rtt.Mean * time.Duration(1+s.sourceFor(id).inFlight)
+		cost[id] = rtt.Mean * time.Duration(1+s.sourceStatsFor(id).inFlight)
 		s.lock.Unlock()
 	}
 	slices.SortStableFunc(nodes, func(a, b rt.NodeID) int { return cmp.Compare(cost[a], cost[b]) })
@@ -77,7 +77,7 @@ func (s *Store) beginFetch(from rt.NodeID) (r *sourceStats, at time.Duration) {
 	at = s.env.Now()
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	r = s.sourceFor(from)
+	r = s.sourceStatsFor(from)
 	r.inFlight++
 	return r, at
 }
@@ -96,7 +96,7 @@ func (s *Store) endFetch(r *sourceStats, started time.Duration, delivered bool) 
 func (s *Store) transferStats(from rt.NodeID) (bytes int64, usual time.Duration) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	r := s.sourceFor(from)
+	r := s.sourceStatsFor(from)
 	return r.received.Load(), r.mean + 4*r.dev
 }
 

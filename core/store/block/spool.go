@@ -16,11 +16,11 @@ import (
 	"granary/core/rt"
 )
 
-// Spool creates a temporary file that holds block content for a slow client. The file is anonymous and
+// SpoolFileFactory creates a temporary file that holds block content for a slow client. The file is anonymous and
 // disappears when it is closed or the process exits.
 //
 // Errors: ErrDiskFull, ErrDisk. The file's WriteAt returns the same errors.
-type Spool func() (SpoolFile, error)
+type SpoolFileFactory func() (SpoolFile, error)
 
 // SpoolFile is the subset of os.File that spooling needs. It is used by one task at a time.
 type SpoolFile interface {
@@ -144,7 +144,7 @@ func (f *spoolStream) WriteTo(w io.Writer) (total int64, err error) {
 // Close implements io.Closer.
 func (f *spoolStream) Close() error { return f.file.Close() }
 
-// Fill reads the next block of a client's upload, up to size bytes, from r into a buffer, and reports whether
+// BufferUpload reads the next block of a client's upload, up to size bytes, from r into a buffer, and reports whether
 // r has reached EOF. The caller must release the buffer.
 //
 // While few uploads are active, Fill reads directly into the buffer. Otherwise it spools the bytes to a
@@ -154,7 +154,7 @@ func (f *spoolStream) Close() error { return f.file.Close() }
 //
 // Errors: any error from r; ErrDiskFull, ErrDisk; rpc.ErrOverloaded if no buffer becomes free in time; the
 // context's error.
-func (s *Store) Fill(ctx context.Context, r io.Reader, size int64) (b *Buffer, eof bool, err error) {
+func (s *Store) BufferUpload(ctx context.Context, r io.Reader, size int64) (b *Buffer, eof bool, err error) {
 	c := limit.ClientFrom(ctx)
 	if !s.filling.TryAcquire(c) {
 		s.env.Sometimes("an upload was spooled", true)
@@ -176,7 +176,8 @@ func (s *Store) Fill(ctx context.Context, r io.Reader, size int64) (b *Buffer, e
 	return b, eof, err
 }
 
-// fillDirect implements Fill by reading directly into a buffer. It releases client c's slot in s.filling.
+// fillDirect reads the next block of an upload directly into a buffer. It releases client c's slot in
+// s.filling.
 func (s *Store) fillDirect(ctx context.Context, c limit.Client, from *uploadReader, size int64) (b *Buffer,
 	eof bool, err error) {
 	defer s.filling.Release(c, 1)
@@ -188,7 +189,8 @@ func (s *Store) fillDirect(ctx context.Context, c limit.Client, from *uploadRead
 	return b, eof, err
 }
 
-// fillViaSpool implements Fill by collecting the block in spool file f before acquiring a buffer.
+// fillViaSpool collects the next block of an upload in the temporary file f, and acquires a buffer only when
+// the block is complete.
 func (s *Store) fillViaSpool(ctx context.Context, f *spoolStream, r io.Reader, size int64) (b *Buffer, eof bool,
 	err error) {
 	for f.size < size && !eof {
@@ -207,8 +209,8 @@ func (s *Store) fillViaSpool(ctx context.Context, f *spoolStream, r io.Reader, s
 	return b, eof, err
 }
 
-// awaitFillSlot waits up to bufferTimeout for a slot in s.filling. cause is the error that prevented
-// spooling.
+// awaitFillSlot waits up to bufferTimeout until an upload may read directly into a buffer. cause is the error
+// that prevented the use of a spool file instead.
 func (s *Store) awaitFillSlot(ctx context.Context, cause error) error {
 	wait, cancel := s.env.WithTimeout(ctx, bufferTimeout)
 	defer cancel()
@@ -249,11 +251,11 @@ func readFull(r io.Reader, p []byte) (n int, eof bool, err error) {
 	return n, eof, nil
 }
 
-// Deliver returns a reader that streams data, a slice of b, to a client, and takes ownership of b. If many
+// NewDownloadReader returns a reader that streams data, a slice of b, to a client, and takes ownership of b. If many
 // downloads are active, it reports busy, moves data to a spool file and releases b immediately. If no spool
 // file can be created, data stays in memory and a slow client may be aborted. The reader is not safe for
 // concurrent use, and the caller must close it.
-func (s *Store) Deliver(b *Buffer, data []byte) (r io.ReadCloser, busy bool) {
+func (s *Store) NewDownloadReader(b *Buffer, data []byte) (r io.ReadCloser, busy bool) {
 	if s.delivering.TryAcquire(1) {
 		return &bufferReader{rest: data, release: func() { b.Release(); s.delivering.Release(1) }}, false
 	}
@@ -304,7 +306,8 @@ func (r *bufferReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo implements io.WriterTo. Without a hold limit, it calls w.Write once.
+// WriteTo implements io.WriterTo. If the buffer may be held indefinitely, it calls w.Write once. Otherwise it
+// writes small chunks, and fails if the client is too slow while others wait for a buffer.
 func (r *bufferReader) WriteTo(w io.Writer) (total int64, err error) {
 	piece := len(r.rest)
 	if r.hold != nil {
@@ -366,7 +369,9 @@ type uploadReader struct {
 // errMovedToSpool interrupts a direct read into a buffer after the upload was moved to a spool file.
 var errMovedToSpool = errors.New("the content was moved to a spool file")
 
-// Read implements io.Reader. Successive calls must pass consecutive slices of the same buffer.
+// Read reads from the client. It fails with errMovedToSpool after moving a slow upload to a spool file, and
+// with rpc.ErrOverloaded if the client has held its buffer for too long. Successive calls must pass
+// consecutive slices of the same buffer.
 func (r *uploadReader) Read(p []byte) (int, error) {
 	if err := r.checkFairShare(); err != nil {
 		return 0, err

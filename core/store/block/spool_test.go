@@ -18,7 +18,7 @@ import (
 )
 
 // crowded returns a store in which other clients hold all the memory that slow clients may have.
-func crowded(env *sched.Env, spool Spool) *Store {
+func crowded(env *sched.Env, spool SpoolFileFactory) *Store {
 	s := &Store{env: env, spool: spool, filling: limit.NewSemaphore(env, 1),
 		delivering: rt.NewSemaphore(env, 1), writing: newBufferPool(env, env.NewPool(), "writing", 2)}
 	s.filling.TryAcquire(limit.Client{})
@@ -37,11 +37,11 @@ func TestSpoolRoundTrip(t *testing.T) {
 				SizeMax}).Draw(t,
 				"bytes")
 			data := bytes.Repeat([]byte("content "), SizeMax/8)[:size]
-			b, eof, err := s.Fill(ctx, iotest.DataErrReader(bytes.NewReader(data)), SizeMax)
+			b, eof, err := s.BufferUpload(ctx, iotest.DataErrReader(bytes.NewReader(data)), SizeMax)
 			if err != nil || !eof && size < SizeMax || !bytes.Equal(b.Data, data) {
 				t.Fatalf("%d bytes became %d, at the end %v, %v", size, len(b.Data), eof, err)
 			}
-			r, _ := s.Deliver(b, b.Data)
+			r, _ := s.NewDownloadReader(b, b.Data)
 			defer r.Close()
 			read := io.ReadAll
 			if rapid.Bool().Draw(t, "written") {
@@ -91,7 +91,7 @@ func TestSlowUploadIsSpooled(t *testing.T) {
 		data := bytes.Repeat([]byte("0123456789"), 3*spoolChunk/10)
 		g := rt.NewGroup(env, ctx)
 		g.Go("slow", func(ctx context.Context) error {
-			b, eof, err := s.Fill(ctx, &trickle{ctx, env, data}, SizeMax)
+			b, eof, err := s.BufferUpload(ctx, &trickle{ctx, env, data}, SizeMax)
 			if err == nil && (!eof || !bytes.Equal(b.Data, data)) {
 				t.Errorf("%d of %d bytes arrived, at the end %v", len(b.Data), len(data), eof)
 			}
@@ -103,11 +103,11 @@ func TestSlowUploadIsSpooled(t *testing.T) {
 		if err := env.Sleep(ctx, 3*time.Second); err != nil {
 			t.Fatal(err)
 		}
-		if s.filling.Full() || s.writing.limit.InUse() > 0 {
+		if s.filling.Full() || s.writing.limit.UnitsInUse() > 0 {
 			t.Error("the slow client holds memory after 3 s")
 		}
-		if err := g.Wait(); err != nil || s.writing.limit.InUse() > 0 {
-			t.Errorf("%v, %d buffers in use", err, s.writing.limit.InUse())
+		if err := g.Wait(); err != nil || s.writing.limit.UnitsInUse() > 0 {
+			t.Errorf("%v, %d buffers in use", err, s.writing.limit.UnitsInUse())
 		}
 	})
 }
@@ -134,19 +134,19 @@ func TestCorruptSpoolIsDetected(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := crowded(env, func() (SpoolFile, error) { return &memFile{rotten: true}, nil })
 		data := make([]byte, 2*spoolChunk)
-		if _, _, err := s.Fill(ctx, bytes.NewReader(data), SizeMax); !errors.Is(err, ErrDisk) {
+		if _, _, err := s.BufferUpload(ctx, bytes.NewReader(data), SizeMax); !errors.Is(err, ErrDisk) {
 			t.Errorf("upload: %v", err)
 		}
 		b, err := s.writing.acquire(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, _ := s.Deliver(b, data)
+		r, _ := s.NewDownloadReader(b, data)
 		defer r.Close()
 		if got, err := io.ReadAll(r); !errors.Is(err, ErrDisk) || len(got) > 0 {
 			t.Errorf("download: %d bytes, %v", len(got), err)
 		}
-		if n := s.writing.limit.InUse(); n > 0 {
+		if n := s.writing.limit.UnitsInUse(); n > 0 {
 			t.Errorf("%d buffers are still held", n)
 		}
 	})
@@ -157,7 +157,7 @@ func TestCorruptSpoolIsDetected(t *testing.T) {
 func TestNoSpool(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := crowded(env, func() (SpoolFile, error) { return nil, ErrDiskFull })
-		if _, _, err := s.Fill(ctx, bytes.NewReader(nil), SizeMax); !errors.Is(err, rpc.ErrOverloaded) {
+		if _, _, err := s.BufferUpload(ctx, bytes.NewReader(nil), SizeMax); !errors.Is(err, rpc.ErrOverloaded) {
 			t.Errorf("while others fill their buffers: %v", err)
 		}
 		env.Go("others end", func() {
@@ -166,9 +166,9 @@ func TestNoSpool(t *testing.T) {
 			}
 			s.filling.Release(limit.Client{}, 1)
 		})
-		b, _, err := s.Fill(ctx, bytes.NewReader([]byte("x")), SizeMax)
-		if err != nil || string(b.Data) != "x" || s.filling.InUse() > 0 {
-			t.Errorf("after them: %v, %d at it", err, s.filling.InUse())
+		b, _, err := s.BufferUpload(ctx, bytes.NewReader([]byte("x")), SizeMax)
+		if err != nil || string(b.Data) != "x" || s.filling.UnitsInUse() > 0 {
+			t.Errorf("after them: %v, %d at it", err, s.filling.UnitsInUse())
 		}
 	})
 }

@@ -43,9 +43,9 @@ type Config struct {
 	Clock    *hlc.Clock
 	Disk     Disk
 	Tables   *table.Tables
-	Rows     *Rows
+	Rows     *RefTable
 	Topology Topology
-	Quorum   *quorum.Engine
+	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group // the node's task group, which runs background work
 	// Jobs is the registry in which the background jobs are reported and controlled. If nil, a private
@@ -57,7 +57,7 @@ type Config struct {
 	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
 	// Spool creates the temporary files that hold the content of slow clients.
-	Spool Spool
+	Spool SpoolFileFactory
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
@@ -71,12 +71,12 @@ type Store struct {
 	clock         *hlc.Clock
 	disk          Disk
 	tables        *table.Tables
-	rows          *Rows
+	rows          *RefTable
 	topology      Topology
-	quorum        *quorum.Engine
+	quorum        *quorum.RoundRunner
 	endpoint      *rpc.Endpoint
 	group         *rt.Group
-	codecs        *codecs
+	codecs        *blockCodec
 	writing       *bufferPool // uploads that this node coordinates
 	reading       *bufferPool // downloads that this node coordinates
 	inbound       *bufferPool // blocks being received from other nodes
@@ -92,7 +92,7 @@ type Store struct {
 	checkSpace  func() error
 	used        usedBytes
 
-	spool      Spool
+	spool      SpoolFileFactory
 	filling    *limit.Semaphore // buffers being filled by uploads
 	delivering *rt.Semaphore    // buffers being drained by downloads
 	readAhead  *rt.Semaphore    // buffers reserved for read-ahead
@@ -106,7 +106,7 @@ type Store struct {
 	transfers    map[transferID]*stripedWrite
 	stripedReads map[transferID]*stripedRead
 	sources      map[rt.NodeID]*sourceStats
-	targets      map[rt.NodeID]*targetState
+	targets      map[rt.NodeID]*sendTarget
 }
 
 type putRequest struct {
@@ -140,7 +140,7 @@ func New(c Config) *Store {
 	free := c.Env.NewPool()
 	buffers := func(name string, limit int64) *bufferPool { return newBufferPool(c.Env, free, name, limit) }
 	s := &Store{env: c.Env, kv: c.KV, clock: c.Clock, disk: c.Disk, tables: c.Tables, rows: c.Rows,
-		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, codecs: newCodecs(c.Env, c.Compress),
+		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, codecs: newBlockCodec(c.Env, c.Compress),
 		spool: c.Spool, filling: limit.NewSemaphore(c.Env, fillingMax),
 		delivering: rt.NewSemaphore(c.Env, deliveringMax), readAhead: rt.NewSemaphore(c.Env, aheadMax),
 		writing: buffers("writing", writingMax), reading: buffers("reading", readingMax),
@@ -148,18 +148,18 @@ func New(c Config) *Store {
 		checking: buffers("checking", checkingMax), resyncing: buffers("healing", resyncTasks),
 		resyncServing: buffers("helping", resyncServingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
-		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*targetState{}, waiters: map[Hash]*blockWaiters{},
-		heldCalls: rt.NewSemaphore(c.Env, heldCallsMax)}
+		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}, waiters: map[Hash]*blockWaiters{},
+		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax)}
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
 	rpc.HandleBody(c.Endpoint, methodGet, s.handleGet)
-	rpc.Handle(c.Endpoint, methodStripe, s.handleStripe)
+	rpc.Handle(c.Endpoint, methodWriteStripe, s.handleWriteStripe)
 	rpc.Handle(c.Endpoint, methodReadStripe, s.handleReadStripe)
 	rpc.Handle(c.Endpoint, methodRefer, s.handleRefer)
-	rpc.Handle(c.Endpoint, methodHave, s.handleHave)
+	rpc.Handle(c.Endpoint, methodPresenceQuery, s.handlePresenceQuery)
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
-	rpc.Handle(c.Endpoint, methodHeld, s.handleHeld)
-	c.Tables.HandleSpeculative(s.awaitPending)
-	rpc.Handle(c.Endpoint, methodSeek, s.handleSeek)
+	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)
+	c.Tables.EnableSpeculativeWrites(s.awaitPending)
+	rpc.Handle(c.Endpoint, methodSearchDisks, s.handleSearchDisks)
 	rpc.Handle(c.Endpoint, methodMarkLost, s.handleMarkLost)
 	if s.checkSpace = c.CheckSpace; s.checkSpace == nil {
 		s.checkSpace = func() error { return nil }
@@ -176,11 +176,11 @@ func New(c Config) *Store {
 	return s
 }
 
-// Prepare loads the queue lengths and scrub state persisted before the last restart. It must be called once,
+// LoadJobState loads the queue lengths and scrub state persisted before the last restart. It must be called once,
 // before any other method.
 //
 // Errors: any error from the metadata store. Cost: a scan of the queues.
-func (s *Store) Prepare() error {
+func (s *Store) LoadJobState() error {
 	missing, err := s.countKeys(keyRepair, kv.PrefixEnd(keyRepair), nil)
 	if err != nil {
 		return err
@@ -197,7 +197,7 @@ func (s *Store) Prepare() error {
 // Start launches the background jobs: resync, removal and scrub.
 func (s *Store) Start() {
 	if d, ok := s.disk.(MultiDisk); ok {
-		d.Watch(s.scrub.job.Wake)
+		d.OnDiskFailure(s.scrub.job.Wake)
 	}
 	s.resync.job.Start(s.group, s.resync.runStep)
 	s.removal.job.Start(s.group, s.removal.removeDue)
@@ -210,7 +210,7 @@ func (s *Store) Start() {
 // ReleaseReadAhead.
 func (s *Store) TryReserveReadAhead(n int) bool {
 	share := 0
-	switch used := s.readingUsed(); {
+	switch used := s.readBuffersUsed(); {
 	case used < readingMax/4:
 		share = readingMax / 4
 	case used < readingMax*3/8:
@@ -231,7 +231,7 @@ func (s *Store) ReleaseReadAhead() { s.readAhead.Release(1) }
 //
 // Errors: *quorum.Error, wrapping replica errors such as ErrDiskFull and ErrReferenceDeleted. Its outcome is
 // never unknown, because no object uses the block yet.
-func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending func(Pending)) error {
+func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending func(PendingBlock)) error {
 	raw, err := s.codecs.encodeStored(ctx, buf)
 	if err != nil {
 		return err
@@ -244,9 +244,9 @@ func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending f
 		pending: pending})
 }
 
-// Refer adds a reference to a block that is already stored, without sending its content. If too few replicas
+// AddReference adds a reference to a block that is already stored, without sending its content. If too few replicas
 // have the block, Refer reads it and writes it to all of them.
-func (s *Store) Refer(ctx context.Context, h Hash, ref Ref) error {
+func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref) error {
 	row, err := s.newRefRow(ctx, ref)
 	if err != nil {
 		return err
@@ -281,11 +281,13 @@ func (s *Store) InLocalZone(h Hash) bool {
 
 // BuffersUsed returns the number of buffers, across all pools, that are in use or reserved for read-ahead.
 func (s *Store) BuffersUsed() int64 {
-	n := s.readingUsed()
+	n := s.readBuffersUsed()
 	for _, p := range []*bufferPool{s.writing, s.inbound, s.serving, s.checking, s.resyncing, s.resyncServing} {
-		n += p.limit.InUse()
+		n += p.limit.UnitsInUse()
 	}
 	return n
 }
 
-func (s *Store) readingUsed() int64 { return max(s.reading.limit.InUse(), s.readAhead.InUse()) }
+func (s *Store) readBuffersUsed() int64 {
+	return max(s.reading.limit.UnitsInUse(), s.readAhead.InUse())
+}

@@ -17,7 +17,7 @@ import (
 // caught runs a story without and with a mutant: only the second may go wrong. bad tells how often it did.
 func caught(t *testing.T, mutant string, bad func(t *testing.T, o sched.Options) int) {
 	t.Helper()
-	for _, m := range sched.Variants(mutant) {
+	for _, m := range sched.MutantsToTest(mutant) {
 		n := 0
 		for seed := range uint64(4) {
 			n += bad(t, sched.Options{Seed: seed, Shuffle: true, YieldPerMille: 30, Mutants: []string{m}})
@@ -48,7 +48,7 @@ func TestStoryRemovalAndUpload(t *testing.T) {
 		if err := a.release(1, hashes...); err != nil {
 			t.Fatal(err)
 		}
-		a.disk.Timing = disk.SSD()
+		a.disk.Timing = disk.SSDTiming()
 		c.Run(block.RemoveDelay - 6*time.Millisecond)
 		a.must(func(ctx context.Context, s *block.Store) error {
 			g := rt.NewGroup(a.Env, ctx)
@@ -86,7 +86,7 @@ func TestStoryLastReferenceDeletedWhileCopied(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Run(block.RemoveDelay / 2)
-		b.must(func(ctx context.Context, s *block.Store) error { return s.Refer(ctx, h, refOf(2)) })
+		b.must(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2)) })
 		c.Run(2 * block.RemoveDelay)
 		for _, n := range c.nodes {
 			if !n.known(h) || !n.whole(h) {
@@ -111,7 +111,7 @@ func TestStoryReferenceWithoutBody(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Run(2 * block.RemoveDelay)
-		err := b.do(func(ctx context.Context, s *block.Store) error { return s.Refer(ctx, h, refOf(2)) })
+		err := b.do(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2)) })
 		if err == nil {
 			bad++
 		}
@@ -126,7 +126,7 @@ func TestStoryUnsyncedFile(t *testing.T) {
 		c := newTestCluster(t, 1, o)
 		a := c.nodes[0]
 		data := some(1, 4000)[0]
-		a.disk.FailSync(1)
+		a.disk.FailNthSync(1)
 		if err := a.put(data, 1); err == nil {
 			t.Fatal("stored, though the folder was not synced")
 		}
@@ -157,7 +157,7 @@ func TestStoryCrashInRemoval(t *testing.T) {
 			c.commit = 5 * time.Millisecond
 			a.crash()
 			a.boot()
-			a.disk.Timing = disk.SSD()
+			a.disk.Timing = disk.SSDTiming()
 			for _, b := range blocks {
 				if err := a.release(1, block.HashOf(b)); err != nil {
 					t.Fatal(err)
@@ -194,7 +194,7 @@ func TestStoryReleasePlannedWithAnOldLayout(t *testing.T) {
 			for _, n := range of {
 				ids = append(ids, n.ID)
 			}
-			return layout.Majority(version, ids)
+			return layout.MajorityQuorumSet(version, ids)
 		}
 		old, next := set(1, c.nodes[:3]...), set(2, c.nodes[1:]...)
 		c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{old, next}}

@@ -26,9 +26,9 @@ const (
 	outboundMax = 5 << 19
 )
 
-// stripeRequest carries one stripe of a block's stored form. All stripes of a transfer are sent concurrently
+// writeStripeRequest carries one stripe of a block's stored form. All stripes of a transfer are sent concurrently
 // over separate connections, so they may arrive in any order.
-type stripeRequest struct {
+type writeStripeRequest struct {
 	Hash     Hash           `cbor:"1,keyasint"`
 	Transfer uint64         `cbor:"2,keyasint"` // transfer ID, chosen by the sender
 	Size     int            `cbor:"3,keyasint"` // size of the whole stored block
@@ -38,8 +38,8 @@ type stripeRequest struct {
 	Plan     migration.Plan `cbor:"7,keyasint,omitzero"`
 }
 
-// methodStripe sends one stripe of a block from a coordinator to a distant replica.
-var methodStripe = rpc.NewMethod[stripeRequest, putResponse]("block.piece", rpc.Bulk)
+// methodWriteStripe sends one stripe of a block from a coordinator to a distant replica.
+var methodWriteStripe = rpc.NewMethod[writeStripeRequest, putResponse]("block.piece", rpc.Bulk)
 
 // stripeCount returns the number of stripes needed for size bytes.
 func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
@@ -47,7 +47,7 @@ func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
 // useStripes reports whether a block should be transferred to or from peer in n stripes. It opens missing
 // connections in the background.
 func (s *Store) useStripes(peer rt.NodeID, n int) bool {
-	return n > 1 && s.isFar(peer) && s.endpoint.ParallelConns(peer, n) >= n
+	return n > 1 && s.isFar(peer) && s.endpoint.EnsureParallelConns(peer, n) >= n
 }
 
 func (s *Store) isFar(peer rt.NodeID) bool {
@@ -58,16 +58,16 @@ func (s *Store) isFar(peer rt.NodeID) bool {
 func (s *Store) sendStripes(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
 	p migration.Plan) error {
 	transfer := s.env.Rand("block/transfer").Uint64()
-	var reqs []*stripeRequest
+	var reqs []*writeStripeRequest
 	for off := 0; off < len(raw); off += stripeBytes {
-		reqs = append(reqs, &stripeRequest{Hash: h, Transfer: transfer, Size: len(raw), Offset: off, Plan: p,
+		reqs = append(reqs, &writeStripeRequest{Hash: h, Transfer: transfer, Size: len(raw), Offset: off, Plan: p,
 			Data: raw[off:min(off+stripeBytes, len(raw))]})
 	}
 	reqs[0].Ref = &ref
 	s.env.Count("block_pieces_total", float64(len(reqs)))
 	s.env.Sometimes("block sent in pieces", true)
 	// The receiver responds once, for the whole block.
-	return methodStripe.CallParallel(ctx, s.endpoint, to, reqs,
+	return methodWriteStripe.CallParallel(ctx, s.endpoint, to, reqs,
 		func(int, *putResponse) (enough bool, err error) { return true, nil })
 }
 
@@ -92,8 +92,8 @@ type stripedWrite struct {
 	result *rt.Future[struct{}]
 }
 
-// handleStripe receives one stripe. The call that completes the block verifies and stores it.
-func (s *Store) handleStripe(ctx context.Context, from rt.NodeID, req *stripeRequest) (*putResponse, error) {
+// handleWriteStripe receives one stripe. The call that completes the block verifies and stores it.
+func (s *Store) handleWriteStripe(ctx context.Context, from rt.NodeID, req *writeStripeRequest) (*putResponse, error) {
 	if err := req.validate(); err != nil {
 		return nil, err
 	}
@@ -125,8 +125,9 @@ func (s *Store) handleStripe(ctx context.Context, from rt.NodeID, req *stripeReq
 	return nil, err
 }
 
-// validate rejects a request that a correct sender could not have made.
-func (r *stripeRequest) validate() error {
+// validate rejects a stripe with an invalid size, offset or length, and requires the reference to be in
+// exactly the first stripe.
+func (r *writeStripeRequest) validate() error {
 	if r.Size <= 0 || r.Size > SizeMax+trailerLen || r.Offset < 0 || r.Offset%stripeBytes != 0 ||
 		r.Offset >= r.Size || len(r.Data) != min(stripeBytes, r.Size-r.Offset) ||
 		(r.Ref != nil) != (r.Offset == 0) {
@@ -137,8 +138,9 @@ func (r *stripeRequest) validate() error {
 	return nil
 }
 
-// joinTransfer registers a call with its striped write, and reports whether it is the first call.
-func (s *Store) joinTransfer(id transferID, req *stripeRequest) (t *stripedWrite, first bool) {
+// joinTransfer registers the call for one stripe with the state of its incoming block, which the first call
+// creates. It reports whether this call is the first.
+func (s *Store) joinTransfer(id transferID, req *writeStripeRequest) (t *stripedWrite, first bool) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if t = s.transfers[id]; t == nil {
@@ -153,7 +155,7 @@ func (s *Store) joinTransfer(id transferID, req *stripeRequest) (t *stripedWrite
 }
 
 // addStripe copies a stripe into the buffer and reports whether the block is now complete.
-func (s *Store) addStripe(t *stripedWrite, buf *Buffer, req *stripeRequest) (last bool, err error) {
+func (s *Store) addStripe(t *stripedWrite, buf *Buffer, req *writeStripeRequest) (last bool, err error) {
 	s.lock.Lock()
 	i := req.Offset / stripeBytes
 	bad := t.hash != req.Hash || t.size != req.Size || t.seen[i]
@@ -174,7 +176,8 @@ func (s *Store) addStripe(t *stripedWrite, buf *Buffer, req *stripeRequest) (las
 	return t.remaining == 0, nil
 }
 
-// leaveTransfer unregisters a call from its striped write. The last call releases the buffer.
+// leaveTransfer unregisters the call for one stripe from the state of its incoming block. The last call
+// releases the buffer.
 func (s *Store) leaveTransfer(id transferID, t *stripedWrite) {
 	s.lock.Lock()
 	t.users--

@@ -31,19 +31,19 @@ func (d *oneFileDisk) Read(_ context.Context, _ Hash, dst []byte) ([]byte, error
 
 // stripeStore has what stripes need, and cannot store a block.
 func stripeStore(env *sched.Env, d Disk) *Store {
-	return &Store{env: env, kv: memkv.Open(env, memkv.NewImage(), memkv.Options{}), lock: env.NewLock(),
-		codecs: newCodecs(env, false), disk: d,
+	return &Store{env: env, kv: memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}), lock: env.NewLock(),
+		codecs: newBlockCodec(env, false), disk: d,
 		group:     rt.NewGroup(env, env.Background()),
 		inbound:   newBufferPool(env, env.NewPool(), "inbound", 2),
 		serving:   newBufferPool(env, env.NewPool(), "serving", 2),
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{},
-		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*targetState{}}
+		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}}
 }
 
 // stripeRequests makes the stripes of a block.
-func stripeRequests(h Hash, stored []byte, transfer uint64) (reqs []*stripeRequest) {
+func stripeRequests(h Hash, stored []byte, transfer uint64) (reqs []*writeStripeRequest) {
 	for off := 0; off < len(stored); off += stripeBytes {
-		reqs = append(reqs, &stripeRequest{Hash: h, Transfer: transfer, Size: len(stored), Offset: off,
+		reqs = append(reqs, &writeStripeRequest{Hash: h, Transfer: transfer, Size: len(stored), Offset: off,
 			Data: stored[off:min(off+stripeBytes, len(stored))]})
 	}
 	reqs[0].Ref = &replica.Row{}
@@ -72,7 +72,7 @@ func TestStripesAreVerified(t *testing.T) {
 		reqs := stripeRequests(Hash{1}, stored, 7)
 		answers := 0
 		for i, err := range together(ctx, env, len(reqs), func(ctx context.Context, i int) error {
-			_, err := s.handleStripe(ctx, rt.NodeID{9}, reqs[i])
+			_, err := s.handleWriteStripe(ctx, rt.NodeID{9}, reqs[i])
 			return err
 		}) {
 			if errors.Is(err, ErrCorrupt) {
@@ -84,7 +84,7 @@ func TestStripesAreVerified(t *testing.T) {
 		if answers != 1 {
 			t.Errorf("%d of %d stripes were answered, want one", answers, len(reqs))
 		}
-		if n := s.inbound.limit.InUse(); n != 0 || len(s.transfers) != 0 {
+		if n := s.inbound.limit.UnitsInUse(); n != 0 || len(s.transfers) != 0 {
 			t.Errorf("%d buffers and %d transfers are left over", n, len(s.transfers))
 		}
 	})
@@ -99,14 +99,14 @@ func TestCancelledStripesAreFreed(t *testing.T) {
 		short, cancel := env.WithTimeout(ctx, time.Second)
 		defer cancel()
 		for i, err := range together(short, env, 4, func(ctx context.Context, i int) error {
-			_, err := s.handleStripe(ctx, rt.NodeID{byte(i % 2)}, reqs[i/2])
+			_, err := s.handleWriteStripe(ctx, rt.NodeID{byte(i % 2)}, reqs[i/2])
 			return err
 		}) {
 			if !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("call %d of two unfinished transfers: %v, want DeadlineExceeded", i, err)
 			}
 		}
-		if n := s.inbound.limit.InUse(); n != 0 || len(s.transfers) != 0 {
+		if n := s.inbound.limit.UnitsInUse(); n != 0 || len(s.transfers) != 0 {
 			t.Errorf("%d buffers and %d transfers are left over", n, len(s.transfers))
 		}
 	})
@@ -114,15 +114,15 @@ func TestCancelledStripesAreFreed(t *testing.T) {
 
 func TestMalformedStripesAreRefused(t *testing.T) {
 	good := stripeRequests(Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)[1]
-	for name, spoil := range map[string]func(*stripeRequest){
-		"empty block":            func(r *stripeRequest) { r.Size = 0 },
-		"block too large":        func(r *stripeRequest) { r.Size = SizeMax + trailerLen + 1 },
-		"before the block":       func(r *stripeRequest) { r.Offset = -stripeBytes },
-		"behind the block":       func(r *stripeRequest) { r.Offset = 4 * stripeBytes },
-		"between two stripes":    func(r *stripeRequest) { r.Offset++ },
-		"too short":              func(r *stripeRequest) { r.Data = r.Data[1:] },
-		"a reference in between": func(r *stripeRequest) { r.Ref = &replica.Row{} },
-		"none at the beginning":  func(r *stripeRequest) { r.Offset = 0 },
+	for name, spoil := range map[string]func(*writeStripeRequest){
+		"empty block":            func(r *writeStripeRequest) { r.Size = 0 },
+		"block too large":        func(r *writeStripeRequest) { r.Size = SizeMax + trailerLen + 1 },
+		"before the block":       func(r *writeStripeRequest) { r.Offset = -stripeBytes },
+		"behind the block":       func(r *writeStripeRequest) { r.Offset = 4 * stripeBytes },
+		"between two stripes":    func(r *writeStripeRequest) { r.Offset++ },
+		"too short":              func(r *writeStripeRequest) { r.Data = r.Data[1:] },
+		"a reference in between": func(r *writeStripeRequest) { r.Ref = &replica.Row{} },
+		"none at the beginning":  func(r *writeStripeRequest) { r.Offset = 0 },
 	} {
 		bad := *good
 		spoil(&bad)
@@ -138,7 +138,7 @@ func TestMalformedStripesAreRefused(t *testing.T) {
 		short, cancel := env.WithTimeout(ctx, time.Second)
 		defer cancel()
 		errs := together(short, env, 2, func(ctx context.Context, _ int) error {
-			_, err := s.handleStripe(ctx, rt.NodeID{}, good)
+			_, err := s.handleWriteStripe(ctx, rt.NodeID{}, good)
 			return err
 		})
 		if !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, rpc.ErrMalformed) }) {
@@ -183,7 +183,7 @@ func TestStripedReads(t *testing.T) {
 			t.Error(err)
 		}
 		env.Sleep(ctx, stripedReadTimeout/2)
-		if n := s.serving.limit.InUse(); n != 1 {
+		if n := s.serving.limit.UnitsInUse(); n != 1 {
 			t.Errorf("%d buffers are held for a striped read that was begun, want 1", n)
 		}
 		env.Sleep(ctx, stripedReadTimeout)
@@ -192,7 +192,7 @@ func TestStripedReads(t *testing.T) {
 			t.Errorf("a stripe that is asked for too late: %v, %d readings; want ErrNotFound and none", err,
 				d.reads-reads)
 		}
-		if n := s.serving.limit.InUse(); n != 0 || len(s.stripedReads) != 1 {
+		if n := s.serving.limit.UnitsInUse(); n != 0 || len(s.stripedReads) != 1 {
 			t.Errorf("%d buffers are left over of %d striped reads that lack one stripe, want 0 of 1", n,
 				len(s.stripedReads))
 		}

@@ -50,10 +50,10 @@ func (s *Store) handleReadStripe(ctx context.Context, from rt.NodeID,
 	l := s.beginStripedRead(transferID{from, req.Transfer}, req)
 	buf, err := l.stored.Get(ctx)
 	if err != nil {
-		s.countStripe(l, nil)
+		s.recordStripeRequest(l, nil)
 		return nil, err
 	}
-	if !s.countStripe(l, buf) {
+	if !s.recordStripeRequest(l, buf) {
 		return nil, fmt.Errorf("block %v: the stripe at offset %d was requested too late: %w", req.Hash, req.Offset,
 			ErrNotFound)
 	}
@@ -89,10 +89,10 @@ func (s *Store) beginStripedRead(id transferID, req *readStripeRequest) *striped
 // stripes have been requested or the reader has timed out, so that a late request fails instead of starting a
 // new read.
 func (s *Store) serveStripedRead(ctx context.Context, id transferID, l *stripedRead, h Hash) {
-	buf, err := s.readStriped(ctx, h)
+	buf, err := s.loadForStripedRead(ctx, h)
 	l.stored.Set(buf, err)
 	if err == nil {
-		s.awaitServed(ctx, l, stripedReadTimeout)
+		s.awaitAllStripesRequested(ctx, l, stripedReadTimeout)
 	}
 	s.lock.Lock()
 	l.released = true
@@ -100,13 +100,13 @@ func (s *Store) serveStripedRead(ctx context.Context, id transferID, l *stripedR
 	if buf != nil {
 		buf.Release()
 	}
-	s.awaitServed(ctx, l, getTimeout)
+	s.awaitAllStripesRequested(ctx, l, getTimeout)
 	s.lock.Lock()
 	delete(s.stripedReads, id)
 	s.lock.Unlock()
 }
 
-func (s *Store) readStriped(ctx context.Context, h Hash) (*Buffer, error) {
+func (s *Store) loadForStripedRead(ctx context.Context, h Hash) (*Buffer, error) {
 	ctx, cancel := s.env.WithTimeout(ctx, stripedReadTimeout)
 	defer cancel()
 	buf, err := s.serving.acquire(ctx)
@@ -118,16 +118,17 @@ func (s *Store) readStriped(ctx context.Context, h Hash) (*Buffer, error) {
 	return buf, err
 }
 
-// awaitServed waits until all stripes have been requested or the timeout expires.
-func (s *Store) awaitServed(ctx context.Context, l *stripedRead, timeout time.Duration) {
+// awaitAllStripesRequested waits until the reader has requested every stripe of a block, or the timeout
+// expires.
+func (s *Store) awaitAllStripesRequested(ctx context.Context, l *stripedRead, timeout time.Duration) {
 	ctx, cancel := s.env.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, _ = l.served.Get(ctx)
 }
 
-// countStripe records a stripe request. Unless the buffer has already been released, it retains the buffer
+// recordStripeRequest records a stripe request. Unless the buffer has already been released, it retains the buffer
 // for the caller and returns true.
-func (s *Store) countStripe(l *stripedRead, buf *Buffer) (ok bool) {
+func (s *Store) recordStripeRequest(l *stripedRead, buf *Buffer) (ok bool) {
 	s.lock.Lock()
 	if ok = buf != nil && !l.released; ok {
 		buf.Retain()

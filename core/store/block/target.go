@@ -16,9 +16,9 @@ const (
 	probeInterval = 50 * time.Millisecond
 )
 
-// targetState holds the flow control and liveness state of a node to which this node sends blocks. It is
+// sendTarget holds the flow control and liveness state of a node to which this node sends blocks. It is
 // guarded by Store.lock.
-type targetState struct {
+type sendTarget struct {
 	// window counts the block bytes in flight to the node. Only sends to a nearby node block on it.
 	window *rt.Semaphore
 	// unansweredSince is when the first probe after the node's last response was sent, or 0 if there is none.
@@ -27,17 +27,17 @@ type targetState struct {
 	probeAt time.Duration
 }
 
-func (s *Store) targetFor(id rt.NodeID) *targetState {
+func (s *Store) sendTargetFor(id rt.NodeID) *sendTarget {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if s.targets[id] == nil {
-		s.targets[id] = &targetState{window: rt.NewSemaphore(s.env, nearWindow)}
+		s.targets[id] = &sendTarget{window: rt.NewSemaphore(s.env, nearWindow)}
 	}
 	return s.targets[id]
 }
 
 // markResponsive records that a node has responded to a probe or stored a block.
-func (s *Store) markResponsive(t *targetState) {
+func (s *Store) markResponsive(t *sendTarget) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	t.unansweredSince = 0
@@ -50,11 +50,11 @@ func (s *Store) isUnresponsive(id rt.NodeID) bool {
 	if id == s.env.Self() {
 		return false
 	}
-	t, now := s.targetFor(id), s.env.Now()
+	t, now := s.sendTargetFor(id), s.env.Now()
 	s.lock.Lock()
 	due := now >= t.probeAt
 	if due {
-		t.probeAt, t.unansweredSince = now+haveTimeout, cmp.Or(t.unansweredSince, now)
+		t.probeAt, t.unansweredSince = now+presenceQueryTimeout, cmp.Or(t.unansweredSince, now)
 	}
 	since := t.unansweredSince
 	s.lock.Unlock()
@@ -64,11 +64,11 @@ func (s *Store) isUnresponsive(id rt.NodeID) bool {
 	return since != 0 && now-since >= s.topology.HedgeDelay([]rt.NodeID{id})+hedgeSlack
 }
 
-// sendProbe checks that a node is responsive by sending it an empty haveRequest.
-func (s *Store) sendProbe(ctx context.Context, id rt.NodeID, t *targetState) {
-	ctx, cancel := s.env.WithTimeout(ctx, haveTimeout)
+// sendProbe checks that a node is responsive by sending it an empty presenceQuery.
+func (s *Store) sendProbe(ctx context.Context, id rt.NodeID, t *sendTarget) {
+	ctx, cancel := s.env.WithTimeout(ctx, presenceQueryTimeout)
 	defer cancel()
-	if _, err := methodHave.Call(ctx, s.endpoint, id, &haveRequest{}); err == nil {
+	if _, err := methodPresenceQuery.Call(ctx, s.endpoint, id, &presenceQuery{}); err == nil {
 		s.markResponsive(t)
 	}
 	next := s.env.Now() + probeInterval

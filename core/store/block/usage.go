@@ -28,15 +28,15 @@ func (u *usedBytes) add(h Hash, size int64) {
 // UsedBytes returns the total stored size of the blocks on this node. It is too low until the first Recount.
 func (s *Store) UsedBytes() int64 { return max(0, s.used.total.Load()) }
 
-// Recount recomputes UsedBytes from the presence records.
+// RecountUsedBytes recomputes UsedBytes from the presence records.
 //
 // Errors: errors of the metadata store and the context.
 // Cost: a scan of all presence records, in short transactions.
-func (s *Store) Recount(ctx context.Context) error {
+func (s *Store) RecountUsedBytes(ctx context.Context) error {
 	for i := range s.used.shards {
 		lo, size := append(slices.Clone(keyPresent), byte(i)), int64(0)
 		_, err := s.countKeys(lo, kv.PrefixEnd(lo), func(record []byte) bool {
-			size += sizeOf(record)
+			size += decodeStoredSize(record)
 			return true
 		})
 		if err != nil {
@@ -66,8 +66,9 @@ func (s *Store) postponeIfFull(ctx context.Context, h Hash) (full bool, err erro
 	return true, s.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, rankNoSpace); return nil })
 }
 
-// HasMissing reports whether Missing and Recoverable would be nonzero for a range of hash prefixes. It stops
-// scanning as soon as both are true.
+// HasMissing reports, for a range of hash prefixes, whether any referenced block is absent from this node,
+// and whether any such block may still be fetched from a replica. It is a cheaper form of CountMissing and
+// CountRecoverable.
 func (s *Store) HasMissing(first, last layout.Prefix) (missing, recoverable bool, err error) {
 	lo, hi := repairRange(first, last)
 	err = s.kv.View(func(r kv.Reader) error {

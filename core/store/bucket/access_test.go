@@ -50,7 +50,7 @@ func TestPolicy(t *testing.T) {
 		w.run(time.Second)
 		for i := range 3 {
 			got, err := w.find(i, "photos")
-			if d := got.Decide(stranger); err != nil || d.Allowed != allowed {
+			if d := got.Authorize(stranger); err != nil || d.Allowed != allowed {
 				t.Errorf("%s, node %d: %+v, %v", when, i, d, err)
 			}
 		}
@@ -98,23 +98,23 @@ func TestDecide(t *testing.T) {
 		key    string
 		action policy.Action
 		policy *policy.Policy
-		want   bucket.Decision
+		want   bucket.AccessDecision
 	}{
-		{"GK2", "s3:GetObject", nil, bucket.Decision{Allowed: true, Rule: "the read permission of key GK2"}},
-		{"GK2", "s3:GetObject", denial, bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
+		{"GK2", "s3:GetObject", nil, bucket.AccessDecision{Allowed: true, Rule: "the read permission of key GK2"}},
+		{"GK2", "s3:GetObject", denial, bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK2", "s3:PutObject", nil,
-			bucket.Decision{Rule: "no grant and no statement of the policy allows it"}},
+			bucket.AccessDecision{Rule: "no grant and no statement of the policy allows it"}},
 		{"GK1", "s3:DeleteBucket", denial,
-			bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
-		{"GK1", "s3:PutBucketPolicy", denial, bucket.Decision{Allowed: true,
+			bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
+		{"GK1", "s3:PutBucketPolicy", denial, bucket.AccessDecision{Allowed: true,
 			Rule: "the owner permission, which always allows managing the policy"}},
 		{"GK2", "s3:PutBucketPolicy", denial,
-			bucket.Decision{Rule: "statement 1 (none) of the policy denies it"}},
+			bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK1", "s3:CreateBucket", nil,
-			bucket.Decision{Rule: "s3:CreateBucket is not a bucket or object action"}},
+			bucket.AccessDecision{Rule: "s3:CreateBucket is not a bucket or object action"}},
 	} {
 		b.Policy = tt.policy
-		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action, Object: "a"}); got != tt.want {
+		if got := b.Authorize(policy.Request{Key: tt.key, Action: tt.action, Object: "a"}); got != tt.want {
 			t.Errorf("%s %s: %+v, want %+v", tt.key, tt.action, got, tt.want)
 		}
 	}
@@ -149,7 +149,7 @@ func TestWildcardPrincipal(t *testing.T) {
 	} {
 		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
 			PublicAccessBlock: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
-		if got := b.Decide(policy.Request{Key: tt.key, Action: tt.action}); got.Allowed != tt.want {
+		if got := b.Authorize(policy.Request{Key: tt.key, Action: tt.action}); got.Allowed != tt.want {
 			t.Errorf("%+v: %+v", tt, got)
 		}
 	}

@@ -22,8 +22,8 @@ type BackupEntry struct {
 // ErrKeyExists means that an access key with the same ID but a different secret already exists.
 var ErrKeyExists = errors.New("access key exists with another secret")
 
-// Backup returns all access keys, followed by all buckets, from this node's copy of the global tables.
-func (s *Store) Backup(ctx context.Context) (all []BackupEntry, err error) {
+// BackupConfig returns all access keys, followed by all buckets, from this node's copy of the global tables.
+func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
@@ -47,14 +47,14 @@ func (s *Store) Backup(ctx context.Context) (all []BackupEntry, err error) {
 	return all, err
 }
 
-// Restore recreates an access key or a bucket from a backup, without the bucket's objects. If the bucket
+// RestoreEntry recreates an access key or a bucket from a backup, without the bucket's objects. If the bucket
 // already exists with the same owner, its settings are updated. Bucket replication is not restored, because
 // an empty bucket could delete objects at the destination; the saved target, if any, is returned instead.
 // Restore is idempotent.
 //
 // Errors: ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
-func (s *Store) Restore(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
+func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
 	if entry.Bucket == "" {
 		return nil, s.restoreKey(ctx, entry)
 	}
@@ -76,21 +76,22 @@ func (s *Store) Restore(ctx context.Context, entry BackupEntry) (target *Replica
 			return nil, err
 		}
 	}
-	if err := s.changeBucket(ctx, b, row.restoreInto); err != nil {
+	if err := s.changeSettings(ctx, b, row.restoreInto); err != nil {
 		return nil, err
 	}
 	if n := row.Notification.Value; n != nil {
-		if _, err := s.SetNotification(ctx, b, func(*Notification) *Notification { return n }); err != nil {
+		if _, err := s.SetNotification(ctx, b, func(*NotificationConfig) *NotificationConfig { return n }); err != nil {
 			return nil, err
 		}
 	}
 	return row.Replication.Value, nil
 }
 
-// restoreInto copies the grants and the plain settings into delta, with a new timestamp.
+// restoreInto copies the grants and the settings in plainSettings from a backed-up row into delta, with a new
+// timestamp.
 func (b bucketRow) restoreInto(delta *bucketRow, stamp hlc.Stamp) {
 	for key, g := range b.Grants.All() {
-		delta.Grants = delta.Grants.With(key, crdt.LWW[uint8]{Stamp: stamp, Value: g.Value})
+		delta.Grants = delta.Grants.JoinKey(key, crdt.LWW[uint8]{Stamp: stamp, Value: g.Value})
 	}
 	for _, s := range plainSettings {
 		s.restore(delta, &b, stamp)

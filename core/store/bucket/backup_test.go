@@ -38,8 +38,8 @@ func TestBackup(t *testing.T) {
 		}
 		_, grant := s.ChangeGrant(ctx, "photos", "GKother", func(g *bucket.Grant) { g.Read = true })
 		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
-		_, hook := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
-			return &bucket.Notification{URL: "http://hook/"}
+		_, hook := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
+			return &bucket.NotificationConfig{URL: "http://hook/"}
 		})
 		err = errors.Join(grant, quota, hook, s.SetVersioning(ctx, b, bucket.Versioned),
 			s.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Governance, Days: 3}),
@@ -54,7 +54,7 @@ func TestBackup(t *testing.T) {
 		if want, err = s.ByName(ctx, "photos"); err != nil {
 			return err
 		}
-		saved, err = s.Backup(ctx)
+		saved, err = s.BackupConfig(ctx)
 		return err
 	})
 	if err != nil {
@@ -63,7 +63,7 @@ func TestBackup(t *testing.T) {
 	for range 2 { // it may be repeated
 		if err := after.on(1, func(ctx context.Context, s *bucket.Store) error {
 			for _, one := range saved {
-				was, err := s.Restore(ctx, one)
+				was, err := s.RestoreEntry(ctx, one)
 				if err != nil {
 					return err
 				}
@@ -91,7 +91,7 @@ func TestBackup(t *testing.T) {
 		if _, err := s.RotateKey(ctx, key.ID, 0); err != nil {
 			return err
 		}
-		if _, err := s.Restore(ctx, saved[0]); !errors.Is(err, bucket.ErrKeyExists) {
+		if _, err := s.RestoreEntry(ctx, saved[0]); !errors.Is(err, bucket.ErrKeyExists) {
 			t.Errorf("a key that was rotated: %v", err)
 		}
 		return errors.Join(err, failed)

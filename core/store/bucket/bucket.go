@@ -75,13 +75,13 @@ type Bucket struct {
 	// applies.
 	MaxRetentionDays int
 	// Notification is the event notification configuration, or nil if notifications are disabled.
-	Notification *Notification
+	Notification *NotificationConfig
 	// Quota limits the bucket's size and object count.
 	Quota Quota
 	// Replication is the destination of bucket replication, or nil if replication is disabled.
 	Replication *ReplicationTarget
 	// Source is the remote bucket that serves objects not yet imported (read-through), or nil.
-	Source *Source
+	Source *ImportSource
 }
 
 // Quota limits the total size and the number of objects. A zero field means no limit.

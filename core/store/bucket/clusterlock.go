@@ -22,8 +22,8 @@ const (
 
 var kindLock = codec.Register(0x55, 1, "lock")
 
-// lockState is the value of a cluster lock's Paxos register.
-type lockState struct {
+// clusterLockState is the value of a cluster lock's Paxos register.
+type clusterLockState struct {
 	Holder  []byte `cbor:"1,keyasint,omitempty"` // random ID of the Lock call; empty if the lock is free
 	Version uint64 `cbor:"2,keyasint"`           // incremented on every change, including renewals
 }
@@ -31,24 +31,24 @@ type lockState struct {
 // errLockHeld means that another node holds a cluster lock.
 var errLockHeld = errors.New("the lock is held by another node")
 
-// Lock blocks until it acquires the named cluster-wide lock. A holder that fails to renew the lock for 30
+// AcquireClusterLock blocks until it acquires the named cluster-wide lock. A holder that fails to renew the lock for 30
 // seconds loses it, so two nodes may briefly hold it at the same time: use it to avoid duplicate work, not to
 // protect data. The timeout does not depend on synchronized clocks. release must be called at most once, and
 // may be called after ctx has ended.
-func (s *Store) Lock(ctx context.Context, name string) (release func(), err error) {
+func (s *Store) AcquireClusterLock(ctx context.Context, name string) (release func(), err error) {
 	id, last, since := s.env.Secret(16), []byte(nil), s.env.Now()
 	for {
 		var seen []byte
 		stale := last != nil && s.env.Now()-since >= lockTimeout
-		err := s.changeLock(ctx, name, func(now lockState, raw []byte) (lockState, error) {
+		err := s.changeClusterLock(ctx, name, func(now clusterLockState, raw []byte) (clusterLockState, error) {
 			free := len(now.Holder) == 0 || bytes.Equal(now.Holder, id) || stale && bytes.Equal(raw, last)
 			if seen = raw; !free {
 				return now, errLockHeld
 			}
-			return lockState{Holder: id}, nil
+			return clusterLockState{Holder: id}, nil
 		})
 		if err == nil {
-			return s.holdLock(name, id), nil
+			return s.renewClusterLock(name, id), nil
 		}
 		// After an unknown outcome this call may already hold the lock, which the next attempt detects.
 		if !errors.Is(err, errLockHeld) && !errors.Is(err, quorum.ErrUnknown) {
@@ -63,16 +63,16 @@ func (s *Store) Lock(ctx context.Context, name string) (release func(), err erro
 	}
 }
 
-// holdLock renews a cluster lock in the background until release is called.
-func (s *Store) holdLock(name string, id []byte) (release func()) {
+// renewClusterLock renews a cluster lock in the background until release is called.
+func (s *Store) renewClusterLock(name string, id []byte) (release func()) {
 	ctx, cancel := s.env.WithCancel(s.env.Background())
 	s.group.Go("hold lock", func(node context.Context) error {
-		to := lockState{Holder: id}
+		to := clusterLockState{Holder: id}
 		for to.Holder != nil && node.Err() == nil {
 			if s.env.Sleep(ctx, lockRenewInterval) != nil {
-				to = lockState{} // release was called
+				to = clusterLockState{} // release was called
 			}
-			err := s.changeLock(node, name, func(now lockState, _ []byte) (lockState, error) {
+			err := s.changeClusterLock(node, name, func(now clusterLockState, _ []byte) (clusterLockState, error) {
 				if !bytes.Equal(now.Holder, id) {
 					return now, errLockHeld
 				}
@@ -87,14 +87,14 @@ func (s *Store) holdLock(name string, id []byte) (release func()) {
 	return cancel
 }
 
-// changeLock atomically applies f to the Paxos register of a cluster lock.
-func (s *Store) changeLock(ctx context.Context, name string,
-	f func(now lockState, raw []byte) (lockState, error)) error {
+// changeClusterLock atomically applies f to the Paxos register of a cluster lock.
+func (s *Store) changeClusterLock(ctx context.Context, name string,
+	f func(now clusterLockState, raw []byte) (clusterLockState, error)) error {
 	_, err := s.registers.Change(ctx, lockPrefix+name, func(raw []byte) ([]byte, error) {
-		var now lockState
+		var now clusterLockState
 		var err error
 		if raw != nil {
-			if now, err = codec.Load[lockState](raw, kindLock); err != nil {
+			if now, err = codec.Load[clusterLockState](raw, kindLock); err != nil {
 				return nil, err
 			}
 		}

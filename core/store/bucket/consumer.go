@@ -6,14 +6,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Consumer is a bit set of the background services that consume a bucket's object changes; see
-// object.Store.Changes.
-type Consumer uint8
+// ChangeConsumers is a bit set of the background services that consume a bucket's object changes; see
+// object.Store.ListChanges.
+type ChangeConsumers uint8
 
 // The consumers of object changes.
 const (
 	// Notifier delivers event notifications to a webhook.
-	Notifier Consumer = 1 << iota
+	Notifier ChangeConsumers = 1 << iota
 	// Replicator performs bucket replication to another object store.
 	Replicator
 )
@@ -24,8 +24,8 @@ const (
 //
 // Errors: ErrNoSuchBucket; quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error.
 // Cost: the same as SetVersioning.
-func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(Consumer) Consumer) error {
-	n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
+func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(ChangeConsumers) ChangeConsumers) error {
+	n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
 		now.Consumers = change(now.Consumers)
 		return nil
 	})
@@ -36,7 +36,7 @@ func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(Consumer
 }
 
 // ConsumersOf returns the consumers of a bucket's object changes, according to this node's copy.
-func (s *Store) ConsumersOf(b BucketID) (all Consumer, err error) {
+func (s *Store) ConsumersOf(b BucketID) (all ChangeConsumers, err error) {
 	failed := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		all, err = s.rows.Consumers(r, b)
 		return err
@@ -46,7 +46,7 @@ func (s *Store) ConsumersOf(b BucketID) (all Consumer, err error) {
 
 // Consumers returns the consumers of a bucket's object changes, according to this replica. reader must belong
 // to the transaction of the object write.
-func (r *Rows) Consumers(reader *replica.Reader, b BucketID) (Consumer, error) {
+func (r *Tables) Consumers(reader *replica.Reader, b BucketID) (ChangeConsumers, error) {
 	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	if err != nil || g.State == bucketDeleted {
 		return 0, err

@@ -29,7 +29,7 @@ type DelayedRequest struct {
 
 // DelayedRequests returns the unexpired delayed requests in this node's copy, sorted by ID.
 func (s *Store) DelayedRequests() (all []DelayedRequest, err error) {
-	names, err := s.Files(delayedRequestPrefix)
+	names, err := s.ListFiles(delayedRequestPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (s *Store) PutDelayedRequest(ctx context.Context, r DelayedRequest) error {
 //
 // Errors: ErrNoSuchFile if the request no longer exists; *quorum.Error.
 func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (release func(), err error) {
-	if release, err = s.Lock(ctx, delayedRequestPrefix); err != nil {
+	if release, err = s.AcquireClusterLock(ctx, delayedRequestPrefix); err != nil {
 		return nil, err
 	}
 	var stored DelayedRequest

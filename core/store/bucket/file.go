@@ -20,9 +20,9 @@ const (
 	fileMax     = 256 << 10
 )
 
-// File is a small file that is replicated to every node, such as a TLS certificate, its private key, the
+// ReplicatedFile is a small file that is replicated to every node, such as a TLS certificate, its private key, the
 // response to a certificate authority's challenge, or a verification report. Its data may be secret.
-type File struct {
+type ReplicatedFile struct {
 	Data     []byte
 	Modified time.Time // UTC, with millisecond precision
 }
@@ -51,24 +51,24 @@ func (f fileRow) maxStamp() hlc.Stamp { return f.State.Stamp }
 
 // ReadFile returns a replicated file. A miss is confirmed with a quorum. These confirmations are rate limited
 // per directory, because unauthenticated clients can trigger them.
-func (s *Store) ReadFile(ctx context.Context, name string) (File, error) {
+func (s *Store) ReadFile(ctx context.Context, name string) (ReplicatedFile, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
-		return File{}, fmt.Errorf("file %.80q: %w", name, err)
+		return ReplicatedFile{}, fmt.Errorf("file %.80q: %w", name, err)
 	}
 	row, err := readLocal(s, s.rows.files, name)
 	if err == nil && !row.State.Value.Live {
-		if err := s.limitConfirmation(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
-			return File{}, err
+		if err := s.rateLimitLookupMiss(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
+			return ReplicatedFile{}, err
 		}
 		row, err = readQuorum(ctx, s, s.rows.files, "file", name)
 	}
 	if state := row.State.Value; err == nil && state.Live {
-		return File{Data: state.Data, Modified: time.UnixMilli(state.Modified).UTC()}, nil
+		return ReplicatedFile{Data: state.Data, Modified: time.UnixMilli(state.Modified).UTC()}, nil
 	}
 	if err == nil {
 		err = fmt.Errorf("file %.80q: %w", name, ErrNoSuchFile)
 	}
-	return File{}, err
+	return ReplicatedFile{}, err
 }
 
 // LocalFile returns the data of a file from this node's copy, or nil if the file is not there.
@@ -97,8 +97,8 @@ func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
 	return writeRow(ctx, s, s.rows.files, name, row)
 }
 
-// Files returns the sorted names of the files in this node's copy that start with prefix.
-func (s *Store) Files(prefix string) (names []string, err error) {
+// ListFiles returns the sorted names of the files in this node's copy that start with prefix.
+func (s *Store) ListFiles(prefix string) (names []string, err error) {
 	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
 			if !strings.HasPrefix(string(name), prefix) {

@@ -42,7 +42,7 @@ func TestFiles(t *testing.T) {
 			t.Errorf("replaced, node %d: %q, %v", node, got, err)
 		}
 		err := w.on(node, func(_ context.Context, s *bucket.Store) error {
-			names, err := s.Files("a/")
+			names, err := s.ListFiles("a/")
 			if !slices.Equal(names, []string{"a/answer"}) {
 				t.Errorf("node %d lists %q", node, names)
 			}
@@ -65,7 +65,7 @@ func TestLock(t *testing.T) {
 	w := newTown(t, 13)
 	holders, most := 0, 0
 	visit := func(ctx context.Context, s *bucket.Store) error {
-		release, err := s.Lock(ctx, "work")
+		release, err := s.AcquireClusterLock(ctx, "work")
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,10 @@ func TestLock(t *testing.T) {
 	if most != 1 {
 		t.Errorf("%d nodes had the lock at once", most)
 	}
-	take := func(ctx context.Context, s *bucket.Store) error { _, err := s.Lock(ctx, "work"); return err }
+	take := func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.AcquireClusterLock(ctx, "work")
+		return err
+	}
 	if err := w.on(0, take); err != nil {
 		t.Fatal(err)
 	}

@@ -6,29 +6,29 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// Source is a bucket in another S3 store that is being imported. Objects that have not been imported yet are
+// ImportSource is a bucket in another S3 store that is being imported. Objects that have not been imported yet are
 // served from it (read-through).
-type Source struct {
+type ImportSource struct {
 	Endpoint string `cbor:"1,keyasint"` // http://host or https://host
 	Bucket   string `cbor:"2,keyasint"`
 	Region   string `cbor:"3,keyasint,omitempty"`
 	Key      string `cbor:"4,keyasint"` // access key ID in the remote store
 	Secret   string `cbor:"5,keyasint"`
-	// Since is the time at which read-through started, in Unix seconds. It is set by SetSource.
+	// Since is the time at which read-through started, in Unix seconds. It is set by SetImportSource.
 	Since int64 `cbor:"6,keyasint,omitempty"`
 	// AllowDotSegments permits forwarding keys that contain a "." or ".." path segment.
 	AllowDotSegments bool `cbor:"7,keyasint,omitempty"`
 }
 
 // String returns the source bucket's URL, without credentials.
-func (s Source) String() string { return s.Endpoint + "/" + s.Bucket }
+func (s ImportSource) String() string { return s.Endpoint + "/" + s.Bucket }
 
 // GoString returns the same as String, to keep the secret out of logs.
-func (s Source) GoString() string { return s.String() }
+func (s ImportSource) GoString() string { return s.String() }
 
-// SetSource sets the remote bucket from which missing objects are read; nil disables read-through. The
+// SetImportSource sets the remote bucket from which missing objects are read; nil disables read-through. The
 // cluster must have reached membership.LevelReadThrough. Cost and errors are the same as for SetReplication.
-func (s *Store) SetSource(ctx context.Context, b Bucket, from *Source) error {
+func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSource) error {
 	if from != nil {
 		other := ReplicationTarget{Endpoint: from.Endpoint, Bucket: from.Bucket, Region: from.Region, Key: from.Key,
 			Secret: from.Secret}
@@ -36,7 +36,7 @@ func (s *Store) SetSource(ctx context.Context, b Bucket, from *Source) error {
 			return err
 		}
 	}
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
+	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
 		if from != nil && b.Source != nil {
 			from.Since = b.Source.Since
 		} else if from != nil {

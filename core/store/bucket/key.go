@@ -133,7 +133,7 @@ func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
 	}
 	k, ok := row.toKey(id)
 	if !ok {
-		if err := s.limitConfirmation(ctx, "access key", string(id)); err != nil {
+		if err := s.rateLimitLookupMiss(ctx, "access key", string(id)); err != nil {
 			return Key{}, err
 		}
 		if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err != nil {
@@ -150,10 +150,10 @@ func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
 	return k, nil
 }
 
-// Secrets looks up an access key, and also returns its currently valid secrets, newest first.
+// KeyWithValidSecrets looks up an access key, and also returns its currently valid secrets, newest first.
 //
 // Errors: the same as Store.Key.
-func (s *Store) Secrets(ctx context.Context, id KeyID) (Key, []string, error) {
+func (s *Store) KeyWithValidSecrets(ctx context.Context, id KeyID) (Key, []string, error) {
 	k, err := s.Key(ctx, id)
 	if err != nil {
 		return Key{}, nil, err
@@ -193,7 +193,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 // of SetKeyQuota.
 func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, stamp hlc.Stamp, err error) {
 	if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err == nil {
-		stamp, err = s.clock.After(ctx, row.maxStamp().AddVersion(time.Millisecond))
+		stamp, err = s.clock.NowAfter(ctx, row.maxStamp().Add(time.Millisecond))
 	}
 	return row, stamp, err
 }
@@ -262,7 +262,7 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 			return err
 		}
 	}
-	buckets, err := s.Visible(ctx, id)
+	buckets, err := s.BucketsVisibleTo(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -285,13 +285,13 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID) erro
 		return err
 	}
 	b, _ := row.toBucket(name, s.policies)
-	p, err := b.Policy.WithoutKey(name, string(id))
+	p, err := b.Policy.WithoutAccessKey(name, string(id))
 	if err != nil {
 		return err
 	}
 	delta := bucketRow{Incarnation: row.Incarnation}
 	if _, ok := b.Grant(id); ok {
-		delta.Grants = delta.Grants.With(id, crdt.LWW[uint8]{Stamp: stamp})
+		delta.Grants = delta.Grants.JoinKey(id, crdt.LWW[uint8]{Stamp: stamp})
 	}
 	if p != b.Policy {
 		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}

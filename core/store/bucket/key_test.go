@@ -18,7 +18,7 @@ import (
 func (w *town) secrets(i int, id bucket.KeyID) (valid []string, err error) {
 	w.t.Helper()
 	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
-		_, valid, err = s.Secrets(ctx, id)
+		_, valid, err = s.KeyWithValidSecrets(ctx, id)
 		return err
 	})
 	return valid, err
@@ -160,7 +160,7 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		p, err := (*policy.Policy)(nil).With("photos",
+		p, err := (*policy.Policy)(nil).WithStatements("photos",
 			policy.FolderStatement("photos", "a/", string(k.ID), policy.AccessRead),
 			policy.FolderStatement("photos", "web/", "", policy.AccessRead))
 		if err != nil {
@@ -182,7 +182,7 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if g, ok := b.Grant(k.ID); ok || b.Policy.NamesKey(string(k.ID)) {
+	if g, ok := b.Grant(k.ID); ok || b.Policy.NamesAccessKey(string(k.ID)) {
 		t.Errorf("left: %+v, %s", g, b.Policy.Document())
 	}
 	if _, ok := b.Grant("me"); !ok || !b.Policy.IsPublic() {
@@ -194,13 +194,13 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 func TestDeletedKeyAndNewPolicy(t *testing.T) {
 	w := newTown(t, 16)
 	k := w.key(0, 0)
-	both, err := (*policy.Policy)(nil).With("photos",
+	both, err := (*policy.Policy)(nil).WithStatements("photos",
 		policy.FolderStatement("photos", "a/", string(k.ID), policy.AccessRead),
 		policy.FolderStatement("photos", "web/", "", policy.AccessRead))
 	if err != nil {
 		t.Fatal(err)
 	}
-	private, err := both.WithoutPublic("photos")
+	private, err := both.WithoutPublicAccess("photos")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +220,7 @@ func TestDeletedKeyAndNewPolicy(t *testing.T) {
 	w.run(time.Second)
 	w.isolate(1)
 	set(private)
-	if err := w.Net.Model().Rejoin(w.Machines[1].Name); err != nil {
+	if err := w.Net.Model().EndIsolation(w.Machines[1].Name); err != nil {
 		t.Fatal(err)
 	}
 	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, k.ID) })
@@ -236,7 +236,7 @@ func TestTokens(t *testing.T) {
 	create := func(name string, valid time.Duration) (secret string) {
 		t.Helper()
 		w.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-			_, secret, err = s.CreateToken(ctx, bucket.Token{Name: name, Scope: "read",
+			_, secret, err = s.CreateToken(ctx, bucket.AdminToken{Name: name, Scope: "read",
 				Expires: w.Machines[0].Env.Wall().Add(valid)})
 			return err
 		})
@@ -244,7 +244,7 @@ func TestTokens(t *testing.T) {
 	}
 	monitor, short := create("monitor", time.Hour), create("short", 5*time.Second)
 	err := w.on(1, func(ctx context.Context, s *bucket.Store) error {
-		_, _, err := s.CreateToken(ctx, bucket.Token{Name: "monitor"})
+		_, _, err := s.CreateToken(ctx, bucket.AdminToken{Name: "monitor"})
 		return err
 	})
 	if !errors.Is(err, bucket.ErrTokenExists) {
@@ -331,7 +331,8 @@ func TestRevocationAbortsRunningRequests(t *testing.T) {
 			}
 			m, over := w.Machines[2], false
 			m.Env.Go("request", func() {
-				err = m.Node.Buckets().Run(m.Env.Background(), bucket.Authorization{Key: k.ID, Secret: k.Secret,
+				err = m.Node.Buckets().RunRevocable(m.Env.Background(), bucket.RequestAuthorization{Key: k.ID,
+					Secret: k.Secret,
 					Bucket: b, Allowed: func(b *bucket.Bucket) bool { g, _ := b.Grant(k.ID); return g.Read }},
 					func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
 				over = true
@@ -354,7 +355,7 @@ func TestTokensMax(t *testing.T) {
 	w := newTown(t, 15)
 	create := func(name string) error {
 		return w.on(0, func(ctx context.Context, s *bucket.Store) error {
-			_, _, err := s.CreateToken(ctx, bucket.Token{Name: name, Scope: "read"})
+			_, _, err := s.CreateToken(ctx, bucket.AdminToken{Name: name, Scope: "read"})
 			return err
 		})
 	}

@@ -41,7 +41,7 @@ type nameRecord struct {
 	// ObjectLock is set once object lock is enabled, after which versioning cannot be suspended.
 	ObjectLock bool `cbor:"6,keyasint,omitempty"`
 	// Consumers is the set of consumers of the bucket's object changes. Changing it increments WriteLock.
-	Consumers Consumer `cbor:"7,keyasint,omitempty"`
+	Consumers ChangeConsumers `cbor:"7,keyasint,omitempty"`
 }
 
 // toBucketRow converts the name record into a bucket row. For a live bucket, the row grants the owner all
@@ -49,7 +49,7 @@ type nameRecord struct {
 func (n nameRecord) toBucketRow() bucketRow {
 	row := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: n.Stamp, Value: n.Incarnation}}
 	if n.Incarnation.Live {
-		row.Grants = row.Grants.With(n.Incarnation.Owner, fullGrant(n.Stamp))
+		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, fullGrant(n.Stamp))
 	}
 	return row
 }
@@ -65,9 +65,9 @@ func decodeNameRecord(value []byte) (nameRecord, error) {
 	return codec.Load[nameRecord](value, kindNameRecord)
 }
 
-// StampOf returns the timestamp or change count in a register value of this package that any later value must
-// exceed. See paxos.Config.Stamp.
-func StampOf(key string, value []byte) hlc.Stamp {
+// RegisterStamp returns the greater of the timestamp and the change count in the Paxos register of a bucket
+// name, which any later value must exceed. It returns 0 for other registers. See paxos.Config.Stamp.
+func RegisterStamp(key string, value []byte) hlc.Stamp {
 	if !strings.HasPrefix(key, namePrefix) {
 		return 0
 	}
@@ -82,10 +82,10 @@ func StampOf(key string, value []byte) hlc.Stamp {
 // retried with a newer timestamp.
 var errStampTooOld = errors.New("timestamp too early")
 
-// changeName atomically updates the register of a bucket name and publishes the result. f returns the next
+// changeNameRecord atomically updates the register of a bucket name and publishes the result. f returns the next
 // incarnation, which may equal the current one, or an error to reject the change. decided is the record in
 // the register, even if f rejects the change.
-func (s *Store) changeName(ctx context.Context, name string,
+func (s *Store) changeNameRecord(ctx context.Context, name string,
 	f func(now nameRecord) (bucketIncarnation, error)) (decided nameRecord, err error) {
 	row, err := readLocal(s, s.rows.buckets, name)
 	if err != nil {
@@ -95,7 +95,7 @@ func (s *Store) changeName(ctx context.Context, name string,
 	before := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
 	decided = before
 	for refused := false; ; {
-		stamp, err := s.clock.After(ctx, decided.Stamp)
+		stamp, err := s.clock.NowAfter(ctx, decided.Stamp)
 		if err != nil {
 			return nameRecord{}, err
 		}
@@ -131,7 +131,7 @@ func (s *Store) changeName(ctx context.Context, name string,
 		}
 		if err == nil || refused && !errors.Is(err, quorum.ErrUnavailable) {
 			unpublished := s.publishName(ctx, name, decided)
-			err = cmp.Or(err, quorum.Incomplete(fmt.Sprintf("bucket %q", name), unpublished))
+			err = cmp.Or(err, quorum.WrapPartialFailure(fmt.Sprintf("bucket %q", name), unpublished))
 		}
 		return decided, err
 	}
@@ -158,7 +158,7 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 	if err != nil || known.Incarnation.Stamp >= n.Stamp {
 		return err
 	}
-	row, err := s.rows.buckets.Row([]byte(name), n.toBucketRow())
+	row, err := s.rows.buckets.EncodeRow([]byte(name), n.toBucketRow())
 	if err != nil {
 		return err
 	}
@@ -178,28 +178,28 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 // releasing write locks left by interrupted deletions, and aborting running requests that are no longer
 // authorized.
 func (s *Store) Start() {
-	s.group.Keep("check running requests", s.checkRunning)
+	s.group.Keep("check running requests", s.abortRevokedRequests)
 	s.group.Keep("sweep names", func(ctx context.Context) error {
 		for {
 			if s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/sweep"), sweepInterval)) != nil {
 				return nil
 			}
-			if err := s.sweepNames(ctx); err != nil && ctx.Err() == nil {
+			if err := s.publishAcceptedNames(ctx); err != nil && ctx.Err() == nil {
 				s.env.Warn("failed to publish bucket names", "err", err)
 			}
-			if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {
+			if err := s.releaseAbandonedWriteLocks(ctx); err != nil && ctx.Err() == nil {
 				s.env.Warn("failed to release the write lock left by an interrupted bucket deletion", "err", err)
 			}
 		}
 	})
 }
 
-// sweepNames publishes the name records that this node accepted as a Paxos voter but that are missing from
+// publishAcceptedNames publishes the name records that this node accepted as a Paxos voter but that are missing from
 // its bucket rows.
-func (s *Store) sweepNames(ctx context.Context) error {
+func (s *Store) publishAcceptedNames(ctx context.Context) error {
 	accepted := map[string]nameRecord{}
 	var names []string
-	err := s.registers.Accepted(namePrefix, func(key string, value []byte) bool {
+	err := s.registers.ScanAccepted(namePrefix, func(key string, value []byte) bool {
 		n, err := decodeNameRecord(value)
 		if err == nil {
 			name := strings.TrimPrefix(key, namePrefix)

@@ -29,8 +29,8 @@ var (
 // ErrInvalidNotification means that a notification configuration is invalid.
 var ErrInvalidNotification = errors.New("invalid notification")
 
-// Notification is a bucket's event notification configuration: a webhook and the events to send to it.
-type Notification struct {
+// NotificationConfig is a bucket's event notification configuration: a webhook and the events to send to it.
+type NotificationConfig struct {
 	URL string `cbor:"1,keyasint"`
 	// Events lists the event types to send. A trailing * matches any suffix.
 	Events []string `cbor:"2,keyasint"`
@@ -42,13 +42,13 @@ type Notification struct {
 }
 
 // String returns the webhook's URL, so that logging a Notification does not reveal its secret.
-func (n Notification) String() string { return n.URL }
+func (n NotificationConfig) String() string { return n.URL }
 
 // GoString returns the same as String, to keep the secret out of logs.
-func (n Notification) GoString() string { return n.URL }
+func (n NotificationConfig) GoString() string { return n.URL }
 
 // Matches reports whether an event on an object key passes the notification's filters.
-func (n *Notification) Matches(event, key string) bool {
+func (n *NotificationConfig) Matches(event, key string) bool {
 	return strings.HasPrefix(key, n.Prefix) && strings.HasSuffix(key, n.Suffix) &&
 		slices.ContainsFunc(n.Events, func(pattern string) bool { return matchesEvent(pattern, event) })
 }
@@ -63,7 +63,7 @@ func matchesEvent(pattern, event string) bool {
 const keyMax = 1024
 
 // normalize fills in the default events and validates the configuration.
-func (n *Notification) normalize() error {
+func (n *NotificationConfig) normalize() error {
 	if len(n.Events) == 0 {
 		n.Events = defaultEvents
 	}
@@ -93,8 +93,8 @@ func (n *Notification) normalize() error {
 // quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error. After either of the last two, the
 // change may be partially applied and the call should be repeated.
 func (s *Store) SetNotification(ctx context.Context, b Bucket,
-	change func(now *Notification) *Notification) (*Notification, error) {
-	row, stamp, err := s.readSameForChange(ctx, b)
+	change func(now *NotificationConfig) *NotificationConfig) (*NotificationConfig, error) {
+	row, stamp, err := s.readSameBucketForChange(ctx, b)
 	if err != nil {
 		return nil, err
 	}
@@ -110,15 +110,15 @@ func (s *Store) SetNotification(ctx context.Context, b Bucket,
 	if err := writeRow(ctx, s, s.rows.buckets, b.Name, notificationSetting.delta(row, stamp, n)); err != nil {
 		return nil, err
 	}
-	err = s.setNotifier(ctx, b, n != nil)
-	return n, quorum.Incomplete(fmt.Sprintf("notification of bucket %q", b.Name), err)
+	err = s.setNotifierConsumer(ctx, b, n != nil)
+	return n, quorum.WrapPartialFailure(fmt.Sprintf("notification of bucket %q", b.Name), err)
 }
 
-// setNotifier adds or removes Notifier as a consumer of the bucket's changes. It then rereads the bucket's
+// setNotifierConsumer adds or removes Notifier as a consumer of the bucket's changes. It then rereads the bucket's
 // row and repeats if necessary, so that the consumer set matches the winner of concurrent updates.
-func (s *Store) setNotifier(ctx context.Context, b Bucket, on bool) error {
+func (s *Store) setNotifierConsumer(ctx context.Context, b Bucket, on bool) error {
 	for {
-		err := s.SetConsumers(ctx, b, func(c Consumer) Consumer {
+		err := s.SetConsumers(ctx, b, func(c ChangeConsumers) ChangeConsumers {
 			if on {
 				return c | Notifier
 			}
@@ -127,7 +127,7 @@ func (s *Store) setNotifier(ctx context.Context, b Bucket, on bool) error {
 		if err != nil {
 			return err
 		}
-		row, _, err := s.readSameForChange(ctx, b)
+		row, _, err := s.readSameBucketForChange(ctx, b)
 		if err != nil || on == (row.Notification.Value != nil) {
 			return err
 		}

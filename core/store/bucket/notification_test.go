@@ -19,16 +19,16 @@ func TestNotification(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := func(next *bucket.Notification) (got *bucket.Notification, err error) {
+	set := func(next *bucket.NotificationConfig) (got *bucket.NotificationConfig, err error) {
 		err = w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-			got, err = s.SetNotification(ctx, photos, func(*bucket.Notification) *bucket.Notification {
+			got, err = s.SetNotification(ctx, photos, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
 				return next
 			})
 			return err
 		})
 		return got, err
 	}
-	for _, bad := range []bucket.Notification{{}, {URL: "ftp://a/"},
+	for _, bad := range []bucket.NotificationConfig{{}, {URL: "ftp://a/"},
 		{URL: "http://a/", Events: []string{"x"}}, {URL: "http://a/", Events: []string{"ObjectCreated"}},
 		{URL: "http://a/", Prefix: strings.Repeat("a", 1025)},
 		{URL: "http://a/", Events: make([]string, 9)}} {
@@ -36,7 +36,7 @@ func TestNotification(t *testing.T) {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}
-	n, err := set(&bucket.Notification{URL: "https://a/"})
+	n, err := set(&bucket.NotificationConfig{URL: "https://a/"})
 	if err != nil || len(n.Secret) < 20 || strings.Contains(fmt.Sprintf("%+v %#v", n, *n), n.Secret) {
 		t.Fatalf("%+v: %v", n, err)
 	}
@@ -66,7 +66,7 @@ func TestNotification(t *testing.T) {
 }
 
 func TestNotificationMatches(t *testing.T) {
-	n := bucket.Notification{Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"}, Prefix: "in/",
+	n := bucket.NotificationConfig{Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"}, Prefix: "in/",
 		Suffix: ".jpg"}
 	for _, c := range []struct {
 		event, key string
@@ -93,14 +93,14 @@ func TestNotificationRace(t *testing.T) {
 	seen := map[bool]int{}
 	for i := range 40 {
 		errs := w.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
-			var next *bucket.Notification
+			var next *bucket.NotificationConfig
 			if m := w.Machines[i%2]; s == m.Node.Buckets() {
-				next = &bucket.Notification{URL: "https://a/"}
+				next = &bucket.NotificationConfig{URL: "https://a/"}
 				if err := m.Env.Sleep(ctx, time.Duration(i)*10*time.Millisecond); err != nil {
 					return err
 				}
 			}
-			_, err := s.SetNotification(ctx, photos, func(*bucket.Notification) *bucket.Notification {
+			_, err := s.SetNotification(ctx, photos, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
 				return next
 			})
 			return err
@@ -112,7 +112,7 @@ func TestNotificationRace(t *testing.T) {
 		b, err := w.find(0, "photos")
 		if err == nil {
 			err = w.on(0, func(ctx context.Context, s *bucket.Store) error {
-				return s.SetConsumers(ctx, photos, func(now bucket.Consumer) bucket.Consumer {
+				return s.SetConsumers(ctx, photos, func(now bucket.ChangeConsumers) bucket.ChangeConsumers {
 					if (now&bucket.Notifier != 0) != (b.Notification != nil) {
 						t.Errorf("round %d: webhook %v, consumers %b", i, b.Notification, now)
 					}

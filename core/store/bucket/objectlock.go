@@ -47,8 +47,10 @@ type ObjectLock struct {
 	Years int `cbor:"3,keyasint,omitempty"`
 }
 
-// Until returns the default retain-until date of a version written at now.
-func (l ObjectLock) Until(now time.Time) time.Time { return now.AddDate(l.Years, 0, l.Days) }
+// DefaultRetainUntil returns the default retain-until date of a version written at now.
+func (l ObjectLock) DefaultRetainUntil(now time.Time) time.Time {
+	return now.AddDate(l.Years, 0, l.Days)
+}
 
 // ErrVersioningRequired means that an operation would leave a bucket with object lock but without versioning.
 var ErrVersioningRequired = errors.New("object lock requires versioning")
@@ -64,7 +66,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 		return err
 	}
 	if b.ObjectLock == nil {
-		n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
+		n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
 			if now.Versioning != Versioned {
 				return fmt.Errorf("bucket %q: %w: enable versioning first", b.Name, ErrVersioningRequired)
 			}
@@ -80,7 +82,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 	}
 	err := objectLockSetting.set(ctx, s, b, &l)
 	if b.ObjectLock == nil { // the register has changed: versioning can no longer be suspended
-		return quorum.Incomplete(fmt.Sprintf("object lock of bucket %q", b.Name), err)
+		return quorum.WrapPartialFailure(fmt.Sprintf("object lock of bucket %q", b.Name), err)
 	}
 	return err
 }

@@ -29,8 +29,8 @@ func TestInterruptedChanges(t *testing.T) {
 			}},
 		"webhook": {
 			func(ctx context.Context, s store, b bucket.Bucket) error {
-				_, err := s.SetNotification(ctx, b, func(*bucket.Notification) *bucket.Notification {
-					return &bucket.Notification{URL: "https://example.com/"}
+				_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
+					return &bucket.NotificationConfig{URL: "https://example.com/"}
 				})
 				return err
 			},

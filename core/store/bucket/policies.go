@@ -19,10 +19,10 @@ type policyCache struct {
 // policyCacheKey holds the inputs that determine a parsed policy.
 type policyCacheKey struct{ bucket, document string }
 
-// load returns the result of policy.Load, from the cache if possible.
+// load returns the result of policy.ParseOrDenyAll, from the cache if possible.
 func (c *policyCache) load(bucket, document string) *policy.Policy {
 	if c == nil || document == "" {
-		return policy.Load(bucket, document)
+		return policy.ParseOrDenyAll(bucket, document)
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -32,7 +32,7 @@ func (c *policyCache) load(bucket, document string) *policy.Policy {
 		if len(c.parsed) == policiesMax {
 			clear(c.parsed)
 		}
-		p = policy.Load(bucket, document)
+		p = policy.ParseOrDenyAll(bucket, document)
 		c.parsed[text] = p
 	}
 	return p

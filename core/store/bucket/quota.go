@@ -18,7 +18,7 @@ func (q Quota) validate() error {
 //
 // Errors: ErrInvalidQuota; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Quota, error) {
-	row, stamp, err := s.readSameForChange(ctx, b)
+	row, stamp, err := s.readSameBucketForChange(ctx, b)
 	if err != nil {
 		return Quota{}, err
 	}
@@ -50,15 +50,15 @@ func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, er
 	return s.writeKey(ctx, k, row.Generation, row.maxStamp()+1)
 }
 
-// QuotaOf returns the quota of an access key and, if it has a quota, the buckets that it owns, according to
+// KeyQuota returns the quota of an access key and, if it has a quota, the buckets that it owns, according to
 // this node's copy.
-func (s *Store) QuotaOf(id KeyID) (q Quota, owned []BucketID, err error) {
+func (s *Store) KeyQuota(id KeyID) (q Quota, owned []BucketID, err error) {
 	row, err := readLocal(s, s.rows.keys, string(id))
 	k, ok := row.toKey(id)
 	if err != nil || !ok || k.QuotaBytes == 0 {
 		return q, nil, err
 	}
-	all, err := s.All()
+	all, err := s.LocalBuckets()
 	for _, b := range all {
 		if b.Owner == id {
 			owned = append(owned, b.ID)

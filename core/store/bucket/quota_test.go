@@ -64,7 +64,7 @@ func TestQuota(t *testing.T) {
 			if b.Quota != want {
 				t.Errorf("node %d: %+v, want %+v", i, b.Quota, want)
 			}
-			q, owned, failed := s.QuotaOf(key.ID)
+			q, owned, failed := s.KeyQuota(key.ID)
 			if q != (bucket.Quota{Bytes: 7}) || !slices.Equal(owned, []bucket.BucketID{photos.ID}) {
 				t.Errorf("node %d: key %+v owns %v", i, q, owned)
 			}

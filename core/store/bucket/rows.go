@@ -59,11 +59,11 @@ type bucketRow struct {
 	// ObjectLock is the object lock configuration, or nil if object lock is not enabled.
 	ObjectLock crdt.LWW[*ObjectLock] `cbor:"12,keyasint,omitzero"`
 	// Notification is nil if event notifications are disabled.
-	Notification crdt.LWW[*Notification] `cbor:"13,keyasint,omitzero"`
+	Notification crdt.LWW[*NotificationConfig] `cbor:"13,keyasint,omitzero"`
 	// Replication is nil if bucket replication is disabled.
 	Replication crdt.LWW[*ReplicationTarget] `cbor:"14,keyasint,omitzero"`
 	// Source is nil if read-through is disabled.
-	Source crdt.LWW[*Source] `cbor:"15,keyasint,omitzero"`
+	Source crdt.LWW[*ImportSource] `cbor:"15,keyasint,omitzero"`
 	// MaxRetention is the bucket's maximum retention in days, or 0 if only the cluster's maximum applies.
 	MaxRetention crdt.LWW[int] `cbor:"16,keyasint,omitzero"`
 }
@@ -130,8 +130,8 @@ func (g Grant) permissionBits() (b uint8) {
 	return b
 }
 
-// Rows holds the registered tables of this package.
-type Rows struct {
+// Tables holds the replicated tables of buckets, access keys, write locks, files and admin tokens.
+type Tables struct {
 	buckets    *replica.Table[bucketRow]
 	keys       *replica.Table[keyRow]
 	writeLocks *replica.Table[writeLockRow]
@@ -140,19 +140,19 @@ type Rows struct {
 }
 
 // RegisterTables adds this package's tables to a node's registry.
-func RegisterTables(r *replica.Registry) *Rows {
-	return &Rows{
-		buckets: replica.Register(r, replica.Def[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
+func RegisterTables(r *replica.Registry) *Tables {
+	return &Tables{
+		buckets: replica.Register(r, replica.TableDef[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
 			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.maxStamp}),
-		keys: replica.Register(r, replica.Def[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
+		keys: replica.Register(r, replica.TableDef[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
 			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.maxStamp}),
-		writeLocks: replica.Register(r, replica.Def[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
+		writeLocks: replica.Register(r, replica.TableDef[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
 			Kind: kindWriteLock, Version: 1,
 			PKLen: 1, Global: true, Join: writeLockRow.Join}),
-		files: replica.Register(r, replica.Def[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
+		files: replica.Register(r, replica.TableDef[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
 			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.maxStamp}),
-		tokens: replica.Register(r, replica.Def[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
+		tokens: replica.Register(r, replica.TableDef[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
 			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
 			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
 	}

@@ -38,7 +38,7 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "grants") {
 		key := KeyID(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key"))
-		row.Grants = row.Grants.With(key, crdt.LWW[uint8]{Stamp: drawStamp(t),
+		row.Grants = row.Grants.JoinKey(key, crdt.LWW[uint8]{Stamp: drawStamp(t),
 			Value: uint8(rapid.IntRange(0, 7).Draw(t, "bits"))})
 	}
 	if rapid.Bool().Draw(t, "rules") {
@@ -70,18 +70,18 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 		row.MaxRetention = crdt.LWW[int]{Stamp: drawStamp(t), Value: rapid.IntRange(0, 2).Draw(t, "days")}
 	}
 	if rapid.Bool().Draw(t, "notification") {
-		row.Notification = crdt.LWW[*Notification]{Stamp: drawStamp(t)}
+		row.Notification = crdt.LWW[*NotificationConfig]{Stamp: drawStamp(t)}
 		if url := rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "url"); url != "" {
-			row.Notification.Value = &Notification{URL: url}
+			row.Notification.Value = &NotificationConfig{URL: url}
 		}
 	}
 	return row
 }
 
-func TestBucketRowLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(drawBucketRow)) }
+func TestBucketRowLaws(t *testing.T) { crdttest.CheckLaws(t, rapid.Custom(drawBucketRow)) }
 
 func TestKeyRowLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) (row keyRow) {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) (row keyRow) {
 		if rapid.Bool().Draw(t, "written") {
 			row.State = crdt.LWW[keyState]{Stamp: drawStamp(t),
 				Value: keyState{Live: rapid.Bool().Draw(t, "live"),
@@ -93,7 +93,7 @@ func TestKeyRowLaws(t *testing.T) {
 }
 
 func TestWriteLockRowLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) writeLockRow {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) writeLockRow {
 		return writeLockRow{Count: uint64(rapid.IntRange(0, 3).Draw(t, "count")),
 			State: writeLockState(rapid.IntRange(0, 2).Draw(t, "state"))}
 	}))

@@ -17,8 +17,8 @@ const revocationCheckInterval = time.Second
 // ErrRevoked means that a request was aborted because its authorization was revoked.
 var ErrRevoked = errors.New("authorization was revoked while the request was running")
 
-// Authorization records the credentials and the bucket under which a running request was allowed.
-type Authorization struct {
+// RequestAuthorization records the credentials and the bucket under which a running request was allowed.
+type RequestAuthorization struct {
 	Key    KeyID // access key that signed the request; empty if anonymous
 	Secret string
 	Bucket Bucket
@@ -37,21 +37,21 @@ type runningRequests struct {
 
 // runningRequest is a request in progress that is subject to revocation checks.
 type runningRequest struct {
-	Authorization
+	RequestAuthorization
 	cancel   context.CancelFunc
 	abortErr error // reason for the cancellation, or nil
 	done     bool
 }
 
-// Run calls f for a potentially long request, and cancels f's context if the request loses its authorization
+// RunRevocable calls f for a potentially long request, and cancels f's context if the request loses its authorization
 // because its key is revoked or expires, or the bucket's permissions change. That happens within
 // table.LeaseDuration. The context is also cancelled if this node is partitioned from the voters and cannot
 // verify the authorization.
 //
 // Errors: the error from f. After such a cancellation it is replaced by ErrRevoked or, on a partitioned node,
 // by quorum.ErrUnavailable, unless it indicates that a write may have taken effect.
-func (s *Store) Run(ctx context.Context, u Authorization, f func(context.Context) error) (err error) {
-	r := &runningRequest{Authorization: u}
+func (s *Store) RunRevocable(ctx context.Context, u RequestAuthorization, f func(context.Context) error) (err error) {
+	r := &runningRequest{RequestAuthorization: u}
 	ctx, r.cancel = s.env.WithCancel(ctx)
 	s.running.lock.Lock()
 	at := s.running.list.PushBack(r)
@@ -70,10 +70,10 @@ func (s *Store) Run(ctx context.Context, u Authorization, f func(context.Context
 	return f(ctx)
 }
 
-// checkRunning periodically aborts running requests that are no longer authorized. The node considers itself
+// abortRevokedRequests periodically aborts running requests that are no longer authorized. The node considers itself
 // partitioned only if two consecutive checks find the lease about to expire, which gives a node that was
 // paused time to renew its lease.
-func (s *Store) checkRunning(ctx context.Context) error {
+func (s *Store) abortRevokedRequests(ctx context.Context) error {
 	var prevLeaseErr error // result of the previous lease check
 	for s.env.Sleep(ctx, revocationCheckInterval) == nil {
 		s.running.lock.Lock()

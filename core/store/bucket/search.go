@@ -7,8 +7,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Search is a filter for listing buckets. Empty fields match every bucket.
-type Search struct {
+// SearchQuery is a filter for listing buckets. Empty fields match every bucket.
+type SearchQuery struct {
 	From  string // lowest name to return
 	Text  string // substring of the name
 	Key   KeyID  // access key that must have a grant or be named in the policy
@@ -17,7 +17,7 @@ type Search struct {
 
 // Search returns the matching buckets from this node's copy, sorted by name. It decodes only rows that can
 // match.
-func (s *Store) Search(q Search) (found []Bucket, err error) {
+func (s *Store) Search(q SearchQuery) (found []Bucket, err error) {
 	var failed error
 	text, key := []byte(q.Text), []byte(q.Key)
 	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
@@ -28,7 +28,7 @@ func (s *Store) Search(q Search) (found []Bucket, err error) {
 			var row bucketRow
 			row, failed = s.rows.buckets.Decode(raw.Value)
 			b, live := row.toBucket(string(raw.Sort), s.policies)
-			if _, granted := b.Grant(q.Key); live && (q.Key == "" || granted || b.Policy.NamesKey(string(key))) {
+			if _, granted := b.Grant(q.Key); live && (q.Key == "" || granted || b.Policy.NamesAccessKey(string(key))) {
 				found = append(found, b)
 			}
 			return failed == nil && len(found) < q.Limit

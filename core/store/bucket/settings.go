@@ -19,45 +19,49 @@ import (
 //
 // Versioning is not listed: the bucket's Paxos register decides it, and its stamp is a counter.
 var (
-	corsSetting         = plain(func(r *bucketRow) *crdt.LWW[cors.Rules] { return &r.CORS })
-	consistencySetting  = plain(func(r *bucketRow) *crdt.LWW[table.Consistency] { return &r.Consistency })
-	policySetting       = plain(func(r *bucketRow) *crdt.LWW[string] { return &r.Policy })
-	blockSetting        = plain(func(r *bucketRow) *crdt.LWW[*policy.PublicAccessBlock] { return &r.PublicAccessBlock })
-	websiteSetting      = plain(func(r *bucketRow) *crdt.LWW[*website.Config] { return &r.Website })
-	quotaSetting        = plain(func(r *bucketRow) *crdt.LWW[Quota] { return &r.Quota })
-	tagsSetting         = plain(func(r *bucketRow) *crdt.LWW[tagging.Set] { return &r.Tags })
-	lifecycleSetting    = plain(func(r *bucketRow) *crdt.LWW[lifecycle.Rules] { return &r.Lifecycle })
-	maxRetentionSetting = plain(func(r *bucketRow) *crdt.LWW[int] { return &r.MaxRetention })
+	corsSetting        = restoredSetting(func(r *bucketRow) *crdt.LWW[cors.Rules] { return &r.CORS })
+	consistencySetting = restoredSetting(func(r *bucketRow) *crdt.LWW[table.Consistency] { return &r.Consistency })
+	policySetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[string] { return &r.Policy })
+	blockSetting       = restoredSetting(
+		func(r *bucketRow) *crdt.LWW[*policy.PublicAccessBlock] { return &r.PublicAccessBlock })
+	websiteSetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[*website.Config] { return &r.Website })
+	quotaSetting        = restoredSetting(func(r *bucketRow) *crdt.LWW[Quota] { return &r.Quota })
+	tagsSetting         = restoredSetting(func(r *bucketRow) *crdt.LWW[tagging.Set] { return &r.Tags })
+	lifecycleSetting    = restoredSetting(func(r *bucketRow) *crdt.LWW[lifecycle.Rules] { return &r.Lifecycle })
+	maxRetentionSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[int] { return &r.MaxRetention })
 
-	// Object lock and notifications also change the bucket's write rules, so Restore calls their setters.
-	// Replication and read-through are never restored.
-	objectLockSetting   = special(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
-	notificationSetting = special(func(r *bucketRow) *crdt.LWW[*Notification] { return &r.Notification })
-	replicationSetting  = special(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
-	sourceSetting       = special(func(r *bucketRow) *crdt.LWW[*Source] { return &r.Source })
+	// Object lock and notifications also change the settings that replicas check on every write, so
+	// RestoreEntry calls their setters. Replication and read-through are never restored.
+	objectLockSetting   = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
+	notificationSetting = nonRestoredSetting(
+		func(r *bucketRow) *crdt.LWW[*NotificationConfig] { return &r.Notification })
+	replicationSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
+	sourceSetting      = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })
 )
 
-// allSettings and plainSettings are filled during package initialization, by the declarations above.
+// allSettings lists every bucket setting, and plainSettings the subset that RestoreEntry copies from a
+// backup. Both are filled during package initialization, by the declarations above.
 var allSettings, plainSettings []anySetting
 
 // setting selects a last-writer-wins register of a bucket's row.
 type setting[T any] func(*bucketRow) *crdt.LWW[T]
 
-// anySetting is a setting of any value type.
+// anySetting is the type-independent interface of a bucket setting, used to merge and restore all settings in
+// a loop.
 type anySetting interface {
 	join(dst, src *bucketRow)
 	stamp(*bucketRow) hlc.Stamp
 	restore(dst, src *bucketRow, stamp hlc.Stamp)
 }
 
-// plain declares a setting that Restore copies unchanged from a backup.
-func plain[T any](field setting[T]) setting[T] {
+// restoredSetting declares a bucket setting that RestoreEntry copies unchanged from a backup.
+func restoredSetting[T any](field setting[T]) setting[T] {
 	plainSettings = append(plainSettings, field)
-	return special(field)
+	return nonRestoredSetting(field)
 }
 
-// special declares a setting that Restore does not copy.
-func special[T any](field setting[T]) setting[T] {
+// nonRestoredSetting declares a bucket setting that RestoreEntry does not copy directly from a backup.
+func nonRestoredSetting[T any](field setting[T]) setting[T] {
 	allSettings = append(allSettings, field)
 	return field
 }
@@ -79,7 +83,8 @@ func (f setting[T]) delta(row bucketRow, stamp hlc.Stamp, v T) bucketRow {
 	return delta
 }
 
-// set replaces the setting's value in a bucket. It takes two rounds; of two concurrent changes, one wins.
+// set replaces the setting's value in a bucket. Concurrent updates are resolved by last writer wins. Cost:
+// two round trips.
 func (f setting[T]) set(ctx context.Context, s *Store, b Bucket, v T) error {
-	return s.changeBucket(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) { f.assign(delta, stamp, v) })
+	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) { f.assign(delta, stamp, v) })
 }

@@ -28,8 +28,8 @@ import (
 // use half of the rate. All file lookups count as one address.
 const confirmRate = 40
 
-// Objects is the access to a bucket's content that bucket deletion needs.
-type Objects interface {
+// ContentStore is the access to a bucket's content that bucket deletion needs.
+type ContentStore interface {
 	// IsEmpty reports whether a read quorum has no complete objects and no K2V items in the bucket.
 	IsEmpty(context.Context, BucketID) (bool, error)
 	// AbortUploads aborts all multipart uploads in progress in the bucket, which must be locked against
@@ -41,24 +41,24 @@ type Objects interface {
 type Config struct {
 	Env       rt.Env // its wall clock determines the expiry of keys and tokens
 	Tables    *table.Tables
-	Rows      *Rows
+	Rows      *Tables
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
-	Objects   Objects
+	Objects   ContentStore
 }
 
 // Store is a node's interface to buckets, access keys, grants and tokens. It is safe for concurrent use.
 type Store struct {
 	env        rt.Env
 	tables     *table.Tables
-	rows       *Rows
+	rows       *Tables
 	registers  *paxos.Registers
 	clock      *hlc.Clock
 	group      *rt.Group
 	limiter    *limit.Limiter
 	policies   *policyCache
-	objects    Objects
+	objects    ContentStore
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
 	running    runningRequests
 	buckets    *rowCache[bucketRow]
@@ -148,8 +148,8 @@ func (d *rowCache[T]) readLocal(s *Store, t *replica.Table[T], sort string) (v T
 	return v, err
 }
 
-// stamped is implemented by rows that can report their newest timestamp.
-type stamped interface{ maxStamp() hlc.Stamp }
+// timestampedRow is implemented by rows that can report their newest timestamp.
+type timestampedRow interface{ maxStamp() hlc.Stamp }
 
 // readQuorum reads a row of a global table from a quorum of the voters.
 func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
@@ -159,16 +159,16 @@ func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch
 		return v, err
 	}
 	defer f.Close()
-	v, _, err = table.Joined(f, t, []byte(sort))
+	v, _, err = table.DecodeRow(f, t, []byte(sort))
 	return v, err
 }
 
-// readForChange is like readQuorum, but also returns a timestamp above all timestamps in the row, so that an
-// update wins despite clock skew.
-func readForChange[T stamped](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
+// readForChange reads a row of a global table from a quorum, and also returns a timestamp above all
+// timestamps in the row, so that an update wins despite clock skew.
+func readForChange[T timestampedRow](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
 	stamp hlc.Stamp, err error) {
 	if v, err = readQuorum(ctx, s, t, fetch, sort); err == nil {
-		stamp, err = s.clock.After(ctx, v.maxStamp())
+		stamp, err = s.clock.NowAfter(ctx, v.maxStamp())
 	}
 	return v, stamp, err
 }
@@ -188,7 +188,7 @@ func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow
 	if _, ok := row.toBucket(name, s.policies); !ok {
 		return row, stamp, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 	}
-	stamp, err = s.clock.After(ctx, row.maxStamp())
+	stamp, err = s.clock.NowAfter(ctx, row.maxStamp())
 	return row, stamp, err
 }
 
@@ -200,10 +200,10 @@ func (s *Store) ByName(ctx context.Context, name string) (Bucket, error) {
 	return s.findBucket(ctx, name, func() error { return nil })
 }
 
-// CORS returns a bucket's CORS rules for an unauthenticated request. Confirmations that the bucket does not
-// exist are rate limited.
+// CORS returns a bucket's CORS rules for an unauthenticated request. The quorum read that confirms that a
+// bucket does not exist is rate limited.
 func (s *Store) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := s.findBucket(ctx, name, func() error { return s.limitConfirmation(ctx, "bucket", name) })
+	b, err := s.findBucket(ctx, name, func() error { return s.rateLimitLookupMiss(ctx, "bucket", name) })
 	return b.CORS, err
 }
 
@@ -213,8 +213,8 @@ func (s *Store) ByNameLocal(ctx context.Context, name string) (Bucket, error) {
 	return s.findBucket(ctx, name, func() error { return fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket) })
 }
 
-// findBucket implements ByName. If the bucket is missing locally, it calls beforeConfirm, which can return an
-// error to skip the quorum confirmation.
+// findBucket looks up a bucket in this node's copy and, if it is missing there, in the Paxos register of its
+// name. It first calls beforeConfirm, which can return an error to skip that quorum read.
 func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func() error) (Bucket, error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
@@ -243,9 +243,9 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 	return b, nil
 }
 
-// limitConfirmation charges an unauthenticated request's quorum confirmation to the rate limiter, and returns
-// an error if the limit is exceeded.
-func (s *Store) limitConfirmation(ctx context.Context, kind, name string) error {
+// rateLimitLookupMiss limits how often unauthenticated requests for unknown names may trigger a quorum read.
+// It returns quorum.ErrUnavailable if the limit is exceeded.
+func (s *Store) rateLimitLookupMiss(ctx context.Context, kind, name string) error {
 	_, ok := s.limiter.Reserve(kind+" for "+limit.ClientFrom(ctx).Address, 2, 0)
 	if ok {
 		_, ok = s.limiter.Reserve(kind, 1, 0)
@@ -272,7 +272,7 @@ func (s *Store) Create(ctx context.Context, name string, owner KeyID) (Bucket, e
 			ErrInvalidName)
 	}
 	id := s.env.Secret(len(BucketID{}))
-	n, err := s.changeName(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
+	n, err := s.changeNameRecord(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
 		now := n.Incarnation
 		switch {
 		case now.Live && bytes.Equal(now.ID, id):
@@ -320,7 +320,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 		s.tryUnlockWrites(ctx, b, count)
 		return err
 	}
-	_, err = s.changeName(ctx, b.Name, func(now nameRecord) (bucketIncarnation, error) {
+	_, err = s.changeNameRecord(ctx, b.Name, func(now nameRecord) (bucketIncarnation, error) {
 		switch {
 		case !now.Incarnation.Live || !bytes.Equal(now.Incarnation.ID, b.ID[:]):
 			return now.Incarnation, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
@@ -364,7 +364,7 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key KeyID, change 
 	b, _ := row.toBucket(name, s.policies)
 	g, _ := b.Grant(key)
 	change(&g)
-	delta := bucketRow{Incarnation: row.Incarnation, Grants: crdt.Map[KeyID, crdt.LWW[uint8]]{}.With(key,
+	delta := bucketRow{Incarnation: row.Incarnation, Grants: crdt.Map[KeyID, crdt.LWW[uint8]]{}.JoinKey(key,
 		crdt.LWW[uint8]{Stamp: stamp, Value: g.permissionBits()})}
 	if err := writeRow(ctx, s, s.rows.buckets, name, delta); err != nil {
 		return Bucket{}, err
@@ -416,7 +416,7 @@ func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
 // Errors: lifecycle.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rules) error {
 	if len(rules) > 0 {
-		if err := rules.Check(); err != nil {
+		if err := rules.CheckAndAssignIDs(); err != nil {
 			return err
 		}
 	}
@@ -440,8 +440,8 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
 	}
-	known := b.Policy.Keys()
-	for _, id := range p.Keys() {
+	known := b.Policy.AccessKeys()
+	for _, id := range p.AccessKeys() {
 		if slices.Contains(known, id) {
 			continue
 		}
@@ -462,9 +462,9 @@ func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *polic
 	return blockSetting.set(ctx, s, b, block)
 }
 
-// readSameForChange is like readBucketForChange, but returns ErrNoSuchBucket if the name now belongs to a
+// readSameBucketForChange is like readBucketForChange, but returns ErrNoSuchBucket if the name now belongs to a
 // different bucket than b.
-func (s *Store) readSameForChange(ctx context.Context, b Bucket) (bucketRow, hlc.Stamp, error) {
+func (s *Store) readSameBucketForChange(ctx context.Context, b Bucket) (bucketRow, hlc.Stamp, error) {
 	row, stamp, err := s.readBucketForChange(ctx, b.Name)
 	if err == nil && !bytes.Equal(row.Incarnation.Value.ID, b.ID[:]) {
 		err = fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
@@ -472,10 +472,10 @@ func (s *Store) readSameForChange(ctx context.Context, b Bucket) (bucketRow, hlc
 	return row, stamp, err
 }
 
-// changeBucket updates a bucket's settings. It calls set with an empty row and a timestamp that exceeds the
+// changeSettings updates a bucket's settings. It calls set with an empty row and a timestamp that exceeds the
 // current row's, and writes the result.
-func (s *Store) changeBucket(ctx context.Context, b Bucket, set func(*bucketRow, hlc.Stamp)) error {
-	row, stamp, err := s.readSameForChange(ctx, b)
+func (s *Store) changeSettings(ctx context.Context, b Bucket, set func(*bucketRow, hlc.Stamp)) error {
+	row, stamp, err := s.readSameBucketForChange(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -484,8 +484,8 @@ func (s *Store) changeBucket(ctx context.Context, b Bucket, set func(*bucketRow,
 	return writeRow(ctx, s, s.rows.buckets, b.Name, delta)
 }
 
-// All returns the buckets in this node's copy, sorted by name.
-func (s *Store) All() (buckets []Bucket, err error) {
+// LocalBuckets returns the buckets in this node's copy, sorted by name.
+func (s *Store) LocalBuckets() (buckets []Bucket, err error) {
 	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
 			if b, ok := row.toBucket(string(name), s.policies); ok {
@@ -497,20 +497,20 @@ func (s *Store) All() (buckets []Bucket, err error) {
 	return buckets, err
 }
 
-// Visible returns the buckets on which an access key has a grant, or whose policy names the key.
+// BucketsVisibleTo returns the buckets on which an access key has a grant, or whose policy names the key.
 //
 // Errors: *quorum.Error. Cost: no round trip while this node holds its lease.
-func (s *Store) Visible(ctx context.Context, id KeyID) ([]Bucket, error) {
+func (s *Store) BucketsVisibleTo(ctx context.Context, id KeyID) ([]Bucket, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, fmt.Errorf("list of buckets: %w", err)
 	}
-	all, err := s.All()
+	all, err := s.LocalBuckets()
 	if err != nil {
 		return nil, err
 	}
 	var visible []Bucket
 	for _, b := range all {
-		if _, ok := b.Grant(id); ok || b.Policy.NamesKey(string(id)) {
+		if _, ok := b.Grant(id); ok || b.Policy.NamesAccessKey(string(id)) {
 			visible = append(visible, b)
 		}
 	}
@@ -534,7 +534,7 @@ func (b Bucket) Grant(id KeyID) (g Grant, ok bool) {
 }
 
 func writeRow[T any](ctx context.Context, s *Store, t *replica.Table[T], sort string, v T) error {
-	row, err := t.Row([]byte(sort), v)
+	row, err := t.EncodeRow([]byte(sort), v)
 	if err != nil {
 		return err
 	}
@@ -549,6 +549,6 @@ func writeRow[T any](ctx context.Context, s *Store, t *replica.Table[T], sort st
 // writeGlobal sends a row of a global table to all nodes, and waits for a write quorum of the voters.
 func (s *Store) writeGlobal(ctx context.Context, subject string, row replica.Row) error {
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: fmt.Sprintf("%q", subject), PK: replica.GlobalPK(),
-		Global: true, Items: []table.Item{{With: []replica.Row{row}}}})
+		Global: true, Items: []table.WriteItem{{With: []replica.Row{row}}}})
 	return err
 }

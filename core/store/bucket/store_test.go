@@ -21,7 +21,7 @@ type town struct {
 
 func newTown(t *testing.T, seed uint64) *town {
 	t.Helper()
-	o := world.Default(seed, netsim.Regular("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
+	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50
 	w, err := world.New(o)
@@ -138,7 +138,7 @@ func TestBuckets(t *testing.T) {
 		w.run(time.Second)
 		visible := func(i int, key bucket.KeyID) (n int) {
 			err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
-				list, err := s.Visible(ctx, key)
+				list, err := s.BucketsVisibleTo(ctx, key)
 				n = len(list)
 				return err
 			})
@@ -206,7 +206,7 @@ func TestNegativeAnswersAreConfirmed(t *testing.T) {
 		errors.Is(err, bucket.ErrNoSuchBucket) {
 		t.Errorf("cut off: %v", err)
 	}
-	w.Net.Model().Clear()
+	w.Net.Model().ClearFaults()
 	w.run(1500 * time.Millisecond) // the back-off of dialling, less than any comparison takes
 	if b, err := w.find(2, "photos"); err != nil || b.Owner != "me" {
 		t.Errorf("healed: %+v, %v", b, err)

@@ -33,8 +33,8 @@ var (
 	ErrInvalidToken = errors.New("invalid token")
 )
 
-// Token is a bearer token for the admin API of every node. Nodes store only a hash of its secret.
-type Token struct {
+// AdminToken is a bearer token for the admin API of every node. Nodes store only a hash of its secret.
+type AdminToken struct {
 	Name    string
 	Scope   string // permissions of the token, as defined by the admin API
 	Created time.Time
@@ -60,9 +60,9 @@ type tokenRow struct {
 // Join implements crdt.Lattice.
 func (t tokenRow) Join(o tokenRow) tokenRow { return tokenRow{State: t.State.Join(o.State)} }
 
-func (t tokenRow) toToken() Token {
+func (t tokenRow) toToken() AdminToken {
 	s := t.State.Value
-	return Token{Name: s.Name, Scope: s.Scope, Created: fromMillis(s.Created), Expires: fromMillis(s.Expires)}
+	return AdminToken{Name: s.Name, Scope: s.Scope, Created: fromMillis(s.Created), Expires: fromMillis(s.Expires)}
 }
 
 // hashSecret returns the SHA-256 of a token secret in hexadecimal. The secret has 256 random bits, so an
@@ -76,7 +76,7 @@ func hashSecret(secret string) string {
 // Two concurrent calls with the same name may both succeed; DeleteToken then deletes both tokens.
 //
 // Errors: ErrTokenExists, ErrInvalidToken; *quorum.Error.
-func (s *Store) CreateToken(ctx context.Context, t Token) (created Token, secret string, err error) {
+func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminToken, secret string, err error) {
 	if !isPrintable(t.Name) || len(t.Name) > tokenNameMax {
 		return t, "", fmt.Errorf("token %.70q: %w: the name must have 1 to %d printable characters", t.Name,
 			ErrInvalidToken, tokenNameMax)
@@ -110,14 +110,14 @@ func (s *Store) CreateToken(ctx context.Context, t Token) (created Token, secret
 // token that was revoked on another node is tolerable.
 //
 // Errors: ErrNoSuchToken, including when the token has expired; kv store errors.
-func (s *Store) Token(secret string) (Token, error) {
+func (s *Store) Token(secret string) (AdminToken, error) {
 	row, err := readLocal(s, s.rows.tokens, hashSecret(secret))
 	if err != nil {
-		return Token{}, err
+		return AdminToken{}, err
 	}
 	t := row.toToken()
 	if !row.State.Value.Live || hasExpired(t.Expires, s.env.Wall()) {
-		return Token{}, ErrNoSuchToken
+		return AdminToken{}, ErrNoSuchToken
 	}
 	return t, nil
 }
@@ -141,7 +141,7 @@ func (s *Store) DeleteToken(ctx context.Context, name string) error {
 		return err
 	}
 	for _, hash := range hashes {
-		stamp, err := s.clock.After(ctx, found[hash])
+		stamp, err := s.clock.NowAfter(ctx, found[hash])
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (s *Store) DeleteToken(ctx context.Context, name string) error {
 }
 
 // Tokens returns the admin tokens in this node's copy, including expired tokens.
-func (s *Store) Tokens() (all []Token, err error) {
+func (s *Store) Tokens() (all []AdminToken, err error) {
 	err = s.scanTokens(func(_ string, row tokenRow) { all = append(all, row.toToken()) })
 	return all, err
 }

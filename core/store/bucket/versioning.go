@@ -40,7 +40,7 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 	if v != Versioned && v != Suspended {
 		return fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
 	}
-	n, err := s.changeUnlocked(ctx, b, func(now *nameRecord) error {
+	n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
 		if now.ObjectLock && v != Versioned {
 			return fmt.Errorf("bucket %q: %w: versioning cannot be suspended", b.Name, ErrVersioningRequired)
 		}
@@ -56,13 +56,13 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 // publishWriteRules writes the decided write lock, versioning state and consumers of a bucket to a write
 // quorum of every partition, and to this node.
 func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) error {
-	lock, err := s.rows.writeLocks.Row(b.ID[:], n.toWriteLockRow(b.Name))
+	lock, err := s.rows.writeLocks.EncodeRow(b.ID[:], n.toWriteLockRow(b.Name))
 	if err != nil {
 		return err
 	}
 	row := n.toBucketRow()
 	row.Versioning = crdt.LWW[Versioning]{Stamp: hlc.Stamp(n.WriteLock), Value: n.Versioning}
-	setting, err := s.rows.buckets.Row([]byte(b.Name), row)
+	setting, err := s.rows.buckets.EncodeRow([]byte(b.Name), row)
 	if err != nil {
 		return err
 	}
@@ -71,5 +71,5 @@ func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) e
 	if err = s.tables.WriteToAll(ctx, subject, rows); err == nil {
 		err = s.tables.Apply(ctx, replica.GlobalPK(), rows)
 	}
-	return quorum.Incomplete(subject, err)
+	return quorum.WrapPartialFailure(subject, err)
 }

@@ -36,7 +36,7 @@ type writeLockRow struct {
 	// Versioning is the bucket's versioning state. Object writes that assume another state are refused.
 	Versioning Versioning `cbor:"4,keyasint,omitempty"`
 	// Consumers is the set of services for which object changes are recorded.
-	Consumers Consumer `cbor:"5,keyasint,omitempty"`
+	Consumers ChangeConsumers `cbor:"5,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The row with the higher change count wins.
@@ -55,9 +55,9 @@ var ErrClosed = rpc.RegisterError("bucket.closed", errClosed)
 var errClosed = &replica.Refusal{Code: "bucket-closed", Msg: "the bucket is being deleted and does not accept " +
 	"writes"}
 
-// Admit refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
+// CheckWritable refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
 // transaction of the write.
-func (r *Rows) Admit(reader *replica.Reader, b BucketID) error {
+func (r *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
 	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	if err == nil && g.State != writesOpen {
 		return errClosed
@@ -65,9 +65,9 @@ func (r *Rows) Admit(reader *replica.Reader, b BucketID) error {
 	return err
 }
 
-// AdmitObject is like Admit, but for a new object version. It also refuses a write that assumes a different
+// CheckObjectWritable is like Admit, but for a new object version. It also refuses a write that assumes a different
 // versioning state than the bucket's; see RequiredVersioning.
-func (r *Rows) AdmitObject(reader *replica.Reader, b BucketID, as Versioning) error {
+func (r *Tables) CheckObjectWritable(reader *replica.Reader, b BucketID, as Versioning) error {
 	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	switch {
 	case err != nil:
@@ -85,7 +85,7 @@ func (r *Rows) AdmitObject(reader *replica.Reader, b BucketID, as Versioning) er
 // The name of the correct state follows.
 const refusedVersioning = "bucket-versioning-"
 
-// RequiredVersioning returns the versioning state with which a write refused by AdmitObject must be retried.
+// RequiredVersioning returns the versioning state with which a write refused by CheckObjectWritable must be retried.
 // ok is false for any other error.
 func RequiredVersioning(err error) (as Versioning, ok bool) {
 	var r *replica.Refusal
@@ -100,12 +100,12 @@ func RequiredVersioning(err error) (as Versioning, ok bool) {
 // errLockChanged means that another node has concurrently changed the bucket's write lock.
 var errLockChanged = errors.New("another node is changing the bucket")
 
-// changeWriteLock atomically applies f to the register of a bucket's name, to change the write lock or
+// changeWriteRules atomically applies f to the register of a bucket's name, to change the write lock or
 // another setting that governs writes, and returns the decided record. f can reject the change by returning
 // an error.
 //
 // Errors: the error from f; ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
-func (s *Store) changeWriteLock(ctx context.Context, name string, id BucketID,
+func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 	f func(now *nameRecord) error) (decided nameRecord, err error) {
 	row, err := readLocal(s, s.rows.buckets, name)
 	if err != nil {
@@ -132,11 +132,13 @@ func (s *Store) changeWriteLock(ctx context.Context, name string, id BucketID,
 	return decided, err
 }
 
-// changeUnlocked is like changeWriteLock, but requires that the bucket is not locked for deletion.
+// changeWriteRulesIfUnlocked atomically changes the settings that govern writes to a bucket, such as its
+// versioning state, unless the bucket is locked for deletion.
 //
 // Errors: quorum.ErrUnavailable if it is locked.
-func (s *Store) changeUnlocked(ctx context.Context, b Bucket, f func(*nameRecord) error) (nameRecord, error) {
-	return s.changeWriteLock(ctx, b.Name, b.ID, func(now *nameRecord) error {
+func (s *Store) changeWriteRulesIfUnlocked(ctx context.Context, b Bucket, f func(*nameRecord) error) (nameRecord,
+	error) {
+	return s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		if now.Locked {
 			return fmt.Errorf("bucket %q: %w: it is being deleted", b.Name, quorum.ErrUnavailable)
 		}
@@ -147,14 +149,14 @@ func (s *Store) changeUnlocked(ctx context.Context, b Bucket, f func(*nameRecord
 // lockWrites locks a bucket against writes on a write quorum of every partition, and returns the version of
 // the lock.
 func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
-	n, err := s.changeWriteLock(ctx, b.Name, b.ID, func(now *nameRecord) error {
+	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		now.Locked = true
 		return nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	row, err := s.rows.writeLocks.Row(b.ID[:], n.toWriteLockRow(b.Name))
+	row, err := s.rows.writeLocks.EncodeRow(b.ID[:], n.toWriteLockRow(b.Name))
 	if err != nil {
 		return 0, err
 	}
@@ -164,7 +166,7 @@ func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
 
 // unlockWrites releases a bucket's write lock if the lock still has the version count.
 func (s *Store) unlockWrites(ctx context.Context, name string, id BucketID, count uint64) error {
-	n, err := s.changeWriteLock(ctx, name, id, func(now *nameRecord) error {
+	n, err := s.changeWriteRules(ctx, name, id, func(now *nameRecord) error {
 		if !now.Locked || now.WriteLock != count {
 			return errLockChanged
 		}
@@ -180,7 +182,8 @@ func (s *Store) unlockWrites(ctx context.Context, name string, id BucketID, coun
 	return s.setWriteLock(ctx, id, n.toWriteLockRow(name))
 }
 
-// toWriteLockRow returns the write lock row that publishes the record's write settings.
+// toWriteLockRow returns the row through which replicas learn the bucket's lock state, versioning state and
+// change consumers.
 func (n nameRecord) toWriteLockRow(name string) writeLockRow {
 	row := writeLockRow{Count: n.WriteLock, Name: name, Versioning: n.Versioning,
 		Consumers: n.Consumers}
@@ -191,7 +194,7 @@ func (n nameRecord) toWriteLockRow(name string) writeLockRow {
 }
 
 func (s *Store) setWriteLock(ctx context.Context, id BucketID, g writeLockRow) error {
-	row, err := s.rows.writeLocks.Row(id[:], g)
+	row, err := s.rows.writeLocks.EncodeRow(id[:], g)
 	if err != nil {
 		return err
 	}
@@ -207,9 +210,9 @@ type lockedBucket struct {
 	since time.Duration
 }
 
-// sweepWriteLocks releases write locks left by interrupted bucket deletions. If the bucket was in fact
+// releaseAbandonedWriteLocks releases write locks left by interrupted bucket deletions. If the bucket was in fact
 // deleted, it records the deletion instead.
-func (s *Store) sweepWriteLocks(ctx context.Context) error {
+func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 	var ids []BucketID
 	var rows []writeLockRow
 	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
@@ -248,11 +251,11 @@ func (s *Store) sweepWriteLocks(ctx context.Context) error {
 	return nil
 }
 
-// Revalidate checks with a quorum that a bucket's name still refers to b. Call it after a write was refused
+// ConfirmExists checks with a quorum that a bucket's name still refers to b. Call it after a write was refused
 // with ErrClosed.
 //
 // Errors: ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
-func (s *Store) Revalidate(ctx context.Context, b Bucket) error {
+func (s *Store) ConfirmExists(ctx context.Context, b Bucket) error {
 	n, err := s.readNameRecord(ctx, b.Name)
 	if err == nil && (!n.Incarnation.Live || !bytes.Equal(n.Incarnation.ID, b.ID[:])) {
 		err = fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)

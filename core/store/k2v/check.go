@@ -37,7 +37,7 @@ func checkLen(b []byte, n int) error {
 }
 
 // Check recounts the items of an offline store, and calls fault for each stored count that differs.
-func (r *Rows) Check(kvr kv.Reader, fault func(format string, args ...any)) {
+func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 	var pk []byte
 	var sum replicaCount
 	counted := 0
@@ -98,10 +98,10 @@ func verifyItem(_ *replica.Reader, at replica.Address, r itemRow) error {
 		}
 		last = d
 	}
-	for node, v := range r.State.Dots {
-		if v.Time > r.State.Context().At(node) {
+	for node, v := range r.State.AllValues {
+		if v.Time > r.State.Context().TimeOf(node) {
 			return fmt.Errorf("value of node %x has time %d, beyond the node's last write at %d", node, v.Time,
-				r.State.Context().At(node))
+				r.State.Context().TimeOf(node))
 		}
 	}
 	return nil

@@ -78,7 +78,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	t := &conditionalWrite{Store: s, Write: w, Condition: c}
 	row := replica.RowQuery{Table: replica.K2VItem, PK: itemPK(w.Bucket, w.PK), Sort: []byte(w.SK),
 		Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}
-	_, err := s.tables.WriteIf(ctx, table.Conditional{Subject: w.Key.String(), Row: row, ID: c.Request,
+	_, err := s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: w.Key.String(), Row: row, ID: c.Request,
 		Check: t.checkCondition, Build: t.buildRows})
 	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err
@@ -90,12 +90,12 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	}
 	// K2V reads do not consult pending proposals, so the value must be on a write quorum before it is
 	// acknowledged.
-	stored, err := s.rows.items.Row(row.Sort, item)
+	stored, err := s.rows.items.EncodeRow(row.Sort, item)
 	if err == nil {
-		err = s.replicateItems(ctx, []mergePart{{PK: row.PK, Rows: []replica.Row{stored}}}, w.Key.String())
+		err = s.replicateItems(ctx, []partitionRows{{PK: row.PK, Rows: []replica.Row{stored}}}, w.Key.String())
 	}
 	if err != nil {
-		return nil, quorum.Incomplete(w.Key.String(), err)
+		return nil, quorum.WrapPartialFailure(w.Key.String(), err)
 	}
 	return writeResultOf(item.State, c.Request).Seen, nil
 }
@@ -111,8 +111,8 @@ type conditionalWrite struct {
 
 // checkCondition evaluates the condition against the fetched item, and returns an error if the write must not
 // proceed.
-func (t *conditionalWrite) checkCondition(f *table.Fetched) (err error) {
-	if t.current, _, err = table.Joined(f, t.rows.items, []byte(t.SK)); err != nil {
+func (t *conditionalWrite) checkCondition(f *table.FetchResult) (err error) {
+	if t.current, _, err = table.DecodeRow(f, t.rows.items, []byte(t.SK)); err != nil {
 		return err
 	}
 	state, seen := t.current.State, t.current.State.Context()
@@ -137,11 +137,11 @@ func (t *conditionalWrite) checkCondition(f *table.Fetched) (err error) {
 // buildRows returns the row to propose. Its value supersedes exactly the values on which the condition was
 // evaluated.
 func (t *conditionalWrite) buildRows(h replica.Head) ([]replica.Row, error) {
-	state, _ := crdt.DVVS{}.Write(conditionalActor, timeOf(h.Stamp), t.Seen.Join(t.current.State.Context()),
+	state, _ := crdt.DVVS{}.Write(conditionalActor, stampToDotTime(h.Stamp), t.Seen.Join(t.current.State.Context()),
 		crdt.DVVSValue{ID: t.Request, Deleted: t.Value.Deleted, Bytes: t.Value.Bytes})
 	// The root of the chain of conditional writes is a purge mark, and every replica has seen all writes up
 	// to that mark.
-	t.proposed = itemRow{PK: t.PK, State: state.RaiseFloor(timeOf(h.Root.Stamp)), Last: h}
-	row, err := t.rows.items.Row([]byte(t.SK), t.proposed)
+	t.proposed = itemRow{PK: t.PK, State: state.RaiseFloor(stampToDotTime(h.Root.Stamp)), Last: h}
+	row, err := t.rows.items.EncodeRow([]byte(t.SK), t.proposed)
 	return []replica.Row{row}, err
 }

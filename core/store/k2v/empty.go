@@ -47,7 +47,7 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 		return nil
 	}
 	// Check the pending proposals first, so that a proposal decided in the meantime is found among the items.
-	err := table.EachProposed(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
+	err := table.EachProposedRow(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
 		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.isLive()
 	})
 	if err != nil {
@@ -59,7 +59,7 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 		}
 		var err error
 		from, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], from, hasItemsPageSize, admit,
-			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || countsOf(row.State).Entries > 0 })
+			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || statsOfItem(row.State).Entries > 0 })
 		if err != nil {
 			return nil, err
 		}
@@ -93,7 +93,7 @@ func (s *Store) Empty(ctx context.Context, b bucket.BucketID) (empty bool, err e
 
 func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID) (empty bool, err error) {
 	err = quorum.RetryOnOldLayout(ctx, s.env, s.topology, s.topology.GlobalView,
-		func(migration.View) (fails []quorum.Failure, err error) {
+		func(migration.View) (fails []quorum.ReplicaFailure, err error) {
 			empty, fails, err = s.checkEmptyOnce(ctx, b)
 			return fails, err
 		})
@@ -101,7 +101,7 @@ func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID) (empty bool, 
 }
 
 // checkEmptyOnce makes one attempt of checkEmpty with the current layout. fails lists the nodes that failed.
-func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bool, fails []quorum.Failure,
+func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bool, fails []quorum.ReplicaFailure,
 	err error) {
 	var tallies []*quorum.Tally
 	var nodes []rt.NodeID
@@ -118,7 +118,7 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bo
 			}
 		}
 	})
-	round := quorum.Start(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
+	round := quorum.StartRound(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
 			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to]})
 		})
@@ -130,7 +130,7 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bo
 			return false, nil, nil
 		}
 		for _, t := range tallies {
-			t.Add(reply.Node, reply.Answer(quorum.Stored))
+			t.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		}
 	}
 	for _, t := range tallies {

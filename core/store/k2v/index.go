@@ -20,16 +20,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Counts holds the statistics of the items under one partition key.
-type Counts struct {
+// PartitionStats counts the items, conflicts, values and bytes under one partition key.
+type PartitionStats struct {
 	Entries   int64 `cbor:"1,keyasint,omitempty"` // live items
 	Conflicts int64 `cbor:"2,keyasint,omitempty"` // items with more than one value
 	Values    int64 `cbor:"3,keyasint,omitempty"` // live values
 	Bytes     int64 `cbor:"4,keyasint,omitempty"` // total size of the live values
 }
 
-func countsOf(d crdt.DVVS) (c Counts) {
-	values := d.Values()
+func statsOfItem(d crdt.DVVS) (c PartitionStats) {
+	values := d.DistinctValues()
 	for _, v := range values {
 		if !v.Deleted {
 			c.Entries, c.Values, c.Bytes = 1, c.Values+1, c.Bytes+int64(len(v.Bytes))
@@ -41,23 +41,23 @@ func countsOf(d crdt.DVVS) (c Counts) {
 	return c
 }
 
-func (c Counts) addSigned(o Counts, sign int64) Counts {
-	return Counts{c.Entries + sign*o.Entries, c.Conflicts + sign*o.Conflicts, c.Values + sign*o.Values,
+func (c PartitionStats) addSigned(o PartitionStats, sign int64) PartitionStats {
+	return PartitionStats{c.Entries + sign*o.Entries, c.Conflicts + sign*o.Conflicts, c.Values + sign*o.Values,
 		c.Bytes + sign*o.Bytes}
 }
 
-// progress measures how many writes of a partition key a replica has seen. Newest is the newest time in the
+// writeProgress measures how many writes of a partition key a replica has seen. Newest is the newest time in the
 // causal context of any item that the replica has ever stored. High and Low form the 128-bit sum of all times
 // in the contexts of its current items. A replica that has seen strictly more writes than another has a
 // greater sum. Purging tombstones lowers the sum, so Newest is compared first.
-type progress struct {
+type writeProgress struct {
 	_      struct{} `cbor:",toarray"`
 	Newest uint64
 	High   uint64
 	Low    uint64
 }
 
-func (k progress) addItem(d crdt.DVVS) progress {
+func (k writeProgress) addItem(d crdt.DVVS) writeProgress {
 	var carry uint64
 	for _, dot := range d.Context() {
 		k.Newest = max(k.Newest, dot.Time)
@@ -67,7 +67,7 @@ func (k progress) addItem(d crdt.DVVS) progress {
 	return k
 }
 
-func (k progress) removeItem(d crdt.DVVS) progress {
+func (k writeProgress) removeItem(d crdt.DVVS) writeProgress {
 	var borrow uint64
 	for _, dot := range d.Context() {
 		k.Low, borrow = bits.Sub64(k.Low, dot.Time, 0)
@@ -76,30 +76,31 @@ func (k progress) removeItem(d crdt.DVVS) progress {
 	return k
 }
 
-func (k progress) less(o progress) bool {
+func (k writeProgress) less(o writeProgress) bool {
 	return cmp.Or(cmp.Compare(k.Newest, o.Newest), cmp.Compare(k.High, o.High), cmp.Compare(k.Low, o.Low)) < 0
 }
 
-// sameItems reports whether two progress values describe the same set of current items.
-func (k progress) sameItems(o progress) bool { return k.High == o.High && k.Low == o.Low }
+// sameItems reports whether two progress values have the same sum of write times, and so describe the same
+// set of current items.
+func (k writeProgress) sameItems(o writeProgress) bool { return k.High == o.High && k.Low == o.Low }
 
 // isEmpty reports whether the replica has no items under the partition key.
-func (k progress) isEmpty() bool { return k.sameItems(progress{}) }
+func (k writeProgress) isEmpty() bool { return k.sameItems(writeProgress{}) }
 
 // replicaCount is one replica's statistics for a partition key.
 type replicaCount struct {
 	// At orders the successive counts of a replica. In an index row it is the timestamp at which the count
 	// was sent. In the replica's local record it serves as a version number.
-	At       uint64   `cbor:"1,keyasint"`
-	Progress progress `cbor:"2,keyasint"`
-	Counts   Counts   `cbor:"3,keyasint"`
+	At       uint64         `cbor:"1,keyasint"`
+	Progress writeProgress  `cbor:"2,keyasint"`
+	Counts   PartitionStats `cbor:"3,keyasint"`
 	// SortKeyBytes is the total length of the sort keys of the live items, which quotas charge.
 	SortKeyBytes int64 `cbor:"4,keyasint,omitempty"`
 }
 
 // addItem adds an item to the totals, or subtracts it if sign is -1.
 func (c *replicaCount) addItem(sort []byte, state crdt.DVVS, sign int64) {
-	item := countsOf(state)
+	item := statsOfItem(state)
 	c.Counts = c.Counts.addSigned(item, sign)
 	c.SortKeyBytes += sign * item.Entries * int64(len(sort))
 }
@@ -137,16 +138,18 @@ type indexRow struct {
 	Replicas crdt.Map[rt.NodeID, replicaCount] `cbor:"1,keyasint"`
 }
 
-// Join implements crdt.Lattice.
+// Join merges two replicas' copies of the row. It implements crdt.Lattice.
 func (r indexRow) Join(o indexRow) indexRow { return indexRow{r.Replicas.Join(o.Replicas)} }
 
-// bestCounts returns the statistics from the most up-to-date of the current replicas. A former replica may
+// mostCurrentStats returns the statistics from the most up-to-date of the current replicas. A former replica may
 // have a write that was never acknowledged, so its count is used only until a current replica has reported.
-func (r indexRow) bestCounts(replicas []rt.NodeID) Counts { return r.bestCount(replicas).Counts }
+func (r indexRow) mostCurrentStats(replicas []rt.NodeID) PartitionStats {
+	return r.mostCurrentCount(replicas).Counts
+}
 
-// bestCount returns the count with the greatest progress, preferring the given replicas. If replicas is
+// mostCurrentCount returns the count with the greatest progress, preferring the given replicas. If replicas is
 // empty, all counts are considered.
-func (r indexRow) bestCount(replicas []rt.NodeID) (best replicaCount) {
+func (r indexRow) mostCurrentCount(replicas []rt.NodeID) (best replicaCount) {
 	for _, present := range []bool{true, false} {
 		for id, c := range r.Replicas.All() {
 			if slices.Contains(replicas, id) == present && best.Progress.less(c.Progress) {
@@ -174,16 +177,16 @@ type localCount struct {
 
 func prefixedKey(prefix, pk []byte) []byte { return append(append([]byte(nil), prefix...), pk...) }
 
-// onMerge updates the local count and the journal after an item was merged, and notifies waiting polls.
-func (s *Store) onMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined itemRow) error {
+// onItemMerge updates the local count and the journal after an item was merged, and notifies waiting polls.
+func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined itemRow) error {
 	var before crdt.DVVS
 	if old != nil {
 		before = old.State
 	}
-	if !joined.State.Context().NewerThan(before.Context()) && countsOf(before) == countsOf(joined.State) {
+	if !joined.State.Context().HasWritesNotIn(before.Context()) && statsOfItem(before) == statsOfItem(joined.State) {
 		return nil
 	}
-	tx.AfterCommit(func() { s.notifyWatchers(at) })
+	tx.AfterCommit(func() { s.notifySubscribers(at) })
 	records := tx.Records()
 	key := prefixedKey(prefixCount, at.PK)
 	var local localCount
@@ -204,16 +207,17 @@ func (s *Store) onMerge(tx *replica.Tx, at replica.Address, old *itemRow, joined
 	return err
 }
 
-// putDirty stores the count with a new version and marks it dirty, so that it is sent to the index.
+// putDirty stores this replica's item count for a partition key under a new version, and marks it as not yet
+// sent to the index.
 func (local *localCount) putDirty(records kv.Writer, pk []byte, now uint64) error {
 	local.Count.At = max(local.Count.At+1, now)
 	records.Put(prefixedKey(prefixDirty, pk), binary.BigEndian.AppendUint64(nil, local.Count.At))
 	return local.put(records, pk)
 }
 
-// onRepair updates the local count after an unreadable item was repaired. The item's previous content is
+// onItemRepair updates the local count after an unreadable item was repaired. The item's previous content is
 // unknown, so all items of the partition key are recounted.
-func (s *Store) onRepair(tx *replica.Tx, at replica.Address, repaired *itemRow) error {
+func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemRow) error {
 	local, err := s.rows.recountItems(tx, at.PK)
 	if err != nil {
 		return err
@@ -224,20 +228,20 @@ func (s *Store) onRepair(tx *replica.Tx, at replica.Address, repaired *itemRow) 
 	if local.PK == "" { // the item was never counted
 		return nil
 	}
-	tx.AfterCommit(func() { s.notifyWatchers(at) })
+	tx.AfterCommit(func() { s.notifySubscribers(at) })
 	return local.putDirty(tx.Records(), at.PK, s.nowMillis())
 }
 
 // recountItems recomputes the count of a partition key from its readable items. Unreadable items are counted
 // when they are repaired.
-func (r *Rows) recountItems(tx *replica.Tx, pk []byte) (local localCount, err error) {
+func (r *Tables) recountItems(tx *replica.Tx, pk []byte) (local localCount, err error) {
 	if raw := tx.Records().Get(prefixedKey(prefixCount, pk)); raw != nil {
 		if local, err = codec.Load[localCount](raw, kindCount); err != nil {
 			return local, err
 		}
 	}
 	c := &local.Count
-	*c = replicaCount{At: c.At, Progress: progress{Newest: c.Progress.Newest}}
+	*c = replicaCount{At: c.At, Progress: writeProgress{Newest: c.Progress.Newest}}
 	err = r.items.ScanReadable(&tx.Reader, nil, nil, func(sort []byte, v itemRow) bool {
 		c.Progress = c.Progress.addItem(v.State)
 		c.addItem(sort, v.State, 1)
@@ -246,27 +250,27 @@ func (r *Rows) recountItems(tx *replica.Tx, pk []byte) (local localCount, err er
 	return local, err
 }
 
-// onMove updates the local count after an item has moved to other nodes. The count is sent to the index only
+// onItemMove updates the local count after an item has moved to other nodes. The count is sent to the index only
 // once no items remain, because the new replicas report the moved items.
-func (r *Rows) onMove(tx *replica.Tx, at replica.Address, old itemRow) error {
+func (r *Tables) onItemMove(tx *replica.Tx, at replica.Address, old itemRow) error {
 	records := tx.Records()
 	records.Delete(prefixedKey(prefixDirty, at.PK))
 	local, ok, err := r.subtractItem(tx, at, old)
 	if !ok || err != nil || !local.Count.Progress.isEmpty() {
 		return err
 	}
-	local.Count.Progress = progress{}
+	local.Count.Progress = writeProgress{}
 	return local.putDirty(records, at.PK, r.store.nowMillis())
 }
 
-// onCollect updates the local count after an item was garbage collected. If the local item was a tombstone,
+// onItemCollect updates the local count after an item was garbage collected. If the local item was a tombstone,
 // it did not contribute to the statistics, and the index needs no update.
-func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, old itemRow) error {
+func (r *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) error {
 	local, ok, err := r.subtractItem(tx, at, old)
 	switch {
 	case !ok || err != nil:
 		return err
-	case countsOf(old.State) != Counts{}:
+	case statsOfItem(old.State) != PartitionStats{}:
 		return local.putDirty(tx.Records(), at.PK, r.store.nowMillis())
 	case local.Count.Progress.isEmpty() && tx.Records().Get(prefixedKey(prefixDirty, at.PK)) == nil:
 		tx.Records().Delete(prefixedKey(prefixCount, at.PK))
@@ -276,7 +280,7 @@ func (r *Rows) onCollect(tx *replica.Tx, at replica.Address, old itemRow) error 
 
 // subtractItem removes an item from the local count of its partition key. ok is false if there is no count
 // record.
-func (r *Rows) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (local localCount, ok bool, err error) {
+func (r *Tables) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (local localCount, ok bool, err error) {
 	records, key := tx.Records(), prefixedKey(prefixCount, at.PK)
 	raw := records.Get(key)
 	if raw == nil {
@@ -311,8 +315,8 @@ const (
 	indexPageSize = 1000
 )
 
-// runIndex periodically sends changed counts to the index, until ctx ends.
-func (s *Store) runIndex(ctx context.Context) error {
+// runIndexFlusher periodically sends changed counts to the index, until ctx ends.
+func (s *Store) runIndexFlusher(ctx context.Context) error {
 	for s.env.Sleep(ctx, indexFlushInterval) == nil {
 		if err := s.FlushIndex(ctx); err != nil {
 			s.env.Debug("failed to update the k2v index; will retry", "err", err)
@@ -386,8 +390,8 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		for _, d := range dirty {
 			c := d.local.Count
 			c.At = uint64(stamp)
-			v := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.With(s.env.Self(), c)}
-			row, err := s.rows.index.Row([]byte(d.local.PK), v)
+			v := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.JoinKey(s.env.Self(), c)}
+			row, err := s.rows.index.EncodeRow([]byte(d.local.PK), v)
 			if err != nil {
 				return nil, err
 			}
@@ -396,7 +400,7 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		return rows, nil
 	}
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: "k2v index of bucket " + b.String(), PK: b[:],
-		Items: []table.Item{{Voted: stamped, Unvoted: true}}})
+		Items: []table.WriteItem{{Voted: stamped, Unvoted: true}}})
 	if err != nil {
 		return err
 	}
@@ -407,7 +411,7 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 				continue
 			}
 			w.Delete(key)
-			if err := deleteEmpty(w, d.pk); err != nil {
+			if err := deleteCountIfEmpty(w, d.pk); err != nil {
 				return err
 			}
 		}
@@ -415,9 +419,9 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 	})
 }
 
-// deleteEmpty deletes the local count of a partition key if it has no items. The count must already have been
+// deleteCountIfEmpty deletes the local count of a partition key if it has no items. The count must already have been
 // sent to the index.
-func deleteEmpty(w kv.Writer, pk []byte) error {
+func deleteCountIfEmpty(w kv.Writer, pk []byte) error {
 	key := prefixedKey(prefixCount, pk)
 	local, err := codec.Load[localCount](w.Get(key), kindCount)
 	if err == nil && local.Count.Progress.isEmpty() {
@@ -426,16 +430,16 @@ func deleteEmpty(w kv.Writer, pk []byte) error {
 	return err
 }
 
-// Partition is an entry of the index: a partition key and its statistics.
-type Partition struct {
+// IndexEntry is an entry of the index: a partition key and its statistics.
+type IndexEntry struct {
 	PK     string
-	Counts Counts
+	Counts PartitionStats
 }
 
-// PartitionPage is a page of the index. If More is set, Next is the first partition key of the following
+// IndexPage is a page of the index. If More is set, Next is the first partition key of the following
 // page.
-type PartitionPage struct {
-	Partitions []Partition
+type IndexPage struct {
+	Partitions []IndexEntry
 	More       bool
 	Next       string
 }
@@ -443,7 +447,7 @@ type PartitionPage struct {
 // ReadIndex lists the partition keys that have live items. The counts may lag the items by seconds.
 //
 // Errors: ErrInvalid, *quorum.Error.
-func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r Range) (page PartitionPage, err error) {
+func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r KeyRange) (page IndexPage, err error) {
 	left := AnswerMax
 	err = walkRange(ctx, s, s.rows.index, b[:], "k2v index of bucket "+b.String(), r,
 		func(sort []byte, row indexRow) (bool, error) {
@@ -451,7 +455,7 @@ func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r Range) (page
 			if err != nil {
 				return false, err
 			}
-			c := row.bestCounts(view.Targets())
+			c := row.mostCurrentStats(view.Targets())
 			if c.Entries <= 0 {
 				return true, nil
 			}
@@ -459,7 +463,7 @@ func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r Range) (page
 				page.More, page.Next = true, string(sort)
 				return false, nil
 			}
-			page.Partitions = append(page.Partitions, Partition{string(sort), c})
+			page.Partitions = append(page.Partitions, IndexEntry{string(sort), c})
 			return true, nil
 		})
 	return page, err

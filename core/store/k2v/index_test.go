@@ -11,16 +11,16 @@ import (
 // other replica has, so its count is used only until a current replica has reported.
 func TestIndexOfFormerReplicas(t *testing.T) {
 	saw := func(low uint64, entries int64) replicaCount {
-		return replicaCount{At: 1, Progress: progress{Low: low}, Counts: Counts{Entries: entries}}
+		return replicaCount{At: 1, Progress: writeProgress{Low: low}, Counts: PartitionStats{Entries: entries}}
 	}
 	behind, present, former := rt.NodeID{1}, rt.NodeID{2}, rt.NodeID{3}
-	row := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.With(behind, saw(5, 1)).With(present, saw(6, 2)).
-		With(former, saw(7, 3))}
+	row := indexRow{crdt.Map[rt.NodeID, replicaCount]{}.JoinKey(behind, saw(5, 1)).JoinKey(present, saw(6, 2)).
+		JoinKey(former, saw(7, 3))}
 	for _, c := range []struct {
 		replicas []rt.NodeID
 		want     int64
 	}{{[]rt.NodeID{behind, present}, 2}, {[]rt.NodeID{behind}, 1}, {[]rt.NodeID{{4}}, 3}} {
-		if got := row.bestCounts(c.replicas).Entries; got != c.want {
+		if got := row.mostCurrentStats(c.replicas).Entries; got != c.want {
 			t.Errorf("replicas %v: %d entries, want %d", c.replicas, got, c.want)
 		}
 	}

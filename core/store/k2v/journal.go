@@ -13,12 +13,12 @@ import (
 // journalMax limits the size of each of the journal's two generations, in bytes.
 const journalMax = 2 << 20
 
-// journal is an in-memory log of the recent changes to a replica's items. It lets a poll read only the items
+// changeJournal is an in-memory log of the recent changes to a replica's items. It lets a poll read only the items
 // that changed since its last request, instead of scanning its whole range. It is purely an optimization.
 //
 // Each change gives its partition key a new version, the At field of the local count, which is stored in the
 // same transaction. The journal links each version to its predecessor.
-type journal struct {
+type changeJournal struct {
 	lock     rt.Locker
 	epoch    uint64 // random per process, because versions from before a restart may have been rolled back
 	new, old map[journalKey]journalEntry
@@ -35,8 +35,9 @@ type journalEntry struct {
 	before uint64
 }
 
-// cursor records that a replica has returned all items of a range as of a version of the partition key.
-type cursor struct {
+// journalCursor is a poll's position in one replica's change journal: the replica has returned all items of
+// the range up to this version of the partition key.
+type journalCursor struct {
 	_     struct{} `cbor:",toarray"`
 	Actor uint64
 	Scope uint64 // hash of the range and of the journal's epoch
@@ -46,13 +47,14 @@ type cursor struct {
 // cursorsMax limits the number of cursors in a marker.
 const cursorsMax = 8
 
-func newJournal(env rt.Env) *journal {
-	return &journal{lock: env.NewLock(), epoch: env.Rand("k2v journal").Uint64(), new: map[journalKey]journalEntry{}}
+func newChangeJournal(env rt.Env) *changeJournal {
+	return &changeJournal{lock: env.NewLock(), epoch: env.Rand("k2v journal").Uint64(),
+		new: map[journalKey]journalEntry{}}
 }
 
 // recordChange adds a journal entry from within the change's transaction. If the transaction fails, no stored
 // version refers to the entry.
-func (j *journal) recordChange(at replica.Address, before, after uint64) {
+func (j *changeJournal) recordChange(at replica.Address, before, after uint64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	if j.size += 2*itemPKLen + len(at.Sort); j.size > journalMax {
@@ -63,7 +65,7 @@ func (j *journal) recordChange(at replica.Address, before, after uint64) {
 
 // changedKeys returns the sorted keys of the items that changed between two versions of a partition key. ok
 // is false if the journal does not cover the whole interval.
-func (j *journal) changedKeys(pk []byte, from, to uint64) (sorts []string, ok bool) {
+func (j *changeJournal) changedKeys(pk []byte, from, to uint64) (sorts []string, ok bool) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
 	for v := (journalKey{[itemPKLen]byte(pk), to}); v.at != from; {
@@ -80,22 +82,23 @@ func (j *journal) changedKeys(pk []byte, from, to uint64) (sorts []string, ok bo
 	return slices.Compact(sorts), true
 }
 
-// cursorOf returns the cursor for a complete answer read from r. Its At field is 0 if the partition key has
-// no version.
-func (s *Store) cursorOf(r *replica.Reader, req *changesRequest) cursor {
+// currentCursor returns the journal position that a complete answer to a poll, read from r, has reached. Its
+// At field is 0 if the partition key has no version.
+func (s *Store) currentCursor(r *replica.Reader, req *changesRequest) journalCursor {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%d %x %q %q %q", s.journal.epoch, req.PK, req.Prefix, req.Start, req.End)
 	// a missing record yields version 0
 	local, _ := codec.Load[localCount](r.Records().Get(prefixedKey(prefixCount, req.PK)), kindCount)
-	return cursor{Actor: s.actor, Scope: h.Sum64(), At: local.Count.At}
+	return journalCursor{Actor: s.actor, Scope: h.Sum64(), At: local.Count.At}
 }
 
-// eachCandidate calls f for the rows in the request's range that its marker may not cover, until f returns
+// eachPossiblyChangedRow calls f for the rows in the request's range that its marker may not cover, until f returns
 // false. It uses the journal if possible, and otherwise scans the range. now is the replica's current cursor.
-func (s *Store) eachCandidate(r *replica.Reader, req *changesRequest, now cursor, f func(replica.Row) bool) error {
-	within := Range{Prefix: req.Prefix, Start: req.Start, End: req.End}
+func (s *Store) eachPossiblyChangedRow(r *replica.Reader, req *changesRequest, now journalCursor,
+	f func(replica.Row) bool) error {
+	within := KeyRange{Prefix: req.Prefix, Start: req.Start, End: req.End}
 	var sorts []string
-	i := slices.IndexFunc(req.Marker.Cursors, func(c cursor) bool { return c.Scope == now.Scope })
+	i := slices.IndexFunc(req.Marker.Cursors, func(c journalCursor) bool { return c.Scope == now.Scope })
 	known := i >= 0 && now.At != 0
 	if known {
 		sorts, known = s.journal.changedKeys(req.PK, req.Marker.Cursors[i].At, now.At)
@@ -114,10 +117,10 @@ func (s *Store) eachCandidate(r *replica.Reader, req *changesRequest, now cursor
 
 // withCursor returns cursors with c replacing any earlier cursor of the same replica. If there are too many,
 // the oldest is dropped.
-func withCursor(cursors []cursor, c cursor) []cursor {
+func withCursor(cursors []journalCursor, c journalCursor) []journalCursor {
 	if c.At == 0 {
 		return cursors
 	}
-	others := slices.DeleteFunc(slices.Clone(cursors), func(o cursor) bool { return o.Actor == c.Actor })
+	others := slices.DeleteFunc(slices.Clone(cursors), func(o journalCursor) bool { return o.Actor == c.Actor })
 	return append(others[max(0, len(others)+1-cursorsMax):], c)
 }

@@ -28,21 +28,22 @@ func drawContext(t *rapid.T, name string) (c crdt.Context) {
 }
 
 func TestToken(t *testing.T) {
-	if got := Token(nil); got != "AAAAAAAAAAA" {
+	if got := EncodeToken(nil); got != "AAAAAAAAAAA" {
 		t.Errorf("the empty token is %q", got)
 	}
-	if got := Token(crdt.Context{{Node: 1, Time: 2}}); got != "AAAAAAAAAAMAAAAAAAAAAQAAAAAAAAAC" {
+	if got := EncodeToken(crdt.Context{{Node: 1, Time: 2}}); got != "AAAAAAAAAAMAAAAAAAAAAQAAAAAAAAAC" {
 		t.Errorf("token %q; a released form must not change", got)
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawContext(t, "dots")
-		back, err := ParseToken(Token(c))
+		back, err := ParseToken(EncodeToken(c))
 		if err != nil || cmp.Diff(c, back) != "" {
 			t.Fatalf("%v: %v, %v", c, back, err)
 		}
 	})
 	for _, bad := range []string{"AAAA", "=", "AAAAAAAAAAB", "AAAAAAAAAAMAAAAAAAAAAQAAAAAAAAAD",
-		Token(crdt.Context{{Node: 2, Time: 1}, {Node: 1, Time: 1}}), Token(crdt.Context{{Node: 1, Time: 0}}),
+		EncodeToken(crdt.Context{{Node: 2, Time: 1}, {Node: 1, Time: 1}}),
+		EncodeToken(crdt.Context{{Node: 1, Time: 0}}),
 		strings.Repeat("A", 100_000)} {
 		if _, err := ParseToken(bad); !errors.Is(err, ErrInvalid) {
 			t.Errorf("token %.60q: %v", bad, err)
@@ -50,14 +51,14 @@ func TestToken(t *testing.T) {
 	}
 }
 
-func drawMarker(t *rapid.T) marker {
+func drawMarker(t *rapid.T) pollMarker {
 	var items []seenItem
 	for _, sk := range []string{"a", "b", "c"} {
 		if rapid.Bool().Draw(t, "named") {
 			items = append(items, seenItem{sk, drawContext(t, sk)})
 		}
 	}
-	return marker{}.join(marker{Clock: drawContext(t, "clock"), Items: items})
+	return pollMarker{}.join(pollMarker{Clock: drawContext(t, "clock"), Items: items})
 }
 
 // Markers have a canonical form, which survives encoding and lists no item that the clock already covers.
@@ -68,24 +69,24 @@ func TestMarkerForm(t *testing.T) {
 		if diff := cmp.Diff(joined, b.join(a)) + cmp.Diff(joined, joined.join(a)); diff != "" {
 			t.Fatalf("no single form: %s", diff)
 		}
-		for _, m := range []marker{a, joined} {
+		for _, m := range []pollMarker{a, joined} {
 			text, err := m.encode()
 			if err != nil {
 				t.Fatal(err)
 			}
-			back, err := parseMarker(text)
+			back, err := parsePollMarker(text)
 			if err != nil || cmp.Diff(m, back) != "" {
 				t.Fatalf("%+v came back as %+v, %v", m, back, err)
 			}
 			for _, item := range m.Items {
-				if !item.Seen.NewerThan(m.Clock) {
+				if !item.Seen.HasWritesNotIn(m.Clock) {
 					t.Fatalf("names %+v, which the clock covers: %+v", item, m)
 				}
 			}
 		}
 		for _, sk := range []string{"a", "b", "c"} {
-			if c := drawContext(t, "of an item"); joined.isNew(sk, c) && (!a.isNew(sk, c) ||
-				!b.isNew(sk, c)) {
+			if c := drawContext(t, "of an item"); joined.hasUnseenWrites(sk, c) && (!a.hasUnseenWrites(sk, c) ||
+				!b.hasUnseenWrites(sk, c)) {
 				t.Fatalf("%q in %v is new to the join alone", sk, c)
 			}
 		}
@@ -100,13 +101,13 @@ func TestMarkerMissesNoChange(t *testing.T) {
 		for i := range nodes {
 			nodes[i] = map[string]crdt.DVVS{}
 		}
-		seen, m := map[string]crdt.Context{}, marker{}
+		seen, m := map[string]crdt.Context{}, pollMarker{}
 		look := func(asked []int, limit int) {
-			var next marker
+			var next pollMarker
 			for _, n := range asked {
-				page := newPage(uint64(n+1), m, limit) // each row has one byte
+				page := newChangesPage(uint64(n+1), m, limit) // each row has one byte
 				for _, sk := range sortedKeys(nodes[n]) {
-					if c := nodes[n][sk].Context(); m.isNew(sk, c) {
+					if c := nodes[n][sk].Context(); m.hasUnseenWrites(sk, c) {
 						page.addRow(replica.Row{Sort: []byte(sk)}, c)
 					}
 				}
@@ -116,7 +117,7 @@ func TestMarkerMissesNoChange(t *testing.T) {
 					news, seen[sk] = append(news, seenItemOf(sk, nodes[n][sk].Context())),
 						seen[sk].Join(nodes[n][sk].Context())
 				}
-				next = next.join(m.withAnswer(uint64(n+1), news, page.upto))
+				next = next.join(m.afterReplicaAnswer(uint64(n+1), news, page.upto))
 			}
 			m = next
 		}
@@ -139,7 +140,7 @@ func TestMarkerMissesNoChange(t *testing.T) {
 		}
 		for n := range nodes {
 			for sk, d := range nodes[n] {
-				if d.Context().NewerThan(seen[sk]) {
+				if d.Context().HasWritesNotIn(seen[sk]) {
 					t.Fatalf("%q is in %v at node %d, told was %v", sk, d.Context(), n, seen[sk])
 				}
 			}
@@ -148,7 +149,7 @@ func TestMarkerMissesNoChange(t *testing.T) {
 }
 
 func TestMarkerBounded(t *testing.T) {
-	var m marker
+	var m pollMarker
 	for i := range 3000 {
 		m.Items = append(m.Items, seenItem{fmt.Sprintf("%04d%s", i, strings.Repeat("x", 1000)),
 			crdt.Context{{Time: 1}}})
@@ -163,9 +164,9 @@ func TestMarkerOfManyNodes(t *testing.T) {
 	for node := range uint64(markedNodesMax + 1) {
 		many = append(many, crdt.Dot{Node: node + 1, Time: 1})
 	}
-	for _, m := range []marker{{Clock: many}, {Items: []seenItem{{"a", many}}}} {
+	for _, m := range []pollMarker{{Clock: many}, {Items: []seenItem{{"a", many}}}} {
 		text, _ := m.encode()
-		if _, err := parseMarker(text); text == "" || !errors.Is(err, ErrInvalid) {
+		if _, err := parsePollMarker(text); text == "" || !errors.Is(err, ErrInvalid) {
 			t.Errorf("%d nodes: %v", len(many), err)
 		}
 	}
@@ -175,10 +176,10 @@ func TestRangeBounds(t *testing.T) {
 	keys := []string{"a", "ab", "abc", "b", "b0", "c"}
 	rapid.Check(t, func(t *rapid.T) {
 		some := func(name string) string { return rapid.SampledFrom(append(keys, "")).Draw(t, name) }
-		r := Range{Prefix: some("prefix"), Start: some("start"), End: some("end"),
+		r := KeyRange{Prefix: some("prefix"), Start: some("start"), End: some("end"),
 			Reverse: rapid.Bool().Draw(t, "reverse")}
 		if r.Start != "" && !strings.HasPrefix(r.Start, r.Prefix) {
-			if r.Check() == nil {
+			if r.Validate() == nil {
 				t.Fatalf("%+v passes", r)
 			}
 			return
@@ -198,14 +199,14 @@ func TestRangeBounds(t *testing.T) {
 }
 
 func TestIndexLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) indexRow {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) indexRow {
 		var r indexRow
 		for n := range 3 {
 			if rapid.Bool().Draw(t, "there") {
 				c := replicaCount{At: rapid.Uint64Max(2).Draw(t, "at"),
-					Progress: progress{Low: rapid.Uint64Max(2).Draw(t, "known")},
-					Counts:   Counts{Entries: int64(rapid.IntRange(0, 2).Draw(t, "entries"))}}
-				r.Replicas = r.Replicas.With(rt.NodeID{byte(n)}, c)
+					Progress: writeProgress{Low: rapid.Uint64Max(2).Draw(t, "known")},
+					Counts:   PartitionStats{Entries: int64(rapid.IntRange(0, 2).Draw(t, "entries"))}}
+				r.Replicas = r.Replicas.JoinKey(rt.NodeID{byte(n)}, c)
 			}
 		}
 		return r
@@ -216,18 +217,18 @@ func TestIndexLaws(t *testing.T) {
 func TestProgressCarry(t *testing.T) {
 	d := crdt.DVVS{}
 	d, _ = d.Write(1, 1<<63, nil, crdt.DVVSValue{})
-	k := progress{}.addItem(d).addItem(d).addItem(d)
-	if k.High != 1 || !(progress{}).addItem(d).less(k) || !k.removeItem(d).removeItem(d).removeItem(d).isEmpty() {
+	k := writeProgress{}.addItem(d).addItem(d).addItem(d)
+	if k.High != 1 || !(writeProgress{}).addItem(d).less(k) || !k.removeItem(d).removeItem(d).removeItem(d).isEmpty() {
 		t.Errorf("three times %v is %+v", d.Context(), k)
 	}
 }
 
 func TestSplitIntoMessages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var parts []mergePart
+		var parts []partitionRows
 		var want []string
 		for p := range rapid.IntRange(1, 4).Draw(t, "parts") {
-			part := mergePart{PK: []byte{byte(p)}}
+			part := partitionRows{PK: []byte{byte(p)}}
 			for r := range rapid.IntRange(1, 4).Draw(t, "rows") {
 				size := rapid.SampledFrom([]int{1, chunkMax / 2, chunkMax}).Draw(t, "size")
 				part.Rows = append(part.Rows, replica.Row{Sort: []byte{byte(r)}, Value: make([]byte, size)})
@@ -256,10 +257,10 @@ func TestSplitIntoMessages(t *testing.T) {
 
 //fuzz:others
 func FuzzToken(f *testing.F) {
-	f.Add(Token(crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 4}}))
+	f.Add(EncodeToken(crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 4}}))
 	f.Fuzz(func(t *testing.T, text string) {
-		if c, err := ParseToken(text); err == nil && Token(c) != text {
-			t.Errorf("%q is also %q", text, Token(c))
+		if c, err := ParseToken(text); err == nil && EncodeToken(c) != text {
+			t.Errorf("%q is also %q", text, EncodeToken(c))
 		}
 	})
 }
@@ -268,21 +269,21 @@ func FuzzToken(f *testing.F) {
 //
 //fuzz:others
 func FuzzMarker(f *testing.F) {
-	seed, _ := codec.Marshal(marker{Clock: crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 1}}, Floor: 1,
-		Items: []seenItem{{"a", crdt.Context{{Node: 2, Time: 1}}}, {"b", nil}}, Cursors: []cursor{{}}})
+	seed, _ := codec.Marshal(pollMarker{Clock: crdt.Context{{Node: 1, Time: 2}, {Node: 3, Time: 1}}, Floor: 1,
+		Items: []seenItem{{"a", crdt.Context{{Node: 2, Time: 1}}}, {"b", nil}}, Cursors: []journalCursor{{}}})
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		var m marker
+		var m pollMarker
 		if codec.Unmarshal(raw, &m) != nil {
 			return
 		}
 		text, _ := m.encode()
-		m, err := parseMarker(text)
+		m, err := parsePollMarker(text)
 		if err != nil {
 			return
 		}
-		m.isNew("a", crdt.Context{{Node: 1, Time: 1}})
-		if _, err := m.join(marker{}).encode(); err != nil {
+		m.hasUnseenWrites("a", crdt.Context{{Node: 1, Time: 1}})
+		if _, err := m.join(pollMarker{}).encode(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -291,7 +292,7 @@ func FuzzMarker(f *testing.F) {
 // The journal returns the changes between two versions, skips failed transactions, and reports intervals that
 // it does not cover.
 func TestJournal(t *testing.T) {
-	j := &journal{lock: new(sync.Mutex), new: map[journalKey]journalEntry{}}
+	j := &changeJournal{lock: new(sync.Mutex), new: map[journalKey]journalEntry{}}
 	pk, other := itemPK(bucket.BucketID{}, "a"), itemPK(bucket.BucketID{}, "b")
 	add := func(pk []byte, sk string, before, after uint64) {
 		j.recordChange(replica.Address{PK: pk, Sort: []byte(sk)}, before, after)

@@ -17,24 +17,25 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// handleStore writes values on this replica and then replicates them to a write quorum.
+// handleWriteItems writes values on this replica and then replicates them to a write quorum.
 //
 // Errors: an error with a registered RPC kind only if nothing was written; otherwise an error without a kind.
-func (s *Store) handleStore(ctx context.Context, _ rt.NodeID, req *storeRequest) (*storeResponse, error) {
+func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeItemsRequest) (*writeItemsResponse,
+	error) {
 	if len(req.Writes) == 0 || len(req.Writes) > BatchMax {
 		return nil, fmt.Errorf("batch of %d writes: %w", len(req.Writes), rpc.ErrMalformed)
 	}
-	resp := &storeResponse{Written: make([]writeResult, len(req.Writes))}
-	var parts []mergePart
+	resp := &writeItemsResponse{Written: make([]writeResult, len(req.Writes))}
+	var parts []partitionRows
 	// The write is planned on this node, so this node's own fence may refuse it and force a new plan.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
-	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.Failure, error) {
+	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.ReplicaFailure, error) {
 		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			l := &localWriter{Store: s, rows: rows}
 			parts, err = l.applyWrites(req.Writes, resp.Written)
 			return err
 		})
-		return []quorum.Failure{{Node: s.env.Self(), Err: err}}, err
+		return []quorum.ReplicaFailure{{Node: s.env.Self(), Err: err}}, err
 	})
 	if err != nil {
 		return nil, err
@@ -54,9 +55,9 @@ func (s *Store) eligibleWriters(view migration.View) []rt.NodeID {
 	return view.ReadSet().Nodes
 }
 
-// checkReplica returns an error unless this node may create values in the transaction's partition. Otherwise
+// checkMayWrite returns an error unless this node may create values in the transaction's partition. Otherwise
 // it returns the layout plan and this replica's share of ItemMax.
-func (s *Store) checkReplica(tx *replica.Tx) (p migration.Plan, share int, err error) {
+func (s *Store) checkMayWrite(tx *replica.Tx) (p migration.Plan, share int, err error) {
 	view, err := s.viewOf(tx.PK())
 	if err != nil {
 		return p, 0, err
@@ -77,7 +78,7 @@ func (s *Store) checkReplica(tx *replica.Tx) (p migration.Plan, share int, err e
 // checkWriteLock refuses writes to a bucket that is locked on this node. It also applies to writes replicated
 // from another node, because they count toward that node's write quorum.
 func (s *Store) checkWriteLock(rows func([]byte) *replica.Tx, b bucket.BucketID) error {
-	return s.rows.writeLocks.Admit(&rows(replica.GlobalPK()).Reader, b)
+	return s.rows.writeLocks.CheckWritable(&rows(replica.GlobalPK()).Reader, b)
 }
 
 // localWriter applies a batch of writes to this replica's items in one transaction.
@@ -105,7 +106,7 @@ type itemWrite struct {
 var keyClock = []byte("\x01k2v/clock")
 
 // applyWrites applies the writes, stores their results in done, and returns the items to replicate.
-func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]mergePart, error) {
+func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]partitionRows, error) {
 	index := map[string]*itemWrite{}
 	for i := range writes {
 		w := &writes[i]
@@ -120,7 +121,7 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]mer
 			index[name], l.items = item, append(l.items, item)
 		}
 		if i == 0 {
-			l.readClock(item.tx)
+			l.initClock(item.tx)
 		}
 		var err error
 		if done[i], err = l.writeOne(item, w); err != nil {
@@ -129,7 +130,7 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]mer
 	}
 	// Each write advances the clock by at least a millisecond. Stop well before the horizon, beyond which the
 	// other replicas would refuse every write.
-	if l.now > timeOf(l.clock.Horizon().AddVersion(-hlc.StoredSkewMax/2)) {
+	if l.now > stampToDotTime(l.clock.Horizon().Add(-hlc.StoredSkewMax/2)) {
 		return nil, errClockAhead
 	}
 	l.items[0].tx.Records().Put(keyClock, binary.BigEndian.AppendUint64(nil, l.now))
@@ -140,7 +141,7 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]mer
 func (l *localWriter) loadItem(pk []byte, w *wireWrite) (*itemWrite, error) {
 	item := &itemWrite{pk: pk, tx: l.rows(pk), keys: w}
 	var err error
-	if item.plan, item.share, err = l.checkReplica(item.tx); err != nil {
+	if item.plan, item.share, err = l.checkMayWrite(item.tx); err != nil {
 		return nil, err // checked first: the write lock of a non-replica is not authoritative
 	}
 	if err := l.checkWriteLock(l.rows, w.Bucket); err != nil {
@@ -156,7 +157,7 @@ func (l *localWriter) loadItem(pk []byte, w *wireWrite) (*itemWrite, error) {
 }
 
 // storeItems stores the changed items, and returns the rows of all items of the batch for replication.
-func (l *localWriter) storeItems() (parts []mergePart, err error) {
+func (l *localWriter) storeItems() (parts []partitionRows, err error) {
 	index := map[string]int{}
 	for _, item := range l.items {
 		sk := []byte(item.keys.SK)
@@ -174,29 +175,29 @@ func (l *localWriter) storeItems() (parts []mergePart, err error) {
 		at, ok := index[string(item.pk)]
 		if !ok {
 			at = len(parts)
-			index[string(item.pk)], parts = at, append(parts, mergePart{PK: item.pk, plan: item.plan})
+			index[string(item.pk)], parts = at, append(parts, partitionRows{PK: item.pk, plan: item.plan})
 		}
 		parts[at].Rows = append(parts[at].Rows, row)
 	}
 	return parts, nil
 }
 
-// readClock initializes the time that this node's new dots must exceed: the maximum of the wall clock, the
+// initClock initializes the time that this node's new dots must exceed: the maximum of the wall clock, the
 // node's latest write, and its closed timestamps.
-func (l *localWriter) readClock(tx *replica.Tx) {
+func (l *localWriter) initClock(tx *replica.Tx) {
 	l.now = l.nowMillis()
 	raw := tx.Records().Get(keyClock)
 	if len(raw) == 8 {
 		l.now = max(l.now, binary.BigEndian.Uint64(raw))
 	}
-	l.now = max(l.now, timeOf(l.tables.ClosedMax()))
+	l.now = max(l.now, stampToDotTime(l.tables.MaxClosedStamp()))
 	l.tokenLimit = max(l.now, l.maxTokenTime())
 }
 
 // maxTokenTime returns the latest time that a causality token may contain. It does not depend on the times of
 // K2V writes, because tokens can advance those.
 func (s *Store) maxTokenTime() uint64 {
-	return max(s.nowMillis(), timeOf(s.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
+	return max(s.nowMillis(), stampToDotTime(s.clock.Last())) + uint64(hlc.SkewMax.Milliseconds())
 }
 
 // writeOne applies a write to its item, unless the item already contains the write's ID.
@@ -213,7 +214,7 @@ func (l *localWriter) writeOne(item *itemWrite, w *wireWrite) (out writeResult, 
 
 // writeResultOf returns the result of the write with the given ID, based on the item's state after the write.
 func writeResultOf(state crdt.DVVS, id crdt.WriteID) (out writeResult) {
-	for _, v := range state.Dots {
+	for _, v := range state.AllValues {
 		if out.Only = v.ID == id; !out.Only {
 			return writeResult{}
 		}
@@ -234,12 +235,12 @@ func checkToken(token, item crdt.Context, latest uint64) error {
 	nodes := len(item)
 	for _, d := range token {
 		known := slices.ContainsFunc(item, func(o crdt.Dot) bool { return o.Node == d.Node })
-		if !known && d.Time > item.At(d.Node) {
+		if !known && d.Time > item.TimeOf(d.Node) {
 			if nodes++; nodes > nodesMax {
 				return invalidf("causality token: it would give the item more than %d writer nodes", nodesMax)
 			}
 		}
-		if d.Time > max(latest, item.At(d.Node)) {
+		if d.Time > max(latest, item.TimeOf(d.Node)) {
 			return invalidf("causality token: it names a time more than %v ahead; check the nodes' clocks",
 				hlc.SkewMax)
 		}

@@ -20,23 +20,23 @@ const markedNodesMax = 256
 
 var kindMarker = codec.Register(0x73, 1, "k2v marker")
 
-// marker records the writes that a PollRange client has seen: every write by each node up to that node's time
+// pollMarker records the writes that a PollRange client has seen: every write by each node up to that node's time
 // in Clock, plus the later writes listed in Items.
 //
 // A node's time in Clock advances only with that node's own answer, because no other node is certain to have
 // all of its writes.
-type marker struct {
+type pollMarker struct {
 	Clock crdt.Context `cbor:"1,keyasint,omitempty"`
 	Items []seenItem   `cbor:"2,keyasint,omitempty"`
 	// Floor is the timestamp up to which the client has received the deletion of every item that it has seen.
 	Floor hlc.Stamp `cbor:"3,keyasint,omitempty"`
 	// Cursors let replicas skip unchanged items. They are only an optimization, and do not affect which items
 	// are new.
-	Cursors []cursor `cbor:"4,keyasint,omitempty"`
+	Cursors []journalCursor `cbor:"4,keyasint,omitempty"`
 }
 
 // isInitial reports whether the client has not seen any item yet.
-func (m marker) isInitial() bool { return len(m.Clock) == 0 && len(m.Items) == 0 }
+func (m pollMarker) isInitial() bool { return len(m.Clock) == 0 && len(m.Items) == 0 }
 
 // seenItem is the sort key of an item and the causal context with which it was returned to the client.
 type seenItem struct {
@@ -46,34 +46,34 @@ type seenItem struct {
 
 func seenItemOf(sk string, seen crdt.Context) seenItem { return seenItem{sk, seen.WithoutAllNodes()} }
 
-func (m marker) findItem(sk string) (int, bool) {
+func (m pollMarker) findItem(sk string) (int, bool) {
 	return slices.BinarySearchFunc(m.Items, sk, func(t seenItem, sk string) int {
 		return cmp.Compare(t.SK,
 			sk)
 	})
 }
 
-// isNew reports whether an item with the given context has writes that the marker does not cover.
-func (m marker) isNew(sk string, context crdt.Context) bool {
+// hasUnseenWrites reports whether an item with the given context has writes that the marker does not cover.
+func (m pollMarker) hasUnseenWrites(sk string, context crdt.Context) bool {
 	seen := m.Clock
 	if i, ok := m.findItem(sk); ok {
 		seen = seen.Join(m.Items[i].Seen)
 	}
-	return context.WithoutAllNodes().NewerThan(seen)
+	return context.WithoutAllNodes().HasWritesNotIn(seen)
 }
 
-// withAnswer returns the marker after a node's answer. items lists the new items, sorted by sort key, and
-// must include all of the node's writes up to the time upto.
-func (m marker) withAnswer(node uint64, items []seenItem, upto uint64) marker {
+// afterReplicaAnswer returns the marker advanced past the items that one replica returned to a poll. items
+// must be sorted by sort key, and include all of that replica's own writes up to the time upto.
+func (m pollMarker) afterReplicaAnswer(node uint64, items []seenItem, upto uint64) pollMarker {
 	for _, t := range items {
-		m.Clock = m.Clock.With(crdt.Dot{Node: node, Time: min(t.Seen.At(node), upto)})
+		m.Clock = m.Clock.With(crdt.Dot{Node: node, Time: min(t.Seen.TimeOf(node), upto)})
 	}
-	return m.join(marker{Items: items})
+	return m.join(pollMarker{Items: items})
 }
 
 // join returns the union of two markers, in canonical form.
-func (m marker) join(o marker) marker {
-	out := marker{Clock: m.Clock.Join(o.Clock), Floor: max(m.Floor, o.Floor)}
+func (m pollMarker) join(o pollMarker) pollMarker {
+	out := pollMarker{Clock: m.Clock.Join(o.Clock), Floor: max(m.Floor, o.Floor)}
 	a, b := m.Items, o.Items
 	for len(a) > 0 || len(b) > 0 {
 		var t seenItem
@@ -85,18 +85,18 @@ func (m marker) join(o marker) marker {
 		default:
 			t, a, b = seenItem{a[0].SK, a[0].Seen.Join(b[0].Seen)}, a[1:], b[1:]
 		}
-		if beyond := t.beyondClock(out.Clock); len(beyond.Seen) > 0 {
+		if beyond := t.withoutCoveredWrites(out.Clock); len(beyond.Seen) > 0 {
 			out.Items = append(out.Items, beyond)
 		}
 	}
 	return out
 }
 
-// beyondClock returns the item without the context entries that clock covers.
-func (t seenItem) beyondClock(clock crdt.Context) seenItem {
+// withoutCoveredWrites returns the item without the context entries that clock covers.
+func (t seenItem) withoutCoveredWrites(clock crdt.Context) seenItem {
 	var rest crdt.Context
 	for _, d := range t.Seen {
-		if d.Time > clock.At(d.Node) {
+		if d.Time > clock.TimeOf(d.Node) {
 			rest = append(rest, d)
 		}
 	}
@@ -104,18 +104,18 @@ func (t seenItem) beyondClock(clock crdt.Context) seenItem {
 }
 
 // filterItems returns the marker with only the items whose sort keys satisfy keep.
-func (m marker) filterItems(keep func(sk string) bool) marker {
+func (m pollMarker) filterItems(keep func(sk string) bool) pollMarker {
 	var items []seenItem
 	for _, t := range m.Items {
 		if keep(t.SK) {
 			items = append(items, t)
 		}
 	}
-	return marker{m.Clock, items, m.Floor, m.Cursors}
+	return pollMarker{m.Clock, items, m.Floor, m.Cursors}
 }
 
 // encode serializes the marker for clients. It returns ErrInvalid if the result exceeds MarkerMax.
-func (m marker) encode() (string, error) {
+func (m pollMarker) encode() (string, error) {
 	b, err := codec.Seal(kindMarker, 1, m)
 	if err != nil {
 		return "", err
@@ -127,23 +127,23 @@ func (m marker) encode() (string, error) {
 	return base64.RawURLEncoding.EncodeToString(b), nil
 }
 
-func parseMarker(text string) (marker, error) {
+func parsePollMarker(text string) (pollMarker, error) {
 	if len(text) > base64.RawURLEncoding.EncodedLen(MarkerMax) {
-		return marker{}, invalidf("seenMarker: %d bytes; at most %d", len(text), MarkerMax)
+		return pollMarker{}, invalidf("seenMarker: %d bytes; at most %d", len(text), MarkerMax)
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil {
-		return marker{}, invalidf("seenMarker: not one that PollRange returned")
+		return pollMarker{}, invalidf("seenMarker: not one that PollRange returned")
 	}
-	m, err := codec.Load[marker](b, kindMarker)
+	m, err := codec.Load[pollMarker](b, kindMarker)
 	if err != nil || !m.isCanonical() {
-		return marker{}, invalidf("seenMarker: not one that PollRange returned")
+		return pollMarker{}, invalidf("seenMarker: not one that PollRange returned")
 	}
 	return m, nil
 }
 
 // isCanonical reports whether the marker has the canonical form that join produces.
-func (m marker) isCanonical() bool {
+func (m pollMarker) isCanonical() bool {
 	sorted := func(c crdt.Context) bool {
 		return len(c) <= markedNodesMax && slices.IsSortedFunc(c, func(a, b crdt.Dot) int {
 			return cmp.Or(cmp.Compare(a.Node, b.Node),

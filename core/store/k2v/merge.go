@@ -15,11 +15,11 @@ import (
 
 // mergeRequest replicates items from the replica that wrote them to another replica.
 type mergeRequest struct {
-	Parts []mergePart    `cbor:"1,keyasint"`
-	Plan  migration.Plan `cbor:"2,keyasint,omitzero"`
+	Parts []partitionRows `cbor:"1,keyasint"`
+	Plan  migration.Plan  `cbor:"2,keyasint,omitzero"`
 }
 
-type mergePart struct {
+type partitionRows struct {
 	PK   []byte         `cbor:"1,keyasint"`
 	Rows []replica.Row  `cbor:"2,keyasint"`
 	plan migration.Plan // plan under which this node accepted its own writes of the rows
@@ -36,7 +36,7 @@ type mergeResponse struct {
 var methodMerge = rpc.NewMethod[mergeRequest, mergeResponse]("k2v.merge", rpc.Meta)
 
 // replicateItems sends items that this node has written to a write quorum of each of their live replica sets.
-func (s *Store) replicateItems(ctx context.Context, parts []mergePart, subject string) error {
+func (s *Store) replicateItems(ctx context.Context, parts []partitionRows, subject string) error {
 	merges, err := s.batchMerges(parts)
 	if err != nil {
 		return err
@@ -53,15 +53,15 @@ type mergeCall struct {
 }
 
 // batchMerges groups parts by replica set and splits each group into messages.
-func (s *Store) batchMerges(parts []mergePart) (all []*mergeCall, err error) {
+func (s *Store) batchMerges(parts []partitionRows) (all []*mergeCall, err error) {
 	var order []string
-	views, byPlace := map[string]migration.View{}, map[string][]mergePart{}
+	views, byPlace := map[string]migration.View{}, map[string][]partitionRows{}
 	for _, p := range parts {
 		view, err := s.viewOf(p.PK)
 		if err != nil {
 			return nil, err
 		}
-		name := targetsKey(view)
+		name := replicaSetKey(view)
 		if _, ok := views[name]; !ok {
 			views[name], order = view, append(order, name)
 		}
@@ -77,7 +77,7 @@ func (s *Store) batchMerges(parts []mergePart) (all []*mergeCall, err error) {
 }
 
 // splitIntoMessages distributes rows over merge requests of at most chunkMax bytes.
-func splitIntoMessages(parts []mergePart) (chunks []mergeRequest) {
+func splitIntoMessages(parts []partitionRows) (chunks []mergeRequest) {
 	size := chunkMax + 1
 	for _, p := range parts {
 		open := false
@@ -88,7 +88,7 @@ func splitIntoMessages(parts []mergePart) (chunks []mergeRequest) {
 			}
 			c := &chunks[len(chunks)-1]
 			if !open {
-				c.Parts, open = append(c.Parts, mergePart{PK: p.PK, plan: p.plan}), true
+				c.Parts, open = append(c.Parts, partitionRows{PK: p.PK, plan: p.plan}), true
 			}
 			last := &c.Parts[len(c.Parts)-1]
 			last.Rows = append(last.Rows, row)
@@ -135,11 +135,11 @@ func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quoru
 func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *mergeRequest) *quorum.Tally {
 	tally := quorum.NewTally(view, true)
 	to := slices.Clone(s.topology.Nearest(view.Targets()))
-	if !slices.ContainsFunc(req.Parts, func(p mergePart) bool { return p.plan != req.Plan }) {
-		tally.Add(s.env.Self(), quorum.Answer{Vote: quorum.Newest})
+	if !slices.ContainsFunc(req.Parts, func(p partitionRows) bool { return p.plan != req.Plan }) {
+		tally.Add(s.env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
 		to = slices.DeleteFunc(to, func(n rt.NodeID) bool { return n == s.env.Self() })
 	}
-	round := quorum.Start(s.quorum, to, 0, replica.WriteTimeout,
+	round := quorum.StartRound(s.quorum, to, 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*mergeResponse, error) {
 			return methodMerge.Call(ctx, s.endpoint, to, req)
 		})
@@ -148,9 +148,9 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 		if reply.Err == nil && reply.Value.Syncing {
 			vote = quorum.Stored
 		}
-		tally.Add(reply.Node, reply.Answer(vote))
+		tally.Add(reply.Node, reply.ToAnswer(vote))
 	}
-	round.Detach(req.size())
+	round.FinishInBackground(req.size())
 	return tally
 }
 

@@ -14,8 +14,9 @@ import (
 // still sent.
 const changesBytesMax = 1 << 20
 
-// changesPage selects the rows of a replica's answer to a poll, oldest writes first. Each page can therefore
-// advance the replica's time in the marker, which then need not list the rows individually.
+// changesPage selects the rows of a replica's size-limited answer to a poll, oldest writes first. Each page
+// can therefore advance the replica's time in the client's marker, which then need not list the rows
+// individually.
 type changesPage struct {
 	actor uint64
 	seen  uint64 // the actor's time in the marker
@@ -33,15 +34,15 @@ type pageRow struct {
 	newest, own uint64 // times of the row's newest write overall and by the actor
 }
 
-func newPage(actor uint64, m marker, max int) *changesPage {
-	return &changesPage{actor: actor, seen: m.Clock.At(actor), max: max, upto: math.MaxUint64,
+func newChangesPage(actor uint64, m pollMarker, max int) *changesPage {
+	return &changesPage{actor: actor, seen: m.Clock.TimeOf(actor), max: max, upto: math.MaxUint64,
 		omitFrom: math.MaxUint64}
 }
 
 // addRow considers a row that is new to the marker for inclusion in the page. It copies the row if it keeps
 // it.
 func (p *changesPage) addRow(row replica.Row, context crdt.Context) {
-	r := pageRow{Row: row, own: context.WithoutAllNodes().At(p.actor)}
+	r := pageRow{Row: row, own: context.WithoutAllNodes().TimeOf(p.actor)}
 	for _, d := range context.WithoutAllNodes() {
 		r.newest = max(r.newest, d.Time)
 	}

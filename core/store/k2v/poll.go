@@ -34,7 +34,7 @@ func (s *Store) PollItem(ctx context.Context, k Key, seen crdt.Context, limit ti
 	if err := errors.Join(CheckKey("partition key", k.PK), CheckKey("sort key", k.SK)); err != nil {
 		return item, err
 	}
-	p := &poll{matches: func(sk string) bool { return sk == k.SK }}
+	p := &waitingPoll{matches: func(sk string) bool { return sk == k.SK }}
 	err = s.runPoll(ctx, itemPK(k.Bucket, k.PK), p, limit, func(ctx context.Context) (bool, error) {
 		if item, err = s.Read(ctx, k); errors.Is(err, ErrNoSuchItem) {
 			if len(seen) == 0 {
@@ -42,7 +42,7 @@ func (s *Store) PollItem(ctx context.Context, k Key, seen crdt.Context, limit ti
 			}
 			return true, err // the seen item was deleted, and its tombstone collected
 		}
-		return err == nil && item.Context.WithoutAllNodes().NewerThan(seen), err
+		return err == nil && item.Context.WithoutAllNodes().HasWritesNotIn(seen), err
 	})
 	return item, err
 }
@@ -50,7 +50,7 @@ func (s *Store) PollItem(ctx context.Context, k Key, seen crdt.Context, limit ti
 // runPoll calls check until it reports done or the timeout expires: immediately, whenever a sort key that p
 // matches changes, and every watchRenewInterval. A transient error from check is returned only if it occurred
 // in the last call.
-func (s *Store) runPoll(ctx context.Context, pk []byte, p *poll, timeout time.Duration,
+func (s *Store) runPoll(ctx context.Context, pk []byte, p *waitingPoll, timeout time.Duration,
 	check func(context.Context) (done bool, err error)) error {
 	timeout = cmp.Or(timeout, PollDefault)
 	if timeout < PollMin || timeout > PollMax {
@@ -63,7 +63,7 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *poll, timeout time.Du
 	}
 	defer s.watchers.removePoll(pk, p)
 	for ends := s.env.Now() + timeout; ; {
-		done, err := false, s.renewLeases(ctx, pk, at)
+		done, err := false, s.renewSubscriptions(ctx, pk, at)
 		if err == nil {
 			done, err = check(ctx)
 		}
@@ -86,9 +86,9 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *poll, timeout time.Du
 	}
 }
 
-// Changes is the result of PollRange: the changed items, and a marker that covers them. If More is set,
+// PollResult is the result of PollRange: the changed items, and a marker that covers them. If More is set,
 // further items are available, and the client should poll again with the marker.
-type Changes struct {
+type PollResult struct {
 	Items  []Item
 	Marker string
 	More   bool
@@ -99,7 +99,7 @@ type changesRequest struct {
 	Prefix string         `cbor:"2,keyasint,omitempty"`
 	Start  string         `cbor:"3,keyasint,omitempty"`
 	End    string         `cbor:"4,keyasint,omitempty"`
-	Marker marker         `cbor:"5,keyasint"`
+	Marker pollMarker     `cbor:"5,keyasint"`
 	Plan   migration.Plan `cbor:"6,keyasint,omitzero"`
 }
 
@@ -113,8 +113,8 @@ type changesResponse struct {
 	Expired bool      `cbor:"5,keyasint,omitempty"`
 	// A truncated answer includes all of the actor's writes up to the time Upto. A complete answer has a
 	// Cursor instead.
-	Upto   uint64 `cbor:"6,keyasint,omitempty"`
-	Cursor cursor `cbor:"7,keyasint,omitzero"`
+	Upto   uint64        `cbor:"6,keyasint,omitempty"`
+	Cursor journalCursor `cbor:"7,keyasint,omitzero"`
 }
 
 // methodChanges asks a replica for the items of a range that have changed since a poll's marker.
@@ -125,7 +125,7 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 	if len(req.PK) != itemPKLen {
 		return nil, fmt.Errorf("partition key of %d bytes: %w", len(req.PK), rpc.ErrMalformed)
 	}
-	resp, page := &changesResponse{Actor: s.actor}, newPage(s.actor, req.Marker, changesBytesMax)
+	resp, page := &changesResponse{Actor: s.actor}, newChangesPage(s.actor, req.Marker, changesBytesMax)
 	var failed error
 	err := s.tables.ViewLocal(req.PK, func(r *replica.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), req.Plan); err != nil {
@@ -139,18 +139,18 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 		if resp.Expired = !req.Marker.isInitial() && gc.Purged > req.Marker.Floor; resp.Expired {
 			return nil
 		}
-		resp.Cursor = s.cursorOf(r, req)
-		return s.eachCandidate(r, req, resp.Cursor, func(row replica.Row) bool {
+		resp.Cursor = s.currentCursor(r, req)
+		return s.eachPossiblyChangedRow(r, req, resp.Cursor, func(row replica.Row) bool {
 			var state crdt.DVVS
-			if state, failed = stateOf(row); failed == nil &&
-				req.Marker.isNew(string(row.Sort), state.Context()) {
+			if state, failed = decodeItemState(row); failed == nil &&
+				req.Marker.hasUnseenWrites(string(row.Sort), state.Context()) {
 				page.addRow(row, state.Context())
 			}
 			return failed == nil
 		})
 	})
 	if resp.Rows, resp.Truncated = page.sortedRows(), page.truncated; resp.Truncated {
-		resp.Upto, resp.Cursor = page.upto, cursor{}
+		resp.Upto, resp.Cursor = page.upto, journalCursor{}
 	}
 	return resp, errors.Join(err, failed)
 }
@@ -165,21 +165,21 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 // Errors: the same as PollItem, and ErrMarkerExpired.
 // Cost: the same as PollItem. Replicas scan the range for the first request, and afterwards read only the
 // changed items.
-func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r Range, seen string,
-	limit time.Duration) (changes Changes, err error) {
-	var m marker
-	if err := errors.Join(CheckKey("partition key", pk), r.Check()); err != nil {
+func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r KeyRange, seen string,
+	limit time.Duration) (changes PollResult, err error) {
+	var m pollMarker
+	if err := errors.Join(CheckKey("partition key", pk), r.Validate()); err != nil {
 		return changes, err
 	}
 	if seen != "" {
-		if m, err = parseMarker(seen); err != nil {
+		if m, err = parsePollMarker(seen); err != nil {
 			return changes, err
 		}
 	}
 	m = m.filterItems(r.containsKey)
 	floor := m.Floor
 	check := func(ctx context.Context) (bool, error) {
-		var next marker
+		var next pollMarker
 		if changes.Items, next, changes.More, err = s.fetchChanges(ctx, itemPK(b, pk), r, m); err != nil {
 			return false, err
 		}
@@ -194,7 +194,7 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r R
 		_, err = check(ctx)
 		return changes, err
 	}
-	err = s.runPoll(ctx, itemPK(b, pk), &poll{matches: r.containsKey}, limit, check)
+	err = s.runPoll(ctx, itemPK(b, pk), &waitingPoll{matches: r.containsKey}, limit, check)
 	// Return a new marker even without changes, so that it keeps up with the GC watermark.
 	if errors.Is(err, ErrNoChanges) && m.Floor > floor {
 		changes.Marker, err = m.encode()
@@ -204,7 +204,8 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r R
 
 // fetchChanges asks the replicas for the items that have changed since a marker, and returns them with the
 // next marker.
-func (s *Store) fetchChanges(ctx context.Context, pk []byte, r Range, m marker) (items []Item, next marker, more bool,
+func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollMarker) (items []Item,
+	next pollMarker, more bool,
 	err error) {
 	view, err := s.topology.View(layout.PrefixOf(pk))
 	if err != nil {
@@ -214,7 +215,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r Range, m marker) 
 	found, expired, floor := map[string]crdt.DVVS{}, false, hlc.Stamp(0)
 	cursors := m.Cursors
 	anyNew := func() bool { return len(found) > 0 }
-	err = askReplicas(ctx, s, view, anyNew, fmt.Sprintf("changes of partition %x", pk),
+	err = callReadQuorum(ctx, s, view, anyNew, fmt.Sprintf("changes of partition %x", pk),
 		func(ctx context.Context, to rt.NodeID) (*changesResponse, error) {
 			return methodChanges.Call(ctx, s.endpoint, to, req)
 		}, func(_ rt.NodeID, resp *changesResponse) error {
@@ -223,7 +224,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r Range, m marker) 
 			expired, floor = expired || resp.Expired, max(floor, resp.Floor)
 			fresh := make([]seenItem, 0, len(resp.Rows))
 			for _, row := range resp.Rows {
-				state, err := stateOf(row)
+				state, err := decodeItemState(row)
 				if err != nil {
 					return err
 				}
@@ -233,7 +234,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r Range, m marker) 
 			if !resp.Truncated {
 				resp.Upto = math.MaxUint64
 			}
-			next = next.join(m.withAnswer(resp.Actor, fresh, resp.Upto))
+			next = next.join(m.afterReplicaAnswer(resp.Actor, fresh, resp.Upto))
 			more, cursors = more || resp.Truncated, withCursor(cursors, resp.Cursor)
 			return nil
 		})
@@ -247,7 +248,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r Range, m marker) 
 		next.Floor = max(m.Floor, floor)
 	}
 	if !more && len(next.Items) > 0 { // every replica has all writes up to the GC watermark
-		next = next.join(marker{Clock: crdt.Context{{Node: crdt.AllNodes, Time: timeOf(floor)}}})
+		next = next.join(pollMarker{Clock: crdt.Context{{Node: crdt.AllNodes, Time: stampToDotTime(floor)}}})
 	}
 	next.Cursors = cursors
 	for _, sk := range sortedKeys(found) {

@@ -13,8 +13,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Range selects an ordered range of keys. The zero value selects all keys in ascending order.
-type Range struct {
+// KeyRange selects an ordered range of keys. The zero value selects all keys in ascending order.
+type KeyRange struct {
 	Prefix string
 	Start  string // inclusive; if empty, the first key with the prefix, or the last if Reverse is set
 	End    string // exclusive; if empty, only Prefix bounds the range
@@ -24,14 +24,15 @@ type Range struct {
 }
 
 // limitReached reports whether n keys reach the range's Limit.
-func (r Range) limitReached(n int) bool { return r.Limit > 0 && n >= r.Limit }
+func (r KeyRange) limitReached(n int) bool { return r.Limit > 0 && n >= r.Limit }
 
 // readLimit returns the number of rows to request: Limit plus one, to detect further results, or 0 if there
 // is no limit.
-func (r Range) readLimit() int { return r.Limit + min(r.Limit, 1) }
+func (r KeyRange) readLimit() int { return r.Limit + min(r.Limit, 1) }
 
-// Check validates a range.
-func (r Range) Check() error {
+// Validate returns ErrInvalid if a key of the range is too long or not UTF-8, if Start does not begin with
+// Prefix, or if Limit is negative.
+func (r KeyRange) Validate() error {
 	for _, f := range []struct{ name, value string }{{"prefix", r.Prefix}, {"start", r.Start},
 		{"end", r.End}} {
 		if f.value != "" {
@@ -50,7 +51,7 @@ func (r Range) Check() error {
 }
 
 // keyBounds returns the range as the half-open sort key interval [start, end). A nil end means no bound.
-func (r Range) keyBounds() (start, end []byte) {
+func (r KeyRange) keyBounds() (start, end []byte) {
 	start, end = []byte(r.Prefix), kv.PrefixEnd([]byte(r.Prefix))
 	switch {
 	case !r.Reverse && r.Start != "":
@@ -69,15 +70,15 @@ func (r Range) keyBounds() (start, end []byte) {
 }
 
 // containsKey reports whether a sort key lies in the range.
-func (r Range) containsKey(sk string) bool {
+func (r KeyRange) containsKey(sk string) bool {
 	start, end := r.keyBounds()
 	return sk >= string(start) && (end == nil || sk < string(end))
 }
 
 // walkRange reads the rows of a range from a quorum and calls f for each, in order, until f returns false.
-func walkRange[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, subject string, r Range,
+func walkRange[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, subject string, r KeyRange,
 	f func(sort []byte, row T) (bool, error)) error {
-	if err := r.Check(); err != nil {
+	if err := r.Validate(); err != nil {
 		return err
 	}
 	q := table.RangeRequest{Subject: subject, PK: pk, Reverse: r.Reverse, Max: r.readLimit()}
@@ -85,7 +86,7 @@ func walkRange[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []b
 		return nil
 	}
 	for {
-		part, err := table.RangeRows(ctx, s.tables, t, q)
+		part, err := table.ReadRange(ctx, s.tables, t, q)
 		if err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 		return Item{}, err
 	}
 	defer f.Close()
-	row, ok, err := table.Joined(f, s.rows.items, []byte(k.SK))
+	row, ok, err := table.DecodeRow(f, s.rows.items, []byte(k.SK))
 	if err != nil {
 		return Item{}, err
 	}
@@ -135,8 +136,8 @@ func (s *Store) registerFetch() {
 	})
 }
 
-// stateOf decodes an item's row and returns its dotted version vector set.
-func stateOf(row replica.Row) (crdt.DVVS, error) {
+// decodeItemState decodes an item's row and returns its dotted version vector set.
+func decodeItemState(row replica.Row) (crdt.DVVS, error) {
 	var r itemRow
 	err := codec.Unmarshal(row.Value, &r)
 	return r.State, err

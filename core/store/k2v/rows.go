@@ -34,16 +34,16 @@ type itemRow struct {
 	Decided replica.Ballot `cbor:"4,keyasint,omitzero"`
 }
 
-// Join implements crdt.Lattice.
+// Join merges two replicas' copies of the row. It implements crdt.Lattice.
 func (r itemRow) Join(o itemRow) itemRow {
 	if r.Last.Compare(o.Last) < 0 {
 		r.Last = o.Last
 	}
 	return itemRow{PK: max(r.PK, o.PK), State: r.State.Join(o.State), Last: r.Last,
-		Decided: r.Decided.Higher(o.Decided)}
+		Decided: r.Decided.Max(o.Decided)}
 }
 
-// withDecided returns the row with its decided ballot set to b.
+// withDecided returns the row with its highest resolved Paxos ballot set to b.
 func (r itemRow) withDecided(b replica.Ballot) itemRow {
 	r.Decided = b
 	return r
@@ -51,7 +51,7 @@ func (r itemRow) withDecided(b replica.Ballot) itemRow {
 
 // isLive reports whether the item has a value other than a deletion.
 func (r itemRow) isLive() bool {
-	for _, v := range r.State.Dots {
+	for _, v := range r.State.AllValues {
 		if !v.Deleted {
 			return true
 		}
@@ -61,24 +61,25 @@ func (r itemRow) isLive() bool {
 
 // isEmpty reports whether the row has no values, and only records Paxos state.
 func (r itemRow) isEmpty() bool {
-	for range r.State.Dots {
+	for range r.State.AllValues {
 		return false
 	}
 	return true
 }
 
-// Rows holds the registered tables of this package.
-type Rows struct {
+// Tables holds the replicated item and index tables, and implements their replica-side hooks. Create it with
+// RegisterTables.
+type Tables struct {
 	items      *replica.Table[itemRow]
 	index      *replica.Table[indexRow]
-	writeLocks *bucket.Rows
+	writeLocks *bucket.Tables
 	store      *Store // set before the node starts; the table hooks use it to count items
 }
 
 // RegisterTables adds this package's tables to a node's registry.
-func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
-	rows := &Rows{writeLocks: writeLocks}
-	rows.items = replica.Register(r, replica.Def[itemRow]{ID: replica.K2VItem, Name: "k2v item",
+func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
+	rows := &Tables{writeLocks: writeLocks}
+	rows.items = replica.Register(r, replica.TableDef[itemRow]{ID: replica.K2VItem, Name: "k2v item",
 		Kind: kindItem, Version: 1, PKLen: itemPKLen, Join: itemRow.Join,
 		VoteHooks: replica.VoteHooks[itemRow]{
 			Last:    func(r itemRow) replica.Head { return r.Last },
@@ -88,23 +89,23 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 		GCHooks: replica.GCHooks[itemRow]{
 			Newest: itemRow.newestStamp, Oldest: itemRow.oldestStamp,
 			Tombstone: func(r itemRow) bool { return !r.isLive() },
-			Above:     itemRow.aboveWatermark, OnCollect: rows.onCollect,
+			Above:     itemRow.aboveWatermark, OnCollect: rows.onItemCollect,
 		},
 		TxHooks: replica.TxHooks[itemRow]{
 			Validate: func(tx *replica.Tx, at replica.Address, _ *itemRow, _ itemRow) error {
-				return writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
+				return writeLocks.CheckWritable(&tx.Reader, bucketOf(at.PK))
 			},
 			OnMerge: func(tx *replica.Tx, at replica.Address, old *itemRow, _, joined itemRow) error {
-				return rows.store.onMerge(tx, at, old, joined)
+				return rows.store.onItemMerge(tx, at, old, joined)
 			},
 			OnRepair: func(tx *replica.Tx, at replica.Address, is *itemRow) error {
-				return rows.store.onRepair(tx, at, is)
+				return rows.store.onItemRepair(tx, at, is)
 			},
-			OnMove: rows.onMove, Verify: verifyItem,
+			OnMove: rows.onItemMove, Verify: verifyItem,
 		},
 		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive},
 	})
-	rows.index = replica.Register(r, replica.Def[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
+	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
 		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
 		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newestStamp, Tombstone: indexRow.isEmpty},
 		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},

@@ -12,7 +12,7 @@ import (
 // Search selects items of one partition key.
 type Search struct {
 	PK string
-	Range
+	KeyRange
 	// Single selects only the item with the sort key Start.
 	Single        bool
 	ConflictsOnly bool // only items with more than one value
@@ -42,7 +42,7 @@ func (q Search) validate() error {
 	if q.Single {
 		return CheckKey("start", q.Start)
 	}
-	return q.Range.Check()
+	return q.KeyRange.Validate()
 }
 
 // rangeRequest returns the table range to read for a search. ok is false if the range is empty.
@@ -122,7 +122,7 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 		for i, q := range open {
 			asks[i] = q.rest
 		}
-		parts, err := table.Ranges(ctx, s.tables, s.rows.items, asks)
+		parts, err := table.ReadRanges(ctx, s.tables, s.rows.items, asks)
 		if err != nil {
 			return nil, err
 		}
@@ -173,7 +173,7 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		}
 		if err != nil {
 			if wrote {
-				err = quorum.Incomplete("deletions of a batch", err)
+				err = quorum.WrapPartialFailure("deletions of a batch", err)
 			}
 			return deleted, err
 		}

@@ -7,14 +7,15 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// stampOf converts a dot's time to the last HLC timestamp in that millisecond, so that stampOf(t) <= s holds
-// only if s covers the whole millisecond.
-func stampOf(t uint64) hlc.Stamp {
+// dotTimeToStamp converts a write's time in Unix milliseconds to the last HLC timestamp in that millisecond,
+// so that dotTimeToStamp(t) <= s holds only if s covers the whole millisecond.
+func dotTimeToStamp(t uint64) hlc.Stamp {
 	return hlc.At(time.UnixMilli(int64(min(t, 1<<62))+1).UTC()) - 1
 }
 
-// timeOf returns the greatest dot time t with stampOf(t) <= s, or 0 if there is none.
-func timeOf(s hlc.Stamp) uint64 { return uint64(max((s+1).Time().UnixMilli()-1, 0)) }
+// stampToDotTime converts an HLC timestamp to a write time: the last Unix millisecond that s covers
+// completely, or 0 if there is none.
+func stampToDotTime(s hlc.Stamp) uint64 { return uint64(max((s+1).Time().UnixMilli()-1, 0)) }
 
 // nowMillis returns the wall clock in Unix milliseconds, the unit of dot times.
 func (s *Store) nowMillis() uint64 { return uint64(max(s.clock.Wall().Time().UnixMilli(), 0)) }
@@ -22,7 +23,7 @@ func (s *Store) nowMillis() uint64 { return uint64(max(s.clock.Wall().Time().Uni
 // newestStamp returns the newest timestamp in the item's causal context and its decided ballot.
 func (r itemRow) newestStamp() hlc.Stamp {
 	if t := r.State.MaxTime(); t > 0 {
-		return max(r.Decided.Stamp, stampOf(t))
+		return max(r.Decided.Stamp, dotTimeToStamp(t))
 	}
 	return r.Decided.Stamp
 }
@@ -31,8 +32,8 @@ func (r itemRow) newestStamp() hlc.Stamp {
 // ballot.
 func (r itemRow) oldestStamp() hlc.Stamp {
 	at := hlc.StampMax
-	for _, v := range r.State.Dots {
-		at = min(at, stampOf(v.Time))
+	for _, v := range r.State.AllValues {
+		at = min(at, dotTimeToStamp(v.Time))
 	}
 	if at == hlc.StampMax {
 		return r.Decided.Stamp
@@ -43,7 +44,7 @@ func (r itemRow) oldestStamp() hlc.Stamp {
 // aboveWatermark returns the item without the values at or below the GC watermark floor. left reports whether
 // a value or a newer decided ballot remains.
 func (r itemRow) aboveWatermark(floor hlc.Stamp) (above itemRow, left bool) {
-	t := timeOf(floor)
+	t := stampToDotTime(floor)
 	r.State = r.State.ValuesAfter(t).RaiseFloor(t)
 	return r, r.oldestStamp() > floor
 }
@@ -70,5 +71,5 @@ func (r indexRow) isEmpty() bool {
 // has seen all writes up to that time.
 func watermarkOf(tx *replica.Tx) (uint64, error) {
 	gc, err := tx.GCState()
-	return timeOf(gc.Watermark), err
+	return stampToDotTime(gc.Watermark), err
 }

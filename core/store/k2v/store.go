@@ -20,10 +20,10 @@ type Config struct {
 	Env      rt.Env
 	KV       kv.Store
 	Tables   *table.Tables
-	Rows     *Rows
+	Rows     *Tables
 	Clock    *hlc.Clock
 	Topology table.Topology
-	Quorum   *quorum.Engine
+	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group // the node's task group
 	StoreID  []byte    // identifies the local kv store; a new or restored store has a different ID
@@ -36,17 +36,17 @@ type Store struct {
 	env           rt.Env
 	store         kv.Store
 	tables        *table.Tables
-	rows          *Rows
+	rows          *Tables
 	clock         *hlc.Clock
 	topology      table.Topology
-	quorum        *quorum.Engine
+	quorum        *quorum.RoundRunner
 	endpoint      *rpc.Endpoint
 	group         *rt.Group
 	valueMax      int
 	actor         uint64 // identifies this node and its kv store in dots
-	watchers      *watchers
+	watchers      *pollRegistry
 	subscriptions *subscriptions
-	journal       *journal
+	journal       *changeJournal
 }
 
 // New returns a node's K2V store and registers its RPC handlers with the endpoint.
@@ -55,10 +55,10 @@ func New(c Config) *Store {
 		quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, valueMax: c.ValueMax,
 		actor: actorOf(c.Env.Self(), c.StoreID)}
 	s.valueMax = cmp.Or(s.valueMax, ValueMax)
-	s.watchers, s.subscriptions, s.journal = newWatchers(c.Env), newSubscriptions(c.Env), newJournal(c.Env)
+	s.watchers, s.subscriptions, s.journal = newPollRegistry(c.Env), newSubscriptions(c.Env), newChangeJournal(c.Env)
 	s.rows.store = s
 	s.registerFetch()
-	rpc.Handle(c.Endpoint, methodStore, s.handleStore)
+	rpc.Handle(c.Endpoint, methodWriteItems, s.handleWriteItems)
 	rpc.Handle(c.Endpoint, methodMerge, s.handleMerge)
 	rpc.Handle(c.Endpoint, methodHasItems, s.handleHasItems)
 	rpc.Handle(c.Endpoint, methodChanges, s.handleChanges)
@@ -76,7 +76,7 @@ func actorOf(node rt.NodeID, storeID []byte) uint64 {
 
 // Start starts the background task that sends item counts to the index.
 func (s *Store) Start() {
-	s.group.Keep("k2v index", func(ctx context.Context) error { return s.runIndex(ctx) })
+	s.group.Keep("k2v index", func(ctx context.Context) error { return s.runIndexFlusher(ctx) })
 }
 
 // ValueMax returns the maximum size of a value in bytes.

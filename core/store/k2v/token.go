@@ -11,13 +11,13 @@ import (
 // write one item.
 const tokenMax = 1024
 
-// Token encodes a causal context as a causality token for clients. The token is the unpadded URL-safe base64
+// EncodeToken encodes a causal context as a causality token for clients. The token is the unpadded URL-safe base64
 // of
 //
 //	checksum, 8 | node, 8 | time, 8 | node, 8 | time, 8 | …
 //
 // in big-endian order, with the nodes ascending. The checksum is the XOR of all following fields.
-func Token(c crdt.Context) string {
+func EncodeToken(c crdt.Context) string {
 	b := make([]byte, 8, 8+16*len(c))
 	var sum uint64
 	for _, d := range c {

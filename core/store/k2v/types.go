@@ -110,7 +110,7 @@ func invalidf(format string, args ...any) error { return invalidError(fmt.Sprint
 // itemOf converts the stored state of an item into an Item.
 func itemOf(sk []byte, d crdt.DVVS) Item {
 	i := Item{SortKey: string(sk), Context: d.Context()}
-	for _, v := range d.Values() {
+	for _, v := range d.DistinctValues() {
 		value := Value{Deleted: v.Deleted, Bytes: v.Bytes}
 		if !v.Deleted && value.Bytes == nil {
 			value.Bytes = []byte{}

@@ -14,9 +14,9 @@ import (
 // item's keys.
 const valueCharge = 256
 
-// EstimateCharge approximates the bytes that a write adds to the usage of its bucket, if it supersedes
-// nothing. Deletions are free.
-func (w Write) EstimateCharge() int64 {
+// EstimateQuotaBytes approximates the bytes that a write adds to its bucket's usage for quotas, if it
+// replaces no value: the keys, the value and a fixed overhead. Deletions count as zero.
+func (w Write) EstimateQuotaBytes() int64 {
 	if w.Value.Deleted {
 		return 0
 	}
@@ -30,7 +30,7 @@ func usageOfIndex(pk, row []byte) merkle.Usage {
 	if codec.Unmarshal(row, &index) != nil {
 		return merkle.Usage{} // the scrub reports the row
 	}
-	c := index.bestCount(nil)
+	c := index.mostCurrentCount(nil)
 	if c.Counts.Entries <= 0 {
 		return merkle.Usage{}
 	}
@@ -45,7 +45,7 @@ func usageOfIndex(pk, row []byte) merkle.Usage {
 // Errors: *quorum.Error. Cost: one round trip, regardless of the number of items.
 func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (merkle.Usage, error) {
 	all, err := s.tables.Usage(ctx, b[:], "k2v usage of bucket "+b.String(),
-		table.Span{Table: replica.K2VIndex})
+		table.UsageSpan{Table: replica.K2VIndex})
 	if err != nil {
 		return merkle.Usage{}, err
 	}

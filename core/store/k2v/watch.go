@@ -64,25 +64,25 @@ type subscriptions struct {
 	env   rt.Env
 	lock  rt.Locker
 	limit int // maximum size of pks
-	pks   map[string][]lease
-	out   map[rt.NodeID]*outbox
+	pks   map[string][]subscriptionLease
+	out   map[rt.NodeID]*notificationOutbox
 }
 
-type lease struct {
+type subscriptionLease struct {
 	node    rt.NodeID
 	expires time.Duration // reading of the monotonic clock
 }
 
-// outbox holds the unsent notifications for one node, ordered by each partition key's first change.
-type outbox struct {
+// notificationOutbox holds the unsent notifications for one node, ordered by each partition key's first change.
+type notificationOutbox struct {
 	order   []string
 	pending map[string]*notifyRequest
 	seen    map[string]map[string]bool
 }
 
 func newSubscriptions(env rt.Env) *subscriptions {
-	return &subscriptions{env: env, lock: env.NewLock(), limit: watchesMax, pks: map[string][]lease{},
-		out: map[rt.NodeID]*outbox{}}
+	return &subscriptions{env: env, lock: env.NewLock(), limit: watchesMax, pks: map[string][]subscriptionLease{},
+		out: map[rt.NodeID]*notificationOutbox{}}
 }
 
 func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest) (*watchResponse, error) {
@@ -92,31 +92,31 @@ func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest
 	defer w.lock.Unlock()
 	had, known := w.pks[string(req.PK)]
 	leases := slices.DeleteFunc(had,
-		func(l lease) bool { return l.node == from || l.expires < now })
+		func(l subscriptionLease) bool { return l.node == from || l.expires < now })
 	if !known && len(w.pks) >= w.limit {
 		if w.dropExpired(now); len(w.pks) >= w.limit {
 			return nil, errTooManyWatches
 		}
 	}
-	w.pks[string(req.PK)] = append(leases, lease{from, now + watchLease})
+	w.pks[string(req.PK)] = append(leases, subscriptionLease{from, now + watchLease})
 	return nil, nil
 }
 
 // dropExpired deletes the partition keys whose leases have all expired. The caller must hold w.lock.
 func (w *subscriptions) dropExpired(now time.Duration) {
 	for pk, leases := range w.pks { //det:ok the keys are deleted, in any order
-		if !slices.ContainsFunc(leases, func(l lease) bool { return l.expires >= now }) {
+		if !slices.ContainsFunc(leases, func(l subscriptionLease) bool { return l.expires >= now }) {
 			delete(w.pks, pk)
 		}
 	}
 }
 
-// notifyWatchers notifies the nodes subscribed to an item's partition key that the item has durably changed.
-func (s *Store) notifyWatchers(at replica.Address) {
+// notifySubscribers notifies the nodes subscribed to an item's partition key that the item has durably changed.
+func (s *Store) notifySubscribers(at replica.Address) {
 	w := s.subscriptions
 	now := s.env.Now()
 	w.lock.Lock()
-	leases := slices.DeleteFunc(w.pks[string(at.PK)], func(l lease) bool { return l.expires < now })
+	leases := slices.DeleteFunc(w.pks[string(at.PK)], func(l subscriptionLease) bool { return l.expires < now })
 	if len(leases) == 0 {
 		delete(w.pks, string(at.PK))
 	} else {
@@ -139,7 +139,7 @@ func (s *Store) notifyWatchers(at replica.Address) {
 func (w *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle bool) {
 	box := w.out[node]
 	if idle = box == nil; idle {
-		box = &outbox{pending: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
+		box = &notificationOutbox{pending: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
 		w.out[node] = box
 	}
 	pk, sort := string(at.PK), string(at.Sort)
@@ -186,34 +186,34 @@ func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
 	}
 }
 
-// watchers is the coordinator side of polling: it holds the polls waiting on this node, by partition key.
-type watchers struct {
+// pollRegistry is the coordinator side of polling: it holds the polls waiting on this node, by partition key.
+type pollRegistry struct {
 	env   rt.Env
 	slots *limit.Semaphore
 	lock  rt.Locker
-	pks   map[string]*watcher
+	pks   map[string]*partitionPolls
 }
 
-// watcher holds the polls on one partition key, which share one subscription per replica.
-type watcher struct {
-	polls   []*poll // guarded by watchers.lock
+// partitionPolls holds the polls on one partition key, which share one subscription per replica.
+type partitionPolls struct {
+	polls   []*waitingPoll // guarded by watchers.lock
 	renew   *rt.Mutex
 	renewed time.Duration // time of the last renewal, or 0; guarded by renew
 }
 
-// poll is a PollItem or PollRange call that is waiting for a change.
-type poll struct {
+// waitingPoll is a PollItem or PollRange call that is waiting for a change.
+type waitingPoll struct {
 	client  limit.Client
 	matches func(sk string) bool
 	wake    rt.Waiter // unparked when a matching item changes
 }
 
-func newWatchers(env rt.Env) *watchers {
-	return &watchers{env: env, slots: limit.NewSemaphore(env, PollsMax), lock: env.NewLock(),
-		pks: map[string]*watcher{}}
+func newPollRegistry(env rt.Env) *pollRegistry {
+	return &pollRegistry{env: env, slots: limit.NewSemaphore(env, PollsMax), lock: env.NewLock(),
+		pks: map[string]*partitionPolls{}}
 }
 
-func (w *watchers) waitingCount() int { return int(w.slots.InUse()) }
+func (w *pollRegistry) waitingCount() int { return int(w.slots.UnitsInUse()) }
 
 func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest) (*notifyResponse, error) {
 	w := s.watchers
@@ -229,16 +229,16 @@ func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest)
 	return nil, nil
 }
 
-func (p *poll) matchesAny(sorts [][]byte) bool {
+func (p *waitingPoll) matchesAny(sorts [][]byte) bool {
 	return slices.ContainsFunc(sorts, func(sort []byte) bool { return p.matches(string(sort)) })
 }
 
 // wakeUp wakes the poll or, if it is not waiting, makes its next wait return immediately.
-func (p *poll) wakeUp() { p.wake.Unpark() }
+func (p *waitingPoll) wakeUp() { p.wake.Unpark() }
 
 // addPoll registers a poll on a partition key. It returns ErrTooManyPolls if no slot is available for the
 // client.
-func (w *watchers) addPoll(pk []byte, p *poll) (*watcher, error) {
+func (w *pollRegistry) addPoll(pk []byte, p *waitingPoll) (*partitionPolls, error) {
 	if !w.slots.TryAcquireShare(p.client, 1) {
 		return nil, ErrTooManyPolls
 	}
@@ -246,14 +246,14 @@ func (w *watchers) addPoll(pk []byte, p *poll) (*watcher, error) {
 	defer w.lock.Unlock()
 	at := w.pks[string(pk)]
 	if at == nil {
-		at = &watcher{renew: rt.NewMutex(w.env)}
+		at = &partitionPolls{renew: rt.NewMutex(w.env)}
 		w.pks[string(pk)] = at
 	}
 	at.polls = append(at.polls, p)
 	return at, nil
 }
 
-func (w *watchers) removePoll(pk []byte, p *poll) {
+func (w *pollRegistry) removePoll(pk []byte, p *waitingPoll) {
 	w.slots.Release(p.client, 1)
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -265,9 +265,9 @@ func (w *watchers) removePoll(pk []byte, p *poll) {
 	}
 }
 
-// renewLeases renews this node's subscription to a partition key if that is due. It needs a read quorum of
+// renewSubscriptions renews this node's subscription to a partition key if that is due. It needs a read quorum of
 // the replicas, which intersects every write quorum.
-func (s *Store) renewLeases(ctx context.Context, pk []byte, at *watcher) error {
+func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partitionPolls) error {
 	if err := at.renew.Lock(ctx); err != nil {
 		return err
 	}
@@ -280,7 +280,7 @@ func (s *Store) renewLeases(ctx context.Context, pk []byte, at *watcher) error {
 		return err
 	}
 	now := s.env.Now()
-	err = askReplicas(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse,
+	err = callReadQuorum(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse,
 		error) {
 		return methodWatch.Call(ctx, s.endpoint, to, &watchRequest{PK: pk})
 	}, func(rt.NodeID, *watchResponse) error { return nil })
@@ -290,15 +290,15 @@ func (s *Store) renewLeases(ctx context.Context, pk []byte, at *watcher) error {
 	return err
 }
 
-// askReplicas calls every replica of the read set and passes the replies of a read quorum to onReply. While
+// callReadQuorum calls every replica of the read set and passes the replies of a read quorum to onReply. While
 // more returns true, it also waits up to pollGrace for each further reply. A reply for which onReply returns
 // an error does not count toward the quorum.
-func askReplicas[R any](ctx context.Context, s *Store, view migration.View, more func() bool,
+func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, more func() bool,
 	subject string, call func(context.Context, rt.NodeID) (R, error), onReply func(rt.NodeID, R) error) error {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set := view.ReadSet()
-	round := quorum.Start(s.quorum, s.topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
+	round := quorum.StartRound(s.quorum, s.topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
 	defer round.Close()
 	tally := quorum.NewReadTally(set.ForReads())
 	count := func(reply quorum.Reply[R]) {
@@ -308,7 +308,7 @@ func askReplicas[R any](ctx context.Context, s *Store, view migration.View, more
 		if errors.Is(reply.Err, migration.ErrOldLayout) {
 			_ = s.topology.FetchDocument(ctx, reply.Node) // so that the next attempt uses the newer layout
 		}
-		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
 	for reply := range round.Gather(ctx, 0, tally) {
 		count(reply)

@@ -80,17 +80,17 @@ func TestOutboxBounded(t *testing.T) {
 func TestPollsBounded(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	env := s.NewEnv(rt.NodeID{1}, "node")
-	w := newWatchers(env)
+	w := newPollRegistry(env)
 	env.Go("polls", func() {
-		var polls []*poll
+		var polls []*waitingPoll
 		for range PollsMax {
-			p := &poll{}
+			p := &waitingPoll{}
 			if _, err := w.addPoll([]byte("pk"), p); err != nil {
 				t.Error(err)
 			}
 			polls = append(polls, p)
 		}
-		if _, err := w.addPoll([]byte("pk"), &poll{}); !errors.Is(err, ErrTooManyPolls) {
+		if _, err := w.addPoll([]byte("pk"), &waitingPoll{}); !errors.Is(err, ErrTooManyPolls) {
 			t.Errorf("one too many: %v", err)
 		}
 		for _, p := range polls {
@@ -120,9 +120,9 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 	env.Go("ask", func() {
 		store := &Store{env: env, topology: distances{},
 			quorum: quorum.New(env, rt.NewGroup(env, env.Background()))}
-		view := migration.View{Live: []layout.QuorumSet{layout.Majority(1, []rt.NodeID{{1}, {2}, {3}})}}
+		view := migration.View{Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, []rt.NodeID{{1}, {2}, {3}})}}
 		no := errors.New("no")
-		err := askReplicas(env.Background(), store, view, nil, "a test",
+		err := callReadQuorum(env.Background(), store, view, nil, "a test",
 			func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 				if to == (rt.NodeID{3}) {
 					return struct{}{}, env.Sleep(ctx, time.Hour)

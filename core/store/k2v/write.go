@@ -25,8 +25,8 @@ type Write struct {
 	Value Value
 }
 
-// storeRequest asks a replica to write a set of values that all have the same replicas.
-type storeRequest struct {
+// writeItemsRequest asks a replica to write a set of values that all have the same replicas.
+type writeItemsRequest struct {
 	Writes []wireWrite `cbor:"1,keyasint"`
 }
 
@@ -44,7 +44,7 @@ func (w *wireWrite) key() Key { return Key{w.Bucket, w.PK, w.SK} }
 
 func (w *wireWrite) size() int { return len(w.PK) + len(w.SK) + len(w.Bytes) + 16*len(w.Seen) + 64 }
 
-type storeResponse struct {
+type writeItemsResponse struct {
 	Written []writeResult `cbor:"1,keyasint"` // one result per write
 }
 
@@ -55,8 +55,8 @@ type writeResult struct {
 	Seen crdt.Context `cbor:"2,keyasint,omitempty"`
 }
 
-// methodStore asks a replica to write items and then replicate them to a write quorum.
-var methodStore = rpc.NewMethod[storeRequest, storeResponse]("k2v.store", rpc.Meta)
+// methodWriteItems asks a replica to write items and then replicate them to a write quorum.
+var methodWriteItems = rpc.NewMethod[writeItemsRequest, writeItemsResponse]("k2v.store", rpc.Meta)
 
 // errNoReplica is returned by a node that is not a replica of the partition.
 var errNoReplica = rpc.RegisterError("k2v.no_replica", errors.New("not a replica of the partition"))
@@ -131,10 +131,10 @@ func (s *Store) dispatchWrites(ctx context.Context, b *writeBatch, index []int, 
 		return err
 	}
 	err = rt.Each(ctx, s.env, "k2v batch", parallelMax, len(groups), func(ctx context.Context, i int) error {
-		return s.sendGroup(ctx, groups[i], maybeWritten)
+		return s.sendWriteGroup(ctx, groups[i], maybeWritten)
 	})
 	if err != nil && len(groups) > 1 {
-		err = quorum.Incomplete("batch of items", err)
+		err = quorum.WrapPartialFailure("batch of items", err)
 	}
 	return err
 }
@@ -167,7 +167,7 @@ func (s *Store) groupByReplicas(b *writeBatch, index []int) (groups []*writeGrou
 		if err != nil {
 			return nil, err
 		}
-		name := targetsKey(view)
+		name := replicaSetKey(view)
 		g := open[name]
 		if g == nil || g.size+w.size() > chunkMax {
 			g = &writeGroup{writeBatch: b, view: view}
@@ -182,9 +182,9 @@ func (s *Store) viewOf(pk []byte) (migration.View, error) {
 	return s.topology.View(layout.PrefixOf(pk))
 }
 
-// targetsKey returns a map key for the replicas and the plan of a view. Writes with equal keys can share a
+// replicaSetKey returns a map key for the replicas and the plan of a view. Writes with equal keys can share a
 // message.
-func targetsKey(v migration.View) string {
+func replicaSetKey(v migration.View) string {
 	name := []byte(fmt.Sprint(v.Plan()))
 	for _, set := range v.Live {
 		name = append(name, '|')
@@ -195,10 +195,10 @@ func targetsKey(v migration.View) string {
 	return string(name)
 }
 
-// sendGroup asks the nearest replica to perform a group's writes, and falls back to the next replica on
+// sendWriteGroup asks the nearest replica to perform a group's writes, and falls back to the next replica on
 // failure. If a replica has a newer layout, this node fetches it and dispatches the writes again.
-func (s *Store) sendGroup(ctx context.Context, g *writeGroup, maybeWritten bool) error {
-	req := &storeRequest{}
+func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten bool) error {
+	req := &writeItemsRequest{}
 	for _, i := range g.index {
 		req.Writes = append(req.Writes, g.writes[i])
 	}
@@ -207,7 +207,7 @@ func (s *Store) sendGroup(ctx context.Context, g *writeGroup, maybeWritten bool)
 	for i, node := range nodes {
 		limit, _ := s.env.Remaining(ctx)
 		actx, cancel := s.env.WithTimeout(ctx, limit/time.Duration(min(2, len(nodes)-i)))
-		resp, err := s.callStore(actx, node, req)
+		resp, err := s.callWriteItems(actx, node, req)
 		cancel()
 		switch {
 		case err == nil && len(resp.Written) == len(g.index):
@@ -225,7 +225,7 @@ func (s *Store) sendGroup(ctx context.Context, g *writeGroup, maybeWritten bool)
 		}
 		s.env.Sometimes("k2v write tried at another replica", true)
 		missed.Unknown = missed.Unknown || !isDefiniteFailure(err)
-		missed.Causes = append(missed.Causes, quorum.Cause{Node: s.topology.Describe(node), Err: err})
+		missed.Causes = append(missed.Causes, quorum.ReplicaCause{Node: s.topology.Describe(node), Err: err})
 		if ctx.Err() != nil {
 			break
 		}
@@ -234,10 +234,11 @@ func (s *Store) sendGroup(ctx context.Context, g *writeGroup, maybeWritten bool)
 	return missed
 }
 
-// callStore sends writes to a replica, and returns no later than when ctx ends. A call to this node runs in a
+// callWriteItems sends writes to a replica, and returns no later than when ctx ends. A call to this node runs in a
 // separate task, because a slow local commit would otherwise keep the caller from trying the next replica.
-func (s *Store) callStore(ctx context.Context, node rt.NodeID, req *storeRequest) (*storeResponse, error) {
-	call := func() (*storeResponse, error) { return methodStore.Call(ctx, s.endpoint, node, req) }
+func (s *Store) callWriteItems(ctx context.Context, node rt.NodeID, req *writeItemsRequest) (*writeItemsResponse,
+	error) {
+	call := func() (*writeItemsResponse, error) { return methodWriteItems.Call(ctx, s.endpoint, node, req) }
 	if node != s.env.Self() {
 		return call()
 	}
@@ -270,7 +271,7 @@ func isDefiniteFailure(err error) bool {
 		errors.Is(err, migration.ErrSyncing) || errors.Is(err, replica.ErrFull) || errors.Is(err, errClockAhead)
 }
 
-func (r *storeRequest) subject() string {
+func (r *writeItemsRequest) subject() string {
 	if n := len(r.Writes) - 1; n > 0 {
 		return fmt.Sprintf("%v and %d more", r.Writes[0].key(), n)
 	}

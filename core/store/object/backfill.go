@@ -17,7 +17,7 @@ const (
 // BackfillCursor change, which the consumer passes to ContinueBackfill.
 //
 // Errors: *quorum.Error. Cost: 1 round trip.
-func (s *Store) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.Consumer) error {
+func (s *Store) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) error {
 	now, err := s.clock.Now(ctx)
 	if err != nil {
 		return err
@@ -31,7 +31,8 @@ func (s *Store) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.C
 // twice.
 //
 // Errors: *quorum.Error. Cost: 3 round trips.
-func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket.Consumer, cursor Change) (n int64,
+func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
+	cursor Change) (n int64,
 	more bool, err error) {
 	page, err := s.ListVersions(ctx, b, VersionsQuery{KeyMarker: string(cursor.Key), Max: PageMax})
 	if err != nil {
@@ -60,11 +61,11 @@ func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucke
 }
 
 // appendChanges writes change rows to a consumer's feed.
-func (s *Store) appendChanges(ctx context.Context, b bucket.BucketID, c bucket.Consumer, all []changeRow) error {
+func (s *Store) appendChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, all []changeRow) error {
 	rows := make([]replica.Row, len(all))
 	for i, change := range all {
 		var err error
-		if rows[i], err = s.rows.changes.Row(changeSort(c, change.Stamp, s.newID()), change); err != nil {
+		if rows[i], err = s.rows.changes.EncodeRow(changeSortKey(c, change.Stamp, s.newID()), change); err != nil {
 			return err
 		}
 	}

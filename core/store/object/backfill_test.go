@@ -23,7 +23,7 @@ func TestRelist(t *testing.T) {
 		if err := s.StartBackfill(ctx, testBucket, bucket.Replicator); err != nil {
 			return err
 		}
-		page, _, err := s.Changes(ctx, testBucket, bucket.Replicator, nil)
+		page, _, err := s.ListChanges(ctx, testBucket, bucket.Replicator, nil)
 		if err != nil || len(page) != 1 || page[0].Kind != BackfillCursor {
 			return fmt.Errorf("%+v, %w", page, err)
 		}
@@ -35,7 +35,7 @@ func TestRelist(t *testing.T) {
 			return err
 		}
 		keys := map[Key]int{}
-		page, _, err = s.Changes(ctx, testBucket, bucket.Replicator, nil)
+		page, _, err = s.ListChanges(ctx, testBucket, bucket.Replicator, nil)
 		for _, one := range page {
 			if one.Kind != BackfillKey {
 				t.Errorf("%+v", one)

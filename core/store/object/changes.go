@@ -63,7 +63,8 @@ type changeRow struct {
 	Stamp   hlc.Stamp  `cbor:"6,keyasint,omitempty"`
 	// Acked is when the consumer acknowledged the change, or 0 if it has not.
 	Acked hlc.Stamp `cbor:"7,keyasint,omitempty"`
-	// Sequence and Provisional are as in Change.
+	// Sequence orders the changes to one key, and Provisional is set if the version ID may still change; see
+	// Change.
 	Sequence    []byte `cbor:"8,keyasint,omitempty"`
 	Provisional bool   `cbor:"9,keyasint,omitempty"`
 	// Published is when the consumer began to publish a provisional version ID, or 0 if it has not.
@@ -92,7 +93,8 @@ func (c changeRow) needsCorrection() bool {
 	return len(c.Sequence) > 0 && c.Published != 0 && c.Retracted != 0
 }
 
-// usageOfChange counts an encoded change row if its consumer has not yet acknowledged it.
+// usageOfChange returns a count of 1 for an encoded change row that its consumer has not yet acknowledged,
+// and otherwise 0. The sum of these counts is the consumer's backlog.
 func usageOfChange(_, row []byte) (u merkle.Usage) {
 	if replica.PickUint(row, 7) == 0 {
 		u.Count = 1
@@ -100,8 +102,8 @@ func usageOfChange(_, row []byte) (u merkle.Usage) {
 	return u
 }
 
-func (r *Rows) registerChanges(to *replica.Registry) {
-	r.changes = replica.Register(to, replica.Def[changeRow]{ID: replica.Change, Name: "change",
+func (r *Tables) registerChanges(to *replica.Registry) {
+	r.changes = replica.Register(to, replica.TableDef[changeRow]{ID: replica.Change, Name: "change",
 		Kind: kindChange, Version: 1, PKLen: pkLen, Join: changeRow.Join,
 		ListHooks: replica.ListHooks[changeRow]{Live: func(c changeRow) bool { return c.Acked == 0 }},
 		GCHooks: replica.GCHooks[changeRow]{
@@ -110,17 +112,17 @@ func (r *Rows) registerChanges(to *replica.Registry) {
 			Tombstone: func(changeRow) bool { return true },
 			Retain: func(reader *replica.Reader, at replica.Address, c changeRow) (bool, error) {
 				all, err := r.writeLocks.Consumers(reader, bucketOf(at.PK))
-				return c.Acked == 0 && all&bucket.Consumer(at.Sort[0]) != 0, err
+				return c.Acked == 0 && all&bucket.ChangeConsumers(at.Sort[0]) != 0, err
 			},
 		},
-		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.correctRetracted},
+		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.reportRetractedVersion},
 		SpaceHooks: replica.SpaceHooks[changeRow]{Usage: usageOfChange},
 	})
 }
 
 // recordChange appends the new state of an object or version to the change feed of each of the bucket's
 // consumers. old is the local row before the merge, or nil if there was none.
-func (r *Rows) recordChange(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
+func (r *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
 	if o := tx.Origin(); o != replica.Coordinator && o != replica.Learned {
 		return nil // the replica that sent the row has already recorded the change
 	}
@@ -129,8 +131,8 @@ func (r *Rows) recordChange(tx *replica.Tx, at replica.Address, key []byte, old 
 		return err
 	}
 	head := now.head()
-	c := changeRow{Key: key, Kind: now.changeKind(), Version: now.versionName(), Stamp: head.Stamp,
-		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.Conditional()}
+	c := changeRow{Key: key, Kind: now.changeKind(), Version: now.s3VersionID(), Stamp: head.Stamp,
+		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.IsConditional()}
 	switch {
 	case now.State == stateMoved:
 		c, head.ID = changeRow{Stamp: now.Stamp, Acked: head.Stamp, Retracted: head.Stamp}, now.ID
@@ -146,7 +148,7 @@ func (r *Rows) recordChange(tx *replica.Tx, at replica.Address, key []byte, old 
 		if consumers&consumer == 0 {
 			continue
 		}
-		if err := r.changes.Merge(tx, changeSort(consumer, c.Stamp, head.ID), c); err != nil {
+		if err := r.changes.Merge(tx, changeSortKey(consumer, c.Stamp, head.ID), c); err != nil {
 			return err
 		}
 	}
@@ -161,17 +163,17 @@ func (r *Rows) recordChange(tx *replica.Tx, at replica.Address, key []byte, old 
 // version's creation and earlier amendments.
 func (v version) changeSequence() []byte {
 	h := v.head()
-	if h.Conditional() && v.Versioning == bucket.Versioned && v.Amended != (replica.Head{}) {
+	if h.IsConditional() && v.Versioning == bucket.Versioned && v.Amended != (replica.Head{}) {
 		h.Root.Stamp = max(h.Root.Stamp+1, h.Stamp)
 	}
 	order := version{ID: h.ID, Stamp: h.Stamp, Chain: h.Chain}.orderKey()
 	return order[:]
 }
 
-// correctRetracted is the merge hook of the change table. If a version ID was retracted after the consumer
+// reportRetractedVersion is the merge hook of the change table. If a version ID was retracted after the consumer
 // may have published it, the hook appends a deletion of that ID to the feed, so that a mirror does not keep
 // it forever.
-func (r *Rows) correctRetracted(tx *replica.Tx, at replica.Address, old *changeRow, _, c changeRow) error {
+func (r *Tables) reportRetractedVersion(tx *replica.Tx, at replica.Address, old *changeRow, _, c changeRow) error {
 	if !c.needsCorrection() || old != nil && old.needsCorrection() {
 		return nil
 	}
@@ -181,7 +183,7 @@ func (r *Rows) correctRetracted(tx *replica.Tx, at replica.Address, old *changeR
 	binary.BigEndian.PutUint64(id[:], uint64(c.Stamp))
 	sequence := bytes.Clone(c.Sequence)
 	sequence[len(sequence)-1]++ // cannot overflow: the second half is zero for an unconditional write
-	return r.changes.Merge(tx, changeSort(bucket.Consumer(at.Sort[0]), c.Retracted, id),
+	return r.changes.Merge(tx, changeSortKey(bucket.ChangeConsumers(at.Sort[0]), c.Retracted, id),
 		changeRow{Key: c.Key, Kind: VersionDeleted, Version: c.Version, Stamp: c.Retracted,
 			Sequence: sequence})
 }
@@ -203,14 +205,14 @@ func (v version) changeKind() ChangeKind {
 	return Created
 }
 
-func changeSort(c bucket.Consumer, at hlc.Stamp, id VersionID) []byte {
+func changeSortKey(c bucket.ChangeConsumers, at hlc.Stamp, id VersionID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{byte(c)}, uint64(at)), id[:]...)
 }
 
 // changesPageMax is the maximum number of changes in one page of the feed.
 const changesPageMax = 1000
 
-// Changes returns a page of the bucket's changes that consumer c has not acknowledged, oldest first. The page
+// ListChanges returns a page of the bucket's changes that consumer c has not acknowledged, oldest first. The page
 // starts after from, a Change.Position, or at the start of the feed if from is nil. next is nil on the last
 // page.
 //
@@ -219,7 +221,7 @@ const changesPageMax = 1000
 //
 // Errors: *quorum.Error.
 // Cost: 1 round trip, or more if thousands of acknowledged changes follow from.
-func (s *Store) Changes(ctx context.Context, b bucket.BucketID, c bucket.Consumer, from []byte) (
+func (s *Store) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []Change, next []byte, err error) {
 	q := table.ListRequest{Subject: "changes", PK: pkOf(b), Prefix: []byte{byte(c)}, Max: changesPageMax}
 	if from != nil {
@@ -249,7 +251,7 @@ func (s *Store) Changes(ctx context.Context, b bucket.BucketID, c bucket.Consume
 // feed.
 //
 // Errors: *quorum.Error. Cost: 1 round trip.
-func (s *Store) AckChanges(ctx context.Context, b bucket.BucketID, c bucket.Consumer, page []Change) error {
+func (s *Store) AckChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, page []Change) error {
 	return s.markChanges(ctx, b, c, page, func(_ Change, now hlc.Stamp) changeRow {
 		return changeRow{Acked: now}
 	})
@@ -260,7 +262,7 @@ func (s *Store) AckChanges(ctx context.Context, b bucket.BucketID, c bucket.Cons
 // Without this mark, the retracted change simply disappears from the feed.
 //
 // Errors: *quorum.Error. Cost: 1 round trip, or none if no change is provisional.
-func (s *Store) MarkPublished(ctx context.Context, b bucket.BucketID, c bucket.Consumer,
+func (s *Store) MarkPublished(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
 	page []Change) error {
 	page = slices.DeleteFunc(slices.Clone(page), func(c Change) bool { return !c.Provisional })
 	return s.markChanges(ctx, b, c, page, func(c Change, now hlc.Stamp) changeRow {
@@ -270,7 +272,7 @@ func (s *Store) MarkPublished(ctx context.Context, b bucket.BucketID, c bucket.C
 }
 
 // markChanges merges the row returned by mark into the stored row of each change in page.
-func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Consumer, page []Change,
+func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, page []Change,
 	mark func(c Change, now hlc.Stamp) changeRow) error {
 	if len(page) == 0 {
 		return nil
@@ -281,22 +283,22 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Con
 	}
 	rows := make([]replica.Row, len(page))
 	for i, change := range page {
-		rows[i], err = s.rows.changes.Row(append([]byte{byte(c)}, change.Position...), mark(change, now))
+		rows[i], err = s.rows.changes.EncodeRow(append([]byte{byte(c)}, change.Position...), mark(change, now))
 		if err != nil {
 			return err
 		}
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "changes", PK: pkOf(b),
-		Items: []table.Item{{With: rows}}})
+		Items: []table.WriteItem{{With: rows}}})
 	return err
 }
 
 // ChangeBacklog returns the number of the bucket's changes that consumer c has not acknowledged.
 //
 // Errors: *quorum.Error. Cost: 1 round trip, regardless of the size of the backlog.
-func (s *Store) ChangeBacklog(ctx context.Context, b bucket.BucketID, c bucket.Consumer) (int64, error) {
+func (s *Store) ChangeBacklog(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (int64, error) {
 	all, err := s.tables.Usage(ctx, pkOf(b), "changes of bucket "+b.String(),
-		table.Span{Table: replica.Change, Start: []byte{byte(c)}, End: []byte{byte(c) + 1}})
+		table.UsageSpan{Table: replica.Change, Start: []byte{byte(c)}, End: []byte{byte(c) + 1}})
 	if err != nil {
 		return 0, err
 	}

@@ -17,12 +17,12 @@ import (
 )
 
 // changes returns what a consumer has not taken, in words, and takes it.
-func (n *testNode) changes(c bucket.Consumer) (text string) {
+func (n *testNode) changes(c bucket.ChangeConsumers) (text string) {
 	n.c.T.Helper()
 	names := map[ChangeKind]string{Created: "put", CreatedMultipart: "parts", Deleted: "deleted",
 		MarkerCreated: "marker", VersionDeleted: "gone", MetadataChanged: "amended"}
 	n.must(func(ctx context.Context, s *Store) error {
-		page, next, err := s.Changes(ctx, testBucket, c, nil)
+		page, next, err := s.ListChanges(ctx, testBucket, c, nil)
 		if err != nil || next != nil {
 			return fmt.Errorf("%d changes, next %x: %w", len(page), next, err)
 		}
@@ -169,7 +169,7 @@ func TestLastChangeMatchesCurrentState(t *testing.T) {
 func (n *testNode) feed() (page []Change) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		page, _, err = s.Changes(ctx, testBucket, bucket.Notifier, nil)
+		page, _, err = s.ListChanges(ctx, testBucket, bucket.Notifier, nil)
 		return err
 	})
 	return page
@@ -210,13 +210,13 @@ func TestRetractedVersion(t *testing.T) {
 	for _, published := range []string{"never", "before the retry", "after the retry"} {
 		c := newTestCluster(t, 9, 1<<20)
 		c.setBucket(bucket.Versioned, bucket.Notifier)
-		a, tried := c.nodes[0], &stampHistory{}
+		a, tried := c.nodes[0], &attemptStamps{}
 		attempt := func() (name string) {
 			a.must(func(ctx context.Context, s *Store) error {
-				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.Item{{
+				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.WriteItem{{
 					Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 						v := version{ID: VersionID{1}, Stamp: stamp, State: stateMarker, Versioning: bucket.Versioned}
-						name = v.versionName()
+						name = v.s3VersionID()
 						return tried.buildAttemptRows(s, "a", v)
 					}}}})
 				return err

@@ -10,7 +10,7 @@ import (
 
 // verifyObject checks a stored object or version row for internal consistency: its state must be valid, and
 // its size must match its inline payload or the sum of its parts.
-func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) error {
+func (r *Tables) verifyObject(reader *replica.Reader, key []byte, o objectRow) error {
 	v := o.Winner
 	switch v.State {
 	case stateComplete, stateMarker, stateRemoved, stateMoved:
@@ -23,7 +23,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 		return nil
 	}
 	if v.Inline {
-		p, ok, err := r.contents.Get(reader, contentSort(key, block.Owner(v.ID), 0))
+		p, ok, err := r.contents.Get(reader, contentSortKey(key, block.Owner(v.ID), 0))
 		if err == nil && ok && int64(len(p.Data)) != v.Size+v.cipherOverhead() {
 			err = fmt.Errorf("version %v has %d bytes, but its inline payload has %d", v.ID, v.Size, len(p.Data))
 		}
@@ -43,7 +43,7 @@ func (r *Rows) verifyObject(reader *replica.Reader, key []byte, o objectRow) err
 
 // verifyContent checks that a stored content row has a valid sort key and a well-formed list of block hashes.
 func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
-	if _, ok := ownerOf(at.Sort); !ok || len(c.Hashes)%hashLen != 0 || len(c.Hashes) > segmentBlocks*hashLen {
+	if _, ok := ownerOfSortKey(at.Sort); !ok || len(c.Hashes)%hashLen != 0 || len(c.Hashes) > segmentBlocks*hashLen {
 		return fmt.Errorf("malformed content row: sort key of %d bytes, %d bytes of hashes", len(at.Sort),
 			len(c.Hashes))
 	}
@@ -52,6 +52,6 @@ func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
 
 // HasContent reports whether a metadata store holds a content row for the owner of ref. It reads the store
 // directly, for offline checks.
-func (r *Rows) HasContent(at kv.Reader, ref block.Ref) bool {
+func (r *Tables) HasContent(at kv.Reader, ref block.Ref) bool {
 	return r.hasContent(replica.NewReader(at, pkOf(ref.Bucket)), []byte(ref.Key), ref.Owner)
 }

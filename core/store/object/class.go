@@ -9,7 +9,7 @@ const HeaderClass = "X-Amz-Storage-Class"
 // ClassStandard is the storage class of an object that has no HeaderClass.
 const ClassStandard = "STANDARD"
 
-// ClassOf returns the storage class of an object with these headers.
-func ClassOf(headers []Header) string {
+// StorageClassOf returns the storage class of an object with these headers.
+func StorageClassOf(headers []Header) string {
 	return cmp.Or(headerValue(headers, HeaderClass), ClassStandard)
 }

@@ -35,14 +35,14 @@ type testCluster struct {
 	nodes     []*testNode
 	blockSize int64
 	compress  bool
-	gc        table.GC
+	gc        table.GCConfig
 }
 
 // testNode is a machine and the store that runs on it.
 type testNode struct {
 	*testcluster.Host
 	c    *testCluster
-	kv   *memkv.Image
+	kv   *memkv.DiskImage
 	disk *disk.Image
 
 	store  *Store
@@ -65,21 +65,21 @@ func (o topologyOf) RetentionEnd(date time.Time) (time.Duration, error) {
 
 func newTestCluster(t testing.TB, seed uint64, blockSize int64) *testCluster {
 	t.Helper()
-	return newClusterOf(t, seed, blockSize, flat(), table.GC{})
+	return newClusterOf(t, seed, blockSize, flat(), table.GCConfig{})
 }
 
 // flat has three zones with a machine each, no jitter.
-func flat() netsim.Topology { return testcluster.Flat(3, roundTrip) }
+func flat() netsim.Topology { return testcluster.FlatTopology(3, roundTrip) }
 
-func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topology, gc table.GC,
+func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topology, gc table.GCConfig,
 	mutants ...string) *testCluster {
 	t.Helper()
 	o := simnet.DefaultOptions()
 	o.TCP.InitialWindow, o.TCP.KeepWindow = 1<<16, true
 	c := &testCluster{blockSize: blockSize, gc: gc,
-		Cluster: testcluster.New(t, topo, roundTrip, testcluster.Seeded(seed, mutants...), o)}
+		Cluster: testcluster.New(t, topo, roundTrip, testcluster.SchedOptions(seed, mutants...), o)}
 	for _, h := range c.Hosts {
-		n := &testNode{Host: h, c: c, kv: memkv.NewImage(), disk: disk.NewImage()}
+		n := &testNode{Host: h, c: c, kv: memkv.NewDiskImage(), disk: disk.NewImage()}
 		c.nodes = append(c.nodes, n)
 		n.boot()
 	}
@@ -145,7 +145,7 @@ type testBody struct {
 
 func newBody(data []byte) *testBody { return &testBody{Reader: bytes.NewReader(data)} }
 
-func (b *testBody) Sums() (Sums, error) { return Sums{ETag: "etag"}, b.fail }
+func (b *testBody) Sums() (BodyDigests, error) { return BodyDigests{ETag: "etag"}, b.fail }
 
 func (*testBody) SSEC() *ssec.Key { return nil }
 
@@ -155,8 +155,8 @@ type etagBody struct {
 	tag string
 }
 
-func (b etagBody) Sums() (Sums, error) {
-	return Sums{ETag: b.tag, Checksums: []Checksum{{Algo: "CRC32", Value: b.tag}}}, nil
+func (b etagBody) Sums() (BodyDigests, error) {
+	return BodyDigests{ETag: b.tag, Checksums: []Checksum{{Algo: "CRC32", Value: b.tag}}}, nil
 }
 
 func (etagBody) SSEC() *ssec.Key { return nil }
@@ -191,7 +191,7 @@ func putWith(ctx context.Context, s *Store, b *bucket.Bucket, k Key, data []byte
 }
 
 func deleteObject(ctx context.Context, s *Store, k Key) error {
-	return s.Remove(ctx, plainBucket, []Removal{{Key: k}})[0].Err
+	return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k}})[0].Err
 }
 
 // get reads all of an object.
@@ -268,7 +268,7 @@ func (n *testNode) rows() rowsAt {
 					return true
 				}),
 				s.rows.contents.Scan(r, nil, nil, func(k []byte, c contentRow) bool {
-					if id, _ := ownerOf(k); len(c.Hashes) == 0 {
+					if id, _ := ownerOfSortKey(k); len(c.Hashes) == 0 {
 						all.payloads[VersionID(id)] = true
 					}
 					return true

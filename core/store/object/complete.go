@@ -24,7 +24,7 @@ import (
 // Cost: 2 round trips, or more for thousands of parts.
 func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
-	b, w := in.ID, s.newWrite(in, k, WriteOptions{Condition: o.Condition})
+	b, w := in.ID, s.newObjectWrite(in, k, WriteOptions{Condition: o.Condition})
 	if err := checkPartOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
@@ -32,7 +32,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	if err != nil {
 		return Info{}, err
 	}
-	vid := completedID(id, o.Parts)
+	vid := completedVersionID(id, o.Parts)
 	if err := decryptPartSums(b, k, id, up, attempts, o.SSEC); err != nil {
 		return Info{}, err
 	}
@@ -51,14 +51,14 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
 	v.storePartSums(infos)
 	if o.SSEC != nil {
-		if v.EncryptedSums, err = encryptSums(o.SSEC, v.objectScope(b, k), v.extractPartSums()); err != nil {
+		if v.EncryptedSums, err = encryptChecksums(o.SSEC, v.objectScope(b, k), v.extractPartSums()); err != nil {
 			return Info{}, err
 		}
 	}
 	for up.CompletionNonce == 0 {
 		up.CompletionNonce = s.env.Rand("object/id").Uint64()
 	}
-	up.Size, up.PartsCharge = 0, int64(len(attempts))*PartCharge(k)
+	up.Size, up.PartsCharge = 0, int64(len(attempts))*PartQuotaBytes(k)
 	for _, a := range attempts {
 		up.Size += a.Size
 	}
@@ -69,19 +69,19 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	if !errors.As(err, &r) {
 		return info, err
 	}
-	if err = mapRefusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
+	if err = mapUploadRefusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
 		info, err = s.resolveCompletionRace(ctx, b, k, id, vid)
 	}
 	if !o.Condition.IsSet() { // other replicas may have stored the object
-		err = quorum.Incomplete("object "+quoteKey(k), err)
+		err = quorum.WrapPartialFailure("object "+quoteKey(k), err)
 	}
 	return info, err
 }
 
 func (s *Store) completedUploadRow(k Key, id UploadID, up uploadRow, v version) ([]replica.Row, error) {
 	up.State, up.Completion, up.Ended = uploadCompleted, &v, v.Stamp
-	row, err := s.rows.uploads.Row(uploadSort(k, id), up)
+	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
 	return []replica.Row{row}, err
 }
 
@@ -101,19 +101,19 @@ func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, 
 		return Info{}, err
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
-		Origin: replica.WriteBack, Items: []table.Item{{With: append(rows, state...)}}})
+		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
 	if errors.As(err, &r) && r.Code == refusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
 		err = nil // the upload was completed and the object has since been overwritten
 	}
-	return up.Completion.objectInfo(k), mapRefusal(err)
+	return up.Completion.objectInfo(k), mapUploadRefusal(err)
 }
 
 // resolveCompletionRace rereads the upload after CompleteUpload lost to a concurrent completion. It succeeds
 // if the winner listed the same parts.
 func (s *Store) resolveCompletionRace(ctx context.Context, b bucket.BucketID, k Key, id UploadID, vid VersionID) (Info,
 	error) {
-	up, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSort(k, id))
+	up, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id))
 	if err != nil {
 		return Info{}, err
 	}
@@ -128,9 +128,9 @@ func uploadConflictError(k Key, id UploadID) error {
 	return fmt.Errorf("upload %v of %s: %w", id, quoteKey(k), ErrUploadConflict)
 }
 
-// completedID derives the version ID of a completed upload from the upload ID and the part list, so that a
+// completedVersionID derives the version ID of a completed upload from the upload ID and the part list, so that a
 // retry produces the same version.
-func completedID(id UploadID, parts []PartRef) VersionID {
+func completedVersionID(id UploadID, parts []PartRef) VersionID {
 	h := blake3.New()
 	h.Write([]byte("granary complete"))
 	h.Write(id[:])

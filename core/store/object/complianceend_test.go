@@ -16,7 +16,7 @@ func TestOverflowedReading(t *testing.T) {
 	names := map[Key]string{}
 	for _, k := range []Key{"unchanged", "extended"} {
 		lock := a.in(bucket.Compliance, time.Minute)
-		names[k] = a.locked(k, "data", Lock{})
+		names[k] = a.locked(k, "data", LockState{})
 		lock.ComplianceEnd = math.MaxInt64
 		a.must(func(ctx context.Context, s *Store) error {
 			return s.changeLock(ctx, testBucket, k, names[k], func(v *version) { v.Lock = lock })
@@ -40,7 +40,7 @@ func TestOverflowedReading(t *testing.T) {
 func TestDistantRetention(t *testing.T) {
 	_, a, _ := newLockedBucket(t, 37)
 	date := a.Env.Wall().AddDate(1000, 0, 0)
-	lock := Lock{Mode: bucket.Compliance, Until: date.UnixMilli()}
+	lock := LockState{Mode: bucket.Compliance, Until: date.UnixMilli()}
 	a.must(func(_ context.Context, s *Store) error { return s.setComplianceEnd(&lock) })
 	if !lock.isRetained(clockReading{wall: date.Add(time.Hour), compliance: time.Hour}) {
 		t.Errorf("the wall clock alone ends %+v", lock)

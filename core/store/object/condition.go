@@ -73,7 +73,7 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 	}
 	var failed error
 	for _, level := range []table.Consistency{table.Eventual, table.Monotonic} {
-		v, f, err := s.findVersion(table.WithConsistency(ctx, level), b, k, "", objectArgs{})
+		v, f, err := s.readExistingVersion(table.WithConsistency(ctx, level), b, k, "", fetchObjectArgs{})
 		if err != nil && !errors.Is(err, ErrNoSuchKey) {
 			return err
 		}
@@ -92,15 +92,15 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 // been assigned its head.
 func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v version,
 	rows func(version) ([]replica.Row, error)) (version, error) {
-	row, err := rowQuery(b, k, "", objectArgs{WithContent: true})
+	row, err := rowQuery(b, k, "", fetchObjectArgs{WithContent: true})
 	if err != nil {
 		return v, err
 	}
 	v.RequestID = c.RequestID
 	var batch []replica.Row
-	write := table.Conditional{Subject: "object " + quoteKey(k), Row: row, ID: v.ID, Began: v.Began,
-		Check: func(f *table.Fetched) error {
-			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
+	write := table.ConditionalWrite{Subject: "object " + quoteKey(k), Row: row, ID: v.ID, Began: v.Began,
+		Check: func(f *table.FetchResult) error {
+			now, _, err := table.DecodeRow(f, s.rows.objects, row.Sort)
 			if err != nil {
 				return err
 			}
@@ -140,7 +140,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		return v, err
 	}
 	err = s.saveRows(ctx, b, "version of object "+quoteKey(k), batch[:len(batch)-1]...)
-	return v, quorum.Incomplete("object "+quoteKey(k), err)
+	return v, quorum.WrapPartialFailure("object "+quoteKey(k), err)
 }
 
 // withHead returns v as a new write with head h, clearing the fields left by earlier amendments.

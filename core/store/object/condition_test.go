@@ -41,7 +41,7 @@ func TestConditions(t *testing.T) {
 		erase := func(cond Condition, want error) {
 			t.Helper()
 			err := a.do(func(ctx context.Context, s *Store) error {
-				return s.Remove(ctx, plainBucket, []Removal{{Key: k, Condition: cond}})[0].Err
+				return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k, Condition: cond}})[0].Err
 			})
 			if !errors.Is(err, want) {
 				t.Errorf("delete under %+v: %v, want %v", cond, err, want)

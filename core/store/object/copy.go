@@ -21,7 +21,7 @@ import (
 // Cost: 2 round trips for inline content, 3 with blocks.
 func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
-	w := s.newWrite(b, k, opts)
+	w := s.newObjectWrite(b, k, opts)
 	if err := CheckKey(k); err != nil {
 		return Info{}, err
 	}
@@ -61,14 +61,14 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	}
 	v := o.version
 	v.ID, v.Headers, v.Upload, v.Began, v.RequestID = s.newID(), stored, nil, 0, nil
-	v.Lock = Lock{}
+	v.Lock = LockState{}
 	if src.Sums != nil {
 		if v.Checksums, err = src.Sums(o.Info(), o.Parts()); err != nil {
 			return Info{}, err
 		}
 	}
 	if v.Inline {
-		payload, err := s.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0),
+		payload, err := s.rows.contents.EncodeRow(contentSortKey([]byte(k), block.Owner(v.ID), 0),
 			contentRow{Data: o.payload})
 		if err != nil {
 			return Info{}, err
@@ -128,7 +128,7 @@ func (s *Store) copyPartBlocks(ctx context.Context, tasks boundedTasks, o *Objec
 		}
 		tasks.spawn("refer to block", func(ctx context.Context) error {
 			defer tasks.slots.Release(1)
-			return s.blocks.Refer(ctx, h, ref)
+			return s.blocks.AddReference(ctx, h, ref)
 		})
 		if hashes = append(hashes, h[:]...); (i+1)%segmentBlocks != 0 && i < blocks-1 {
 			continue

@@ -11,7 +11,13 @@
 // An object of up to InlineMax bytes is stored inline, in a content row written in the same batch. A larger
 // object is split into blocks (package block), and its content rows list the block hashes. Every block list
 // and block reference belongs to an owner: the version for a single-part object, or one UploadPart attempt
-// for a part of a multipart upload.
+// for a part of a multipart upload. To amend a version is to change its tags or its lock without creating a
+// new version.
+//
+// A write takes its content from a [Body], which also reports the content's ETag and checksums as
+// [BodyDigests]. Quotas count the content plus a charge for the metadata: the approximate size of the rows
+// that describe it (see [Usage]), so that empty objects are not free. An [Inventory] lists the blocks and
+// rows that a node holds, for tests that look for leaks.
 //
 // # Guarantees
 //

@@ -51,10 +51,10 @@ func (s *Store) encryptMessage(key *ssec.Key, a cipherScope, n int, message []by
 	return key.Seal(s.env.Secret(ssec.SaltSize), a.associatedData(n), message)
 }
 
-// encryptSums encrypts checksums, which would otherwise let anyone confirm a guess of the plaintext. The
+// encryptChecksums encrypts checksums, which would otherwise let anyone confirm a guess of the plaintext. The
 // ciphertext also serves to verify the SSE-C key; it is nil if key is nil. Encryption is deterministic, so
 // that two concurrent completions of an upload produce the same version.
-func encryptSums(key *ssec.Key, a cipherScope, sums []Checksum) ([]byte, error) {
+func encryptChecksums(key *ssec.Key, a cipherScope, sums []Checksum) ([]byte, error) {
 	if key == nil {
 		return nil, nil
 	}
@@ -66,11 +66,12 @@ func encryptSums(key *ssec.Key, a cipherScope, sums []Checksum) ([]byte, error) 
 	return key.Seal(key.DeriveSalt(context, raw), context, raw), nil
 }
 
-// decryptSums verifies the SSE-C key and returns the decrypted checksums. For unencrypted content it returns
+// decryptChecksumList verifies the SSE-C key and returns the decrypted checksums. For unencrypted content it returns
 // plain.
 //
 // Errors: ErrEncrypted, ErrNotEncrypted, ErrWrongKey.
-func decryptSums(key *ssec.Key, a cipherScope, encrypted []byte, plain []Checksum) (sums []Checksum, err error) {
+func decryptChecksumList(key *ssec.Key, a cipherScope, encrypted []byte, plain []Checksum) (sums []Checksum,
+	err error) {
 	switch {
 	case key == nil && encrypted == nil:
 		return plain, nil
@@ -95,7 +96,7 @@ func uploadScope(b bucket.BucketID, k Key, id [16]byte) cipherScope {
 //
 // Errors: ErrEncrypted, ErrNotEncrypted, ErrUploadKey.
 func (u uploadRow) checkSSECKey(b bucket.BucketID, k Key, id UploadID, key *ssec.Key) error {
-	_, err := decryptSums(key, uploadScope(b, k, id), u.EncryptedSums, nil)
+	_, err := decryptChecksumList(key, uploadScope(b, k, id), u.EncryptedSums, nil)
 	if err == ErrWrongKey {
 		return ErrUploadKey
 	}
@@ -127,7 +128,7 @@ func (v version) partScope(b bucket.BucketID, k Key, at blockPosition) cipherSco
 
 // decryptChecksums verifies the version's SSE-C key and restores its checksums, including those of its parts.
 //
-// Errors: as decryptSums; block.ErrCorrupt if the part list has been tampered with.
+// Errors: as decryptChecksumList; block.ErrCorrupt if the part list has been tampered with.
 func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err error) {
 	if v.EncryptedSums != nil && v.Multipart {
 		last := 0
@@ -143,7 +144,7 @@ func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err
 				block.ErrCorrupt)
 		}
 	}
-	v.Checksums, err = decryptSums(key, v.objectScope(b, k), v.EncryptedSums, v.Checksums)
+	v.Checksums, err = decryptChecksumList(key, v.objectScope(b, k), v.EncryptedSums, v.Checksums)
 	if whole := len(v.Checksums) - len(v.Parts); v.EncryptedSums != nil && v.Multipart && whole > 0 {
 		v.Parts = slices.Clone(v.Parts)
 		for i := range v.Parts {
@@ -197,7 +198,7 @@ func decryptPartSums(b bucket.BucketID, k Key, id UploadID, up uploadRow, attemp
 		a := &attempts[i]
 		scope := cipherScope{size: a.Size,
 			Ref: block.Ref{Owner: a.owner, Bucket: b, Key: string(k), Upload: id, Part: a.Number}}
-		sums, err := decryptSums(key, scope, a.encryptedSums, nil)
+		sums, err := decryptChecksumList(key, scope, a.encryptedSums, nil)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", a.Number, err)
 		}

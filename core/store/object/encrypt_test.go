@@ -16,7 +16,7 @@ import (
 	"granary/core/store/block"
 )
 
-var aliceKey, bobKey = ssec.New([32]byte{1}), ssec.New([32]byte{2})
+var aliceKey, bobKey = ssec.NewKey([32]byte{1}), ssec.NewKey([32]byte{2})
 
 // secretBody is content under a customer's key, with a checksum that tells what it is.
 type secretBody struct {
@@ -24,8 +24,8 @@ type secretBody struct {
 	key *ssec.Key
 }
 
-func (b secretBody) Sums() (Sums, error) {
-	return Sums{ETag: b.tag, Checksums: []Checksum{{Algo: "SHA256", Value: "sum of " + b.tag}}}, nil
+func (b secretBody) Sums() (BodyDigests, error) {
+	return BodyDigests{ETag: b.tag, Checksums: []Checksum{{Algo: "SHA256", Value: "sum of " + b.tag}}}, nil
 }
 func (b secretBody) SSEC() *ssec.Key { return b.key }
 
@@ -82,7 +82,7 @@ func TestEncryptedParts(t *testing.T) {
 	one, two := content(1, PartSizeMin+77), content(2, 999)
 	for name, key := range map[Key]*ssec.Key{"with the key": aliceKey, "without": nil} {
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
-			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, Lock{})
+			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, LockState{})
 			if err != nil {
 				return err
 			}
@@ -103,14 +103,14 @@ func TestEncryptedParts(t *testing.T) {
 			var sums int
 			info, err := s.CompleteUpload(ctx, plainBucket, name, id, CompleteOptions{Size: -1, SSEC: key,
 				Parts: []PartRef{{Number: 1, ETag: tagOf(one)}, {Number: 2, ETag: tagOf(two)}},
-				Combine: func(up UploadInfo, parts []PartInfo) (Sums, error) {
+				Combine: func(up UploadInfo, parts []PartInfo) (BodyDigests, error) {
 					for _, p := range parts {
 						sums += len(p.Checksums)
 					}
 					if sums == 0 {
-						return Sums{ETag: "whole-2"}, nil
+						return BodyDigests{ETag: "whole-2"}, nil
 					}
-					return Sums{ETag: "whole-2", Checksums: parts[0].Checksums}, nil
+					return BodyDigests{ETag: "whole-2", Checksums: parts[0].Checksums}, nil
 				}})
 			if err == nil && (!info.Encrypted || (key != nil) != (sums == 2)) {
 				err = fmt.Errorf("complete with key %v: %d checksums, %+v", key != nil, sums, info)
@@ -198,13 +198,13 @@ func TestEncryptedKeys(t *testing.T) {
 func TestEncryptedAtRest(t *testing.T) {
 	c := newTestCluster(t, 63, 64*kib)
 	text := bytes.Repeat([]byte("the content of a secret object. "), 4*kib)
-	key := ssec.New([32]byte([]byte("the key that the customer keeps.")))
+	key := ssec.NewKey([32]byte([]byte("the key that the customer keeps.")))
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
 		if err := errors.Join(putSecret(ctx, s, "small", text[:999], key),
 			putSecret(ctx, s, "large", text, key)); err != nil {
 			return err
 		}
-		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key, Lock{})
+		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key, LockState{})
 		if err != nil {
 			return err
 		}
@@ -214,8 +214,8 @@ func TestEncryptedAtRest(t *testing.T) {
 		}
 		_, err = s.CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
 			Parts: []PartRef{{Number: 1, ETag: tagOf(text)}},
-			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
-				return Sums{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: "sum of all"}}}, nil
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
+				return BodyDigests{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: "sum of all"}}}, nil
 			}})
 		return err
 	})

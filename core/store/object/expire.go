@@ -71,14 +71,14 @@ const (
 	scanPhaseUploads
 )
 
-// PrefixOf returns the hash prefix of a bucket, which determines the partition that stores its object
+// HashPrefixOf returns the hash prefix of a bucket, which determines the partition that stores its object
 // metadata.
-func PrefixOf(b bucket.BucketID) layout.Prefix { return layout.PrefixOf(pkOf(b)) }
+func HashPrefixOf(b bucket.BucketID) layout.Prefix { return layout.PrefixOf(pkOf(b)) }
 
-// readPlan returns the readable replicas of a bucket and the layout plan under which they must admit the
+// readReplicasAndPlan returns the readable replicas of a bucket and the layout plan under which they must admit the
 // read.
-func (s *Store) readPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
-	view, err := s.topology.View(PrefixOf(b))
+func (s *Store) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
+	view, err := s.topology.View(HashPrefixOf(b))
 	if err != nil {
 		return nil, migration.Plan{}, err
 	}
@@ -105,9 +105,9 @@ func (s *Store) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
 	})
 }
 
-// pageFull reports whether the page must end before the given row, and if so records that row as the next
+// endPageIfFull reports whether the page must end before the given row, and if so records that row as the next
 // cursor.
-func (w *lifecycleScan) pageFull(kind byte, sort []byte) bool {
+func (w *lifecycleScan) endPageIfFull(kind byte, sort []byte) bool {
 	if w.rows < expirePageRows && len(w.expired) < expirePageItems {
 		return false
 	}
@@ -120,7 +120,7 @@ func (w *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
 	w.next = []byte{scanPhaseUploads}
 	var failed error
 	err := w.s.rows.objects.Scan(r, from, nil, func(sort []byte, o objectRow) bool {
-		if len(w.b.Lifecycle) == 0 || w.pageFull(scanPhaseObjects, sort) {
+		if len(w.b.Lifecycle) == 0 || w.endPageIfFull(scanPhaseObjects, sort) {
 			return false
 		}
 		w.rows++
@@ -141,10 +141,10 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 			newest = v
 		}
 		tags, _ := tagging.Parse(TaggingOf(v.Headers))
-		due := evaluator.AddVersion(lifecycle.Version{Marker: v.State == stateMarker, Size: v.Size, Tags: tags,
+		due := evaluator.Add(lifecycle.Version{Marker: v.State == stateMarker, Size: v.Size, Tags: tags,
 			Modified: v.Stamp.Time()})
 		if due && len(w.expired) < expirePageItems && v.Lock.checkDelete(w.s.readClocks(), false) == nil {
-			w.expired = append(w.expired, expiredItem{key: k, name: v.versionName(), head: v.head(), size: v.Size})
+			w.expired = append(w.expired, expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size})
 		}
 	}
 	if current.Versioning == bucket.Unversioned {
@@ -160,7 +160,7 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 		}
 		w.expired = append(w.expired, e)
 	case lifecycle.RemoveMarker:
-		w.expired = append(w.expired, expiredItem{key: k, name: newest.versionName(), head: newest.head(),
+		w.expired = append(w.expired, expiredItem{key: k, name: newest.s3VersionID(), head: newest.head(),
 			loneMarker: true})
 	}
 	return nil
@@ -208,8 +208,8 @@ func (w *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 		open = nil
 	}
 	err := w.s.rows.uploads.Scan(r, from, nil, func(sort []byte, u uploadRow) bool {
-		if k, id, ok := splitUpload(sort); ok {
-			if end(); w.pageFull(scanPhaseUploads, sort) {
+		if k, id, ok := parseUploadSortKey(sort); ok {
+			if end(); w.endPageIfFull(scanPhaseUploads, sort) {
 				return false
 			}
 			if u.isOpen() {
@@ -245,14 +245,14 @@ func (e *ExpirationStats) addItems(due []expiredItem) {
 	}
 }
 
-// Expire scans the page of a bucket that starts at cursor from and deletes the objects, versions and uploads
+// ExpirePage scans the page of a bucket that starts at cursor from and deletes the objects, versions and uploads
 // that its lifecycle rules have expired. This node must be a replica of the bucket. Items modified or
 // overwritten since the scan are skipped, and concurrent calls on different nodes are safe.
 //
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if this node lacks some of the bucket's rows;
 // *quorum.Error, after which some items may already be deleted.
-func (s *Store) Expire(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (ExpirationStats, error) {
-	_, plan, err := s.readPlan(b.ID)
+func (s *Store) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (ExpirationStats, error) {
+	_, plan, err := s.readReplicasAndPlan(b.ID)
 	if err != nil {
 		return ExpirationStats{}, err
 	}
@@ -296,7 +296,7 @@ func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem
 // because this replica may have missed that the version is current again, or that older versions remain
 // behind a delete marker.
 func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiredItem) error {
-	v, f, err := s.readState(ctx, b.ID, e.key, e.name, objectArgs{})
+	v, f, err := s.readRowState(ctx, b.ID, e.key, e.name, fetchObjectArgs{})
 	if err != nil {
 		return err
 	}
@@ -310,7 +310,7 @@ func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiredI
 		e.loneMarker && len(keyVersions) > 1 {
 		return errStateChanged
 	}
-	return s.Remove(ctx, b, []Removal{{Key: e.key, Version: e.name}})[0].Err
+	return s.Remove(ctx, b, []RemoveRequest{{Key: e.key, Version: e.name}})[0].Err
 }
 
 type previewRequest struct {
@@ -352,7 +352,7 @@ func (s *Store) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req *p
 // Errors: *quorum.Error if no replica responds.
 func (s *Store) PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (ExpirationStats,
 	error) {
-	nodes, plan, err := s.readPlan(b.ID)
+	nodes, plan, err := s.readReplicasAndPlan(b.ID)
 	if err != nil {
 		return ExpirationStats{}, err
 	}
@@ -364,7 +364,7 @@ func (s *Store) PreviewExpiration(ctx context.Context, b *bucket.Bucket, now tim
 		if err == nil {
 			return *resp, nil
 		}
-		failed.Causes = append(failed.Causes, quorum.Cause{Node: s.topology.Describe(node), Err: err})
+		failed.Causes = append(failed.Causes, quorum.ReplicaCause{Node: s.topology.Describe(node), Err: err})
 	}
 	return ExpirationStats{}, failed
 }

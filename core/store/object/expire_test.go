@@ -46,7 +46,7 @@ func (e *expiry) at(n, other *testNode) string {
 		return s.PreviewExpiration
 	})
 	done := walk(n, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (ExpirationStats, error) {
-		return s.Expire
+		return s.ExpirePage
 	})
 	if fmt.Sprint(preview) != fmt.Sprint(done) {
 		n.c.T.Errorf("the preview says %+v, and then %+v goes", preview, done)
@@ -103,7 +103,7 @@ func TestExpireReplaced(t *testing.T) {
 		e := expires(lifecycle.Rule{Days: 1, Filter: lifecycle.Filter{SizeMax: 3}})
 		now := a.Env.Wall().Add(48 * time.Hour)
 		all := []func(context.Context, *Store) error{func(ctx context.Context, s *Store) error {
-			_, err := s.Expire(ctx, &e.Bucket, now, nil)
+			_, err := s.ExpirePage(ctx, &e.Bucket, now, nil)
 			return err
 		}}
 		for i := range 20 {
@@ -127,9 +127,9 @@ func TestExpireReplaced(t *testing.T) {
 		a.must(func(ctx context.Context, s *Store) error {
 			return s.SetTags(ctx, plainBucket, "tagged", "", "a=1")
 		})
-		c.Model.Clear()
+		c.Model.ClearFaults()
 		last.must(func(ctx context.Context, s *Store) error {
-			page, err := s.Expire(ctx, &e.Bucket, now, nil)
+			page, err := s.ExpirePage(ctx, &e.Bucket, now, nil)
 			if err == nil && page.Objects != 1 {
 				t.Errorf("seed %d: %+v went", seed, page)
 			}
@@ -224,11 +224,11 @@ func TestExpireStaleVersions(t *testing.T) {
 	a.removes("m", mark.Version)
 	a.writes("m", "behind")
 	a.removes("m", "")
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	e := expires(lifecycle.Rule{NoncurrentDays: 1, Markers: true})
 	e.Versioning = bucket.Versioned
 	last.must(func(ctx context.Context, s *Store) error {
-		page, err := s.Expire(ctx, &e.Bucket, last.Env.Wall().Add(48*time.Hour), nil)
+		page, err := s.ExpirePage(ctx, &e.Bucket, last.Env.Wall().Add(48*time.Hour), nil)
 		if err == nil && page.Versions != 0 {
 			t.Errorf("%+v went", page)
 		}

@@ -31,7 +31,7 @@ type garbageRow struct {
 // ownerLen is the length of a block owner ID in bytes.
 const ownerLen = len(block.Owner{})
 
-// Join implements crdt.Lattice.
+// Join merges two garbage rows: it takes the union of the owners, the later timestamp and the larger size.
 func (g garbageRow) Join(o garbageRow) garbageRow {
 	return garbageRow{max(g.At, o.At), unionOwners(g.Owners, o.Owners), max(g.Size, o.Size),
 		g.Unreferenced || o.Unreferenced}
@@ -41,20 +41,20 @@ func unionOwners(a, b []byte) []byte {
 	if bytes.Equal(a, b) {
 		return a
 	}
-	return joinOwners(slices.Collect(slices.Chunk(slices.Concat(a, b), ownerLen)))
+	return packOwners(slices.Collect(slices.Chunk(slices.Concat(a, b), ownerLen)))
 }
 
-// joinOwners sorts and deduplicates owner IDs and concatenates them.
-func joinOwners(all [][]byte) []byte {
+// packOwners sorts and deduplicates owner IDs and concatenates them.
+func packOwners(all [][]byte) []byte {
 	slices.SortFunc(all, bytes.Compare)
 	return slices.Concat(slices.CompactFunc(all, bytes.Equal)...)
 }
 
-// garbageSort returns the sort key of a garbage row.
-func garbageSort(key []byte, id [16]byte) []byte { return append(escapeKey(Key(key)), id[:]...) }
+// garbageSortKey returns the sort key of a garbage row.
+func garbageSortKey(key []byte, id [16]byte) []byte { return append(escapeKey(Key(key)), id[:]...) }
 
-// splitGarbage parses the sort key of a garbage row; ok is false if the key is malformed.
-func splitGarbage(sort []byte) (k Key, id [16]byte, ok bool) {
+// parseGarbageSortKey parses the sort key of a garbage row; ok is false if the key is malformed.
+func parseGarbageSortKey(sort []byte) (k Key, id [16]byte, ok bool) {
 	n := len(sort) - len(id)
 	if n < 2 || escapedKeyLen(sort) != n-2 {
 		return "", id, false
@@ -62,9 +62,9 @@ func splitGarbage(sort []byte) (k Key, id [16]byte, ok bool) {
 	return Key(unescapePrefix(sort[:n-2])), [16]byte(sort[n:]), true
 }
 
-// onObjectMerge is the merge hook of the object table. It retires the losing version and records the write in
-// the change feed.
-func (r *Rows) onObjectMerge(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
+// onObjectMerge is the merge hook of the object table. It keeps the overwritten version as a noncurrent
+// version or discards its content, and records the write in the change feed.
+func (r *Tables) onObjectMerge(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
 	if old != nil {
 		if err := r.retireVersion(tx, at.Sort, old.Winner, joined.Winner); err != nil {
 			return err
@@ -74,7 +74,7 @@ func (r *Rows) onObjectMerge(tx *replica.Tx, at replica.Address, old *objectRow,
 		return err
 	}
 	if tx.Origin() != replica.Coordinator { // a new write cannot make the object row disagree with the version rows
-		r.flagObject(tx, at.Sort)
+		r.flagObjectRowIfStale(tx, at.Sort)
 	}
 	if in.Winner.Versioning != bucket.Unversioned || in.Winner.head() != joined.Winner.head() {
 		return nil // the version row records the change, or the write lost and will be retried with a later timestamp
@@ -82,9 +82,9 @@ func (r *Rows) onObjectMerge(tx *replica.Tx, at replica.Address, old *objectRow,
 	return r.recordChange(tx, at, at.Sort, old, in.Winner)
 }
 
-// onObjectCollect retires the version in an object row that is removed because other replicas have already
-// collected it.
-func (r *Rows) onObjectCollect(tx *replica.Tx, at replica.Address, old objectRow) error {
+// onObjectCollect discards the content of an object row that is removed because other replicas have already
+// garbage collected it, unless a version row still references that content.
+func (r *Tables) onObjectCollect(tx *replica.Tx, at replica.Address, old objectRow) error {
 	return r.retireVersion(tx, at.Sort, old.Winner, version{Stamp: tx.Now()})
 }
 
@@ -92,10 +92,10 @@ func (r *Rows) onObjectCollect(tx *replica.Tx, at replica.Address, old objectRow
 // payload is dropped immediately, since this replica has the complete replacement. Blocks are recorded as
 // garbage and kept until all reads have ended and every replica has the replacement. unreferenced sets
 // garbageRow.Unreferenced.
-func (r *Rows) discardContent(tx *replica.Tx, key []byte, loser version, at hlc.Stamp, unreferenced bool) error {
+func (r *Tables) discardContent(tx *replica.Tx, key []byte, loser version, at hlc.Stamp, unreferenced bool) error {
 	switch {
 	case loser.Inline:
-		r.contents.Drop(tx, contentSort(key, block.Owner(loser.ID), 0))
+		r.contents.Drop(tx, contentSortKey(key, block.Owner(loser.ID), 0))
 		return nil
 	case !loser.hasBlocks():
 		return nil
@@ -108,53 +108,53 @@ func (r *Rows) discardContent(tx *replica.Tx, key []byte, loser version, at hlc.
 	for _, p := range loser.partList() {
 		owners = append(owners, p.Owner[:])
 	}
-	return r.garbage.Merge(tx, garbageSort(key, id), garbageRow{Owners: joinOwners(owners), Size: loser.Size,
+	return r.garbage.Merge(tx, garbageSortKey(key, id), garbageRow{Owners: packOwners(owners), Size: loser.Size,
 		At: max(loser.head().Stamp, at), Unreferenced: unreferenced})
 }
 
 // markUnreferenced records as garbage an owner that no row references. at is the earliest time at which its
 // upload may have ended.
-func (r *Rows) markUnreferenced(tx *replica.Tx, key []byte, owner block.Owner, at hlc.Stamp) error {
-	return r.garbage.Merge(tx, garbageSort(key, owner), garbageRow{At: at, Owners: owner[:], Unreferenced: true})
+func (r *Tables) markUnreferenced(tx *replica.Tx, key []byte, owner block.Owner, at hlc.Stamp) error {
+	return r.garbage.Merge(tx, garbageSortKey(key, owner), garbageRow{At: at, Owners: owner[:], Unreferenced: true})
 }
 
 // onContentMerge is the merge hook of the content table. A block list stored ahead of the row that will
 // reference its owner is recorded as garbage, because that row may never arrive.
-func (r *Rows) onContentMerge(tx *replica.Tx, at replica.Address, old *contentRow, in, _ contentRow) error {
-	owner, ok := ownerOf(at.Sort)
+func (r *Tables) onContentMerge(tx *replica.Tx, at replica.Address, old *contentRow, in, _ contentRow) error {
+	owner, ok := ownerOfSortKey(at.Sort)
 	if !ok || in.Began == 0 || old != nil {
 		return nil
 	}
-	return r.markUnreferenced(tx, []byte(keyOf(at.Sort)), owner, in.Began)
+	return r.markUnreferenced(tx, []byte(objectKeyOf(at.Sort)), owner, in.Began)
 }
 
-// markKeyContent records all local content of a key as possible garbage. It runs after a corrupt row of the
+// markKeyContentAsGarbage records all local content of a key as possible garbage. It runs after a corrupt row of the
 // key is repaired, because that row may have been the only reference to some content.
 //
 // Cost: a scan of the sort keys of the key's content rows.
-func (r *Rows) markKeyContent(tx *replica.Tx, key []byte) error {
+func (r *Tables) markKeyContentAsGarbage(tx *replica.Tx, key []byte) error {
 	prefix := escapeKey(Key(key))
 	var owners [][]byte
 	for _, sort := range r.contents.SortKeys(&tx.Reader, prefix, prefixEnd(prefix)) {
-		if owner, ok := ownerOf(sort); ok {
+		if owner, ok := ownerOfSortKey(sort); ok {
 			owners = append(owners, owner[:])
 		}
 	}
 	if len(owners) == 0 {
 		return nil
 	}
-	return r.garbage.Merge(tx, garbageSort(key, [16]byte{}),
-		garbageRow{At: tx.Now(), Owners: joinOwners(owners), Unreferenced: true})
+	return r.garbage.Merge(tx, garbageSortKey(key, [16]byte{}),
+		garbageRow{At: tx.Now(), Owners: packOwners(owners), Unreferenced: true})
 }
 
 // retainGarbage keeps a garbage row until all replicas are known to have the overwriting version. It also
 // keeps the row while the key has an undecided conditional write, which may reference the owners.
-func (r *Rows) retainGarbage(reader *replica.Reader, at replica.Address, _ garbageRow) (bool, error) {
+func (r *Tables) retainGarbage(reader *replica.Reader, at replica.Address, _ garbageRow) (bool, error) {
 	gc, err := reader.GCState()
 	if err != nil || !gc.PurgeMarkIsFinal() {
 		return true, err
 	}
-	open, _, err := reader.Acceptor(replica.Object, []byte(keyOf(at.Sort)))
+	open, _, err := reader.Acceptor(replica.Object, []byte(objectKeyOf(at.Sort)))
 	return open.Accepted != nil, err
 }
 
@@ -163,8 +163,8 @@ const freeOwnersMax = 256
 
 // freeGarbage runs when a garbage row is collected. It drops the content of each listed owner that no row
 // references.
-func (r *Rows) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) error {
-	key := []byte(keyOf(at.Sort))
+func (r *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) error {
+	key := []byte(objectKeyOf(at.Sort))
 	needed, err := r.referencedOwners(&tx.Reader, key)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (r *Rows) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) err
 			}
 		}
 		if !referenced {
-			r.freeOwner(tx, key, owner)
+			r.freeOwnerContent(tx, key, owner)
 		}
 	}
 	if n == len(g.Owners) {
@@ -192,7 +192,7 @@ func (r *Rows) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) err
 // referencedOwners returns the owners referenced by a key's object row and by the part attempts of its
 // uploads. An upload can still be open after its object was stored here and overwritten, if the only replica
 // that recorded the completion was lost.
-func (r *Rows) referencedOwners(reader *replica.Reader, key []byte) (map[block.Owner]bool, error) {
+func (r *Tables) referencedOwners(reader *replica.Reader, key []byte) (map[block.Owner]bool, error) {
 	all := map[block.Owner]bool{}
 	object, _, err := r.objects.Get(reader, key)
 	if object.Winner.exists() {
@@ -207,14 +207,14 @@ func (r *Rows) referencedOwners(reader *replica.Reader, key []byte) (map[block.O
 }
 
 // partAttempts yields the owner and sort key of every part attempt in all multipart uploads of a key.
-func (r *Rows) partAttempts(reader *replica.Reader, key []byte) iter.Seq2[block.Owner, []byte] {
+func (r *Tables) partAttempts(reader *replica.Reader, key []byte) iter.Seq2[block.Owner, []byte] {
 	return func(yield func(block.Owner, []byte) bool) {
 		prefix := escapeKey(Key(key))
 		for _, sort := range r.uploads.SortKeys(reader, prefix, prefixEnd(prefix)) {
 			if skipParts(sort) == nil {
 				continue
 			}
-			if _, owner := splitPartSort(sort); !yield(owner, sort) {
+			if _, owner := parsePartSortKey(sort); !yield(owner, sort) {
 				return
 			}
 		}
@@ -222,22 +222,22 @@ func (r *Rows) partAttempts(reader *replica.Reader, key []byte) iter.Seq2[block.
 }
 
 // hasContent reports whether an owner has any local content row, even a corrupt one.
-func (r *Rows) hasContent(reader *replica.Reader, key []byte, owner block.Owner) bool {
-	start := garbageSort(key, owner)
-	return r.contents.Any(reader, start, prefixEnd(start))
+func (r *Tables) hasContent(reader *replica.Reader, key []byte, owner block.Owner) bool {
+	start := garbageSortKey(key, owner)
+	return r.contents.HasRowInRange(reader, start, prefixEnd(start))
 }
 
 // hasOtherReference reports whether a version row or a garbage row of the key references owner.
-func (r *Rows) hasOtherReference(reader *replica.Reader, key []byte, owner block.Owner) (bool, error) {
+func (r *Tables) hasOtherReference(reader *replica.Reader, key []byte, owner block.Owner) (bool, error) {
 	if of, err := r.findVersionByOwner(reader, key, owner); of != nil || err != nil {
 		return true, err
 	}
-	return r.inGarbage(reader, key, owner)
+	return r.isListedAsGarbage(reader, key, owner)
 }
 
-// inGarbage reports whether any garbage row of the key lists owner. Such a row may be newer than the one
+// isListedAsGarbage reports whether any garbage row of the key lists owner. Such a row may be newer than the one
 // being collected, and then protects the content for longer.
-func (r *Rows) inGarbage(reader *replica.Reader, key []byte, owner block.Owner) (found bool, err error) {
+func (r *Tables) isListedAsGarbage(reader *replica.Reader, key []byte, owner block.Owner) (found bool, err error) {
 	prefix := escapeKey(Key(key))
 	err = r.garbage.ScanRows(reader, prefix, prefixEnd(prefix), func(row replica.Row) bool {
 		found = bytes.Contains(row.Value, owner[:])
@@ -246,10 +246,10 @@ func (r *Rows) inGarbage(reader *replica.Reader, key []byte, owner block.Owner) 
 	return found, err
 }
 
-// freeOwner drops an owner's content rows and schedules the release of its block references. References
+// freeOwnerContent drops an owner's content rows and schedules the release of its block references. References
 // listed only in a corrupt block list are left for the orphan scan to find.
-func (r *Rows) freeOwner(tx *replica.Tx, key []byte, owner block.Owner) {
-	start := garbageSort(key, owner)
+func (r *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner) {
+	start := garbageSortKey(key, owner)
 	var hashes []byte
 	_ = r.contents.ScanReadable(&tx.Reader, start, prefixEnd(start), func(_ []byte, c contentRow) bool {
 		hashes = append(hashes, c.Hashes...)
@@ -267,24 +267,24 @@ func (r *Rows) freeOwner(tx *replica.Tx, key []byte, owner block.Owner) {
 // as garbage unless the object, a version or the garbage row of a completion references it. Since there may
 // be 10,000 attempts, these rows are searched without decoding: an attempt's random ID cannot occur in them
 // by accident.
-func (r *Rows) onAttemptCollect(tx *replica.Tx, at replica.Address, old uploadRow) error {
-	k, id, ok := splitUpload(uploadSortOfPart(at.Sort))
+func (r *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old uploadRow) error {
+	k, id, ok := parseUploadSortKey(uploadSortKeyOfPart(at.Sort))
 	if old.Part == nil || !ok {
 		return nil
 	}
-	_, owner := splitPartSort(at.Sort)
+	_, owner := parsePartSortKey(at.Sort)
 	object, _, err := r.objects.GetRow(&tx.Reader, []byte(k))
 	if err != nil || bytes.Contains(object.Value, owner[:]) {
 		return err
 	}
-	up, known, err := r.uploads.GetRow(&tx.Reader, uploadSortOfPart(at.Sort))
+	up, known, err := r.uploads.GetRow(&tx.Reader, uploadSortKeyOfPart(at.Sort))
 	if err != nil {
 		return err
 	}
 	if kept, err := r.completionUsesOwner(&tx.Reader, []byte(k), up, owner); kept || err != nil {
 		return err
 	}
-	replaced, _, err := r.garbage.GetRow(&tx.Reader, garbageSort([]byte(k), id))
+	replaced, _, err := r.garbage.GetRow(&tx.Reader, garbageSortKey([]byte(k), id))
 	if err != nil || bytes.Contains(replaced.Value, owner[:]) {
 		return err
 	}
@@ -293,14 +293,14 @@ func (r *Rows) onAttemptCollect(tx *replica.Tx, at replica.Address, old uploadRo
 		return err
 	}
 	// The upload ended before the purge mark, so its content need not wait for another GC round.
-	return r.garbage.Merge(tx, garbageSort([]byte(k), owner), garbageRow{At: cmp.Or(gc.Purged, tx.Now()),
+	return r.garbage.Merge(tx, garbageSortKey([]byte(k), owner), garbageRow{At: cmp.Or(gc.Purged, tx.Now()),
 		// a replica copy may have removed the upload row first
 		Owners: owner[:], Size: old.Part.Size, Unreferenced: !known})
 }
 
 // completionUsesOwner reports whether the version created by upload row up still has a version row that
 // references owner.
-func (r *Rows) completionUsesOwner(reader *replica.Reader, k []byte, up replica.Row, owner block.Owner) (found bool,
+func (r *Tables) completionUsesOwner(reader *replica.Reader, k []byte, up replica.Row, owner block.Owner) (found bool,
 	err error) {
 	if replica.PickUint(up.Value, 7, 20) == 0 { // uploadRow.Completion.Versioning
 		return false, nil

@@ -23,8 +23,8 @@ const (
 	fetchSegment = "block list"
 )
 
-// objectArgs are the arguments of fetchObject.
-type objectArgs struct {
+// fetchObjectArgs are the arguments of fetchObject.
+type fetchObjectArgs struct {
 	Key         []byte `cbor:"1,keyasint"`
 	WithContent bool   `cbor:"2,keyasint,omitempty"` // also fetch the content row needed to read from Offset or Part
 	Offset      int64  `cbor:"3,keyasint,omitempty"`
@@ -35,12 +35,12 @@ type objectArgs struct {
 // rowQuery builds the query for an object row, or for a version row if version is not empty.
 //
 // Errors: ErrBadVersion.
-func rowQuery(b bucket.BucketID, k Key, version string, args objectArgs) (row replica.RowQuery, err error) {
+func rowQuery(b bucket.BucketID, k Key, version string, args fetchObjectArgs) (row replica.RowQuery, err error) {
 	row = replica.RowQuery{Table: replica.Object, PK: pkOf(b), Sort: []byte(k)}
 	row.Query.Name = fetchObject
 	if version != "" {
 		row.Table, row.Query.Name = replica.Version, fetchVersion
-		if row.Sort, err = versionSort(k, version); err != nil {
+		if row.Sort, err = versionSortKey(k, version); err != nil {
 			return row, err
 		}
 		args.Sort = row.Sort
@@ -53,7 +53,7 @@ func rowQuery(b bucket.BucketID, k Key, version string, args objectArgs) (row re
 // fetchObject runs at a replica. It returns an object row and, if requested, the content row at which the
 // read starts.
 func (s *Store) fetchObject(r *replica.Reader, raw []byte) ([]replica.Row, error) {
-	var args objectArgs
+	var args fetchObjectArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
@@ -68,13 +68,13 @@ func (s *Store) fetchObject(r *replica.Reader, raw []byte) ([]replica.Row, error
 	if err != nil {
 		return nil, err
 	}
-	return s.withContent(r, row, o.Winner, args)
+	return s.appendFirstContentRow(r, row, o.Winner, args)
 }
 
 // fetchVersion is like fetchObject for a version row. An object that predates versioning has no version row,
 // so one is synthesized for it as the null version.
 func (s *Store) fetchVersion(r *replica.Reader, raw []byte) ([]replica.Row, error) {
-	var args objectArgs
+	var args fetchObjectArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
@@ -89,17 +89,18 @@ func (s *Store) fetchVersion(r *replica.Reader, raw []byte) ([]replica.Row, erro
 	if !ok || err != nil {
 		return nil, err
 	}
-	row, err := s.rows.versions.Row(args.Sort, o)
+	row, err := s.rows.versions.EncodeRow(args.Sort, o)
 	if err != nil || !args.WithContent {
 		return []replica.Row{row}, err
 	}
-	return s.withContent(r, row, o.Winner, args)
+	return s.appendFirstContentRow(r, row, o.Winner, args)
 }
 
-// withContent returns row followed by the content row of version v at which the read starts.
-func (s *Store) withContent(r *replica.Reader, row replica.Row, v version, args objectArgs) ([]replica.Row, error) {
+// appendFirstContentRow returns row followed by the content row of version v at which the read starts.
+func (s *Store) appendFirstContentRow(r *replica.Reader, row replica.Row, v version,
+	args fetchObjectArgs) ([]replica.Row, error) {
 	rows := []replica.Row{row}
-	if sort, ok := v.firstContentSort(args.Key, GetOptions{Offset: args.Offset, Part: args.Part}); ok {
+	if sort, ok := v.firstContentSortKey(args.Key, GetOptions{Offset: args.Offset, Part: args.Part}); ok {
 		return appendRow(rows, s.rows.contents, r, sort)
 	}
 	return rows, nil
@@ -107,8 +108,8 @@ func (s *Store) withContent(r *replica.Reader, row replica.Row, v version, args 
 
 // pruneContent removes the content rows of losing versions from a fetch result, so that read repair does not
 // send them to replicas.
-func (s *Store) pruneContent(f *table.Fetched, rowTable *replica.Table[objectRow]) {
-	rows, versions, err := table.JoinedAll(f, rowTable)
+func (s *Store) pruneContent(f *table.FetchResult, rowTable *replica.Table[objectRow]) {
+	rows, versions, err := table.DecodeRows(f, rowTable)
 	if err != nil || len(rows) != 1 {
 		return
 	}
@@ -118,8 +119,8 @@ func (s *Store) pruneContent(f *table.Fetched, rowTable *replica.Table[objectRow
 			owners[o] = true
 		}
 	}
-	table.Prune(f, s.rows.contents, func(sort []byte) bool {
-		owner, ok := ownerOf(sort)
+	table.PruneRows(f, s.rows.contents, func(sort []byte) bool {
+		owner, ok := ownerOfSortKey(sort)
 		return ok && owners[owner]
 	})
 }
@@ -185,18 +186,18 @@ func (v version) locateOffset(off int64) (at blockPosition, ok bool) {
 	return at, false
 }
 
-// firstContentSort returns the sort key of the first content row that a read needs; ok is false if it needs
+// firstContentSortKey returns the sort key of the first content row that a read needs; ok is false if it needs
 // none.
-func (v version) firstContentSort(key []byte, o GetOptions) (sort []byte, ok bool) {
+func (v version) firstContentSortKey(key []byte, o GetOptions) (sort []byte, ok bool) {
 	if v.exists() && v.Inline {
-		return contentSort(key, block.Owner(v.ID), 0), true
+		return contentSortKey(key, block.Owner(v.ID), 0), true
 	}
 	at, ok := v.locateOffset(v.startOffset(o))
 	if !ok || !v.exists() {
 		return nil, false
 	}
 	segment := at.segmentID()
-	return contentSort(key, segment.owner, segment.number), true
+	return contentSortKey(key, segment.owner, segment.number), true
 }
 
 func (v version) partRange(n int) (off, length int64, err error) {
@@ -237,7 +238,7 @@ func (o *Object) Parts() []PartInfo { return o.version.describeParts() }
 // ErrNoSuchVersion.
 // Cost: 1 round trip.
 func (s *Store) Head(ctx context.Context, b bucket.BucketID, k Key, version string) (Info, error) {
-	v, f, err := s.findVersion(ctx, b, k, version, objectArgs{})
+	v, f, err := s.readExistingVersion(ctx, b, k, version, fetchObjectArgs{})
 	if err != nil {
 		return Info{}, err
 	}
@@ -262,7 +263,7 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 	if eager && opts.Version == "" {
 		o.prefetch = s.prefetchFirstBlock(o.ctx, b, k, opts)
 	}
-	v, f, err := s.findVersion(ctx, b, k, opts.Version, objectArgs{WithContent: true, Offset: opts.Offset,
+	v, f, err := s.readExistingVersion(ctx, b, k, opts.Version, fetchObjectArgs{WithContent: true, Offset: opts.Offset,
 		Part: opts.Part})
 	if err != nil {
 		o.Close()
@@ -308,15 +309,16 @@ func (m *DeleteMarkerError) Unwrap() error {
 	return ErrNoSuchKey
 }
 
-// findVersion reads an object row, or the row of the version called name, at a quorum, and fails unless it
+// readExistingVersion reads an object row, or the row of the version called name, at a quorum, and fails unless it
 // holds an existing object. The caller must close the fetch result.
-func (s *Store) findVersion(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
-	*table.Fetched, error) {
-	v, f, err := s.readState(ctx, b, k, name, args)
-	if err == nil && v.State == 0 && isConditionalName(name) {
+func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Key, name string,
+	args fetchObjectArgs) (version,
+	*table.FetchResult, error) {
+	v, f, err := s.readRowState(ctx, b, k, name, args)
+	if err == nil && v.State == 0 && isConditionalVersionID(name) {
 		f.Close()
-		if err = s.finishCreation(ctx, b, k); err == nil {
-			v, f, err = s.readState(ctx, b, k, name, args)
+		if err = s.resolvePendingWrites(ctx, b, k); err == nil {
+			v, f, err = s.readRowState(ctx, b, k, name, args)
 		}
 	}
 	if err != nil {
@@ -340,17 +342,17 @@ func (s *Store) findVersion(ctx context.Context, b bucket.BucketID, k Key, name 
 func (v version) notFoundError(k Key, name string) error {
 	switch {
 	case v.isListable():
-		return &DeleteMarkerError{Key: k, Version: v.versionName(), Stamp: v.Stamp, Requested: name != ""}
+		return &DeleteMarkerError{Key: k, Version: v.s3VersionID(), Stamp: v.Stamp, Requested: name != ""}
 	case name != "":
 		return fmt.Errorf("version %.80q of object %s: %w", name, quoteKey(k), ErrNoSuchVersion)
 	}
 	return fmt.Errorf("object %s: %w", quoteKey(k), ErrNoSuchKey)
 }
 
-// readState reads an object or version row at a quorum and returns it in any state, including tombstones. It
+// readRowState reads an object or version row at a quorum and returns it in any state, including tombstones. It
 // returns the zero version if there is no row.
-func (s *Store) readState(ctx context.Context, b bucket.BucketID, k Key, name string, args objectArgs) (version,
-	*table.Fetched, error) {
+func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name string, args fetchObjectArgs) (version,
+	*table.FetchResult, error) {
 	if err := CheckKey(k); err != nil {
 		return version{}, nil, err
 	}
@@ -369,7 +371,7 @@ func (s *Store) readState(ctx context.Context, b bucket.BucketID, k Key, name st
 	if name != "" {
 		rowTable = s.rows.versions
 	}
-	row, _, err := table.Joined(f, rowTable, query.Sort)
+	row, _, err := table.DecodeRow(f, rowTable, query.Sort)
 	if err != nil {
 		f.Close()
 		return version{}, nil, err
@@ -379,7 +381,7 @@ func (s *Store) readState(ctx context.Context, b bucket.BucketID, k Key, name st
 
 // awaitFirstContent loads the first content row of the read from the replies. If no reply so far contains it,
 // it waits for the remaining replicas.
-func (o *Object) awaitFirstContent(ctx context.Context, f *table.Fetched, opts GetOptions) error {
+func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, opts GetOptions) error {
 	for {
 		found, err := o.loadFirstContent(f, opts)
 		if found || err != nil {
@@ -388,7 +390,7 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.Fetched, opts G
 		if !f.AwaitReply(ctx) {
 			return &quorum.Error{Op: "read", Subject: "content of object " + quoteKey(o.key), Need: 1, Got: 0,
 				Of:     f.ReplicaCount(),
-				Causes: []quorum.Cause{{Node: "every replica that responded", Err: errContentMissing}}}
+				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}
 		}
 		o.s.env.Sometimes("winner's content came from a later reply", true)
 	}
@@ -398,13 +400,13 @@ var errContentMissing = errors.New("the object row is present but its content is
 
 // loadFirstContent loads the first content row of the read from the replies received so far, and reports
 // whether it was found.
-func (o *Object) loadFirstContent(f *table.Fetched, opts GetOptions) (bool, error) {
+func (o *Object) loadFirstContent(f *table.FetchResult, opts GetOptions) (bool, error) {
 	v := o.version
-	sort, needed := v.firstContentSort([]byte(o.key), opts)
+	sort, needed := v.firstContentSortKey([]byte(o.key), opts)
 	if !needed {
 		return true, nil
 	}
-	content, ok, err := table.Joined(f, o.s.rows.contents, sort)
+	content, ok, err := table.DecodeRow(f, o.s.rows.contents, sort)
 	if !ok || err != nil {
 		return false, err
 	}
@@ -445,7 +447,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 	err := s.tables.ViewLocal(pkOf(b), func(r *replica.Reader) error {
 		row, _, err := s.rows.objects.Get(r, []byte(k))
 		v = row.Winner
-		if sort, ok := v.firstContentSort([]byte(k), opts); ok && err == nil && !v.Inline {
+		if sort, ok := v.firstContentSortKey([]byte(k), opts); ok && err == nil && !v.Inline {
 			segment, _, err = s.rows.contents.Get(r, sort)
 		}
 		return err
@@ -458,7 +460,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 	if !ok || !s.blocks.InLocalZone(h) {
 		return nil
 	}
-	return &prefetchedBlock{owner: at.owner, block: at.block, future: s.startBlock(ctx, at.blockLen()+
+	return &prefetchedBlock{owner: at.owner, block: at.block, future: s.startBlockFetch(ctx, at.blockLen()+
 		v.cipherOverhead(),
 		func(context.Context) (block.Hash, error) { return h, nil })}
 }

@@ -10,8 +10,9 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Holdings is an inventory of a node's object metadata, used by tests to detect leaks.
-type Holdings struct {
+// Inventory lists the blocks that a node's object metadata references, the rows that no object needs, and the
+// usage of each bucket. Tests use it to detect leaks.
+type Inventory struct {
 	// Needs maps each owner of a local object or open upload to its block hashes.
 	Needs map[block.Owner][]block.Hash
 	// Orphans describes the local rows that belong to no object or open upload.
@@ -20,15 +21,16 @@ type Holdings struct {
 	Usage map[bucket.BucketID]Usage
 }
 
-// holdingsPage is the number of rows that a full table scan reads per transaction.
-const holdingsPage = 1024
+// scanPageRows is the number of rows that a full table scan reads per transaction.
+const scanPageRows = 1024
 
-// Holdings returns an inventory of this node's object metadata. It is intended for tests.
+// Inventory scans this node's object metadata and returns the blocks that it references, its orphaned rows
+// and the usage of each bucket. It is intended for tests.
 //
 // Errors: any error from the metadata store.
 // Cost: reads all object rows and holds the result in memory.
-func (s *Store) Holdings() (Holdings, error) {
-	h := &holdings{s: s, Holdings: Holdings{Needs: map[block.Owner][]block.Hash{},
+func (s *Store) Inventory() (Inventory, error) {
+	h := &inventoryBuilder{s: s, Inventory: Inventory{Needs: map[block.Owner][]block.Hash{},
 		Usage: map[bucket.BucketID]Usage{}}, lists: map[string][]byte{}}
 	err := forEachRow(s, s.rows.contents, func(at replica.Address, c contentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
@@ -39,32 +41,32 @@ func (s *Store) Holdings() (Holdings, error) {
 		}
 	}
 	for sort := range h.lists { //det:ok sorted by whoever reports it
-		if owner, _ := ownerOf([]byte(sort)); h.Needs[owner] == nil {
-			h.addOrphan("content of owner %x of key %s", owner, quoteKey(keyOf([]byte(sort))))
+		if owner, _ := ownerOfSortKey([]byte(sort)); h.Needs[owner] == nil {
+			h.addOrphan("content of owner %x of key %s", owner, quoteKey(objectKeyOf([]byte(sort))))
 		}
 	}
-	return h.Holdings, err
+	return h.Inventory, err
 }
 
-type holdings struct {
-	Holdings
+type inventoryBuilder struct {
+	Inventory
 	s     *Store
 	lists map[string][]byte
 }
 
-func (h *holdings) addOrphan(format string, args ...any) {
+func (h *inventoryBuilder) addOrphan(format string, args ...any) {
 	h.Orphans = append(h.Orphans, fmt.Sprintf(format, args...))
 }
 
 // addUsage adds u to the usage of the bucket that contains the row at the given address.
-func (h *holdings) addUsage(at replica.Address, u Usage) {
+func (h *inventoryBuilder) addUsage(at replica.Address, u Usage) {
 	b := bucketOf(at.PK)
-	h.Usage[b] = h.Usage[b].AddVersion(u)
+	h.Usage[b] = h.Usage[b].Add(u)
 }
 
-// chargeOf returns the metadata bytes that a decoded row counts toward quotas.
-func chargeOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
-	row, err := t.Row(at.Sort, v)
+// quotaBytesOf returns the metadata bytes that a decoded row counts toward quotas.
+func quotaBytesOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
+	row, err := t.EncodeRow(at.Sort, v)
 	if err != nil {
 		rt.Break("a stored row cannot be encoded again: %v", err)
 	}
@@ -75,7 +77,7 @@ func chargeOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
 func forEachRow[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)) error {
 	for from, more := []byte(nil), true; more; more = from != nil {
 		var err error
-		if from, err = t.Walk(s.tables.Store, from, holdingsPage, f); err != nil {
+		if from, err = t.Walk(s.tables.Store, from, scanPageRows, f); err != nil {
 			return err
 		}
 	}
@@ -84,10 +86,10 @@ func forEachRow[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)
 
 // addNeededBlocks records the block hashes in an owner's block list, and reports the owner if the list is
 // incomplete.
-func (h *holdings) addNeededBlocks(key Key, owner block.Owner, blocks int) {
+func (h *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 	hashes := []block.Hash{}
 	for i := 0; i < blocks; i += segmentBlocks {
-		raw := h.lists[string(contentSort([]byte(key), owner, i/segmentBlocks))]
+		raw := h.lists[string(contentSortKey([]byte(key), owner, i/segmentBlocks))]
 		for ; len(raw) >= hashLen; raw = raw[hashLen:] {
 			hashes = append(hashes, block.Hash(raw))
 		}
@@ -100,11 +102,11 @@ func (h *holdings) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 	h.Needs[owner] = hashes
 }
 
-func (h *holdings) scanUploads() error {
+func (h *inventoryBuilder) scanUploads() error {
 	open := map[string]bool{}
 	err := forEachRow(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
 		if u.isOpen() {
-			h.addUsage(at, Usage{Uploads: 1, Metadata: chargeOf(h.s.rows.uploads, at, u)})
+			h.addUsage(at, Usage{Uploads: 1, Metadata: quotaBytesOf(h.s.rows.uploads, at, u)})
 			open[string(at.PK)+string(at.Sort)] = true
 		}
 	})
@@ -115,17 +117,17 @@ func (h *holdings) scanUploads() error {
 		if u.Part == nil || len(at.Sort) < partSuffixLen {
 			return
 		}
-		n, owner := splitPartSort(at.Sort)
-		if !open[string(at.PK)+string(uploadSortOfPart(at.Sort))] {
+		n, owner := parsePartSortKey(at.Sort)
+		if !open[string(at.PK)+string(uploadSortKeyOfPart(at.Sort))] {
 			h.addOrphan("attempt %x at part %d of an upload that is not open", owner, n)
 			return
 		}
-		h.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartCharge(keyOf(at.Sort))})
-		h.addNeededBlocks(keyOf(at.Sort), owner, blockCount(u.Part.Size, u.Part.BlockSize))
+		h.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartQuotaBytes(objectKeyOf(at.Sort))})
+		h.addNeededBlocks(objectKeyOf(at.Sort), owner, blockCount(u.Part.Size, u.Part.BlockSize))
 	})
 }
 
-func (h *holdings) scanObjects() error {
+func (h *inventoryBuilder) scanObjects() error {
 	return errors.Join(
 		forEachRow(h.s, h.s.rows.objects, func(at replica.Address, o objectRow) {
 			if v := o.Winner; v.exists() {
@@ -135,27 +137,27 @@ func (h *holdings) scanObjects() error {
 				}
 			}
 			if o.Winner.isListable() {
-				h.addUsage(at, Usage{Metadata: chargeOf(h.s.rows.objects, at, o)})
+				h.addUsage(at, Usage{Metadata: quotaBytesOf(h.s.rows.objects, at, o)})
 			}
 			h.addVersion(Key(at.Sort), o.Winner)
 		}),
 		forEachRow(h.s, h.s.rows.versions, func(at replica.Address, o objectRow) {
-			h.addVersion(keyOf(at.Sort), o.Winner)
+			h.addVersion(objectKeyOf(at.Sort), o.Winner)
 			if o.Winner.exists() {
 				h.addUsage(at, Usage{Bytes: o.Winner.Size})
 			}
 			if o.Winner.Pending {
-				h.addOrphan("pending change of version %v of key %s", o.Winner.ID, quoteKey(keyOf(at.Sort)))
+				h.addOrphan("pending change of version %v of key %s", o.Winner.ID, quoteKey(objectKeyOf(at.Sort)))
 			}
 			if o.Winner.isListable() {
-				h.addUsage(at, Usage{Versions: 1, Metadata: chargeOf(h.s.rows.versions, at, o)})
+				h.addUsage(at, Usage{Versions: 1, Metadata: quotaBytesOf(h.s.rows.versions, at, o)})
 			} else {
-				h.addOrphan("tombstone of version %v of key %s", o.Winner.ID, quoteKey(keyOf(at.Sort)))
+				h.addOrphan("tombstone of version %v of key %s", o.Winner.ID, quoteKey(objectKeyOf(at.Sort)))
 			}
 		}))
 }
 
-func (h *holdings) addVersion(k Key, v version) {
+func (h *inventoryBuilder) addVersion(k Key, v version) {
 	if !v.exists() {
 		return
 	}
@@ -164,9 +166,9 @@ func (h *holdings) addVersion(k Key, v version) {
 	}
 }
 
-func (h *holdings) scanGarbage() error {
+func (h *inventoryBuilder) scanGarbage() error {
 	return forEachRow(h.s, h.s.rows.garbage, func(at replica.Address, g garbageRow) {
-		k, id, _ := splitGarbage(at.Sort)
+		k, id, _ := parseGarbageSortKey(at.Sort)
 		h.addOrphan("garbage %x of key %s", id, quoteKey(k))
 	})
 }

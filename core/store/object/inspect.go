@@ -38,12 +38,12 @@ type InspectResult struct {
 // ErrReplaced means that a version was replaced or deleted since it was listed.
 var ErrReplaced = errors.New("the version was replaced or deleted")
 
-// Inspect reads this node's rows for one version, without contacting other replicas. Corrupt rows are queued
+// InspectVersion reads this node's rows for one version, without contacting other replicas. Corrupt rows are queued
 // for repair.
 //
 // Errors: ErrNoSuchVersion if a row is missing; ErrReplaced; ErrBadVersion; the read error of a corrupt row.
-func (s *Store) Inspect(b bucket.BucketID, q InspectRequest) (out InspectResult, err error) {
-	query, err := rowQuery(b, q.Key, q.Version, objectArgs{})
+func (s *Store) InspectVersion(b bucket.BucketID, q InspectRequest) (out InspectResult, err error) {
+	query, err := rowQuery(b, q.Key, q.Version, fetchObjectArgs{})
 	if err != nil {
 		return out, err
 	}
@@ -77,7 +77,7 @@ func (s *Store) Inspect(b bucket.BucketID, q InspectRequest) (out InspectResult,
 
 func (s *Store) inspectContent(r *replica.Reader, v version, q InspectRequest) (out InspectResult, err error) {
 	if v.Inline {
-		c, _, err := s.rows.contents.Get(r, contentSort([]byte(q.Key), block.Owner(v.ID), 0))
+		c, _, err := s.rows.contents.Get(r, contentSortKey([]byte(q.Key), block.Owner(v.ID), 0))
 		if err != nil || int64(len(c.Data)) != v.Size+v.cipherOverhead() {
 			return out, cmp.Or(err, ErrNoSuchVersion)
 		}
@@ -89,7 +89,7 @@ func (s *Store) inspectContent(r *replica.Reader, v version, q InspectRequest) (
 		var segment contentRow
 		for i := max(0, q.From-out.Blocks); i < blocks && len(out.Hashes) < q.Max; i++ {
 			if segment.Hashes == nil || i%segmentBlocks == 0 {
-				segment, _, err = s.rows.contents.Get(r, contentSort([]byte(q.Key), p.Owner, i/segmentBlocks))
+				segment, _, err = s.rows.contents.Get(r, contentSortKey([]byte(q.Key), p.Owner, i/segmentBlocks))
 			}
 			h, ok := hashInSegment(segment.Hashes, blockPosition{block: i})
 			if err != nil || !ok {
@@ -102,12 +102,12 @@ func (s *Store) inspectContent(r *replica.Reader, v version, q InspectRequest) (
 	return out, nil
 }
 
-// KeyAt returns the key at position rank, modulo the object count, among this node's objects in a bucket. It
+// KeyAtRank returns the key at position rank, modulo the object count, among this node's objects in a bucket. It
 // returns an empty key if there are no objects. The position is approximate while the bucket is being
 // modified.
 //
 // Cost: a binary search, with one Merkle tree count for each bit needed to distinguish the key.
-func (s *Store) KeyAt(b bucket.BucketID, rank uint64) (key Key, err error) {
+func (s *Store) KeyAtRank(b bucket.BucketID, rank uint64) (key Key, err error) {
 	countBefore := func(end []byte) (n uint64) {
 		err = cmp.Or(err, s.tables.ViewLocal(pkOf(b), func(r *replica.Reader) error {
 			n = uint64(s.tables.LocalUsage(r, replica.Object, nil, end).Count)

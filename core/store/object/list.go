@@ -23,18 +23,18 @@ import (
 //
 // Errors: ErrBadToken, *quorum.Error.
 // Cost: 1 round trip if the replicas have converged.
-func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page, error) {
+func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListPage, error) {
 	from, err := q.resumePoint()
 	if err != nil || q.Max == 0 {
-		return Page{}, err
+		return ListPage{}, err
 	}
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
 	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: pkOf(b),
 		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max})
 	if err != nil {
-		return Page{}, err
+		return ListPage{}, err
 	}
-	page := Page{Truncated: res.More}
+	page := ListPage{Truncated: res.More}
 	for i, item := range res.Items {
 		page.NextKey = string(item.Sort)
 		if item.Prefix {
@@ -43,7 +43,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (Page,
 		}
 		e, err := decodeEntry(Key(page.NextKey), item.Value)
 		if err != nil {
-			return Page{}, fmt.Errorf("listed object %q: %w", item.Sort, err)
+			return ListPage{}, fmt.Errorf("listed object %q: %w", item.Sort, err)
 		}
 		page.Entries = append(slices.Grow(page.Entries, len(res.Items)-i), e)
 	}
@@ -60,11 +60,11 @@ func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, e
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for retried := false; ; retried = true {
-		res, err := table.ListAs(ctx, s.tables, s.rows.objects, q, decode)
+		res, err := table.ListRowsAs(ctx, s.tables, s.rows.objects, q, decode)
 		if err != nil || len(res.Diverged) == 0 || table.ConsistencyOf(ctx) != table.Monotonic {
 			return res, err
 		}
-		if retried && res.CutDiverged() {
+		if retried && res.TruncateAtDiverged() {
 			return res, nil
 		}
 		if err := s.writeBackKeys(ctx, bucketOf(q.PK), res.Diverged); err != nil {
@@ -85,11 +85,11 @@ func (s *Store) writeBackKeys(ctx context.Context, b bucket.BucketID, keys [][]b
 		})
 }
 
-func (q ListQuery) resumePoint() (table.Resume, error) {
+func (q ListQuery) resumePoint() (table.ListPosition, error) {
 	if q.Token == "" {
 		switch {
 		case q.After == "":
-			return table.Resume{}, nil
+			return table.ListPosition{}, nil
 		case q.afterCommonPrefix():
 			return table.AfterPrefix([]byte(q.After)), nil
 		}
@@ -97,9 +97,9 @@ func (q ListQuery) resumePoint() (table.Resume, error) {
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(q.Token)
 	if err != nil {
-		return table.Resume{}, fmt.Errorf("%w: %w", ErrBadToken, err)
+		return table.ListPosition{}, fmt.Errorf("%w: %w", ErrBadToken, err)
 	}
-	from, err := table.ParseResume(raw)
+	from, err := table.ParseListPosition(raw)
 	if err != nil {
 		return from, fmt.Errorf("%w: %w", ErrBadToken, err)
 	}
@@ -114,8 +114,8 @@ func (q ListQuery) afterCommonPrefix() bool {
 	return ok && q.Delimiter != "" && i >= 0 && i+len(q.Delimiter) == len(rest)
 }
 
-func (v version) listEntry(k Key) Entry {
-	e := Entry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: v.Stamp.Time(), Class: cmp.Or(v.Class,
+func (v version) listEntry(k Key) ListEntry {
+	e := ListEntry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: v.Stamp.Time(), Class: cmp.Or(v.Class,
 		ClassStandard)}
 	if len(v.Checksums) > 0 {
 		e.Checksum = v.Checksums[0].Algo
@@ -125,14 +125,14 @@ func (v version) listEntry(k Key) Entry {
 
 // decodeEntry is equivalent to version.listEntry on an encoded object row, but decodes only the fields that
 // an Entry needs.
-func decodeEntry(k Key, row []byte) (Entry, error) {
+func decodeEntry(k Key, row []byte) (ListEntry, error) {
 	const stamp, size, tag, checksums, class = 2, 4, 5, 7, 15 // CBOR keys of the version fields
 	var f [class + 1][]byte
-	err := replica.PickFields(f[:], replica.PickAt(row, 1))
-	return Entry{Key: k, Size: int64(replica.PickUint(f[size])),
+	err := replica.SplitFields(f[:], replica.PickAt(row, 1))
+	return ListEntry{Key: k, Size: int64(replica.PickUint(f[size])),
 		ETag:     etag(replica.PickBytes(f[tag])).String(),
 		Modified: hlc.Stamp(replica.PickUint(f[stamp])).Time(),
-		Checksum: string(replica.PickBytes(replica.PickFirst(f[checksums]), 1)),
+		Checksum: string(replica.PickBytes(replica.PickFirstElement(f[checksums]), 1)),
 		Class:    cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
 }
 
@@ -177,7 +177,7 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 			page.NextKey, page.NextUpload = p, ""
 			continue
 		}
-		k, id, _ := splitUpload(item.Sort)
+		k, id, _ := parseUploadSortKey(item.Sort)
 		page.Uploads = append(page.Uploads, id.uploadInfo(k, item.Value))
 		page.NextKey, page.NextUpload = string(k), id.String()
 	}
@@ -186,10 +186,10 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 
 // uploadsResumePoint returns the position after the given markers. Without an upload marker, that is after
 // all uploads of keyMarker, or after all keys under it if keyMarker is a common prefix.
-func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (table.Resume, error) {
+func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (table.ListPosition, error) {
 	switch {
 	case keyMarker == "":
-		return table.Resume{}, nil
+		return table.ListPosition{}, nil
 	case uploadMarker == "" && ListQuery{After: keyMarker, Prefix: prefix, Delimiter: delimiter}.afterCommonPrefix():
 		return table.AfterPrefix(escapePrefix(keyMarker)), nil
 	case uploadMarker == "":
@@ -197,7 +197,7 @@ func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (tabl
 	}
 	raw, err := hex.DecodeString(uploadMarker)
 	if err != nil || len(raw) != len(UploadID{}) {
-		return table.Resume{}, fmt.Errorf("upload id marker %.40q: %w", uploadMarker, ErrBadToken)
+		return table.ListPosition{}, fmt.Errorf("upload id marker %.40q: %w", uploadMarker, ErrBadToken)
 	}
 	return table.AfterPrefix(uploadPrefix(Key(keyMarker), UploadID(raw))), nil
 }

@@ -16,7 +16,7 @@ import (
 
 // VersionEntry is one version in a listing.
 type VersionEntry struct {
-	Entry
+	ListEntry
 	ID      VersionID
 	Version string // client-visible version ID; see Info.VersionName
 	Latest  bool   // this is the key's current version
@@ -98,7 +98,7 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 // buildPage builds a page from sorted versions. The input is complete up to end, or entirely if end is nil.
 func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page VersionsPage) {
 	if end != nil {
-		page.Truncated, page.NextKey, page.NextVersion = true, end.key, end.versionName()
+		page.Truncated, page.NextKey, page.NextVersion = true, end.key, end.s3VersionID()
 	}
 	if len(all) > q.Max {
 		all, page.Truncated = all[:q.Max], true
@@ -108,13 +108,13 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page 
 		prevKey = q.KeyMarker
 	}
 	for _, v := range all {
-		page.NextKey, page.NextVersion = v.key, v.versionName()
+		page.NextKey, page.NextVersion = v.key, v.s3VersionID()
 		if v.prefix {
 			page.Prefixes = append(page.Prefixes, v.key)
 			continue
 		}
-		page.Versions = append(page.Versions, VersionEntry{Entry: v.listEntry(Key(v.key)), ID: v.ID,
-			Version: v.versionName(), Latest: v.key != prevKey, Marker: v.State == stateMarker})
+		page.Versions = append(page.Versions, VersionEntry{ListEntry: v.listEntry(Key(v.key)), ID: v.ID,
+			Version: v.s3VersionID(), Latest: v.key != prevKey, Marker: v.State == stateMarker})
 		prevKey = v.key
 	}
 	if !page.Truncated {
@@ -132,18 +132,18 @@ func (q VersionsQuery) includesKey(key string) bool {
 
 // versionsResumePoint returns the table position at which a page of versions begins. The null version of the
 // marker key is stored first regardless of its age, so it is returned separately if it belongs on the page.
-func (s *Store) versionsResumePoint(ctx context.Context, b bucket.BucketID, q VersionsQuery) (from table.Resume,
+func (s *Store) versionsResumePoint(ctx context.Context, b bucket.BucketID, q VersionsQuery) (from table.ListPosition,
 	null []listedVersion, err error) {
 	if q.VersionMarker == "" {
 		from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
 		return from, nil, err
 	}
 	k := Key(q.KeyMarker)
-	sort, err := versionSort(k, q.VersionMarker)
+	sort, err := versionSortKey(k, q.VersionMarker)
 	if err != nil {
 		return from, nil, err
 	}
-	v, f, err := s.readState(ctx, b, k, NullVersion, objectArgs{})
+	v, f, err := s.readRowState(ctx, b, k, NullVersion, fetchObjectArgs{})
 	if err != nil {
 		return from, nil, err
 	}
@@ -165,7 +165,7 @@ func (s *Store) versionsResumePoint(ctx context.Context, b bucket.BucketID, q Ve
 
 // listStoredVersions lists the versions that have their own version rows. The result is complete up to end,
 // or entirely if end is nil.
-func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, from table.Resume) (
+func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, from table.ListPosition) (
 	all []listedVersion, end *listedVersion, err error) {
 	if !utf8.ValidString(q.Delimiter) {
 		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
@@ -183,7 +183,7 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, q Ver
 				continue
 			}
 			v := item.Value.Winner
-			all = append(all, listedVersion{key: string(keyOf(item.Sort)), order: v.orderKey(), version: v})
+			all = append(all, listedVersion{key: string(objectKeyOf(item.Sort)), order: v.orderKey(), version: v})
 		}
 		if !res.More {
 			return all, nil, nil
@@ -203,7 +203,7 @@ func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 	q.Observe = func(sort, row []byte) {
 		// version.Pending
 		if versionState(replica.PickUint(row, 1, 3)) == stateRemoved && replica.PickAt(row, 1, 25) != nil {
-			keys = append(keys, keyOf(sort))
+			keys = append(keys, objectKeyOf(sort))
 		}
 	}
 	res, err := table.ListRows(ctx, s.tables, s.rows.versions, q)

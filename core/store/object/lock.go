@@ -14,9 +14,9 @@ import (
 // ErrLocked means that a retention period or legal hold forbids the deletion or change of a version.
 var ErrLocked = errors.New("the version is locked")
 
-// Lock is the S3 Object Lock state of a version: its retention period and legal hold. The zero Lock does not
+// LockState is the S3 Object Lock state of a version: its retention period and legal hold. The zero Lock does not
 // prevent deletion.
-type Lock struct {
+type LockState struct {
 	// Mode and Until are the retention mode and the retain-until date.
 	Mode  bucket.RetentionMode `cbor:"1,keyasint,omitempty"`
 	Until int64                `cbor:"2,keyasint,omitempty"` // ms since the Unix epoch
@@ -36,7 +36,7 @@ const overflowedComplianceEnd = time.Duration(math.MaxInt64)
 
 // validComplianceEnd returns ComplianceEnd, or zero if the stored value overflowed, in which case only the
 // date applies.
-func (l Lock) validComplianceEnd() time.Duration {
+func (l LockState) validComplianceEnd() time.Duration {
 	if l.ComplianceEnd == overflowedComplianceEnd {
 		return 0
 	}
@@ -44,7 +44,7 @@ func (l Lock) validComplianceEnd() time.Duration {
 }
 
 // RetainUntil returns the end of the retention period, in UTC.
-func (l Lock) RetainUntil() time.Time { return time.UnixMilli(l.Until).UTC() }
+func (l LockState) RetainUntil() time.Time { return time.UnixMilli(l.Until).UTC() }
 
 // clockReading is a node's wall clock and compliance clock, read at the same time.
 type clockReading struct {
@@ -57,13 +57,13 @@ func (s *Store) readClocks() clockReading {
 }
 
 // isRetained reports whether the retention period is still in effect.
-func (l Lock) isRetained(now clockReading) bool {
+func (l LockState) isRetained(now clockReading) bool {
 	return l.Mode != bucket.NoRetention && (now.wall.Before(l.RetainUntil()) || now.compliance < l.validComplianceEnd())
 }
 
 // checkDelete returns an error wrapping ErrLocked if the lock forbids deleting the version. bypass overrides
 // a retention in governance mode.
-func (l Lock) checkDelete(now clockReading, bypass bool) error {
+func (l LockState) checkDelete(now clockReading, bypass bool) error {
 	switch {
 	case l.LegalHold:
 		return fmt.Errorf("%w: it is on legal hold", ErrLocked)
@@ -76,7 +76,7 @@ func (l Lock) checkDelete(now clockReading, bypass bool) error {
 
 // checkRetentionChange returns an error wrapping ErrLocked if the retention may not be replaced by that of
 // next. Without bypass, an active retention can only be extended.
-func (l Lock) checkRetentionChange(next Lock, now clockReading, bypass bool) error {
+func (l LockState) checkRetentionChange(next LockState, now clockReading, bypass bool) error {
 	longer := next.Mode == l.Mode && next.Until >= l.Until && next.validComplianceEnd() >= l.validComplianceEnd()
 	l.LegalHold = false
 	if longer {
@@ -85,12 +85,12 @@ func (l Lock) checkRetentionChange(next Lock, now clockReading, bypass bool) err
 	return l.checkDelete(now, bypass)
 }
 
-// checkReplace checks that the object lock permits replacing version state old with next. The coordinator
+// checkLockAllowsChange checks that the object lock permits replacing version state old with next. The coordinator
 // calls it before proposing the change, and each replica calls it in the transaction that accepts the
 // proposal.
 //
 // Errors: ErrNoSuchVersion, ErrLocked.
-func (r *Rows) checkReplace(k Key, old, next version) error {
+func (r *Tables) checkLockAllowsChange(k Key, old, next version) error {
 	switch {
 	case next.State == stateMoved:
 		return nil
@@ -104,16 +104,16 @@ func (r *Rows) checkReplace(k Key, old, next version) error {
 		err = old.Lock.checkRetentionChange(next.Lock, r.readClocks(), next.Bypass)
 	}
 	if err != nil {
-		err = fmt.Errorf("version %s of object %s: %w", old.versionName(), quoteKey(k), err)
+		err = fmt.Errorf("version %s of object %s: %w", old.s3VersionID(), quoteKey(k), err)
 	}
 	return err
 }
 
-// resolveLock returns the lock of a new version: l, plus the requested legal hold, and the requested retention
+// buildVersionLock returns the lock of a new version: l, plus the requested legal hold, and the requested retention
 // unless l has one.
 //
 // Errors: quorum.ErrUnavailable while the compliance clock cannot measure the retention.
-func (s *Store) resolveLock(l, asked Lock) (Lock, error) {
+func (s *Store) buildVersionLock(l, asked LockState) (LockState, error) {
 	l.LegalHold = l.LegalHold || asked.LegalHold
 	if l.Mode != bucket.NoRetention || asked.Mode == bucket.NoRetention {
 		return l, nil
@@ -126,7 +126,7 @@ func (s *Store) resolveLock(l, asked Lock) (Lock, error) {
 // setComplianceEnd computes l.ComplianceEnd from the retain-until date.
 //
 // Errors: quorum.ErrUnavailable if the cluster's clocks cannot determine it.
-func (s *Store) setComplianceEnd(l *Lock) error {
+func (s *Store) setComplianceEnd(l *LockState) error {
 	reading, err := s.topology.RetentionEnd(l.RetainUntil())
 	if err != nil {
 		return fmt.Errorf("retention: %w: %w", quorum.ErrUnavailable, err)
@@ -141,7 +141,7 @@ func (s *Store) setComplianceEnd(l *Lock) error {
 //
 // Errors: as SetLegalHold.
 func (s *Store) SetRetention(ctx context.Context, b bucket.BucketID, k Key, name string,
-	next Lock, bypass bool) error {
+	next LockState, bypass bool) error {
 	if next.Mode != bucket.NoRetention {
 		if err := s.setComplianceEnd(&next); err != nil {
 			return err
@@ -177,8 +177,8 @@ func (s *Store) changeLock(ctx context.Context, b bucket.BucketID, k Key, name s
 	})
 }
 
-// joinVersion joins two states of a version row. A state whose lock was changed wins over any state without a
-// lock change, so that neither a late write of the null version nor a late stateMoved record can replace a
+// joinVersion merges two states of a version row. A state whose lock was changed wins over any state without
+// a lock change, so that neither a late write of the null version nor a late stateMoved record can replace a
 // locked version.
 func (o objectRow) joinVersion(p objectRow) objectRow {
 	j := o.Join(p)

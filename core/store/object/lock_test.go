@@ -17,7 +17,7 @@ import (
 )
 
 // locked stores an object with a lock, and returns the name of its version.
-func (n *testNode) locked(k Key, data string, l Lock) (version string) {
+func (n *testNode) locked(k Key, data string, l LockState) (version string) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		i, err := putWith(ctx, s, plainBucket, k, []byte(data), WriteOptions{Lock: l})
@@ -28,12 +28,12 @@ func (n *testNode) locked(k Key, data string, l Lock) (version string) {
 }
 
 // in is a retention that ends after d.
-func (n *testNode) in(mode bucket.RetentionMode, d time.Duration) Lock {
-	return Lock{Mode: mode, Until: n.Env.Wall().Add(d).UnixMilli()}
+func (n *testNode) in(mode bucket.RetentionMode, d time.Duration) LockState {
+	return LockState{Mode: mode, Until: n.Env.Wall().Add(d).UnixMilli()}
 }
 
 // retains changes the retention of a version.
-func (n *testNode) retains(k Key, version string, l Lock, bypass bool) error {
+func (n *testNode) retains(k Key, version string, l LockState, bypass bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
 		return s.SetRetention(ctx, testBucket, k, version, l, bypass)
 	})
@@ -48,7 +48,7 @@ func (n *testNode) holds(k Key, version string, on bool) error {
 // deletes tries to delete a version.
 func (n *testNode) deletes(k Key, version string, bypass bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
-		return s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version, Bypass: bypass}})[0].Err
+		return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k, Version: version, Bypass: bypass}})[0].Err
 	})
 }
 
@@ -87,7 +87,7 @@ func TestRetention(t *testing.T) {
 		c.refused("deletion with bypass", b.deletes("k", v, true))
 		c.refused("a shorter retention", b.retains("k", v, b.in(bucket.Compliance, time.Minute), true))
 		c.refused("a weaker retention", b.retains("k", v, b.in(bucket.Governance, 2*time.Hour), true))
-		c.refused("no retention", b.retains("k", v, Lock{}, true))
+		c.refused("no retention", b.retains("k", v, LockState{}, true))
 		c.refused("deletion without bypass", b.deletes("g", g, false))
 		c.refused("a shorter retention", b.retains("g", g, b.in(bucket.Governance, time.Minute), false))
 		b.removes("k", "")
@@ -113,7 +113,7 @@ func TestLegalHold(t *testing.T) {
 	a, b := c.nodes[0], c.nodes[1]
 	a.writes("old", "from before")
 	c.setVersioning(bucket.Versioned)
-	v := a.locked("k", "held", Lock{LegalHold: true})
+	v := a.locked("k", "held", LockState{LegalHold: true})
 	c.allowed("hold", b.holds("old", "", true))
 	a.writes("old", "newer")
 	c.refused("deletion", b.deletes("k", v, true))
@@ -140,11 +140,11 @@ func TestLegalHold(t *testing.T) {
 // TestLockOfCopies: a copy of a locked version has only the lock that the copy request specifies.
 func TestLockOfCopies(t *testing.T) {
 	c, a, _ := newLockedBucket(t, 33)
-	a.locked("k", "locked", Lock{LegalHold: true})
+	a.locked("k", "locked", LockState{LegalHold: true})
 	src := CopySource{Bucket: testBucket, Key: "k", Check: func(Info) error { return nil }}
 	a.must(func(ctx context.Context, s *Store) error {
 		i, err := s.Copy(ctx, plainBucket, "free", src, nil, WriteOptions{})
-		if err == nil && i.Lock != (Lock{}) {
+		if err == nil && i.Lock != (LockState{}) {
 			err = fmt.Errorf("a copy is locked: %+v", i.Lock)
 		}
 		return err
@@ -154,8 +154,8 @@ func TestLockOfCopies(t *testing.T) {
 
 // TestLockOfUploads: the lock given when an upload is created applies to the completed object.
 func TestLockOfUploads(t *testing.T) {
-	for _, mutant := range sched.Variants("lock: an upload forgets its lock") {
-		c := newClusterOf(t, 36, 0, flat(), table.GC{}, mutant)
+	for _, mutant := range sched.MutantsToTest("lock: an upload forgets its lock") {
+		c := newClusterOf(t, 36, 0, flat(), table.GCConfig{}, mutant)
 		c.setVersioning(bucket.Versioned)
 		a, b := c.nodes[0], c.nodes[1]
 		var up UploadID
@@ -171,7 +171,7 @@ func TestLockOfUploads(t *testing.T) {
 		b.must(func(ctx context.Context, s *Store) error {
 			i, err := s.CompleteUpload(ctx, plainBucket, "up", up, CompleteOptions{
 				Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
-				Combine: func(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }})
+				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
 			v = i.VersionName
 			return err
 		})
@@ -184,8 +184,8 @@ func TestLockOfUploads(t *testing.T) {
 
 // TestLockAndClocks: wall clocks that jump forward, on one node or on all, do not shorten a retention.
 func TestLockAndClocks(t *testing.T) {
-	for _, mutant := range sched.Variants("lock: the wall clock alone") {
-		c := newClusterOf(t, 34, 0, flat(), table.GC{}, mutant)
+	for _, mutant := range sched.MutantsToTest("lock: the wall clock alone") {
+		c := newClusterOf(t, 34, 0, flat(), table.GCConfig{}, mutant)
 		c.setVersioning(bucket.Versioned)
 		a, b := c.nodes[0], c.nodes[1]
 		v := a.locked("k", "locked", a.in(bucket.Compliance, time.Hour))
@@ -210,9 +210,9 @@ func TestLockAndClocks(t *testing.T) {
 // wrongGateway is a cluster of three replicas and a fourth node, all of whose clocks are wrong.
 func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *testNode, version string) {
 	t.Helper()
-	topology := netsim.Regular("gateway", 4, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
-	c = newClusterOf(t, 35, 0, topology, table.GC{}, mutants...)
-	c.View.Live = []layout.QuorumSet{layout.Majority(1, c.View.Live[0].Nodes[:3])}
+	topology := netsim.UniformTopology("gateway", 4, 1, netsim.Path{Delay: roundTrip / 2}, netsim.Path{})
+	c = newClusterOf(t, 35, 0, topology, table.GCConfig{}, mutants...)
+	c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:3])}
 	c.setVersioning(bucket.Versioned)
 	for _, n := range c.nodes {
 		if !slices.Contains(c.View.Live[0].Nodes, n.ID) {
@@ -233,7 +233,7 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 // TestReplicasEnforceRetention: replicas refuse a deletion based on their own clocks, regardless of the
 // coordinator's.
 func TestReplicasEnforceRetention(t *testing.T) {
-	for _, mutant := range sched.Variants("lock: no check at the replica") {
+	for _, mutant := range sched.MutantsToTest("lock: no check at the replica") {
 		_, gateway, v := wrongGateway(t, mutant)
 		if err := gateway.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion by a node whose clocks are wrong: %v, mutant %q", err, mutant)
@@ -248,7 +248,7 @@ func TestReplicasEnforceRetention(t *testing.T) {
 // replaces a locked version.
 func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
 	held := version{ID: VersionID{1}, Stamp: 10, State: stateComplete, Versioning: bucket.Suspended, LockChanged: true,
-		Lock: Lock{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
+		Lock: LockState{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
 			Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}}}
 	for _, late := range []version{
 		{ID: VersionID{2}, Stamp: 15, State: stateComplete, Versioning: bucket.Suspended},
@@ -278,7 +278,7 @@ func TestLegalHoldRacesWithDelete(t *testing.T) {
 			},
 			func(ctx context.Context, s *Store) error {
 				_ = s.env.Sleep(ctx, time.Duration(seed/4)*roundTrip)
-				deletion = s.Remove(ctx, plainBucket, []Removal{{Key: "k", Version: v, Bypass: true}})[0].Err
+				deletion = s.Remove(ctx, plainBucket, []RemoveRequest{{Key: "k", Version: v, Bypass: true}})[0].Err
 				return nil
 			})
 		switch {

@@ -20,9 +20,9 @@ import (
 // ReferencesJob is the name of the background job that finds and releases orphaned block references.
 const ReferencesJob = "references"
 
-// lookUpOwnersMax is the maximum number of owners per look-up request, all of which are checked in one
+// findOrphansOwnersMax is the maximum number of owners per look-up request, all of which are checked in one
 // transaction.
-const lookUpOwnersMax = 256
+const findOrphansOwnersMax = 256
 
 // orphanScanner finds block references whose owners no longer exist. Interrupted uploads leave such
 // references, and so does a lost release after an owner is freed.
@@ -33,7 +33,7 @@ type orphanScanner struct {
 }
 
 func newOrphanScanner(s *Store, jobs *job.Registry) *orphanScanner {
-	return &orphanScanner{s: s, job: jobs.New(ReferencesJob, "block references checked")}
+	return &orphanScanner{s: s, job: jobs.NewJob(ReferencesJob, "block references checked")}
 }
 
 // ownerRefs is an owner and the blocks it references on this node, within one page of the scan.
@@ -48,7 +48,7 @@ func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 	l.passes++
 	l.job.BeginPass(0)
 	for from, more := []byte(nil), true; more; {
-		page, next, err := l.s.blocks.References(from, lookUpOwnersMax)
+		page, next, err := l.s.blocks.ListReferences(from, findOrphansOwnersMax)
 		if err != nil {
 			return err
 		}
@@ -58,8 +58,8 @@ func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 				failed = err
 			}
 		}
-		l.job.Add(int64(len(page)))
-		if err := l.job.Wait(ctx); err != nil {
+		l.job.AddDone(int64(len(page)))
+		if err := l.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
 		from, more = next, next != nil
@@ -69,11 +69,11 @@ func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 
 // groupByOwner groups a page of references by bucket and owner. It omits references outside this pass's share
 // and references recent enough to belong to a running request.
-func (l *orphanScanner) groupByOwner(page []block.Reference) (buckets []bucket.BucketID,
+func (l *orphanScanner) groupByOwner(page []block.BlockRef) (buckets []bucket.BucketID,
 	all map[bucket.BucketID][]*ownerRefs) {
 	all = map[bucket.BucketID][]*ownerRefs{}
 	known := map[block.Owner]*ownerRefs{}
-	cutoff := l.s.clock.Wall().AddVersion(-l.s.gc.WriteMax)
+	cutoff := l.s.clock.Wall().Add(-l.s.gc.WriteMax)
 	for _, r := range page {
 		rank, replicas, ok := l.s.blocks.ReplicaIndex(r.Hash)
 		if !ok || r.Created > cutoff || (rank+l.passes)%replicas != 0 {
@@ -102,7 +102,7 @@ func (l *orphanScanner) releaseOrphans(ctx context.Context, b bucket.BucketID, a
 		return err
 	}
 	set := view.Live[0]
-	req := &lookUpRequest{Bucket: b, Version: set.Version}
+	req := &findOrphansRequest{Bucket: b, Version: set.Version}
 	for _, o := range all {
 		req.Owners = append(req.Owners, o.ownerQuery)
 	}
@@ -112,7 +112,7 @@ func (l *orphanScanner) releaseOrphans(ctx context.Context, b bucket.BucketID, a
 		func(ctx context.Context, i int) error {
 			ctx, cancel := l.s.env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
-			resp, err := methodLookUp.Call(ctx, l.s.endpoint, set.Nodes[i], req)
+			resp, err := methodFindOrphans.Call(ctx, l.s.endpoint, set.Nodes[i], req)
 			if err != nil {
 				return fmt.Errorf("cannot release orphaned blocks without a response from every replica: %s: %w",
 					l.s.topology.Describe(set.Nodes[i]), err)
@@ -130,7 +130,7 @@ func (l *orphanScanner) releaseOrphans(ctx context.Context, b bucket.BucketID, a
 		}
 		l.s.env.Sometimes("a look-up found references without an owner", true)
 		l.s.env.Count("object_orphans_released_total", float64(len(o.hashes)))
-		err = l.s.blocks.Release(ctx, o.Owner, o.hashes)
+		err = l.s.blocks.DeleteReferences(ctx, o.Owner, o.hashes)
 	}
 	return err
 }
@@ -142,30 +142,31 @@ type ownerQuery struct {
 	NewestRef hlc.Stamp   `cbor:"3,keyasint"`
 }
 
-type lookUpRequest struct {
+type findOrphansRequest struct {
 	Bucket  bucket.BucketID `cbor:"1,keyasint"`
 	Owners  []ownerQuery    `cbor:"2,keyasint"`
 	Version uint64          `cbor:"3,keyasint"` // layout version
 }
 
-type lookUpResponse struct {
+type findOrphansResponse struct {
 	Orphaned []bool `cbor:"1,keyasint"` // one entry per requested owner
 }
 
-// methodLookUp is sent by a node that stores blocks to a replica of their bucket, to ask which block owners
+// methodFindOrphans is sent by a node that stores blocks to a replica of their bucket, to ask which block owners
 // are permanently gone.
-var methodLookUp = rpc.NewMethod[lookUpRequest, lookUpResponse]("object.look_up", rpc.Meta)
+var methodFindOrphans = rpc.NewMethod[findOrphansRequest, findOrphansResponse]("object.look_up", rpc.Meta)
 
-func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpRequest) (*lookUpResponse, error) {
-	if len(req.Owners) > lookUpOwnersMax {
+func (s *Store) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *findOrphansRequest) (*findOrphansResponse,
+	error) {
+	if len(req.Owners) > findOrphansOwnersMax {
 		return nil, fmt.Errorf("look-up request has %d owners, at most %d are allowed: %w", len(req.Owners),
-			lookUpOwnersMax,
+			findOrphansOwnersMax,
 			replica.ErrMalformedRow)
 	}
-	resp := &lookUpResponse{Orphaned: make([]bool, len(req.Owners))}
+	resp := &findOrphansResponse{Orphaned: make([]bool, len(req.Owners))}
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(pkOf(req.Bucket))
-		if err = migration.AdmitStable(s.env, tx.Records(), req.Version); err != nil {
+		if err = migration.AdmitIfNotMigrating(s.env, tx.Records(), req.Version); err != nil {
 			return err // this replica may lack the rows that reference the owners
 		}
 		for i, o := range req.Owners {
@@ -181,7 +182,7 @@ func (s *Store) handleLookUp(ctx context.Context, _ rt.NodeID, req *lookUpReques
 // isOrphaned reports whether no local row references an owner and none ever will, because an upload that
 // began before the purge mark can no longer commit. If the owner is too recent to decide, it is recorded as
 // garbage, which triggers a GC round.
-func (r *Rows) isOrphaned(tx *replica.Tx, o ownerQuery) (bool, error) {
+func (r *Tables) isOrphaned(tx *replica.Tx, o ownerQuery) (bool, error) {
 	if r.hasContent(&tx.Reader, o.Key, o.Owner) {
 		return false, nil
 	}

@@ -52,7 +52,7 @@ func TestRequestsExceedingMemoryComplete(t *testing.T) {
 		if took := c.Sched.Now() - start; took > time.Minute {
 			t.Errorf("silent %v: it took %v", silent, took)
 		}
-		c.Model.Clear()
+		c.Model.ClearFaults()
 		c.quiet()
 	}
 }

@@ -25,16 +25,16 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 		return err
 	}
 	if name != "" {
-		return s.editVersion(ctx, s.newEdit(ctx, b, k, name), change)
+		return s.editVersion(ctx, s.startVersionEdit(ctx, b, k, name), change)
 	}
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
 	// quorum read.
-	guess, f, err := s.readState(table.WithConsistency(ctx, table.Eventual), b, k, "", objectArgs{})
+	guess, f, err := s.readRowState(table.WithConsistency(ctx, table.Eventual), b, k, "", fetchObjectArgs{})
 	if err == nil {
 		f.Close()
 	}
 	for {
-		e := s.newEdit(ctx, b, k, guess.rowName())
+		e := s.startVersionEdit(ctx, b, k, guess.rowVersionID())
 		e.onlyCurrent = true
 		switch {
 		case !guess.exists():
@@ -53,7 +53,7 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 			return readErr
 		case !current.exists():
 			return current.notFoundError(k, "")
-		case current.rowName() == e.name && !errors.Is(err, errStateChanged) && e.result.State != stateRemoved:
+		case current.rowVersionID() == e.name && !errors.Is(err, errStateChanged) && e.result.State != stateRemoved:
 			return err
 		}
 		guess = current
@@ -66,38 +66,38 @@ func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change fun
 	if _, err := e.currentRead.Get(ctx); err != nil {
 		return err
 	}
-	_, err := s.rewriteRow(ctx, e.bucket, e.key, "", func(v *version) error {
+	_, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *version) error {
 		if v.Versioning != bucket.Unversioned || !v.exists() {
 			return errStateChanged
 		}
 		change(v)
 		return nil
-	}, func(versionSnapshot) error { return nil })
+	}, func(versionWithContent) error { return nil })
 	return err
 }
 
-// rewriteRow applies change to the object row, or to the version row if name is not empty, as a conditional
+// updateRowConditionally applies change to the object row, or to the version row if name is not empty, as a conditional
 // write. An error from change aborts the write. prepare runs before each proposal with the state being
-// replaced. rewriteRow returns the new state, or the state that change rejected.
+// replaced. updateRowConditionally returns the new state, or the state that change rejected.
 //
 // Errors: ErrBadVersion, ErrConflict, *quorum.Error, and any error from change or prepare.
 // Cost: as table.WriteIf.
-func (s *Store) rewriteRow(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version) error, prepare func(versionSnapshot) error) (versionSnapshot, error) {
-	row, err := rowQuery(b, k, name, objectArgs{WithContent: true})
+func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k Key, name string,
+	change func(*version) error, prepare func(versionWithContent) error) (versionWithContent, error) {
+	row, err := rowQuery(b, k, name, fetchObjectArgs{WithContent: true})
 	if err != nil {
-		return versionSnapshot{}, err
+		return versionWithContent{}, err
 	}
 	rowTable, subject := s.rows.objects, "object "+quoteKey(k)
 	if name != "" {
 		rowTable, subject = s.rows.versions, "version of object "+quoteKey(k)
 	}
-	var found, next, proposed versionSnapshot
+	var found, next, proposed versionWithContent
 	var changeErr error
-	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: subject, Row: row, ID: s.newID(),
-		Check: func(f *table.Fetched) error {
-			now, _, err := table.Joined(f, rowTable, row.Sort)
-			if found = (versionSnapshot{version: now.Winner}); err == nil {
+	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: s.newID(),
+		Check: func(f *table.FetchResult) error {
+			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
+			if found = (versionWithContent{version: now.Winner}); err == nil {
 				found.content, err = s.fetchedContent(f, found.version)
 			}
 			if err != nil {
@@ -115,7 +115,7 @@ func (s *Store) rewriteRow(ctx context.Context, b bucket.BucketID, k Key, name s
 			}
 			proposed = next
 			proposed.Amended = h
-			row, err := rowTable.Row(row.Sort, objectRow{Winner: proposed.version})
+			row, err := rowTable.EncodeRow(row.Sort, objectRow{Winner: proposed.version})
 			return append(slices.Clone(proposed.content), row), err
 		}})
 	switch {
@@ -125,17 +125,17 @@ func (s *Store) rewriteRow(ctx context.Context, b bucket.BucketID, k Key, name s
 	case !errors.Is(err, quorum.ErrUnavailable) && errors.Is(err, changeErr):
 		return found, err
 	}
-	return versionSnapshot{}, err
+	return versionWithContent{}, err
 }
 
 // fetchedContent returns the content rows of version v that were fetched along with its row.
-func (s *Store) fetchedContent(f *table.Fetched, v version) (rows []replica.Row, err error) {
-	sorts, contents, err := table.JoinedAll(f, s.rows.contents)
+func (s *Store) fetchedContent(f *table.FetchResult, v version) (rows []replica.Row, err error) {
+	sorts, contents, err := table.DecodeRows(f, s.rows.contents)
 	for i, sort := range sorts {
-		if owner, ok := ownerOf(sort); !ok || !v.hasOwner(owner) {
+		if owner, ok := ownerOfSortKey(sort); !ok || !v.hasOwner(owner) {
 			continue
 		}
-		row, err := s.rows.contents.Row(sort, contents[i])
+		row, err := s.rows.contents.EncodeRow(sort, contents[i])
 		if err != nil {
 			return nil, err
 		}

@@ -29,7 +29,7 @@ func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, erro
 //
 // Errors: ErrBadKey, *quorum.Error.
 func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
-	typ string, key *ssec.Key, asked Lock) (UploadID, error) {
+	typ string, key *ssec.Key, asked LockState) (UploadID, error) {
 	if err := CheckKey(k); err != nil {
 		return UploadID{}, err
 	}
@@ -38,15 +38,15 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
-	sums, err := encryptSums(key, uploadScope(b, k, id), nil)
+	sums, err := encryptChecksums(key, uploadScope(b, k, id), nil)
 	if err != nil {
 		return id, err
 	}
-	lock, err := s.resolveLock(Lock{}, asked)
+	lock, err := s.buildVersionLock(LockState{}, asked)
 	if err != nil {
 		return id, err
 	}
-	row, err := s.rows.uploads.Row(uploadSort(k, id), uploadRow{Created: stamp, Headers: headers, Algo: algo,
+	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), uploadRow{Created: stamp, Headers: headers, Algo: algo,
 		Type: typ, EncryptedSums: sums, Lock: lock})
 	if err != nil {
 		return id, err
@@ -57,13 +57,13 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 // readUpload runs the named fetch at a quorum and returns the upload's row together with the fetch result,
 // which the caller must close. It returns ErrNoSuchUpload for a missing or aborted upload.
 func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
-	args []byte) (uploadRow, *table.Fetched, error) {
-	sort := uploadSort(k, id)
+	args []byte) (uploadRow, *table.FetchResult, error) {
+	sort := uploadSortKey(k, id)
 	f, err := s.tables.Fetch(ctx, fetch, pkOf(b), args, "upload of "+quoteKey(k))
 	if err != nil {
 		return uploadRow{}, nil, err
 	}
-	row, ok, err := table.Joined(f, s.rows.uploads, sort)
+	row, ok, err := table.DecodeRow(f, s.rows.uploads, sort)
 	if err == nil && (!ok || row.State == uploadAborted) {
 		err = fmt.Errorf("upload %v of %s: %w", id, quoteKey(k), ErrNoSuchUpload)
 	}
@@ -77,7 +77,7 @@ func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id Upl
 // readOpenUpload reads an upload's row at a quorum, and returns ErrNoSuchUpload unless the upload is still in
 // progress.
 func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (uploadRow, error) {
-	row, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSort(k, id))
+	row, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id))
 	if err != nil {
 		return row, err
 	}
@@ -90,7 +90,7 @@ func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id
 
 func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
 	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo, Type: row.Type,
-		Class: ClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock}
+		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock}
 }
 
 // PutPart stores part n of a multipart upload, replacing any earlier part n. The existence of the upload is
@@ -120,7 +120,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	w.scopeSize = size
 	defer w.cancelUnlessCommitted()
 	var up uploadRow
-	w.startWrite("find upload", func(ctx context.Context, _ func(block.Pending)) (err error) {
+	w.startWrite("find upload", func(ctx context.Context, _ func(block.PendingBlock)) (err error) {
 		if up, err = s.readOpenUpload(ctx, b, k, id); err == nil {
 			err = up.checkSSECKey(b, k, id, key)
 		}
@@ -134,10 +134,10 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 		return PartInfo{}, err
 	}
 	var info PartInfo
-	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
+	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
 		p := partRow{Size: w.size, ETag: newETag(sums.ETag), Checksums: sums.PartChecksums(up.Algo, up.Type),
 			BlockSize: w.blockCapacity}
-		if p.EncryptedSums, err = encryptSums(key, cipherScope{w.ref, size}, p.Checksums); err != nil {
+		if p.EncryptedSums, err = encryptChecksums(key, cipherScope{w.ref, size}, p.Checksums); err != nil {
 			return err
 		}
 		info, err = s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
@@ -149,7 +149,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 // PartChecksums returns the checksums to store for a part of an upload created with the given checksum
 // algorithm and type. A FULL_OBJECT checksum needs a checksum of every part, whether or not the client sent
 // one. An empty algo selects S3's default, CRC64NVME.
-func (s Sums) PartChecksums(algo, typ string) []Checksum {
+func (s BodyDigests) PartChecksums(algo, typ string) []Checksum {
 	if algo == "" {
 		algo, typ = "CRC64NVME", "FULL_OBJECT"
 	}
@@ -169,7 +169,7 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 	if p.Stamp, err = s.clock.Now(ctx); err != nil {
 		return PartInfo{}, err
 	}
-	upRow, err := s.rows.uploads.Row(uploadSort(k, id), up)
+	upRow, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
 	if err != nil {
 		return PartInfo{}, err
 	}
@@ -177,18 +177,18 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 	if stored.EncryptedSums != nil {
 		stored.Checksums = nil
 	}
-	row, err := s.rows.uploads.Row(partSort(k, id, n, ref.Owner), uploadRow{Part: &stored})
+	row, err := s.rows.uploads.EncodeRow(partSortKey(k, id, n, ref.Owner), uploadRow{Part: &stored})
 	if err != nil {
 		return PartInfo{}, err
 	}
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, quoteKey(k)), pkOf(ref.Bucket)
-	w.Items = []table.Item{{With: append([]replica.Row{upRow, row}, with...)}}
+	w.Items = []table.WriteItem{{With: append([]replica.Row{upRow, row}, with...)}}
 	_, err = s.tables.WriteOne(ctx, w)
-	return p.partInfo(n), mapRefusal(err)
+	return p.partInfo(n), mapUploadRefusal(err)
 }
 
-// mapRefusal translates a replica's refusal of a multipart write into the corresponding client error.
-func mapRefusal(err error) error {
+// mapUploadRefusal translates a replica's refusal of a multipart write into the corresponding client error.
+func mapUploadRefusal(err error) error {
 	var r *replica.Refusal
 	if !errors.As(err, &r) || errors.Is(err, bucket.ErrClosed) {
 		return err
@@ -233,7 +233,7 @@ func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
 		for i, item := range page.Items {
 			up := item.Value
 			up.State, up.Ended = uploadAborted, ended
-			if rows[i], err = s.rows.uploads.Row(item.Sort, up); err != nil {
+			if rows[i], err = s.rows.uploads.EncodeRow(item.Sort, up); err != nil {
 				return err
 			}
 		}
@@ -252,7 +252,7 @@ func (s *Store) saveAbortedUploads(ctx context.Context, b bucket.BucketID, rows 
 		return nil
 	}
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: "end of uploads", PK: pkOf(b),
-		Origin: replica.ReadRepair, Items: []table.Item{{With: rows}}})
+		Origin: replica.ReadRepair, Items: []table.WriteItem{{With: rows}}})
 	return err
 }
 
@@ -271,14 +271,14 @@ func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id Up
 	}
 	start, end := partsRange(k, id, 0, PartMax)
 	parts, err := s.tables.Usage(ctx, pkOf(b), "parts of "+quoteKey(k),
-		table.Span{Table: replica.Upload, Start: start, End: end})
+		table.UsageSpan{Table: replica.Upload, Start: start, End: end})
 	if err != nil {
 		return err
 	}
 	up.State, up.Size, up.PartsCharge = uploadAborted, parts[0].Bytes, parts[0].Metadata
-	row, err := s.rows.uploads.Row(uploadSort(k, id), up)
+	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
 	if err != nil {
 		return err
 	}
-	return mapRefusal(s.saveRows(ctx, b, "upload of "+quoteKey(k), row))
+	return mapUploadRefusal(s.saveRows(ctx, b, "upload of "+quoteKey(k), row))
 }

@@ -27,7 +27,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 	c.T.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, Lock{})
+		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, LockState{})
 		return err
 	})
 	return u
@@ -45,8 +45,8 @@ func (u *uploadTest) complete(ctx context.Context, s *Store, parts ...PartRef) (
 
 func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, parts ...PartRef) (Info, error) {
 	return s.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1, Condition: cond,
-		Combine: func(_ UploadInfo, parts []PartInfo) (Sums, error) {
-			return Sums{ETag: fmt.Sprintf("whole-%d", len(parts)),
+		Combine: func(_ UploadInfo, parts []PartInfo) (BodyDigests, error) {
+			return BodyDigests{ETag: fmt.Sprintf("whole-%d", len(parts)),
 				Checksums: []Checksum{{Algo: "CRC32", Value: "whole", Type: "COMPOSITE"}}}, nil
 		}})
 }
@@ -224,10 +224,10 @@ func TestSlowComplete(t *testing.T) {
 	slow.Env.Go("slow complete", func() {
 		ctx := slow.Env.Background()
 		_, slowErr = slow.store.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
-			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				entered.Set(struct{}{}, nil)
 				_, err := resume.Get(ctx)
-				return Sums{ETag: "whole-1"}, err
+				return BodyDigests{ETag: "whole-1"}, err
 			}})
 		ended = true
 	})
@@ -255,7 +255,7 @@ func TestSlowComplete(t *testing.T) {
 	for _, n := range c.nodes {
 		n.wants("k", []byte("later"))
 	}
-	if c.Sched.Sometimes()["two completions of one upload met"] == 0 {
+	if c.Sched.RareStateCounts()["two completions of one upload met"] == 0 {
 		t.Error("the story did not happen")
 	}
 	c.lingering()
@@ -273,7 +273,7 @@ func TestAbort(t *testing.T) {
 	}
 	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
 	c.Run(time.Minute)
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.Run(10 * time.Second)
 	for i, n := range c.nodes {
 		for what, err := range map[string]error{
@@ -330,8 +330,8 @@ func TestLatePart(t *testing.T) {
 // pausedBody calls before when it is read, and is empty.
 type pausedBody struct{ before func() }
 
-func (b *pausedBody) Read([]byte) (int, error) { b.before(); return 0, io.EOF }
-func (b *pausedBody) Sums() (Sums, error)      { return Sums{ETag: "e"}, nil }
+func (b *pausedBody) Read([]byte) (int, error)   { b.before(); return 0, io.EOF }
+func (b *pausedBody) Sums() (BodyDigests, error) { return BodyDigests{ETag: "e"}, nil }
 
 func (*pausedBody) SSEC() *ssec.Key { return nil }
 
@@ -380,7 +380,7 @@ func (b *tagged) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *tagged) Sums() (Sums, error) { return Sums{ETag: tagOf(b.all)}, nil }
+func (b *tagged) Sums() (BodyDigests, error) { return BodyDigests{ETag: tagOf(b.all)}, nil }
 
 func (*tagged) SSEC() *ssec.Key { return nil }
 

@@ -9,7 +9,7 @@ type WriteOptions struct {
 	Condition Condition
 	// Lock is the retention and legal hold of the new version; its ComplianceEnd is ignored. If it has no
 	// retention mode, the bucket's default retention applies.
-	Lock Lock
+	Lock LockState
 }
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.
@@ -20,10 +20,10 @@ type objectWrite struct {
 	versioning bucket.Versioning
 }
 
-// newWrite combines a request's options with the bucket's settings. A default retention starts now.
-func (s *Store) newWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
+// newObjectWrite combines a request's options with the bucket's settings. A default retention starts now.
+func (s *Store) newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
 	if d := b.ObjectLock; d != nil && d.Mode != bucket.NoRetention && o.Lock.Mode == bucket.NoRetention {
-		o.Lock.Mode, o.Lock.Until = d.Mode, d.Until(s.env.Wall()).UnixMilli()
+		o.Lock.Mode, o.Lock.Until = d.Mode, d.DefaultRetainUntil(s.env.Wall()).UnixMilli()
 	}
 	return objectWrite{WriteOptions: o, bucket: b.ID, key: k, versioning: b.Versioning}
 }

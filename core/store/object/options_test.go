@@ -17,9 +17,9 @@ func TestDefaultRetention(t *testing.T) {
 	n, b := c.nodes[0], *versionedBucket
 	b.ObjectLock = &bucket.ObjectLock{Mode: bucket.Compliance, Days: 1}
 	for _, tt := range []struct {
-		asked Lock
+		asked LockState
 		want  error // of a deletion that bypasses governance mode
-	}{{Lock{}, ErrLocked}, {n.in(bucket.Governance, time.Hour), nil}} {
+	}{{LockState{}, ErrLocked}, {n.in(bucket.Governance, time.Hour), nil}} {
 		var info Info
 		n.must(func(ctx context.Context, s *Store) (err error) {
 			info, err = putWith(ctx, s, &b, "k", []byte("x"), WriteOptions{Lock: tt.asked})
@@ -38,7 +38,7 @@ func TestRemoveChecksEachCondition(t *testing.T) {
 	n.writes("b", "x")
 	mismatch := Condition{ETag: "other"}
 	n.must(func(ctx context.Context, s *Store) error {
-		done := s.Remove(ctx, plainBucket, []Removal{{Key: "a"}, {Key: "b", Condition: mismatch},
+		done := s.Remove(ctx, plainBucket, []RemoveRequest{{Key: "a"}, {Key: "b", Condition: mismatch},
 			{Key: "b", Version: NullVersion, Condition: mismatch}})
 		for i, want := range []error{nil, ErrPrecondition, ErrBadVersion} {
 			if !errors.Is(done[i].Err, want) {

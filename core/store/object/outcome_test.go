@@ -24,7 +24,7 @@ func TestRefusedCompletion(t *testing.T) {
 	c.Run(roundTrip) // the upload was read
 	for _, n := range c.nodes[1:] {
 		n.must(func(ctx context.Context, s *Store) error {
-			row, err := s.rows.uploads.Row(uploadSort("k", u.id), uploadRow{State: uploadAborted, Ended: 1})
+			row, err := s.rows.uploads.EncodeRow(uploadSortKey("k", u.id), uploadRow{State: uploadAborted, Ended: 1})
 			return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), []replica.Row{row}))
 		})
 	}

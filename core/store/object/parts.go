@@ -26,14 +26,14 @@ type partAttempt struct {
 	encryptedSums []byte
 }
 
-func attemptAt(sort []byte, row partRow) partAttempt {
-	n, owner := splitPartSort(sort)
+func newPartAttempt(sort []byte, row partRow) partAttempt {
+	n, owner := parsePartSortKey(sort)
 	return partAttempt{PartInfo: row.partInfo(n), owner: owner, stamp: row.Stamp, blockSize: row.BlockSize,
 		encryptedSums: row.EncryptedSums}
 }
 
-// partsArgs are the arguments of fetchParts.
-type partsArgs struct {
+// fetchPartsArgs are the arguments of fetchParts.
+type fetchPartsArgs struct {
 	Sort  []byte `cbor:"1,keyasint"` // sort key of the upload row
 	First int    `cbor:"2,keyasint"`
 	Last  int    `cbor:"3,keyasint"`
@@ -41,11 +41,11 @@ type partsArgs struct {
 
 // fetchParts runs at a replica. It returns an upload's row and the attempt rows for a range of part numbers.
 func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error) {
-	var args partsArgs
+	var args fetchPartsArgs
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
-	k, id, ok := splitUpload(args.Sort)
+	k, id, ok := parseUploadSortKey(args.Sort)
 	if !ok {
 		return nil, fmt.Errorf("upload sort key %x: %w", args.Sort, replica.ErrMalformedRow)
 	}
@@ -103,7 +103,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	first int) (up uploadRow,
 	all []partAttempt, err error) {
-	args, err := codec.Marshal(partsArgs{Sort: uploadSort(k, id), First: first,
+	args, err := codec.Marshal(fetchPartsArgs{Sort: uploadSortKey(k, id), First: first,
 		Last: min(first+partsPerFetch-1, PartMax)})
 	if err != nil {
 		return up, nil, err
@@ -113,10 +113,10 @@ func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id 
 		return up, nil, err
 	}
 	defer f.Close()
-	sorts, rows, err := table.JoinedAll(f, s.rows.uploads)
+	sorts, rows, err := table.DecodeRows(f, s.rows.uploads)
 	for i, row := range rows {
 		if row.Part != nil {
-			all = append(all, attemptAt(sorts[i], *row.Part))
+			all = append(all, newPartAttempt(sorts[i], *row.Part))
 		}
 	}
 	return up, all, err
@@ -162,7 +162,7 @@ func (s *Store) scanParts(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 			if item.Value.Part == nil {
 				continue
 			}
-			a, n := attemptAt(item.Sort, *item.Value.Part), len(parts)
+			a, n := newPartAttempt(item.Sort, *item.Value.Part), len(parts)
 			switch {
 			case n > 0 && parts[n-1].Number == a.Number && a.stamp >= newest:
 				parts[n-1], newest = a.PartInfo, a.stamp

@@ -93,7 +93,7 @@ func TestSortKeys(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := keyLetters.Draw(t, "a"), keyLetters.Draw(t, "b")
 		x, y := UploadID{rapid.Byte().Draw(t, "x"), 0, 0, 1}, UploadID{rapid.Byte().Draw(t, "y")}
-		sa, sb := uploadSort(Key(a), x), uploadSort(Key(b), y)
+		sa, sb := uploadSortKey(Key(a), x), uploadSortKey(Key(b), y)
 		want := strings.Compare(a, b)
 		if want == 0 {
 			want = bytes.Compare(x[:], y[:])
@@ -101,7 +101,7 @@ func TestSortKeys(t *testing.T) {
 		if bytes.Compare(sa, sb) != want {
 			t.Fatalf("%q %v, %q %v: %x, %x", a, x, b, y, sa, sb)
 		}
-		if k, id, ok := splitUpload(sa); !ok || string(k) != a || id != x {
+		if k, id, ok := parseUploadSortKey(sa); !ok || string(k) != a || id != x {
 			t.Fatalf("%q %v came back as %q %v %v", a, x, k, id, ok)
 		}
 		if strings.HasPrefix(a, b) != bytes.HasPrefix(sa[:escapedKeyLen(sa)], escapePrefix(b)) {
@@ -118,15 +118,15 @@ func TestPartKeys(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		k, id := Key(keyLetters.Draw(t, "key")), UploadID{rapid.Byte().Draw(t, "id")}
 		n, owner := rapid.IntRange(1, PartMax).Draw(t, "n"), block.Owner{0xff, rapid.Byte().Draw(t, "owner")}
-		s := partSort(k, id, n, owner)
-		up := uploadSort(k, id)
-		if !bytes.Equal(uploadSortOfPart(s), up) || bytes.Compare(up, s) >= 0 || skipParts(up) != nil {
+		s := partSortKey(k, id, n, owner)
+		up := uploadSortKey(k, id)
+		if !bytes.Equal(uploadSortKeyOfPart(s), up) || bytes.Compare(up, s) >= 0 || skipParts(up) != nil {
 			t.Fatalf("part %x of upload %x", s, up)
 		}
-		if number, o := splitPartSort(s); number != n || o != owner {
+		if number, o := parsePartSortKey(s); number != n || o != owner {
 			t.Fatalf("part %d %v came back as %d %v", n, owner, number, o)
 		}
-		next := uploadSort(k, UploadID{id[0], 1})
+		next := uploadSortKey(k, UploadID{id[0], 1})
 		if skip := skipParts(s); bytes.Compare(skip, s) <= 0 || bytes.Compare(skip, next) > 0 {
 			t.Fatalf("skip of %x leads to %x", s, skip)
 		}
@@ -212,8 +212,8 @@ func TestCompletedID(t *testing.T) {
 		for _, parts := range [][]PartRef{nil, {{Number: 1, ETag: "a"}}, {{Number: 1, ETag: "ab"}},
 			{{Number: 2, ETag: "a"}},
 			{{Number: 1, ETag: "a"}, {Number: 2, ETag: "b"}}} {
-			v := completedID(id, parts)
-			if was, ok := seen[v]; ok || v != completedID(id, slices.Clone(parts)) {
+			v := completedVersionID(id, parts)
+			if was, ok := seen[v]; ok || v != completedVersionID(id, slices.Clone(parts)) {
 				t.Errorf("%v %v has the id of %s", id, parts, was)
 			}
 			seen[v] = fmt.Sprint(id, parts)
@@ -225,17 +225,17 @@ func TestCompletedID(t *testing.T) {
 //
 //fuzz:others
 func FuzzSplitUpload(f *testing.F) {
-	f.Add(uploadSort("a", UploadID{1}))
-	f.Add(partSort("a\x00", UploadID{}, 3, block.Owner{4}))
+	f.Add(uploadSortKey("a", UploadID{1}))
+	f.Add(partSortKey("a\x00", UploadID{}, 3, block.Owner{4}))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, sort []byte) {
-		if k, id, ok := splitUpload(sort); ok && bytes.HasPrefix(escapeKey(k), sort[:escapedKeyLen(sort)]) {
-			_ = uploadSort(k, id)
+		if k, id, ok := parseUploadSortKey(sort); ok && bytes.HasPrefix(escapeKey(k), sort[:escapedKeyLen(sort)]) {
+			_ = uploadSortKey(k, id)
 		}
 		_ = escapedKeyLen(sort)
 		_ = skipParts(sort)
-		_ = uploadSortOfPart(sort)
-		_, _, _ = splitGarbage(sort)
+		_ = uploadSortKeyOfPart(sort)
+		_, _, _ = parseGarbageSortKey(sort)
 	})
 }
 
@@ -257,7 +257,7 @@ func FuzzMarkers(f *testing.F) {
 				t.Error(err)
 			}
 		}
-		sort, err := versionSort(Key(key), marker)
+		sort, err := versionSortKey(Key(key), marker)
 		if err != nil && !errors.Is(err, ErrBadVersion) ||
 			err == nil && unescapePrefix(sort[:escapedKeyLen(sort)]) != key {
 			t.Errorf("version %q of %q: %q, %v", marker, key, sort, err)

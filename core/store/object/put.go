@@ -21,7 +21,7 @@ import (
 // ErrNoSuchKey and ErrConflict. A failed write does not become visible, unless the error is quorum.ErrUnknown.
 func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Header, size int64, body Body,
 	opts WriteOptions) (Info, error) {
-	w := s.newWrite(b, k, opts)
+	w := s.newObjectWrite(b, k, opts)
 	if err := CheckKey(k); err != nil {
 		return Info{}, err
 	}
@@ -31,13 +31,13 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 	}
 	v := version{ID: s.newID(), State: stateComplete, Headers: headers}
 	if size >= 0 && size <= InlineMax {
-		data, err := readSmall(body, int(size))
+		data, err := readInlineBody(body, int(size))
 		if err != nil {
 			return Info{}, err
 		}
 		return s.putInline(ctx, w, v, data, body)
 	}
-	first, eof, err := s.blocks.Fill(ctx, body, s.blockCapacity(body.SSEC()))
+	first, eof, err := s.blocks.BufferUpload(ctx, body, s.blockCapacity(body.SSEC()))
 	if err != nil {
 		return Info{}, err
 	}
@@ -52,9 +52,9 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 	return s.putBlocks(ctx, w, v, first, eof, size, body)
 }
 
-// readSmall reads a body of size bytes through to io.EOF. The buffer grows with the input: it never exceeds
+// readInlineBody reads a body of size bytes through to io.EOF. The buffer grows with the input: it never exceeds
 // smallMin or four times the bytes received, whichever is larger.
-func readSmall(body io.Reader, size int) ([]byte, error) {
+func readInlineBody(body io.Reader, size int) ([]byte, error) {
 	const smallMin = 8 << 10
 	data := make([]byte, min(size+1, smallMin))
 	n := 0
@@ -83,11 +83,11 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []
 	}
 	v.ETag, v.Checksums, v.Size, v.Inline = newETag(sums.ETag), sums.Checksums, int64(len(data)), true
 	key := body.SSEC()
-	if v.EncryptedSums, err = encryptSums(key, v.objectScope(b, k), sums.Checksums); err != nil {
+	if v.EncryptedSums, err = encryptChecksums(key, v.objectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
 	data = s.encryptMessage(key, v.partScope(b, k, blockPosition{owner: block.Owner(v.ID)}), 0, data)
-	payload, err := s.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0), contentRow{Data: data})
+	payload, err := s.rows.contents.EncodeRow(contentSortKey([]byte(k), block.Owner(v.ID), 0), contentRow{Data: data})
 	if err != nil {
 		return Info{}, err
 	}
@@ -115,12 +115,12 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 		return Info{}, err
 	}
 	v.ETag, v.Checksums, v.Size = newETag(sums.ETag), sums.Checksums, g.size
-	v.BlockSize, v.Began, v.stampHistory = g.blockCapacity, g.began, &stampHistory{}
-	if v.EncryptedSums, err = encryptSums(key, v.objectScope(b, k), sums.Checksums); err != nil {
+	v.BlockSize, v.Began, v.stampHistory = g.blockCapacity, g.began, &attemptStamps{}
+	if v.EncryptedSums, err = encryptChecksums(key, v.objectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
 	var info Info
-	err = g.commitUpload(ctx, size, func(with []replica.Row, ahead *table.Speculative) (err error) {
+	err = g.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
 		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})

@@ -30,9 +30,9 @@ type pendingBlock struct {
 	reserved bool // read-ahead memory is reserved for the block; see block.Store.TryReserveReadAhead
 }
 
-// startBlock starts to fetch a block of at most size bytes in the background. The hash function resolves the
+// startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
 // block's hash.
-func (s *Store) startBlock(ctx context.Context, size int64, hash func(context.Context) (block.Hash,
+func (s *Store) startBlockFetch(ctx context.Context, size int64, hash func(context.Context) (block.Hash,
 	error)) *pendingBlock {
 	p := &pendingBlock{future: rt.NewFuture[*block.Buffer](s.env)}
 	s.group.Go("fetch block", func(context.Context) error {
@@ -95,7 +95,7 @@ func (o *Object) loadSegment(id segmentID) *rt.Future[[]byte] {
 	f := o.addCacheEntry(id)
 	o.s.group.Go("fetch block list", func(context.Context) error {
 		defer f.Set(nil, errFetchAborted) // takes effect only after a panic
-		f.Set(o.s.fetchHashes(o.ctx, o, id))
+		f.Set(o.s.readBlockListSegment(o.ctx, o, id))
 		return nil
 	})
 	return f
@@ -114,23 +114,23 @@ func (o *Object) addCacheEntry(id segmentID) *rt.Future[[]byte] {
 	return f
 }
 
-// fetchHashes reads a block list segment at a quorum.
-func (s *Store) fetchHashes(ctx context.Context, o *Object, id segmentID) ([]byte, error) {
-	sort := contentSort([]byte(o.key), id.owner, id.number)
+// readBlockListSegment reads a block list segment at a quorum.
+func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentID) ([]byte, error) {
+	sort := contentSortKey([]byte(o.key), id.owner, id.number)
 	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, "block list of object "+quoteKey(o.key))
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	for {
-		row, ok, err := table.Joined(f, s.rows.contents, sort)
+		row, ok, err := table.DecodeRow(f, s.rows.contents, sort)
 		if ok || err != nil {
 			return row.Hashes, err
 		}
 		if !f.AwaitReply(ctx) {
 			return nil, &quorum.Error{Op: "read", Subject: "block list of object " + quoteKey(o.key), Need: 1,
 				Of:     f.ReplicaCount(),
-				Causes: []quorum.Cause{{Node: "every replica that responded", Err: errContentMissing}}}
+				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}
 		}
 	}
 }
@@ -163,7 +163,7 @@ func hashInSegment(segment []byte, at blockPosition) (h block.Hash, ok bool) {
 }
 
 // Open returns a reader for n bytes starting at offset off, once the first block has arrived. If the
-// remaining bytes cannot be read, or reading takes longer than GC.ReadMax, the reader returns an error.
+// remaining bytes cannot be read, or reading takes longer than GCConfig.ReadMax, the reader returns an error.
 //
 // Errors: ErrInvalidRange, *quorum.Error.
 func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) {
@@ -224,8 +224,8 @@ func (r *inlineReader) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-// blockRange is a block being fetched and the byte range of it that the read needs.
-type blockRange struct {
+// readAheadEntry is a block being fetched and the byte range of it that the read needs.
+type readAheadEntry struct {
 	block    *pendingBlock
 	at       blockPosition
 	from, to int64
@@ -238,7 +238,7 @@ type blockReader struct {
 	cancel  context.CancelFunc
 	next    int64 // offset of the first byte not yet being fetched
 	end     int64
-	ahead   []blockRange
+	ahead   []readAheadEntry
 	window  int
 	current io.ReadCloser // block being delivered, or nil
 	err     error         // sticky error that ended the read
@@ -259,7 +259,7 @@ func (r *blockReader) fillWindow() error {
 		}
 		b := r.fetchBlock(at)
 		b.reserved = ahead
-		r.ahead = append(r.ahead, blockRange{b, at, at.offset, at.offset + n})
+		r.ahead = append(r.ahead, readAheadEntry{b, at, at.offset, at.offset + n})
 		r.next += n
 	}
 	return nil
@@ -275,7 +275,7 @@ func (r *blockReader) fetchBlock(at blockPosition) *pendingBlock {
 		}
 		g.release(r.o.s)
 	}
-	return r.o.s.startBlock(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), r.o.hashResolver(at))
+	return r.o.s.startBlockFetch(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), r.o.hashResolver(at))
 }
 
 // nextBlock waits for the next block. Errors are sticky.
@@ -311,7 +311,7 @@ func (r *blockReader) loadNextBlock() error {
 			len(content), head.to, block.ErrCorrupt)
 	}
 	var memoryLow bool
-	r.current, memoryLow = r.o.s.blocks.Deliver(buf, content[head.from:head.to])
+	r.current, memoryLow = r.o.s.blocks.NewDownloadReader(buf, content[head.from:head.to])
 	r.window = min(r.window*2, readAheadMax)
 	if memoryLow {
 		r.dropReadAhead() // a slow client would pin the read-ahead buffers for too long

@@ -15,8 +15,8 @@ import (
 )
 
 // quick has times of garbage collection that a test can wait for.
-func quick() table.GC {
-	return table.GC{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
+func quick() table.GCConfig {
+	return table.GCConfig{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
 }
 
 // reclaimCluster is a cluster whose jobs run, with protocol steps to break.
@@ -49,16 +49,16 @@ func (c *testCluster) settle() {
 // leaks is what check.Leaks says of the cluster, all of whose nodes hold everything.
 func (c *testCluster) leaks() []check.Violation {
 	c.T.Helper()
-	var all []check.Inventory
+	var all []check.NodeInventory
 	for _, n := range c.nodes {
-		h := check.Inventory{Node: n.Name, Refs: map[check.BlockRef]bool{},
+		h := check.NodeInventory{Node: n.Name, Refs: map[check.BlockRef]bool{},
 			IsReplica: func(block.Hash) bool { return true }}
 		n.must(func(ctx context.Context, s *Store) error {
-			mine, err := s.Holdings()
+			mine, err := s.Inventory()
 			h.Needs, h.Orphans = mine.Needs, mine.Orphans
 			for from, more := []byte(nil), true; more && err == nil; more = from != nil {
-				var page []block.Reference
-				page, from, err = s.blocks.References(from, 100)
+				var page []block.BlockRef
+				page, from, err = s.blocks.ListReferences(from, 100)
 				for _, r := range page {
 					h.Refs[check.BlockRef{Hash: r.Hash, Owner: r.Owner}] = true
 				}
@@ -82,7 +82,7 @@ func (c *testCluster) clean() {
 // references is how many live references a node holds.
 func (n *testNode) references() (live int) {
 	n.must(func(_ context.Context, s *Store) error {
-		page, _, err := s.blocks.References(nil, 10_000)
+		page, _, err := s.blocks.ListReferences(nil, 10_000)
 		live = len(page)
 		return err
 	})
@@ -96,9 +96,9 @@ type slowBody struct {
 	goOn *rt.Future[struct{}]
 }
 
-func (b slowBody) Sums() (Sums, error) {
+func (b slowBody) Sums() (BodyDigests, error) {
 	_, err := b.goOn.Get(rt.Forever)
-	return Sums{ETag: "slow"}, err
+	return BodyDigests{ETag: "slow"}, err
 }
 
 func (slowBody) SSEC() *ssec.Key { return nil }
@@ -149,7 +149,7 @@ func TestReclaim(t *testing.T) {
 	})
 	part := content(7, PartSizeMin)
 	a.must(func(ctx context.Context, s *Store) error {
-		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, Lock{})
+		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, LockState{})
 		if err != nil {
 			return err
 		}
@@ -164,7 +164,7 @@ func TestReclaim(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, Lock{})
+		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, LockState{})
 		if err == nil {
 			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]))
 		}
@@ -175,7 +175,7 @@ func TestReclaim(t *testing.T) {
 			return err
 		}
 		for range abortBatchMax + 1 { // left unfinished in a bucket that is deleted
-			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, Lock{})
+			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, LockState{})
 			if err == nil {
 				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]))
 			}
@@ -195,7 +195,7 @@ func TestReclaim(t *testing.T) {
 	c.nodes[2].wants("big", big[:50*kib])
 	c.nodes[2].wants("multi", bytes.Repeat(part, 2))
 	c.nodes[2].absent("deleted")
-	if c.Sched.Sometimes()["a replaced version was reclaimed"] == 0 {
+	if c.Sched.RareStateCounts()["a replaced version was reclaimed"] == 0 {
 		t.Error("all was left to the look-ups")
 	}
 	b.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "multi") })
@@ -204,7 +204,9 @@ func TestReclaim(t *testing.T) {
 	c.quiet()
 }
 
-func combineNothing(UploadInfo, []PartInfo) (Sums, error) { return Sums{ETag: "whole"}, nil }
+func combineNothing(UploadInfo, []PartInfo) (BodyDigests, error) {
+	return BodyDigests{ETag: "whole"}, nil
+}
 
 // TestCollectNow: with the production request time limit, a deleted object's space is freed within minutes
 // only if collection is requested explicitly.
@@ -223,7 +225,7 @@ func TestCollectNow(t *testing.T) {
 	if n := a.references(); n != 4 {
 		t.Errorf("%d references after a quarter of an hour, want 4", n)
 	}
-	a.must(func(ctx context.Context, s *Store) error { return s.tables.CollectNow(ctx) })
+	a.must(func(ctx context.Context, s *Store) error { return s.tables.ExpediteClusterGC(ctx) })
 	c.Run(15 * time.Minute)
 	for _, n := range c.nodes {
 		if left := n.references(); left != 0 {

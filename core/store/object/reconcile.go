@@ -17,40 +17,42 @@ import (
 // errStateChanged means that a key's state has changed since it was read.
 var errStateChanged = errors.New("the object changed concurrently")
 
-// versionSnapshot is a version together with the content rows that must accompany any write of it.
-type versionSnapshot struct {
+// versionWithContent is a version together with the content rows that must accompany any write of it.
+type versionWithContent struct {
 	version
 	content []replica.Row
 }
 
-// rowName returns the version ID under which the version's row is read. An object that predates versioning is
+// rowVersionID returns the version ID under which the version's row is read. An object that predates versioning is
 // the null version.
-func (v version) rowName() string { return cmp.Or(v.versionName(), NullVersion) }
+func (v version) rowVersionID() string { return cmp.Or(v.s3VersionID(), NullVersion) }
 
 // outdatedBy reports whether object row state v is a stale copy of a version that has since been amended or
 // deleted. row is the state of the version row.
 func (v version) outdatedBy(row version) bool {
-	return v.isListable() && v.ID == row.ID && v.rowName() == row.rowName() && v.head() != row.head() &&
+	return v.isListable() && v.ID == row.ID && v.rowVersionID() == row.rowVersionID() && v.head() != row.head() &&
 		(!row.isListable() || v.SourceAmended < row.Amended.Stamp)
 }
 
-// isRestored reports whether object row state v was written by replaceObject.
+// isRestored reports whether object row state v was copied from a version row by replaceObjectRow, after a
+// version was amended or deleted, instead of being written by a client.
 func (v version) isRestored() bool {
 	return v.Amended != (replica.Head{}) && (v.Versioning != bucket.Unversioned || v.State == stateMarker)
 }
 
-// hidesNewer reports whether object row state v was restored without regard to the newer version newest. This
-// happens if the write of newest was never acknowledged and propagated only later.
-func (v version) hidesNewer(newest version) bool {
+// hidesNewerVersion reports whether object row state v was restored from an older version although the more
+// recent version newest exists. This happens if the write of newest was never acknowledged and propagated
+// only later.
+func (v version) hidesNewerVersion(newest version) bool {
 	written := replica.Head{Stamp: newest.Stamp, ID: newest.ID, Chain: newest.Chain}
 	return v.isRestored() && newest.isListable() && written.Compare(v.head()) < 0 &&
 		(!v.isListable() || newest.newerThan(v))
 }
 
-// missedWrite reports whether object row state v has not received the write of version newest. This persists
+// missedWriteOf reports whether object row state v has not received the write of version newest. This persists
 // if the write was never acknowledged and only its version row propagated before the replica holding both
 // rows was lost.
-func (v version) missedWrite(newest version) bool {
+func (v version) missedWriteOf(newest version) bool {
 	return newest.isListable() && newest.Versioning == bucket.Versioned && newest.Amended == (replica.Head{}) &&
 		v.head().Compare(newest.head()) < 0
 }
@@ -66,28 +68,28 @@ func (s *Store) inParallel(ctx context.Context, steps ...func(context.Context) e
 		func(ctx context.Context, i int) error { return steps[i](ctx) })
 }
 
-// readCurrent reads an object row monotonically, so that a write quorum holds the returned state.
-func (s *Store) readCurrent(ctx context.Context, b bucket.BucketID, k Key) (version, error) {
-	v, f, err := s.readState(table.WithConsistency(ctx, table.Monotonic), b, k, "", objectArgs{})
+// readCurrentVersion reads an object row monotonically, so that a write quorum holds the returned state.
+func (s *Store) readCurrentVersion(ctx context.Context, b bucket.BucketID, k Key) (version, error) {
+	v, f, err := s.readRowState(table.WithConsistency(ctx, table.Monotonic), b, k, "", fetchObjectArgs{})
 	if err == nil {
 		f.Close()
 	}
 	return v, err
 }
 
-// readVersion reads a version row at a quorum. It returns the zero versionSnapshot if the row does not exist.
-func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name string) (versionSnapshot, error) {
-	v, f, err := s.readState(table.WithConsistency(ctx, table.ReadAfterWrite), b, k, name,
-		objectArgs{WithContent: true})
+// readVersion reads a version row at a quorum. It returns the zero versionWithContent if the row does not exist.
+func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name string) (versionWithContent, error) {
+	v, f, err := s.readRowState(table.WithConsistency(ctx, table.ReadAfterWrite), b, k, name,
+		fetchObjectArgs{WithContent: true})
 	if err != nil {
-		return versionSnapshot{}, err
+		return versionWithContent{}, err
 	}
 	defer f.Close()
 	content, err := s.fetchedContent(f, v)
-	return versionSnapshot{v, content}, err
+	return versionWithContent{v, content}, err
 }
 
-// reconcileObject brings an object row up to date with every version change that was decided before the call.
+// reconcileObjectRow brings an object row up to date with every version change that was decided before the call.
 // guess is the expected state of the row.
 //
 // It examines the current version, not the changed one. If the current version is being deleted, another node
@@ -97,71 +99,71 @@ func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name 
 // Errors: ErrConflict, *quorum.Error, bucket.ErrClosed.
 // Cost: 1 round trip if guess is correct and up to date.
 // Source: DESIGN.md, "Changes of versions".
-func (s *Store) reconcileObject(ctx context.Context, b bucket.BucketID, k Key, guess version) error {
+func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key, guess version) error {
 	for {
 		var current version
-		var row versionSnapshot
+		var row versionWithContent
 		err := s.inParallel(ctx, func(ctx context.Context) (err error) {
-			current, err = s.readCurrent(ctx, b, k)
+			current, err = s.readCurrentVersion(ctx, b, k)
 			return err
 		}, func(ctx context.Context) (err error) {
-			row, err = s.readVersion(ctx, b, k, guess.rowName())
+			row, err = s.readVersion(ctx, b, k, guess.rowVersionID())
 			return err
 		})
-		if err == nil && current.isListable() && current.rowName() != guess.rowName() {
-			row, err = s.readVersion(ctx, b, k, current.rowName())
+		if err == nil && current.isListable() && current.rowVersionID() != guess.rowVersionID() {
+			row, err = s.readVersion(ctx, b, k, current.rowVersionID())
 		}
 		if err != nil || !current.outdatedBy(row.version) {
 			return err
 		}
-		if err := s.advanceObject(ctx, b, k, current, row); !errors.Is(err, errStateChanged) {
+		if err := s.updateOutdatedObjectRow(ctx, b, k, current, row); !errors.Is(err, errStateChanged) {
 			return err
 		}
 		guess = current
 	}
 }
 
-// reconcileForRead calls reconcileObject for a reader that has seen a pending version change. Eventually
-// consistent reads skip it.
+// reconcileForRead brings a key's object row up to date with its version rows, for a reader that has seen an
+// unfinished amendment or deletion of a version. Eventually consistent reads skip this step.
 func (s *Store) reconcileForRead(ctx context.Context, b bucket.BucketID, k Key, seen version) error {
 	if table.ConsistencyOf(ctx) == table.Eventual {
 		return nil
 	}
-	if err := s.reconcileObject(ctx, b, k, seen); err != nil {
+	if err := s.reconcileObjectRow(ctx, b, k, seen); err != nil {
 		return &quorum.Error{Op: "read", Subject: "version of object " + quoteKey(k),
-			Causes: []quorum.Cause{{Node: "finishing a pending version change", Err: err}}}
+			Causes: []quorum.ReplicaCause{{Node: "finishing a pending version change", Err: err}}}
 	}
 	return nil
 }
 
-// advanceObject replaces an outdated object row with the amended version, or with the next older version if
+// updateOutdatedObjectRow replaces an outdated object row with the amended version, or with the next older version if
 // the version was deleted. A write quorum must have held current before the call.
 //
-// Errors: as replaceObject. Cost: 1 round trip, and one more after a deletion.
-func (s *Store) advanceObject(ctx context.Context, b bucket.BucketID, k Key, current version,
-	row versionSnapshot) (err error) {
+// Errors: as replaceObjectRow. Cost: 1 round trip, and one more after a deletion.
+func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, k Key, current version,
+	row versionWithContent) (err error) {
 	if !row.isListable() {
 		if row, err = s.newestVersion(ctx, b, k, row.sortKey(k)); err != nil {
 			return err
 		}
 	}
-	return s.replaceObject(ctx, b, k, current, row)
+	return s.replaceObjectRow(ctx, b, k, current, row)
 }
 
-// replaceObject sets an object row to a copy of version next, provided that the row's state is still
+// replaceObjectRow sets an object row to a copy of version next, provided that the row's state is still
 // expected. A zero next means that no version remains.
 //
 // Errors: errStateChanged, ErrConflict, *quorum.Error, bucket.ErrClosed.
-func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, expected version,
-	next versionSnapshot) error {
-	row, err := rowQuery(b, k, "", objectArgs{WithContent: true})
+func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, expected version,
+	next versionWithContent) error {
+	row, err := rowQuery(b, k, "", fetchObjectArgs{WithContent: true})
 	if err != nil {
 		return err
 	}
 	id := s.newID()
-	_, err = s.tables.WriteIf(ctx, table.Conditional{Subject: "object " + quoteKey(k), Row: row, ID: id,
-		Check: func(f *table.Fetched) error {
-			now, _, err := table.Joined(f, s.rows.objects, row.Sort)
+	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: "object " + quoteKey(k), Row: row, ID: id,
+		Check: func(f *table.FetchResult) error {
+			now, _, err := table.DecodeRow(f, s.rows.objects, row.Sort)
 			if err == nil && now.Winner.head() != expected.head() {
 				err = errStateChanged
 			}
@@ -173,7 +175,7 @@ func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, exp
 				v = version{ID: id, Stamp: h.Stamp, State: stateMarker}
 			}
 			v.SourceAmended, v.Amended, v.Pending = next.Amended.Stamp, h, false
-			row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
+			row, err := s.rows.objects.EncodeRow([]byte(k), objectRow{Winner: v})
 			return append(slices.Clone(next.content), row), err
 		}})
 	// it does not matter whether the copy took effect before it was overwritten
@@ -184,13 +186,13 @@ func (s *Store) replaceObject(ctx context.Context, b bucket.BucketID, k Key, exp
 }
 
 // newestVersion returns the newest remaining version of a key, among the null version and the versions that
-// sort after the sort key after. It returns the zero versionSnapshot if there is none.
+// sort after the sort key after. It returns the zero versionWithContent if there is none.
 //
 // A single replica may lack versions, so only a quorum listing can identify the version. Listings return
 // partial rows, so the full row of the nearest replica's candidate is read concurrently.
 //
 // Cost: 1 round trip if the nearest replica is up to date.
-func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (versionSnapshot, error) {
+func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (versionWithContent, error) {
 	list := func(ctx context.Context, level table.Consistency) (first version, err error) {
 		page, err := table.ListRows(table.WithConsistency(ctx, level), s.tables, s.rows.versions,
 			table.ListRequest{Subject: "versions of " + quoteKey(k), PK: pkOf(b), Prefix: escapeKey(k),
@@ -203,7 +205,7 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 	guess, _ := list(ctx, table.Eventual) // on error, the missing guess costs one more round trip
 	for {
 		var first version
-		var null, guessed versionSnapshot
+		var null, guessed versionWithContent
 		err := s.inParallel(ctx, func(ctx context.Context) (err error) {
 			first, err = list(ctx, table.ReadAfterWrite)
 			return err
@@ -212,18 +214,18 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 			return err
 		}, func(ctx context.Context) (err error) {
 			if guess.isListable() {
-				guessed, err = s.readVersion(ctx, b, k, guess.versionName())
+				guessed, err = s.readVersion(ctx, b, k, guess.s3VersionID())
 			}
 			return err
 		})
 		switch {
 		case err != nil:
-			return versionSnapshot{}, err
+			return versionWithContent{}, err
 		case null.isListable() && (!first.isListable() || null.newerThan(first)):
 			return null, nil
 		case !first.isListable():
-			return versionSnapshot{}, nil
-		case first.versionName() != guess.versionName():
+			return versionWithContent{}, nil
+		case first.s3VersionID() != guess.s3VersionID():
 			guess = first
 		case guessed.isListable():
 			return guessed, nil
@@ -233,9 +235,9 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 	}
 }
 
-// finishCreation completes an object's undecided conditional writes by listing its key. Such a write may be
+// resolvePendingWrites completes an object's undecided conditional writes by listing its key. Such a write may be
 // acknowledged before any replica has stored its version row.
-func (s *Store) finishCreation(ctx context.Context, b bucket.BucketID, k Key) error {
+func (s *Store) resolvePendingWrites(ctx context.Context, b bucket.BucketID, k Key) error {
 	_, err := table.ListRows(ctx, s.tables, s.rows.objects, table.ListRequest{Subject: "object " + quoteKey(k),
 		PK: pkOf(b), Prefix: []byte(k), End: append([]byte(k), 0), Max: 1})
 	return err

@@ -79,7 +79,7 @@ func eachInterruption(f func(change currentChange, delay time.Duration)) {
 // TestReadersFinishChange: wherever the change of a version is interrupted, a reader that sees it by version
 // id or in a listing of versions also sees it in the object afterwards. No background job runs.
 func TestReadersFinishChange(t *testing.T) {
-	for _, mutant := range sched.Variants("versions: readers do not finish a pending change") {
+	for _, mutant := range sched.MutantsToTest("versions: readers do not finish a pending change") {
 		var disagreements []string
 		eachInterruption(func(change currentChange, delay time.Duration) {
 			readers := map[string]func(*testNode, string) bool{
@@ -90,7 +90,7 @@ func TestReadersFinishChange(t *testing.T) {
 				}
 			}
 			for reader, sees := range readers {
-				c := newClusterOf(t, 60, 0, flat(), table.GC{}, mutant)
+				c := newClusterOf(t, 60, 0, flat(), table.GCConfig{}, mutant)
 				v, _ := c.interrupt(change, delay)
 				if ofVersion := sees(c.nodes[1], v); ofVersion != change.visible(c.nodes[2].head("")) {
 					disagreements = append(disagreements, fmt.Sprintf("%s cut after %v: visible %s: %v",
@@ -144,7 +144,7 @@ func (n *testNode) unacknowledged(data string) (v version) {
 		Versioning: bucket.Versioned}
 	n.must(func(ctx context.Context, s *Store) error {
 		rows, err := s.buildRows("k", v)
-		payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.blockOwners()[0], 0),
+		payload, _ := s.rows.contents.EncodeRow(contentSortKey([]byte("k"), v.blockOwners()[0], 0),
 			contentRow{Data: []byte(data)})
 		return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), append([]replica.Row{payload}, rows...)))
 	})
@@ -180,7 +180,7 @@ func TestDeletionOfUnacknowledged(t *testing.T) {
 	a, late := c.nodes[0], c.nodes[2]
 	a.writes("k", "1")
 	c.Run(time.Second)
-	name := late.unacknowledged("22").versionName()
+	name := late.unacknowledged("22").s3VersionID()
 	late.expect("k", name, "22") // read repair spreads the row of the version alone
 	c.Run(time.Second)
 	c.isolate(late)
@@ -215,9 +215,9 @@ func TestConditionalVersionSurvives(t *testing.T) {
 			return b.version("k", v), "first"
 		},
 	}
-	for _, mutant := range sched.Variants("versions: a decided version is not stored") {
+	for _, mutant := range sched.MutantsToTest("versions: a decided version is not stored") {
 		for step, f := range steps {
-			c := newClusterOf(t, 66, 0, flat(), table.GC{}, mutant)
+			c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
 			c.setVersioning(bucket.Versioned)
 			a, b := c.nodes[0], c.nodes[1]
 			a.head("") // opens the connections
@@ -267,7 +267,7 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	a.writes("k", "1")
 	retry := first.withHead(replica.Head{Stamp: a.now()})
 	a.must(func(ctx context.Context, s *Store) error {
-		rows, err := (&stampHistory{stamps: []hlc.Stamp{first.Stamp}}).buildAttemptRows(s, "k", retry)
+		rows, err := (&attemptStamps{stamps: []hlc.Stamp{first.Stamp}}).buildAttemptRows(s, "k", retry)
 		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
 	})
 	c.Run(30 * time.Minute)
@@ -290,7 +290,7 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 			ETag: newETag("etag"), Versioning: bucket.Versioned}
 		a.must(func(ctx context.Context, s *Store) error {
 			rows, err := s.buildRows("k", v)
-			payload, _ := s.rows.contents.Row(contentSort([]byte("k"), v.blockOwners()[0], 0),
+			payload, _ := s.rows.contents.EncodeRow(contentSortKey([]byte("k"), v.blockOwners()[0], 0),
 				contentRow{Data: []byte("22")})
 			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []replica.Row{payload, rows[0]}))
 		})

@@ -36,7 +36,7 @@ type releaseQueue struct {
 }
 
 func newReleaseQueue(s *Store, jobs *job.Registry) *releaseQueue {
-	return &releaseQueue{s: s, lock: s.env.NewLock(), job: jobs.New(ReclaimJob, "block owners released")}
+	return &releaseQueue{s: s, lock: s.env.NewLock(), job: jobs.NewJob(ReclaimJob, "block owners released")}
 }
 
 // add queues a freed owner. Every replica of the bucket frees the owner, but only one of them, chosen by the
@@ -80,10 +80,10 @@ func (q *releaseQueue) releaseNext(ctx context.Context) (rest time.Duration, err
 		hashes = append(hashes, block.Hash(h))
 	}
 	hashes = slices.Compact(hashes) // consecutive identical blocks share one reference
-	if err = q.s.blocks.Release(ctx, o.owner, hashes); err == nil {
+	if err = q.s.blocks.DeleteReferences(ctx, o.owner, hashes); err == nil {
 		q.s.env.Count("object_reclaimed_total", 1)
 		q.s.env.Sometimes("a replaced version was reclaimed", true)
 	}
-	q.job.Add(1)
+	q.job.AddDone(1)
 	return 0, err
 }

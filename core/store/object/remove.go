@@ -16,8 +16,8 @@ import (
 // ErrNoSuchVersion means that a key has no version with the requested ID.
 var ErrNoSuchVersion = errors.New("no such version")
 
-// Removal identifies an object to delete, or a version to delete permanently, in a call of Store.Remove.
-type Removal struct {
+// RemoveRequest identifies an object to delete, or a version to delete permanently, in a call of Store.Remove.
+type RemoveRequest struct {
 	Key     Key
 	Version string // version ID; empty to delete the current object
 	// Bypass overrides a retention in governance mode.
@@ -46,7 +46,7 @@ const versionDeletesMax = 64
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
 // Cost of a version: 3 rounds; 4 if it is the current version.
-func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []Removal) []RemoveResult {
+func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest) []RemoveResult {
 	results := make([]RemoveResult, len(removals))
 	var objects, versions []int
 	for i, r := range removals {
@@ -71,7 +71,7 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []Removal
 
 // removeVersions permanently deletes the selected versions. If a key's current version is among them, its
 // newest remaining version becomes current after all deletions are decided.
-func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []Removal, indexes []int,
+func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
 	edits := make([]*versionEdit, len(removals))
 	_ = rt.Each(ctx, s.env, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
@@ -91,14 +91,14 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	// One reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
 	_ = rt.Each(ctx, s.env, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
-		failures[n] = s.applyEdit(ctx, edits[pending[keys[n]][0]])
+		failures[n] = s.applyEditToObjectRow(ctx, edits[pending[keys[n]][0]])
 		return nil
 	})
 	var applied []*versionEdit
 	for n, k := range keys {
 		for _, i := range pending[k] {
 			if failures[n] != nil {
-				results[i].Err = quorum.Incomplete("version of object "+quoteKey(k), failures[n])
+				results[i].Err = quorum.WrapPartialFailure("version of object "+quoteKey(k), failures[n])
 			} else {
 				applied = append(applied, edits[i])
 			}
@@ -125,11 +125,11 @@ func (v version) removeResult(err error) RemoveResult {
 	if err != nil {
 		return RemoveResult{Err: err}
 	}
-	return RemoveResult{Version: v.versionName(), Marker: v.Versioning != bucket.Unversioned}
+	return RemoveResult{Version: v.s3VersionID(), Marker: v.Versioning != bucket.Unversioned}
 }
 
 // writeDeletions writes tombstones or delete markers for the selected objects in one batch.
-func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals []Removal, indexes []int,
+func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
 	first := map[Key]int{} // index of the first removal of each key
 	markers := map[Key]version{}
@@ -137,7 +137,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 	for _, i := range indexes {
 		if k := removals[i].Key; markers[k].stampHistory == nil {
 			first[k], keys = i, append(keys, k)
-			markers[k] = version{ID: s.newID(), State: stateMarker, stampHistory: &stampHistory{}}
+			markers[k] = version{ID: s.newID(), State: stateMarker, stampHistory: &attemptStamps{}}
 		}
 	}
 	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
@@ -148,7 +148,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		for _, k := range keys {
 			v := markers[k]
 			v.Versioning = versioning
-			w.Items = append(w.Items, table.Item{Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+			w.Items = append(w.Items, table.WriteItem{Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 				return v.stampHistory.buildAttemptRows(s, k, v.withHead(replica.Head{Stamp: stamp}))
 			}})
 		}
@@ -159,7 +159,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 			v.Versioning = versioning
 			// some replicas refused the previous attempt, but others may have stored it
 			if results[first[k]].Err != nil {
-				result.Err = quorum.Incomplete(w.Subject, result.Err)
+				result.Err = quorum.WrapPartialFailure(w.Subject, result.Err)
 			}
 			results[first[k]] = v.removeResult(result.Err)
 			if _, ok := bucket.RequiredVersioning(result.Err); ok {
@@ -178,12 +178,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 
 // removeVersion decides the deletion of a version. It returns the edit that the caller must apply, or nil if
 // no version was deleted.
-func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r Removal) (*versionEdit, RemoveResult) {
-	e := s.newEdit(ctx, b, r.Key, r.Version)
+func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r RemoveRequest) (*versionEdit, RemoveResult) {
+	e := s.startVersionEdit(ctx, b, r.Key, r.Version)
 	isMarker := false
-	err := s.decideEdit(ctx, e, func(v *version) error {
+	err := s.decideVersionEdit(ctx, e, func(v *version) error {
 		isMarker = v.State == stateMarker
-		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = stateRemoved, nil, nil, Lock{}, r.Bypass
+		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = stateRemoved, nil, nil, LockState{}, r.Bypass
 		return nil
 	})
 	switch {

@@ -67,7 +67,8 @@ type version struct {
 	// Began is when the upload of the version's blocks began. It is 0 for multipart uploads and versions
 	// without blocks.
 	Began hlc.Stamp `cbor:"18,keyasint,omitempty"`
-	// Amended is the head of the latest amendment of the row, or zero if the row was never amended.
+	// Amended is the head of the latest change to the version after its creation, such as new tags, a new
+	// lock or its deletion. It is zero if there was no such change.
 	Amended replica.Head `cbor:"19,keyasint,omitzero"`
 	// Versioning is the bucket's versioning state at the time of the write. Unless it is bucket.Unversioned,
 	// the version also has a version row.
@@ -76,7 +77,7 @@ type version struct {
 	// state was copied.
 	SourceAmended hlc.Stamp `cbor:"21,keyasint,omitempty"`
 	// Lock is the version's retention and legal hold.
-	Lock Lock `cbor:"22,keyasint,omitzero"`
+	Lock LockState `cbor:"22,keyasint,omitzero"`
 	// LockChanged is set if the lock was changed after the version was written; see joinVersion.
 	LockChanged bool `cbor:"23,keyasint,omitempty"`
 	// Bypass is set if the change that produced this state overrode a retention in governance mode.
@@ -86,7 +87,7 @@ type version struct {
 	Pending bool `cbor:"25,keyasint,omitempty"`
 
 	// stampHistory records the timestamps attempted by a write in progress. It is not stored.
-	stampHistory *stampHistory
+	stampHistory *attemptStamps
 }
 
 // hasOwner reports whether owner is one of the version's block owners.
@@ -111,7 +112,8 @@ type objectPart struct {
 	Sum string `cbor:"5,keyasint,omitempty"`
 }
 
-// head returns the position of this state in the order of writes to its row.
+// head returns the value by which replicas order this state among the writes to its row: that of the latest
+// amendment if there is one, and otherwise that of the original write.
 func (v version) head() replica.Head {
 	if v.Amended != (replica.Head{}) {
 		return v.Amended
@@ -176,7 +178,7 @@ func (v version) blockSize(p objectPart) int64 {
 
 // objectInfo returns the client-visible metadata of an existing version.
 func (v version) objectInfo(key Key) Info {
-	i := Info{Key: key, Version: v.ID, VersionName: v.versionName(), Stamp: v.Stamp, Size: v.Size,
+	i := Info{Key: key, Version: v.ID, VersionName: v.s3VersionID(), Stamp: v.Stamp, Size: v.Size,
 		ETag: v.ETag.String(), Headers: v.Headers,
 		Checksums: v.Checksums, Encrypted: v.EncryptedSums != nil, Lock: v.Lock}
 	if v.Multipart {
@@ -189,11 +191,11 @@ func (v version) objectInfo(key Key) Info {
 // type.
 type objectRow struct {
 	Winner version `cbor:"1,keyasint"`
-	// Decided is the highest completed ballot; see replica.VoteHooks.
+	// Decided is the highest Paxos ballot that has been resolved for the row; see replica.VoteHooks.
 	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
-	// Lasted is used in object rows. It is the position of the newest conditional write that created a
-	// version.
-	Lasted replica.Position `cbor:"4,keyasint,omitzero"`
+	// Lasted is used in object rows. It identifies the newest conditional write that created a version, and
+	// survives later unconditional writes; see replica.VoteHooks.
+	Lasted replica.ChainPosition `cbor:"4,keyasint,omitzero"`
 	// Applied is used in version rows. It is when Pending was last cleared, and makes that write newer than
 	// the closed timestamp regardless of the age of the change.
 	Applied hlc.Stamp `cbor:"5,keyasint,omitempty"`
@@ -205,12 +207,12 @@ func (o objectRow) Join(p objectRow) objectRow {
 	if order := o.Winner.head().Compare(p.Winner.head()); order < 0 || order == 0 && o.Winner.Pending {
 		j.Winner = p.Winner
 	}
-	j.Decided, j.Lasted = o.Decided.Higher(p.Decided), o.Lasted.Later(p.Lasted)
+	j.Decided, j.Lasted = o.Decided.Max(p.Decided), o.Lasted.Max(p.Lasted)
 	j.Applied = max(o.Applied, p.Applied)
 	return j
 }
 
-// withDecided returns the row with its decided ballot set to b.
+// withDecided returns the row with its highest resolved Paxos ballot set to b.
 func (o objectRow) withDecided(b replica.Ballot) objectRow {
 	o.Decided = b
 	return o
@@ -249,15 +251,15 @@ func (o objectRow) projectForListing() objectRow {
 }
 
 // listingFields are the CBOR keys of the fields that projectForListing keeps.
-var listingFields = []replica.Field{{Key: 1, In: []replica.Field{
+var listingFields = []replica.FieldSelector{{Key: 1, In: []replica.FieldSelector{
 	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
 	{Key: 23}, {Key: 25},
 }}}
 
-// objectSummary applies projectForListing to an encoded row without decoding it, and reports whether the
+// projectEncodedObject applies projectForListing to an encoded row without decoding it, and reports whether the
 // object exists.
-func objectSummary(dst, row []byte) (projected []byte, live bool, err error) {
-	dst, err = replica.Pick(dst, row, listingFields)
+func projectEncodedObject(dst, row []byte) (projected []byte, live bool, err error) {
+	dst, err = replica.PickSubset(dst, row, listingFields)
 	return dst, versionState(replica.PickUint(row, 1, 3)) == stateComplete, err
 }
 
@@ -307,27 +309,28 @@ func (c contentRow) Join(o contentRow) contentRow {
 	return c
 }
 
-// contentSort returns the sort key of a segment of an owner's content. It begins with the object key, so that
+// contentSortKey returns the sort key of a segment of an owner's content. It begins with the object key, so that
 // all local content of a key can be found even if the object row is lost.
-func contentSort(key []byte, owner block.Owner, segment int) []byte {
-	return binary.BigEndian.AppendUint32(garbageSort(key, owner), uint32(segment))
+func contentSortKey(key []byte, owner block.Owner, segment int) []byte {
+	return binary.BigEndian.AppendUint32(garbageSortKey(key, owner), uint32(segment))
 }
 
-// ownerOf extracts the owner from the sort key of a content row; ok is false if the key is malformed.
-func ownerOf(sort []byte) (owner block.Owner, ok bool) {
-	_, id, ok := splitGarbage(sort[:max(0, len(sort)-4)])
+// ownerOfSortKey extracts the owner from the sort key of a content row; ok is false if the key is malformed.
+func ownerOfSortKey(sort []byte) (owner block.Owner, ok bool) {
+	_, id, ok := parseGarbageSortKey(sort[:max(0, len(sort)-4)])
 	return id, ok
 }
 
-// Rows holds the tables of this package, as registered by RegisterTables.
-type Rows struct {
+// Tables holds the replicated tables of objects, versions, content, uploads, garbage and changes, and
+// implements their replica-side hooks. Create it with RegisterTables.
+type Tables struct {
 	objects    *replica.Table[objectRow]
 	garbage    *replica.Table[garbageRow]
 	contents   *replica.Table[contentRow]
 	uploads    *replica.Table[uploadRow]
 	versions   *replica.Table[objectRow]
 	changes    *replica.Table[changeRow]
-	writeLocks *bucket.Rows
+	writeLocks *bucket.Tables
 	// onFreed is called for each owner whose content this node has dropped. New sets it before any row is
 	// merged.
 	onFreed func(bucket.BucketID, block.Owner, []byte)
@@ -350,9 +353,9 @@ func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 
 // RegisterTables adds this package's tables to a node's registry. Replicas check every write to a bucket
 // against that bucket's write lock in writeLocks.
-func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
-	rows := &Rows{writeLocks: writeLocks}
-	rows.garbage = replica.Register(r, replica.Def[garbageRow]{ID: replica.Garbage, Name: "garbage",
+func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
+	rows := &Tables{writeLocks: writeLocks}
+	rows.garbage = replica.Register(r, replica.TableDef[garbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: garbageRow.Join,
 		GCHooks: replica.GCHooks[garbageRow]{
 			Newest:    func(g garbageRow) hlc.Stamp { return g.At },
@@ -361,17 +364,17 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 		},
 		TxHooks: replica.TxHooks[garbageRow]{
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *garbageRow) error {
-				return rows.markKeyContent(tx, []byte(keyOf(at.Sort)))
+				return rows.markKeyContentAsGarbage(tx, []byte(objectKeyOf(at.Sort)))
 			},
 		},
 	})
-	rows.contents = replica.Register(r, replica.Def[contentRow]{ID: replica.Content, Name: "content",
+	rows.contents = replica.Register(r, replica.TableDef[contentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: contentRow.Join,
 		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.findContentParent},
 		TxHooks:    replica.TxHooks[contentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
 		SpaceHooks: replica.SpaceHooks[contentRow]{Data: func(c contentRow) bool { return len(c.Data) > 0 }},
 	})
-	rows.uploads = replica.Register(r, replica.Def[uploadRow]{ID: replica.Upload, Name: "upload",
+	rows.uploads = replica.Register(r, replica.TableDef[uploadRow]{ID: replica.Upload, Name: "upload",
 		Kind: kindUpload, Version: 1, PKLen: pkLen, Join: uploadRow.Join,
 		ListHooks: replica.ListHooks[uploadRow]{Live: uploadRow.isOpen, Foldable: escapedKeyLen, Skip: skipParts},
 		PartHooks: replica.PartHooks[uploadRow]{Parts: rows.forEachAttemptSegment},
@@ -383,7 +386,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 		TxHooks: replica.TxHooks[uploadRow]{
 			Validate: rows.admitUpload,
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *uploadRow) error {
-				return rows.markKeyContent(tx, []byte(keyOf(at.Sort)))
+				return rows.markKeyContentAsGarbage(tx, []byte(objectKeyOf(at.Sort)))
 			},
 		},
 		SpaceHooks: replica.SpaceHooks[uploadRow]{Usage: usageOfUpload},
@@ -395,18 +398,18 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Rows) *Rows {
 }
 
 // registerObjects adds the table of objects, which holds the current state of each key.
-func (r *Rows) registerObjects(to *replica.Registry) {
-	r.objects = replica.Register(to, replica.Def[objectRow]{ID: replica.Object, Name: "object",
+func (r *Tables) registerObjects(to *replica.Registry) {
+	r.objects = replica.Register(to, replica.TableDef[objectRow]{ID: replica.Object, Name: "object",
 		Kind: kindObject, Version: 1, PKLen: pkLen, Join: objectRow.Join,
 		VoteHooks: replica.VoteHooks[objectRow]{
 			Head:    func(o objectRow) replica.Head { return o.Winner.head() },
 			Decided: func(o objectRow) replica.Ballot { return o.Decided },
 			Decide:  objectRow.withDecided,
-			Lasted:  func(o objectRow) replica.Position { return o.Lasted },
+			Lasted:  func(o objectRow) replica.ChainPosition { return o.Lasted },
 		},
 		ListHooks: replica.ListHooks[objectRow]{
 			Live:    func(o objectRow) bool { return o.Winner.exists() },
-			Project: objectRow.projectForListing, Summary: objectSummary,
+			Project: objectRow.projectForListing, Summary: projectEncodedObject,
 		},
 		PartHooks: replica.PartHooks[objectRow]{
 			Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
@@ -420,7 +423,7 @@ func (r *Rows) registerObjects(to *replica.Registry) {
 		TxHooks: replica.TxHooks[objectRow]{
 			Validate: r.admitObject, OnMerge: r.onObjectMerge,
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *objectRow) error {
-				return r.markKeyContent(tx, at.Sort)
+				return r.markKeyContentAsGarbage(tx, at.Sort)
 			},
 			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
 				return r.verifyObject(reader, at.Sort, o)
@@ -432,13 +435,13 @@ func (r *Rows) registerObjects(to *replica.Registry) {
 
 // forEachContentRow calls f for each local content row of a version, and reports whether all of them are
 // present.
-func (r *Rows) forEachContentRow(reader *replica.Reader, key []byte, v version, f func(replica.Row)) (whole bool,
+func (r *Tables) forEachContentRow(reader *replica.Reader, key []byte, v version, f func(replica.Row)) (whole bool,
 	err error) {
 	if !v.exists() || v.Size == 0 && !v.Inline {
 		return true, nil
 	}
 	if v.Inline {
-		row, ok, err := r.contents.GetRow(reader, contentSort(key, block.Owner(v.ID), 0))
+		row, ok, err := r.contents.GetRow(reader, contentSortKey(key, block.Owner(v.ID), 0))
 		if ok && err == nil {
 			f(row)
 		}
@@ -457,13 +460,14 @@ func (r *Rows) forEachContentRow(reader *replica.Reader, key []byte, v version, 
 
 // findContentParent returns the object, version or part attempt row that references a content row; needed is
 // false if there is none.
-func (r *Rows) findContentParent(reader *replica.Reader, part replica.Address) (id replica.ID, sort []byte, needed bool,
+func (r *Tables) findContentParent(reader *replica.Reader, part replica.Address) (id replica.TableID, sort []byte,
+	needed bool,
 	err error) {
-	owner, ok := ownerOf(part.Sort)
+	owner, ok := ownerOfSortKey(part.Sort)
 	if !ok {
 		return 0, nil, false, nil
 	}
-	sort = []byte(keyOf(part.Sort))
+	sort = []byte(objectKeyOf(part.Sort))
 	o, _, err := r.objects.Get(reader, sort)
 	if err != nil {
 		return 0, nil, false, err
@@ -485,22 +489,22 @@ func (r *Rows) findContentParent(reader *replica.Reader, part replica.Address) (
 
 // forEachAttemptSegment calls f for each local block list segment of a part attempt, and reports whether the
 // list is complete.
-func (r *Rows) forEachAttemptSegment(reader *replica.Reader, at replica.Address, u uploadRow,
+func (r *Tables) forEachAttemptSegment(reader *replica.Reader, at replica.Address, u uploadRow,
 	f func(replica.Row)) (whole bool, err error) {
 	if u.Part == nil || len(at.Sort) < partSuffixLen {
 		return true, nil
 	}
-	_, owner := splitPartSort(at.Sort)
-	return r.forEachSegment(reader, []byte(keyOf(at.Sort)), owner, blockCount(u.Part.Size, u.Part.BlockSize), f)
+	_, owner := parsePartSortKey(at.Sort)
+	return r.forEachSegment(reader, []byte(objectKeyOf(at.Sort)), owner, blockCount(u.Part.Size, u.Part.BlockSize), f)
 }
 
 // forEachSegment calls f for each local segment of an owner's block list, and reports whether all blocks are
 // listed.
-func (r *Rows) forEachSegment(reader *replica.Reader, key []byte, owner block.Owner, blocks int,
+func (r *Tables) forEachSegment(reader *replica.Reader, key []byte, owner block.Owner, blocks int,
 	f func(replica.Row)) (whole bool, err error) {
 	whole = true
 	for first := 0; first < blocks; first += segmentBlocks {
-		row, ok, err := r.contents.GetRow(reader, contentSort(key, owner, first/segmentBlocks))
+		row, ok, err := r.contents.GetRow(reader, contentSortKey(key, owner, first/segmentBlocks))
 		if err != nil {
 			return false, err
 		}

@@ -45,10 +45,10 @@ func genObject() *rapid.Generator[objectRow] {
 	})
 }
 
-func TestObjectLaws(t *testing.T) { crdttest.Laws(t, genObject()) }
+func TestObjectLaws(t *testing.T) { crdttest.CheckLaws(t, genObject()) }
 
 func TestGarbageLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) garbageRow {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) garbageRow {
 		g := garbageRow{At: hlc.Stamp(rapid.IntRange(0, 3).Draw(t, "at")),
 			Unreferenced: rapid.Bool().Draw(t, "loose")}
 		var owners [][]byte
@@ -56,13 +56,13 @@ func TestGarbageLaws(t *testing.T) {
 			id := genID(t)
 			owners = append(owners, id[:])
 		}
-		g.Owners, g.Size = joinOwners(owners), int64(g.At)
+		g.Owners, g.Size = packOwners(owners), int64(g.At)
 		return g
 	}))
 }
 
 func TestContentLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) contentRow {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) contentRow {
 		return contentRow{Data: genBytes(t), Hashes: genBytes(t)}
 	}))
 }
@@ -104,10 +104,10 @@ func genUpload(t *rapid.T) uploadRow {
 	return u
 }
 
-func TestUploadLaws(t *testing.T) { crdttest.Laws(t, rapid.Custom(genUpload)) }
+func TestUploadLaws(t *testing.T) { crdttest.CheckLaws(t, rapid.Custom(genUpload)) }
 
 func TestPartLaws(t *testing.T) {
-	crdttest.Laws(t, rapid.Custom(func(t *rapid.T) uploadRow {
+	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) uploadRow {
 		if rapid.Bool().Draw(t, "zero") {
 			return uploadRow{}
 		}
@@ -142,7 +142,7 @@ func TestSummaryMatchesProjection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, live, err := objectSummary([]byte("before"), raw)
+		got, live, err := projectEncodedObject([]byte("before"), raw)
 		if err != nil || live != row.Winner.exists() || string(got) != "before"+string(want) {
 			t.Fatalf("%+v: live %v, %v\n%x\n%x", row, live, err, got, want)
 		}

@@ -17,7 +17,7 @@ import (
 // slowly is a cluster in which a sync of the disks of all but the first node takes so long.
 func slowly(t *testing.T, sync time.Duration, mutants ...string) *testCluster {
 	t.Helper()
-	c := newClusterOf(t, 1, 0, flat(), table.GC{}, mutants...)
+	c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutants...)
 	c.open()
 	for _, n := range c.nodes[1:] {
 		n.disk.Timing.Sync = func(*rand.Rand) time.Duration { return sync }
@@ -55,7 +55,7 @@ func TestSpeculativeCommitWaitsForBlock(t *testing.T) {
 	if err := c.nodes[1].reads("k", data); err != nil {
 		t.Error(err)
 	}
-	if c.Sched.Sometimes()["a row was there before its coordinator knew that it may be"] == 0 {
+	if c.Sched.RareStateCounts()["a row was there before its coordinator knew that it may be"] == 0 {
 		t.Error("the row did not go ahead")
 	}
 }
@@ -69,7 +69,7 @@ func TestSpeculativeCommitRetriedAfterRefusal(t *testing.T) {
 	if err != nil || took < 3*time.Second+2*roundTrip {
 		t.Fatalf("%v, %v", took, err)
 	}
-	if c.Sched.Sometimes()["a batch sent ahead was refused everywhere"] == 0 {
+	if c.Sched.RareStateCounts()["a batch sent ahead was refused everywhere"] == 0 {
 		t.Error("the disks are not slow enough")
 	}
 	c.nodes[2].wants("k", data)
@@ -90,7 +90,7 @@ func TestSpeculativeCommitWithSlowBlock(t *testing.T) {
 	if err != nil || took < 16*time.Second {
 		t.Fatalf("%v, %v", took, err)
 	}
-	if c.Sched.Sometimes()["a batch sent ahead ran out of time"] == 0 {
+	if c.Sched.RareStateCounts()["a batch sent ahead ran out of time"] == 0 {
 		t.Error("the row did not run out of time")
 	}
 	c.nodes[1].wants("k", data)
@@ -132,7 +132,7 @@ func TestNoSpeculativeCommitAfterBlockFailure(t *testing.T) {
 			for _, n := range c.nodes[1:] {
 				n.disk.Capacity = 0
 				if is {
-					n.disk.Capacity = n.disk.Used()
+					n.disk.Capacity = n.disk.UsedBytes()
 				}
 			}
 		}
@@ -156,7 +156,7 @@ func TestNoSpeculativeCommitAfterBlockFailure(t *testing.T) {
 		}
 		return err
 	}
-	for _, mutant := range sched.Variants("speculative: failed blocks are ignored") {
+	for _, mutant := range sched.MutantsToTest("speculative: failed blocks are ignored") {
 		if err := story(mutant); errors.Is(err, block.ErrDiskFull) != (mutant == "") {
 			t.Errorf("mutant %q: put of a block without room: %v", mutant, err)
 		}
@@ -168,7 +168,7 @@ func TestFailedBlockIsDefiniteFailure(t *testing.T) {
 	c := newTestCluster(t, 1, 0)
 	c.open()
 	for _, n := range c.nodes[1:] {
-		n.disk.Capacity = n.disk.Used()
+		n.disk.Capacity = n.disk.UsedBytes()
 	}
 	_, err := c.putAt("k", content(5, 1<<20))
 	if err == nil || errors.Is(err, quorum.ErrUnknown) {

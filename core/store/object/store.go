@@ -40,7 +40,7 @@ type Topology interface {
 type Config struct {
 	Env      rt.Env
 	Tables   *table.Tables
-	Rows     *Rows
+	Rows     *Tables
 	Blocks   *block.Store
 	Clock    *hlc.Clock
 	Topology Topology
@@ -50,7 +50,7 @@ type Config struct {
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
 	// LifecycleDay is the length of a day in lifecycle rules.
-	LifecycleDay lifecycle.Day
+	LifecycleDay lifecycle.DayLength
 }
 
 // Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
@@ -58,7 +58,7 @@ type Config struct {
 type Store struct {
 	env    rt.Env
 	tables *table.Tables
-	rows   *Rows
+	rows   *Tables
 	blocks *block.Store
 	clock  *hlc.Clock
 	group  *rt.Group
@@ -66,13 +66,13 @@ type Store struct {
 
 	topology Topology
 	endpoint *rpc.Endpoint
-	gc       table.GC
+	gc       table.GCConfig
 	releases *releaseQueue
 	orphans  *orphanScanner
-	versions *versionJob
+	versions *versionRepairJob
 
 	blockSize    int64
-	lifecycleDay lifecycle.Day
+	lifecycleDay lifecycle.DayLength
 }
 
 // copiesMax is the number of copies that may stream content through a node concurrently. A copy holds read
@@ -89,22 +89,22 @@ func New(c Config) *Store {
 	s.topology, s.endpoint, s.gc = c.Topology, c.Endpoint, c.Tables.GC()
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	s.releases, s.orphans = newReleaseQueue(s, c.Jobs), newOrphanScanner(s, c.Jobs)
-	s.versions = newVersionJob(s, c.Jobs)
+	s.versions = newVersionRepairJob(s, c.Jobs)
 	s.rows.onFreed = s.releases.add
 	s.rows.readClocks = s.readClocks
-	rpc.Handle(c.Endpoint, methodLookUp, s.handleLookUp)
+	rpc.Handle(c.Endpoint, methodFindOrphans, s.handleFindOrphans)
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, s.handlePreviewExpiration)
 	c.Tables.RegisterFetch(fetchObject, s.fetchObject)
 	c.Tables.RegisterFetch(fetchVersion, s.fetchVersion)
 	c.Tables.RegisterFetch(fetchSegment, s.fetchSegment)
 	c.Tables.RegisterFetch(fetchUpload, s.fetchUpload)
 	c.Tables.RegisterFetch(fetchParts, s.fetchParts)
-	c.Tables.PruneFetch(fetchObject, func(f *table.Fetched) { s.pruneContent(f, s.rows.objects) })
-	c.Tables.PruneFetch(fetchVersion, func(f *table.Fetched) { s.pruneContent(f, s.rows.versions) })
+	c.Tables.RegisterPruner(fetchObject, func(f *table.FetchResult) { s.pruneContent(f, s.rows.objects) })
+	c.Tables.RegisterPruner(fetchVersion, func(f *table.FetchResult) { s.pruneContent(f, s.rows.versions) })
 	// Never read-repair a block list on its own: the row that references it may already be collected on that
 	// replica.
-	c.Tables.PruneFetch(fetchSegment, func(f *table.Fetched) {
-		table.Prune(f, s.rows.contents, func([]byte) bool { return false })
+	c.Tables.RegisterPruner(fetchSegment, func(f *table.FetchResult) {
+		table.PruneRows(f, s.rows.contents, func([]byte) bool { return false })
 	})
 	return s
 }
@@ -141,7 +141,7 @@ func (s *Store) newID() (id [16]byte) {
 // commitVersion writes a version and its accompanying rows in one batch. It is the final step of every object
 // write.
 func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, with []replica.Row,
-	speculative *table.Speculative) (Info, error) {
+	speculative *table.SpeculativeCommit) (Info, error) {
 	info, err := s.commitWithRows(ctx, w, v, with, speculative,
 		func(version) ([]replica.Row, error) { return nil, nil })
 	return info, asUnknownOutcome("object "+quoteKey(w.key), err)
@@ -150,16 +150,16 @@ func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, wit
 // commitWithRows is like commitVersion, but adds the rows that extraRows derives from the timestamped
 // version.
 func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, with []replica.Row,
-	speculative *table.Speculative, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
+	speculative *table.SpeculativeCommit, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
 	v.Class = headerValue(v.Headers, HeaderClass)
-	if v.Lock, err = s.resolveLock(v.Lock, w.Lock); err != nil {
+	if v.Lock, err = s.buildVersionLock(v.Lock, w.Lock); err != nil {
 		return Info{}, err
 	}
 	if v.stampHistory == nil {
-		v.stampHistory = &stampHistory{}
+		v.stampHistory = &attemptStamps{}
 	}
 	err = retryOnVersioningChange(w.versioning, w.Condition.IsSet(), func(versioning bucket.Versioning) (err error) {
-		if v.Lock != (Lock{}) {
+		if v.Lock != (LockState{}) {
 			versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it
 		}
 		v.Versioning = versioning
@@ -171,7 +171,7 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, wi
 
 // commitWithVersioning makes one commit attempt under the versioning state in v.Versioning.
 func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v version, with []replica.Row,
-	speculative *table.Speculative, extraRows func(version) ([]replica.Row, error)) (Info, error) {
+	speculative *table.SpeculativeCommit, extraRows func(version) ([]replica.Row, error)) (Info, error) {
 	b, k := w.bucket, w.key
 	rows := func(stamped version, state func(Key, version) ([]replica.Row, error)) ([]replica.Row, error) {
 		if stamped.EncryptedSums != nil {
@@ -199,7 +199,7 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v versi
 	}
 	stamp, err := s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
 		Began: v.Began, Speculative: speculative,
-		Items: []table.Item{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+		Items: []table.WriteItem{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 			return rows(v.withHead(replica.Head{Stamp: stamp}), func(k Key, v version) ([]replica.Row, error) {
 				return v.stampHistory.buildAttemptRows(s, k, v)
 			})
@@ -214,7 +214,7 @@ func asUnknownOutcome(subject string, err error) error {
 	_, changing := bucket.RequiredVersioning(err)
 	if errors.As(err, &r) && (r.Code == replica.RefusedLate || changing) {
 		return &quorum.Error{Op: "write", Subject: subject, Unknown: true,
-			Causes: []quorum.Cause{{Node: "a replica", Err: r}}}
+			Causes: []quorum.ReplicaCause{{Node: "a replica", Err: r}}}
 	}
 	return err
 }
@@ -222,17 +222,17 @@ func asUnknownOutcome(subject string, err error) error {
 // saveRows writes rows of a bucket to a write quorum in one batch, without a vote on their timestamp.
 func (s *Store) saveRows(ctx context.Context, b bucket.BucketID, subject string, rows ...replica.Row) error {
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: subject, PK: pkOf(b),
-		Items: []table.Item{{With: rows}}})
+		Items: []table.WriteItem{{With: rows}}})
 	return err
 }
 
 // saveSegment writes a block list segment ahead of the row that will reference its owner.
 func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c contentRow) error {
-	row, err := s.rows.contents.Row(contentSort([]byte(ref.Key), ref.Owner, segment), c)
+	row, err := s.rows.contents.EncodeRow(contentSortKey([]byte(ref.Key), ref.Owner, segment), c)
 	if err != nil {
 		return err
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "block list of " + quoteKey(Key(ref.Key)),
-		PK: pkOf(ref.Bucket), Began: c.Began, Items: []table.Item{{With: []replica.Row{row}}}})
+		PK: pkOf(ref.Bucket), Began: c.Began, Items: []table.WriteItem{{With: []replica.Row{row}}}})
 	return err
 }

@@ -157,9 +157,9 @@ func newPanicBody() Body {
 
 // removeAll deletes objects, and returns one error for each.
 func removeAll(ctx context.Context, s *Store, keys ...Key) (errs []error) {
-	var all []Removal
+	var all []RemoveRequest
 	for _, k := range keys {
-		all = append(all, Removal{Key: k})
+		all = append(all, RemoveRequest{Key: k})
 	}
 	for _, r := range s.Remove(ctx, plainBucket, all) {
 		errs = append(errs, r.Err)
@@ -203,7 +203,7 @@ func TestRemove(t *testing.T) {
 		}
 		return nil
 	})
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.lingering()
 }
 
@@ -267,7 +267,7 @@ func (h *hangup) Read(p []byte) (int, error) {
 	return h.Reader.Read(p[:min(len(p), 1000)])
 }
 
-func (h *hangup) Sums() (Sums, error) { return Sums{}, nil }
+func (h *hangup) Sums() (BodyDigests, error) { return BodyDigests{}, nil }
 
 func (*hangup) SSEC() *ssec.Key { return nil }
 
@@ -300,7 +300,7 @@ func TestDiskFaults(t *testing.T) {
 			err := put(ctx, s, "y", content(5, 80*kib))
 		return err
 	})
-	c.nodes[1].disk.Capacity = c.nodes[1].disk.Used()
+	c.nodes[1].disk.Capacity = c.nodes[1].disk.UsedBytes()
 	err := n.do(func(ctx context.Context, s *Store) error {
 		_, err := put(ctx, s, "z", content(6, 80*kib))
 		return err
@@ -336,6 +336,6 @@ func TestNoQuorum(t *testing.T) {
 			t.Errorf("%d bytes without a quorum: %v", size, err)
 		}
 	}
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.quiet()
 }

@@ -31,7 +31,7 @@ func (c *testCluster) isolate(n *testNode) {
 }
 
 func (c *testCluster) heal() {
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.Run(10 * time.Second)
 }
 
@@ -75,7 +75,7 @@ var stories = []story{
 // TestStories runs every story against both the correct code and its mutants.
 func TestStories(t *testing.T) {
 	for _, s := range stories {
-		for _, m := range sched.Variants(s.mutant) {
+		for _, m := range sched.MutantsToTest(s.mutant) {
 			t.Run(s.name+m, func(t *testing.T) {
 				err := s.tell(newClusterOf(t, 31, 16*kib, flat(), quick(), m))
 				if lost := err != nil; lost != (m != "") {
@@ -105,7 +105,7 @@ func replacedAtOne(c *testCluster) error {
 	data := content(1, 50*kib)
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 	c.Run(time.Second)
-	newer := hlc.At(a.Env.Wall()).AddVersion(time.Hour)
+	newer := hlc.At(a.Env.Wall()).Add(time.Hour)
 	last.comes(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: stateComplete,
 		Size: 1, Inline: true}, []byte("y")))
 	c.Run(30 * time.Minute)
@@ -148,7 +148,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 		if err != nil {
 			return err
 		}
-		v.ID, v.ETag, v.Upload, up.CompletionNonce = completedID(id, refs), newETag("whole"), id[:], 1
+		v.ID, v.ETag, v.Upload, up.CompletionNonce = completedVersionID(id, refs), newETag("whole"), id[:], 1
 		if v.Stamp, err = s.clock.Now(ctx); err != nil {
 			return err
 		}
@@ -156,12 +156,12 @@ func (n *testNode) complete1(k Key, id UploadID) {
 		if err != nil {
 			return err
 		}
-		row, err := s.rows.objects.Row([]byte(k), objectRow{Winner: v})
+		row, err := s.rows.objects.EncodeRow([]byte(k), objectRow{Winner: v})
 		if err != nil {
 			return err
 		}
 		return n.local.Update(ctx, func(w kv.Writer) error {
-			return n.tables.ApplyIn(w, pkOf(testBucket), append(rows, row))
+			return n.tables.ApplyInTx(w, pkOf(testBucket), append(rows, row))
 		})
 	})
 }
@@ -169,7 +169,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, Lock{}); err != nil {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, LockState{}); err != nil {
 			return err
 		}
 		for range times {
@@ -311,9 +311,9 @@ func lateCompletion(c *testCluster) error {
 	a.Env.Go("slow completion", func() {
 		_, late = a.store.CompleteUpload(a.Env.Background(), plainBucket, "k", id, CompleteOptions{
 			Parts: []PartRef{{Number: 1, ETag: "etag"}}, Size: -1,
-			Combine: func(UploadInfo, []PartInfo) (Sums, error) {
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				_, err := goOn.Get(rt.Forever)
-				return Sums{ETag: "whole"}, err
+				return BodyDigests{ETag: "whole"}, err
 			}})
 		done = true
 	})
@@ -375,7 +375,7 @@ func TestLateCommit(t *testing.T) {
 	c.settle()
 	b.absent("k")
 	c.clean()
-	if c.Sched.Sometimes()["a look-up found references without an owner"] == 0 {
+	if c.Sched.RareStateCounts()["a look-up found references without an owner"] == 0 {
 		t.Error("the look-ups had nothing to do")
 	}
 }
@@ -469,7 +469,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 			return err
 		}
 		v, _, err = assembleParts(all, CompleteOptions{Parts: refs, Size: -1})
-		v.ID, v.Upload = completedID(id, refs), id[:]
+		v.ID, v.Upload = completedVersionID(id, refs), id[:]
 		return err
 	})
 	v.Stamp = a.now()
@@ -486,7 +486,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 		if err := completeOne(ctx, s, id); err != nil {
 			return err
 		}
-		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, Lock{})
+		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, LockState{})
 		return errors.Join(err, s.AbortUpload(ctx, testBucket, "other", up))
 	})
 	c.nodes[1].wants("k", data)
@@ -512,7 +512,7 @@ func TestOrphans(t *testing.T) {
 	}
 	for _, ref := range refs {
 		a.must(func(ctx context.Context, s *Store) error {
-			buf, _, err := s.blocks.Fill(ctx, strings.NewReader("orphan"), block.SizeMax)
+			buf, _, err := s.blocks.BufferUpload(ctx, strings.NewReader("orphan"), block.SizeMax)
 			if err != nil {
 				return err
 			}

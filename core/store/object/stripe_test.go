@@ -90,7 +90,7 @@ func TestLinkFailureDuringStripedWrite(t *testing.T) {
 			return err
 		})
 		c.Run(2 * time.Minute)
-		c.Model.Clear()
+		c.Model.ClearFaults()
 		c.Run(time.Minute)
 		c.quiet()
 		c.nodes[2].wants("key", data)
@@ -116,7 +116,7 @@ func TestLinkFailureDuringStripedWrite(t *testing.T) {
 func TestQuorumCopyIsSentFirst(t *testing.T) {
 	topo := flat()
 	topo.Zones[0].Up = 100e6 // 86 ms for a block and its headers
-	c := newClusterOf(t, 1, 0, topo, table.GC{})
+	c := newClusterOf(t, 1, 0, topo, table.GCConfig{})
 	c.open()
 	var took time.Duration
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {

@@ -18,12 +18,12 @@ import (
 // batch is a version of an object as it travels, with its payload.
 func (n *testNode) batch(k Key, v version, data []byte) (rows []replica.Row) {
 	n.c.T.Helper()
-	payload, err := n.store.rows.contents.Row(contentSort([]byte(k), block.Owner(v.ID), 0),
+	payload, err := n.store.rows.contents.EncodeRow(contentSortKey([]byte(k), block.Owner(v.ID), 0),
 		contentRow{Data: data})
 	if data != nil {
 		rows = append(rows, payload)
 	}
-	row, failed := n.store.rows.objects.Row([]byte(k), objectRow{Winner: v})
+	row, failed := n.store.rows.objects.EncodeRow([]byte(k), objectRow{Winner: v})
 	if err = errors.Join(err, failed); err != nil {
 		n.c.T.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func (n *testNode) merge(k Key, v version, data []byte) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		return n.local.Update(ctx, func(w kv.Writer) error {
-			return n.tables.ApplyIn(w, pkOf(testBucket), n.batch(k, v, data))
+			return n.tables.ApplyInTx(w, pkOf(testBucket), n.batch(k, v, data))
 		})
 	})
 }
@@ -91,7 +91,7 @@ func TestOverwriteRecordsGarbage(t *testing.T) {
 			if got, want := rows.payloads[vid], bytes.IndexByte(test.payloads, id) >= 0; got != want {
 				t.Errorf("%s: payload of %d there: %v", test.name, id, got)
 			}
-			_, got := rows.garbage[string(garbageSort([]byte(k), vid))]
+			_, got := rows.garbage[string(garbageSortKey([]byte(k), vid))]
 			if want := bytes.IndexByte(test.garbage, id) >= 0; got != want {
 				t.Errorf("%s: version %d in the garbage: %v", test.name, id, got)
 			}
@@ -163,18 +163,18 @@ func TestFirstBlockPrefetch(t *testing.T) {
 		return (c.Sched.Now() - start + roundTrip/2) / roundTrip
 	}
 	read(first) // opens the connections
-	if trips := read(first); trips != 1 || c.Sched.Sometimes()["guessed block was right"] != 2 {
-		t.Errorf("%d round trips, guesses %v", trips, c.Sched.Sometimes())
+	if trips := read(first); trips != 1 || c.Sched.RareStateCounts()["guessed block was right"] != 2 {
+		t.Errorf("%d round trips, guesses %v", trips, c.Sched.RareStateCounts())
 	}
 	if err := c.Model.Isolate(stale.Name); err != nil {
 		t.Fatal(err)
 	}
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", second); return err })
 	c.Run(time.Minute)
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.Run(10 * time.Second)
 	read(second)
-	if c.Sched.Sometimes()["guessed block was right"] != 2 {
+	if c.Sched.RareStateCounts()["guessed block was right"] != 2 {
 		t.Error("a guess about an older version was used")
 	}
 	c.quiet()
@@ -272,7 +272,7 @@ func TestCopies(t *testing.T) {
 			t.Fatal("the block is not where it should be")
 		}
 	}
-	if err := copyTo("large", "healed", nil); err != nil || c.Sched.Sometimes()["reference needed a body"] == 0 {
+	if err := copyTo("large", "healed", nil); err != nil || c.Sched.RareStateCounts()["reference needed a body"] == 0 {
 		t.Errorf("copy with damaged replicas: %v", err)
 	}
 	c.nodes[1].wants("healed", large)

@@ -47,8 +47,8 @@ type Checksum struct {
 	Type  string `cbor:"3,keyasint,omitempty"` // "FULL_OBJECT" or "COMPOSITE"
 }
 
-// Sums holds the ETag and checksums of a completely read body.
-type Sums struct {
+// BodyDigests holds the ETag and checksums of a completely read body.
+type BodyDigests struct {
 	ETag      string // hexadecimal MD5, without quotes
 	Checksums []Checksum
 	// Computed holds checksums that the server computed although the client did not send them. A part stores
@@ -61,7 +61,7 @@ type Sums struct {
 // becomes visible.
 type Body interface {
 	io.Reader
-	Sums() (Sums, error)
+	Sums() (BodyDigests, error)
 	// SSEC returns the SSE-C key to encrypt the content with, or nil for no encryption.
 	SSEC() *ssec.Key
 }
@@ -88,14 +88,14 @@ type Info struct {
 	// Encrypted is set for SSE-C objects. Their Checksums are available only if the key was provided.
 	Encrypted bool
 	// Lock is the version's retention and legal hold.
-	Lock Lock
+	Lock LockState
 }
 
 // Modified returns the object's Last-Modified time in UTC. S3 responses show it in whole seconds.
 func (i Info) Modified() time.Time { return i.Stamp.Time() }
 
-// Entry describes one object in a listing.
-type Entry struct {
+// ListEntry describes one object in a listing.
+type ListEntry struct {
 	Key      Key
 	Size     int64
 	ETag     string
@@ -114,9 +114,9 @@ type ListQuery struct {
 	Max       int // maximum number of entries plus common prefixes, 1 to PageMax
 }
 
-// Page is a page of a listing: entries and common prefixes, each in ascending order.
-type Page struct {
-	Entries   []Entry
+// ListPage is a page of a listing: entries and common prefixes, each in ascending order.
+type ListPage struct {
+	Entries   []ListEntry
 	Prefixes  []string
 	Truncated bool
 	NextToken string // opaque; set when Truncated
@@ -154,11 +154,11 @@ type UploadInfo struct {
 	Key       Key
 	ID        UploadID
 	Initiated time.Time
-	Algo      string // checksum algorithm of the parts, or empty for none
-	Type      string // checksum type: FULL_OBJECT or COMPOSITE
-	Class     string // storage class of the resulting object
-	Encrypted bool   // the upload uses SSE-C, so every part requires the key
-	Lock      Lock   // lock of the resulting object; zero for the bucket's default
+	Algo      string    // checksum algorithm of the parts, or empty for none
+	Type      string    // checksum type: FULL_OBJECT or COMPOSITE
+	Class     string    // storage class of the resulting object
+	Encrypted bool      // the upload uses SSE-C, so every part requires the key
+	Lock      LockState // lock of the resulting object; zero for the bucket's default
 }
 
 // UploadsPage is a page of the uploads in progress, ordered by key, then upload id, with common prefixes in
@@ -177,7 +177,7 @@ type CompleteOptions struct {
 	Parts []PartRef
 	Size  int64 // object size declared by the client, or -1 if not declared
 	// Combine computes the object's ETag and checksums from its parts. An error aborts the completion.
-	Combine func(UploadInfo, []PartInfo) (Sums, error)
+	Combine func(UploadInfo, []PartInfo) (BodyDigests, error)
 	// SSEC is the SSE-C key of an encrypted upload. Without it the upload still completes, but the part
 	// checksums cannot be decrypted and the object has no checksum.
 	SSEC *ssec.Key

@@ -19,13 +19,13 @@ import (
 )
 
 // rot turns over a bit of a row of the node's store.
-func (n *testNode) rot(id replica.ID, sort []byte) {
+func (n *testNode) rot(id replica.TableID, sort []byte) {
 	n.c.T.Helper()
 	p := layout.PrefixOf(pkOf(testBucket))
 	key := slices.Concat([]byte{rowkey.First, byte(p >> 8), byte(p), byte(id)}, pkOf(testBucket), sort)
 	was := n.kv.Reader().Get(key)
 	draws := []uint64{0, 77} // the first record from key on, and the bit
-	n.kv.FlipBitFrom(key, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
+	n.kv.FlipValueBitFrom(key, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
 	if bytes.Equal(was, n.kv.Reader().Get(key)) {
 		n.c.T.Fatalf("%s: table %d, row %x did not rot", n.Name, id, sort)
 	}
@@ -40,7 +40,7 @@ func (n *testNode) mend() {
 // object completes a multipart upload of a key of two parts, and leaves a third one over.
 func (n *testNode) object(k Key, part []byte) (id UploadID) {
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, Lock{}); err != nil {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, LockState{}); err != nil {
 			return err
 		}
 		for i := range 3 {
@@ -60,7 +60,7 @@ func (n *testNode) object(k Key, part []byte) (id UploadID) {
 // its garbage rows become corrupt, so its payloads, block lists and part attempts lose their references. All
 // of them must still be reclaimed on every replica.
 func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
-	for _, mutant := range sched.Variants("reclaim: what an unreadable row knew stays") {
+	for _, mutant := range sched.MutantsToTest("reclaim: what an unreadable row knew stays") {
 		c := reclaimCluster(t, 51, mutant)
 		a, late := c.nodes[0], c.nodes[2]
 		long, part := content(5, 40*16*kib), content(7, PartSizeMin)
@@ -69,7 +69,7 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		a.must(func(ctx context.Context, s *Store) (err error) {
 			_, first := put(ctx, s, "inline", []byte("old"))
 			_, second := put(ctx, s, "long", long)
-			if aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, Lock{}); err == nil {
+			if aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, LockState{}); err == nil {
 				_, err = s.PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]))
 			}
 			return errors.Join(first, second, err)
@@ -99,9 +99,9 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		for _, k := range []string{"inline", "long", "parts"} {
 			late.rot(replica.Object, []byte(k))
 		}
-		late.rot(replica.Upload, uploadSort("aborted", aborted))
+		late.rot(replica.Upload, uploadSortKey("aborted", aborted))
 		late.rot(replica.Upload, attempt)
-		late.rot(replica.Garbage, garbageSort([]byte("one"), one))
+		late.rot(replica.Garbage, garbageSortKey([]byte("one"), one))
 		late.mend()
 		c.heal()
 		late.mend()
@@ -144,7 +144,7 @@ func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 		if err == nil || lonely == before {
 			t.Fatalf("the write went elsewhere: %v", err)
 		}
-		late.rot(replica.Content, contentSort([]byte("k"), block.Owner(lonely), 0))
+		late.rot(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
 		if both {
 			late.rot(replica.Object, []byte("k"))
 		}
@@ -163,7 +163,7 @@ func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 // A write reaches only one replica, and a metadata read finds that the others lack its row. The payload then
 // becomes corrupt on the first replica. The surviving version must have its content.
 func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
-	for _, mutant := range sched.Variants("read repair: row without its parts") {
+	for _, mutant := range sched.MutantsToTest("read repair: row without its parts") {
 		c := newClusterOf(t, 54, 0, flat(), quick(), mutant)
 		a, lonely := c.nodes[0], c.nodes[2]
 		a.must(func(ctx context.Context, s *Store) error {
@@ -171,7 +171,7 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 			return err
 		})
 		c.Run(time.Second)
-		id, far := VersionID{9}, hlc.At(a.Env.Wall()).AddVersion(time.Hour)
+		id, far := VersionID{9}, hlc.At(a.Env.Wall()).Add(time.Hour)
 		lonely.merge("k", version{ID: id, Stamp: far, State: stateComplete, Size: 1, Inline: true},
 			[]byte("y"))
 		a.must(func(ctx context.Context, s *Store) error {
@@ -179,7 +179,7 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 			return err
 		})
 		c.Run(time.Second)
-		lonely.rot(replica.Content, contentSort([]byte("k"), block.Owner(id), 0))
+		lonely.rot(replica.Content, contentSortKey([]byte("k"), block.Owner(id), 0))
 		for _, n := range c.nodes {
 			n.tables.Start()
 		}
@@ -204,7 +204,7 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	var id UploadID
 	a.must(func(ctx context.Context, s *Store) (err error) {
 		if _, err = put(ctx, s, "k", []byte("old")); err == nil {
-			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil, Lock{})
+			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil, LockState{})
 		}
 		return err
 	})

@@ -47,8 +47,8 @@ type uploadRow struct {
 	// Size is the total size in bytes of the part attempts seen by the call that ended the upload.
 	Size int64 `cbor:"11,keyasint,omitempty"`
 	// Lock is the object lock to apply to the resulting object.
-	Lock Lock `cbor:"12,keyasint,omitzero"`
-	// PartsCharge is the sum of PartCharge over the attempts that Size counts.
+	Lock LockState `cbor:"12,keyasint,omitzero"`
+	// PartsCharge is the metadata size, in bytes, that quotas count for the part attempts included in Size.
 	PartsCharge int64 `cbor:"13,keyasint,omitempty"`
 }
 
@@ -72,7 +72,7 @@ func usageOfUpload(sort, row []byte) merkle.Usage {
 			Metadata: -int64(replica.PickUint(row, 13))}
 	}
 	if replica.PickUint(row, 8, 1) > 0 { // uploadRow.Part.Stamp
-		return merkle.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartCharge(keyOf(sort))}
+		return merkle.Usage{Bytes: int64(replica.PickUint(row, 8, 2)), Metadata: PartQuotaBytes(objectKeyOf(sort))}
 	}
 	return merkle.Usage{Count: 1, Metadata: replica.RowCharge(len(sort), len(row))}
 }
@@ -88,17 +88,17 @@ func (u uploadRow) newestStamp() hlc.Stamp {
 
 // retainUpload keeps an upload's part attempts until the purge mark passes the upload's end, and keeps the
 // upload's own row until all attempts are collected.
-func (r *Rows) retainUpload(reader *replica.Reader, at replica.Address, u uploadRow) (kept bool, err error) {
+func (r *Tables) retainUpload(reader *replica.Reader, at replica.Address, u uploadRow) (kept bool, err error) {
 	if u.Part == nil {
-		k, id, _ := splitUpload(at.Sort)
+		k, id, _ := parseUploadSortKey(at.Sort)
 		start, end := partsRange(k, id, 0, PartMax)
-		return r.uploads.Any(reader, start, end), nil
+		return r.uploads.HasRowInRange(reader, start, end), nil
 	}
 	gc, err := reader.GCState()
 	if err != nil || !gc.PurgeMarkIsFinal() {
 		return true, err
 	}
-	up, ok, err := r.uploads.GetRow(reader, uploadSortOfPart(at.Sort))
+	up, ok, err := r.uploads.GetRow(reader, uploadSortKeyOfPart(at.Sort))
 	if err != nil || !ok {
 		return false, err
 	}
@@ -165,14 +165,14 @@ const partAttemptsMax = 10
 
 // admitUpload validates a coordinator's write of an upload or part row against the upload's state at this
 // replica.
-func (r *Rows) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, in uploadRow) error {
-	if err := r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK)); err != nil {
+func (r *Tables) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, in uploadRow) error {
+	if err := r.writeLocks.CheckWritable(&tx.Reader, bucketOf(at.PK)); err != nil {
 		return err
 	}
 	if in.Part != nil {
 		return r.admitPart(tx, at, old)
 	}
-	if _, _, ok := splitUpload(at.Sort); !ok {
+	if _, _, ok := parseUploadSortKey(at.Sort); !ok {
 		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
 	if old == nil { // either the upload ended and was collected, or this replica missed its creation
@@ -196,11 +196,11 @@ func (r *Rows) admitUpload(tx *replica.Tx, at replica.Address, old *uploadRow, i
 }
 
 // admitPart validates a part attempt against its upload's row, which arrived in the same batch.
-func (r *Rows) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) error {
+func (r *Tables) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) error {
 	if old != nil {
 		return nil
 	}
-	up, ok, err := r.uploads.Get(&tx.Reader, uploadSortOfPart(at.Sort))
+	up, ok, err := r.uploads.Get(&tx.Reader, uploadSortKeyOfPart(at.Sort))
 	if err != nil {
 		return err
 	}
@@ -226,15 +226,15 @@ func (r *Rows) admitPart(tx *replica.Tx, at replica.Address, old *uploadRow) err
 // admitRecompletion refuses a later timestamp for an upload that another CompleteUpload call has already
 // completed, if a newer write has since overwritten the object. Accepting it would resurrect the overwritten
 // object.
-func (r *Rows) admitRecompletion(tx *replica.Tx, at replica.Address, done version) error {
-	k, _, ok := splitUpload(at.Sort)
+func (r *Tables) admitRecompletion(tx *replica.Tx, at replica.Address, done version) error {
+	k, _, ok := parseUploadSortKey(at.Sort)
 	if !ok {
 		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
 	now, ok, err := r.objects.Get(&tx.Reader, []byte(k))
 	head := now.Winner.head()
 	if err == nil && !ok {
-		head, err = collectedHead(&tx.Reader)
+		head, err = assumedHeadOfMissingRow(&tx.Reader)
 	}
 	if err != nil || now.Winner.ID == done.ID || head.Compare(done.head()) < 0 ||
 		ok && head.Stamp == done.Stamp {
@@ -291,9 +291,9 @@ func escapedKeyLen(sort []byte) int {
 	return len(sort)
 }
 
-// keyOf returns the object key at the start of a composite sort key. It does not apply to object rows, whose
+// objectKeyOf returns the object key at the start of a composite sort key. It does not apply to object rows, whose
 // sort keys are not escaped.
-func keyOf(sort []byte) Key { return Key(unescapePrefix(sort[:escapedKeyLen(sort)])) }
+func objectKeyOf(sort []byte) Key { return Key(unescapePrefix(sort[:escapedKeyLen(sort)])) }
 
 // skipParts returns the sort key that follows all part attempts of an upload, or nil if sort is not the key
 // of a part attempt.
@@ -305,8 +305,8 @@ func skipParts(sort []byte) []byte {
 	return append(bytes.Clone(sort[:n]), sortPart+1)
 }
 
-// splitUpload parses the sort key of an upload row; ok is false for a part attempt.
-func splitUpload(sort []byte) (k Key, id UploadID, ok bool) {
+// parseUploadSortKey parses the sort key of an upload row; ok is false for a part attempt.
+func parseUploadSortKey(sort []byte) (k Key, id UploadID, ok bool) {
 	n := len(sort) - len(id) - 1
 	if n < 2 || sort[len(sort)-1] != sortUpload {
 		return "", id, false
@@ -321,12 +321,12 @@ func splitUpload(sort []byte) (k Key, id UploadID, ok bool) {
 // uploadPrefix returns the sort key prefix shared by an upload and its part attempts.
 func uploadPrefix(k Key, id UploadID) []byte { return append(escapeKey(k), id[:]...) }
 
-func uploadSort(k Key, id UploadID) []byte { return append(uploadPrefix(k, id), sortUpload) }
+func uploadSortKey(k Key, id UploadID) []byte { return append(uploadPrefix(k, id), sortUpload) }
 
 // partSuffixLen is the number of bytes after the upload ID in the sort key of a part attempt.
 const partSuffixLen = 1 + 2 + len(block.Owner{})
 
-func partSort(k Key, id UploadID, number int, owner block.Owner) []byte {
+func partSortKey(k Key, id UploadID, number int, owner block.Owner) []byte {
 	s := append(uploadPrefix(k, id), sortPart)
 	return append(binary.BigEndian.AppendUint16(s, uint16(number)), owner[:]...)
 }
@@ -338,20 +338,20 @@ func partsRange(k Key, id UploadID, first, last int) (start, end []byte) {
 	return start, binary.BigEndian.AppendUint16(slices.Clip(base), uint16(last+1))
 }
 
-// uploadSortOfPart returns the sort key of the upload that a part attempt belongs to.
-func uploadSortOfPart(sort []byte) []byte {
+// uploadSortKeyOfPart returns the sort key of the upload that a part attempt belongs to.
+func uploadSortKeyOfPart(sort []byte) []byte {
 	return append(bytes.Clone(sort[:max(0, len(sort)-partSuffixLen)]), sortUpload)
 }
 
-// splitPartSort extracts the part number and owner from the sort key of a part attempt.
-func splitPartSort(sort []byte) (number int, owner block.Owner) {
+// parsePartSortKey extracts the part number and owner from the sort key of a part attempt.
+func parsePartSortKey(sort []byte) (number int, owner block.Owner) {
 	tail := sort[len(sort)-partSuffixLen+1:]
 	return int(binary.BigEndian.Uint16(tail)), block.Owner(tail[2:])
 }
 
-// collectedHead returns the head to assume for a key that has no row: a collected tombstone as new as the GC
+// assumedHeadOfMissingRow returns the head to assume for a key that has no row: a collected tombstone as new as the GC
 // watermark, which supersedes all versions up to that timestamp.
-func collectedHead(reader *replica.Reader) (h replica.Head, err error) {
+func assumedHeadOfMissingRow(reader *replica.Reader) (h replica.Head, err error) {
 	gc, err := reader.GCState()
 	if h.Stamp = gc.Watermark; h.Stamp > 0 {
 		h.ID = maxVersionID

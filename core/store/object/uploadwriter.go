@@ -45,8 +45,8 @@ func (e boundedTasks) spawn(name string, f func(context.Context) error) {
 	})
 }
 
-// acquireSlot waits until another block transfer may start, and fails if the group has failed. The caller
-// must call slots.Release(1) when the transfer ends.
+// acquireSlot waits until another block transfer may start, and fails if a task of the group has failed. The
+// caller must call slots.Release(1) when the transfer ends.
 func (e boundedTasks) acquireSlot(ctx context.Context) error {
 	if err := e.slots.Acquire(ctx, 1); err != nil {
 		return err
@@ -120,19 +120,19 @@ type uploadWriter struct {
 
 // pendingWrite tracks the write of a block or block list segment that the commit depends on. It is set when
 // the write is durable, or as soon as a block is only one copy short of its quorum.
-type pendingWrite = rt.Future[*block.Pending]
+type pendingWrite = rt.Future[*block.PendingBlock]
 
 // startWrite starts a write that the commit depends on.
 func (g *uploadWriter) startWrite(name string,
-	f func(ctx context.Context, pending func(block.Pending)) error) {
-	write := rt.NewFuture[*block.Pending](g.s.env)
+	f func(ctx context.Context, pending func(block.PendingBlock)) error) {
+	write := rt.NewFuture[*block.PendingBlock](g.s.env)
 	g.lock.Lock()
 	n := g.started
 	g.started++
 	g.writes[n] = write
 	g.lock.Unlock()
 	g.spawn(name, func(ctx context.Context) error {
-		err := asDefiniteFailure(f(ctx, func(p block.Pending) { write.Set(&p, nil) }))
+		err := asDefiniteFailure(f(ctx, func(p block.PendingBlock) { write.Set(&p, nil) }))
 		write.Set(nil, err)
 		if err == nil {
 			g.lock.Lock()
@@ -145,7 +145,7 @@ func (g *uploadWriter) startWrite(name string,
 
 // awaitPendingBlocks waits until every write is durable or is a block one copy short of its quorum, and
 // returns the blocks that are still short.
-func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.Pending, err error) {
+func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.PendingBlock, err error) {
 	g.lock.Lock()
 	order := slices.Sorted(maps.Keys(g.writes))
 	writes := make([]*pendingWrite, len(order))
@@ -182,7 +182,7 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
 	for buf := first; ; buf = nil {
 		if buf == nil {
-			if buf, eof, err = g.s.blocks.Fill(ctx, body, g.blockCapacity); err != nil {
+			if buf, eof, err = g.s.blocks.BufferUpload(ctx, body, g.blockCapacity); err != nil {
 				return err
 			}
 		}
@@ -210,7 +210,7 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 	buf.Data = g.s.encryptMessage(g.key, cipherScope{g.ref, g.scopeSize}, g.blocks, buf.Data)
 	h := block.HashOf(buf.Data)
 	g.s.env.Charge(rt.BLAKE3, len(buf.Data))
-	g.startWrite("put block", func(ctx context.Context, pending func(block.Pending)) error {
+	g.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
 		defer g.slots.Release(1)
 		defer buf.Release()
 		return g.s.blocks.Put(ctx, h, buf, g.ref, pending)
@@ -227,7 +227,7 @@ func (g *uploadWriter) appendHash(h block.Hash) error {
 	}
 	full, segment := contentRow{Hashes: g.hashes, Began: g.began}, g.blocks/segmentBlocks-1
 	g.hashes = nil
-	g.startWrite("put block list", func(ctx context.Context, _ func(block.Pending)) error {
+	g.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
 		return g.s.saveSegment(ctx, g.ref, segment, full)
 	})
 	return nil
@@ -239,7 +239,7 @@ func (g *uploadWriter) appendHash(h block.Hash) error {
 // durable, unless a monotonic read may have observed the first commit. size is the declared content length,
 // or -1 if unknown.
 func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func([]replica.Row,
-	*table.Speculative) error) error {
+	*table.SpeculativeCommit) error) error {
 	if err := checkContentLength(size, g.size); err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 		if err != nil {
 			return err
 		}
-		err = write(with, &table.Speculative{Preconditions: needs, Ready: ready})
+		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
 		g.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
 		case timedOut && !ready.Done() && table.ConsistencyOf(ctx) != table.Monotonic:
@@ -284,8 +284,8 @@ func (g *uploadWriter) lastSegment() ([]replica.Row, error) {
 	if len(g.hashes) == 0 {
 		return nil, nil
 	}
-	sort := contentSort([]byte(g.ref.Key), g.ref.Owner, (g.blocks-1)/segmentBlocks)
-	row, err := g.s.rows.contents.Row(sort, contentRow{Hashes: g.hashes})
+	sort := contentSortKey([]byte(g.ref.Key), g.ref.Owner, (g.blocks-1)/segmentBlocks)
+	row, err := g.s.rows.contents.EncodeRow(sort, contentRow{Hashes: g.hashes})
 	return []replica.Row{row}, err
 }
 

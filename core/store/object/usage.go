@@ -27,12 +27,13 @@ type Usage struct {
 // typicalRowBytes approximates the encoded size of an object, version or part row, excluding stored headers.
 const typicalRowBytes = 128
 
-// PartCharge returns the metadata bytes that one uploaded part of a key adds to the usage.
-func PartCharge(k Key) int64 { return replica.RowCharge(len(k), typicalRowBytes) }
+// PartQuotaBytes returns the metadata size, in bytes, that quotas count for one uploaded part of a key, in
+// addition to the part's content.
+func PartQuotaBytes(k Key) int64 { return replica.RowCharge(len(k), typicalRowBytes) }
 
-// EstimateCharge approximates the metadata bytes that one row of an object, a version, a delete marker or an
-// upload adds to the usage. The exact number is only known once the row is encoded.
-func EstimateCharge(k Key, headers []Header) int64 {
+// EstimateQuotaBytes approximates the metadata size, in bytes, that quotas count for one row of an object, a
+// version, a delete marker or an upload. The exact number is only known once the row is encoded.
+func EstimateQuotaBytes(k Key, headers []Header) int64 {
 	size := typicalRowBytes
 	for _, h := range headers {
 		size += len(h.Name) + len(h.Value)
@@ -40,8 +41,8 @@ func EstimateCharge(k Key, headers []Header) int64 {
 	return replica.RowCharge(len(k), size)
 }
 
-// AddVersion returns the sum of u and o.
-func (u Usage) AddVersion(o Usage) Usage {
+// Add returns the sum of u and o.
+func (u Usage) Add(o Usage) Usage {
 	return Usage{u.Objects + o.Objects, u.Versions + o.Versions, u.Bytes + o.Bytes, u.Uploads + o.Uploads,
 		u.UploadBytes + o.UploadBytes, u.Metadata + o.Metadata}
 }
@@ -51,8 +52,8 @@ func (u Usage) AddVersion(o Usage) Usage {
 //
 // Errors: *quorum.Error. Cost: 1 round trip, regardless of the number of objects.
 func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
-	all, err := s.tables.Usage(ctx, pkOf(b), "usage of bucket "+b.String(), table.Span{Table: replica.Object},
-		table.Span{Table: replica.Version}, table.Span{Table: replica.Upload})
+	all, err := s.tables.Usage(ctx, pkOf(b), "usage of bucket "+b.String(), table.UsageSpan{Table: replica.Object},
+		table.UsageSpan{Table: replica.Version}, table.UsageSpan{Table: replica.Upload})
 	if err != nil {
 		return Usage{}, err
 	}

@@ -14,7 +14,7 @@ func (c *testCluster) uses(when string, want Usage) {
 	c.T.Helper()
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {
-			recount, err := s.Holdings()
+			recount, err := s.Inventory()
 			if err != nil {
 				return err
 			}

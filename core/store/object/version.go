@@ -21,10 +21,9 @@ const NullVersion = "null"
 // ErrBadVersion means that a version ID is malformed.
 var ErrBadVersion = errors.New("invalid version id")
 
-// retryOnVersioningChange calls write with the expected versioning state as, and again if replicas report a
-// different one.
-// Some replicas may have stored a plain write that others rejected, so the outcome of a failed retry is
-// unknown. The rejection of a conditional write is final.
+// retryOnVersioningChange calls write with the bucket's expected versioning state, and again if replicas
+// report a different state. Some replicas may have stored a plain write that others rejected, so the outcome
+// of a failed retry is unknown. The rejection of a conditional write is final.
 func retryOnVersioningChange(versioning bucket.Versioning, conditional bool,
 	write func(bucket.Versioning) error) error {
 	const triesMax = 4 // exceeded only while the versioning state keeps changing
@@ -32,7 +31,7 @@ func retryOnVersioningChange(versioning bucket.Versioning, conditional bool,
 		err := write(versioning)
 		actual, ok := bucket.RequiredVersioning(err)
 		if try > 1 && !conditional {
-			err = quorum.Incomplete("object", err)
+			err = quorum.WrapPartialFailure("object", err)
 		}
 		if !ok || try == triesMax {
 			return err
@@ -62,8 +61,8 @@ func (v version) orderKey() (p versionOrder) {
 	return p
 }
 
-// versionName returns the client-visible version ID, or "" for an unversioned object.
-func (v version) versionName() string {
+// s3VersionID returns the client-visible version ID, or "" for an unversioned object.
+func (v version) s3VersionID() string {
 	switch v.Versioning {
 	case bucket.Unversioned:
 		return ""
@@ -78,8 +77,8 @@ func (v version) versionName() string {
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-// isConditionalName reports whether a version ID belongs to a conditionally written version.
-func isConditionalName(name string) bool {
+// isConditionalVersionID reports whether a version ID belongs to a conditionally written version.
+func isConditionalVersionID(name string) bool {
 	return len(name) == base64.RawURLEncoding.EncodedLen(len(versionOrder{}))
 }
 
@@ -92,10 +91,10 @@ const (
 	sortOrder = 1
 )
 
-// versionSort returns the sort key of the version row for a client-visible version ID.
+// versionSortKey returns the sort key of the version row for a client-visible version ID.
 //
 // Errors: ErrBadVersion.
-func versionSort(k Key, name string) ([]byte, error) {
+func versionSortKey(k Key, name string) ([]byte, error) {
 	if name == NullVersion {
 		return append(escapeKey(k), sortNull), nil
 	}
@@ -128,31 +127,31 @@ func (v version) sortKey(k Key) []byte {
 func (s *Store) buildRows(k Key, v version) (rows []replica.Row, err error) {
 	object := objectRow{Winner: v}
 	if v.Versioning != bucket.Unversioned {
-		row, err := s.rows.versions.Row(v.sortKey(k), object)
+		row, err := s.rows.versions.EncodeRow(v.sortKey(k), object)
 		if err != nil {
 			return nil, err
 		}
-		if rows = append(rows, row); v.head().Conditional() {
+		if rows = append(rows, row); v.head().IsConditional() {
 			object.Lasted = v.head().Position()
 		}
 	}
-	row, err := s.rows.objects.Row([]byte(k), object)
+	row, err := s.rows.objects.EncodeRow([]byte(k), object)
 	return append(rows, row), err
 }
 
-// stampHistory records the timestamps of a write that is retried with later timestamps until it is the
-// newest.
-type stampHistory struct{ stamps []hlc.Stamp }
+// attemptStamps records the timestamps of the earlier attempts of a write. Each retry with a later timestamp
+// gives the version a new ID, so the earlier IDs must be marked as moved.
+type attemptStamps struct{ stamps []hlc.Stamp }
 
 // buildAttemptRows returns the rows for an attempt that has just been given a timestamp. They include a
 // stateMoved record under the version ID of each earlier attempt.
-func (r *stampHistory) buildAttemptRows(s *Store, k Key, v version) (rows []replica.Row, err error) {
+func (r *attemptStamps) buildAttemptRows(s *Store, k Key, v version) (rows []replica.Row, err error) {
 	if v.Versioning == bucket.Versioned {
 		earlier := r.stamps
 		r.stamps = append(r.stamps, v.Stamp)
 		for _, stamp := range earlier {
 			old := version{ID: v.ID, Stamp: stamp, State: stateMoved, Versioning: v.Versioning, Amended: v.head()}
-			row, err := s.rows.versions.Row(old.sortKey(k), objectRow{Winner: old})
+			row, err := s.rows.versions.EncodeRow(old.sortKey(k), objectRow{Winner: old})
 			if err != nil {
 				return nil, err
 			}
@@ -165,8 +164,8 @@ func (r *stampHistory) buildAttemptRows(s *Store, k Key, v version) (rows []repl
 
 // registerVersions registers the version table. It uses the same row type as the object table, but replicas
 // do not vote on timestamps: a version is written once and changed only by conditional writes.
-func (r *Rows) registerVersions(to *replica.Registry) {
-	r.versions = replica.Register(to, replica.Def[objectRow]{ID: replica.Version, Name: "version",
+func (r *Tables) registerVersions(to *replica.Registry) {
+	r.versions = replica.Register(to, replica.TableDef[objectRow]{ID: replica.Version, Name: "version",
 		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: objectRow.joinVersion,
 		VoteHooks: replica.VoteHooks[objectRow]{
 			Last:    func(o objectRow) replica.Head { return o.Winner.head() },
@@ -175,11 +174,11 @@ func (r *Rows) registerVersions(to *replica.Registry) {
 		},
 		ListHooks: replica.ListHooks[objectRow]{
 			Live:    func(o objectRow) bool { return o.Winner.isListable() },
-			Project: objectRow.projectForListing, Summary: versionSummary, Foldable: escapedKeyLen,
+			Project: objectRow.projectForListing, Summary: projectEncodedVersion, Foldable: escapedKeyLen,
 		},
 		PartHooks: replica.PartHooks[objectRow]{
 			Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {
-				return r.forEachContentRow(reader, []byte(keyOf(at.Sort)), o.Winner, f)
+				return r.forEachContentRow(reader, []byte(objectKeyOf(at.Sort)), o.Winner, f)
 			},
 		},
 		GCHooks: replica.GCHooks[objectRow]{
@@ -190,29 +189,29 @@ func (r *Rows) registerVersions(to *replica.Registry) {
 			Validate: r.admitVersion, OnMerge: r.onVersionMerge,
 			OnRepair: func(tx *replica.Tx, at replica.Address, is *objectRow) error {
 				r.versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
-				return r.markKeyContent(tx, []byte(keyOf(at.Sort)))
+				return r.markKeyContentAsGarbage(tx, []byte(objectKeyOf(at.Sort)))
 			},
 			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
-				return r.verifyObject(reader, []byte(keyOf(at.Sort)), o)
+				return r.verifyObject(reader, []byte(objectKeyOf(at.Sort)), o)
 			},
 		},
 		SpaceHooks: replica.SpaceHooks[objectRow]{Usage: usageOfVersion},
 	})
 }
 
-// versionSummary is like objectSummary for version rows, for which delete markers also count as live.
-func versionSummary(dst, row []byte) (projected []byte, live bool, err error) {
-	dst, live, err = objectSummary(dst, row)
+// projectEncodedVersion is like projectEncodedObject for version rows, for which delete markers also count as live.
+func projectEncodedVersion(dst, row []byte) (projected []byte, live bool, err error) {
+	dst, live, err = projectEncodedObject(dst, row)
 	return dst, live || versionState(replica.PickUint(row, 1, 3)) == stateMarker, err
 }
 
 // admitObject refuses a coordinator's write to a closed bucket, or a write that assumed the wrong versioning
 // state.
-func (r *Rows) admitObject(tx *replica.Tx, at replica.Address, _ *objectRow, in objectRow) error {
+func (r *Tables) admitObject(tx *replica.Tx, at replica.Address, _ *objectRow, in objectRow) error {
 	if v := in.Winner; tx.Origin() != replica.Coordinator || v.Amended != (replica.Head{}) {
-		return r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
+		return r.writeLocks.CheckWritable(&tx.Reader, bucketOf(at.PK))
 	}
-	return r.writeLocks.AdmitObject(&tx.Reader, bucketOf(at.PK), in.Winner.Versioning)
+	return r.writeLocks.CheckObjectWritable(&tx.Reader, bucketOf(at.PK), in.Winner.Versioning)
 }
 
 // refusedVersionChange is the code with which a replica refuses to delete or amend a version.
@@ -220,16 +219,16 @@ const refusedVersionChange = "version-change"
 
 // admitVersion validates a coordinator's write of a version row against the version's object lock and the
 // bucket's write lock.
-func (r *Rows) admitVersion(tx *replica.Tx, at replica.Address, old *objectRow, in objectRow) error {
+func (r *Tables) admitVersion(tx *replica.Tx, at replica.Address, old *objectRow, in objectRow) error {
 	if old != nil && old.Winner.head().Compare(in.Winner.head()) < 0 {
-		if err := r.checkReplace(Key(keyOf(at.Sort)), old.Winner, in.Winner); err != nil {
+		if err := r.checkLockAllowsChange(Key(objectKeyOf(at.Sort)), old.Winner, in.Winner); err != nil {
 			return &replica.Refusal{Code: refusedVersionChange, Msg: err.Error()}
 		}
 	}
 	if in.isTombstone() && in.Applied != 0 { // clearing a pending deletion is allowed even after the bucket is deleted
 		return nil
 	}
-	return r.writeLocks.Admit(&tx.Reader, bucketOf(at.PK))
+	return r.writeLocks.CheckWritable(&tx.Reader, bucketOf(at.PK))
 }
 
 // asNullVersion converts an unversioned object into the null version, for when a versioned write overwrites
@@ -244,7 +243,7 @@ func (v version) asNullVersion() version {
 
 // retireVersion handles the replacement of loser by winner in an object row. It keeps loser as a noncurrent
 // version if versioning requires that, and otherwise discards its content.
-func (r *Rows) retireVersion(tx *replica.Tx, key []byte, loser, winner version) error {
+func (r *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner version) error {
 	if loser.ID == winner.ID || loser.State == 0 {
 		return nil
 	}
@@ -266,7 +265,7 @@ func (r *Rows) retireVersion(tx *replica.Tx, key []byte, loser, winner version) 
 
 // onVersionMerge is the merge hook of the version table. It discards the content of a deleted version or an
 // overwritten null version, maintains the repair flags, and records the change in the feed.
-func (r *Rows) onVersionMerge(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
+func (r *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
 	losers := []version{in.Winner}
 	if old != nil {
 		losers = append(losers, old.Winner)
@@ -275,7 +274,8 @@ func (r *Rows) onVersionMerge(tx *replica.Tx, at replica.Address, old *objectRow
 		if joined.Winner.State == stateMoved && loser.exists() && !loser.Multipart {
 			// Keep the content for the row under the new ID, but mark it as possible garbage: that row is
 			// lost if only one replica had it.
-			err := r.markUnreferenced(tx, []byte(keyOf(at.Sort)), block.Owner(loser.ID), joined.Winner.head().Stamp)
+			err := r.markUnreferenced(tx, []byte(objectKeyOf(at.Sort)), block.Owner(loser.ID),
+				joined.Winner.head().Stamp)
 			if err != nil {
 				return err
 			}
@@ -286,7 +286,7 @@ func (r *Rows) onVersionMerge(tx *replica.Tx, at replica.Address, old *objectRow
 		// A write that raced with a versioning change may have left a null version that shares content with
 		// its real version.
 		unreferenced := loser.Versioning == bucket.Suspended
-		if err := r.discardUnlessCurrent(tx, []byte(keyOf(at.Sort)), loser, joined.Winner.head().Stamp,
+		if err := r.discardUnlessCurrent(tx, []byte(objectKeyOf(at.Sort)), loser, joined.Winner.head().Stamp,
 			unreferenced); err != nil {
 			return err
 		}
@@ -295,26 +295,26 @@ func (r *Rows) onVersionMerge(tx *replica.Tx, at replica.Address, old *objectRow
 		r.versions.SetFlag(tx, at.Sort, joined.Winner.Pending)
 	}
 	if tx.Origin() != replica.Coordinator || in.Winner.Amended != (replica.Head{}) {
-		r.flagObject(tx, []byte(keyOf(at.Sort)))
+		r.flagObjectRowIfStale(tx, []byte(objectKeyOf(at.Sort)))
 	}
 	if in.Applied != 0 && old != nil && old.Winner.head().Compare(in.Winner.head()) >= 0 {
 		return nil // clearing Pending is not a client-visible change
 	}
-	return r.recordChange(tx, at, []byte(keyOf(at.Sort)), old, in.Winner)
+	return r.recordChange(tx, at, []byte(objectKeyOf(at.Sort)), old, in.Winner)
 }
 
 // onVersionCollect discards the content of a version row that is removed because other replicas have already
 // collected it.
-func (r *Rows) onVersionCollect(tx *replica.Tx, at replica.Address, old objectRow) error {
+func (r *Tables) onVersionCollect(tx *replica.Tx, at replica.Address, old objectRow) error {
 	if !old.Winner.exists() {
 		return nil
 	}
-	return r.discardUnlessCurrent(tx, []byte(keyOf(at.Sort)), old.Winner, tx.Now(), true)
+	return r.discardUnlessCurrent(tx, []byte(objectKeyOf(at.Sort)), old.Winner, tx.Now(), true)
 }
 
 // discardUnlessCurrent discards the content of a deleted version, unless the local object row still holds
 // that version.
-func (r *Rows) discardUnlessCurrent(tx *replica.Tx, key []byte, v version, at hlc.Stamp, unreferenced bool) error {
+func (r *Tables) discardUnlessCurrent(tx *replica.Tx, key []byte, v version, at hlc.Stamp, unreferenced bool) error {
 	object, _, err := r.objects.Get(&tx.Reader, key)
 	if err != nil || object.Winner.ID == v.ID && object.Winner.exists() {
 		return err
@@ -326,7 +326,7 @@ func (r *Rows) discardUnlessCurrent(tx *replica.Tx, key []byte, v version, at hl
 // none.
 //
 // Cost: a scan of all versions of the key.
-func (r *Rows) findVersionByOwner(reader *replica.Reader, key []byte, owner block.Owner) (sort []byte, err error) {
+func (r *Tables) findVersionByOwner(reader *replica.Reader, key []byte, owner block.Owner) (sort []byte, err error) {
 	prefix := escapeKey(Key(key))
 	failed := r.versions.ScanRows(reader, prefix, prefixEnd(prefix), func(row replica.Row) bool {
 		var o objectRow

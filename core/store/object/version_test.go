@@ -23,12 +23,12 @@ import (
 func (c *testCluster) setVersioning(as bucket.Versioning) { c.T.Helper(); c.setBucket(as, 0) }
 
 // setBucket is setVersioning that also says who takes the changes.
-func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.Consumer) {
+func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.ChangeConsumers) {
 	c.T.Helper()
 	value, err := codec.Marshal(struct {
-		Count      uint64            `cbor:"1,keyasint"`
-		Versioning bucket.Versioning `cbor:"4,keyasint"`
-		Consumers  bucket.Consumer   `cbor:"5,keyasint"`
+		Count      uint64                 `cbor:"1,keyasint"`
+		Versioning bucket.Versioning      `cbor:"4,keyasint"`
+		Consumers  bucket.ChangeConsumers `cbor:"5,keyasint"`
 	}{uint64(c.Sched.Now()), as, consumers})
 	if err != nil {
 		c.T.Fatal(err)
@@ -56,7 +56,7 @@ func (n *testNode) writes(k Key, data string) (version string) {
 func (n *testNode) removes(k Key, version string) (r RemoveResult) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
-		r = s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version}})[0]
+		r = s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k, Version: version}})[0]
 		return r.Err
 	})
 	return r
@@ -281,7 +281,7 @@ func (c *testCluster) together(all ...func(context.Context, *Store) error) {
 
 func removing(k Key, version string) func(context.Context, *Store) error {
 	return func(ctx context.Context, s *Store) error {
-		return s.Remove(ctx, plainBucket, []Removal{{Key: k, Version: version}})[0].Err
+		return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k, Version: version}})[0].Err
 	}
 }
 
@@ -335,7 +335,7 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	for _, size := range []int{10, 50 * kib} {
 		k := Key(fmt.Sprint(size))
 		data := string(content(1, size))
-		ahead := version{ID: VersionID{1}, Stamp: a.now().AddVersion(time.Second), State: stateMarker,
+		ahead := version{ID: VersionID{1}, Stamp: a.now().Add(time.Second), State: stateMarker,
 			Versioning: bucket.Versioned}
 		for _, n := range c.nodes {
 			n.merge(k, ahead, nil)
@@ -495,7 +495,7 @@ func TestVersionReadsAtEachConsistency(t *testing.T) {
 	a.writes("k", "new")
 	a.writes("gone", "x")
 	gone := a.removes("gone", "").Version
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.Run(time.Second)
 	for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
 		late.must(func(ctx context.Context, s *Store) error {
@@ -532,8 +532,8 @@ func TestOrderOfVersions(t *testing.T) {
 		if got := bytes.Compare(b.sortKey("k"), a.sortKey("k")); got != order {
 			t.Fatalf("%+v and %+v: order %d, sort keys %d", a, b, order, got)
 		}
-		if sort, err := versionSort("k", a.versionName()); err != nil || !bytes.Equal(sort, a.sortKey("k")) {
-			t.Fatalf("%q leads to %x, %v", a.versionName(), sort, err)
+		if sort, err := versionSortKey("k", a.s3VersionID()); err != nil || !bytes.Equal(sort, a.sortKey("k")) {
+			t.Fatalf("%q leads to %x, %v", a.s3VersionID(), sort, err)
 		}
 	})
 }

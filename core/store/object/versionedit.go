@@ -15,8 +15,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// versionEdit is an amendment or deletion of one version, in three steps: decideEdit changes the version row
-// and marks it as pending, applyEdit brings the object row up to date, and clearPending removes the mark.
+// versionEdit is an amendment or deletion of one version, in three steps: decideVersionEdit changes the version row
+// and marks it as pending, applyEditToObjectRow brings the object row up to date, and clearPending removes the mark.
 //
 // Source: DESIGN.md, "Changes of versions".
 type versionEdit struct {
@@ -25,19 +25,19 @@ type versionEdit struct {
 	name   string
 	// onlyCurrent makes the edit fail with errStateChanged unless the version is the key's current version.
 	onlyCurrent bool
-	// currentRead is a read of the object row that runs concurrently with the first round trip of decideEdit.
+	// currentRead is a read of the object row that runs concurrently with the first round trip of decideVersionEdit.
 	currentRead *rt.Future[version]
 	// result is the version row after the edit, or the row that caused the edit to fail.
-	result versionSnapshot
+	result versionWithContent
 }
 
-// newEdit creates a version edit and starts its read of the object row.
-func (s *Store) newEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
+// startVersionEdit creates a version edit and starts its read of the object row.
+func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
 	e := &versionEdit{bucket: b, key: k, name: name, currentRead: rt.NewFuture[version](s.env)}
 	s.group.Go("read current version", func(context.Context) error {
 		var v version
 		err := rt.Guard(s.env, "read current version", func() (err error) {
-			v, err = s.readCurrent(ctx, b, k)
+			v, err = s.readCurrentVersion(ctx, b, k)
 			return err
 		})
 		e.currentRead.Set(v, err)
@@ -46,27 +46,27 @@ func (s *Store) newEdit(ctx context.Context, b bucket.BucketID, k Key, name stri
 	return e
 }
 
-// decideEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
+// decideVersionEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
 // A refusal reveals the version's latest change, so that change is finished before the error is returned.
 //
-// Errors: as rewriteRow; ErrLocked; errStateChanged; ErrNoSuchVersion if the version was already deleted.
+// Errors: as updateRowConditionally; ErrLocked; errStateChanged; ErrNoSuchVersion if the version was already deleted.
 // Cost: 2 round trips.
-func (s *Store) decideEdit(ctx context.Context, e *versionEdit, change func(*version) error) error {
+func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change func(*version) error) error {
 	decide := func() (err error) {
-		e.result, err = s.rewriteRow(ctx, e.bucket, e.key, e.name, func(v *version) error {
+		e.result, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *version) error {
 			now := *v
 			v.Bypass, v.Pending = false, true
 			if err := change(v); err != nil {
 				return err
 			}
-			return s.rows.checkReplace(e.key, now, *v)
-		}, func(found versionSnapshot) error { return s.prepareObject(ctx, e, found) })
+			return s.rows.checkLockAllowsChange(e.key, now, *v)
+		}, func(found versionWithContent) error { return s.prepareObjectRowForEdit(ctx, e, found) })
 		return err
 	}
 	ctx = table.WithConsistency(ctx, table.ReadAfterWrite)
 	err := decide()
-	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && isConditionalName(e.name) {
-		if err = s.finishCreation(ctx, e.bucket, e.key); err == nil {
+	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && isConditionalVersionID(e.name) {
+		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
 			err = decide()
 		}
 	}
@@ -79,15 +79,15 @@ func (s *Store) decideEdit(ctx context.Context, e *versionEdit, change func(*ver
 	return err
 }
 
-// prepareObject waits for the read of the object row before a version edit is proposed. If the version's
-// original write reached too few replicas, prepareObject first writes it to a quorum; otherwise its object
+// prepareObjectRowForEdit waits for the read of the object row before a version edit is proposed. If the version's
+// original write reached too few replicas, prepareObjectRowForEdit first writes it to a quorum; otherwise its object
 // row could propagate after the edit and undo it.
-func (s *Store) prepareObject(ctx context.Context, e *versionEdit, found versionSnapshot) error {
+func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, found versionWithContent) error {
 	now, err := e.currentRead.Get(ctx)
 	switch {
 	case err != nil:
 		return err
-	case e.onlyCurrent && (!now.exists() || now.rowName() != e.name):
+	case e.onlyCurrent && (!now.exists() || now.rowVersionID() != e.name):
 		return errStateChanged
 	case found.Versioning != bucket.Versioned || found.Amended != (replica.Head{}) ||
 		now.head().Compare(found.head()) >= 0:
@@ -98,31 +98,31 @@ func (s *Store) prepareObject(ctx context.Context, e *versionEdit, found version
 		return err
 	}
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(e.key), PK: pkOf(e.bucket),
-		Origin: replica.WriteBack, Items: []table.Item{{With: slices.Concat(found.content, rows)}}})
+		Origin: replica.WriteBack, Items: []table.WriteItem{{With: slices.Concat(found.content, rows)}}})
 	return err
 }
 
-// applyEdit brings the object row up to date after an edit has been decided.
+// applyEditToObjectRow brings the object row up to date after an edit has been decided.
 //
-// Errors: as reconcileObject. Cost: 1 round trip, and one more if the current version was deleted.
-func (s *Store) applyEdit(ctx context.Context, e *versionEdit) error {
+// Errors: as reconcileObjectRow. Cost: 1 round trip, and one more if the current version was deleted.
+func (s *Store) applyEditToObjectRow(ctx context.Context, e *versionEdit) error {
 	now, err := e.currentRead.Get(ctx)
-	for ; err == nil && now.outdatedBy(e.result.version); now, err = s.readCurrent(ctx, e.bucket, e.key) {
-		if err := s.advanceObject(ctx, e.bucket, e.key, now, e.result); !errors.Is(err, errStateChanged) {
+	for ; err == nil && now.outdatedBy(e.result.version); now, err = s.readCurrentVersion(ctx, e.bucket, e.key) {
+		if err := s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err, errStateChanged) {
 			return err
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return s.reconcileObject(ctx, e.bucket, e.key, now)
+	return s.reconcileObjectRow(ctx, e.bucket, e.key, now)
 }
 
 // editVersion amends an existing version, and also the object row if the version is current.
 //
-// Errors: as decideEdit; *DeleteMarkerError. Cost: 3 round trips.
+// Errors: as decideVersionEdit; *DeleteMarkerError. Cost: 3 round trips.
 func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*version)) error {
-	err := s.decideEdit(ctx, e, func(v *version) error {
+	err := s.decideVersionEdit(ctx, e, func(v *version) error {
 		if !v.exists() {
 			return v.notFoundError(e.key, e.name)
 		}
@@ -132,10 +132,10 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*ve
 	if err != nil {
 		return err
 	}
-	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEdit(ctx, e) },
+	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEditToObjectRow(ctx, e) },
 		func(ctx context.Context) error { return s.saveLockedVersion(ctx, e) })
 	if err != nil {
-		return quorum.Incomplete("version of object "+quoteKey(e.key), err)
+		return quorum.WrapPartialFailure("version of object "+quoteKey(e.key), err)
 	}
 	s.clearPendingLater(e.bucket, []*versionEdit{e})
 	return nil
@@ -147,7 +147,7 @@ func (s *Store) saveLockedVersion(ctx context.Context, e *versionEdit) error {
 	if !e.result.LockChanged {
 		return nil
 	}
-	row, err := s.rows.versions.Row(e.result.sortKey(e.key), objectRow{Winner: e.result.version})
+	row, err := s.rows.versions.EncodeRow(e.result.sortKey(e.key), objectRow{Winner: e.result.version})
 	if err != nil {
 		return err
 	}
@@ -161,9 +161,9 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 	for _, e := range edits {
 		v := e.result.version
 		v.Pending = false
-		w.Items = append(w.Items, table.Item{With: e.result.content, Unvoted: true,
+		w.Items = append(w.Items, table.WriteItem{With: e.result.content, Unvoted: true,
 			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				row, err := s.rows.versions.Row(v.sortKey(e.key), objectRow{Winner: v, Applied: stamp})
+				row, err := s.rows.versions.EncodeRow(v.sortKey(e.key), objectRow{Winner: v, Applied: stamp})
 				return []replica.Row{row}, err
 			}})
 	}
@@ -175,7 +175,7 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 	return nil
 }
 
-// clearPendingLater runs clearPending in the background. If it fails, the replicas' versionJob clears the
+// clearPendingLater runs clearPending in the background. If it fails, the replicas' versionRepairJob clears the
 // marks instead.
 func (s *Store) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
 	s.group.Go("clear pending versions", func(ctx context.Context) error {

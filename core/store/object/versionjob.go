@@ -24,18 +24,18 @@ const (
 	versionJobTasks = 16
 )
 
-// flagObject flags an object row for repair while it disagrees with the key's local version rows. This
-// catches unacknowledged writes that arrive after a version change has finished. A corrupt row must not fail
-// the merge of another row, so a read error only sets the flag.
-func (r *Rows) flagObject(tx *replica.Tx, key []byte) {
+// flagObjectRowIfStale flags an object row for background repair if it disagrees with the key's local version
+// rows, and clears the flag otherwise. This catches unacknowledged writes that arrive after a version change
+// has finished. A corrupt row must not fail the merge of another row, so a read error only sets the flag.
+func (r *Tables) flagObjectRowIfStale(tx *replica.Tx, key []byte) {
 	if tx.Origin() != replica.Bootstrap { // during bootstrap, version rows arrive long after the object row
-		differs, err := r.objectDisagrees(&tx.Reader, Key(key))
+		differs, err := r.isObjectRowStale(&tx.Reader, Key(key))
 		r.objects.SetFlag(tx, key, differs || err != nil)
 	}
 }
 
-// objectDisagrees reports whether the local object row of a key is outdated or hides a newer version.
-func (r *Rows) objectDisagrees(reader *replica.Reader, k Key) (bool, error) {
+// isObjectRowStale reports whether the local object row of a key is outdated or hides a newer version.
+func (r *Tables) isObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 	object, _, err := r.objects.Get(reader, []byte(k))
 	now := object.Winner
 	if err == nil && now.isListable() {
@@ -54,36 +54,36 @@ func (r *Rows) objectDisagrees(reader *replica.Reader, k Key) (bool, error) {
 			return true
 		}
 		row, err = r.versions.Decode(raw.Value)
-		hides = now.hidesNewer(row.Winner) || now.missedWrite(row.Winner)
+		hides = now.hidesNewerVersion(row.Winner) || now.missedWriteOf(row.Winner)
 		// the null version sorts first, so continue past it
 		return err == nil && !hides && row.Winner.Versioning != bucket.Versioned
 	})
 	return hides, errors.Join(failed, err)
 }
 
-// versionJob repairs the object and version rows that remain flagged on this node.
-type versionJob struct {
+// versionRepairJob repairs the object and version rows that remain flagged on this node.
+type versionRepairJob struct {
 	s           *Store
 	job         *job.Job
 	lastFlagged map[string]bool // rows that were flagged in the previous pass
 }
 
-func newVersionJob(s *Store, jobs *job.Registry) *versionJob {
-	return &versionJob{s: s, job: jobs.New(VersionJob, "version changes finished")}
+func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
+	return &versionRepairJob{s: s, job: jobs.NewJob(VersionJob, "version changes finished")}
 }
 
-func (j *versionJob) nextInterval() time.Duration {
+func (j *versionRepairJob) nextInterval() time.Duration {
 	return rt.Jitter(j.s.env.Rand("object/versions"), versionJobInterval)
 }
 
-func (j *versionJob) runPass(ctx context.Context) error {
+func (j *versionRepairJob) runPass(ctx context.Context) error {
 	seen := map[string]bool{}
 	var due []func(context.Context) error
 	for _, kind := range []struct {
 		table  *replica.Table[objectRow]
 		repair func(context.Context, replica.Address) error
-	}{{j.s.rows.versions, j.s.repairVersion}, {j.s.rows.objects, j.s.repairObject}} {
-		flagged, err := kind.table.Flagged(j.s.tables.Store)
+	}{{j.s.rows.versions, j.s.finishPendingVersionEdit}, {j.s.rows.objects, j.s.repairObjectRow}} {
+		flagged, err := kind.table.FlaggedRows(j.s.tables.Store)
 		if err != nil {
 			return err
 		}
@@ -104,14 +104,15 @@ func (j *versionJob) runPass(ctx context.Context) error {
 			defer cancel()
 			err := due[i](ctx)
 			if err == nil {
-				j.job.Add(1)
+				j.job.AddDone(1)
 			}
 			return err
 		})
 }
 
-// repairVersion finishes the pending change of a version.
-func (s *Store) repairVersion(ctx context.Context, at replica.Address) error {
+// finishPendingVersionEdit completes an amendment or deletion of a version that its coordinator abandoned: it
+// updates the object row and clears the version's Pending mark.
+func (s *Store) finishPendingVersionEdit(ctx context.Context, at replica.Address) error {
 	var local objectRow
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
@@ -123,27 +124,27 @@ func (s *Store) repairVersion(ctx context.Context, at replica.Address) error {
 	if err != nil || !local.Winner.Pending {
 		return err
 	}
-	e := &versionEdit{bucket: bucketOf(at.PK), key: keyOf(at.Sort)}
-	if e.result, err = s.readVersion(ctx, e.bucket, e.key, local.Winner.rowName()); err != nil {
+	e := &versionEdit{bucket: bucketOf(at.PK), key: objectKeyOf(at.Sort)}
+	if e.result, err = s.readVersion(ctx, e.bucket, e.key, local.Winner.rowVersionID()); err != nil {
 		return err
 	}
 	if e.result.State == 0 { // anti-entropy will either copy the row to the other replicas or remove it here
 		return nil
 	}
-	if err := s.reconcileObject(ctx, e.bucket, e.key, e.result.version); err != nil {
+	if err := s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.version); err != nil {
 		return err
 	}
 	return s.clearPending(ctx, e.bucket, []*versionEdit{e})
 }
 
-// repairObject resets an object row to a copy of its key's newest version. The row stays flagged until this
+// repairObjectRow resets an object row to a copy of its key's newest version. The row stays flagged until this
 // replica's object and version rows agree.
-func (s *Store) repairObject(ctx context.Context, at replica.Address) error {
+func (s *Store) repairObjectRow(ctx context.Context, at replica.Address) error {
 	b, k := bucketOf(at.PK), Key(at.Sort)
 	differs := false
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
-		if differs, err = s.rows.objectDisagrees(&tx.Reader, k); err == nil {
+		if differs, err = s.rows.isObjectRowStale(&tx.Reader, k); err == nil {
 			s.rows.objects.SetFlag(tx, at.Sort, differs)
 		}
 		return err
@@ -151,30 +152,30 @@ func (s *Store) repairObject(ctx context.Context, at replica.Address) error {
 	if err != nil || !differs {
 		return err
 	}
-	if err := s.reconcileObject(ctx, b, k, version{}); err != nil {
+	if err := s.reconcileObjectRow(ctx, b, k, version{}); err != nil {
 		return err
 	}
-	now, err := s.readCurrent(ctx, b, k)
+	now, err := s.readCurrentVersion(ctx, b, k)
 	if err != nil {
 		return err
 	}
 	newest, err := s.newestVersion(ctx, b, k, version{}.sortKey(k))
-	if err == nil && now.missedWrite(newest.version) {
-		return s.completeWrite(ctx, at, newest.version)
+	if err == nil && now.missedWriteOf(newest.version) {
+		return s.restoreMissingObjectRow(ctx, at, newest.version)
 	}
-	if err != nil || !now.hidesNewer(newest.version) {
+	if err != nil || !now.hidesNewerVersion(newest.version) {
 		return err
 	}
-	if err := s.replaceObject(ctx, b, k, now, newest); !errors.Is(err, errStateChanged) {
+	if err := s.replaceObjectRow(ctx, b, k, now, newest); !errors.Is(err, errStateChanged) {
 		return err
 	}
 	return nil
 }
 
-// completeWrite stores locally the object row that was originally written together with version v. The row
+// restoreMissingObjectRow stores locally the object row that was originally written together with version v. The row
 // must keep its original head, because later conditional writes are ordered after it. Other replicas might
 // refuse such an old row, so each replica does this itself or receives the row through anti-entropy.
-func (s *Store) completeWrite(ctx context.Context, at replica.Address, v version) error {
+func (s *Store) restoreMissingObjectRow(ctx context.Context, at replica.Address, v version) error {
 	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		local, _, err := s.rows.versions.Get(&tx.Reader, v.sortKey(Key(at.Sort)))

@@ -20,10 +20,10 @@ func (t *Tables) Apply(ctx context.Context, pk []byte, rows []replica.Row) error
 // errCallerReturned aborts a conditional write after WriteIf has returned to its caller.
 var errCallerReturned = errors.New("the caller of the write has returned")
 
-// withRevocation wraps c.Check and c.Build so that they fail once revoke has been called. revoke waits for a
+// withRevocableCallbacks wraps c.Check and c.Build so that they fail once revoke has been called. revoke waits for a
 // call in progress. This is needed because a write can outlive its caller, while the callbacks share the
 // caller's variables.
-func (c Conditional) withRevocation(env rt.Env) (_ Conditional, revoke func()) {
+func (c ConditionalWrite) withRevocableCallbacks(env rt.Env) (_ ConditionalWrite, revoke func()) {
 	mutex, revoked := rt.NewMutex(env), false
 	unlessRevoked := func(f func() error) error {
 		if err := mutex.Lock(rt.Forever); err != nil {
@@ -36,7 +36,7 @@ func (c Conditional) withRevocation(env rt.Env) (_ Conditional, revoke func()) {
 		return f()
 	}
 	check, makeRows := c.Check, c.Build
-	c.Check = func(f *Fetched) error { return unlessRevoked(func() error { return check(f) }) }
+	c.Check = func(f *FetchResult) error { return unlessRevoked(func() error { return check(f) }) }
 	c.Build = func(h replica.Head) (rows []replica.Row, err error) {
 		err = unlessRevoked(func() (err error) { rows, err = makeRows(h); return err })
 		return rows, err

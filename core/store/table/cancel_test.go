@@ -34,7 +34,7 @@ func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	n := c.nodes[0]
 	n.commit = time.Minute
-	row, err := n.lists.Row([]byte("k"), mark{Stamp: 5})
+	row, err := n.lists.EncodeRow([]byte("k"), mark{Stamp: 5})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,15 +62,15 @@ func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		request, cancel := n.Env.WithCancel(ctx)
 		c.Sched.After(roundTrip/2, cancel)
-		_, err := n.tables.WriteIf(request, Conditional{Subject: "lock", Row: lockRow, ID: [16]byte{9},
-			Check: func(*Fetched) error {
+		_, err := n.tables.WriteIf(request, ConditionalWrite{Subject: "lock", Row: lockRow, ID: [16]byte{9},
+			Check: func(*FetchResult) error {
 				if returned {
 					t.Error("Judge ran after WriteIf had returned")
 				}
 				return nil
 			},
 			Build: func(h replica.Head) ([]replica.Row, error) {
-				row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: 2})
+				row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: h, Holder: 2})
 				return []replica.Row{row}, err
 			}})
 		if returned = true; !errors.Is(err, quorum.ErrUnknown) {

@@ -39,7 +39,7 @@ type testNode struct {
 	cells  *replica.Table[cell]
 	locks  *replica.Table[lock]
 	store  *memkv.Store
-	image  *memkv.Image
+	image  *memkv.DiskImage
 	full   error // why there is no room
 	// waited is how far the compliance clock is ahead of the time since the start.
 	waited time.Duration
@@ -67,8 +67,8 @@ func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error {
 
 func newTestCluster(t *testing.T, seed uint64, full bool, mutants ...string) *testCluster {
 	t.Helper()
-	c := &testCluster{Cluster: testcluster.New(t, testcluster.Flat(3, roundTrip), roundTrip,
-		testcluster.Seeded(seed, mutants...), simnet.DefaultOptions())}
+	c := &testCluster{Cluster: testcluster.New(t, testcluster.FlatTopology(3, roundTrip), roundTrip,
+		testcluster.SchedOptions(seed, mutants...), simnet.DefaultOptions())}
 	for _, h := range c.Hosts {
 		c.nodes = append(c.nodes, c.boot(h, full))
 	}
@@ -78,7 +78,7 @@ func newTestCluster(t *testing.T, seed uint64, full bool, mutants ...string) *te
 func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 	n := &testNode{Host: h}
 	n.Boot(func() {
-		n.image = memkv.NewImage()
+		n.image = memkv.NewDiskImage()
 		n.store = memkv.Open(n.Env, n.image, memkv.Options{
 			Latency: func(int, int64) time.Duration { return n.commit }})
 		n.Endpoint.SetHooks(rpc.Hooks{Route: n.Route, Piggyback: func(bool) []byte { return n.tables.Heartbeat() },
@@ -101,9 +101,9 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		n.marks = replica.Register(reg, voted)
 		n.cells = replica.Register(reg, cellDef())
 		n.locks = replica.Register(reg, lockDef())
-		collect := GC{WriteMax: testKeep, ReadMax: testWait, Interval: time.Hour}
+		collect := GCConfig{WriteMax: testKeep, ReadMax: testWait, Interval: time.Hour}
 		if full { // it runs its jobs
-			collect = GC{}
+			collect = GCConfig{}
 		}
 		n.tables = New(Config{Env: n.Env, Store: n.store, Clock: n.Clock,
 			Topology: topologyOf{testcluster.Topology{Host: h}, c},
@@ -169,7 +169,7 @@ func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, row
 
 // place merges a row into a store without a check.
 func place[T any](tx *replica.Tx, tab *replica.Table[T], sort string, v T) error {
-	row, err := tab.Row([]byte(sort), v)
+	row, err := tab.EncodeRow([]byte(sort), v)
 	if err == nil {
 		_, err = tx.MergeFrom(replica.Bootstrap, []replica.Row{row})
 	}

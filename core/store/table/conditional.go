@@ -14,19 +14,21 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Conditional describes a compare-and-swap: a write of one row that takes effect only if the row's current
+// ConditionalWrite describes a compare-and-swap: a write of one row that takes effect only if the row's current
 // state satisfies a condition.
-type Conditional struct {
+type ConditionalWrite struct {
 	Subject string // describes the write in error messages
 	// Row identifies the row to write. Its Query must return the row and its dependent rows.
 	Row replica.RowQuery
-	// ID uniquely identifies the new state. For Began, see replica.Batch.
+	// ID uniquely identifies the new state. Began is when the request started to upload the data that the
+	// rows reference, or 0 if they reference none; see replica.Batch.
 	ID    [16]byte
 	Began hlc.Stamp
 	// Check evaluates the condition against the current state, and returns an error if the write must not
 	// proceed. WriteIf returns that error.
-	Check func(*Fetched) error
-	// Build returns the rows of the new state for the given head, with the voted row last.
+	Check func(*FetchResult) error
+	// Build returns the rows to write, given the version (head) assigned to the new state. The row that Row
+	// identifies must come last.
 	Build func(replica.Head) ([]replica.Row, error)
 }
 
@@ -35,7 +37,7 @@ type Conditional struct {
 var ErrConflict = errors.New("conditional write conflict: retry the request")
 
 // ErrOverwritten is the cause of an unknown outcome when later writes have erased the evidence of whether a
-// conditional write took effect. The row is definitely no longer in the state that Conditional.Check
+// conditional write took effect. The row is definitely no longer in the state that ConditionalWrite.Check
 // accepted.
 var ErrOverwritten = errors.New("the row was overwritten by later writes")
 
@@ -54,29 +56,30 @@ var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Mil
 // Cost: one round trip to the farthest replica without contention; two round trips to a write quorum if a
 // replica is unresponsive; one round trip if Check fails.
 // Source: DESIGN.md, "Conditional writes".
-func (t *Tables) WriteIf(ctx context.Context, c Conditional) (replica.Head, error) {
+func (t *Tables) WriteIf(ctx context.Context, c ConditionalWrite) (replica.Head, error) {
 	head, _, err := t.writeIf(ctx, c, false)
 	return head, err
 }
 
 // writeIf implements WriteIf and WriteLasting.
-func (t *Tables) writeIf(ctx context.Context, c Conditional, lasting bool) (_ replica.Head, unanimous bool, _ error) {
+func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, lasting bool) (_ replica.Head, unanimous bool,
+	_ error) {
 	type result struct {
 		head      replica.Head
 		unanimous bool
 		err       error
 	}
-	c, revoke := c.withRevocation(t.env)
+	c, revoke := c.withRevocableCallbacks(t.env)
 	defer revoke()
 	r, sent, err := runDetached(ctx, t, func(ctx context.Context) (r result) {
 		d := paxosClient{Tables: t, row: c.Row, subject: c.Subject}
-		write := &proposer{paxosClient: d, Conditional: c, lasting: lasting}
+		write := &proposer{paxosClient: d, ConditionalWrite: c, lasting: lasting}
 		r.head, r.err = write.run(ctx)
 		r.unanimous = write.unanimous
 		return r
 	})
 	if err != nil {
-		return r.head, false, localError("write", c.Subject, err, sent)
+		return r.head, false, coordinatorError("write", c.Subject, err, sent)
 	}
 	return r.head, r.unanimous, r.err
 }
@@ -84,7 +87,7 @@ func (t *Tables) writeIf(ctx context.Context, c Conditional, lasting bool) (_ re
 // proposer is the Paxos proposer of one conditional write in progress.
 type proposer struct {
 	paxosClient
-	Conditional
+	ConditionalWrite
 	// proposal is this write's outstanding proposal, which may have been decided. It is nil if the write
 	// cannot have taken effect.
 	proposal *replica.Proposal
@@ -92,8 +95,8 @@ type proposer struct {
 	usedSlowPath bool
 	// refusal is the error with which a replica refused the proposal, or nil.
 	refusal error
-	// lasting is copied to replica.Proposal.Lasting. unanimous is set if all replicas accepted the proposal
-	// in one round.
+	// lasting is set for WriteLasting, whose additional rows outlive the conditionally written row. unanimous
+	// is set if all replicas accepted the proposal in one round.
 	lasting, unanimous bool
 }
 
@@ -144,7 +147,7 @@ func (c *proposer) timeoutError() error {
 func (c *proposer) quorumError() error {
 	e := &quorum.Error{Op: "write", Subject: c.subject, Unknown: c.proposal != nil}
 	for _, f := range c.causes {
-		e.Causes = append(e.Causes, quorum.Cause{Node: c.topology.Describe(f.Node), Err: f.Err})
+		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: c.topology.Describe(f.Node), Err: f.Err})
 	}
 	return e
 }
@@ -152,7 +155,7 @@ func (c *proposer) quorumError() error {
 // readAndCheck reads the row from the nearest replica, usually this node, and evaluates the condition. A
 // false condition is confirmed with a monotonic read before its error is returned. If a read fails, both
 // results are nil.
-func (c *proposer) readAndCheck(ctx context.Context) (*Fetched, error) {
+func (c *proposer) readAndCheck(ctx context.Context) (*FetchResult, error) {
 	f, err := c.FetchRow(WithConsistency(ctx, Eventual), c.row, c.subject)
 	if err != nil {
 		return nil, nil
@@ -172,12 +175,12 @@ func (c *proposer) readAndCheck(ctx context.Context) (*Fetched, error) {
 }
 
 // buildProposal sets c.proposal to a successor of the state in f.
-func (c *proposer) buildProposal(b replica.Ballot, f *Fetched) error {
+func (c *proposer) buildProposal(b replica.Ballot, f *FetchResult) error {
 	state, err := f.paxosState(c.row)
 	if err != nil {
 		return err
 	}
-	head := state.Next(f.purged, b.Stamp, c.ID)
+	head := state.NextHead(f.purged, b.Stamp, c.ID)
 	rows, err := c.Build(head)
 	c.proposal, c.usedSlowPath = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: c.lasting}, false
 	return err
@@ -187,7 +190,7 @@ func (c *proposer) buildProposal(b replica.Ballot, f *Fetched) error {
 // twice: on top of the given state, and then on top of the newer state found in the replies. Unvoted tables
 // have no fast path, because without a head a replica cannot detect that the coordinator missed a plain
 // write.
-func (c *proposer) tryFastPath(ctx context.Context, current *Fetched) (replica.Head, error) {
+func (c *proposer) tryFastPath(ctx context.Context, current *FetchResult) (replica.Head, error) {
 	if s, err := c.Registry().Schema(c.row.Table); err != nil || !s.Voted() {
 		return replica.Head{}, errUndecided
 	}
@@ -226,12 +229,12 @@ func (c *proposer) tryFastPath(ctx context.Context, current *Fetched) (replica.H
 // sendFastAccept sends a fast proposal to all replicas. If a write quorum accepts it but another replica
 // rejects it or is unresponsive, a regular Accept round decides it. If a write quorum has become impossible,
 // it returns the join of the replicas' rows along with errPreempted.
-func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b replica.Ballot) (seen *Fetched,
+func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b replica.Ballot) (seen *FetchResult,
 	err error) {
 	set := view.Live[0]
 	round := c.sendToAll(view, replica.PaxosRequest{Phase: replica.FastAccept, Ballot: b, Proposal: c.proposal,
 		Began: c.Began})
-	defer round.Detach(c.proposal.Size())
+	defer round.FinishInBackground(c.proposal.Size())
 	seen = c.newFetched(view, c.row.PK, c.row.Query.Name, c.subject)
 	c.promised = map[rt.NodeID]replica.Ballot{}
 	for _, n := range set.Nodes {
@@ -252,9 +255,9 @@ func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b re
 		}
 		c.observeStamps(reply)
 		if reply.Err == nil {
-			c.promised[reply.Node] = b.Higher(reply.Value.Promised)
+			c.promised[reply.Node] = b.Max(reply.Value.Promised)
 		}
-		switch answer := answerOfDecide(reply); answer.Vote {
+		switch answer := paxosVoteOf(reply); answer.Vote {
 		case quorum.Newest:
 			accepted[reply.Node] = true
 		case quorum.Refused:
@@ -285,7 +288,7 @@ func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b re
 		return nil, context.DeadlineExceeded
 	}
 	c.env.Sometimes("a conditional write took one round", len(accepted) == len(set.Nodes))
-	c.sendLearn(view, b, c.proposal, accepted).Detach(0)
+	c.sendLearn(view, b, c.proposal, accepted).FinishInBackground(0)
 	return nil, nil
 }
 
@@ -312,15 +315,15 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 	if err != nil {
 		return replica.Head{}, err
 	}
-	if done, err := c.resolveOutcome(state); done || err != nil {
-		c.closeBallot(view, b, f).Detach(0)
+	if done, err := c.checkProposalOutcome(state); done || err != nil {
+		c.closeBallot(view, b, f).FinishInBackground(0)
 		return c.proposal.Head, err
 	}
 	if err := c.Check(f); err != nil {
 		if c.proposal != nil { // the row changed without a new head, or the condition depends on the time
 			return replica.Head{}, c.withdrawProposal(ctx, view, b, f, err)
 		}
-		c.closeBallot(view, b, f).Detach(0)
+		c.closeBallot(view, b, f).FinishInBackground(0)
 		return replica.Head{}, err
 	}
 	if c.refusal != nil {
@@ -337,7 +340,7 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 	c.usedSlowPath = true
 	accepted, err := c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: c.proposal, Began: c.Began})
 	if err != nil {
-		i := slices.IndexFunc(c.causes, func(f quorum.Failure) bool {
+		i := slices.IndexFunc(c.causes, func(f quorum.ReplicaFailure) bool {
 			return errors.As(f.Err, new(*replica.Refusal))
 		})
 		if i >= 0 {
@@ -345,7 +348,7 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 		}
 		return replica.Head{}, errPreempted
 	}
-	c.sendLearn(view, b, c.proposal, accepted).Detach(0)
+	c.sendLearn(view, b, c.proposal, accepted).FinishInBackground(0)
 	return c.proposal.Head, nil
 }
 
@@ -354,13 +357,13 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 // which another node could recover the proposal.
 //
 // Errors: refusal; errPreempted if the withdrawal is not certain.
-func (c *proposer) withdrawProposal(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
+func (c *proposer) withdrawProposal(ctx context.Context, view migration.View, b replica.Ballot, f *FetchResult,
 	refusal error) error {
 	round := c.closeBallot(view, b, f)
-	defer round.Detach(0)
+	defer round.FinishInBackground(0)
 	highest := b
 	err := c.awaitQuorum(ctx, view, round, func(reply quorum.Reply[*fetchResponse]) {
-		highest = highest.Higher(reply.Value.Promised)
+		highest = highest.Max(reply.Value.Promised)
 	})
 	if err != nil || highest != b {
 		return errPreempted
@@ -368,21 +371,21 @@ func (c *proposer) withdrawProposal(ctx context.Context, view migration.View, b 
 	return refusal
 }
 
-// resolveOutcome determines from the current state whether the outstanding proposal was decided. It clears
+// checkProposalOutcome determines from the current state whether the outstanding proposal was decided. It clears
 // c.proposal if the proposal was not decided and never can be.
 //
 // Errors: *quorum.Error with ErrOverwritten if the proposal may have been decided and then replaced by a
 // plain write.
-func (c *proposer) resolveOutcome(state replica.State) (done bool, err error) {
+func (c *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, err error) {
 	if c.proposal == nil {
 		return false, nil
 	}
 	proposed := c.proposal.Head
-	happened, known := state.Head.Outcome(proposed)
+	happened, known := state.Head.ProposalOutcome(proposed)
 	switch {
-	case state.Admits(proposed): // still undecided, and only this write can decide the proposal
+	case state.IsDirectSuccessor(proposed): // still undecided, and only this write can decide the proposal
 		return false, nil
-	case happened, state.Confirms(c.proposal):
+	case happened, state.ConfirmsLasting(c.proposal):
 		return true, nil
 	case known:
 		c.proposal = nil // a competing proposal was decided instead
@@ -394,5 +397,5 @@ func (c *proposer) resolveOutcome(state replica.State) (done bool, err error) {
 		c.proposal = nil
 		return false, nil
 	}
-	return false, localError("write", c.subject, ErrOverwritten, true)
+	return false, coordinatorError("write", c.subject, ErrOverwritten, true)
 }

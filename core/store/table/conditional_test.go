@@ -41,8 +41,8 @@ func (l lock) newest() hlc.Stamp { return max(l.Head.Stamp, l.Decided.Stamp) }
 
 var kindLock = codec.Register(0xf8, 1, "lock")
 
-func lockDef() replica.Def[lock] {
-	return replica.Def[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
+func lockDef() replica.TableDef[lock] {
+	return replica.TableDef[lock]{ID: 204, Name: "lock", Kind: kindLock, Version: 1, PKLen: 1, Join: lock.Join,
 		VoteHooks: replica.VoteHooks[lock]{
 			Head:    func(l lock) replica.Head { return l.Head },
 			Decided: func(l lock) replica.Ballot { return l.Decided },
@@ -59,16 +59,16 @@ var errHeld = errors.New("the condition is false")
 
 // take gives the lock to a holder, 0 for none, if it has the expected one.
 func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (replica.Head, error) {
-	return n.tables.WriteIf(ctx, Conditional{Subject: "lock", Row: lockRow,
+	return n.tables.WriteIf(ctx, ConditionalWrite{Subject: "lock", Row: lockRow,
 		ID: [16]byte{byte(id >> 8), byte(id)},
-		Check: func(f *Fetched) error {
-			if l, _, err := Joined(f, n.locks, lockRow.Sort); err != nil || l.Holder != expect {
+		Check: func(f *FetchResult) error {
+			if l, _, err := DecodeRow(f, n.locks, lockRow.Sort); err != nil || l.Holder != expect {
 				return errors.Join(errHeld, err)
 			}
 			return nil
 		},
 		Build: func(h replica.Head) ([]replica.Row, error) {
-			row, err := n.locks.Row(lockRow.Sort, lock{Head: h, Holder: holder})
+			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: h, Holder: holder})
 			return []replica.Row{row}, err
 		}})
 }
@@ -76,8 +76,8 @@ func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (re
 // force gives the lock to a holder by a plain write.
 func (n *testNode) force(ctx context.Context, holder byte, id uint16) error {
 	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK,
-		Items: []Item{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.locks.Row(lockRow.Sort, lock{Head: replica.Head{Stamp: s, ID: [16]byte{byte(id >> 8),
+		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: replica.Head{Stamp: s, ID: [16]byte{byte(id >> 8),
 				byte(id)}},
 				Holder: holder})
 			return []replica.Row{row}, err
@@ -91,7 +91,7 @@ func (n *testNode) holder(ctx context.Context) (byte, error) {
 		return 0, err
 	}
 	defer f.Close()
-	l, _, err := Joined(f, n.locks, lockRow.Sort)
+	l, _, err := DecodeRow(f, n.locks, lockRow.Sort)
 	return l.Holder, err
 }
 
@@ -201,7 +201,7 @@ func (c *testCluster) trouble(random func(int) int) {
 		from, to, at, lasts := c.nodes[random(3)].Name, c.nodes[random(3)].Name, millis(10_000), millis(3000)
 		if random(3) == 0 {
 			c.Sched.After(at, func() { fail(c.Model.Isolate(from)) })
-			c.Sched.After(at+lasts, func() { fail(c.Model.Rejoin(from)) })
+			c.Sched.After(at+lasts, func() { fail(c.Model.EndIsolation(from)) })
 			continue
 		}
 		slow := netsim.Degradation{Delay: millis(2000)}
@@ -244,12 +244,12 @@ func TestConditionalIsLinearizable(t *testing.T) {
 func TestConditionalAcrossPurgeMarks(t *testing.T) {
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed, false)
-		random, mark := c.Sched.Rand("purge marks"), c.stamp().AddVersion(-time.Hour)
+		random, mark := c.Sched.Rand("purge marks"), c.stamp().Add(-time.Hour)
 		for i := range 50 {
 			n := c.nodes[random.IntN(3)]
 			c.Sched.After(time.Duration(i)*200*time.Millisecond, func() {
 				n.Env.Go("purge", func() {
-					err := n.tables.AdoptPurge(n.Env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
+					err := n.tables.AdoptPurgeMark(n.Env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
 					if err != nil {
 						t.Error(err)
 					}
@@ -304,7 +304,7 @@ func TestConditionalMutants(t *testing.T) {
 		"conditional: its own proposal is forgotten",
 		"conditional: reads ignore open proposals",
 	} {
-		if !sched.InThisBuild(mutant) {
+		if !sched.MutantRunsInThisBuild(mutant) {
 			continue
 		}
 		t.Run(mutant, func(t *testing.T) {
@@ -338,14 +338,14 @@ func (c *testCluster) hold(n *testNode, holder byte) lock {
 func (c *testCluster) accept(holder byte, at ...*testNode) {
 	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
-	head := replica.State{Absent: true}.Next(0, b.Stamp, b.ID)
+	head := replica.PaxosState{Absent: true}.NextHead(0, b.Stamp, b.ID)
 	for _, n := range at {
 		c.do(n, func(ctx context.Context) {
-			row, err := n.locks.Row(lockRow.Sort, lock{Head: head, Holder: holder})
+			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: head, Holder: holder})
 			if err != nil {
 				c.T.Error(err)
 			}
-			resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Accept,
+			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Accept,
 				Row:    lockRow,
 				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.View.Plan()})
 			if err != nil || !resp.OK {
@@ -370,9 +370,9 @@ func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
 // promise has a replica promise a ballot of a coordinator that then stops.
 func (c *testCluster) promise(n *testNode) {
 	c.T.Helper()
-	b := replica.Ballot{Stamp: c.stamp().AddVersion(time.Second)}
+	b := replica.Ballot{Stamp: c.stamp().Add(time.Second)}
 	c.do(n, func(ctx context.Context) {
-		resp, err := n.tables.handleDecide(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Prepare,
+		resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Prepare,
 			Row: lockRow, Ballot: b, Plan: c.View.Plan()})
 		if err != nil || !resp.OK {
 			c.T.Errorf("not promised: %+v, %v", resp, err)
@@ -390,7 +390,7 @@ func (c *testCluster) cut(name string) {
 // rival runs a story in which a second one takes the lock if a rule is broken.
 func rival(t *testing.T, mutant string, play func(c *testCluster) (second bool)) {
 	t.Helper()
-	for _, m := range sched.Variants(mutant) {
+	for _, m := range sched.MutantsToTest(mutant) {
 		c := newGCCluster(t, m)
 		if got := play(c); got != (m != "") {
 			t.Errorf("with mutant %q the second one took the lock: %v", m, got)
@@ -409,7 +409,7 @@ func TestConditionalWriteBack(t *testing.T) {
 	if c.try(c.nodes[1], 2) {
 		t.Error("b took the lock that a has")
 	}
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.Run(5 * time.Second)
 	c.cut("a")
 	if c.try(c.nodes[2], 3) {
@@ -470,7 +470,7 @@ func TestConditionalReachesAll(t *testing.T) {
 		}
 	})
 	c.Run(time.Minute)
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.do(missed, func(ctx context.Context) {
 		if holder, err := missed.holder(WithConsistency(ctx, Monotonic)); holder != 1 || err != nil {
 			t.Errorf("%d holds it, %v", holder, err)
@@ -495,7 +495,7 @@ func TestConditionalReachesAll(t *testing.T) {
 // other replicas answer late, but its write must still take effect.
 func TestConditionalBehindClock(t *testing.T) {
 	c := newGCCluster(t)
-	ahead := replica.Ballot{Stamp: c.stamp().AddVersion(time.Hour), ID: [16]byte{9}}
+	ahead := replica.Ballot{Stamp: c.stamp().Add(time.Hour), ID: [16]byte{9}}
 	l := lock{Head: replica.Head{Stamp: 1}.Next(ahead.Stamp, ahead.ID), Holder: 1, Decided: ahead}
 	for _, n := range c.nodes {
 		c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
@@ -537,7 +537,7 @@ func TestConditionalListing(t *testing.T) {
 // A coordinator stops after two replicas have accepted its proposal. The replicas complete the write
 // themselves, leaving no pending state.
 func TestAbandonedConditionalIsRecovered(t *testing.T) {
-	for _, mutant := range sched.Variants("conditional: open rows stay open") {
+	for _, mutant := range sched.MutantsToTest("conditional: open rows stay open") {
 		c := newTestCluster(t, 1, true, mutant)
 		c.warm()
 		c.accept(1, c.nodes[0], c.nodes[2])
@@ -545,10 +545,11 @@ func TestAbandonedConditionalIsRecovered(t *testing.T) {
 		open := 0
 		for _, n := range c.nodes {
 			c.do(n, func(context.Context) {
-				err := n.tables.eachPending(rowkey.Under(0, 0xffff), func(replica.RowQuery, replica.Acceptor) bool {
-					open++
-					return true
-				})
+				err := n.tables.eachPending(rowkey.RangeOfPrefixes(0, 0xffff),
+					func(replica.RowQuery, replica.Acceptor) bool {
+						open++
+						return true
+					})
 				if err != nil {
 					t.Error(err)
 				}

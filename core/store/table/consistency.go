@@ -70,11 +70,12 @@ func ConsistencyOf(ctx context.Context) Consistency {
 	return c
 }
 
-// fetchMonotonic writes back the result f, and repeats the read if necessary, until a write quorum of every
-// live replica set holds the result. From then on the write cannot be retried with a higher timestamp, and no
-// later read can miss it.
+// makeReadMonotonic writes the read result f back to the replicas, and repeats the read if necessary, until a
+// write quorum of every live replica set holds the result. From then on no later read can miss the returned
+// write, and its coordinator cannot retry it with a higher timestamp.
 // Source: DESIGN.md, "Monotonic reads"; the write-back phase of ABD (Attiya, Bar-Noy and Dolev).
-func (t *Tables) fetchMonotonic(ctx context.Context, f *Fetched, again func() (*Fetched, error)) (*Fetched,
+func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult, again func() (*FetchResult,
+	error)) (*FetchResult,
 	error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
@@ -97,10 +98,10 @@ func (t *Tables) fetchMonotonic(ctx context.Context, f *Fetched, again func() (*
 // writeBack sends the joined rows to the replicas that may lack them, and reports whether a write quorum now
 // holds them. It returns false without an error if the read must be repeated because a replica has a newer
 // row or layout.
-func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
+func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	t := f.tables
 	if f.decided {
-		return true, f.spreadDecided()
+		return true, f.propagateDecidedRow()
 	}
 	voted, newest, err := f.newestVotedStamp()
 	if err != nil {
@@ -119,21 +120,21 @@ func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 	}
 	t.env.Sometimes("monotonic read wrote back", true)
 	t.env.Count("table_writebacks_total", 1)
-	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{repairable.repairBatch(repairable.sortedRows())},
+	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{repairable.buildRepairBatch(repairable.sortedRows())},
 		StampFloor: newest,
 		WriteBack:  true, Plan: f.view.Plan()}
-	round := quorum.Start(t.quorum, t.topology.Nearest(rest), 0, replica.WriteTimeout,
+	round := quorum.StartRound(t.quorum, t.topology.Nearest(rest), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
 		})
-	defer round.Detach(req.size())
+	defer round.FinishInBackground(req.size())
 	refused := false
 	for reply := range round.Gather(ctx, 0, tally) {
-		answer := answerOf(reply, 0)
+		answer := writeVoteOf(reply, 0)
 		if answer.Vote == quorum.TooOld {
 			refused = true
 			if err := f.requestPull(ctx, reply.Node); err != nil {
-				answer = quorum.Answer{Vote: quorum.Failed, Err: err}
+				answer = quorum.WriteAnswer{Vote: quorum.Failed, Err: err}
 			}
 		}
 		if tally.Add(reply.Node, answer); tally.Verdict(true) == quorum.RetryNewer {
@@ -150,9 +151,9 @@ func (f *Fetched) writeBack(ctx context.Context) (held bool, err error) {
 	return false, tally.QuorumError(f.subject, t.topology.Describe, false)
 }
 
-// spreadDecided asks the replicas that replied without a decided conditional write to pull it. This runs in
+// propagateDecidedRow asks the replicas that replied without a decided conditional write to pull it. This runs in
 // the background, so that later listings find identical rows.
-func (f *Fetched) spreadDecided() error {
+func (f *FetchResult) propagateDecidedRow() error {
 	_, rest, err := f.tallyHolders(true)
 	if err != nil || len(rest) == len(f.view.Targets()) { // no replica has merged the decided row yet
 		return err
@@ -164,7 +165,7 @@ func (f *Fetched) spreadDecided() error {
 		}
 		t.group.Go("bring decided row", func(ctx context.Context) error {
 			defer t.backgroundReads.Release(1)
-			if err := t.offerReplies(ctx, pk, replies, reply.Node); err != nil {
+			if err := t.offerRepliedRows(ctx, pk, replies, reply.Node); err != nil {
 				t.env.Debug("replica failed to pull a decided row", "err", err)
 			}
 			return nil
@@ -176,16 +177,16 @@ func (f *Fetched) spreadDecided() error {
 // requestPull asks a replica to pull the rows from the replicas that replied, because it does not accept rows
 // below its closed timestamp from a reader. The replica may be this node, so the call runs in a separate task
 // and does not wait for the commit after ctx ends.
-func (f *Fetched) requestPull(ctx context.Context, to rt.NodeID) error {
+func (f *FetchResult) requestPull(ctx context.Context, to rt.NodeID) error {
 	t, pk, replies := f.tables, f.pk, f.replies
 	_, err := rt.Await(ctx, t.group, "offer rows", func() (struct{}, error) {
-		return struct{}{}, t.offerReplies(ctx, pk, replies, to)
+		return struct{}{}, t.offerRepliedRows(ctx, pk, replies, to)
 	})
 	return err
 }
 
-// offerReplies asks the target replica to pull the rows of each reply from the replica that sent the reply.
-func (t *Tables) offerReplies(ctx context.Context, pk []byte, replies []quorum.Reply[*fetchResponse],
+// offerRepliedRows asks the target replica to pull the rows of each reply from the replica that sent the reply.
+func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quorum.Reply[*fetchResponse],
 	to rt.NodeID) error {
 	t.env.Sometimes("a reader offered old rows", true)
 	for _, reply := range replies {
@@ -202,16 +203,16 @@ func (t *Tables) offerReplies(ctx context.Context, pk []byte, replies []quorum.R
 		if reply.Node == to || len(keys) == 0 {
 			continue
 		}
-		if err := t.Offer(ctx, to, reply.Node, keys); err != nil {
+		if err := t.OfferRows(ctx, to, reply.Node, keys); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// newestVotedStamp reports whether the join contains voted rows, and returns the newest timestamp of their
-// heads.
-func (f *Fetched) newestVotedStamp() (voted bool, newest hlc.Stamp, err error) {
+// newestVotedStamp reports whether the result contains rows of voted tables, in which the newest write wins,
+// and returns the newest version timestamp among these rows.
+func (f *FetchResult) newestVotedStamp() (voted bool, newest hlc.Stamp, err error) {
 	for _, row := range f.sortedRows() {
 		s, err := f.tables.Registry().Schema(row.Table)
 		if err != nil {
@@ -229,19 +230,19 @@ func (f *Fetched) newestVotedStamp() (voted bool, newest hlc.Stamp, err error) {
 	return voted, newest, nil
 }
 
-// tallyHolders returns a tally of the replicas whose replies contained the whole join, and a list of the
-// remaining replicas.
-func (f *Fetched) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
+// tallyHolders returns a quorum tally of the replicas whose replies already contained every row of the merged
+// result, and a list of the remaining replicas.
+func (f *FetchResult) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
 	tally := quorum.NewTally(f.view, voted)
 	holds := map[rt.NodeID]bool{}
 	for _, reply := range f.replies {
-		all, err := f.heldBy(reply.Value.Rows)
+		all, err := f.isContainedIn(reply.Value.Rows)
 		if err != nil {
 			return nil, nil, err
 		}
 		if all {
 			holds[reply.Node] = true
-			tally.Add(reply.Node, quorum.Answer{Vote: quorum.Newest})
+			tally.Add(reply.Node, quorum.WriteAnswer{Vote: quorum.Newest})
 		}
 	}
 	var rest []rt.NodeID
@@ -253,11 +254,11 @@ func (f *Fetched) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, error) {
 	return tally, rest, nil
 }
 
-// heldBy reports whether a replica that returned the rows in have holds the join. For a voted row only the
-// head is compared: the replica voted Newest for that head, because it is still the newest there. The rest of
-// the row may arrive later, so a missing row matches a row with the zero head. Derived rows are covered by
-// their owning rows.
-func (f *Fetched) heldBy(have []replica.Row) (bool, error) {
+// isContainedIn reports whether have, the rows that one replica returned, already include the merged result.
+// For a voted row only the version (head) is compared, because the rest of the row may arrive later; a
+// missing row therefore matches a row with the zero head. Derived rows and tombstones that may have been
+// purged are ignored.
+func (f *FetchResult) isContainedIn(have []replica.Row) (bool, error) {
 	values := map[rowKey][]byte{}
 	for _, row := range have {
 		values[rowKey{row.Table, string(row.Sort)}] = row.Value

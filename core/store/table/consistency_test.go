@@ -37,8 +37,8 @@ func (c cell) Join(o cell) cell {
 
 var kindCell = codec.Register(0xf7, 1, "cell")
 
-func cellDef() replica.Def[cell] {
-	return replica.Def[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
+func cellDef() replica.TableDef[cell] {
+	return replica.TableDef[cell]{ID: 203, Name: "cell", Kind: kindCell, Version: 1, PKLen: 1, Join: cell.Join,
 		VoteHooks: replica.VoteHooks[cell]{Head: cell.head},
 		GCHooks: replica.GCHooks[cell]{
 			Newest:    cell.stamp,
@@ -52,8 +52,8 @@ const wiped = 200
 
 func (n *testNode) set(ctx context.Context, id byte) (hlc.Stamp, error) {
 	return n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK,
-		Items: []Item{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.cells.Row([]byte("k"), cell{s, id})
+		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+			row, err := n.cells.EncodeRow([]byte("k"), cell{s, id})
 			return []replica.Row{row}, err
 		}}}})
 }
@@ -64,7 +64,7 @@ func (n *testNode) get(ctx context.Context) (byte, error) {
 		return 0, err
 	}
 	defer f.Close()
-	c, _, err := Joined(f, n.cells, []byte("k"))
+	c, _, err := DecodeRow(f, n.cells, []byte("k"))
 	return c.Write, err
 }
 
@@ -102,7 +102,7 @@ func TestMonotonicRead(t *testing.T) {
 		{ReadAfterWrite, "", 1, 0},
 		{Monotonic, "monotonic: no write-back", 1, 0},
 	} {
-		if !sched.InThisBuild(tc.mutant) {
+		if !sched.MutantRunsInThisBuild(tc.mutant) {
 			continue
 		}
 		c := newTestCluster(t, 0, false, tc.mutant)
@@ -137,7 +137,7 @@ func TestMonotonicPruned(t *testing.T) {
 	c.warm()
 	a := c.nodes[0]
 	c.put(a, cell{c.stamp(), 1})
-	a.tables.PruneFetch("cell", func(f *Fetched) { Prune(f, a.cells, func([]byte) bool { return false }) })
+	a.tables.RegisterPruner("cell", func(f *FetchResult) { PruneRows(f, a.cells, func([]byte) bool { return false }) })
 	trips := c.do(a, func(ctx context.Context) {
 		if got, err := a.get(WithConsistency(ctx, Monotonic)); got != 1 || err != nil {
 			t.Errorf("read %d, %v, want 1", got, err)
@@ -294,7 +294,7 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 		lasts := time.Duration(random.Int64N(int64(3 * time.Second)))
 		if random.IntN(3) == 0 {
 			c.Sched.After(at, func() { fail(c.Model.Isolate(from)) })
-			c.Sched.After(at+lasts, func() { fail(c.Model.Rejoin(from)) })
+			c.Sched.After(at+lasts, func() { fail(c.Model.EndIsolation(from)) })
 			continue
 		}
 		slow := netsim.Degradation{Delay: time.Duration(random.Int64N(int64(2 * time.Second)))}
@@ -335,7 +335,7 @@ func TestMonotonicMutants(t *testing.T) {
 		{"no write-back", Monotonic, "monotonic: no write-back"},
 		{"hedged retry", Monotonic, "monotonic: hedged retry"},
 	} {
-		if !sched.InThisBuild(tc.mutant) {
+		if !sched.MutantRunsInThisBuild(tc.mutant) {
 			continue
 		}
 		t.Run(tc.name, func(t *testing.T) {
@@ -357,12 +357,12 @@ func TestMonotonicMutants(t *testing.T) {
 // still write the row back to the other replica before returning.
 func TestMonotonicReadWithTwoReplicas(t *testing.T) {
 	for mutant, want := range map[string]byte{"": 1, "monotonic: no write-back": 0} {
-		if !sched.InThisBuild(mutant) {
+		if !sched.MutantRunsInThisBuild(mutant) {
 			continue
 		}
 		c := newTestCluster(t, 0, false, mutant)
 		c.warm()
-		c.View.Live = []layout.QuorumSet{layout.Majority(1, c.View.Live[0].Nodes[:2])}
+		c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:2])}
 		c.put(c.nodes[0], cell{c.stamp(), 1})
 		for at, want := range []byte{1, want} {
 			n := c.nodes[at]

@@ -10,11 +10,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// methodDecide runs one Paxos phase (prepare, accept or learn) of a conditional write on a replica and
+// methodPaxos runs one Paxos phase (prepare, accept or learn) of a conditional write on a replica and
 // returns the row.
-var methodDecide = rpc.NewMethod[replica.PaxosRequest, fetchResponse]("table.decide", rpc.Meta)
+var methodPaxos = rpc.NewMethod[replica.PaxosRequest, fetchResponse]("table.decide", rpc.Meta)
 
-func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*fetchResponse, error) {
+func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*fetchResponse, error) {
 	resp := &fetchResponse{}
 	read := func(r *replica.Reader) (err error) {
 		*resp = fetchResponse{}
@@ -22,11 +22,11 @@ func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.
 			return nil
 		}
 		if resp.Rows, err = t.runQuery(r, req.Row.Query); err == nil {
-			resp.Purged, err = r.Purged()
+			resp.Purged, err = r.PurgeMark()
 		}
 		return err
 	}
-	p, err := t.Decide(ctx, req, t.stampMax(req.StampFloor), read)
+	p, err := t.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
 	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {
 		return &fetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil
@@ -38,21 +38,21 @@ func (t *Tables) handleDecide(ctx context.Context, from rt.NodeID, req *replica.
 	return resp, nil
 }
 
-// answerOfDecide converts the reply to a replica.PaxosRequest into a vote. A rejected ballot maps to TooOld,
+// paxosVoteOf converts the reply to a replica.PaxosRequest into a vote. A rejected ballot maps to TooOld,
 // because a higher ballot may succeed.
-func answerOfDecide(reply quorum.Reply[*fetchResponse]) quorum.Answer {
+func paxosVoteOf(reply quorum.Reply[*fetchResponse]) quorum.WriteAnswer {
 	v := reply.Value
 	switch {
 	case reply.Err != nil && isDefiniteFailure(reply.Err):
-		return quorum.Answer{Vote: quorum.Refused, Err: reply.Err}
+		return quorum.WriteAnswer{Vote: quorum.Refused, Err: reply.Err}
 	case reply.Err != nil:
-		return quorum.Answer{Vote: quorum.Failed, Err: reply.Err}
+		return quorum.WriteAnswer{Vote: quorum.Failed, Err: reply.Err}
 	case v.Code != "":
-		return quorum.Answer{Vote: quorum.Refused, Err: &replica.Refusal{Code: v.Code, Msg: v.Msg}}
+		return quorum.WriteAnswer{Vote: quorum.Refused, Err: &replica.Refusal{Code: v.Code, Msg: v.Msg}}
 	case !v.OK:
-		return quorum.Answer{Vote: quorum.TooOld, Head: v.Promised.Stamp}
+		return quorum.WriteAnswer{Vote: quorum.TooOld, Head: v.Promised.Stamp}
 	case v.InSync:
-		return quorum.Answer{Vote: quorum.Newest}
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	}
-	return quorum.Answer{Vote: quorum.Stored}
+	return quorum.WriteAnswer{Vote: quorum.Stored}
 }

@@ -38,8 +38,8 @@ type fetchRequest struct {
 	Plan migration.Plan `cbor:"4,keyasint,omitzero"`
 	// Table and Sort identify the row for which the reply must include any pending proposal. They are zero if
 	// no proposal is needed.
-	Table replica.ID `cbor:"5,keyasint,omitempty"`
-	Sort  []byte     `cbor:"6,keyasint,omitempty"`
+	Table replica.TableID `cbor:"5,keyasint,omitempty"`
+	Sort  []byte          `cbor:"6,keyasint,omitempty"`
 }
 
 // fetchResponse holds a replica's rows and its Paxos state for them.
@@ -62,13 +62,15 @@ var methodFetch = rpc.NewMethod[fetchRequest, fetchResponse]("table.fetch", rpc.
 // starts.
 func (t *Tables) RegisterFetch(name string, f Fetcher) { t.fetchers[name] = f }
 
-// PruneFetch registers a filter for the named Fetch. The filter runs on a copy of the joined rows before they
-// are used for read repair or write-back, and calls Prune to remove rows that must not be replicated: rows of
-// a superseded state, and parts without their owning row. PruneFetch must be called before the node starts.
-func (t *Tables) PruneFetch(name string, f func(*Fetched)) { t.pruners[name] = f }
+// RegisterPruner registers a filter for the Fetcher with the given name. The filter runs on a copy of a
+// read's merged rows before read repair or write-back sends them to replicas. It calls PruneRows to remove
+// rows that must not be replicated: rows of a superseded state, and parts without their owning row.
+// RegisterPruner must be called before the node starts.
+func (t *Tables) RegisterPruner(name string, f func(*FetchResult)) { t.pruners[name] = f }
 
-// Prune removes the joined rows of a table for which keep returns false.
-func Prune[T any](f *Fetched, t *replica.Table[T], keep func(sort []byte) bool) {
+// PruneRows removes from a read result the rows of table t whose sort keys keep rejects; see
+// Tables.RegisterPruner.
+func PruneRows[T any](f *FetchResult, t *replica.Table[T], keep func(sort []byte) bool) {
 	for key, row := range f.rows { //det:ok every row is judged by itself
 		if key.table == t.ID() && !keep(row.Sort) {
 			delete(f.rows, key)
@@ -85,7 +87,7 @@ func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) 
 		at := replica.NewReader(r, req.PK)
 		resp.Rows, err = t.runQuery(at, replica.Query{Name: req.Name, Args: req.Args})
 		if err == nil && len(resp.Rows) == 0 {
-			resp.Purged, err = at.Purged()
+			resp.Purged, err = at.PurgeMark()
 		}
 		if err == nil && req.Table != 0 {
 			var a replica.Acceptor
@@ -118,15 +120,16 @@ func cloneRows(rows []replica.Row) []replica.Row {
 	return rows
 }
 
-// Fetched holds the joined rows of a quorum read; decode them with Joined or JoinedAll. It is not safe for
-// concurrent use. The caller must call Close, which starts read repair.
-type Fetched struct {
+// FetchResult holds the rows of a quorum read, merged across the replicas' replies; decode them with
+// DecodeRow or DecodeRows. It is not safe for concurrent use. The caller must call Close, which starts read
+// repair.
+type FetchResult struct {
 	tables  *Tables
 	round   *quorum.Round[*fetchResponse]
 	view    migration.View
 	pk      []byte
 	subject string
-	prune   func(*Fetched)
+	prune   func(*FetchResult)
 	replies []quorum.Reply[*fetchResponse]
 	rows    map[rowKey]replica.Row
 	purged  hlc.Stamp // highest purge mark in any reply
@@ -138,7 +141,7 @@ type Fetched struct {
 }
 
 type rowKey struct {
-	table replica.ID
+	table replica.TableID
 	sort  string
 }
 
@@ -148,7 +151,7 @@ type rowKey struct {
 // Errors: *quorum.Error.
 // Cost: one round trip. A Monotonic read takes a second one if the replicas disagree. An Eventual read
 // contacts only the nearest replica.
-func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subject string) (*Fetched, error) {
+func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subject string) (*FetchResult, error) {
 	return t.FetchRow(ctx, replica.RowQuery{PK: pk, Query: replica.Query{Name: name, Args: args}}, subject)
 }
 
@@ -156,7 +159,7 @@ func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subjec
 // conditional write, and never misses a decided one.
 //
 // Cost: the same as Fetch, or up to three round trips while a conditional write of the row is pending.
-func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string) (*Fetched, error) {
+func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string) (*FetchResult, error) {
 	level := ConsistencyOf(ctx)
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args}
@@ -165,23 +168,23 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	}
 	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
 	d := &paxosClient{Tables: t, row: row, subject: subject}
-	attempt := func(ctx context.Context) (*Fetched, error) {
+	attempt := func(ctx context.Context) (*FetchResult, error) {
 		f, err := t.fetch(ctx, view, level == Eventual, req, subject)
 		if err == nil && req.Table != 0 {
-			return t.resolveRead(ctx, f, d)
+			return t.resolvePendingForRead(ctx, f, d)
 		}
 		return f, err
 	}
-	read := func() (*Fetched, error) { return d.retryPreempted(ctx, attempt) }
+	read := func() (*FetchResult, error) { return d.retryPreempted(ctx, attempt) }
 	f, err := read()
 	if err != nil || level != Monotonic {
 		return f, err
 	}
-	return t.fetchMonotonic(ctx, f, read)
+	return t.makeReadMonotonic(ctx, f, read)
 }
 
 // FetchGlobal is like Fetch, but reads global tables from a read quorum of their voters.
-func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*Fetched,
+func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*FetchResult,
 	error) {
 	req := fetchRequest{Name: name, PK: replica.GlobalPK(), Args: args}
 	return t.fetch(ctx, t.topology.GlobalView, false, req, subject)
@@ -189,8 +192,8 @@ func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subj
 
 // fetch queries the read set, and retries with a newer layout if a replica reports one.
 func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error), nearestOnly bool, req fetchRequest,
-	subject string) (f *Fetched, err error) {
-	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
+	subject string) (f *FetchResult, err error) {
+	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		asked, wants := req, v.ReadSet().ForReads()
 		asked.Plan = v.Plan()
 		if nearestOnly {
@@ -205,7 +208,7 @@ func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error),
 // withLayoutRetry calls attempt with the current view, and again if its failures reveal a newer layout; see
 // quorum.RetryOnOldLayout.
 func (t *Tables) withLayoutRetry(ctx context.Context, view func() (migration.View, error),
-	attempt func(migration.View) ([]quorum.Failure, error)) error {
+	attempt func(migration.View) ([]quorum.ReplicaFailure, error)) error {
 	return quorum.RetryOnOldLayout(ctx, t.env, t.topology, view, attempt)
 }
 
@@ -213,7 +216,7 @@ func (t *Tables) withLayoutRetry(ctx context.Context, view func() (migration.Vie
 // once. If a single reply suffices, it queries the nearest replica, and the next one after a failure or the
 // hedge delay.
 func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants layout.QuorumSet, req *fetchRequest,
-	subject string) (*Fetched, []quorum.Failure, error) {
+	subject string) (*FetchResult, []quorum.ReplicaFailure, error) {
 	f := t.newFetched(view, req.PK, req.Name, subject)
 	nodes, first := t.topology.Nearest(wants.Nodes), 0
 	if wants.Zones == nil && wants.Write < view.ReadSet().Read {
@@ -222,7 +225,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 	}
 	rctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	f.round = quorum.Start(t.quorum, nodes, first, replica.ReadTimeout,
+	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			return t.checkReplyStamps(methodFetch.Call(ctx, t.endpoint, to, req))
 		})
@@ -238,27 +241,27 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 // never write the row again. Rows are checked separately, when they are joined.
 func (t *Tables) checkReplyStamps(resp *fetchResponse, err error) (*fetchResponse, error) {
 	if err == nil {
-		err = t.CheckBallot(resp.Promised.Higher(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
+		err = t.CheckBallot(resp.Promised.Max(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
 	}
 	return resp, err
 }
 
-func (t *Tables) newFetched(view migration.View, pk []byte, query, subject string) *Fetched {
-	return &Fetched{tables: t, view: view, pk: pk, subject: subject, prune: t.pruners[query],
+func (t *Tables) newFetched(view migration.View, pk []byte, query, subject string) *FetchResult {
+	return &FetchResult{tables: t, view: view, pk: pk, subject: subject, prune: t.pruners[query],
 		rows: map[rowKey]replica.Row{}}
 }
 
 // gatherReplies joins replies until the tally reaches a verdict, and reports whether the quorum was reached.
-func (f *Fetched) gatherReplies(ctx context.Context, tally *quorum.Tally) bool {
+func (f *FetchResult) gatherReplies(ctx context.Context, tally *quorum.Tally) bool {
 	for reply := range f.round.Gather(ctx, f.hedgeDelay, tally) {
 		reply.Err = f.addReply(reply)
-		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
 	return tally.Verdict(false) == quorum.Acked
 }
 
 // addReply joins the rows of a reply into the result.
-func (f *Fetched) addReply(reply quorum.Reply[*fetchResponse]) error {
+func (f *FetchResult) addReply(reply quorum.Reply[*fetchResponse]) error {
 	if reply.Err != nil {
 		return reply.Err
 	}
@@ -271,12 +274,12 @@ func (f *Fetched) addReply(reply quorum.Reply[*fetchResponse]) error {
 
 // belowPurgeMark reports whether row is a tombstone that replicas may already have purged, so that its
 // absence needs no repair.
-func (f *Fetched) belowPurgeMark(row replica.Row) bool {
+func (f *FetchResult) belowPurgeMark(row replica.Row) bool {
 	s, err := f.tables.Registry().Schema(row.Table)
 	return err == nil && s.BelowPurgeMark(row.Value, f.purged)
 }
 
-func (f *Fetched) joinAll(rows []replica.Row) error {
+func (f *FetchResult) joinAll(rows []replica.Row) error {
 	for _, row := range rows {
 		if err := f.joinRow(row); err != nil {
 			return err
@@ -285,7 +288,7 @@ func (f *Fetched) joinAll(rows []replica.Row) error {
 	return nil
 }
 
-func (f *Fetched) joinRow(row replica.Row) error {
+func (f *FetchResult) joinRow(row replica.Row) error {
 	key := rowKey{row.Table, string(row.Sort)}
 	have, ok := f.rows[key]
 	if ok && bytes.Equal(have.Value, row.Value) {
@@ -315,24 +318,25 @@ func (t *Tables) readQuorumError(op, subject string, tally *quorum.Tally, localE
 	t.quorum.CountFailure(op)
 	e := tally.QuorumError(subject, t.topology.Describe, false)
 	if e.Op = op; localErr != nil {
-		e.Causes = append(e.Causes, quorum.Cause{Node: "this node", Err: localErr})
+		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: localErr})
 	}
 	return e
 }
 
 // ReplicaCount returns the number of replicas in the read set.
-func (f *Fetched) ReplicaCount() int { return len(f.view.ReadSet().Nodes) }
+func (f *FetchResult) ReplicaCount() int { return len(f.view.ReadSet().Nodes) }
 
 // AwaitReply waits for one more successful reply and joins it into the result. It returns false if no further
 // reply will arrive.
-func (f *Fetched) AwaitReply(ctx context.Context) bool {
+func (f *FetchResult) AwaitReply(ctx context.Context) bool {
 	one := f.view.ReadSet()
 	one.Write, one.Zones = 1, nil
 	return !f.closed && f.gatherReplies(ctx, quorum.NewReadTally(one))
 }
 
-// Joined decodes the joined row of table t at sort. ok is false if no replica returned such a row.
-func Joined[T any](f *Fetched, t *replica.Table[T], sort []byte) (v T, ok bool, err error) {
+// DecodeRow decodes the row of table t with the given sort key from a read result. ok is false if no replica
+// returned such a row.
+func DecodeRow[T any](f *FetchResult, t *replica.Table[T], sort []byte) (v T, ok bool, err error) {
 	row, ok := f.rows[rowKey{t.ID(), string(sort)}]
 	if !ok {
 		return v, false, nil
@@ -341,8 +345,8 @@ func Joined[T any](f *Fetched, t *replica.Table[T], sort []byte) (v T, ok bool, 
 	return v, err == nil, err
 }
 
-// JoinedAll decodes all joined rows of a table, ordered by sort key.
-func JoinedAll[T any](f *Fetched, t *replica.Table[T]) (sorts [][]byte, values []T, err error) {
+// DecodeRows decodes all rows of table t in a read result, ordered by sort key.
+func DecodeRows[T any](f *FetchResult, t *replica.Table[T]) (sorts [][]byte, values []T, err error) {
 	for _, row := range f.sortedRows() {
 		if row.Table != t.ID() {
 			continue
@@ -356,7 +360,7 @@ func JoinedAll[T any](f *Fetched, t *replica.Table[T]) (sorts [][]byte, values [
 	return sorts, values, nil
 }
 
-func (f *Fetched) sortedRows() []replica.Row {
+func (f *FetchResult) sortedRows() []replica.Row {
 	rows := make([]replica.Row, 0, len(f.rows))
 	for _, row := range f.rows {
 		rows = append(rows, row)
@@ -370,7 +374,7 @@ func (f *Fetched) sortedRows() []replica.Row {
 
 // Close ends the read. In the background it collects the outstanding replies and sends each stale replica the
 // joined rows that it lacks (read repair; source: Dynamo).
-func (f *Fetched) Close() {
+func (f *FetchResult) Close() {
 	if f.closed {
 		return
 	}
@@ -402,17 +406,17 @@ func (f *Fetched) Close() {
 }
 
 // repliesAgree reports whether every reply already contains all joined rows.
-func (f *Fetched) repliesAgree() bool {
+func (f *FetchResult) repliesAgree() bool {
 	for i := range f.replies {
-		if len(f.missingFrom(f.replies[i].Value.Rows)) > 0 {
+		if len(f.rowsMissingFrom(f.replies[i].Value.Rows)) > 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// missingFrom returns the joined rows that are missing or stale in a replica's reply.
-func (f *Fetched) missingFrom(have []replica.Row) []replica.Row {
+// rowsMissingFrom returns the joined rows that are missing or stale in a replica's reply.
+func (f *FetchResult) rowsMissingFrom(have []replica.Row) []replica.Row {
 	same := 0
 	for _, row := range have {
 		if bytes.Equal(f.rows[rowKey{row.Table, string(row.Sort)}].Value, row.Value) {
@@ -437,8 +441,8 @@ func (f *Fetched) missingFrom(have []replica.Row) []replica.Row {
 }
 
 // prunedCopy returns a copy of f that contains only the rows that may be sent to replicas; see
-// Tables.PruneFetch.
-func (f *Fetched) prunedCopy() *Fetched {
+// Tables.RegisterPruner.
+func (f *FetchResult) prunedCopy() *FetchResult {
 	p := *f
 	if f.prune != nil {
 		p.rows = maps.Clone(f.rows)
@@ -447,9 +451,9 @@ func (f *Fetched) prunedCopy() *Fetched {
 	return &p
 }
 
-// repairBatch builds a batch from the unvoted rows that a replica lacks, followed by all voted rows of the
+// buildRepairBatch builds a batch from the unvoted rows that a replica lacks, followed by all voted rows of the
 // join. The voted rows come last so that their hooks can see the other rows.
-func (f *Fetched) repairBatch(lacks []replica.Row) []replica.Row {
+func (f *FetchResult) buildRepairBatch(lacks []replica.Row) []replica.Row {
 	isVoted := func(row replica.Row) bool {
 		s, err := f.tables.Registry().Schema(row.Table)
 		return err == nil && s.Voted()
@@ -471,26 +475,26 @@ func (f *Fetched) repairBatch(lacks []replica.Row) []replica.Row {
 // readRepair sends each replica that replied the rows that it lacks, as one batch. A replica refuses a row if
 // its parts are neither stored there nor in the batch, because the row would then be on a quorum while its
 // content is on a single replica. Anti-entropy later transfers both.
-func (f *Fetched) readRepair(ctx context.Context) {
+func (f *FetchResult) readRepair(ctx context.Context) {
 	if f.repliesAgree() {
 		return
 	}
 	t, f := f.tables, f.prunedCopy()
 	for _, reply := range f.replies {
-		rows := f.missingFrom(reply.Value.Rows)
+		rows := f.rowsMissingFrom(reply.Value.Rows)
 		if len(rows) == 0 {
 			continue
 		}
 		t.env.Sometimes("read repair", true)
 		t.env.Count("table_repairs_total", 1)
-		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.repairBatch(rows)}, ReadRepair: true,
+		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.buildRepairBatch(rows)}, ReadRepair: true,
 			Plan: f.view.Plan()}
 		resp, err := methodWrite.Call(ctx, t.endpoint, reply.Node, req)
 		switch {
 		case err != nil:
 			t.env.Debug("read repair failed", "node", t.topology.Describe(reply.Node), "err", err)
 		case len(resp.Answers) > 0 && resp.Answers[0].Vote.toVote() == quorum.TooOld:
-			t.HintMissed(reply.Node, f.view) // only anti-entropy can deliver rows below the closed timestamp
+			t.HintMissedWrite(reply.Node, f.view) // only anti-entropy can deliver rows below the closed timestamp
 		}
 	}
 }

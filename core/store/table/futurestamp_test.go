@@ -39,7 +39,7 @@ var ways = []struct {
 		return liar.sync(ctx, to)
 	}},
 	{"copy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
-		_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+		_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 			migration.SourceRequirement{}, func(context.Context, int) error { return nil })
 		return err
 	}},
@@ -65,7 +65,7 @@ func (n *testNode) writesTo(ctx context.Context, to *testNode, req writeRequest)
 
 func (n *testNode) asks(ctx context.Context, to *testNode, req replica.PaxosRequest) error {
 	req.Row, req.Plan = lockRow, migration.Plan{Newest: 1, Anchor: 1}
-	_, err := methodDecide.Call(ctx, n.tables.endpoint, to.Env.Self(), &req)
+	_, err := methodPaxos.Call(ctx, n.tables.endpoint, to.Env.Self(), &req)
 	return err
 }
 
@@ -95,8 +95,8 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	c.transact(liar, func(tx *replica.Tx) error {
 		return errors.Join(liar.cells.Merge(tx, []byte("k"), lie), liar.locks.Merge(tx, lockRow.Sort, lock))
 	})
-	cells, err := liar.cells.Row([]byte("k"), lie)
-	locks, failed := liar.locks.Row(lockRow.Sort, lock)
+	cells, err := liar.cells.EncodeRow([]byte("k"), lie)
+	locks, failed := liar.locks.EncodeRow(lockRow.Sort, lock)
 	if err := errors.Join(err, failed); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	}
 	for _, n := range []*testNode{a, b} { // a fast clock made it: the next write has to be sent again
 		if !taken {
-			c.put(n, cell{c.stamp().AddVersion(hlc.SkewMax / 2), 77})
+			c.put(n, cell{c.stamp().Add(hlc.SkewMax / 2), 77})
 		}
 	}
 	write()
@@ -171,7 +171,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 func TestRowFromTheFutureWaits(t *testing.T) {
 	c := newTestCluster(t, 0, false)
 	a, ahead := c.nodes[0], c.nodes[2]
-	early := cell{a.tables.clock.Horizon().AddVersion(time.Minute), 7}
+	early := cell{a.tables.clock.Horizon().Add(time.Minute), 7}
 	c.transact(ahead, func(tx *replica.Tx) error {
 		return errors.Join(ahead.cells.Merge(tx, []byte("a"), early),
 			ahead.cells.Merge(tx, []byte("b"), cell{c.stamp(), 8}))
@@ -204,9 +204,9 @@ func TestFutureGCMarksAreRejected(t *testing.T) {
 	a := c.nodes[0]
 	prefix := layout.PrefixOf(markPK)
 	c.do(a, func(ctx context.Context) {
-		near := a.tables.clock.Limit().AddVersion(time.Second)
+		near := a.tables.clock.MergeLimit().Add(time.Second)
 		for _, at := range []hlc.Stamp{near, hlc.StampMax, math.MaxUint64} {
-			if err := a.tables.AdoptPurge(ctx, prefix, at); !errors.Is(err, hlc.ErrAhead) {
+			if err := a.tables.AdoptPurgeMark(ctx, prefix, at); !errors.Is(err, hlc.ErrAhead) {
 				t.Errorf("purge mark %v: %v", at, err)
 			}
 			err := a.tables.AdoptGCStates(ctx, []replica.GCState{{Prefix: prefix, Closed: at}}, false)

@@ -33,13 +33,13 @@ func newGCCluster(t *testing.T, mutants ...string) *testCluster {
 }
 
 // group are all nodes, with the prefix of the cells.
-func (c *testCluster) group() gc.Group {
-	return gc.Group{Set: c.View.Live[0], Prefixes: []layout.Prefix{layout.PrefixOf(markPK)}}
+func (c *testCluster) group() gc.ReplicaGroup {
+	return gc.ReplicaGroup{Set: c.View.Live[0], Prefixes: []layout.Prefix{layout.PrefixOf(markPK)}}
 }
 
 // collect has a node make a GC round up to a stamp. Then all nodes remove their tombstones.
 func (c *testCluster) collect(n *testNode, at hlc.Stamp) (err error) {
-	c.do(n, func(ctx context.Context) { err = n.tables.collector.Round(ctx, []gc.Group{c.group()}, at) })
+	c.do(n, func(ctx context.Context) { err = n.tables.collector.RunRound(ctx, []gc.ReplicaGroup{c.group()}, at) })
 	c.drop(c.nodes)
 	return err
 }
@@ -50,7 +50,7 @@ func (c *testCluster) drop(at []*testNode) {
 		for range 2 { // an older watermark may wait first
 			n.waited += time.Hour
 			c.do(n, func(ctx context.Context) {
-				if err := n.tables.collector.Purge(ctx, layout.PrefixOf(markPK)); err != nil {
+				if err := n.tables.collector.PurgeTombstones(ctx, layout.PrefixOf(markPK)); err != nil {
 					c.T.Error(err)
 				}
 			})
@@ -119,7 +119,7 @@ func (c *testCluster) gcState(n *testNode) (f replica.GCState) {
 // comes brings a row to a node as a message does that was long on its way, and returns the vote.
 func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.Vote) {
 	c.do(n, func(ctx context.Context) {
-		row, err := n.cells.Row([]byte("k"), v)
+		row, err := n.cells.EncodeRow([]byte("k"), v)
 		if err != nil {
 			c.T.Error(err)
 			return
@@ -148,7 +148,7 @@ func (c *testCluster) compare(from, with *testNode) {
 }
 
 func (n *testNode) sync(ctx context.Context, with *testNode) error {
-	_, err := n.tables.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+	_, err := n.tables.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 		migration.SourceRequirement{},
 		func(context.Context, int) error { return nil })
 	return err
@@ -191,7 +191,7 @@ func (c *testCluster) resync(n *testNode) {
 			continue
 		}
 		c.do(n, func(ctx context.Context) {
-			_, err := n.tables.TakeOver(ctx, other.Env.Self(), []rowkey.Range{rowkey.Under(0, 0xffff)},
+			_, err := n.tables.TakeOver(ctx, other.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 				migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 			if err != nil {
 				c.T.Error(err)
@@ -206,7 +206,7 @@ var inSync = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
 // A replica is offline when the watermarks are raised. The coordinator of the round leaves its own watermark
 // unchanged, so its next pass repeats the round.
 func TestInterruptedGCRoundIsRepeated(t *testing.T) {
-	for _, mutant := range sched.Variants("gc: a round that did not end is forgotten") {
+	for _, mutant := range sched.MutantsToTest("gc: a round that did not end is forgotten") {
 		if again := endsLater(t, mutant); again != (mutant == "") {
 			t.Errorf("mutant %q: another round: %v", mutant, again)
 		}
@@ -219,10 +219,10 @@ func endsLater(t *testing.T, mutant string) bool {
 	a, b, away := c.nodes[0], c.nodes[1], c.nodes[2]
 	c.write(a, wiped)
 	c.Run(3 * testKeep)
-	at := c.stamp().AddVersion(-testKeep)
+	at := c.stamp().Add(-testKeep)
 	c.do(a, func(ctx context.Context) {
 		gc, g := a.tables.collector, c.group()
-		if err := errors.Join(gc.Close(ctx, g, 7, at), gc.Sync(ctx, g)); err != nil {
+		if err := errors.Join(gc.CloseTimestamp(ctx, g, 7, at), gc.SyncReplicas(ctx, g)); err != nil {
 			t.Error(err)
 		}
 	})
@@ -230,15 +230,15 @@ func endsLater(t *testing.T, mutant string) bool {
 		t.Fatal(err)
 	}
 	c.do(a, func(ctx context.Context) {
-		_ = a.tables.collector.Raise(ctx, c.group(), 7, at)
+		_ = a.tables.collector.RaiseWatermark(ctx, c.group(), 7, at)
 	})
 	if c.gcState(b).Watermark != at || c.gcState(away).Watermark != 0 {
 		t.Fatalf("no story: %+v, %+v", c.gcState(b), c.gcState(away))
 	}
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	c.Run(time.Minute)
 	c.do(a, func(ctx context.Context) {
-		if err := a.tables.collector.Pass(ctx); err != nil {
+		if err := a.tables.collector.CollectOnce(ctx); err != nil {
 			t.Error(err)
 		}
 	})
@@ -247,7 +247,7 @@ func endsLater(t *testing.T, mutant string) bool {
 
 // A replica that copied its rows takes part in a GC round before it deletes any garbage.
 func TestCopiedWatermark(t *testing.T) {
-	for _, mutant := range sched.Variants("gc: a copied watermark counts") {
+	for _, mutant := range sched.MutantsToTest("gc: a copied watermark counts") {
 		c := newGCCluster(t, mutant)
 		a, copied := c.nodes[0], c.nodes[2]
 		c.write(a, wiped)
@@ -273,7 +273,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 	a := c.nodes[0]
 	pass := func(n *testNode) {
 		c.do(n, func(ctx context.Context) {
-			if err := n.tables.collector.Pass(ctx); err != nil {
+			if err := n.tables.collector.CollectOnce(ctx); err != nil {
 				t.Error(err)
 			}
 		})
@@ -310,7 +310,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		}
 	}
 	c.put(a, cell{deleted, wiped}) // it has not come to it yet
-	repairs := c.Sched.Sometimes()["read repair"]
+	repairs := c.Sched.RareStateCounts()["read repair"]
 	trips := c.do(a, func(ctx context.Context) {
 		if id, err := a.get(WithConsistency(ctx, Monotonic)); err != nil || id != wiped {
 			t.Errorf("read %d, %v", id, err)
@@ -321,7 +321,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || len(page.Diverged) > 0 { // cells show what is gone
 			t.Errorf("listed %+v, %v", page, err)
 		}
-		part, err := RangeRows(ctx, a.tables, a.cells, RangeRequest{PK: markPK})
+		part, err := ReadRange(ctx, a.tables, a.cells, RangeRequest{PK: markPK})
 		if err != nil || len(part.Rows) != 1 {
 			t.Errorf("in the range: %+v, %v", part, err)
 		}
@@ -330,7 +330,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 	if trips != 1 || c.holds(c.nodes[1]) != 0 || c.holds(c.nodes[2]) != 0 {
 		t.Errorf("read in %d rounds; now they hold %v", trips, c.all())
 	}
-	if n := c.Sched.Sometimes()["read repair"] - repairs; n > 0 {
+	if n := c.Sched.RareStateCounts()["read repair"] - repairs; n > 0 {
 		t.Errorf("%d repairs of what all have known", n)
 	}
 	c.compare(a, c.nodes[1])
@@ -346,7 +346,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 	if got := c.all(); trips != 1 || !slices.Equal(got, []byte{2, 2, 2}) {
 		t.Errorf("written in %d rounds: %v", trips, got)
 	}
-	if c.Sched.Sometimes()["tombstones went"] == 0 {
+	if c.Sched.RareStateCounts()["tombstones went"] == 0 {
 		t.Error("nothing was dropped")
 	}
 }
@@ -366,7 +366,7 @@ func TestVotesOnOldRows(t *testing.T) {
 	c.put(a, old)
 	c.Run(time.Minute)
 	c.do(a, func(ctx context.Context) {
-		err := a.tables.collector.Close(ctx, c.group(), 7, old.Stamp)
+		err := a.tables.collector.CloseTimestamp(ctx, c.group(), 7, old.Stamp)
 		if err != nil {
 			t.Error(err)
 		}
@@ -395,7 +395,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	c.mustCollect(n, old+1)
 	c.guards(n, migration.Guard{Newest: 2, Synced: 2})
 	c.do(n, func(ctx context.Context) {
-		if dropped, err := n.tables.DropSurplus(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
+		if dropped, err := n.tables.DropMovedRows(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
 			t.Errorf("dropped %d, %v", dropped, err)
 		}
 	})
@@ -445,7 +445,7 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 		c.do(n, func(ctx context.Context) {
 			rows := replica.NewStore(replica.StoreConfig{Env: n.Env, KV: counted, Clock: n.tables.clock,
 				Registry: n.tables.Registry()})
-			row, err := n.cells.Row([]byte("k"), v)
+			row, err := n.cells.EncodeRow([]byte("k"), v)
 			if err = errors.Join(err, n.tables.Prepare(ctx), rows.Prepare(ctx)); err != nil {
 				t.Error(err)
 			}
@@ -502,7 +502,7 @@ func BenchmarkApply(b *testing.B) {
 	n := c.nodes[0]
 	closed := c.stamp()
 	c.do(n, func(ctx context.Context) {
-		if err := n.tables.collector.Close(ctx, c.group(), 1, closed); err != nil {
+		if err := n.tables.collector.CloseTimestamp(ctx, c.group(), 1, closed); err != nil {
 			b.Error(err)
 		}
 	})
@@ -513,7 +513,7 @@ func BenchmarkApply(b *testing.B) {
 				if err := n.tables.Prepare(ctx); err != nil {
 					b.Error(err)
 				}
-				row, err := n.cells.Row([]byte("k"), cell{stamp, 1})
+				row, err := n.cells.EncodeRow([]byte("k"), cell{stamp, 1})
 				if err != nil {
 					b.Error(err)
 				}

@@ -60,7 +60,7 @@ func (f *fire) write() {
 		b = f.sound()
 	}
 	slow := time.Duration(max(0, f.r.IntN(80)-60)) * time.Second
-	for stamp := f.stamp().AddVersion(-slow); ; stamp = f.stamp() {
+	for stamp := f.stamp().Add(-slow); ; stamp = f.stamp() {
 		v := cell{stamp, id}
 		x, y := f.comes(a, v, writeRequest{}), f.comes(b, v, writeRequest{})
 		f.say("%v written at %s, %s: %v, %v", v, a.Name, b.Name, x, y)
@@ -101,17 +101,17 @@ func (f *fire) collects() {
 	f.do(n, func(ctx context.Context) {
 		switch k := n.tables.collector; f.stage {
 		case 0:
-			f.round, f.at = f.round+1, f.stamp().AddVersion(-time.Duration(1+f.r.IntN(20))*time.Second)
-			err = k.Close(ctx, group, f.round, f.at)
+			f.round, f.at = f.round+1, f.stamp().Add(-time.Duration(1+f.r.IntN(20))*time.Second)
+			err = k.CloseTimestamp(ctx, group, f.round, f.at)
 		case 1:
-			err = k.Sync(ctx, group)
+			err = k.SyncReplicas(ctx, group)
 		}
 	})
 	for _, m := range f.nodes {
 		if f.stage == 2 && f.r.IntN(3) > 0 {
 			f.do(m, func(ctx context.Context) {
 				group.Set.Nodes = []rt.NodeID{m.Env.Self()}
-				err := m.tables.collector.Raise(ctx, group, f.round, f.at)
+				err := m.tables.collector.RaiseWatermark(ctx, group, f.round, f.at)
 				f.say("%s raises its watermark: %v", m.Name, err)
 			})
 			f.drop([]*testNode{m})

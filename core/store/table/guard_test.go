@@ -37,7 +37,7 @@ func (c *testCluster) changeLayout(to string) {
 		}
 		c.guards(n, migration.Guard{Newest: 2, Synced: uint64(max(0, 1-i))})
 	}
-	old, newest := layout.Majority(1, c.View.Live[0].Nodes[:1]), layout.Majority(2, set.Nodes)
+	old, newest := layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:1]), layout.MajorityQuorumSet(2, set.Nodes)
 	c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{old, newest}}
 	c.learn = func() { c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{newest}} }
 }
@@ -60,7 +60,7 @@ type change struct {
 func newChange(t *testing.T, mutants ...string) *change {
 	c := &change{testCluster: newTestCluster(t, 1, false, mutants...)}
 	ids := c.View.Live[0].Nodes
-	before, after := layout.Majority(1, ids[:2]), layout.Majority(2, ids[1:])
+	before, after := layout.MajorityQuorumSet(1, ids[:2]), layout.MajorityQuorumSet(2, ids[1:])
 	c.before = migration.View{Layout: 1, Live: []layout.QuorumSet{before}}
 	c.both = migration.View{Layout: 2, Live: []layout.QuorumSet{before, after}}
 	c.after = migration.View{Layout: 2, Live: []layout.QuorumSet{after}}
@@ -77,13 +77,13 @@ func (c *change) put(v migration.View, name string) (err error) {
 	c.View = v
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
-		item := Item{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.marks.Row([]byte(name), mark{Stamp: uint64(s)})
+		item := WriteItem{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+			row, err := n.marks.EncodeRow([]byte(name), mark{Stamp: uint64(s)})
 			return []replica.Row{row}, err
 		}}
 		ctx, cancel := n.Env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		_, err = n.tables.WriteOne(ctx, Write{Subject: name, PK: markPK, Items: []Item{item}})
+		_, err = n.tables.WriteOne(ctx, Write{Subject: name, PK: markPK, Items: []WriteItem{item}})
 	})
 	return err
 }
@@ -92,7 +92,7 @@ func (c *change) put(v migration.View, name string) (err error) {
 func (c *change) take(from int) (err error) {
 	c.do(c.nodes[2], func(ctx context.Context) {
 		peer := c.nodes[from].Env.Self()
-		_, err = c.nodes[2].tables.TakeOver(ctx, peer, []rowkey.Range{rowkey.Under(0, 0xffff)},
+		_, err = c.nodes[2].tables.TakeOver(ctx, peer, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 			migration.SourceRequirement{Fenced: 2, Synced: 1}, func(context.Context, int) error { return nil })
 	})
 	return err
@@ -122,7 +122,7 @@ func TestWriteFence(t *testing.T) {
 		"migration: no write fence":       {false, true},
 	}
 	for mutant, want := range tests {
-		if !sched.InThisBuild(mutant) {
+		if !sched.MutantRunsInThisBuild(mutant) {
 			continue
 		}
 		c := newChange(t, mutant)
@@ -157,7 +157,7 @@ func TestWriteFence(t *testing.T) {
 // During a layout migration, a write is acknowledged only once the new replica set has it too. That set has
 // already copied the older rows, so the write would otherwise be lost with the old set.
 func TestMigrationWritesToBothSets(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: written to one live set") {
+	for _, mutant := range sched.MutantsToTest("migration: written to one live set") {
 		c := newChange(t, mutant)
 		for _, n := range c.nodes[:2] {
 			c.guards(n, migration.Guard{Newest: 2, Synced: 1})
@@ -177,7 +177,7 @@ func TestMigrationWritesToBothSets(t *testing.T) {
 // A read from a replica set that is no longer live is refused, because it would miss writes that the new set
 // acknowledged.
 func TestReadFence(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: no read fence") {
+	for _, mutant := range sched.MutantsToTest("migration: no read fence") {
 		c := newChange(t, mutant)
 		for _, n := range c.nodes[:2] {
 			c.guards(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
@@ -190,9 +190,9 @@ func TestReadFence(t *testing.T) {
 		var err error
 		found := false
 		c.do(c.nodes[0], func(ctx context.Context) {
-			var f *Fetched
+			var f *FetchResult
 			if f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("new"), "a mark"); err == nil {
-				_, found, err = Joined(f, c.nodes[0].marks, []byte("new"))
+				_, found, err = DecodeRow(f, c.nodes[0].marks, []byte("new"))
 				f.Close()
 			}
 		})
@@ -244,7 +244,7 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 					t.Error(err)
 				}
 			}}
-			if _, err := n.tables.handlePage(ctx, n.Env.Self(), req); !errors.Is(err, tt.want) {
+			if _, err := n.tables.handleListPage(ctx, n.Env.Self(), req); !errors.Is(err, tt.want) {
 				t.Errorf("guard %+v behind the first scan: %v; want %v", tt.then, err, tt.want)
 			}
 		})
@@ -253,7 +253,7 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 
 // A replica that is not in sync stores a write without voting, refuses reads, and cannot be copied.
 func TestUnsyncedHasNoVote(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: a syncing store votes") {
+	for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
 		c := newChange(t, mutant)
 		c.guards(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
 		if err := c.put(c.after, "one"); (err == nil) != (mutant != "") {
@@ -263,10 +263,10 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 			t.Errorf("mutant %q: not stored", mutant)
 		}
 		alone := []rt.NodeID{c.nodes[2].Env.Self()}
-		c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{layout.Majority(2, alone)}}
+		c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{layout.MajorityQuorumSet(2, alone)}}
 		var err error
 		c.do(c.nodes[0], func(ctx context.Context) {
-			var f *Fetched
+			var f *FetchResult
 			if f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("one"), "a mark"); err == nil {
 				f.Close()
 			}
@@ -281,7 +281,7 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 // that still considers that set live may have lost its store, including writes that it acknowledged without
 // this replica.
 func TestFencedReplicaRefusesToBeCopied(t *testing.T) {
-	for _, mutant := range sched.Variants("migration: copied from a read-fenced set") {
+	for _, mutant := range sched.MutantsToTest("migration: copied from a read-fenced set") {
 		c := newChange(t, mutant)
 		c.guards(c.nodes[0], migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 		c.guards(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})

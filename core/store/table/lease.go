@@ -34,9 +34,10 @@ const (
 	catchUpConcurrency = 8
 )
 
-// lease bounds the staleness of this node's copy of the global tables. It needs no messages of its own,
-// because heartbeats carry a digest of the rows. The node syncs only with voters whose digest differs.
-type lease struct {
+// globalLease bounds the staleness of this node's copy of the global tables, which hold buckets and access
+// keys. It needs no messages of its own, because heartbeats carry a digest of the rows. The node syncs only
+// with the voters (the nodes that form the tables' quorums) whose digest differs.
+type globalLease struct {
 	t       *Tables
 	started time.Duration
 	wake    rt.Waiter // wakes run when a voter's digest differs
@@ -52,8 +53,8 @@ type lease struct {
 	commits  int64
 }
 
-func newLease(t *Tables) *lease {
-	return &lease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
+func newGlobalLease(t *Tables) *globalLease {
+	return &globalLease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
 		syncedAt: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}}
 }
 
@@ -89,7 +90,7 @@ func (t *Tables) localHeartbeat() (p heartbeat, err error) {
 		p = heartbeat{Newest: math.MaxUint64, Synced: math.MaxUint64}
 		if g, ok := migration.ReadGuard(r); ok {
 			p.Newest = g.Newest
-			p.Since, p.Synced = g.FullSync()
+			p.Since, p.Synced = g.GlobalSyncRange()
 		}
 		p.Rows = t.GlobalDigest(r)
 		return nil
@@ -139,7 +140,7 @@ func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
 }
 
 // markDiverged records that a voter's global rows differ from the local rows, and schedules a sync.
-func (l *lease) markDiverged(voter rt.NodeID) {
+func (l *globalLease) markDiverged(voter rt.NodeID) {
 	l.lock.Lock()
 	l.differs[voter] = true
 	l.lock.Unlock()
@@ -148,7 +149,7 @@ func (l *lease) markDiverged(voter rt.NodeID) {
 
 // markSynced records that this node has all global rows that a voter had at the given time, and tries to
 // renew the lease.
-func (l *lease) markSynced(voter rt.NodeID, at time.Duration, set layout.QuorumSet, mine heartbeat) {
+func (l *globalLease) markSynced(voter rt.NodeID, at time.Duration, set layout.QuorumSet, mine heartbeat) {
 	now := l.t.env.Now()
 	l.lock.Lock()
 	l.syncedAt[voter] = max(l.syncedAt[voter], at)
@@ -162,7 +163,7 @@ func (l *lease) markSynced(voter rt.NodeID, at time.Duration, set layout.QuorumS
 // tryRenew extends the lease to LeaseDuration after the latest time as of which this node has all rows of a
 // read quorum of voters. If the lease is valid and requests are waiting, it returns their future for the
 // caller to complete. The caller must hold l.lock.
-func (l *lease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Duration) (renewed *rt.Future[struct{}]) {
+func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Duration) (renewed *rt.Future[struct{}]) {
 	at := func(id rt.NodeID) time.Duration {
 		if id == l.t.env.Self() && mine.inSyncWith(set.Version) {
 			return now
@@ -238,7 +239,7 @@ func (t *Tables) CheckLease(d time.Duration) error {
 // pendingRenewal returns the future on which a request must wait for a lease renewal, and the timeout of that
 // wait. The future is nil while the lease is valid. It returns an error if the lease expired long ago and
 // connecting to the voters did not help.
-func (l *lease) pendingRenewal(now time.Duration, retried bool) (renewed *rt.Future[struct{}], left time.Duration,
+func (l *globalLease) pendingRenewal(now time.Duration, retried bool) (renewed *rt.Future[struct{}], left time.Duration,
 	err error) {
 	l.lock.Lock()
 	lasts := now < l.until
@@ -278,19 +279,19 @@ func (l *lease) pendingRenewal(now time.Duration, retried bool) (renewed *rt.Fut
 
 // connectVoters dials the voters that have no connection, for example after an outage, because heartbeats use
 // only existing connections. The caller must hold l.lock.
-func (l *lease) connectVoters(set layout.QuorumSet, now time.Duration) {
+func (l *globalLease) connectVoters(set layout.QuorumSet, now time.Duration) {
 	if now < l.lastConnect+leaseRetry {
 		return
 	}
 	l.lastConnect = now
 	for _, id := range set.Nodes {
-		l.t.endpoint.Warm(id)
+		l.t.endpoint.Preconnect(id)
 	}
 }
 
 // leaseError returns an error that names the voters with which this node could not compare its global rows.
 // The caller must hold l.lock.
-func (l *lease) leaseError(set layout.QuorumSet) error {
+func (l *globalLease) leaseError(set layout.QuorumSet) error {
 	l.t.quorum.CountFailure("lease")
 	since := l.t.env.Now() - LeaseDuration
 	e := &quorum.Error{Op: "compare", Subject: "buckets and access keys with other nodes"}
@@ -301,14 +302,14 @@ func (l *lease) leaseError(set layout.QuorumSet) error {
 	e.SetCounts(set.ForReads(), known)
 	for _, id := range set.Nodes {
 		if !known(id) {
-			e.Causes = append(e.Causes, quorum.Cause{Node: l.t.topology.Describe(id), Err: quorum.ErrSilent})
+			e.Causes = append(e.Causes, quorum.ReplicaCause{Node: l.t.topology.Describe(id), Err: quorum.ErrSilent})
 		}
 	}
 	return fmt.Errorf("this node's copy may be out of date by more than %v: %w", LeaseDuration, e)
 }
 
 // run syncs with voters whose global rows differ, until the node stops.
-func (l *lease) run(ctx context.Context) error {
+func (l *globalLease) run(ctx context.Context) error {
 	for {
 		if err := l.wake.Park(ctx); err != nil {
 			return nil
@@ -319,7 +320,7 @@ func (l *lease) run(ctx context.Context) error {
 		l.lock.Unlock()
 		_ = rt.Each(ctx, l.t.env, "catch up with a voter", catchUpConcurrency, len(voters),
 			func(ctx context.Context, i int) error {
-				err := l.catchUp(ctx, voters[i])
+				err := l.syncWithVoter(ctx, voters[i])
 				if err != nil && ctx.Err() == nil {
 					l.t.env.Debug("failed to sync buckets and access keys with a voter", "voter",
 						l.t.topology.Describe(voters[i]), "err", err)
@@ -329,8 +330,8 @@ func (l *lease) run(ctx context.Context) error {
 	}
 }
 
-// catchUp copies missing global rows from a voter, and then counts the voter toward the lease.
-func (l *lease) catchUp(ctx context.Context, voter rt.NodeID) error {
+// syncWithVoter copies missing global rows from a voter, and then counts the voter toward the lease.
+func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error {
 	ctx, cancel := l.t.env.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	view, err := l.t.topology.GlobalView()

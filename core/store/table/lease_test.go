@@ -27,10 +27,10 @@ func (c *testCluster) fresh(n *testNode) (trips int, err error) {
 func (c *testCluster) revoke(n *testNode, sort string) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		row, err := n.lists.Row([]byte(sort), mark{Stamp: 2, Dead: true})
+		row, err := n.lists.EncodeRow([]byte(sort), mark{Stamp: 2, Dead: true})
 		if err == nil {
 			_, err = n.tables.WriteOne(ctx, Write{Subject: "row", PK: replica.GlobalPK(), Global: true,
-				Items: []Item{{With: []replica.Row{row}}}})
+				Items: []WriteItem{{With: []replica.Row{row}}}})
 		}
 		if err != nil {
 			c.T.Error(err)
@@ -63,9 +63,9 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 	}
 	c.have(n, n.lists, replica.GlobalPK(), rows)
 	err := n.store.View(func(r kv.Reader) error {
-		scope, want := n.tables.Digests(r), merkle.Digest{}
+		scope, want := n.tables.MerkleView(r), merkle.Digest{}
 		for _, at := range n.tables.GlobalRanges() {
-			want = want.AddVersion(scope.Digest(at))
+			want = want.Add(scope.Digest(at))
 		}
 		if got := n.tables.GlobalDigest(r); got != want || got.Rows != int64(len(rows)) {
 			t.Errorf("%v, want %v", got, want)
@@ -81,7 +81,7 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 // after reconnecting it learns of the revocation before it accepts any request. With an unlimited lease it
 // would still accept the key.
 func TestRevocationIsBounded(t *testing.T) {
-	for _, mutant := range sched.Variants("global lease: endless") {
+	for _, mutant := range sched.MutantsToTest("global lease: endless") {
 		c := newTestCluster(t, 2, true, mutant)
 		for _, n := range c.nodes {
 			c.have(n, n.lists, replica.GlobalPK(), marks{"key": {Stamp: 1}})
@@ -108,7 +108,7 @@ func TestRevocationIsBounded(t *testing.T) {
 		if got := acts(); got != (mutant != "") {
 			t.Errorf("mutant %q: after the lease it acts on what was revoked: %v", mutant, got)
 		}
-		if err := c.Model.Rejoin("a"); err != nil {
+		if err := c.Model.EndIsolation("a"); err != nil {
 			t.Fatal(err)
 		}
 		if mutant != "" {
@@ -122,7 +122,7 @@ func TestRevocationIsBounded(t *testing.T) {
 			if acts() {
 				t.Error("back, and acts on what was revoked")
 			}
-			c.do(cut, func(context.Context) { cut.tables.endpoint.Warm(other.Env.Self()) })
+			c.do(cut, func(context.Context) { cut.tables.endpoint.Preconnect(other.Env.Self()) })
 			_, err := c.fresh(cut)
 			back = err == nil
 			if err := c.Sched.Run(100 * time.Millisecond); err != nil {
@@ -161,7 +161,7 @@ func TestRequestsWaitForExpiredLease(t *testing.T) {
 	if took := c.Sched.Now() - start; took > leaseRetry {
 		t.Errorf("later: refused after %v, want at most %v", took, leaseRetry)
 	}
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	if err := c.Sched.Run(leaseRetry); err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func TestLeaseIgnoresIneligibleVoters(t *testing.T) {
 			})
 		}
 		for _, other := range c.nodes[1:] {
-			c.do(n, func(context.Context) { n.tables.endpoint.Warm(other.Env.Self()) })
+			c.do(n, func(context.Context) { n.tables.endpoint.Preconnect(other.Env.Self()) })
 		}
 		if err := c.Sched.Run(2 * LeaseDuration); err != nil {
 			t.Fatal(err)

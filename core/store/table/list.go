@@ -20,8 +20,8 @@ import (
 // ListMax is the maximum number of items in a page of a listing.
 const ListMax = 1000
 
-// ErrBadResume means that the continuation token of a listing is malformed.
-var ErrBadResume = errors.New("malformed resume point")
+// ErrBadListPosition means that the continuation token of a listing is malformed.
+var ErrBadListPosition = errors.New("malformed resume point")
 
 // ListRequest describes one page of a listing of the rows of a partition key.
 type ListRequest struct {
@@ -38,7 +38,7 @@ type ListRequest struct {
 	// From is the position at which the page starts: the previous page's Next, an AfterKey or AfterPrefix
 	// value, or zero for the beginning. If an AfterKey position lies inside a group, the rest of the group
 	// still yields the common prefix.
-	From Resume
+	From ListPosition
 	// Max limits the number of items, counting both rows and common prefixes. Zero and values above ListMax
 	// mean ListMax.
 	Max int
@@ -60,7 +60,7 @@ type ListResult[T any] struct {
 	Items []ListItem[T]
 	// More is set if further items may follow. Next is then the position at which to continue.
 	More bool
-	Next Resume
+	Next ListPosition
 	// Rounds is the number of quorum round trips that the page took.
 	Rounds int
 	// Diverged lists up to a few hundred sort keys in the page's range, live or not, for which the replicas
@@ -68,9 +68,10 @@ type ListResult[T any] struct {
 	Diverged [][]byte
 }
 
-// CutDiverged truncates the page before the first item that is, or contains, a diverged row. If no item would
-// remain, it leaves the page unchanged and returns false. r.Diverged must not be empty.
-func (r *ListResult[T]) CutDiverged() bool {
+// TruncateAtDiverged truncates the page before the first item that is, or contains, a row on which the
+// replicas disagreed. If no item would remain, it leaves the page unchanged and returns false. r.Diverged
+// must not be empty.
+func (r *ListResult[T]) TruncateAtDiverged() bool {
 	k := slices.MinFunc(r.Diverged, bytes.Compare)
 	n := slices.IndexFunc(r.Items, func(it ListItem[T]) bool {
 		return bytes.Compare(it.Sort, k) >= 0 || it.Prefix && bytes.HasPrefix(k, it.Sort)
@@ -103,8 +104,8 @@ func ListRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q Li
 	return listRows(ctx, t, tab, q, false, tab.Decode)
 }
 
-// ListAs is like ListRows, but decodes rows with the given function, for callers that need only some fields.
-func ListAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest,
+// ListRowsAs is like ListRows, but decodes rows with the given function, for callers that need only some fields.
+func ListRowsAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest,
 	decode func(row []byte) (V, error)) (ListResult[V], error) {
 	return listRows(ctx, t, tab, q, false, decode)
 }
@@ -119,7 +120,7 @@ func ScanRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q Li
 func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, all bool,
 	decode func([]byte) (T, error)) (ListResult[T], error) {
 	id, _, _ := tab.Describe()
-	l := newListing(tab, q, all)
+	l := newListMerger(tab, q, all)
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	req := pageRequest{Table: id, PK: q.PK, All: all}
@@ -137,8 +138,8 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	return decodePage(l, decode)
 }
 
-func newListing(s replica.ListSchema, q ListRequest, all bool) *listing {
-	l := &listing{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), prefixLen: len(q.Prefix),
+func newListMerger(s replica.ListSchema, q ListRequest, all bool) *listMerger {
+	l := &listMerger{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), prefixLen: len(q.Prefix),
 		delim: q.Delimiter, all: all, max: q.Max, deadLimit: pageDeadInitial, observe: q.Observe}
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
@@ -151,7 +152,7 @@ func newListing(s replica.ListSchema, q ListRequest, all bool) *listing {
 }
 
 // decodePage converts a finished listing into a ListResult, decoding its rows.
-func decodePage[T any](l *listing, decode func([]byte) (T, error)) (page ListResult[T], err error) {
+func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page ListResult[T], err error) {
 	page = ListResult[T]{More: l.more, Rounds: l.rounds, Diverged: l.diverged}
 	page.Items = make([]ListItem[T], len(l.items))
 	for i, it := range l.items {
@@ -175,7 +176,7 @@ func decodePage[T any](l *listing, decode func([]byte) (T, error)) (page ListRes
 func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string) (answers [][]replicaPage,
 	err error) {
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
-	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.Failure, err error) {
+	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		req.Plan = v.Plan()
 		var open map[string]replica.RowQuery
 		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject)
@@ -185,7 +186,8 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 			for _, key := range slices.Sorted(maps.Keys(open)) {
 				rows = append(rows, open[key])
 			}
-			if err = t.resolveRows(ctx, rows, func() {}); err == nil { // the decided rows are now on a write quorum
+			// the decided rows are now on a write quorum
+			if err = t.resolvePendingRows(ctx, rows, func() {}); err == nil {
 				answers, _, fails, err = t.fetchPagesOnce(ctx, v, *req, subject)
 			}
 		}
@@ -195,7 +197,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 }
 
 func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, subject string) (
-	answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.Failure, err error) {
+	answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.ReplicaFailure, err error) {
 	open = map[string]replica.RowQuery{}
 	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
 	nodes := t.topology.Nearest(set.Nodes)
@@ -207,9 +209,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	default:
 		set.Write = set.Read
 	}
-	round := quorum.Start(t.quorum, nodes, first, replica.ReadTimeout,
+	round := quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
-			return methodPage.Call(ctx, t.endpoint, to, &req)
+			return methodListPage.Call(ctx, t.endpoint, to, &req)
 		})
 	tally, size := quorum.NewReadTally(set), 0
 	for reply := range round.Gather(ctx, hedgeDelay, tally) {
@@ -223,13 +225,13 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 				open[string(row.Sort)] = row
 			}
 		}
-		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
 	if tally.Verdict(false) != quorum.Acked {
 		round.Close()
 		return nil, nil, tally.Failures(), t.readQuorumError("list", subject, tally, round.Err())
 	}
-	round.Detach(int64(size)) // cancelling instead would send a packet ahead of the next request
+	round.FinishInBackground(int64(size)) // cancelling instead would send a packet ahead of the next request
 	return answers, open, nil, nil
 }
 

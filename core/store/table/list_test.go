@@ -39,8 +39,8 @@ type storedRow struct {
 
 var markPK = []byte("p")
 
-func markDef() replica.Def[mark] {
-	return replica.Def[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join,
+func markDef() replica.TableDef[mark] {
+	return replica.TableDef[mark]{ID: 200, Name: "mark", Kind: kindMark, Version: 1, PKLen: 1, Join: mark.Join,
 		ListHooks: replica.ListHooks[mark]{
 			Live:    func(m mark) bool { return !m.Dead },
 			Project: func(m mark) mark { m.Pad = nil; return m },
@@ -117,7 +117,7 @@ func (m marks) store(t testing.TB, tab *replica.Table[mark]) *heap {
 
 // run lists one page from stores. pick names those that answer a round. With hasty, answers may stop long
 // before they have to.
-func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listing, max pageLimits, pick func() []int,
+func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listMerger, max pageLimits, pick func() []int,
 	hasty *rand.Rand) ListResult[mark] {
 	t.Helper()
 	for asks := l.nextQueries(); asks != nil; asks = l.nextQueries() {
@@ -134,7 +134,7 @@ func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listing, max
 					req.Queries[j].DeadLimit = choose(hasty, 1, 2, req.Queries[j].DeadLimit)
 				}
 			}
-			resp, err := answerPage(context.Background(), stores[i].View, tab, req, max)
+			resp, err := scanLocalPage(context.Background(), stores[i].View, tab, req, max)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -156,7 +156,7 @@ func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listing, max
 }
 
 // twin lists everything at once from the join of all replicas.
-func twin(m marks, q ListRequest, def replica.Def[mark]) (items []string) {
+func twin(m marks, q ListRequest, def replica.TableDef[mark]) (items []string) {
 	for _, k := range m.keys() {
 		start, ok := q.From.startKey()
 		above := q.End != nil && k >= string(q.End)
@@ -197,7 +197,7 @@ func show(page ListResult[mark]) (items []string) {
 
 // world is a random case.
 type world struct {
-	def      replica.Def[mark]
+	def      replica.TableDef[mark]
 	tab      *replica.Table[mark]
 	replicas []marks
 	q        ListRequest
@@ -266,7 +266,7 @@ func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds [
 	}
 	q := w.q
 	for {
-		l := newListing(w.tab, q, false)
+		l := newListMerger(w.tab, q, false)
 		l.deadLimit = w.dead
 		page := run(t, w.tab, stores, l, w.max, pick, w.hasty)
 		got := show(page)
@@ -280,7 +280,7 @@ func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds [
 		if !page.More {
 			return items, rounds
 		}
-		from, err := ParseResume(page.Next.Encode())
+		from, err := ParseListPosition(page.Next.Encode())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -471,7 +471,7 @@ func TestScanShowsAll(t *testing.T) {
 	a := marks{"x": {Stamp: 1}, "y": {Stamp: 2, Dead: true}, "z": {Stamp: 1}}
 	b := marks{"x": {Stamp: 1}, "y": {Stamp: 1}}
 	stores := []*heap{a.store(t, tab), b.store(t, tab)}
-	l := newListing(tab, ListRequest{End: []byte("zz")}, true)
+	l := newListMerger(tab, ListRequest{End: []byte("zz")}, true)
 	page := run(t, tab, stores, l, pageLimits{1 << 20, 1000}, all(2), nil)
 	if got, want := show(page), []string{"x=1", "y=2", "z=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

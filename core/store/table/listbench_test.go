@@ -28,12 +28,13 @@ type winner struct {
 }
 
 // listedFields are those that a listing shows.
-var listedFields = []replica.Field{{Key: 1, In: []replica.Field{{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}}}}
+var listedFields = []replica.FieldSelector{{Key: 1, In: []replica.FieldSelector{{Key: 1}, {Key: 2}, {Key: 3},
+	{Key: 4}, {Key: 5}}}}
 
 var kindTestObject = codec.Register(0xf2, 1, "test object")
 
-func objectDef() replica.Def[object] {
-	return replica.Def[object]{ID: 201, Name: "test object", Kind: kindTestObject, Version: 1, PKLen: 1,
+func objectDef() replica.TableDef[object] {
+	return replica.TableDef[object]{ID: 201, Name: "test object", Kind: kindTestObject, Version: 1, PKLen: 1,
 		Join: func(a, b object) object {
 			if a.Winner.Stamp < b.Winner.Stamp {
 				return b
@@ -51,7 +52,7 @@ func objectDef() replica.Def[object] {
 }
 
 func summary(dst, row []byte) ([]byte, bool, error) {
-	dst, err := replica.Pick(dst, row, listedFields)
+	dst, err := replica.PickSubset(dst, row, listedFields)
 	return dst, replica.PickUint(row, 1, 3) == 1, err
 }
 
@@ -88,18 +89,18 @@ func BenchmarkPage(b *testing.B) {
 			def.Summary = summary
 		}
 		tab := replica.Register(&replica.Registry{}, def)
-		l := newListing(tab, ListRequest{Delimiter: []byte("\x00")}, false)
+		l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false)
 		asks := l.nextQueries()
 		req := &pageRequest{Table: 201, PK: markPK, Queries: asks}
 		limits := pageLimits{pageBytesMax, pageRowsPerTx}
-		resp, err := answerPage(ctx, h.View, tab, req, limits)
+		resp, err := scanLocalPage(ctx, h.View, tab, req, limits)
 		if err != nil {
 			b.Fatal(err)
 		}
 		b.Run("scan/"+kind, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := answerPage(ctx, h.View, tab, req, limits); err != nil {
+				if _, err := scanLocalPage(ctx, h.View, tab, req, limits); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -111,7 +112,7 @@ func BenchmarkPage(b *testing.B) {
 		b.Run("merge", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				l := newListing(tab, ListRequest{Delimiter: []byte("\x00")}, false)
+				l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false)
 				l.nextQueries()
 				var answers [][]replicaPage
 				for range 2 {
@@ -144,9 +145,9 @@ func BenchmarkFoldedPage(b *testing.B) {
 	req := &pageRequest{Table: 200, PK: markPK}
 	b.ReportAllocs()
 	for b.Loop() {
-		l := newListing(tab, ListRequest{Delimiter: []byte("/")}, false)
+		l := newListMerger(tab, ListRequest{Delimiter: []byte("/")}, false)
 		req.Queries = l.nextQueries()
-		resp, err := answerPage(context.Background(), h.View, tab, req, pageLimits{pageBytesMax, pageRowsPerTx})
+		resp, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{pageBytesMax, pageRowsPerTx})
 		if err != nil {
 			b.Fatal(err)
 		}

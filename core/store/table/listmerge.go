@@ -24,7 +24,7 @@ const (
 	divergedMax = 256
 )
 
-// listing merges the pages of several replicas into one page. It is a state machine without I/O: nextQueries
+// listMerger merges the pages of several replicas into one page. It is a state machine without I/O: nextQueries
 // returns the queries to send to every replica, mergeAnswers consumes the answers of a read quorum, and the
 // page is finished when nextQueries returns nil.
 //
@@ -37,22 +37,22 @@ const (
 //     every answer covers the whole group. Otherwise the group is unresolved, and is queried again from m.
 //  3. Items are emitted in order, and never ahead of a preceding unresolved group.
 //  4. Every page except the last has at least one item.
-type listing struct {
+type listMerger struct {
 	schema    replica.ListSchema
 	lo, hi    []byte // sort key range [lo, hi); a nil hi means no bound
 	prefixLen int    // length of ListRequest.Prefix
 	delim     []byte
 	all       bool
 	max       int
-	// observe is ListRequest.Observe.
+	// observe, if not nil, is called with every merged row that the listing examines.
 	observe func(sort, mergeRow []byte)
 
-	deadLimit int // number of dead rows that the next query may cover
+	deadLimit int // number of hidden rows, such as tombstones, that the next query may scan
 	rounds    int
 	items     []listEntry
-	queried   []int  // indexes of the groups in the last queries; empty if the whole range was queried
-	next      Resume // position after the last item
-	more      bool   // rows may follow the last item
+	queried   []int        // indexes of the groups in the last queries; empty if the whole range was queried
+	next      ListPosition // position after the last item
+	more      bool         // rows may follow the last item
 	done      bool
 	// diverged lists the sort keys of rows that differ between the replicas' answers.
 	diverged [][]byte
@@ -70,8 +70,8 @@ type listEntry struct {
 }
 
 // startAfter positions the listing after from.
-func (l *listing) startAfter(from Resume) {
-	l.deadLimit = clamp(l.deadLimit, pageDeadLimit)
+func (l *listMerger) startAfter(from ListPosition) {
+	l.deadLimit = clampLimit(l.deadLimit, pageDeadLimit)
 	start, ok := from.startKey()
 	if bytes.Compare(start, l.lo) > 0 {
 		l.lo = start
@@ -82,7 +82,7 @@ func (l *listing) startAfter(from Resume) {
 }
 
 // nextQueries returns the queries to send to every replica in the next round, or nil if the page is finished.
-func (l *listing) nextQueries() []pageQuery {
+func (l *listMerger) nextQueries() []pageQuery {
 	if l.done {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (l *listing) nextQueries() []pageQuery {
 }
 
 // groupEnd returns the exclusive end key of a group, clamped to the range of the listing.
-func (l *listing) groupEnd(group []byte) []byte {
+func (l *listMerger) groupEnd(group []byte) []byte {
 	end := kv.PrefixEnd(group)
 	if end == nil || l.hi != nil && bytes.Compare(l.hi, end) < 0 {
 		return l.hi
@@ -116,12 +116,12 @@ func (l *listing) groupEnd(group []byte) []byte {
 
 // mergeAnswers merges one round of answers. answers[i][j] is the answer of replica i to query j of
 // nextQueries.
-func (l *listing) mergeAnswers(answers [][]replicaPage) error {
+func (l *listMerger) mergeAnswers(answers [][]replicaPage) error {
 	l.rounds++
-	heads := make([]cursor, len(answers))
-	cursors := func(j int) []cursor {
+	heads := make([]pageCursor, len(answers))
+	cursors := func(j int) []pageCursor {
 		for i := range answers {
-			heads[i] = cursor{replicaPage: answers[i][j]}
+			heads[i] = pageCursor{replicaPage: answers[i][j]}
 		}
 		return heads
 	}
@@ -140,18 +140,18 @@ func (l *listing) mergeAnswers(answers [][]replicaPage) error {
 }
 
 // mergeRange converts the replicas' answers for the whole range into list entries.
-func (l *listing) mergeRange(heads []cursor) error {
-	e := leastEnd(heads)
+func (l *listMerger) mergeRange(heads []pageCursor) error {
+	e := minEndKey(heads)
 	l.items = slices.Grow(l.items, len(heads[0].rows))
 	certain := 0
 	for certain <= l.max {
-		k := leastKey(heads, e)
+		k := minCursorKey(heads, e)
 		if k == nil {
 			break
 		}
 		var it listEntry
 		var err error
-		if n := groupLen(l.schema, l.prefixLen, l.delim, k); n > 0 {
+		if n := commonPrefixLen(l.schema, l.prefixLen, l.delim, k); n > 0 {
 			it, err = l.mergeGroup(k[:n], heads)
 		} else {
 			it, err = l.mergeRow(k, heads)
@@ -169,14 +169,14 @@ func (l *listing) mergeRange(heads []cursor) error {
 	}
 	l.more = certain > l.max || !e.none
 	if !e.none {
-		l.stopAt(e.key)
+		l.setContinuation(e.key)
 	}
 	return nil
 }
 
-// stopAt sets the continuation point to e, the key up to which all answers are complete. If e lies inside the
+// setContinuation sets the continuation point to e, the key up to which all answers are complete. If e lies inside the
 // last group, the next page starts after that group if the group is listed, and inside it otherwise.
-func (l *listing) stopAt(e []byte) {
+func (l *listMerger) setContinuation(e []byte) {
 	l.next = AfterKey(e)
 	n := len(l.items)
 	if n == 0 || !l.items[n-1].group || !bytes.HasPrefix(e, l.items[n-1].sort) {
@@ -191,15 +191,15 @@ func (l *listing) stopAt(e []byte) {
 }
 
 // mergeRow returns the list entry for the joined row at k. Every answer must cover k.
-func (l *listing) mergeRow(k []byte, heads []cursor) (listEntry, error) {
-	row, live, err := l.joinAt(k, heads)
+func (l *listMerger) mergeRow(k []byte, heads []pageCursor) (listEntry, error) {
+	row, live, err := l.joinRowsAt(k, heads)
 	return listEntry{sort: k, row: row, absent: !live}, err
 }
 
 // mergeGroup returns the list entry for the group with prefix g. The cursors must be at the group's first
 // row.
-func (l *listing) mergeGroup(g []byte, heads []cursor) (listEntry, error) {
-	m := bound{none: true}
+func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error) {
+	m := keyBound{none: true}
 	for i := range heads {
 		h := &heads[i]
 		h.stop = h.at
@@ -213,7 +213,7 @@ func (l *listing) mergeGroup(g []byte, heads []cursor) (listEntry, error) {
 			m.lowerTo(h.end)
 		}
 	}
-	live, err := l.anyLive(heads, m)
+	live, err := l.groupHasLiveRow(heads, m)
 	for i := range heads {
 		heads[i].at = max(heads[i].at, heads[i].stop)
 	}
@@ -222,9 +222,10 @@ func (l *listing) mergeGroup(g []byte, heads []cursor) (listEntry, error) {
 		absent: absent}, err
 }
 
-// resolveGroup updates an unresolved group with the rows from a follow-up query.
-func (l *listing) resolveGroup(it *listEntry, heads []cursor) error {
-	m := bound{none: true}
+// resolveGroup uses the answers to a follow-up query to decide whether a common prefix contains a live row,
+// and so belongs in the listing. If the answers end too early to tell, the entry stays unresolved.
+func (l *listMerger) resolveGroup(it *listEntry, heads []pageCursor) error {
+	m := keyBound{none: true}
 	for i := range heads {
 		h := &heads[i]
 		h.stop = len(h.rows)
@@ -236,26 +237,27 @@ func (l *listing) resolveGroup(it *listEntry, heads []cursor) error {
 			m.lowerTo(h.end)
 		}
 	}
-	live, err := l.anyLive(heads, m)
+	live, err := l.groupHasLiveRow(heads, m)
 	it.unresolved, it.absent = !live && !m.none, !live && m.none
 	it.deadUpTo, it.liveLimit = m.key, min(it.liveLimit*groupLiveGrowth, groupLiveMax)
 	return err
 }
 
-// anyLive reports whether the current group has a row up to m that is live in the join.
-func (l *listing) anyLive(heads []cursor, m bound) (live bool, err error) {
+// groupHasLiveRow reports whether the current common prefix has a row up to m that is still visible in
+// listings after merging the replicas' copies. It advances the cursors.
+func (l *listMerger) groupHasLiveRow(heads []pageCursor, m keyBound) (live bool, err error) {
 	for !live && err == nil {
-		k := leastKey(heads, m)
+		k := minCursorKey(heads, m)
 		if k == nil || !anyInGroup(heads) {
 			return false, nil
 		}
-		_, live, err = l.joinAt(k, heads)
+		_, live, err = l.joinRowsAt(k, heads)
 	}
 	return live, err
 }
 
-// joinAt joins the replicas' rows at sort key k and advances the cursors past k.
-func (l *listing) joinAt(k []byte, heads []cursor) (row []byte, live bool, err error) {
+// joinRowsAt joins the replicas' rows at sort key k and advances the cursors past k.
+func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live bool, err error) {
 	have, differ, purged := 0, false, hlc.Stamp(0)
 	for i := range heads {
 		h := &heads[i]
@@ -290,7 +292,7 @@ func (l *listing) joinAt(k []byte, heads []cursor) (row []byte, live bool, err e
 
 // finishRound drops absent entries, decides whether the page is complete, and if so truncates it and sets its
 // continuation point.
-func (l *listing) finishRound() {
+func (l *listMerger) finishRound() {
 	l.queried = l.queried[:0]
 	kept, certain, open := l.items[:0], 0, -1
 	for _, it := range l.items {
@@ -328,39 +330,40 @@ func (l *listing) finishRound() {
 	l.startAfter(l.next)
 }
 
-// raiseDeadLimit lets the next queries cover more dead rows, after a round that did not complete the page.
-func (l *listing) raiseDeadLimit() { l.deadLimit = min(4*l.deadLimit, pageDeadLimit) }
+// raiseDeadLimit quadruples the number of hidden rows, such as tombstones, that the next queries may scan, up
+// to pageDeadLimit. It is called after a round that did not complete the page.
+func (l *listMerger) raiseDeadLimit() { l.deadLimit = min(4*l.deadLimit, pageDeadLimit) }
 
 // resumeAfter returns the listing position that follows the entry.
-func (it *listEntry) resumeAfter() Resume {
+func (it *listEntry) resumeAfter() ListPosition {
 	if it.group {
 		return AfterPrefix(it.sort)
 	}
 	return AfterKey(it.sort)
 }
 
-// cursor is a read position in one replica's page.
-type cursor struct {
+// pageCursor is a read position in one replica's page.
+type pageCursor struct {
 	replicaPage
 	at   int
 	stop int // index of the first row after the current group
 }
 
-// bound is an optional inclusive upper bound on sort keys.
-type bound struct {
+// keyBound is an optional inclusive upper bound on sort keys.
+type keyBound struct {
 	key  []byte
 	none bool
 }
 
-func (b *bound) lowerTo(k []byte) {
+func (b *keyBound) lowerTo(k []byte) {
 	if b.none || bytes.Compare(k, b.key) < 0 {
 		b.key, b.none = k, false
 	}
 }
 
-// leastEnd returns the sort key up to which every replica's answer is complete.
-func leastEnd(heads []cursor) bound {
-	e := bound{none: true}
+// minEndKey returns the sort key up to which every replica's answer is complete.
+func minEndKey(heads []pageCursor) keyBound {
+	e := keyBound{none: true}
 	for i := range heads {
 		if !heads[i].whole {
 			e.lowerTo(heads[i].end)
@@ -369,8 +372,8 @@ func leastEnd(heads []cursor) bound {
 	return e
 }
 
-// leastKey returns the lowest sort key at any cursor, or nil if there is no key up to b.
-func leastKey(heads []cursor, b bound) (k []byte) {
+// minCursorKey returns the lowest sort key at any cursor, or nil if there is no key up to b.
+func minCursorKey(heads []pageCursor, b keyBound) (k []byte) {
 	for i := range heads {
 		h := &heads[i]
 		if h.at < len(h.rows) && (k == nil || bytes.Compare(h.rows[h.at].sort, k) < 0) {
@@ -384,7 +387,7 @@ func leastKey(heads []cursor, b bound) (k []byte) {
 }
 
 // anyInGroup reports whether any cursor is still inside the current group.
-func anyInGroup(heads []cursor) bool {
+func anyInGroup(heads []pageCursor) bool {
 	for i := range heads {
 		if heads[i].at < heads[i].stop {
 			return true

@@ -7,35 +7,35 @@ import (
 	"granary/core/lib/kv"
 )
 
-// Resume is a position between two rows of a listing. The zero value is the beginning.
-type Resume struct {
-	kind resumeKind
+// ListPosition is a position between two rows of a listing. The zero value is the beginning.
+type ListPosition struct {
+	kind positionKind
 	key  []byte
 }
 
-type resumeKind uint8
+type positionKind uint8
 
 const (
-	fromStart   resumeKind = 0
-	afterKey    resumeKind = 1
-	afterPrefix resumeKind = 2
+	fromStart   positionKind = 0
+	afterKey    positionKind = 1
+	afterPrefix positionKind = 2
 )
 
 // AfterKey returns the listing position after the row at sort.
-func AfterKey(sort []byte) Resume { return Resume{afterKey, sort} }
+func AfterKey(sort []byte) ListPosition { return ListPosition{afterKey, sort} }
 
 // AfterPrefix returns the listing position after all rows whose sort keys start with prefix. prefix must not
 // be empty.
-func AfterPrefix(prefix []byte) Resume { return Resume{afterPrefix, prefix} }
+func AfterPrefix(prefix []byte) ListPosition { return ListPosition{afterPrefix, prefix} }
 
 // IsZero reports whether r is the beginning of a listing.
-func (r Resume) IsZero() bool { return r.kind == fromStart }
+func (r ListPosition) IsZero() bool { return r.kind == fromStart }
 
 // After returns the key that r follows, and whether that key is a prefix.
-func (r Resume) After() (key []byte, prefix bool) { return r.key, r.kind == afterPrefix }
+func (r ListPosition) After() (key []byte, prefix bool) { return r.key, r.kind == afterPrefix }
 
 // startKey returns the lowest sort key after r. ok is false if there is no such key.
-func (r Resume) startKey() (start []byte, ok bool) {
+func (r ListPosition) startKey() (start []byte, ok bool) {
 	switch r.kind {
 	case afterKey:
 		return append(append(make([]byte, 0, len(r.key)+1), r.key...), 0), true
@@ -46,36 +46,36 @@ func (r Resume) startKey() (start []byte, ok bool) {
 	return nil, true
 }
 
-// resumeVersion is the first byte of an encoded Resume.
-const resumeVersion = 1
+// positionFormatVersion is the first byte of an encoded Resume.
+const positionFormatVersion = 1
 
 // Encode serializes r for a continuation token. The zero Resume encodes as nil.
 //
 //	version 1 | kind: 1 after key, 2 after prefix | key or prefix
-func (r Resume) Encode() []byte {
+func (r ListPosition) Encode() []byte {
 	if r.kind == fromStart {
 		return nil
 	}
-	return append([]byte{resumeVersion, byte(r.kind)}, r.key...)
+	return append([]byte{positionFormatVersion, byte(r.kind)}, r.key...)
 }
 
-// ParseResume parses the output of Resume.Encode and rejects any other input.
+// ParseListPosition parses the output of ListPosition.Encode and rejects any other input.
 //
-// Errors: ErrBadResume.
-func ParseResume(b []byte) (Resume, error) {
+// Errors: ErrBadListPosition.
+func ParseListPosition(b []byte) (ListPosition, error) {
 	if len(b) == 0 {
-		return Resume{}, nil
+		return ListPosition{}, nil
 	}
-	bad := func(format string, args ...any) (Resume, error) {
-		return Resume{}, fmt.Errorf("%w: %s", ErrBadResume, fmt.Sprintf(format, args...))
+	bad := func(format string, args ...any) (ListPosition, error) {
+		return ListPosition{}, fmt.Errorf("%w: %s", ErrBadListPosition, fmt.Sprintf(format, args...))
 	}
-	if b[0] != resumeVersion {
-		return bad("version %d, want %d", b[0], resumeVersion)
+	if b[0] != positionFormatVersion {
+		return bad("version %d, want %d", b[0], positionFormatVersion)
 	}
 	if len(b) < 2 || len(b) > 2+kv.KeyMax {
 		return bad("%d bytes, want 2 to %d", len(b), 2+kv.KeyMax)
 	}
-	r := Resume{resumeKind(b[1]), bytes.Clone(b[2:])}
+	r := ListPosition{positionKind(b[1]), bytes.Clone(b[2:])}
 	if r.kind != afterKey && r.kind != afterPrefix || r.kind == afterPrefix && len(r.key) == 0 {
 		return bad("kind %d with a key of %d bytes", r.kind, len(r.key))
 	}

@@ -35,11 +35,11 @@ const (
 
 // pageRequest asks a replica to list the rows of one partition key in one or more ranges.
 type pageRequest struct {
-	Table   replica.ID     `cbor:"1,keyasint"`
-	PK      []byte         `cbor:"2,keyasint"`
-	All     bool           `cbor:"3,keyasint,omitempty"` // treat every row as live, and ignore the Skip hook
-	Queries []pageQuery    `cbor:"4,keyasint"`
-	Plan    migration.Plan `cbor:"5,keyasint,omitzero"`
+	Table   replica.TableID `cbor:"1,keyasint"`
+	PK      []byte          `cbor:"2,keyasint"`
+	All     bool            `cbor:"3,keyasint,omitempty"` // treat every row as live, and ignore the Skip hook
+	Queries []pageQuery     `cbor:"4,keyasint"`
+	Plan    migration.Plan  `cbor:"5,keyasint,omitzero"`
 }
 
 // pageQuery requests the rows in the sort key range [Start, End). A nil End means no bound. If Delimiter is
@@ -71,8 +71,8 @@ type pageAnswer struct {
 	Whole bool   `cbor:"4,keyasint,omitempty"`
 }
 
-// methodPage asks a replica for one page of a listing, with common prefixes folded.
-var methodPage = rpc.NewMethod[pageRequest, pageResponse]("table.page", rpc.Meta)
+// methodListPage asks a replica for one page of a listing, with common prefixes folded.
+var methodListPage = rpc.NewMethod[pageRequest, pageResponse]("table.page", rpc.Meta)
 
 // pageLimits bounds the work that a replica does for one listing response.
 type pageLimits struct {
@@ -80,7 +80,7 @@ type pageLimits struct {
 	rowsPerTx int // rows examined per read transaction
 }
 
-func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) (*pageResponse, error) {
+func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageRequest) (*pageResponse, error) {
 	s, err := t.Registry().Schema(req.Table)
 	if err != nil {
 		return nil, err
@@ -95,13 +95,13 @@ func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) 
 			if err = migration.AdmitRead(t.env, r, req.Plan); err != nil {
 				return err
 			}
-			if purged, err = replica.NewReader(r, req.PK).Purged(); err != nil {
+			if purged, err = replica.NewReader(r, req.PK).PurgeMark(); err != nil {
 				return err
 			}
 			return scan(r)
 		})
 	}
-	resp, err := answerPage(ctx, view, s, req, pageLimits{bytes: pageBytesMax, rowsPerTx: pageRowsPerTx})
+	resp, err := scanLocalPage(ctx, view, s, req, pageLimits{bytes: pageBytesMax, rowsPerTx: pageRowsPerTx})
 	if err != nil {
 		return nil, err
 	}
@@ -111,12 +111,12 @@ func (t *Tables) handlePage(ctx context.Context, _ rt.NodeID, req *pageRequest) 
 
 // pendingRows returns the rows in the request's ranges that have an accepted but unresolved proposal.
 func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.RowQuery, err error) {
-	if !s.Conditional() {
+	if !s.SupportsConditional() {
 		return nil, nil
 	}
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Queries {
-			lo, hi := replica.NewReader(r, req.PK).Bounds(req.Table, ask.Start, ask.End)
+			lo, hi := replica.NewReader(r, req.PK).KeyBounds(req.Table, ask.Start, ask.End)
 			err := t.Registry().EachPending(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
 				a replica.Acceptor) bool {
 				if a.Accepted != nil {
@@ -133,12 +133,12 @@ func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.
 	return all, err
 }
 
-// viewer runs a function in a read transaction, like kv.Store.View.
-type viewer func(func(kv.Reader) error) error
+// readTxFunc runs a function in a read transaction, like kv.Store.View.
+type readTxFunc func(func(kv.Reader) error) error
 
-// answerPage scans the requested ranges in turn, giving each an equal share of the remaining byte budget. It
+// scanLocalPage scans the requested ranges in turn, giving each an equal share of the remaining byte budget. It
 // returns dead rows too, because another replica may still hold an older, live version of the same row.
-func answerPage(ctx context.Context, view viewer, s replica.Schema, req *pageRequest, max pageLimits) (
+func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *pageRequest, max pageLimits) (
 	*pageResponse, error) {
 	if _, name, n := s.Describe(); len(req.PK) != n || len(req.Queries) > pageQueriesMax {
 		return nil, fmt.Errorf("table %s: page of partition key %x, %d ranges: %w",
@@ -186,14 +186,14 @@ type pageScan struct {
 
 func newPageScan(s replica.Schema, pk []byte, ask pageQuery, all bool, max pageLimits) *pageScan {
 	id, _, pkLen := s.Describe()
-	ask.LiveLimit = clamp(ask.LiveLimit, ListMax+1)
-	ask.DeadLimit = clamp(ask.DeadLimit, pageDeadLimit)
+	ask.LiveLimit = clampLimit(ask.LiveLimit, ListMax+1)
+	ask.DeadLimit = clampLimit(ask.DeadLimit, pageDeadLimit)
 	p := &pageScan{schema: s, query: ask, all: all, limits: max, sortOffset: rowkey.GroupLen + pkLen}
-	p.from, p.to = replica.NewReader(nil, pk).Bounds(id, ask.Start, ask.End)
+	p.from, p.to = replica.NewReader(nil, pk).KeyBounds(id, ask.Start, ask.End)
 	return p
 }
 
-func clamp(n, most int) int { return min(max(n, 1), most) }
+func clampLimit(n, most int) int { return min(max(n, 1), most) }
 
 // scanNext continues the scan for the duration of one read transaction.
 func (p *pageScan) scanNext(r kv.Reader) error {
@@ -218,12 +218,12 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 	p.seen++
 	sort := k[p.sortOffset:]
 	if !p.all {
-		if to := p.schema.Skip(sort); to != nil {
+		if to := p.schema.SkipTarget(sort); to != nil {
 			return p.skipTo(k, to)
 		}
 	}
 	var live bool
-	if p.row, live, p.err = p.schema.Page(p.row[:0], stored); p.err != nil {
+	if p.row, live, p.err = p.schema.ProjectForListing(p.row[:0], stored); p.err != nil {
 		p.err = replica.WrapUnreadable(k, p.err)
 		return false
 	}
@@ -242,7 +242,7 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 	if !p.markExamined(sort, live) {
 		return false
 	}
-	if group := groupLen(p.schema, p.query.PrefixLen, p.query.Delimiter, sort); live && group > 0 {
+	if group := commonPrefixLen(p.schema, p.query.PrefixLen, p.query.Delimiter, sort); live && group > 0 {
 		p.next = append(p.next, kv.PrefixEnd(k[:p.sortOffset+group])...)
 		return false
 	}
@@ -291,10 +291,10 @@ func (p *pageScan) continueAfter(k []byte) bool {
 	return false
 }
 
-// groupLen returns the length of a sort key's common prefix, which ends with the first delimiter after base
+// commonPrefixLen returns the length of a sort key's common prefix, which ends with the first delimiter after base
 // bytes within the foldable part of the key. It returns 0 if the key belongs to no group.
-func groupLen(s replica.ListSchema, base int, delimiter, sort []byte) int {
-	n := min(s.Foldable(sort), len(sort))
+func commonPrefixLen(s replica.ListSchema, base int, delimiter, sort []byte) int {
+	n := min(s.FoldableLen(sort), len(sort))
 	if len(delimiter) == 0 || base >= n {
 		return 0
 	}

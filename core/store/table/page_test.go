@@ -13,8 +13,8 @@ import (
 )
 
 func TestResumeIsStrict(t *testing.T) {
-	for _, r := range []Resume{{}, AfterKey(nil), AfterKey([]byte("k")), AfterPrefix([]byte("p/"))} {
-		back, err := ParseResume(r.Encode())
+	for _, r := range []ListPosition{{}, AfterKey(nil), AfterKey([]byte("k")), AfterPrefix([]byte("p/"))} {
+		back, err := ParseListPosition(r.Encode())
 		if err != nil || back.kind != r.kind || !bytes.Equal(back.key, r.key) || back.IsZero() != r.IsZero() {
 			t.Errorf("%+v came back as %+v, %v", r, back, err)
 		}
@@ -24,7 +24,7 @@ func TestResumeIsStrict(t *testing.T) {
 	}
 	long := "\x01\x01" + string(make([]byte, 5000))
 	for _, bad := range []string{"\x00", "\x01", "\x02\x01k", "\x01\x00", "\x01\x03k", "\x01\x02", long} {
-		if _, err := ParseResume([]byte(bad)); !errors.Is(err, ErrBadResume) {
+		if _, err := ParseListPosition([]byte(bad)); !errors.Is(err, ErrBadListPosition) {
 			t.Errorf("%.20q: %v, want ErrBadResume", bad, err)
 		}
 	}
@@ -32,11 +32,11 @@ func TestResumeIsStrict(t *testing.T) {
 
 //fuzz:strangers
 func FuzzParseResume(f *testing.F) {
-	for _, r := range []Resume{{}, AfterKey([]byte("k")), AfterPrefix([]byte("\xff\xff"))} {
+	for _, r := range []ListPosition{{}, AfterKey([]byte("k")), AfterPrefix([]byte("\xff\xff"))} {
 		f.Add(r.Encode())
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := ParseResume(b)
+		r, err := ParseListPosition(b)
 		if err == nil && !bytes.Equal(r.Encode(), b) {
 			t.Fatalf("%x read as %+v, written as %x", b, r, r.Encode())
 		}
@@ -74,7 +74,7 @@ func TestDamagedRowFailsThePage(t *testing.T) {
 	h.values[1][5] ^= 1
 	asks := []pageQuery{{LiveLimit: 10, DeadLimit: 10}}
 	req := &pageRequest{PK: markPK, Queries: asks}
-	_, err := answerPage(context.Background(), h.View, tab, req, pageLimits{1000, 1000})
+	_, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{1000, 1000})
 	if !errors.Is(err, codec.ErrCorrupt) {
 		t.Fatalf("%v, want ErrCorrupt", err)
 	}
@@ -136,7 +136,7 @@ func TestPageBytesAreBounded(t *testing.T) {
 				req.Queries[i].Start = []byte("001")
 			}
 		}
-		resp, err := answerPage(context.Background(), h.View, tab, req, pageLimits{limit, 10})
+		resp, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{limit, 10})
 		if err != nil {
 			t.Fatal(err)
 		}

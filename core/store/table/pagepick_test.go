@@ -54,9 +54,9 @@ func FuzzPick(f *testing.F) {
 	f.Add([]byte{0xa1, 0x01, 0xbb, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		replica.PickUint(b, 1, 3)
-		replica.PickBytes(replica.PickFirst(replica.PickAt(b, 1, 7)), 1)
-		_ = replica.PickFields(make([][]byte, 4), b)
-		if out, err := replica.Pick(nil, b, listedFields); err == nil && len(out) > len(b) {
+		replica.PickBytes(replica.PickFirstElement(replica.PickAt(b, 1, 7)), 1)
+		_ = replica.SplitFields(make([][]byte, 4), b)
+		if out, err := replica.PickSubset(nil, b, listedFields); err == nil && len(out) > len(b) {
 			t.Fatalf("%x grew to %x", b, out)
 		}
 	})

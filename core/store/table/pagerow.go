@@ -49,8 +49,8 @@ func unpackRows(packed []byte, count int) ([]pageRow, error) {
 		r := &rows[i]
 		var n uint64
 		var ok bool
-		if r.sort, _, rest, ok = cutField(rest, 0); ok {
-			r.row, n, rest, ok = cutField(rest, 1)
+		if r.sort, _, rest, ok = cutVarintField(rest, 0); ok {
+			r.row, n, rest, ok = cutVarintField(rest, 1)
 		}
 		r.live = n&1 == 1
 		if !ok || i > 0 && bytes.Compare(rows[i-1].sort, r.sort) >= 0 {
@@ -64,8 +64,8 @@ func unpackRows(packed []byte, count int) ([]pageRow, error) {
 	return rows, nil
 }
 
-// cutField reads a varint n from b, followed by a field of n >> shift bytes.
-func cutField(b []byte, shift uint) (field []byte, n uint64, rest []byte, ok bool) {
+// cutVarintField reads a varint n from b, followed by a field of n >> shift bytes.
+func cutVarintField(b []byte, shift uint) (field []byte, n uint64, rest []byte, ok bool) {
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n>>shift > uint64(len(b)-w) || n > math.MaxInt {
 		return nil, 0, b, false

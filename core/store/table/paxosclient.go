@@ -24,8 +24,8 @@ type paxosClient struct {
 	*Tables
 	row          replica.RowQuery
 	subject      string
-	maxStampSeen hlc.Stamp        // highest ballot timestamp in any reply
-	causes       []quorum.Failure // failures of the last unsuccessful round
+	maxStampSeen hlc.Stamp               // highest ballot timestamp in any reply
+	causes       []quorum.ReplicaFailure // failures of the last unsuccessful round
 	// promised holds the highest ballot that each replica is known to have promised. sawHigherPromise is set
 	// if the last Prepare found a higher promise on some replica.
 	promised         map[rt.NodeID]replica.Ballot
@@ -38,7 +38,7 @@ func (d *paxosClient) currentView() (migration.View, error) {
 
 // nextBallot returns a new ballot that is higher than every ballot seen so far.
 func (d *paxosClient) nextBallot(ctx context.Context) (b replica.Ballot, err error) {
-	b.Stamp, err = d.clock.After(ctx, d.maxStampSeen)
+	b.Stamp, err = d.clock.NowAfter(ctx, d.maxStampSeen)
 	r := d.env.Rand("table/ballot").Uint64()
 	for i := range 8 {
 		b.ID[i] = byte(r >> (8 * i))
@@ -60,9 +60,9 @@ func (d *paxosClient) observeStamps(reply quorum.Reply[*fetchResponse]) {
 // sendToAll sends a Paxos request to every replica in the view.
 func (d *paxosClient) sendToAll(view migration.View, req replica.PaxosRequest) *quorum.Round[*fetchResponse] {
 	req.Row, req.Plan, req.StampFloor = d.row, view.Plan(), d.maxStampSeen
-	return quorum.Start(d.quorum, d.topology.Nearest(view.Targets()), 0, replica.WriteTimeout,
+	return quorum.StartRound(d.quorum, d.topology.Nearest(view.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
-			return d.checkReplyStamps(methodDecide.Call(ctx, d.endpoint, to, &req))
+			return d.checkReplyStamps(methodPaxos.Call(ctx, d.endpoint, to, &req))
 		})
 }
 
@@ -75,7 +75,7 @@ func (d *paxosClient) awaitQuorum(ctx context.Context, view migration.View, roun
 	tally := quorum.NewTally(view, true)
 	for reply := range round.GatherBallot(ctx, d.expectedDelay, tally) {
 		d.observeStamps(reply)
-		answer := answerOfDecide(reply)
+		answer := paxosVoteOf(reply)
 		if tally.Add(reply.Node, answer); answer.Vote >= quorum.Stored {
 			f(reply)
 		}
@@ -86,7 +86,8 @@ func (d *paxosClient) awaitQuorum(ctx context.Context, view migration.View, roun
 	}
 	d.causes = tally.Failures()
 	quorum.RefreshLayout(ctx, d.topology, d.causes, func() bool { return d.layoutChanged(view) })
-	if verdict == quorum.RetryNewer || verdict == quorum.Waiting && tally.Contested() || len(d.causes) == 0 {
+	if verdict == quorum.RetryNewer || verdict == quorum.Waiting && tally.RetryWouldReachQuorum() ||
+		len(d.causes) == 0 {
 		return errPreempted
 	}
 	return tally.QuorumError(d.subject, d.topology.Describe, false)
@@ -101,7 +102,7 @@ func (d *paxosClient) runAccept(ctx context.Context, view migration.View, req re
 	round := d.sendToAll(view, req)
 	err := d.awaitQuorum(ctx, view, round,
 		func(reply quorum.Reply[*fetchResponse]) { accepted[reply.Node] = true })
-	round.Detach(req.Proposal.Size())
+	round.FinishInBackground(req.Proposal.Size())
 	return accepted, err
 }
 
@@ -110,20 +111,20 @@ func (d *paxosClient) runAccept(ctx context.Context, view migration.View, req re
 func (d *paxosClient) sendLearn(view migration.View, b replica.Ballot, p *replica.Proposal,
 	has map[rt.NodeID]bool) *quorum.Round[*fetchResponse] {
 	head := &replica.Proposal{Head: p.Head}
-	return quorum.Start(d.quorum, view.Targets(), 0, replica.WriteTimeout,
+	return quorum.StartRound(d.quorum, view.Targets(), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			req := &replica.PaxosRequest{Phase: replica.Learn, Row: d.row, Ballot: b, Proposal: p, Plan: view.Plan()}
 			if has[to] {
 				req.Proposal = head
 			}
-			return methodDecide.Call(ctx, d.endpoint, to, req)
+			return methodPaxos.Call(ctx, d.endpoint, to, req)
 		})
 }
 
 // runPrepare runs the Prepare phase for ballot b and returns the row's current state, once a write quorum has
 // promised b and holds that state. It first recovers any proposal that may have been decided. used reports
 // whether the recovery consumed b.
-func (d *paxosClient) runPrepare(ctx context.Context, view migration.View, b replica.Ballot) (f *Fetched, used bool,
+func (d *paxosClient) runPrepare(ctx context.Context, view migration.View, b replica.Ballot) (f *FetchResult, used bool,
 	err error) {
 	var replies []quorum.Reply[*fetchResponse]
 	f = d.newFetched(view, d.row.PK, d.row.Query.Name, d.subject)
@@ -139,7 +140,7 @@ func (d *paxosClient) runPrepare(ctx context.Context, view migration.View, b rep
 		used, err = d.recoverProposal(ctx, view, b, f, replies)
 	}
 	if err == nil {
-		err = d.storeLasting(ctx, view, f, replies)
+		err = d.storeLastingRows(ctx, view, f, replies)
 	}
 	if err == nil {
 		err = d.replicateState(ctx, view, b, f)
@@ -153,7 +154,7 @@ func (d *paxosClient) runPrepare(ctx context.Context, view migration.View, b rep
 
 // replicateState ensures that a write quorum holds the state in f before a successor is proposed. Every
 // proposal decided below ballot b is part of that state or superseded by it.
-func (d *paxosClient) replicateState(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched) error {
+func (d *paxosClient) replicateState(ctx context.Context, view migration.View, b replica.Ballot, f *FetchResult) error {
 	tally, rest, err := f.tallyHolders(true)
 	if err != nil || tally.Verdict(false) == quorum.Acked {
 		return err
@@ -168,16 +169,16 @@ func (d *paxosClient) replicateState(ctx context.Context, view migration.View, b
 	for _, node := range view.Targets() {
 		has[node] = !slices.Contains(rest, node)
 	}
-	p := &replica.Proposal{Head: now.Head, Rows: f.repairBatch(f.sortedRows())}
+	p := &replica.Proposal{Head: now.Head, Rows: f.buildRepairBatch(f.sortedRows())}
 	below := replica.Ballot{Stamp: b.Stamp - 1, ID: b.ID}
 	round := d.sendLearn(view, below, p, has)
-	defer round.Detach(p.Size())
+	defer round.FinishInBackground(p.Size())
 	return d.awaitQuorum(ctx, view, round, func(quorum.Reply[*fetchResponse]) {})
 }
 
 // recoverProposal proposes again, under ballot b, the highest pending proposal that may have been decided
 // under a lower ballot. used reports whether there was such a proposal.
-func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, b replica.Ballot, f *Fetched,
+func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, b replica.Ballot, f *FetchResult,
 	replies []quorum.Reply[*fetchResponse]) (used bool, err error) {
 	now, err := f.paxosState(d.row)
 	if err != nil {
@@ -189,7 +190,7 @@ func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, 
 		lacks := func(o quorum.Reply[*fetchResponse]) bool {
 			return o.Value.InSync && (o.Value.Accepted == nil || o.Value.Accepted.Head != p.Head)
 		}
-		if p == nil || now.Resolved(p) || p.Fast && slices.ContainsFunc(replies, lacks) {
+		if p == nil || now.HasResolved(p) || p.Fast && slices.ContainsFunc(replies, lacks) {
 			continue
 		}
 		if found == nil || found.Ballot.Compare(p.Ballot) < 0 {
@@ -210,7 +211,7 @@ func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, 
 // the resulting state.
 //
 // Errors: errPreempted if the caller should try again; *quorum.Error; context errors.
-func (d *paxosClient) resolvePending(ctx context.Context) (*Fetched, error) {
+func (d *paxosClient) resolvePending(ctx context.Context) (*FetchResult, error) {
 	view, err := d.currentView()
 	if err != nil {
 		return nil, err
@@ -222,7 +223,7 @@ func (d *paxosClient) resolvePending(ctx context.Context) (*Fetched, error) {
 	f, _, err := d.runPrepare(ctx, view, b)
 	if err == nil {
 		f.decided = true
-		d.closeBallot(view, b, f).Detach(0)
+		d.closeBallot(view, b, f).FinishInBackground(0)
 	} else if d.layoutChanged(view) {
 		err = errPreempted
 	}
@@ -236,7 +237,7 @@ var recoveryBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Secon
 
 // retryPreempted repeats attempt, with exponential backoff, for as long as a competing ballot preempts it.
 func (d *paxosClient) retryPreempted(ctx context.Context,
-	attempt func(context.Context) (*Fetched, error)) (*Fetched, error) {
+	attempt func(context.Context) (*FetchResult, error)) (*FetchResult, error) {
 	for delay := recoveryBackoff.Min; ; delay = recoveryBackoff.Next(delay) {
 		began := d.env.Now()
 		f, err := attempt(ctx)
@@ -245,7 +246,7 @@ func (d *paxosClient) retryPreempted(ctx context.Context,
 		}
 		delay = min(max(delay, d.env.Now()-began), recoveryBackoff.Max) // the competitor needs about as long
 		if err := d.env.Sleep(ctx, rt.Jitter(d.env.Rand("table/conditional"), delay)); err != nil {
-			return nil, localError("read", d.subject, err, false)
+			return nil, coordinatorError("read", d.subject, err, false)
 		}
 	}
 }
@@ -256,8 +257,9 @@ func (d *paxosClient) layoutChanged(view migration.View) bool {
 	return err == nil && now.Plan() != view.Plan()
 }
 
-// closeBallot announces to all replicas that every ballot up to b is resolved, with f as the resulting state.
-func (d *paxosClient) closeBallot(view migration.View, b replica.Ballot, f *Fetched) *quorum.Round[*fetchResponse] {
+// closeBallot announces to all replicas that no proposal with a ballot up to b is pending any longer, and
+// that f is the row's resulting state. It does not wait for the replies.
+func (d *paxosClient) closeBallot(view migration.View, b replica.Ballot, f *FetchResult) *quorum.Round[*fetchResponse] {
 	now, _ := f.paxosState(d.row) // cannot fail: the row has been decoded before
 	return d.sendLearn(view, b, &replica.Proposal{Head: now.Head}, nil)
 }

@@ -10,17 +10,17 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// paxosState returns the conditional write state of the joined row.
-func (f *Fetched) paxosState(row replica.RowQuery) (replica.State, error) {
+// paxosState returns the version and the highest resolved Paxos ballot of a row in the read result.
+func (f *FetchResult) paxosState(row replica.RowQuery) (replica.PaxosState, error) {
 	schema, err := f.tables.Registry().Schema(row.Table)
 	if err != nil {
-		return replica.State{}, err
+		return replica.PaxosState{}, err
 	}
 	return schema.State(f.rows[rowKey{row.Table, string(row.Sort)}].Value)
 }
 
 // joinDecided joins the rows of a proposal that was decided at ballot b into the result.
-func (f *Fetched) joinDecided(row replica.RowQuery, p *replica.Proposal, b replica.Ballot) error {
+func (f *FetchResult) joinDecided(row replica.RowQuery, p *replica.Proposal, b replica.Ballot) error {
 	schema, err := f.tables.Registry().Schema(row.Table)
 	if err != nil {
 		return err
@@ -30,16 +30,16 @@ func (f *Fetched) joinDecided(row replica.RowQuery, p *replica.Proposal, b repli
 		return replica.ErrMalformedRow
 	}
 	last := &rows[len(rows)-1]
-	if last.Value, err = schema.Decide(last.Value, b); err != nil {
+	if last.Value, err = schema.RaiseDecidedBallot(last.Value, b); err != nil {
 		return err
 	}
 	return f.joinAll(rows)
 }
 
-// inspectProposals examines the pending proposals in the replies, ignoring the proposal with head abandoned.
+// findDecidedProposal examines the pending proposals in the replies, ignoring the proposal with head abandoned.
 // It returns a proposal if the replies prove that it was decided. sure is false if a proposal may have been
 // decided but the replies do not prove it.
-func (f *Fetched) inspectProposals(row replica.RowQuery, abandoned replica.Head) (decided *replica.Proposal,
+func (f *FetchResult) findDecidedProposal(row replica.RowQuery, abandoned replica.Head) (decided *replica.Proposal,
 	sure bool, err error) {
 	state, err := f.paxosState(row)
 	if err != nil {
@@ -53,7 +53,7 @@ func (f *Fetched) inspectProposals(row replica.RowQuery, abandoned replica.Head)
 		if p != nil && p.Head != abandoned && state.PlainWriteOvertook(p) {
 			return nil, false, nil
 		}
-		if p == nil || p.Head == abandoned || state.Resolved(p) {
+		if p == nil || p.Head == abandoned || state.HasResolved(p) {
 			continue
 		}
 		same, lack := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}
@@ -71,19 +71,19 @@ func (f *Fetched) inspectProposals(row replica.RowQuery, abandoned replica.Head)
 		switch {
 		case len(f.view.Live) == 1 && (all || quorate && !p.Fast):
 			return p, true, nil
-		case !state.Admits(p.Head), possible:
+		case !state.IsDirectSuccessor(p.Head), possible:
 			sure = false
 		}
 	}
 	return nil, sure, nil
 }
 
-// resolveRead ensures that a read reflects every decided conditional write. If the replies are inconclusive,
+// resolvePendingForRead ensures that a read reflects every decided conditional write. If the replies are inconclusive,
 // it waits for more replies, and as a last resort runs Paxos on the row.
-func (t *Tables) resolveRead(ctx context.Context, f *Fetched, d *paxosClient) (*Fetched, error) {
+func (t *Tables) resolvePendingForRead(ctx context.Context, f *FetchResult, d *paxosClient) (*FetchResult, error) {
 	row := d.row
 	for {
-		p, sure, err := f.inspectProposals(row, replica.Head{})
+		p, sure, err := f.findDecidedProposal(row, replica.Head{})
 		switch {
 		case err != nil:
 			f.round.Close()
@@ -94,10 +94,10 @@ func (t *Tables) resolveRead(ctx context.Context, f *Fetched, d *paxosClient) (*
 			return f, f.joinDecided(row, p, p.Ballot)
 		case sure:
 			now, err := f.paxosState(row)
-			f.decided = now.Head.Conditional()
+			f.decided = now.Head.IsConditional()
 			return f, err
 		}
-		wait, cancel := t.env.WithTimeout(ctx, t.expectedDelay(f.view.ReadSet().Nodes, f.hasReplyOf))
+		wait, cancel := t.env.WithTimeout(ctx, t.expectedDelay(f.view.ReadSet().Nodes, f.hasReplyFrom))
 		more := f.AwaitReply(wait)
 		cancel()
 		if !more {
@@ -109,15 +109,15 @@ func (t *Tables) resolveRead(ctx context.Context, f *Fetched, d *paxosClient) (*
 	return d.resolvePending(ctx)
 }
 
-// hasReplyOf reports whether the reply of a node has been joined.
-func (f *Fetched) hasReplyOf(node rt.NodeID) bool {
+// hasReplyFrom reports whether the reply of a node has been joined.
+func (f *FetchResult) hasReplyFrom(node rt.NodeID) bool {
 	return slices.ContainsFunc(f.replies, func(r quorum.Reply[*fetchResponse]) bool { return r.Node == node })
 }
 
 // isConclusive reports whether the replies give the same guarantee as a monotonic read: no proposal is
 // pending, and a write quorum holds the state.
-func (f *Fetched) isConclusive(row replica.RowQuery, abandoned replica.Head) bool {
-	p, sure, err := f.inspectProposals(row, abandoned)
+func (f *FetchResult) isConclusive(row replica.RowQuery, abandoned replica.Head) bool {
+	p, sure, err := f.findDecidedProposal(row, abandoned)
 	if p != nil || !sure || err != nil {
 		return false
 	}

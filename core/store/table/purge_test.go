@@ -17,7 +17,7 @@ import (
 // A replica purges a tombstone that another replica has already purged. Its purge mark rises too, because
 // clients that poll this replica must learn that deletions may be missing.
 func TestOfferedTombstoneIsPurged(t *testing.T) {
-	for _, mutant := range sched.Variants("gc: removed tombstones come back") {
+	for _, mutant := range sched.MutantsToTest("gc: removed tombstones come back") {
 		c := newGCCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
 		c.write(a, 1)
@@ -53,7 +53,7 @@ func TestOfferedTombstonesArePurgedInBatches(t *testing.T) {
 	}
 	c.Run(time.Minute)
 	c.do(a, func(ctx context.Context) {
-		if err := a.tables.collector.Round(ctx, []gc.Group{c.group()}, deleted+1); err != nil {
+		if err := a.tables.collector.RunRound(ctx, []gc.ReplicaGroup{c.group()}, deleted+1); err != nil {
 			t.Error(err)
 		}
 	})
@@ -94,7 +94,7 @@ func TestFrequentRoundsDoNotDelayPurge(t *testing.T) {
 	for i := range 6 {
 		c.mustRound(c.stamp() - 1)
 		c.do(a, func(ctx context.Context) {
-			if err := a.tables.collector.Purge(ctx, layout.PrefixOf(markPK)); err != nil {
+			if err := a.tables.collector.PurgeTombstones(ctx, layout.PrefixOf(markPK)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -115,7 +115,7 @@ func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
 	for range 2 {
 		c.Run(testWait)
 		c.do(a, func(ctx context.Context) {
-			if err := a.tables.collector.Pass(ctx); err != nil {
+			if err := a.tables.collector.CollectOnce(ctx); err != nil {
 				t.Error(err)
 			}
 		})
@@ -129,7 +129,7 @@ func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
 func (c *testCluster) mustRound(at hlc.Stamp) {
 	c.T.Helper()
 	c.do(c.nodes[0], func(ctx context.Context) {
-		if err := c.nodes[0].tables.collector.Round(ctx, []gc.Group{c.group()}, at); err != nil {
+		if err := c.nodes[0].tables.collector.RunRound(ctx, []gc.ReplicaGroup{c.group()}, at); err != nil {
 			c.T.Error(err)
 		}
 	})
@@ -138,7 +138,7 @@ func (c *testCluster) mustRound(at hlc.Stamp) {
 // A read reaches one replica before a deletion, and another replica as late as possible, after the GC
 // watermark has passed the tombstone. The tombstone must still be there.
 func TestTombstoneOutlivesSlowRead(t *testing.T) {
-	for _, mutant := range sched.Variants("gc: no wait before tombstones go") {
+	for _, mutant := range sched.MutantsToTest("gc: no wait before tombstones go") {
 		c := newGCCluster(t, mutant)
 		a, b := c.nodes[0], c.nodes[1]
 		c.put(a, cell{c.stamp(), 1})
@@ -147,7 +147,7 @@ func TestTombstoneOutlivesSlowRead(t *testing.T) {
 		c.put(b, deleted)
 		c.put(c.nodes[2], deleted)
 		c.Run(2 * testKeep)
-		read := &Fetched{tables: a.tables, rows: map[rowKey]replica.Row{}}
+		read := &FetchResult{tables: a.tables, rows: map[rowKey]replica.Row{}}
 		answers := func(n *testNode) {
 			c.do(n, func(ctx context.Context) {
 				resp, err := n.tables.handleFetch(ctx, a.Env.Self(),
@@ -162,26 +162,26 @@ func TestTombstoneOutlivesSlowRead(t *testing.T) {
 		}
 		group := c.group()
 		c.do(a, func(ctx context.Context) {
-			if err := a.tables.collector.Close(ctx, group, 7, deleted.Stamp); err != nil {
+			if err := a.tables.collector.CloseTimestamp(ctx, group, 7, deleted.Stamp); err != nil {
 				t.Error(err)
 			}
 		})
 		answers(a)
 		c.do(a, func(ctx context.Context) {
 			k := a.tables.collector
-			err := errors.Join(k.Sync(ctx, group), k.Raise(ctx, group, 7, deleted.Stamp))
+			err := errors.Join(k.SyncReplicas(ctx, group), k.RaiseWatermark(ctx, group, 7, deleted.Stamp))
 			if err != nil {
 				t.Error(err)
 			}
 		})
 		b.Env.Go("pass", func() {
-			if err := b.tables.collector.Pass(b.Env.Background()); err != nil {
+			if err := b.tables.collector.CollectOnce(b.Env.Background()); err != nil {
 				t.Error(err)
 			}
 		})
 		c.Run(replica.ReadTimeout)
 		answers(b)
-		got, _, err := Joined(read, a.cells, []byte("k"))
+		got, _, err := DecodeRow(read, a.cells, []byte("k"))
 		if gone := got.Write == wiped; err != nil || gone != (mutant == "") {
 			t.Errorf("mutant %q: read %d, %v", mutant, got.Write, err)
 		}

@@ -54,12 +54,12 @@ type rangesRequest struct {
 }
 
 type rangeRequest struct {
-	Table   replica.ID `cbor:"1,keyasint"`
-	PK      []byte     `cbor:"2,keyasint"`
-	Start   []byte     `cbor:"3,keyasint,omitempty"`
-	End     []byte     `cbor:"4,keyasint,omitempty"`
-	Reverse bool       `cbor:"5,keyasint,omitempty"`
-	Max     int        `cbor:"6,keyasint"`
+	Table   replica.TableID `cbor:"1,keyasint"`
+	PK      []byte          `cbor:"2,keyasint"`
+	Start   []byte          `cbor:"3,keyasint,omitempty"`
+	End     []byte          `cbor:"4,keyasint,omitempty"`
+	Reverse bool            `cbor:"5,keyasint,omitempty"`
+	Max     int             `cbor:"6,keyasint"`
 }
 
 func (q *rangeRequest) size() int { return len(q.PK) + len(q.Start) + len(q.End) + rangeOverhead }
@@ -67,10 +67,10 @@ func (q *rangeRequest) size() int { return len(q.PK) + len(q.Start) + len(q.End)
 // rangesResponse holds one part for each of the leading ranges of the request: as many as fit, and at least
 // one.
 type rangesResponse struct {
-	Parts []rangePart `cbor:"1,keyasint,omitempty"`
+	Parts []rangeRows `cbor:"1,keyasint,omitempty"`
 }
 
-type rangePart struct {
+type rangeRows struct {
 	Rows  []replica.Row `cbor:"1,keyasint,omitempty"` // in the requested order
 	Whole bool          `cbor:"2,keyasint,omitempty"`
 	// Purged is the replica's purge mark for the range's partition key.
@@ -103,9 +103,9 @@ func (t *Tables) handleRanges(_ context.Context, _ rt.NodeID, req *rangesRequest
 		if err := migration.AdmitRead(t.env, r, req.Plan); err != nil {
 			return err
 		}
-		room := clamp(req.Bytes, pageBytesMax)
+		room := clampLimit(req.Bytes, pageBytesMax)
 		for i := range req.Ranges {
-			part, err := t.answerRange(r, &req.Ranges[i], &room, i == 0)
+			part, err := t.readLocalRange(r, &req.Ranges[i], &room, i == 0)
 			if err != nil {
 				return err
 			}
@@ -122,9 +122,9 @@ func (t *Tables) handleRanges(_ context.Context, _ rt.NodeID, req *rangesRequest
 	return resp, nil
 }
 
-// answerRange returns the leading rows of a range that fit into the byte budget, and deducts their size from
+// readLocalRange returns the leading rows of a range that fit into the byte budget, and deducts their size from
 // it. The first range of a request returns at least one row, if it has any.
-func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangePart,
+func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangeRows,
 	err error) {
 	s, err := t.Registry().Schema(req.Table)
 	if err != nil {
@@ -137,7 +137,7 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, budget *int, first 
 	if *budget -= rangeOverhead; *budget < 0 && !first {
 		return part, nil
 	}
-	lo, hi := replica.NewReader(nil, req.PK).Bounds(id, req.Start, req.End)
+	lo, hi := replica.NewReader(nil, req.PK).KeyBounds(id, req.Start, req.End)
 	full := false
 	visit := func(k, stored []byte) bool {
 		var row []byte
@@ -146,7 +146,7 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, budget *int, first 
 			return false
 		}
 		n, size := len(part.Rows), len(k)+len(row)
-		if full = size > *budget && (n > 0 || !first) || n >= clamp(req.Max, RangeMax); full {
+		if full = size > *budget && (n > 0 || !first) || n >= clampLimit(req.Max, RangeMax); full {
 			return false
 		}
 		*budget -= size
@@ -160,28 +160,28 @@ func (t *Tables) answerRange(r kv.Reader, req *rangeRequest, budget *int, first 
 		r.Ascend(lo, hi, visit)
 	}
 	if part.Whole = !full; err == nil && s.Collectable() {
-		part.Purged, err = replica.NewReader(r, req.PK).Purged()
+		part.Purged, err = replica.NewReader(r, req.PK).PurgeMark()
 	}
 	return part, err
 }
 
-// RangeRows is like Ranges, but reads a single range.
-func RangeRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q RangeRequest) (RangeResult[T], error) {
-	out, err := Ranges(ctx, t, tab, []RangeRequest{q})
+// ReadRange is like Ranges, but reads a single range.
+func ReadRange[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q RangeRequest) (RangeResult[T], error) {
+	out, err := ReadRanges(ctx, t, tab, []RangeRequest{q})
 	if err != nil {
 		return RangeResult[T]{Rest: q}, err
 	}
 	return out[0], nil
 }
 
-// Ranges returns the next rows of each range, including tombstones, joined over a read quorum. If the
+// ReadRanges returns the next rows of each range, including tombstones, joined over a read quorum. If the
 // responses fill up before reaching a range, its result has no rows and its Rest is the original request. At
 // least one result has rows or is Whole. Stale replicas are repaired in the background.
 //
 // Errors: *quorum.Error; replica.ErrMalformedRow; errors from Topology.View.
 // Cost: one round trip, in which each replica receives one message for all ranges of its replica set. The
 // rows total up to 2 MiB, or 64 KiB per replica set if that is more.
-func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []RangeRequest) ([]RangeResult[T],
+func ReadRanges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []RangeRequest) ([]RangeResult[T],
 	error) {
 	for len(qs) > 0 {
 		out := make([]RangeResult[T], len(qs))
@@ -196,7 +196,7 @@ func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []R
 		if err == nil {
 			return out, nil
 		}
-		if !quorum.RefreshLayout(ctx, t.topology, fails, func() bool { return t.rangesReplanned(qs, asks) }) {
+		if !quorum.RefreshLayout(ctx, t.topology, fails, func() bool { return t.rangePlansChanged(qs, asks) }) {
 			return nil, err
 		}
 		t.env.Sometimes("planned again with a newer layout", true)
@@ -204,8 +204,8 @@ func Ranges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []R
 	return nil, nil
 }
 
-// rangesReplanned reports whether the layout plan of any range has changed since its batch was built.
-func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesBatch) bool {
+// rangePlansChanged reports whether the layout plan of any range has changed since its batch was built.
+func (t *Tables) rangePlansChanged(qs []RangeRequest, asks []*rangesBatch) bool {
 	for _, a := range asks {
 		for _, i := range a.index {
 			if now, err := t.viewOfPK(qs[i].PK); err == nil && now.Plan() != a.req.Plan {
@@ -219,11 +219,11 @@ func (t *Tables) rangesReplanned(qs []RangeRequest, asks []*rangesBatch) bool {
 // readRangesOnce sends all batches of a Ranges call in parallel and fills in out. fails lists the replicas
 // that failed.
 func readRangesOnce[T any](ctx context.Context, t *Tables, tab *replica.Table[T], asks []*rangesBatch,
-	out []RangeResult[T]) (fails []quorum.Failure, err error) {
+	out []RangeResult[T]) (fails []quorum.ReplicaFailure, err error) {
 	if len(asks) == 1 {
 		return readRangesBatch(ctx, t, tab, asks[0], out)
 	}
-	failed, errs := make([][]quorum.Failure, len(asks)), make([]error, len(asks))
+	failed, errs := make([][]quorum.ReplicaFailure, len(asks)), make([]error, len(asks))
 	g := rt.NewGroup(t.env, t.env.Background())
 	for i, a := range asks {
 		g.Go("ranges", func(context.Context) error {
@@ -246,7 +246,7 @@ type rangesBatch struct {
 }
 
 // batchRanges groups range requests by replica set into batches of limited size.
-func (t *Tables) batchRanges(id replica.ID, qs []RangeRequest) (asks []*rangesBatch, err error) {
+func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*rangesBatch, err error) {
 	open := map[string]*rangesBatch{}
 	for i, q := range qs {
 		view, err := t.viewOfPK(q.PK)
@@ -282,24 +282,24 @@ func (t *Tables) batchRanges(id replica.ID, qs []RangeRequest) (asks []*rangesBa
 
 // readRangesBatch sends a batch to its replicas and stores the joined results of its ranges in out.
 func readRangesBatch[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *rangesBatch,
-	out []RangeResult[T]) ([]quorum.Failure, error) {
+	out []RangeResult[T]) ([]quorum.ReplicaFailure, error) {
 	replies, fails, err := t.gatherRangeReplies(ctx, a)
 	if err != nil {
 		return fails, err
 	}
 	for n, at := range a.index {
 		parts := make([]quorum.Reply[*fetchResponse], 0, len(replies))
-		cut := &rangeCut{reverse: a.req.Ranges[n].Reverse}
+		cut := &rangeCutoff{reverse: a.req.Ranges[n].Reverse}
 		for _, reply := range replies {
 			if n >= len(reply.Value.Parts) {
 				return nil, nil // a response filled up before this range
 			}
 			part := reply.Value.Parts[n]
-			cut.addPart(part)
+			cut.lowerToPartEnd(part)
 			parts = append(parts, quorum.Reply[*fetchResponse]{Node: reply.Node,
 				Value: &fetchResponse{Rows: part.Rows, Purged: part.Purged}})
 		}
-		f := &Fetched{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
+		f := &FetchResult{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
 			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t)}
 		if out[at], err = joinRange(f, tab, cut, out[at].Rest); err != nil {
 			return nil, err
@@ -310,14 +310,14 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab *replica.Table[T
 
 // gatherRangeReplies returns the replies to a batch from a read quorum, or from the nearest replica.
 func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quorum.Reply[*rangesResponse],
-	[]quorum.Failure, error) {
+	[]quorum.ReplicaFailure, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set, first, hedgeDelay := a.view.ReadSet().ForReads(), 0, time.Duration(0)
 	if a.nearest {
 		set, first, hedgeDelay = layout.QuorumSet{Nodes: set.Nodes, Write: 1}, 1, nearestHedgeDelay
 	}
-	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,
+	round := quorum.StartRound(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*rangesResponse, error) {
 			return methodRanges.Call(ctx, t.endpoint, to, &a.req)
 		})
@@ -332,7 +332,7 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 		if reply.Err == nil {
 			replies = append(replies, reply)
 		}
-		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
 	if tally.Verdict(false) != quorum.Acked {
 		return nil, tally.Failures(), t.readQuorumError("read", a.subject, tally, round.Err())
@@ -340,19 +340,20 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	return replies, nil, nil
 }
 
-// rangeCut tracks the last sort key of a range up to which every replica's reply is complete.
-type rangeCut struct {
+// rangeCutoff tracks the last sort key of a range up to which every replica's reply is complete. Rows beyond
+// that key are discarded, because a truncated reply may hide newer versions of them.
+type rangeCutoff struct {
 	reverse bool
 	cut     bool
 	edge    []byte // last usable sort key; valid only if cut is set
 }
 
 // sortsAfter reports whether a follows b in the requested order.
-func (c *rangeCut) sortsAfter(a, b []byte) bool {
+func (c *rangeCutoff) sortsAfter(a, b []byte) bool {
 	return bytes.Compare(a, b) > 0 != c.reverse && !bytes.Equal(a, b)
 }
 
-func (c *rangeCut) addPart(p rangePart) {
+func (c *rangeCutoff) lowerToPartEnd(p rangeRows) {
 	if n := len(p.Rows); !p.Whole && n > 0 && (!c.cut || c.sortsAfter(c.edge, p.Rows[n-1].Sort)) {
 		c.cut, c.edge = true, p.Rows[n-1].Sort
 	}
@@ -360,7 +361,7 @@ func (c *rangeCut) addPart(p rangePart) {
 
 // joinRange joins the replicas' rows of a range up to the cut, and computes the request for the remaining
 // rows.
-func joinRange[T any](f *Fetched, tab *replica.Table[T], c *rangeCut, q RangeRequest) (out RangeResult[T],
+func joinRange[T any](f *FetchResult, tab *replica.Table[T], c *rangeCutoff, q RangeRequest) (out RangeResult[T],
 	err error) {
 	out.Rest = q
 	defer f.Close()
@@ -372,7 +373,7 @@ func joinRange[T any](f *Fetched, tab *replica.Table[T], c *rangeCut, q RangeReq
 		}
 		f.purged = max(f.purged, v.Purged)
 	}
-	if out.Sorts, out.Rows, err = JoinedAll(f, tab); err != nil {
+	if out.Sorts, out.Rows, err = DecodeRows(f, tab); err != nil {
 		return out, err
 	}
 	if q.Reverse {
@@ -389,6 +390,6 @@ func joinRange[T any](f *Fetched, tab *replica.Table[T], c *rangeCut, q RangeReq
 
 // emptyRound returns a quorum round without any calls, for a Fetched that already has all its replies.
 func emptyRound(t *Tables) *quorum.Round[*fetchResponse] {
-	return quorum.Start(t.quorum, nil, 0, 0,
+	return quorum.StartRound(t.quorum, nil, 0, 0,
 		func(context.Context, rt.NodeID) (*fetchResponse, error) { return nil, nil })
 }

@@ -52,7 +52,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 		trips := c.do(n, func(ctx context.Context) {
 			for part := (RangeResult[mark]{Rest: q}); !part.Whole; {
 				var err error
-				if part, err = RangeRows(ctx, n.tables, n.lists, part.Rest); err != nil {
+				if part, err = ReadRange(ctx, n.tables, n.lists, part.Rest); err != nil {
 					t.Error(err)
 					return
 				}
@@ -127,7 +127,7 @@ func TestRanges(t *testing.T) {
 			}
 			for len(open) > 0 {
 				rounds++
-				parts, err := Ranges(ctx, c.nodes[0].tables, c.nodes[0].lists, open)
+				parts, err := ReadRanges(ctx, c.nodes[0].tables, c.nodes[0].lists, open)
 				if err != nil {
 					t.Error(err)
 					return
@@ -170,7 +170,7 @@ func TestNearestRange(t *testing.T) {
 		t.Helper()
 		var got []string
 		trips := c.do(n, func(ctx context.Context) {
-			parts, err := Ranges(ctx, n.tables, n.lists, qs)
+			parts, err := ReadRanges(ctx, n.tables, n.lists, qs)
 			for _, part := range parts {
 				got = append(got, fmt.Sprintf("%s", part.Sorts))
 			}
@@ -200,8 +200,8 @@ func TestRangesRetryWithNewerLayout(t *testing.T) {
 	n := c.nodes[0]
 	qs := []RangeRequest{{PK: []byte("p")}, {PK: []byte("q")}}
 	before, after := c.View, c.View
-	before.Live = []layout.QuorumSet{layout.Majority(1, c.View.Live[0].Nodes)}
-	after.Layout, after.Live = 2, []layout.QuorumSet{layout.Majority(2, c.View.Live[0].Nodes)}
+	before.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes)}
+	after.Layout, after.Live = 2, []layout.QuorumSet{layout.MajorityQuorumSet(2, c.View.Live[0].Nodes)}
 	for _, other := range c.nodes {
 		c.guards(other, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 	}
@@ -214,7 +214,7 @@ func TestRangesRetryWithNewerLayout(t *testing.T) {
 		return before, nil
 	}
 	ask := func() (err error) {
-		c.do(n, func(ctx context.Context) { _, err = Ranges(ctx, n.tables, n.lists, qs) })
+		c.do(n, func(ctx context.Context) { _, err = ReadRanges(ctx, n.tables, n.lists, qs) })
 		return err
 	}
 	if err := ask(); err != nil || learnt != 1 {
@@ -235,7 +235,7 @@ func TestRangesRetryWithNewerLayout(t *testing.T) {
 	none := errors.New("no layout")
 	c.views = func(layout.Prefix) (migration.View, error) { return migration.View{}, none }
 	c.do(n, func(ctx context.Context) {
-		if _, err := RangeRows(ctx, n.tables, n.lists, qs[0]); !errors.Is(err, none) {
+		if _, err := ReadRange(ctx, n.tables, n.lists, qs[0]); !errors.Is(err, none) {
 			t.Errorf("without a layout: %v", err)
 		}
 	})

@@ -37,17 +37,17 @@ type recoveryJob struct {
 }
 
 func newRecoveryJob(t *Tables, jobs *job.Registry) *recoveryJob {
-	return &recoveryJob{t: t, job: jobs.New(ConditionalJob, "conditional writes recovered")}
+	return &recoveryJob{t: t, job: jobs.NewJob(ConditionalJob, "conditional writes recovered")}
 }
 
 func (f *recoveryJob) nextInterval() time.Duration {
 	return rt.Jitter(f.t.env.Rand("table/conditional"), recoveryInterval)
 }
 
-func (f *recoveryJob) recoverStale(ctx context.Context) error {
+func (f *recoveryJob) recoverAbandonedWrites(ctx context.Context) error {
 	now := map[string]replica.Ballot{}
 	var stale []replica.RowQuery
-	err := f.t.eachPending(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
+	err := f.t.eachPending(rowkey.RangeOfPrefixes(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		key := fmt.Sprintf("%d/%x/%x", row.Table, row.PK, row.Sort)
 		if f.seen[key] == a.Promised {
 			stale = append(stale, row)
@@ -61,7 +61,7 @@ func (f *recoveryJob) recoverStale(ctx context.Context) error {
 	}
 	f.t.env.Sometimes("a conditional write was left open", true)
 	f.job.BeginPass(int64(len(stale)))
-	return f.t.resolveRows(ctx, stale, func() { f.job.Add(1) })
+	return f.t.resolvePendingRows(ctx, stale, func() { f.job.AddDone(1) })
 }
 
 // eachPending calls f for each local row in a key range that has a pending conditional write, until f returns
@@ -70,10 +70,10 @@ func (t *Tables) eachPending(in rowkey.Range, f func(replica.RowQuery, replica.A
 	return t.store.View(func(r kv.Reader) error { return t.Registry().EachPending(r, in, f) })
 }
 
-// EachProposed calls f for each row of a table that this node has accepted as the proposal of a conditional
+// EachProposedRow calls f for each row of a table that this node has accepted as the proposal of a conditional
 // write, and that may still be decided.
-func EachProposed[T any](t *Tables, of *replica.Table[T], f func(at replica.Address, v T)) (failed error) {
-	err := t.eachPending(rowkey.Under(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
+func EachProposedRow[T any](t *Tables, of *replica.Table[T], f func(at replica.Address, v T)) (failed error) {
+	err := t.eachPending(rowkey.RangeOfPrefixes(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		if row.Table != of.ID() || a.Accepted == nil {
 			return true
 		}
@@ -86,8 +86,8 @@ func EachProposed[T any](t *Tables, of *replica.Table[T], f func(at replica.Addr
 	return errors.Join(err, failed)
 }
 
-// resolveRows resolves the pending conditional writes of the given rows, calling done after each row.
-func (t *Tables) resolveRows(ctx context.Context, rows []replica.RowQuery, done func()) error {
+// resolvePendingRows resolves the pending conditional writes of the given rows, calling done after each row.
+func (t *Tables) resolvePendingRows(ctx context.Context, rows []replica.RowQuery, done func()) error {
 	return rt.Each(ctx, t.env, "finish conditional write", recoveryConcurrency, len(rows),
 		func(ctx context.Context, i int) error {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
@@ -102,23 +102,24 @@ func (t *Tables) resolveRows(ctx context.Context, rows []replica.RowQuery, done 
 		})
 }
 
-type settleRequest struct {
+type resolvePendingRequest struct {
 	Ranges []rowkey.Range              `cbor:"1,keyasint"`
 	Source migration.SourceRequirement `cbor:"2,keyasint"` // migration state that the replica must be in
 }
 
-type settleResponse struct{}
+type resolvePendingResponse struct{}
 
-// methodSettle asks a replica to resolve its pending conditional writes before the sender copies its rows.
-var methodSettle = rpc.NewMethod[settleRequest, settleResponse]("table.settle", rpc.Bulk)
+// methodResolvePending asks a replica to resolve its pending conditional writes before the sender copies its rows.
+var methodResolvePending = rpc.NewMethod[resolvePendingRequest, resolvePendingResponse]("table.settle", rpc.Bulk)
 
 // errMorePending means that a replica has more pending conditional writes than one request can resolve.
 var errMorePending = errors.New("more conditional writes are pending: retry the request")
 
-func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleRequest) (*settleResponse, error) {
+func (t *Tables) handleResolvePending(ctx context.Context, _ rt.NodeID,
+	req *resolvePendingRequest) (*resolvePendingResponse, error) {
 	var rows []replica.RowQuery
 	err := t.store.View(func(r kv.Reader) error {
-		if err := migration.AdmitSync(t.env, r, req.Source); err != nil {
+		if err := migration.AdmitSyncSource(t.env, r, req.Source); err != nil {
 			return err
 		}
 		for _, in := range req.Ranges {
@@ -132,12 +133,12 @@ func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleReque
 		return nil
 	})
 	if err == nil {
-		err = t.resolveRows(ctx, rows[:min(len(rows), pendingMax)], func() {})
+		err = t.resolvePendingRows(ctx, rows[:min(len(rows), pendingMax)], func() {})
 	}
 	if err == nil && len(rows) > pendingMax {
 		err = errMorePending
 	}
-	return &settleResponse{}, err
+	return &resolvePendingResponse{}, err
 }
 
 // TakeOver copies the rows of the given key ranges from a peer, like repair.Repairer.TakeOver, after asking
@@ -148,10 +149,10 @@ func (t *Tables) handleSettle(ctx context.Context, _ rt.NodeID, req *settleReque
 // Errors: the same as Sync; *quorum.Error if a pending write cannot be resolved.
 func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
 	source migration.SourceRequirement,
-	pace repair.Pace) (repair.Stats, error) {
-	req := &settleRequest{Ranges: ranges, Source: source}
-	if _, err := methodSettle.Call(ctx, t.endpoint, peer, req); err != nil {
-		return repair.Stats{}, fmt.Errorf("resolve pending conditional writes: %w", err)
+	pace repair.ThrottleFunc) (repair.SyncStats, error) {
+	req := &resolvePendingRequest{Ranges: ranges, Source: source}
+	if _, err := methodResolvePending.Call(ctx, t.endpoint, peer, req); err != nil {
+		return repair.SyncStats{}, fmt.Errorf("resolve pending conditional writes: %w", err)
 	}
 	return t.Repairer.TakeOver(ctx, peer, ranges, source, pace)
 }

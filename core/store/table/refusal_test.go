@@ -22,12 +22,12 @@ func TestRefusalIsFinal(t *testing.T) {
 		}
 		mine := &replica.Proposal{Ballot: stamp()}
 		mine.Head = replica.Head{}.Next(mine.Ballot.Stamp, [16]byte{1})
-		row, _ := b.locks.Row(lockRow.Sort, lock{Head: mine.Head, Holder: 1})
+		row, _ := b.locks.EncodeRow(lockRow.Sort, lock{Head: mine.Head, Holder: 1})
 		mine.Rows = []replica.Row{row}
 		accept := func(n *testNode) {
 			ask := &replica.PaxosRequest{Phase: replica.Accept, Row: lockRow, Ballot: stamp(), Proposal: mine}
 			n.Env.Go("accept", func() {
-				if _, err := n.tables.handleDecide(n.Env.Background(), n.Env.Self(), ask); err != nil {
+				if _, err := n.tables.handlePaxos(n.Env.Background(), n.Env.Self(), ask); err != nil {
 					t.Error(err)
 				}
 			})
@@ -41,7 +41,7 @@ func TestRefusalIsFinal(t *testing.T) {
 		c.do(b, func(ctx context.Context) {
 			write := &proposer{paxosClient: paxosClient{Tables: b.tables, row: lockRow}, proposal: mine,
 				usedSlowPath: true}
-			write.Check = func(*Fetched) error {
+			write.Check = func(*FetchResult) error {
 				if finisher == "after the refusal" {
 					_ = c.Model.Isolate(b.Name)
 					return errHeld

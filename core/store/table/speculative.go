@@ -27,12 +27,12 @@ const (
 	speculativeMax = 256
 )
 
-// Speculative lets a write be sent before the blocks that it references are durable. A replica applies the
+// SpeculativeCommit lets a write be sent before the blocks that it references are durable. A replica applies the
 // write as soon as the preconditions hold, which it can learn from a nearby block replica well before the
 // coordinator does. Once the coordinator has confirmed the blocks, it resends the write without
 // preconditions.
-type Speculative struct {
-	// Preconditions is passed to the function given to HandleSpeculative.
+type SpeculativeCommit struct {
+	// Preconditions is passed to the function given to EnableSpeculativeWrites.
 	Preconditions []byte
 	// Ready completes once all blocks are durable, or with an error if a block cannot be stored.
 	Ready *rt.Future[struct{}]
@@ -49,10 +49,10 @@ type speculativeRequest struct {
 // (speculative commit).
 var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.ahead", rpc.Meta)
 
-// HandleSpeculative enables speculative writes on this node. wait must block until a write's preconditions
-// hold, and return an error if it cannot confirm them. HandleSpeculative must be called once, before the node
+// EnableSpeculativeWrites enables speculative writes on this node. wait must block until a write's preconditions
+// hold, and return an error if it cannot confirm them. EnableSpeculativeWrites must be called once, before the node
 // starts.
-func (t *Tables) HandleSpeculative(wait func(ctx context.Context, preconditions []byte) error) {
+func (t *Tables) EnableSpeculativeWrites(wait func(ctx context.Context, preconditions []byte) error) {
 	waiting := rt.NewSemaphore(t.env, speculativeMax)
 	await := func(ctx context.Context, preconditions []byte) error {
 		if !waiting.TryAcquire(1) {
@@ -76,9 +76,9 @@ func (t *Tables) HandleSpeculative(wait func(ctx context.Context, preconditions 
 	})
 }
 
-// speculation is one attempt of a speculative write.
-type speculation struct {
-	*Speculative
+// speculativeAttempt is one attempt of a speculative write.
+type speculativeAttempt struct {
+	*SpeculativeCommit
 	t *Tables
 	// committable completes once the write may be sent without preconditions. It fails with ErrPrecondition
 	// if every replica has given up without storing the write.
@@ -88,8 +88,9 @@ type speculation struct {
 }
 
 // startSpeculation starts a speculative write attempt that targets the given number of replicas.
-func (t *Tables) startSpeculation(a *Speculative, replicas int) *speculation {
-	s := &speculation{Speculative: a, t: t, committable: rt.NewFuture[struct{}](t.env), lock: t.env.NewLock(),
+func (t *Tables) startSpeculation(a *SpeculativeCommit, replicas int) *speculativeAttempt {
+	s := &speculativeAttempt{SpeculativeCommit: a, t: t, committable: rt.NewFuture[struct{}](t.env),
+		lock:    t.env.NewLock(),
 		waiting: replicas}
 	t.group.Go("write ahead", func(ctx context.Context) error {
 		ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
@@ -102,7 +103,8 @@ func (t *Tables) startSpeculation(a *Speculative, replicas int) *speculation {
 
 // sendToReplica sends the write to a replica twice: immediately with its preconditions, and without them once
 // it is committable. It returns the first successful reply.
-func (s *speculation) sendToReplica(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
+func (s *speculativeAttempt) sendToReplica(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse,
+	error) {
 	replies := rt.NewQueue[quorum.Reply[*writeResponse]](s.t.env, 2)
 	group := rt.NewGroup(s.t.env, ctx)
 	defer group.Cancel()
@@ -134,7 +136,8 @@ func (s *speculation) sendToReplica(ctx context.Context, to rt.NodeID, req *writ
 }
 
 // sendSpeculative sends the write with its preconditions to a replica.
-func (s *speculation) sendSpeculative(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {
+func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse,
+	error) {
 	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{Write: *req,
 		Preconditions: s.Preconditions})
 	if err == nil || !isDefiniteFailure(err) {

@@ -40,13 +40,13 @@ func TestStories(t *testing.T) {
 				mutants = append(mutants, strings.TrimSpace(name))
 			}
 		}
-		for _, mutant := range sched.Variants(mutants...) {
+		for _, mutant := range sched.MutantsToTest(mutants...) {
 			t.Run(strings.TrimSuffix(filepath.Base(path), ".txt")+mutant, func(t *testing.T) {
 				s := &story{testCluster: newGCCluster(t, mutant), sent: map[string]cell{}}
 				for _, n := range s.nodes {
 					s.guards(n, inSync)
 				}
-				got := golden.Replay(t, path, s.execute)
+				got := golden.RunScript(t, path, s.execute)
 				if mutant == "" {
 					golden.Check(t, path, got)
 					return
@@ -113,7 +113,7 @@ var commands = []struct {
 	}},
 	{"_ recovers", func(s *story, a []string) { s.resync(s.node(a[0])) }},
 	{"_ begins to copy from _", func(s *story, a []string) {
-		s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.Under(0, 0xffff)})
+		s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)})
 	}},
 	{"the row of _ is corrupted", func(s *story, a []string) {
 		s.repairRows()
@@ -123,7 +123,7 @@ var commands = []struct {
 		cells := s.nodes[0].cells
 		key := keyOf(cells, "k")
 		s.transact(s.node(a[0]), func(tx *replica.Tx) error {
-			return cells.Replace(tx, key, tx.Records().Get(key), nil)
+			return cells.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil)
 		})
 	}},
 
@@ -151,7 +151,7 @@ var commands = []struct {
 	{"_ needs _ to reach _", func(s *story, a []string) {
 		s.failed(s.Model.Degrade(a[0], a[2], netsim.Degradation{Delay: s.duration(a[1])}))
 	}},
-	{"the network heals", func(s *story, _ []string) { s.Model.Clear() }},
+	{"the network heals", func(s *story, _ []string) { s.Model.ClearFaults() }},
 }
 
 // execute runs a command and returns its output.
@@ -207,7 +207,7 @@ func (s *story) duration(text string) time.Duration {
 
 // cell returns an attempt to write a value.
 func (s *story) cell(value string, at hlc.Stamp) cell {
-	v := cell{at.AddVersion(s.ahead), value[0]}
+	v := cell{at.Add(s.ahead), value[0]}
 	if value == tombstone {
 		v.Write = wiped
 	}
@@ -226,12 +226,12 @@ func (s *story) write(n *testNode, value string) {
 }
 
 func (s *story) send(n *testNode, value string) string {
-	item := Item{Voted: func(at hlc.Stamp) ([]replica.Row, error) {
-		row, err := n.cells.Row([]byte("k"), s.cell(value, at))
+	item := WriteItem{Voted: func(at hlc.Stamp) ([]replica.Row, error) {
+		row, err := n.cells.EncodeRow([]byte("k"), s.cell(value, at))
 		return []replica.Row{row}, err
 	}}
 	ctx := WithConsistency(n.Env.Background(), s.level)
-	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Items: []Item{item}})
+	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Items: []WriteItem{item}})
 	if errors.Is(err, quorum.ErrUnknown) {
 		return "outcome unknown"
 	}
@@ -259,8 +259,8 @@ func (s *story) beginRound() {
 	s.round, s.upTo = s.round+1, s.stamp()-1
 	s.do(s.nodes[0], func(ctx context.Context) {
 		c, group := s.nodes[0].tables.collector, s.group()
-		err := c.Close(ctx, group, s.round, s.upTo)
-		s.failed(errors.Join(err, c.Sync(ctx, group)))
+		err := c.CloseTimestamp(ctx, group, s.round, s.upTo)
+		s.failed(errors.Join(err, c.SyncReplicas(ctx, group)))
 	})
 }
 
@@ -271,7 +271,7 @@ func (s *story) endRound(at ...*testNode) {
 		group.Set.Nodes = append(group.Set.Nodes, n.Env.Self())
 	}
 	s.do(s.nodes[0], func(ctx context.Context) {
-		s.failed(s.nodes[0].tables.collector.Raise(ctx, group, s.round, s.upTo))
+		s.failed(s.nodes[0].tables.collector.RaiseWatermark(ctx, group, s.round, s.upTo))
 	})
 	s.drop(at)
 }

@@ -33,7 +33,7 @@ type Config struct {
 	Store    kv.Store
 	Clock    *hlc.Clock
 	Topology Topology
-	Quorum   *quorum.Engine
+	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
 	Registry *replica.Registry
 	Group    *rt.Group // the node's task group
@@ -43,7 +43,7 @@ type Config struct {
 	// must not block. If it is nil, space is unlimited.
 	CheckSpace func() error
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
-	GC              GC
+	GC              GCConfig
 	ComplianceClock func() time.Duration
 }
 
@@ -56,25 +56,25 @@ type Tables struct {
 	store           kv.Store
 	clock           *hlc.Clock
 	topology        Topology
-	quorum          *quorum.Engine
+	quorum          *quorum.RoundRunner
 	endpoint        *rpc.Endpoint
 	expectedDelay   quorum.ExpectedDelay
 	group           *rt.Group
 	fetchers        map[string]Fetcher
-	pruners         map[string]func(*Fetched)
+	pruners         map[string]func(*FetchResult)
 	backgroundReads *rt.Semaphore
-	lease           *lease
+	lease           *globalLease
 	recovery        *recoveryJob
 
 	collector *gc.Collector
-	gc        GC
+	gc        GCConfig
 }
 
 // RequestMax is the default for the maximum duration of a request, including its upload or download.
 const RequestMax = 12 * time.Hour
 
-// GC holds the timing parameters of garbage collection.
-type GC struct {
+// GCConfig holds the timing parameters of garbage collection.
+type GCConfig struct {
 	// WriteMax is the maximum duration of a write request, including its upload, and so the minimum age of a
 	// closed timestamp. A node whose clock lags by more than this needs a second round trip per write, and
 	// cannot write large objects. Zero disables garbage collection.
@@ -87,17 +87,17 @@ type GC struct {
 }
 
 // GCForRequestMax returns the garbage collection settings for requests that last at most requestMax.
-func GCForRequestMax(requestMax time.Duration) GC {
-	return GC{WriteMax: requestMax, ReadMax: requestMax, Interval: requestMax / 12}
+func GCForRequestMax(requestMax time.Duration) GCConfig {
+	return GCConfig{WriteMax: requestMax, ReadMax: requestMax, Interval: requestMax / 12}
 }
 
 // purgeDelay returns the time between raising a GC watermark and purging the garbage below it. The delay also
 // covers the maximum time between two replies that a read joins.
-func (g GC) purgeDelay() time.Duration { return max(g.ReadMax, 2*replica.ReadTimeout) }
+func (g GCConfig) purgeDelay() time.Duration { return max(g.ReadMax, 2*replica.ReadTimeout) }
 
 // New returns a node's Tables and registers its RPC handlers with the endpoint.
 func New(c Config) *Tables {
-	unreadable := repair.NewQueue(c.Env, c.Jobs)
+	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
 		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add})
@@ -106,16 +106,16 @@ func New(c Config) *Tables {
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
-		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*Fetched){},
+		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC}
 	rpc.Handle(c.Endpoint, methodWrite, t.handleWrite)
 	rpc.Handle(c.Endpoint, methodFetch, t.handleFetch)
-	rpc.Handle(c.Endpoint, methodDecide, t.handleDecide)
-	rpc.Handle(c.Endpoint, methodSettle, t.handleSettle)
-	rpc.Handle(c.Endpoint, methodPage, t.handlePage)
+	rpc.Handle(c.Endpoint, methodPaxos, t.handlePaxos)
+	rpc.Handle(c.Endpoint, methodResolvePending, t.handleResolvePending)
+	rpc.Handle(c.Endpoint, methodListPage, t.handleListPage)
 	rpc.Handle(c.Endpoint, methodRanges, t.handleRanges)
 	rpc.Handle(c.Endpoint, methodUsage, t.handleUsage)
-	t.lease, t.recovery = newLease(t), newRecoveryJob(t, c.Jobs)
+	t.lease, t.recovery = newGlobalLease(t), newRecoveryJob(t, c.Jobs)
 	t.collector = gc.New(gc.Config{Env: c.Env, Clock: c.Clock, Rows: rows, Repair: repairer,
 		Topology: c.Topology, Endpoint: c.Endpoint, Jobs: c.Jobs, MinAge: c.GC.WriteMax, Interval: c.GC.Interval})
 	return t
@@ -127,17 +127,18 @@ func (t *Tables) Start() {
 	t.StartAntiEntropy()
 	t.group.Keep("global lease", t.lease.run)
 	t.StartRowRepair()
-	t.recovery.job.StartEvery(t.group, t.recovery.nextInterval, t.recovery.recoverStale)
+	t.recovery.job.StartEvery(t.group, t.recovery.nextInterval, t.recovery.recoverAbandonedWrites)
 	t.collector.Start(t.group)
 }
 
 // GC returns the garbage collection settings.
-func (t *Tables) GC() GC { return t.gc }
+func (t *Tables) GC() GCConfig { return t.gc }
 
-// CollectNow asks all nodes to collect their garbage within minutes; see gc.Collector.Expedite.
-func (t *Tables) CollectNow(ctx context.Context) error { return t.collector.Expedite(ctx) }
+// ExpediteClusterGC asks all nodes to collect their garbage within minutes; see gc.Collector.Expedite.
+func (t *Tables) ExpediteClusterGC(ctx context.Context) error { return t.collector.Expedite(ctx) }
 
-// viewOfWrite returns the live replica sets to which a write must be sent.
+// viewOfWrite returns the replica sets to which a write must be sent: one set normally, and several during a
+// layout migration.
 func (t *Tables) viewOfWrite(w Write) (migration.View, error) {
 	if w.Global {
 		return t.topology.GlobalView()
@@ -145,7 +146,8 @@ func (t *Tables) viewOfWrite(w Write) (migration.View, error) {
 	return t.viewOfPK(w.PK)
 }
 
-// viewOfPK returns the live replica sets of a partition key.
+// viewOfPK returns the replica sets that store a partition key: one set normally, and several during a layout
+// migration.
 func (t *Tables) viewOfPK(pk []byte) (migration.View, error) {
 	return t.topology.View(layout.PrefixOf(pk))
 }

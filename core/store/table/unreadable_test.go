@@ -16,7 +16,7 @@ import (
 func (n *testNode) rot(t testing.TB, key []byte) {
 	t.Helper()
 	draws := 0
-	if !n.image.FlipBitFrom(key, func() uint64 { draws++; return uint64(draws-1) * 77 }) {
+	if !n.image.FlipValueBitFrom(key, func() uint64 { draws++; return uint64(draws-1) * 77 }) {
 		t.Fatalf("no row %q", key)
 	}
 }
@@ -32,9 +32,9 @@ func (c *testCluster) repairRows() {
 func (c *testCluster) fetch(n *testNode, sort string) (v mark, ok bool, err error) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		var f *Fetched
+		var f *FetchResult
 		if f, err = n.tables.Fetch(ctx, "row", markPK, []byte(sort), "a row"); err == nil {
-			v, ok, err = Joined(f, n.marks, []byte(sort))
+			v, ok, err = DecodeRow(f, n.marks, []byte(sort))
 			f.Close()
 		}
 	})
@@ -46,7 +46,7 @@ func (c *testCluster) fetch(n *testNode, sort string) (v mark, ok bool, err erro
 // repaired, and a read then needs only the repaired replica.
 func TestStoryUnreadableRow(t *testing.T) {
 	const mutant = "table: an unreadable row is absent"
-	for _, r := range sched.Variants(mutant) {
+	for _, r := range sched.MutantsToTest(mutant) {
 		for seed := range uint64(3) {
 			c := newTestCluster(t, seed, false, r)
 			c.warm()
@@ -73,7 +73,7 @@ func TestStoryUnreadableRow(t *testing.T) {
 			if s := a.Jobs.Find(repair.RowRepairJob).State(); s.Done != 0 || s.Total != 1 || s.Error == "" {
 				t.Errorf("seed %d: repaired from too few: %+v", seed, s)
 			}
-			if err := c.Model.Rejoin("b"); err != nil {
+			if err := c.Model.EndIsolation("b"); err != nil {
 				t.Fatal(err)
 			}
 			c.do(a, func(ctx context.Context) { a.Env.Sleep(ctx, 2*time.Minute) })

@@ -13,16 +13,16 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Span selects the rows of a table with sort keys in [Start, End), for Tables.Usage.
-type Span struct {
-	Table replica.ID `cbor:"1,keyasint"`
-	Start []byte     `cbor:"2,keyasint,omitempty"`
-	End   []byte     `cbor:"3,keyasint,omitempty"` // nil means no bound
+// UsageSpan selects the rows of a table with sort keys in [Start, End), for Tables.Usage.
+type UsageSpan struct {
+	Table replica.TableID `cbor:"1,keyasint"`
+	Start []byte          `cbor:"2,keyasint,omitempty"`
+	End   []byte          `cbor:"3,keyasint,omitempty"` // nil means no bound
 }
 
 type usageRequest struct {
 	PK    []byte         `cbor:"1,keyasint"`
-	Spans []Span         `cbor:"2,keyasint"`
+	Spans []UsageSpan    `cbor:"2,keyasint"`
 	Plan  migration.Plan `cbor:"3,keyasint,omitzero"`
 }
 
@@ -60,10 +60,10 @@ func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) 
 //
 // Errors: *quorum.Error.
 // Cost: one round trip, and little work regardless of the number of rows; see replica.Store.LocalUsage.
-func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...Span) (all []merkle.Usage,
+func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...UsageSpan) (all []merkle.Usage,
 	err error) {
 	err = t.withLayoutRetry(ctx, func() (migration.View, error) { return t.viewOfPK(pk) },
-		func(v migration.View) (fails []quorum.Failure, err error) {
+		func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 			all, fails, err = t.usageOnce(ctx, v, subject, usageRequest{pk, spans, v.Plan()})
 			return fails, err
 		})
@@ -71,11 +71,11 @@ func (t *Tables) Usage(ctx context.Context, pk []byte, subject string, spans ...
 }
 
 func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string, req usageRequest) ([]merkle.Usage,
-	[]quorum.Failure, error) {
+	[]quorum.ReplicaFailure, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set := v.ReadSet()
-	round := quorum.Start(t.quorum, t.topology.Nearest(set.Nodes), 0, replica.ReadTimeout,
+	round := quorum.StartRound(t.quorum, t.topology.Nearest(set.Nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*usageResponse, error) {
 			return methodUsage.Call(ctx, t.endpoint, to, &req)
 		})
@@ -93,7 +93,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 					Metadata: max(all[i].Metadata, u.Metadata)}
 			}
 		}
-		tally.Add(reply.Node, reply.Answer(quorum.Stored))
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
 	if tally.Verdict(false) != quorum.Acked {
 		return nil, tally.Failures(), t.readQuorumError("read", subject, tally, round.Err())

@@ -21,9 +21,9 @@ func put(sort string) Write {
 // voted adds the voted row of t to w. It appends the stamp of each attempt to stamps.
 func (n *testNode) voted(w Write, stamps *[]hlc.Stamp) Write {
 	sort := strings.TrimSuffix(strings.TrimPrefix(w.Subject, "mark \""), "\"")
-	w.Items = []Item{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+	w.Items = []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 		*stamps = append(*stamps, s)
-		row, err := n.marks.Row([]byte(sort), mark{Stamp: uint64(s)})
+		row, err := n.marks.EncodeRow([]byte(sort), mark{Stamp: uint64(s)})
 		return []replica.Row{row}, err
 	}}}
 	return w
@@ -121,7 +121,7 @@ func TestLateAnswers(t *testing.T) {
 	c.do(n, func(context.Context) {
 		tally := quorum.NewTally(c.View, true)
 		for _, other := range c.nodes {
-			tally.Add(other.Env.Self(), quorum.Answer{Vote: quorum.Newest})
+			tally.Add(other.Env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
 		}
 		err := n.tables.writeError(writeAttempt{Write: put("k")}, tally)
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, quorum.ErrUnknown) {
@@ -136,7 +136,7 @@ func TestPanicInAWrite(t *testing.T) {
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
 		w := put("k")
-		w.Items = []Item{{Voted: func(hlc.Stamp) ([]replica.Row, error) { panic("oops") }}}
+		w.Items = []WriteItem{{Voted: func(hlc.Stamp) ([]replica.Row, error) { panic("oops") }}}
 		if _, err := n.tables.WriteOne(ctx, w); !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v", err)
 		}

@@ -14,30 +14,30 @@ import (
 func TestRefusedItems(t *testing.T) {
 	c := newTestCluster(t, 1, false)
 	n := c.nodes[0]
-	item := func(sort string) Item {
-		with, err := n.lists.Row([]byte("with "+sort), mark{Stamp: 1})
+	item := func(sort string) WriteItem {
+		with, err := n.lists.EncodeRow([]byte("with "+sort), mark{Stamp: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return Item{With: []replica.Row{with}, Voted: func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.marks.Row([]byte(sort), mark{Stamp: uint64(s)})
+		return WriteItem{With: []replica.Row{with}, Voted: func(s hlc.Stamp) ([]replica.Row, error) {
+			row, err := n.marks.EncodeRow([]byte(sort), mark{Stamp: uint64(s)})
 			return []replica.Row{row}, err
 		}}
 	}
 	// The refused row comes after one that was stored already.
 	late := item("x")
-	row, err := n.marks.Row([]byte("refused"), mark{Stamp: 1})
+	row, err := n.marks.EncodeRow([]byte("refused"), mark{Stamp: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	late.With = append(late.With, row)
 	c.do(n, func(ctx context.Context) {
-		items := []Item{item("a"), late, item("b")}
+		items := []WriteItem{item("a"), late, item("b")}
 		res := n.tables.Write(ctx, Write{Subject: "three", PK: markPK, Items: items})
 		if res[0].Err != nil || res[2].Err != nil || !errors.Is(res[1].Err, &replica.Refusal{Code: "no"}) {
 			t.Errorf("%v", res)
 		}
-		_, err := n.tables.WriteOne(ctx, Write{PK: markPK, Items: []Item{late}})
+		_, err := n.tables.WriteOne(ctx, Write{PK: markPK, Items: []WriteItem{late}})
 		if !errors.Is(err, &replica.Refusal{Code: "no"}) {
 			t.Error(err)
 		}
@@ -59,7 +59,7 @@ func TestWriteExceedsNewerStamp(t *testing.T) {
 	c.warm()
 	ahead := uint64(0)
 	c.do(c.nodes[0], func(context.Context) {
-		ahead = uint64(hlc.At(c.nodes[0].Env.Wall()).AddVersion(hlc.SkewMax / 2))
+		ahead = uint64(hlc.At(c.nodes[0].Env.Wall()).Add(hlc.SkewMax / 2))
 	})
 	for _, n := range c.nodes[:2] {
 		c.have(n, n.marks, markPK, marks{"k": {Stamp: ahead}})
@@ -68,11 +68,11 @@ func TestWriteExceedsNewerStamp(t *testing.T) {
 	var stamp hlc.Stamp
 	trips := c.do(n, func(ctx context.Context) {
 		voted := func(s hlc.Stamp) ([]replica.Row, error) {
-			row, err := n.marks.Row([]byte("k"), mark{Stamp: uint64(s), Dead: true})
+			row, err := n.marks.EncodeRow([]byte("k"), mark{Stamp: uint64(s), Dead: true})
 			return []replica.Row{row}, err
 		}
 		var err error
-		stamp, err = n.tables.WriteOne(ctx, Write{PK: markPK, Items: []Item{{Voted: voted}}})
+		stamp, err = n.tables.WriteOne(ctx, Write{PK: markPK, Items: []WriteItem{{Voted: voted}}})
 		if err != nil || uint64(stamp) <= ahead {
 			t.Errorf("stamp %v, %v; the head was %v", stamp, err, hlc.Stamp(ahead))
 		}
@@ -98,7 +98,7 @@ func TestFetchRepairs(t *testing.T) {
 		defer f.Close()
 		for f.AwaitReply(ctx) {
 		}
-		if m, ok, err := Joined(f, n.marks, []byte("k")); !ok || err != nil || m.Stamp != 7 {
+		if m, ok, err := DecodeRow(f, n.marks, []byte("k")); !ok || err != nil || m.Stamp != 7 {
 			t.Errorf("%+v, %v, %v", m, ok, err)
 		}
 	})

@@ -18,14 +18,14 @@ import (
 // Errors: *quorum.Error for the first partition that misses its quorum. Any node may then have stored the
 // rows.
 func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []replica.Row) error {
-	return t.withLayoutRetry(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.Failure, error) {
-		return t.writeToAll(ctx, global, subject, rows)
+	return t.withLayoutRetry(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.ReplicaFailure, error) {
+		return t.writeToAllOnce(ctx, global, subject, rows)
 	})
 }
 
-// writeToAll makes one attempt of WriteToAll with the current layout. It returns the replicas that failed.
-func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject string, rows []replica.Row) (
-	[]quorum.Failure, error) {
+// writeToAllOnce makes one attempt of WriteToAll with the current layout. It returns the replicas that failed.
+func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subject string, rows []replica.Row) (
+	[]quorum.ReplicaFailure, error) {
 	tallies := []*quorum.Tally{quorum.NewTally(global, false)}
 	names := []string{subject}
 	t.topology.EachView(func(first, last layout.Prefix, v migration.View) {
@@ -33,7 +33,7 @@ func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject 
 		names = append(names, fmt.Sprintf("%s in partition %04x to %04x", subject, first, last))
 	})
 	req := &writeRequest{PK: replica.GlobalPK(), Items: [][]replica.Row{rows}, Plan: global.Plan()}
-	round := quorum.Start(t.quorum, t.topology.Nearest(global.Targets()), 0, replica.WriteTimeout,
+	round := quorum.StartRound(t.quorum, t.topology.Nearest(global.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
 		})
@@ -41,10 +41,10 @@ func (t *Tables) writeToAll(ctx context.Context, global migration.View, subject 
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
 		for _, tally := range tallies {
-			tally.Add(reply.Node, answerOf(reply, 0))
+			tally.Add(reply.Node, writeVoteOf(reply, 0))
 		}
 	}
-	round.Detach(req.size())
+	round.FinishInBackground(req.size())
 	for i, tally := range tallies {
 		if tally.Verdict(false) != quorum.Acked {
 			t.quorum.CountFailure("write")

@@ -29,7 +29,7 @@ func Preset(t *testing.T, name string) netsim.Topology {
 
 // StartWorld starts a simulation without jitter, so that every latency is a multiple of the round-trip time.
 // The simulation stops when the test ends.
-func StartWorld(t *testing.T, open site.Open, mutants ...string) *site.World {
+func StartWorld(t *testing.T, open site.OpenFunc, mutants ...string) *site.World {
 	t.Helper()
 	w, err := site.New(sched.Options{Seed: 1, Mutants: mutants}, Preset(t, "3dc-100ms-flat"), open)
 	if err != nil {
@@ -48,13 +48,13 @@ func faultPlan(t *testing.T) linear.Plan {
 // CheckLinearizable checks the histories of the given number of seeds for linearizability. Seed 0 runs
 // without faults, and all of its requests must succeed. The other seeds inject faults, and most of their
 // requests must succeed.
-func CheckLinearizable(t *testing.T, open site.Open, seeds uint64) {
+func CheckLinearizable(t *testing.T, open site.OpenFunc, seeds uint64) {
 	t.Helper()
 	for seed := range seeds {
 		p := faultPlan(t)
 		p.Crashes, p.Partitions = seed != 0, seed != 0
 		r := runPlan(t, seed, p, open)
-		if bad := linear.CheckHistory(r.History); bad != nil {
+		if bad := linear.NonLinearizableKeys(r.History); bad != nil {
 			t.Errorf("seed %d: not linearizable: %q", seed, bad)
 		}
 		if seed == 0 && r.Failed > 0 || seed > 0 && (r.Faults == 0 || r.Answered < 2*r.Failed) {
@@ -65,10 +65,10 @@ func CheckLinearizable(t *testing.T, open site.Open, seeds uint64) {
 
 // CheckMutantCaught runs the workload with a mutant enabled, and fails the test unless one of the given
 // number of seeds produces a non-linearizable history.
-func CheckMutantCaught(t *testing.T, open site.Open, mutant string, seeds uint64) {
+func CheckMutantCaught(t *testing.T, open site.OpenFunc, mutant string, seeds uint64) {
 	t.Helper()
 	for seed := range seeds {
-		if linear.CheckHistory(runPlan(t, seed, faultPlan(t), open, mutant).History) != nil {
+		if linear.NonLinearizableKeys(runPlan(t, seed, faultPlan(t), open, mutant).History) != nil {
 			return
 		}
 	}
@@ -77,7 +77,7 @@ func CheckMutantCaught(t *testing.T, open site.Open, mutant string, seeds uint64
 
 // CheckDeterministic checks that two runs with the same seed are identical and that a different seed produces
 // a different run.
-func CheckDeterministic(t *testing.T, open site.Open) {
+func CheckDeterministic(t *testing.T, open site.OpenFunc) {
 	t.Helper()
 	p := faultPlan(t)
 	a, b, other := runPlan(t, 7, p, open), runPlan(t, 7, p, open), runPlan(t, 8, p, open)
@@ -89,7 +89,7 @@ func CheckDeterministic(t *testing.T, open site.Open) {
 	}
 }
 
-func runPlan(t *testing.T, seed uint64, p linear.Plan, open site.Open, mutants ...string) *linear.Result {
+func runPlan(t *testing.T, seed uint64, p linear.Plan, open site.OpenFunc, mutants ...string) *linear.Result {
 	t.Helper()
 	r, err := linear.Run(sched.Options{Seed: seed, Mutants: mutants}, p, open)
 	if err != nil {
@@ -104,14 +104,14 @@ type RoundTrips struct{ Buckets, List, Get, Put, Remove int }
 // CheckRoundTrips measures the latency of each operation for a client in the given zone, after connections
 // have been opened and a leader has been elected. The test fails if a latency differs from the expected round
 // trips by a millisecond or more.
-func CheckRoundTrips(t *testing.T, open site.Open, zone int, want RoundTrips) {
+func CheckRoundTrips(t *testing.T, open site.OpenFunc, zone int, want RoundTrips) {
 	t.Helper()
 	w := StartWorld(t, open)
 	key, value := "key", []byte("value")
 	measured := false
 	checkLatency := func(what string, rounds int, f func(ctx context.Context, s site.Store) error) {
 		start := w.Sched.Now()
-		if err := w.RunOnNode(zone, site.Deadline, f); err != nil {
+		if err := w.RunOnNode(zone, site.RequestTimeout, f); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
 		off := w.Sched.Now() - start - time.Duration(rounds)*100*time.Millisecond

@@ -21,36 +21,37 @@ import (
 // store implements site.Store. It inherits its read operations from replica.Node.
 type store struct{ *replica.Node }
 
-// Open creates the store of a node. It is a site.Open.
+// Open creates the store of a node. It is a site.OpenFunc.
 func Open(n *site.Node) (site.Store, error) { return &store{replica.New(n)}, nil }
 
-// Put implements site.Store.
+// Put writes a value in four majority rounds: it reads the latest version, announces a new one, stores the
+// value and commits the row.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	row, err := s.nextRow(ctx, key)
 	if err != nil {
 		return err
 	}
-	row.Live, row.Bytes = true, len(value)
-	if err := s.Store(ctx, replica.Store{Row: row, Announce: true}); err != nil {
+	row.Live, row.ValueSize = true, len(value)
+	if err := s.WriteQuorum(ctx, replica.WriteRequest{Row: row, Announce: true}); err != nil {
 		return err
 	}
-	if err := s.Store(ctx, replica.Store{Row: row, Value: value}); err != nil {
+	if err := s.WriteQuorum(ctx, replica.WriteRequest{Row: row, Value: value}); err != nil {
 		return err
 	}
-	return s.Store(ctx, replica.Store{Row: row, Commit: true})
+	return s.WriteQuorum(ctx, replica.WriteRequest{Row: row, Commit: true})
 }
 
-// Remove implements site.Store.
+// Remove deletes a key in two majority rounds: it reads the latest version and commits a newer tombstone.
 func (s *store) Remove(ctx context.Context, key string) error {
 	row, err := s.nextRow(ctx, key)
 	if err != nil {
 		return err
 	}
-	return s.Store(ctx, replica.Store{Row: row, Commit: true})
+	return s.WriteQuorum(ctx, replica.WriteRequest{Row: row, Commit: true})
 }
 
 // nextRow returns a row for key whose version is higher than any version found at a majority.
 func (s *store) nextRow(ctx context.Context, key string) (replica.Row, error) {
-	row, err := s.Head(ctx, key)
+	row, err := s.NewestRow(ctx, key)
 	return replica.Row{Key: key, Version: s.NextVersion(row.Version.Counter)}, err
 }

@@ -27,8 +27,8 @@ type Op struct {
 	Start, End time.Duration // End is 0 for a write that received no response
 }
 
-// CheckHistory returns the keys whose operations are not linearizable, in order of first appearance.
-func CheckHistory(history []Op) []string {
+// NonLinearizableKeys returns the keys whose operations are not linearizable, in order of first appearance.
+func NonLinearizableKeys(history []Op) []string {
 	var keys, bad []string
 	byKey := map[string][]porcupine.Operation{}
 	for _, op := range history {

@@ -32,13 +32,13 @@ func TestCheckHistory(t *testing.T) {
 		for i := range c.history {
 			c.history[i].Client = i
 		}
-		if got := CheckHistory(c.history) == nil; got != c.good {
+		if got := NonLinearizableKeys(c.history) == nil; got != c.good {
 			t.Errorf("%s: linearizable %v, want %v", c.name, got, c.good)
 		}
 	}
 	other := op(Get, 7, 1, 2)
 	other.Key = "other"
-	got := CheckHistory([]Op{op(Put, 1, 1, 2), other, op(Get, 1, 3, 4)})
+	got := NonLinearizableKeys([]Op{op(Put, 1, 1, 2), other, op(Get, 1, 3, 4)})
 	if d := cmp.Diff([]string{"other"}, got); d != "" {
 		t.Errorf("keys (-want +got):\n%s", d)
 	}

@@ -9,16 +9,16 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// Log records the history observed by clients. The zero Log is empty and ready to use.
-type Log struct {
+// Recorder records the history observed by clients. The zero Log is empty and ready to use.
+type Recorder struct {
 	History          []Op
 	Answered, Failed int // request counts
 }
 
-// Request sends op to the store in the given zone, waits up to timeout, and records and returns the result.
+// SendAndRecord sends op to the store in the given zone, waits up to timeout, and records and returns the result.
 // It fills in the start and end times of op and, for a Get, the value read. No request is sent if the zone's
 // node is down.
-func (l *Log) Request(w *site.World, zone int, timeout time.Duration, op Op) Op {
+func (l *Recorder) SendAndRecord(w *site.World, zone int, timeout time.Duration, op Op) Op {
 	op.Start = w.Sched.Now()
 	err := w.RunOnNode(zone, timeout, func(ctx context.Context, s site.Store) error {
 		switch op.Kind {

@@ -28,19 +28,19 @@ const runTimeout = time.Hour
 
 // Result is the outcome of a run.
 type Result struct {
-	Log
+	Recorder
 	Hash   uint64 // hash of the simulator's trace
 	Faults int    // number of injected faults
 }
 
 // Run executes a plan against the store that open creates.
-func Run(o sched.Options, p Plan, open site.Open) (*Result, error) {
+func Run(o sched.Options, p Plan, open site.OpenFunc) (*Result, error) {
 	w, err := site.New(o, p.Topology, open)
 	if err != nil {
 		return nil, err
 	}
 	defer w.Sched.Stop()
-	r := &run{World: w, plan: p, rand: w.Sched.Rand("clients")}
+	r := &workloadRun{World: w, plan: p, rand: w.Sched.Rand("clients")}
 	err = w.Do(runTimeout, func(ctx context.Context) error {
 		g := rt.NewGroup(w.Env, ctx)
 		for i := range p.Clients {
@@ -52,11 +52,11 @@ func Run(o sched.Options, p Plan, open site.Open) (*Result, error) {
 		faults.Cancel()
 		return err
 	})
-	r.result.Hash = w.Sched.Hash()
+	r.result.Hash = w.Sched.TraceHash()
 	return &r.result, err
 }
 
-type run struct {
+type workloadRun struct {
 	*site.World
 	plan      Plan
 	rand      *rand.Rand
@@ -65,7 +65,7 @@ type run struct {
 }
 
 // runClient sends the requests of client i to its zone, one at a time.
-func (r *run) runClient(ctx context.Context, i int) error {
+func (r *workloadRun) runClient(ctx context.Context, i int) error {
 	for range r.plan.Requests {
 		if err := r.Env.Sleep(ctx, time.Duration(r.rand.Int64N(int64(200*time.Millisecond)))); err != nil {
 			return err
@@ -81,13 +81,13 @@ func (r *run) runClient(ctx context.Context, i int) error {
 		default:
 			op.Kind = Remove
 		}
-		r.result.Request(r.World, i%len(r.Hosts), r.plan.Timeout, op)
+		r.result.SendAndRecord(r.World, i%len(r.Hosts), r.plan.Timeout, op)
 	}
 	return nil
 }
 
 // injectFaults injects one fault after another until the context ends.
-func (r *run) injectFaults(ctx context.Context) error {
+func (r *workloadRun) injectFaults(ctx context.Context) error {
 	random := r.Sched.Rand("faults")
 	between := func(low, high time.Duration) time.Duration {
 		return low + time.Duration(random.Int64N(int64(high-low)))
@@ -115,21 +115,21 @@ func (r *run) injectFaults(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) cutLink(x, y int) func() {
+func (r *workloadRun) cutLink(x, y int) func() {
 	from, to := r.Hosts[x].Zone, r.Hosts[y].Zone
 	r.failOnError(r.Net.Model().Cut(from, to))
 	return func() { r.failOnError(r.Net.Model().Heal(from, to)) }
 }
 
-func (r *run) isolateZone(x, _ int) func() {
+func (r *workloadRun) isolateZone(x, _ int) func() {
 	zone := r.Hosts[x].Zone
 	r.failOnError(r.Net.Model().Isolate(zone))
-	return func() { r.failOnError(r.Net.Model().Rejoin(zone)) }
+	return func() { r.failOnError(r.Net.Model().EndIsolation(zone)) }
 }
 
-func (r *run) crashNode(x, _ int) func() {
+func (r *workloadRun) crashNode(x, _ int) func() {
 	r.Crash(x)
 	return func() { r.Boot(x) }
 }
 
-func (r *run) failOnError(err error) { r.Sched.Fail(err) }
+func (r *workloadRun) failOnError(err error) { r.Sched.Fail(err) }

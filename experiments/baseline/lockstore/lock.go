@@ -14,7 +14,7 @@ import (
 
 const (
 	// lockLease is the lifetime of a lock that is not released. It is longer than any request.
-	lockLease = site.Deadline + 2*time.Second
+	lockLease = site.RequestTimeout + 2*time.Second
 	// backoffMax is the maximum backoff between two attempts to acquire a lock.
 	backoffMax = 100 * time.Millisecond
 )
@@ -93,8 +93,8 @@ func (s *store) registerHandlers() {
 	rpc.Handle(s.Endpoint, methodUnlock, unlock)
 }
 
-// lockQuorum locks key at a majority, retrying until ctx ends. It returns the highest version counter
-// reported by that majority and a function that releases the lock.
+// lockQuorum locks key at a majority of the replicas, retrying until ctx ends. It returns the highest version
+// counter reported by that majority and a function that releases the lock.
 func (s *store) lockQuorum(ctx context.Context, key string, write bool) (counter uint64, unlock func(), err error) {
 	for {
 		id := s.Env.Rand("locks").Uint64()

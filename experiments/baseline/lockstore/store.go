@@ -13,7 +13,7 @@ type store struct {
 	locks lockTable
 }
 
-// Open creates the store of a node. It is a site.Open.
+// Open creates the store of a node. It is a site.OpenFunc.
 func Open(n *site.Node) (site.Store, error) {
 	s := &store{Node: replica.New(n), locks: lockTable{env: n.Env, held: map[string][]lock{}}}
 	s.registerHandlers()
@@ -32,21 +32,21 @@ func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 
 // Put implements site.Store. It stores the value together with its row under a write lock.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
-	row := replica.Row{Key: key, Live: true, Bytes: len(value)}
-	return s.writeLocked(ctx, replica.Store{Row: row, Value: value})
+	row := replica.Row{Key: key, Live: true, ValueSize: len(value)}
+	return s.writeLocked(ctx, replica.WriteRequest{Row: row, Value: value})
 }
 
 // Remove implements site.Store. It stores a tombstone under a write lock.
 func (s *store) Remove(ctx context.Context, key string) error {
-	return s.writeLocked(ctx, replica.Store{Row: replica.Row{Key: key}})
+	return s.writeLocked(ctx, replica.WriteRequest{Row: replica.Row{Key: key}})
 }
 
-func (s *store) writeLocked(ctx context.Context, r replica.Store) error {
+func (s *store) writeLocked(ctx context.Context, r replica.WriteRequest) error {
 	counter, unlock, err := s.lockQuorum(ctx, r.Row.Key, true)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	r.Row.Version, r.Commit = s.NextVersion(counter), true
-	return s.Node.Store(ctx, r)
+	return s.Node.WriteQuorum(ctx, r)
 }

@@ -7,11 +7,11 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// verb is the operation of a command.
-type verb uint8
+// commandKind is the operation of a command.
+type commandKind uint8
 
 const (
-	put verb = iota + 1
+	put commandKind = iota + 1
 	remove
 	get
 	list
@@ -20,16 +20,16 @@ const (
 	unlock
 )
 
-func (v verb) isWrite() bool { return v == put || v == remove || v.isLockOp() }
+func (v commandKind) isWrite() bool { return v == put || v == remove || v.isLockOp() }
 
-func (v verb) isLockOp() bool { return v >= tryLock }
+func (v commandKind) isLockOp() bool { return v >= tryLock }
 
 // command is a client request. Only commands that modify state are appended to the log.
 type command struct {
-	ID    uint64 `cbor:"1,keyasint"` // chosen at random by the member that received the request
-	Verb  verb   `cbor:"2,keyasint"`
-	Key   string `cbor:"3,keyasint,omitempty"`
-	Value []byte `cbor:"4,keyasint,omitempty"`
+	ID    uint64      `cbor:"1,keyasint"` // chosen at random by the member that received the request
+	Verb  commandKind `cbor:"2,keyasint"`
+	Key   string      `cbor:"3,keyasint,omitempty"`
+	Value []byte      `cbor:"4,keyasint,omitempty"`
 	// Holder is, for unlock, the ID of the request that acquired the lock.
 	Holder uint64 `cbor:"5,keyasint,omitempty"`
 }

@@ -55,7 +55,7 @@ func (l *lockTable) apply(c command, respond func(id uint64, a *response)) {
 	}
 }
 
-// Lock implements Locker.
+// Lock acquires the named lock by appending a lock command to the Raft log. It implements Locker.
 func (s *store) Lock(ctx context.Context, name string, wait bool) (id uint64, err error) {
 	c := command{Verb: tryLock, Key: name}
 	if wait {
@@ -68,7 +68,7 @@ func (s *store) Lock(ctx context.Context, name string, wait bool) (id uint64, er
 	return a.Holder, nil
 }
 
-// Unlock implements Locker.
+// Unlock releases the named lock by appending an unlock command to the Raft log. It implements Locker.
 func (s *store) Unlock(ctx context.Context, name string, id uint64) error {
 	_, err := s.submitCommand(ctx, command{Verb: unlock, Key: name, Holder: id})
 	return err

@@ -45,11 +45,11 @@ type member struct {
 	reads          map[uint64]*command
 	confirmedReads []raft.ReadState // reads whose index is confirmed but not yet applied
 	lastReadID     uint64           // last id given to a read
-	attempts       []*attempt
+	attempts       []*leaderCall
 	inFlight       []int // number of messages in flight to each member
 }
 
-// Open starts a Raft member on a node. It is a site.Open. With a new log, the member in the first zone
+// Open starts a Raft member on a node. It is a site.OpenFunc. With a new log, the member in the first zone
 // campaigns immediately.
 func Open(n *site.Node) (site.Store, error) {
 	log, fresh, err := openLog(n)
@@ -61,7 +61,7 @@ func Open(n *site.Node) (site.Store, error) {
 		inFlight: make([]int, len(n.Members))}
 	m.election.reset(n.Env)
 	m.raw, err = raft.NewRawNode(&raft.Config{
-		ID: uint64(n.Self() + 1), ElectionTick: electionTicks, HeartbeatTick: 1, Storage: log,
+		ID: uint64(n.MemberIndex() + 1), ElectionTick: electionTicks, HeartbeatTick: 1, Storage: log,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, CheckQuorum: true, PreVote: true,
 		Logger: quietLogger{},
 	})
@@ -71,7 +71,7 @@ func Open(n *site.Node) (site.Store, error) {
 	m.registerHandlers()
 	n.Go("raft", m.run)
 	n.Go("raft clock", m.runTicker)
-	if fresh && n.Self() == 0 {
+	if fresh && n.MemberIndex() == 0 {
 		m.inbox.TryPut(m.campaign)
 	}
 	return &store{m}, nil
@@ -245,8 +245,8 @@ func (m *member) sendMessage(msg *raftpb.Message) error {
 	return nil
 }
 
-// step passes a message from another member to the Raft library.
-func (m *member) step(msg *raftpb.Message) {
+// receiveMessage passes a message from another member to the Raft library.
+func (m *member) receiveMessage(msg *raftpb.Message) {
 	term := m.raw.BasicStatus().GetTerm()
 	switch msg.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:

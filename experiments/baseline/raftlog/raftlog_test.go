@@ -23,10 +23,10 @@ func TestRoundTrips(t *testing.T) {
 // A partitioned leader is unaware that a new leader has been elected. The ReadIndex heartbeats detect this;
 // without them its clients would read overwritten values.
 func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
-	for _, mutant := range sched.Variants("raftlog/read without index") {
+	for _, mutant := range sched.MutantsToTest("raftlog/read without index") {
 		stale := 0
 		for seed := range uint64(60) { // different phases of the leader's clock
-			if linear.CheckHistory(cutOff(t, seed, mutant)) != nil {
+			if linear.NonLinearizableKeys(cutOff(t, seed, mutant)) != nil {
 				stale++
 			}
 		}
@@ -45,9 +45,9 @@ func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
 		t.Fatal(err)
 	}
 	defer w.Sched.Stop()
-	var log linear.Log
+	var log linear.Recorder
 	err = w.Do(time.Hour, func(ctx context.Context) error {
-		log.Request(w, 0, site.Deadline, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
+		log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
 		if err := w.Env.Sleep(ctx, time.Duration(seed)*17*time.Millisecond); err != nil {
 			return err
 		}
@@ -57,12 +57,12 @@ func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
 		end := w.Sched.Now() + 3*time.Second
 		w.Env.Go("writer", func() {
 			for value := uint64(2); w.Sched.Now() < end; value++ {
-				log.Request(w, 1, 3*time.Second,
+				log.SendAndRecord(w, 1, 3*time.Second,
 					linear.Op{Client: 1, Kind: linear.Put, Key: "k", Value: value})
 			}
 		})
 		for w.Sched.Now() < end {
-			log.Request(w, 0, 50*time.Millisecond, linear.Op{Client: 2, Kind: linear.Get, Key: "k"})
+			log.SendAndRecord(w, 0, 50*time.Millisecond, linear.Op{Client: 2, Kind: linear.Get, Key: "k"})
 			if err := w.Env.Sleep(ctx, time.Millisecond); err != nil {
 				return err
 			}
@@ -79,17 +79,17 @@ func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
 // Acknowledged writes survive, even a restart of all members.
 func TestElection(t *testing.T) {
 	w := basetest.StartWorld(t, Open)
-	var log linear.Log
+	var log linear.Recorder
 	err := w.Do(time.Hour, func(ctx context.Context) error {
-		log.Request(w, 0, site.Deadline, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
+		log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
 		w.Crash(0)
 		start := w.Sched.Now()
-		got := log.Request(w, 1, site.Deadline, linear.Op{Kind: linear.Get, Key: "k"})
+		got := log.SendAndRecord(w, 1, site.RequestTimeout, linear.Op{Kind: linear.Get, Key: "k"})
 		waited, most := w.Sched.Now()-start, 2*electionTicks*tickInterval+time.Second
 		if got.Value != 1 || waited < electionTicks*tickInterval-tickInterval || waited > most {
 			t.Errorf("read %d after %v, want 1 within %v", got.Value, waited, most)
 		}
-		log.Request(w, 2, site.Deadline, linear.Op{Kind: linear.Put, Key: "k", Value: 2})
+		log.SendAndRecord(w, 2, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 2})
 		w.Crash(1)
 		w.Crash(2)
 		for i := range w.Hosts {
@@ -98,7 +98,7 @@ func TestElection(t *testing.T) {
 		if err := w.Env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
-		if got := log.Request(w, 0, site.Deadline, linear.Op{Kind: linear.Get, Key: "k"}); got.Value != 2 {
+		if got := log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Get, Key: "k"}); got.Value != 2 {
 			t.Errorf("after restarts read %d, want 2", got.Value)
 		}
 		return nil

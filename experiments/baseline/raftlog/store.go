@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// largeBytes is the size above which messages use a separate connection, so that they do not delay
+	// largeMessageBytes is the size above which messages use a separate connection, so that they do not delay
 	// heartbeats.
-	largeBytes     = 32 << 10
-	inFlightMax    = 256 // maximum number of messages in flight to one member
-	messageTimeout = 5 * time.Second
+	largeMessageBytes = 32 << 10
+	inFlightMax       = 256 // maximum number of messages in flight to one member
+	messageTimeout    = 5 * time.Second
 	// retryInterval is the pause before retrying a request that found no leader, or reached a member that was
 	// not yet aware of its leadership.
 	retryInterval = 10 * time.Millisecond
@@ -37,7 +37,7 @@ var (
 )
 
 func stepMethodFor(size int) rpc.Method[message, empty] {
-	if size > largeBytes {
+	if size > largeMessageBytes {
 		return methodStepLarge
 	}
 	return methodStep
@@ -46,20 +46,20 @@ func stepMethodFor(size int) rpc.Method[message, empty] {
 // commandMethodFor returns the RPC method for a command. Commands with potentially large responses share the
 // connection of large requests.
 func commandMethodFor(c *command) rpc.Method[command, response] {
-	if c.Verb == get || len(c.Value) > largeBytes {
+	if c.Verb == get || len(c.Value) > largeMessageBytes {
 		return methodDoLarge
 	}
 	return methodDo
 }
 
-// registerHandlers registers the member's handlers.
+// registerHandlers registers the RPC handlers for Raft messages and forwarded client commands.
 func (m *member) registerHandlers() {
 	step := func(ctx context.Context, _ rt.NodeID, in *message) (*empty, error) {
 		msg := new(raftpb.Message)
 		if err := proto.Unmarshal(in.Bytes, msg); err != nil {
 			return nil, err
 		}
-		return &empty{}, m.inbox.Put(ctx, func() { m.step(msg) })
+		return &empty{}, m.inbox.Put(ctx, func() { m.receiveMessage(msg) })
 	}
 	do := func(ctx context.Context, _ rt.NodeID, c *command) (*response, error) { return m.serveCommand(ctx, c) }
 	rpc.Handle(m.n.Endpoint, methodStep, step)
@@ -114,8 +114,8 @@ func (m *member) startRead(c *command, f *rt.Future[*response]) {
 // store implements site.Store and Locker on top of a member.
 type store struct{ m *member }
 
-// attempt is a request in flight to the leader.
-type attempt struct{ cancel context.CancelFunc }
+// leaderCall is a request in flight to the leader.
+type leaderCall struct{ cancel context.CancelFunc }
 
 // submitCommand sends a command to the leader, and resends it to the new leader if leadership changes.
 func (s *store) submitCommand(ctx context.Context, c command) (*response, error) {
@@ -138,16 +138,16 @@ func (s *store) submitCommand(ctx context.Context, c command) (*response, error)
 func (m *member) callLeader(ctx context.Context, c *command) (*response, error) {
 	ctx, cancel := m.n.Env.WithCancel(ctx)
 	defer cancel()
-	t := &attempt{cancel}
+	t := &leaderCall{cancel}
 	m.attempts = append(m.attempts, t)
-	defer func() { m.attempts = slices.DeleteFunc(m.attempts, func(x *attempt) bool { return x == t }) }()
+	defer func() { m.attempts = slices.DeleteFunc(m.attempts, func(x *leaderCall) bool { return x == t }) }()
 	return commandMethodFor(c).Call(ctx, m.n.Endpoint, m.n.Members[m.lead-1], c)
 }
 
-// Buckets implements site.Store.
+// Buckets reads the bucket list, which is stored as the value of site.BucketsKey.
 func (s *store) Buckets(ctx context.Context) ([]byte, error) { return s.Get(ctx, site.BucketsKey) }
 
-// List implements site.Store.
+// List returns the sorted keys from the leader's state, after the leader has confirmed its leadership.
 func (s *store) List(ctx context.Context) ([]string, error) {
 	a, err := s.submitCommand(ctx, command{Verb: list})
 	if err != nil {
@@ -156,7 +156,8 @@ func (s *store) List(ctx context.Context) ([]string, error) {
 	return a.Keys, nil
 }
 
-// Get implements site.Store.
+// Get reads a key from the leader's state, after the leader has confirmed its leadership. It returns
+// site.ErrAbsent if the key does not exist.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	a, err := s.submitCommand(ctx, command{Verb: get, Key: key})
 	switch {
@@ -168,13 +169,13 @@ func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	return a.Value, nil
 }
 
-// Put implements site.Store.
+// Put appends a write to the Raft log and waits until the leader has applied it.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	_, err := s.submitCommand(ctx, command{Verb: put, Key: key, Value: value})
 	return err
 }
 
-// Remove implements site.Store.
+// Remove appends a deletion to the Raft log and waits until the leader has applied it.
 func (s *store) Remove(ctx context.Context, key string) error {
 	_, err := s.submitCommand(ctx, command{Verb: remove, Key: key})
 	return err

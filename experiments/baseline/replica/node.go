@@ -44,8 +44,8 @@ type empty struct{}
 var (
 	methodHead       = rpc.NewMethod[keyRequest, headResponse]("replica.head", rpc.Meta)
 	methodValue      = rpc.NewMethod[valueID, valueResponse]("replica.value", rpc.Bulk)
-	methodStore      = rpc.NewMethod[Store, empty]("replica.store", rpc.Meta)
-	methodStoreLarge = rpc.NewMethod[Store, empty]("replica.store-large", rpc.Bulk)
+	methodStore      = rpc.NewMethod[WriteRequest, empty]("replica.store", rpc.Meta)
+	methodStoreLarge = rpc.NewMethod[WriteRequest, empty]("replica.store-large", rpc.Bulk)
 	methodRows       = rpc.NewMethod[empty, rowsResponse]("replica.rows", rpc.Meta)
 )
 
@@ -53,15 +53,15 @@ var (
 func New(n *site.Node) *Node {
 	x := &Node{Node: n, storage: loadStorage(n)}
 	ep := n.Endpoint
-	store := func(_ context.Context, _ rt.NodeID, r *Store) (*empty, error) {
-		x.storage.applyStore(r)
+	store := func(_ context.Context, _ rt.NodeID, r *WriteRequest) (*empty, error) {
+		x.storage.applyWrite(r)
 		return &empty{}, nil
 	}
 	rpc.Handle(ep, methodStore, store)
 	rpc.Handle(ep, methodStoreLarge, store)
 	rpc.Handle(ep, methodHead, func(_ context.Context, _ rt.NodeID, r *keyRequest) (*headResponse, error) {
 		h := &headResponse{Row: x.LocalRow(r.Key)}
-		if h.Row.Bytes <= inlineMax {
+		if h.Row.ValueSize <= inlineMax {
 			h.Value = x.storage.values[valueID{r.Key, h.Row.Version}]
 		}
 		return h, nil
@@ -101,9 +101,9 @@ var ErrQuorum = errors.New("no quorum")
 // Errors: ErrQuorum, wrapping its causes, as soon as need replies are impossible; the context's error.
 func CallQuorum[R any](ctx context.Context, n *site.Node, need int, detach bool,
 	call func(ctx context.Context, to rt.NodeID) (R, error)) ([]quorum.Reply[R], error) {
-	round := quorum.Start(n.Engine, n.Members, 0, callTimeout, call)
+	round := quorum.StartRound(n.Engine, n.Members, 0, callTimeout, call)
 	if detach {
-		defer round.Detach(0)
+		defer round.FinishInBackground(0)
 	} else {
 		defer round.Close()
 	}
@@ -126,9 +126,9 @@ func CallQuorum[R any](ctx context.Context, n *site.Node, need int, detach bool,
 	return good, nil
 }
 
-// Store sends r to all replicas and returns once a majority has acknowledged it. The other calls continue in
+// WriteQuorum sends r to all replicas and returns once a majority has acknowledged it. The other calls continue in
 // the background.
-func (x *Node) Store(ctx context.Context, r Store) error {
+func (x *Node) WriteQuorum(ctx context.Context, r WriteRequest) error {
 	method := methodStore
 	if len(r.Value) > inlineMax {
 		method = methodStoreLarge
@@ -139,8 +139,8 @@ func (x *Node) Store(ctx context.Context, r Store) error {
 	return err
 }
 
-// Head returns the newest row of a key at a majority.
-func (x *Node) Head(ctx context.Context, key string) (Row, error) {
+// NewestRow returns the newest row of a key at a majority.
+func (x *Node) NewestRow(ctx context.Context, key string) (Row, error) {
 	f, err := x.readQuorum(ctx, key)
 	return f.row, err
 }
@@ -195,7 +195,7 @@ func (x *Node) Get(ctx context.Context, key string) ([]byte, error) {
 			}
 		}
 		if !f.onMajority {
-			if err := x.Store(ctx, Store{Row: f.row, Value: f.value, Commit: true}); err != nil {
+			if err := x.WriteQuorum(ctx, WriteRequest{Row: f.row, Value: f.value, Commit: true}); err != nil {
 				return nil, err
 			}
 		}
@@ -209,9 +209,9 @@ func (x *Node) Get(ctx context.Context, key string) ([]byte, error) {
 // fetchValue retrieves the value of a row, trying the local replica first.
 func (x *Node) fetchValue(ctx context.Context, row Row) ([]byte, error) {
 	name := valueID{row.Key, row.Version}
-	self := x.Self()
+	self := x.MemberIndex()
 	order := slices.Concat([]rt.NodeID{x.Members[self]}, x.Members[:self], x.Members[self+1:])
-	round := quorum.Start(x.Engine, order, 1, callTimeout,
+	round := quorum.StartRound(x.Engine, order, 1, callTimeout,
 		func(ctx context.Context, to rt.NodeID) (*valueResponse, error) {
 			return methodValue.Call(ctx, x.Endpoint, to, &name)
 		})
@@ -233,10 +233,11 @@ func (x *Node) fetchValue(ctx context.Context, row Row) ([]byte, error) {
 	}
 }
 
-// Buckets implements site.Store.
+// Buckets reads the bucket list, which is stored as the value of site.BucketsKey.
 func (x *Node) Buckets(ctx context.Context) ([]byte, error) { return x.Get(ctx, site.BucketsKey) }
 
-// List implements site.Store, in one round.
+// List merges the rows of a majority of replicas in one round, and returns the sorted keys that are not
+// deleted.
 func (x *Node) List(ctx context.Context) ([]string, error) {
 	lists, err := CallQuorum(ctx, x.Node, x.Majority(), false,
 		func(ctx context.Context, to rt.NodeID) (*rowsResponse, error) {

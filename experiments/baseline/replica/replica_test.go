@@ -17,12 +17,12 @@ import (
 type writer struct{ *Node }
 
 func (s *writer) Put(ctx context.Context, key string, value []byte) error {
-	row := Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter), Live: true, Bytes: len(value)}
-	return s.Store(ctx, Store{Row: row, Value: value, Commit: true})
+	row := Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter), Live: true, ValueSize: len(value)}
+	return s.WriteQuorum(ctx, WriteRequest{Row: row, Value: value, Commit: true})
 }
 
 func (s *writer) Remove(ctx context.Context, key string) error {
-	return s.Store(ctx, Store{Row: Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter)},
+	return s.WriteQuorum(ctx, WriteRequest{Row: Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter)},
 		Commit: true})
 }
 
@@ -31,9 +31,9 @@ func open(n *site.Node) (site.Store, error) { return &writer{New(n)}, nil }
 // A write has reached only one replica, and a first reader returns it from there. A later reader that
 // contacts the other two replicas must return it too.
 func TestWriteBack(t *testing.T) {
-	for _, mutant := range sched.Variants("replica/no write-back") {
+	for _, mutant := range sched.MutantsToTest("replica/no write-back") {
 		history := halfWritten(t, mutant)
-		if bad := linear.CheckHistory(history) != nil; bad != (mutant != "") {
+		if bad := linear.NonLinearizableKeys(history) != nil; bad != (mutant != "") {
 			t.Errorf("mutant %q: linearizable: %v:\n%+v", mutant, !bad, history)
 		}
 	}
@@ -42,17 +42,17 @@ func TestWriteBack(t *testing.T) {
 func halfWritten(t *testing.T, mutant string) []linear.Op {
 	w := basetest.StartWorld(t, open, mutant)
 	zone := func(i int) string { return w.Hosts[i].Zone }
-	var log linear.Log
+	var log linear.Recorder
 	read := func(at int) linear.Op {
-		return log.Request(w, at, site.Deadline, linear.Op{Client: at, Kind: linear.Get, Key: "k"})
+		return log.SendAndRecord(w, at, site.RequestTimeout, linear.Op{Client: at, Kind: linear.Get, Key: "k"})
 	}
 	err := w.Do(time.Hour, func(ctx context.Context) error {
-		log.Request(w, 0, site.Deadline, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
+		log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
 		m := w.Net.Model()
 		w.Sched.Fail(m.Isolate(zone(0)))
-		log.Request(w, 0, 5*time.Second, linear.Op{Client: 9, Kind: linear.Put, Key: "k", Value: 2})
+		log.SendAndRecord(w, 0, 5*time.Second, linear.Op{Client: 9, Kind: linear.Put, Key: "k", Value: 2})
 		w.Crash(0) // messages on their way are lost
-		w.Sched.Fail(m.Rejoin(zone(0)))
+		w.Sched.Fail(m.EndIsolation(zone(0)))
 		w.Boot(0)
 		if err := w.Env.Sleep(ctx, 5*time.Second); err != nil {
 			return err
@@ -95,7 +95,7 @@ func TestVersions(t *testing.T) {
 func TestStorageKeepsNewestRow(t *testing.T) {
 	row := func(counter uint64) Row { return Row{Key: "k", Version: Version{Counter: counter}, Live: true} }
 	s := &storage{rows: map[string]Row{}, values: map[valueID][]byte{}, announced: map[valueID]bool{}}
-	for _, r := range []Store{
+	for _, r := range []WriteRequest{
 		{Row: row(2), Announce: true},
 		{Row: row(2), Value: []byte("two")},
 		{Row: row(2), Commit: true},
@@ -105,7 +105,7 @@ func TestStorageKeepsNewestRow(t *testing.T) {
 		{Row: row(4), Value: []byte("four")},
 		{Row: row(3), Value: []byte("three"), Commit: true},
 	} {
-		s.applyStore(&r)
+		s.applyWrite(&r)
 	}
 	want := &storage{rows: map[string]Row{"k": row(3)},
 		values: map[valueID][]byte{

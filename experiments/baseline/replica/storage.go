@@ -12,24 +12,24 @@ type Version struct {
 	Writer  uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// Compare orders versions.
+// Compare orders versions by counter and then by writer ID.
 func (v Version) Compare(o Version) int {
 	return cmp.Or(cmp.Compare(v.Counter, o.Counter), cmp.Compare(v.Writer, o.Writer))
 }
 
 // Row is the metadata that a replica stores for a key. The zero Row represents a key that was never written.
 type Row struct {
-	Key     string  `cbor:"1,keyasint,omitempty"`
-	Version Version `cbor:"2,keyasint"`
-	Live    bool    `cbor:"3,keyasint,omitempty"` // false for a tombstone
-	Bytes   int     `cbor:"4,keyasint,omitempty"`
+	Key       string  `cbor:"1,keyasint,omitempty"`
+	Version   Version `cbor:"2,keyasint"`
+	Live      bool    `cbor:"3,keyasint,omitempty"` // false for a tombstone
+	ValueSize int     `cbor:"4,keyasint,omitempty"`
 }
 
 // inlineMax is the largest value, in bytes, that is sent together with its row.
 const inlineMax = 32 << 10
 
-// Store is a request to a replica to announce a version, store its value or commit its row.
-type Store struct {
+// WriteRequest is a request to a replica to announce a version, store its value or commit its row.
+type WriteRequest struct {
 	Row Row `cbor:"1,keyasint"`
 	// Announce registers a version whose row will be committed later. Commit makes the row current for its
 	// key, if it is newer than the stored row.
@@ -61,8 +61,9 @@ func loadStorage(n *site.Node) *storage {
 	return n.Disk.Content.(*storage)
 }
 
-// applyStore executes a Store request and discards the value of any row that has been replaced.
-func (s *storage) applyStore(r *Store) {
+// applyWrite executes a WriteRequest at this replica and discards the value of any row that has been
+// replaced.
+func (s *storage) applyWrite(r *WriteRequest) {
 	name, held := valueID{r.Row.Key, r.Row.Version}, s.rows[r.Row.Key]
 	newer := r.Row.Version.Compare(held.Version)
 	if newer < 0 {

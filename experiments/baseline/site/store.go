@@ -28,23 +28,23 @@ type Store interface {
 	Remove(ctx context.Context, key string) error            // removing an absent key is not an error
 }
 
-// Open creates the store of a node, registering its RPC handlers and starting its background tasks. It runs
+// OpenFunc creates the store of a node, registering its RPC handlers and starting its background tasks. It runs
 // in a task of the node.
-type Open func(n *Node) (Store, error)
+type OpenFunc func(n *Node) (Store, error)
 
 // Node is one incarnation of a zone's node, from boot to crash.
 type Node struct {
 	Name     string
 	Env      *sched.Env
 	Endpoint *rpc.Endpoint
-	Engine   *quorum.Engine
+	Engine   *quorum.RoundRunner
 	Members  []rt.NodeID // the nodes of all zones, including this one, in zone order
 	Disk     *Disk
 	group    *rt.Group
 }
 
-// Self returns the index of the node in Members.
-func (n *Node) Self() int {
+// MemberIndex returns the index of the node in Members.
+func (n *Node) MemberIndex() int {
 	for i, id := range n.Members {
 		if id == n.Env.Self() {
 			return i
@@ -64,5 +64,5 @@ func (n *Node) Majority() int { return len(n.Members)/2 + 1 }
 // is defined by the store and is initially nil.
 type Disk struct{ Content any }
 
-// Deadline is the client request timeout, for the baselines and for granary alike.
-const Deadline = 10 * time.Second
+// RequestTimeout is the client request timeout, for the baselines and for granary alike.
+const RequestTimeout = 10 * time.Second

@@ -23,7 +23,7 @@ type World struct {
 	// Env is the environment of clients and of the fault injector.
 	Env   *sched.Env
 	Hosts []*Host
-	open  Open
+	open  OpenFunc
 }
 
 // Host is the machine that runs a zone's node. It persists across crashes.
@@ -37,7 +37,7 @@ type Host struct {
 }
 
 // New starts a node in every zone of the topology. The caller must stop the returned World's Sched.
-func New(o sched.Options, t netsim.Topology, open Open) (*World, error) {
+func New(o sched.Options, t netsim.Topology, open OpenFunc) (*World, error) {
 	s := sched.New(o)
 	model, err := netsim.NewModel(t)
 	if err != nil {
@@ -66,7 +66,7 @@ func New(o sched.Options, t netsim.Topology, open Open) (*World, error) {
 // Boot starts the node in zone i, which must be down.
 func (w *World) Boot(i int) {
 	x := w.Hosts[i]
-	env := w.Sched.NewEnv(net.PeerOf(x.id), x.Name)
+	env := w.Sched.NewEnv(net.NodeIDOf(x.id), x.Name)
 	x.env = env
 	env.Go("boot", func() {
 		store, err := w.startNode(x, env)
@@ -87,7 +87,7 @@ func (w *World) startNode(x *Host, env *sched.Env) (Store, error) {
 	n.Engine = quorum.New(env, n.group)
 	routes := map[rt.NodeID]rpc.Route{}
 	for _, y := range w.Hosts {
-		id := net.PeerOf(y.id)
+		id := net.NodeIDOf(y.id)
 		n.Members = append(n.Members, id)
 		routes[id] = rpc.Route{Addr: y.addr}
 	}

@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// loadRange is the range of the machine's one-minute load average during the measurements.
-type loadRange struct{ min, max float64 }
+// loadAverageRange is the range of the machine's one-minute load average during the measurements.
+type loadAverageRange struct{ min, max float64 }
 
 // sampleLoad reads the current load average and extends the range to include it.
-func (l *loadRange) sampleLoad() error {
+func (l *loadAverageRange) sampleLoad() error {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
 		return err

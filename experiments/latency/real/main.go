@@ -24,8 +24,8 @@ import (
 	"granary/netsim/wan"
 )
 
-// run holds the options and results of one invocation.
-type run struct {
+// experiment holds the options and results of one invocation.
+type experiment struct {
 	granary, wan string // paths of the binaries
 	count        int    // requests per operation
 	idleCount    int    // requests per operation in the measurements with idle periods
@@ -39,7 +39,7 @@ type run struct {
 	keep         bool
 	rows         []s3lat.Row
 	discarded    []string // names of measurements discarded because the emulation was inaccurate
-	loads        loadRange
+	loads        loadAverageRange
 }
 
 func main() {
@@ -50,7 +50,7 @@ func main() {
 }
 
 func realMain() (err error) {
-	r := &run{}
+	r := &experiment{}
 	flag.StringVar(&r.granary, "granary", "bin/granary", "path of the `binary`")
 	flag.StringVar(&r.wan, "wan", "bin/wan", "path of the `binary`")
 	flag.IntVar(&r.count, "n", 100, "requests per operation")
@@ -79,7 +79,7 @@ func realMain() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err = r.runScenarios(ctx)
-	fmt.Print(s3lat.Table(r.rows))
+	fmt.Print(s3lat.FormatTable(r.rows))
 	if *out != "" && len(r.rows) > 0 {
 		// Measurements that were complete before a failure are published.
 		err = errors.Join(err, r.publishResults(*out))
@@ -92,7 +92,7 @@ func realMain() (err error) {
 }
 
 // runScenarios runs every scenario that has a measurement selected by -only.
-func (r *run) runScenarios(ctx context.Context) error {
+func (r *experiment) runScenarios(ctx context.Context) error {
 	for _, s := range allScenarios(r) {
 		s.measurements = slices.DeleteFunc(s.measurements, func(m measurement) bool {
 			return !strings.Contains(s.measurementName(m), r.only)
@@ -108,7 +108,7 @@ func (r *run) runScenarios(ctx context.Context) error {
 }
 
 // runScenario starts the network and cluster of a scenario, runs its measurements, and stops both.
-func (r *run) runScenario(ctx context.Context, s scenario) (err error) {
+func (r *experiment) runScenario(ctx context.Context, s scenario) (err error) {
 	folder, err := os.MkdirTemp("", "granary-latency-")
 	if err != nil {
 		return err
@@ -120,14 +120,14 @@ func (r *run) runScenario(ctx context.Context, s scenario) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(folder))
 	}()
-	w, err := r.startWorld(ctx, s, folder)
+	w, err := r.startTestbed(ctx, s, folder)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	for _, m := range s.measurements {
 		if s.resync {
-			err = r.duringResync(ctx, w, m, func() error { return r.measureWithRetries(ctx, w, m) })
+			err = r.runDuringResync(ctx, w, m, func() error { return r.measureWithRetries(ctx, w, m) })
 		} else {
 			err = r.measureWithRetries(ctx, w, m)
 		}

@@ -24,7 +24,7 @@ const (
 
 // publishResults merges the rows into the experiment's data.csv, and regenerates the table in README.md from
 // all real-process rows in that file.
-func (r *run) publishResults(folder string) error {
+func (r *experiment) publishResults(folder string) error {
 	data, readme := filepath.Join(folder, "data.csv"), filepath.Join(folder, "real", "README.md")
 	if err := s3lat.UpdateCSV(data, r.rows, nil); err != nil {
 		return err
@@ -38,7 +38,7 @@ func (r *run) publishResults(folder string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", data, err)
 	}
-	simulated, err := simulatedLarge(filepath.Join(folder, "large.csv"))
+	simulated, err := readSimulatedThroughput(filepath.Join(folder, "large.csv"))
 	if err != nil {
 		return err
 	}
@@ -64,8 +64,8 @@ func replaceTable(text, table string) (string, error) {
 	return head + tableBegins + table + tableEnds + tail, nil
 }
 
-// simulatedLarge reads the simulator's results for the largest objects, which are stored in a separate file.
-func simulatedLarge(name string) ([]s3lat.Row, error) {
+// readSimulatedThroughput reads the simulator's results for the largest objects, which are stored in a separate file.
+func readSimulatedThroughput(name string) ([]s3lat.Row, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return nil, err
@@ -84,8 +84,8 @@ func simulatedLarge(name string) ([]s3lat.Row, error) {
 		if err != nil || rate <= 0 {
 			return nil, fmt.Errorf("%s: mean rate %q: %w", name, l[4], err)
 		}
-		rows = append(rows, s3lat.Row{Mean: time.Duration(large * 8 / rate * float64(time.Microsecond)),
-			RowKey: s3lat.RowKey{World: s3lat.Simulated, System: "granary", Topology: "200mbit", Size: large,
+		rows = append(rows, s3lat.Row{Mean: time.Duration(largeSize * 8 / rate * float64(time.Microsecond)),
+			RowKey: s3lat.RowKey{Source: s3lat.Simulated, System: "granary", Topology: "200mbit", Size: largeSize,
 				Operation: operations[l[1]]}})
 	}
 	if len(rows) != len(operations) {
@@ -94,37 +94,37 @@ func simulatedLarge(name string) ([]s3lat.Row, error) {
 	return rows, nil
 }
 
-// target is an upper limit on mean latency, either as a ratio to the row's lower bound or as an absolute
+// latencyTarget is an upper limit on mean latency, either as a ratio to the row's lower bound or as an absolute
 // duration.
-type target struct {
+type latencyTarget struct {
 	ratio    float64
 	absolute time.Duration
 }
 
 // targetFor returns the latency target of a row, or the zero target if it has none.
-func targetFor(b s3lat.RowKey) target {
+func targetFor(b s3lat.RowKey) latencyTarget {
 	switch {
-	case b.Size == large:
-		return target{ratio: 1 / 0.8} // 80 % of the link's bandwidth
+	case b.Size == largeSize:
+		return latencyTarget{ratio: 1 / 0.8} // 80 % of the link's bandwidth
 	case b.Operation == s3lat.ListBuckets:
-		return target{absolute: 3 * time.Millisecond}
-	case b.Size == small && (b.Operation == s3lat.GetObject || b.Operation == s3lat.PutObject ||
+		return latencyTarget{absolute: 3 * time.Millisecond}
+	case b.Size == smallSize && (b.Operation == s3lat.GetObject || b.Operation == s3lat.PutObject ||
 		b.Operation == s3lat.ListObjects || b.Operation == s3lat.RemoveObject),
 		b.Operation == s3lat.GetFirstByte:
-		return target{ratio: 1.10}
-	case b.Operation == s3lat.PutLastByte && b.Size == medium:
-		return target{absolute: 220 * time.Millisecond}
+		return latencyTarget{ratio: 1.10}
+	case b.Operation == s3lat.PutLastByte && b.Size == mediumSize:
+		return latencyTarget{absolute: 220 * time.Millisecond}
 	}
-	return target{}
+	return latencyTarget{}
 }
 
 // formatReport returns a Markdown table of granary's real-process results next to the simulated ones.
-func formatReport(rows []s3lat.Row, l loadRange) string {
+func formatReport(rows []s3lat.Row, l loadAverageRange) string {
 	simulated := map[s3lat.RowKey]time.Duration{}
 	for _, row := range rows {
-		if row.World == s3lat.Simulated {
+		if row.Source == s3lat.Simulated {
 			b := row.RowKey
-			b.World = s3lat.Real
+			b.Source = s3lat.Real
 			simulated[b] = row.Mean
 		}
 	}
@@ -133,12 +133,12 @@ func formatReport(rows []s3lat.Row, l loadRange) string {
 	text.WriteString("| request | object, rest | count | mean, ms (median, least to greatest) | over its " +
 		"bound | aim | simulated, ms | difference |\n|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
-		if row.World != s3lat.Real || row.System != "granary" {
+		if row.Source != s3lat.Real || row.System != "granary" {
 			continue
 		}
 		over := ""
 		if row.Bound > 0 {
-			over = fmt.Sprintf("%.2f", row.OverBound())
+			over = fmt.Sprintf("%.2f", row.RatioToBound())
 		}
 		object := formatSize(row.Size)
 		if row.Idle > 0 {
@@ -149,25 +149,25 @@ func formatReport(rows []s3lat.Row, l loadRange) string {
 		}
 		fmt.Fprintf(&text, "| %s | %s | %d | %.1f (%.1f, %.1f to %.1f) | %s | %s | %s |\n", row.Operation,
 			object, row.Count, report.Millis(row.Mean), report.Millis(row.P50), report.Millis(row.Min),
-			report.Millis(row.Max), over, targetFor(row.RowKey).formatFor(row),
+			report.Millis(row.Max), over, targetFor(row.RowKey).formatMarkdown(row),
 			formatComparison(row.Mean, simulated[row.RowKey]))
 	}
 	return text.String()
 }
 
 func formatSize(bytes int64) string {
-	if bytes >= medium {
+	if bytes >= mediumSize {
 		return fmt.Sprintf("%d MiB", bytes>>20)
 	}
 	return fmt.Sprintf("%d B", bytes)
 }
 
-// formatFor returns the target as Markdown, in bold if the row missed it.
-func (a target) formatFor(row s3lat.Row) string {
+// formatMarkdown returns the target as Markdown, in bold if the row missed it.
+func (a latencyTarget) formatMarkdown(row s3lat.Row) string {
 	text, missed := "", false
 	switch {
 	case a.ratio > 0:
-		text, missed = fmt.Sprintf("%.2f", a.ratio), row.OverBound() > a.ratio
+		text, missed = fmt.Sprintf("%.2f", a.ratio), row.RatioToBound() > a.ratio
 	case a.absolute > 0:
 		text, missed = fmt.Sprint(a.absolute), row.Mean > a.absolute
 	}

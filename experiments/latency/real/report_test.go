@@ -16,28 +16,28 @@ import (
 func TestReport(t *testing.T) {
 	const ms = time.Millisecond
 	row := func(world string, op s3lat.Operation, size int64, mean, bound time.Duration) s3lat.Row {
-		b := s3lat.RowKey{World: world, System: "granary", Topology: "t", Operation: op, Size: size}
+		b := s3lat.RowKey{Source: world, System: "granary", Topology: "t", Operation: op, Size: size}
 		return s3lat.Summarize(b, []time.Duration{mean}, 100*ms, bound)
 	}
 	for name, tt := range map[string]struct {
 		real, sim s3lat.Row
 		want      string
 	}{
-		"good": {row("real", s3lat.GetObject, small, 100*ms, 95*ms),
-			row("sim", s3lat.GetObject, small, 96*ms, 0), "| 1.05 | 1.10 | 96.0 | +4.0 ms |"},
-		"slow": {row("real", s3lat.GetObject, small, 107*ms, 95*ms),
-			row("sim", s3lat.GetObject, small, 96*ms, 0), "| 1.13 | **1.10** | 96.0 | **+11.0 ms** |"},
-		"absolute": {row("real", s3lat.PutLastByte, medium, 221*ms, 190*ms),
-			row("sim", s3lat.PutLastByte, medium, 215*ms, 0), "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
-		"no bound": {row("real", s3lat.ListBuckets, small, ms, 0), row("sim", s3lat.ListBuckets, small, 0, 0),
+		"good": {row("real", s3lat.GetObject, smallSize, 100*ms, 95*ms),
+			row("sim", s3lat.GetObject, smallSize, 96*ms, 0), "| 1.05 | 1.10 | 96.0 | +4.0 ms |"},
+		"slow": {row("real", s3lat.GetObject, smallSize, 107*ms, 95*ms),
+			row("sim", s3lat.GetObject, smallSize, 96*ms, 0), "| 1.13 | **1.10** | 96.0 | **+11.0 ms** |"},
+		"absolute": {row("real", s3lat.PutLastByte, mediumSize, 221*ms, 190*ms),
+			row("sim", s3lat.PutLastByte, mediumSize, 215*ms, 0), "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
+		"no bound": {row("real", s3lat.ListBuckets, smallSize, ms, 0), row("sim", s3lat.ListBuckets, smallSize, 0, 0),
 			"|  | 3ms | | |"},
-		"no aim": {row("real", s3lat.GetObject, medium, 100*ms, 95*ms),
-			row("sim", s3lat.GetObject, medium, 100*ms, 0), "| 1.05 |  | 100.0 | +0.0 ms |"},
-		"large": {row("real", s3lat.PutObject, large, 4000*ms, 3000*ms),
-			row("sim", s3lat.PutObject, large, 3000*ms, 0),
+		"no aim": {row("real", s3lat.GetObject, mediumSize, 100*ms, 95*ms),
+			row("sim", s3lat.GetObject, mediumSize, 100*ms, 0), "| 1.05 |  | 100.0 | +0.0 ms |"},
+		"large": {row("real", s3lat.PutObject, largeSize, 4000*ms, 3000*ms),
+			row("sim", s3lat.PutObject, largeSize, 3000*ms, 0),
 			"| 1.33 | **1.25** | 3000.0 | **+1000.0 ms** |"},
 	} {
-		got := formatReport([]s3lat.Row{tt.real, tt.sim}, loadRange{1, 2})
+		got := formatReport([]s3lat.Row{tt.real, tt.sim}, loadAverageRange{1, 2})
 		if !strings.Contains(got, tt.want) {
 			t.Errorf("%s: want %q in\n%s", name, tt.want, got)
 		}
@@ -63,10 +63,10 @@ func TestPublish(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	bar := s3lat.RowKey{World: s3lat.Real, System: "granary", Topology: "200mbit", Operation: s3lat.PutObject,
-		Size: large}
+	bar := s3lat.RowKey{Source: s3lat.Real, System: "granary", Topology: "200mbit", Operation: s3lat.PutObject,
+		Size: largeSize}
 	row := s3lat.Summarize(bar, []time.Duration{4321 * time.Millisecond}, 0, time.Second)
-	r := &run{rows: []s3lat.Row{row}}
+	r := &experiment{rows: []s3lat.Row{row}}
 	for range 2 { // the second time changes nothing
 		if err := r.publishResults(folder); err != nil {
 			t.Fatal(err)

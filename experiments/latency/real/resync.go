@@ -24,14 +24,14 @@ const (
 	fillClients = 3
 )
 
-// duringResync runs f while the measured node fetches all its blocks from remote zones, so that requests and
+// runDuringResync runs f while the measured node fetches all its blocks from remote zones, so that requests and
 // blocks share its connections. It returns an error unless blocks arrive both before and after f.
-func (r *run) duringResync(ctx context.Context, w *world, m measurement, f func() error) error {
+func (r *experiment) runDuringResync(ctx context.Context, w *testbed, m measurement, f func() error) error {
 	round, err := s3lat.NearestZoneRTT(w.topology, m.node)
 	if err != nil {
 		return err
 	}
-	lasts := time.Duration((m.plan.Count+m.plan.WarmUp)*len(s3lat.WholeRequests))*round + resyncMargin
+	lasts := time.Duration((m.plan.Count+m.plan.WarmUp)*len(s3lat.BaseOperations))*round + resyncMargin
 	const nodesPerSite = 2 // the nodes share their zone's replica of the data
 	if err := w.uploadData(ctx, m.node, nodesPerSite*int(lasts.Seconds())*r.resyncSpeed<<20); err != nil {
 		return err
@@ -59,9 +59,9 @@ func (r *run) duringResync(ctx context.Context, w *world, m measurement, f func(
 }
 
 // uploadData uploads at least the given number of bytes through a node.
-func (w *world) uploadData(ctx context.Context, node string, bytes int) error {
+func (w *testbed) uploadData(ctx context.Context, node string, bytes int) error {
 	return parallel.All(fillClients, func(c int) error {
-		store, err := w.dialStore(node, fmt.Sprint("fill-", c))
+		store, err := w.newS3Client(node, fmt.Sprint("fill-", c))
 		if err == nil {
 			_, err = store.MakeBucket(ctx)
 		}
@@ -73,11 +73,11 @@ func (w *world) uploadData(ctx context.Context, node string, bytes int) error {
 }
 
 // replaceDisk restarts a node with an empty block directory.
-func (r *run) replaceDisk(ctx context.Context, n *cluster.Node) error {
-	if err := n.ReplaceDisk(ctx, n.Data+"-new-disk"); err != nil {
+func (r *experiment) replaceDisk(ctx context.Context, n *cluster.Node) error {
+	if err := n.ReplaceDisk(ctx, n.DataDir+"-new-disk"); err != nil {
 		return err
 	}
-	_, err := n.Run(ctx, "job", "speed", "resync", fmt.Sprint(r.resyncSpeed<<20))
+	_, err := n.RunCommand(ctx, "job", "speed", "resync", fmt.Sprint(r.resyncSpeed<<20))
 	return err
 }
 

@@ -37,7 +37,7 @@ type measurement struct {
 // measurementName returns the name that is printed for a measurement and matched by -only.
 func (s scenario) measurementName(m measurement) string {
 	size := fmt.Sprintf("%d B", m.plan.Size)
-	if m.plan.Size >= medium {
+	if m.plan.Size >= mediumSize {
 		size = fmt.Sprintf("%d MiB", m.plan.Size>>20)
 	}
 	if m.plan.Idle > 0 {
@@ -72,39 +72,39 @@ func hostSysctls(congestion string) map[string]string {
 }
 
 const (
-	small  = 256
-	medium = 1 << 20
-	large  = 64 << 20
+	smallSize  = 256
+	mediumSize = 1 << 20
+	largeSize  = 64 << 20
 
 	linkRate = 200e6 // link bandwidth of the 200mbit topology, in bit/s
 )
 
 // allScenarios returns the scenarios of the experiment, configured from the options in r.
-func allScenarios(r *run) []scenario {
+func allScenarios(r *experiment) []scenario {
 	plan := func(size int64, count, warm int, idle time.Duration, ops ...s3lat.Operation) s3lat.Plan {
 		return s3lat.Plan{Count: count, WarmUp: warm, Size: size, Idle: idle, Operations: ops}
 	}
-	all, moving := s3lat.WholeRequests, []s3lat.Operation{s3lat.PutObject, s3lat.GetObject}
+	all, moving := s3lat.BaseOperations, []s3lat.Operation{s3lat.PutObject, s3lat.GetObject}
 	system, near, long := "granary", reno, hostDefault
 	if r.congestion != "" {
 		system, near, long = system+", "+r.congestion, r.congestion, r.congestion
 	}
-	stressed := []measurement{{node: "a1", plan: plan(small, r.count, 3, 0, all...)}}
+	stressed := []measurement{{node: "a1", plan: plan(smallSize, r.count, 3, 0, all...)}}
 	return []scenario{{
 		name: "three sites", topology: "3dc-100ms", system: system, sysctl: hostSysctls(near),
 		measurements: []measurement{
-			{node: "a1", plan: plan(small, r.count, 10, 0, all...)},
-			{node: "a1", plan: plan(small, r.count, 10, 0, s3lat.ReplaceObject)},
-			{node: "a1", plan: plan(medium, r.count, 20, 0, all...)},
-			{node: "a1", plan: plan(small, r.idleCount, 0, r.idle, moving...)},
-			{node: "a1", plan: plan(medium, r.idleCount, 0, r.idle, moving...)},
+			{node: "a1", plan: plan(smallSize, r.count, 10, 0, all...)},
+			{node: "a1", plan: plan(smallSize, r.count, 10, 0, s3lat.ReplaceObject)},
+			{node: "a1", plan: plan(mediumSize, r.count, 20, 0, all...)},
+			{node: "a1", plan: plan(smallSize, r.idleCount, 0, r.idle, moving...)},
+			{node: "a1", plan: plan(mediumSize, r.idleCount, 0, r.idle, moving...)},
 		},
 	}, {
 		name: "long links", topology: "experiments/latency/200mbit.toml", gateway: "d1", system: system,
 		sysctl: hostSysctls(long),
 		measurements: []measurement{
-			{node: "a1", rate: linkRate, plan: plan(large, r.bigCount, 1, 0, s3lat.PutObject)},
-			{node: "d1", rate: linkRate, plan: plan(large, r.bigCount, 1, 0, s3lat.GetObject)},
+			{node: "a1", rate: linkRate, plan: plan(largeSize, r.bigCount, 1, 0, s3lat.PutObject)},
+			{node: "d1", rate: linkRate, plan: plan(largeSize, r.bigCount, 1, 0, s3lat.GetObject)},
 		},
 	}, {
 		name: "stress: loss", stress: "1 % loss", topology: "experiments/latency/lossy.toml", system: system,

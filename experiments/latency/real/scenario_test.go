@@ -15,14 +15,14 @@ import (
 
 // Every scenario names an existing topology, uses only nodes of that topology, and has valid plans.
 func TestScenariosAreValid(t *testing.T) {
-	r := &run{count: 1, idleCount: 1, bigCount: 1, idle: time.Second}
+	r := &experiment{count: 1, idleCount: 1, bigCount: 1, idle: time.Second}
 	names := map[string]bool{}
 	for _, s := range allScenarios(r) {
 		if names[s.name] {
 			t.Errorf("two scenes are named %q", s.name)
 		}
 		names[s.name] = true
-		topology, err := netsim.Load(s.topology, func(name string) ([]byte, error) {
+		topology, err := netsim.LoadTopology(s.topology, func(name string) ([]byte, error) {
 			return os.ReadFile(filepath.Join("../../..", name))
 		})
 		if err != nil {
@@ -48,7 +48,7 @@ func TestScenariosAreValid(t *testing.T) {
 func TestThroughput(t *testing.T) {
 	var rows []s3lat.Row
 	for _, op := range s3lat.Operations {
-		b := s3lat.RowKey{Operation: op, Size: large}
+		b := s3lat.RowKey{Operation: op, Size: largeSize}
 		rows = append(rows, s3lat.Summarize(b, []time.Duration{4 * time.Second}, 0, time.Second))
 	}
 	got := throughputRows(rows, linkRate)

@@ -18,8 +18,8 @@ import (
 	"granary/netsim/wan"
 )
 
-// world is a running cluster together with its emulated network.
-type world struct {
+// testbed is a running cluster together with its emulated network.
+type testbed struct {
 	topology netsim.Topology
 	router   *exec.Cmd // nil until started
 	network  *wan.Client
@@ -33,15 +33,15 @@ const (
 	peersPort = "3901"
 )
 
-// startWorld starts the network of a scenario and a cluster on it, with data directories under folder.
-func (r *run) startWorld(ctx context.Context, s scenario, folder string) (_ *world, err error) {
-	w := &world{scenario: s}
+// startTestbed starts the network of a scenario and a cluster on it, with data directories under folder.
+func (r *experiment) startTestbed(ctx context.Context, s scenario, folder string) (_ *testbed, err error) {
+	w := &testbed{scenario: s}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, w.close())
 		}
 	}()
-	if w.topology, err = netsim.Load(s.topology, os.ReadFile); err != nil {
+	if w.topology, err = netsim.LoadTopology(s.topology, os.ReadFile); err != nil {
 		return nil, err
 	}
 	name := fmt.Sprint("latency-", os.Getpid())
@@ -58,15 +58,15 @@ func (r *run) startWorld(ctx context.Context, s scenario, folder string) (_ *wor
 			Peers: net.JoinHostPort(p.Addr.String(), peersPort), Gateway: p.Name == s.gateway,
 			Prefix: []string{r.wan, "exec", "-name", name, p.Name, "--"}})
 	}
-	w.cluster, err = cluster.StartAt(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
+	w.cluster, err = cluster.StartFromSpecs(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
 	if err != nil {
 		return nil, err
 	}
-	return w, w.cluster.WaitStable(ctx)
+	return w, w.cluster.WaitLayoutStable(ctx)
 }
 
 // startRouter starts the network as a child process that ends with this one, and waits until it is up.
-func (w *world) startRouter(binary, name string, queue time.Duration) error {
+func (w *testbed) startRouter(binary, name string, queue time.Duration) error {
 	args := []string{"up", "-wait", "-name", name, "-queue", queue.String()}
 	for setting, value := range w.scenario.sysctl {
 		args = append(args, "-sysctl", setting+"="+value)
@@ -87,29 +87,29 @@ func (w *world) startRouter(binary, name string, queue time.Duration) error {
 		case <-time.After(10 * time.Millisecond):
 		}
 		var err error
-		if w.network, err = wan.Connect(name); err == nil || !errors.Is(err, wan.ErrDown) {
+		if w.network, err = wan.Connect(name); err == nil || !errors.Is(err, wan.ErrNotRunning) {
 			return err
 		}
 	}
 }
 
-func (w *world) close() error {
+func (w *testbed) close() error {
 	var errs []error
 	if w.cluster != nil {
 		errs = append(errs, w.cluster.Close())
 	}
 	if w.router != nil {
-		errs = append(errs, w.network.Down())
+		errs = append(errs, w.network.Shutdown())
 	}
 	return errors.Join(errs...)
 }
 
-// dialStore returns an S3 client that connects from inside the node's network namespace.
-func (w *world) dialStore(node, bucket string) (*s3lat.S3, error) {
-	return s3lat.DialS3(s3lat.Endpoint{URL: "http://127.0.0.1:" + s3Port, Region: cluster.Region,
+// newS3Client returns an S3 client that connects from inside the node's network namespace.
+func (w *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
+	return s3lat.NewS3Store(s3lat.Endpoint{URL: "http://127.0.0.1:" + s3Port, Region: cluster.Region,
 		Key: w.cluster.Key.ID, Secret: w.cluster.Key.Secret, Bucket: bucket,
 		Dial: func(ctx context.Context, network, addr string) (c net.Conn, err error) {
-			err = w.network.Enter(node, func() (err error) {
+			err = w.network.RunInNamespace(node, func() (err error) {
 				var d net.Dialer
 				c, err = d.DialContext(ctx, network, addr)
 				return err
@@ -120,7 +120,7 @@ func (w *world) dialStore(node, bucket string) (*s3lat.S3, error) {
 
 // measureWithRetries runs one measurement, and repeats it if the network emulation was inaccurate during the
 // attempt.
-func (r *run) measureWithRetries(ctx context.Context, w *world, m measurement) error {
+func (r *experiment) measureWithRetries(ctx context.Context, w *testbed, m measurement) error {
 	name := w.scenario.measurementName(m)
 	for range r.attempts {
 		fmt.Printf("%s: %d × %v\n", name, m.plan.Count, m.plan.Operations)
@@ -128,7 +128,7 @@ func (r *run) measureWithRetries(ctx context.Context, w *world, m measurement) e
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		fmt.Print(s3lat.Table(rows))
+		fmt.Print(s3lat.FormatTable(rows))
 		if exact {
 			r.rows = append(r.rows, rows...)
 			return nil
@@ -139,8 +139,9 @@ func (r *run) measureWithRetries(ctx context.Context, w *world, m measurement) e
 	return nil
 }
 
-func (r *run) measureOnce(ctx context.Context, w *world, m measurement) (rows []s3lat.Row, exact bool, err error) {
-	store, err := w.dialStore(m.node, "bench")
+func (r *experiment) measureOnce(ctx context.Context, w *testbed, m measurement) (rows []s3lat.Row, exact bool,
+	err error) {
+	store, err := w.newS3Client(m.node, "bench")
 	if err != nil {
 		return nil, false, err
 	}
@@ -167,15 +168,15 @@ func (r *run) measureOnce(ctx context.Context, w *world, m measurement) (rows []
 	if err != nil {
 		return nil, false, err
 	}
-	quorum, err := s3lat.QuorumBound(w.topology, m.node, 2)
+	quorum, err := s3lat.QuorumLatencyBound(w.topology, m.node, 2)
 	if err != nil {
 		return nil, false, err
 	}
-	like := s3lat.RowKey{World: s3lat.Real, System: w.scenario.system, Topology: w.topology.Name}
+	like := s3lat.RowKey{Source: s3lat.Real, System: w.scenario.system, Topology: w.topology.Name}
 	if w.scenario.stress != "" {
 		like.Topology += stressSeparator + w.scenario.stress
 	}
-	rows = times.Rows(like, m.plan, round, quorum)
+	rows = times.SummaryRows(like, m.plan, round, quorum)
 	if m.rate > 0 {
 		rows = throughputRows(rows, m.rate)
 	}
@@ -202,11 +203,11 @@ const latenessMax = 500 * time.Microsecond
 
 // checkNetworkAccuracy prints the emulator's timing statistics for a measurement and reports whether they are
 // acceptable.
-func (w *world) checkNetworkAccuracy(m measurement) (bool, error) {
+func (w *testbed) checkNetworkAccuracy(m measurement) (bool, error) {
 	stats, err := w.network.Stats(true)
 	if err != nil {
 		return false, err
 	}
 	fmt.Println(stats)
-	return m.plan.Size > small || w.scenario.resync || stats.Errors.Quantile(990) <= latenessMax, nil
+	return m.plan.Size > smallSize || w.scenario.resync || stats.Errors.Quantile(990) <= latenessMax, nil
 }

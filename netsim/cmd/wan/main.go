@@ -42,7 +42,7 @@ const usage = `usage: wan up TOPOLOGY [-name NAME] [-queue 100ms] [-seed 1] [-wa
 TOPOLOGY is a file or one of: `
 
 func main() {
-	err := errors.New(usage + strings.Join(netsim.Presets(), " "))
+	err := errors.New(usage + strings.Join(netsim.PresetNames(), " "))
 	if len(os.Args) > 1 {
 		err = run(os.Args[1], os.Args[2:])
 	}
@@ -52,8 +52,8 @@ func main() {
 	}
 }
 
-// command holds the parsed arguments and flags of a wan subcommand.
-type command struct {
+// subcommandArgs holds the parsed arguments and flags of a wan subcommand.
+type subcommandArgs struct {
 	args  []string // positional arguments
 	name  string
 	queue time.Duration
@@ -65,7 +65,7 @@ type command struct {
 }
 
 func run(verb string, args []string) error {
-	var c command
+	var c subcommandArgs
 	flags := flag.NewFlagSet("wan "+verb, flag.ExitOnError)
 	flags.StringVar(&c.name, "name", os.Getenv("WAN_NAME"),
 		"`name` of the network (default: WAN_NAME, the topology's name, or the only running network)")
@@ -102,11 +102,11 @@ func run(verb string, args []string) error {
 }
 
 // startNetwork implements wan up. It runs the network in a separate process unless -wait is given.
-func (c *command) startNetwork() error {
+func (c *subcommandArgs) startNetwork() error {
 	if len(c.args) != 1 {
-		return errors.New(usage + strings.Join(netsim.Presets(), " "))
+		return errors.New(usage + strings.Join(netsim.PresetNames(), " "))
 	}
-	topology, err := netsim.Load(c.args[0], os.ReadFile)
+	topology, err := netsim.LoadTopology(c.args[0], os.ReadFile)
 	if err != nil {
 		return err
 	}
@@ -125,18 +125,18 @@ func (c *command) startNetwork() error {
 	runtime.GOMAXPROCS(16)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	n, err := wan.Up(topology, wan.Options{Queue: c.queue, Seed: c.seed, Sysctl: sysctl})
+	n, err := wan.StartNetwork(topology, wan.Options{Queue: c.queue, Seed: c.seed, Sysctl: sysctl})
 	if err != nil {
 		return err
 	}
-	err = wan.Serve(ctx, c.name, n)
+	err = wan.ServeControl(ctx, c.name, n)
 	return errors.Join(err, n.Close())
 }
 
 // startInBackground re-executes this program with -wait, and returns once the network is up.
-func (c *command) startInBackground() error {
+func (c *subcommandArgs) startInBackground() error {
 	if _, err := wan.Connect(c.name); err == nil {
-		return fmt.Errorf("%s: %w: stop it with wan down", c.name, wan.ErrUp)
+		return fmt.Errorf("%s: %w: stop it with wan down", c.name, wan.ErrAlreadyRunning)
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -168,7 +168,7 @@ func (c *command) startInBackground() error {
 }
 
 // runClientCommand executes a subcommand against a running network.
-func (c *command) runClientCommand(verb string) error {
+func (c *subcommandArgs) runClientCommand(verb string) error {
 	want := map[string]int{"nodes": 0, "cut": 2, "heal": 2, "stats": 0, "down": 0}
 	if n, ok := want[verb]; ok && len(c.args) != n {
 		return fmt.Errorf("wan %s takes %d names, not %q", verb, n, c.args)
@@ -183,7 +183,7 @@ func (c *command) runClientCommand(verb string) error {
 	}
 	if c.name == "" {
 		var err error
-		if c.name, err = wan.DefaultName(); err != nil {
+		if c.name, err = wan.OnlyRunningNetwork(); err != nil {
 			return err
 		}
 	}
@@ -201,13 +201,13 @@ func (c *command) runClientCommand(verb string) error {
 	case "stats":
 		return printStats(n, c.reset)
 	case "down":
-		return n.Down()
+		return n.Shutdown()
 	case "set":
 		return setPath(n, c.args)
 	case "exec":
 		return n.Exec(c.args[0], c.args[1:])
 	}
-	return fmt.Errorf("unknown command %q\n%s%s", verb, usage, strings.Join(netsim.Presets(), " "))
+	return fmt.Errorf("unknown command %q\n%s%s", verb, usage, strings.Join(netsim.PresetNames(), " "))
 }
 
 func setPath(n *wan.Client, args []string) error {
@@ -218,7 +218,7 @@ func setPath(n *wan.Client, args []string) error {
 	if err != nil {
 		return err
 	}
-	return n.Set(args[0], args[1], settings)
+	return n.SetPath(args[0], args[1], settings)
 }
 
 // parseSettings parses arguments of the form setting=value.

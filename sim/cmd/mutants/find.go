@@ -14,10 +14,10 @@ import (
 	"strings"
 )
 
-// findTests returns the tests that enable any of the mutants, and their packages.
+// findMutantTests returns the tests that enable any of the mutants, and their packages.
 //
 // Errors: a mutant that no test refers to.
-func findTests(mutants []string) (tests, packages []string, err error) {
+func findMutantTests(mutants []string) (tests, packages []string, err error) {
 	named := map[string]bool{}
 	byDir := map[string][]*ast.File{}
 	err = filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
@@ -84,7 +84,7 @@ func testsUsingMutants(files []*ast.File, mutants []string, named map[string]boo
 		}
 	}
 	for name := range uses {
-		if strings.HasPrefix(name, "Test") && reachesTarget(name, uses, names, map[string]bool{}) {
+		if strings.HasPrefix(name, "Test") && refersTransitively(name, uses, names, map[string]bool{}) {
 			tests = append(tests, name)
 		}
 	}
@@ -108,13 +108,13 @@ func declaredNames(decl ast.Decl) (names []string) {
 	return names
 }
 
-// reachesTarget reports whether a declaration is one of the targets or transitively refers to one.
-func reachesTarget(name string, uses map[string][]string, targets, seen map[string]bool) bool {
+// refersTransitively reports whether a declaration is one of the targets or transitively refers to one.
+func refersTransitively(name string, uses map[string][]string, targets, seen map[string]bool) bool {
 	if targets[name] || seen[name] {
 		return targets[name]
 	}
 	seen[name] = true
 	return slices.ContainsFunc(uses[name], func(next string) bool {
-		return reachesTarget(next, uses, targets, seen)
+		return refersTransitively(next, uses, targets, seen)
 	})
 }

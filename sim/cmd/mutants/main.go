@@ -4,7 +4,7 @@
 // Each mutant is a patch in sim/mutants that starts with the mutant's name and the invariant it violates. The
 // patched code is active only where env.Mutant(name) is true, so all patches are applied together, as one
 // overlay for the go command. Every test that mentions a mutant's name runs in that build, and uses
-// [sched.Variants] to choose the mutants to enable.
+// [sched.MutantsToTest] to choose the mutants to enable.
 //
 // Run it from the repository root. The overlay is kept in bin/_mutants for replays:
 //
@@ -44,7 +44,7 @@ func run(buildOnly bool) error {
 	if err != nil || buildOnly {
 		return err
 	}
-	tests, packages, err := findTests(names)
+	tests, packages, err := findMutantTests(names)
 	if err != nil {
 		return err
 	}

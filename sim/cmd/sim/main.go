@@ -107,7 +107,7 @@ func main() {
 	debug.SetGCPercent(400)
 	var err error
 	switch {
-	case f.mutant != "" && !sched.Mutated:
+	case f.mutant != "" && !sched.MutantsBuilt:
 		err = errors.New("this binary was built without mutants; see sim/cmd/mutants for how to build with them")
 	case f.plan != "":
 		var p *campaign.Plan
@@ -116,7 +116,7 @@ func main() {
 			err = replayPlan(f, p)
 		}
 	case f.seed >= 0:
-		err = replayPlan(f, campaign.Draw(uint64(f.seed), f.campaignOptions()))
+		err = replayPlan(f, campaign.DrawPlan(uint64(f.seed), f.campaignOptions()))
 	default:
 		err = runCampaign(f)
 	}
@@ -147,22 +147,22 @@ func replayPlan(f flags, p *campaign.Plan) error {
 	t := campaign.NewSummary()
 	t.Add(r)
 	if r.Failed() {
-		r.Report(os.Stdout)
+		r.WriteReport(os.Stdout)
 	}
-	fmt.Print(r.Responses, r.VersionResponses, t.Reached())
+	fmt.Print(r.Responses, r.VersionResponses, t.FormatRareStates())
 	fmt.Println(t)
 	fmt.Printf("trace-hash %016x\n", r.Hash)
 	if !r.Failed() {
 		return nil
 	}
-	if err := f.investigateFailure(p, f.out); err != nil {
+	if err := f.shrinkAndReport(p, f.out); err != nil {
 		return err
 	}
 	return errFailed
 }
 
-// investigateFailure shrinks a failing plan and writes its reports, as requested by -shrink and -out.
-func (f *flags) investigateFailure(p *campaign.Plan, dir string) error {
+// shrinkAndReport shrinks a failing plan and writes its reports, as requested by -shrink and -out.
+func (f *flags) shrinkAndReport(p *campaign.Plan, dir string) error {
 	if dir != "" {
 		if err := writeReport(dir, p); err != nil {
 			return err

@@ -53,14 +53,14 @@ func runCampaign(f flags) error {
 		return err
 	}
 	s := &campaignRun{flags: f, summary: campaign.NewSummary()}
-	if err := s.runCorpus(); err != nil {
+	if err := s.runRegressionPlans(); err != nil {
 		return err
 	}
 	s.runSeeds(seeds)
 	if s.lastErr != nil {
 		return s.lastErr
 	}
-	fmt.Printf("rare states, with the number of seeds that reached each:\n%s", s.summary.Reached())
+	fmt.Printf("rare states, with the number of seeds that reached each:\n%s", s.summary.FormatRareStates())
 	if len(seeds) > 0 {
 		if err := checkDeterminism(f, seeds[0]); err != nil {
 			return err
@@ -72,18 +72,18 @@ func runCampaign(f flags) error {
 	if failed > 0 {
 		return errFailed
 	}
-	if missing := s.summary.Missing(); f.rare && len(missing) > 0 {
+	if missing := s.summary.UnreachedGoals(); f.rare && len(missing) > 0 {
 		return fmt.Errorf("no seed reached: %s\nIf these states are still reachable, choose new seeds with "+
 			"\"make sim-cover\"", strings.Join(missing, "; "))
 	}
 	if f.cover != "" {
-		return writeSeeds(f.cover, s.summary.Cover())
+		return writeSeeds(f.cover, s.summary.CoveringSeeds())
 	}
 	return nil
 }
 
-// runCorpus runs the regression plans, each of which failed in the past.
-func (s *campaignRun) runCorpus() error {
+// runRegressionPlans runs the regression plans, each of which failed in the past.
+func (s *campaignRun) runRegressionPlans() error {
 	if s.corpus == "" {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (s *campaignRun) runCorpus() error {
 			return err
 		}
 		if r := campaign.Run(p, campaign.Options{}); r.Failed() {
-			r.Report(os.Stdout)
+			r.WriteReport(os.Stdout)
 			return fmt.Errorf("%s fails again: %w", file, errFailed)
 		}
 	}
@@ -124,13 +124,13 @@ func (s *campaignRun) recordResult(r *campaign.Result) {
 	defer s.mu.Unlock()
 	s.summary.Add(r)
 	if r.Failed() {
-		r.Report(os.Stdout)
+		r.WriteReport(os.Stdout)
 		if s.failed++; s.failed <= reportsMax && (s.out != "" || s.shrink) {
 			dir := ""
 			if s.out != "" {
 				dir = filepath.Join(s.out, fmt.Sprint("seed-", r.Seed))
 			}
-			if err := s.investigateFailure(r.Plan, dir); err != nil {
+			if err := s.shrinkAndReport(r.Plan, dir); err != nil {
 				s.lastErr = err
 			}
 		}

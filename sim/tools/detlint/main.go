@@ -27,11 +27,11 @@ func main() {
 }
 
 func listFuncs() error {
-	root, err := lint.Root(".")
+	root, err := lint.FindModuleRoot(".")
 	if err != nil {
 		return err
 	}
-	files, err := lint.Files(root)
+	files, err := lint.ParseGoFiles(root)
 	if err != nil {
 		return err
 	}

@@ -35,18 +35,18 @@ func TestNextTarget(t *testing.T) {
 	a, b := &target{name: "a", source: strangers}, &target{name: "b", source: others}
 	targets := []*target{a, b}
 	a.spent, b.spent = 20*time.Minute, 3*time.Minute
-	if got := nextTarget(targets, 1); got != b {
+	if got := leastFuzzedTarget(targets, 1); got != b {
 		t.Errorf("next: %v, want b, which lacks more of its goal", got)
 	}
 	b.failed = true
-	if got := nextTarget(targets, 1); got != a {
+	if got := leastFuzzedTarget(targets, 1); got != a {
 		t.Errorf("next: %v, want a, since b has failed", got)
 	}
 	a.spent = a.timeGoal()
-	if got := nextTarget(targets, 1); got != nil {
+	if got := leastFuzzedTarget(targets, 1); got != nil {
 		t.Errorf("next: %v after all goals", got)
 	}
-	if got := nextTarget(targets, 2); got != a {
+	if got := leastFuzzedTarget(targets, 2); got != a {
 		t.Errorf("next: %v, want a, which has half of twice its goal", got)
 	}
 }
@@ -55,11 +55,11 @@ func TestNextTarget(t *testing.T) {
 func TestLedgerRoundTrips(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ledger")
 	ran := &target{dir: "core/x", name: "FuzzX", source: strangers, spent: 90 * time.Second}
-	if err := writeLedger(path, []*target{ran}); err != nil {
+	if err := writeCPUTimes(path, []*target{ran}); err != nil {
 		t.Fatal(err)
 	}
 	again, other := &target{dir: "core/x", name: "FuzzX"}, &target{dir: "core/y", name: "FuzzX"}
-	if err := readLedger(path, []*target{again, other}); err != nil || again.spent != ran.spent ||
+	if err := readCPUTimes(path, []*target{again, other}); err != nil || again.spent != ran.spent ||
 		other.spent != 0 {
 		t.Errorf("%v, %v, %v", again.spent, other.spent, err)
 	}

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// readLedger loads each target's accumulated CPU time from the ledger. A missing file means zero.
-func readLedger(path string, targets []*target) error {
+// readCPUTimes sets each target's accumulated fuzzing time from the Markdown table at path. A missing file
+// means zero.
+func readCPUTimes(path string, targets []*target) error {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -34,8 +35,8 @@ func readLedger(path string, targets []*target) error {
 	return nil
 }
 
-// writeLedger saves the accumulated CPU time of all targets as a Markdown table.
-func writeLedger(path string, targets []*target) error {
+// writeCPUTimes saves the accumulated CPU time of all targets as a Markdown table.
+func writeCPUTimes(path string, targets []*target) error {
 	var b strings.Builder
 	b.WriteString("# Fuzzing\n\n`make fuzz` writes this file and resumes from the CPU times recorded in it. " +
 		"Parsers of unauthenticated input\n(`strangers`), which run before any signature check, have a " +

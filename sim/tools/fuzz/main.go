@@ -25,8 +25,8 @@ import (
 	"time"
 )
 
-// ledgerFile records the accumulated CPU time of each target.
-const ledgerFile = "sim/FUZZING.md"
+// cpuTimesFile records the accumulated CPU time of each target.
+const cpuTimesFile = "sim/FUZZING.md"
 
 func main() {
 	if err := run(); err != nil {
@@ -35,8 +35,8 @@ func main() {
 	}
 }
 
-// campaign is the state of one invocation of the command.
-type campaign struct {
+// fuzzSession holds the fuzz targets, time limits and working directories of one invocation of the command.
+type fuzzSession struct {
 	targets    []*target
 	chosen     []*target
 	multiplier int           // factor applied to every goal
@@ -47,7 +47,7 @@ type campaign struct {
 
 func run() error {
 	only := flag.String("only", "", "comma-separated names of targets or directories to fuzz; empty means all")
-	c := &campaign{}
+	c := &fuzzSession{}
 	flag.IntVar(&c.multiplier, "times", 1, "multiply the time goals by this factor")
 	flag.DurationVar(&c.timeSlice, "turn", 5*time.Minute, "maximum time one target runs before the next is chosen")
 	flag.Parse()
@@ -60,16 +60,16 @@ func run() error {
 	defer os.RemoveAll(c.bin)
 	var failed []error
 	for ctx.Err() == nil {
-		t := nextTarget(c.chosen, c.multiplier)
+		t := leastFuzzedTarget(c.chosen, c.multiplier)
 		if t == nil {
 			break
 		}
-		if err := c.fuzzTarget(ctx, t); err != nil && ctx.Err() == nil {
+		if err := c.fuzzOneTimeSlice(ctx, t); err != nil && ctx.Err() == nil {
 			t.failed = true
 			failed = append(failed, fmt.Errorf("%s: %w", t, err))
 			fmt.Println(failed[len(failed)-1])
 		}
-		if err := writeLedger(ledgerFile, c.targets); err != nil {
+		if err := writeCPUTimes(cpuTimesFile, c.targets); err != nil {
 			return err
 		}
 	}
@@ -80,11 +80,11 @@ func run() error {
 }
 
 // loadTargets discovers the fuzz targets, loads their accumulated times and applies the -only filter.
-func (c *campaign) loadTargets(ctx context.Context, only string) (err error) {
+func (c *fuzzSession) loadTargets(ctx context.Context, only string) (err error) {
 	if c.targets, err = findTargets("."); err != nil {
 		return err
 	}
-	if err := readLedger(ledgerFile, c.targets); err != nil {
+	if err := readCPUTimes(cpuTimesFile, c.targets); err != nil {
 		return err
 	}
 	for _, t := range c.targets {
@@ -104,8 +104,8 @@ func (c *campaign) loadTargets(ctx context.Context, only string) (err error) {
 	return err
 }
 
-// fuzzTarget fuzzes a target for one time slice and adds useful inputs to its seed corpus.
-func (c *campaign) fuzzTarget(ctx context.Context, t *target) error {
+// fuzzOneTimeSlice fuzzes a target for one time slice and adds useful inputs to its seed corpus.
+func (c *fuzzSession) fuzzOneTimeSlice(ctx context.Context, t *target) error {
 	fmt.Printf("%s %s: %v of %v\n", time.Now().Format(time.DateTime), t, t.spent.Round(time.Second),
 		t.timeGoal()*time.Duration(c.multiplier))
 	binary := filepath.Join(c.bin, "fuzz.test")
@@ -127,5 +127,5 @@ func (c *campaign) fuzzTarget(ctx context.Context, t *target) error {
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, regexp.MustCompile(`(?m)^fuzz: elapsed.*\n`).ReplaceAll(out, nil))
 	}
-	return c.keepInputs(ctx, t, filepath.Join(found, t.name))
+	return c.extendSeedCorpus(ctx, t, filepath.Join(found, t.name))
 }

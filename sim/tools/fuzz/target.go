@@ -16,18 +16,18 @@ import (
 	"time"
 )
 
-// source identifies who controls the input of a fuzz target.
-type source string
+// inputSource identifies who controls the input of a fuzz target.
+type inputSource string
 
 const (
-	strangers source = "strangers" // unauthenticated input, parsed before any signature check
-	others    source = "others"    // input from authenticated users, operators and files
+	strangers inputSource = "strangers" // unauthenticated input, parsed before any signature check
+	others    inputSource = "others"    // input from authenticated users, operators and files
 )
 
 // target is one fuzz function.
 type target struct {
 	dir, name string
-	source    source
+	source    inputSource
 	spent     time.Duration // CPU time
 	failed    bool          // the target failed in this invocation
 }
@@ -53,9 +53,9 @@ func (t *target) matchesFilter(only string) bool {
 	})
 }
 
-// nextTarget returns the target that has reached the smallest fraction of its goal, or nil if all have
+// leastFuzzedTarget returns the target that has reached the smallest fraction of its goal, or nil if all have
 // finished or failed.
-func nextTarget(targets []*target, times int) *target {
+func leastFuzzedTarget(targets []*target, times int) *target {
 	share := func(t *target) float64 { return float64(t.spent) / float64(t.timeGoal()) }
 	left := slices.DeleteFunc(slices.Clone(targets), func(t *target) bool {
 		return t.failed || share(t) >= float64(times)
@@ -100,11 +100,11 @@ func findTargets(root string) (targets []*target, err error) {
 }
 
 // declaredSource returns the argument of a function's //fuzz: directive, or "" if it has none.
-func declaredSource(f *ast.FuncDecl) source {
+func declaredSource(f *ast.FuncDecl) inputSource {
 	if f.Doc != nil {
 		for _, line := range f.Doc.List {
 			if text, ok := strings.CutPrefix(line.Text, "//fuzz:"); ok {
-				return source(text)
+				return inputSource(text)
 			}
 		}
 	}

@@ -16,10 +16,10 @@ var shownParts = []string{"core", "prod", "sim"}
 
 // PackageTable returns a Markdown table of the packages, excluding subpackages, with the first clause of each
 // package comment. Packages in core are ordered by rank, lowest first.
-func (l *Lattice) PackageTable(files []*File) string {
+func (l *ImportRules) PackageTable(files []*File) string {
 	docs := map[string]string{} // by directory
 	for _, f := range files {
-		if f.Test || f.Syntax == nil || partIndex(f.Path) < 0 {
+		if f.Test || f.Syntax == nil || topLevelDirIndex(f.Path) < 0 {
 			continue
 		}
 		if docs[f.Dir()] += ""; f.Syntax.Doc != nil {
@@ -33,7 +33,7 @@ func (l *Lattice) PackageTable(files []*File) string {
 		}
 	}
 	slices.SortFunc(packages, func(a, b string) int {
-		return cmp.Or(cmp.Compare(partIndex(a), partIndex(b)), cmp.Compare(l.rankOf(a), l.rankOf(b)),
+		return cmp.Or(cmp.Compare(topLevelDirIndex(a), topLevelDirIndex(b)), cmp.Compare(l.rankOf(a), l.rankOf(b)),
 			cmp.Compare(a, b))
 	})
 	text := "| package | what it does |\n|---|---|\n"
@@ -43,7 +43,7 @@ func (l *Lattice) PackageTable(files []*File) string {
 	return text
 }
 
-func partIndex(path string) int { return slices.Index(shownParts, strings.Split(path, "/")[0]) }
+func topLevelDirIndex(path string) int { return slices.Index(shownParts, strings.Split(path, "/")[0]) }
 
 // firstClause returns a package comment's text after the name, up to the first period, colon or semicolon.
 func firstClause(doc string) string {
@@ -60,7 +60,7 @@ var clauseEnd = regexp.MustCompile(`[.:;] `)
 func RPCTable(files []*File) (table string, problems []string) {
 	var rows []string
 	for _, f := range files {
-		if f.Test || f.Syntax == nil || !isUnder(f.Path, "core") || isSuite(f.Dir()) {
+		if f.Test || f.Syntax == nil || !isUnder(f.Path, "core") || isTestSupport(f.Dir()) {
 			continue
 		}
 		ast.Inspect(f.Syntax, func(n ast.Node) bool {

@@ -41,7 +41,7 @@ var methodGood = rpc.NewMethod[a, b]("p.good", rpc.Meta)
 
 var methodBad = rpc.NewMethod[a, b]("p.bad", rpc.Meta)
 `
-	table, faults := RPCTable([]*File{NewFile("core/p/p.go", text)})
+	table, faults := RPCTable([]*File{ParseFile("core/p/p.go", text)})
 	if len(faults) != 1 || !strings.Contains(faults[0], "p.bad") {
 		t.Errorf("faults %q, want one about p.bad", faults)
 	}

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// ban forbids a set of names from one package in deterministic code. Methods are written as Type.Method.
-type ban struct {
+// forbiddenAPI forbids a set of names from one package in deterministic code. Methods are written as Type.Method.
+type forbiddenAPI struct {
 	pkg     string
 	names   string // separated by spaces; * means every name of the package, methods excepted
 	except  string // for *: the names that are allowed
 	instead string
-	unless  func(*walker, *ast.Ident) bool // reports whether a particular use is allowed anyway
+	unless  func(*determinismChecker, *ast.Ident) bool // reports whether a particular use is allowed anyway
 }
 
 const (
@@ -30,14 +30,14 @@ const (
 )
 
 // bans lists every forbidden name. The canary test data uses each once.
-var bans = []ban{
+var bans = []forbiddenAPI{
 	{pkg: "", names: "print println", instead: insteadOfLog},
 	{pkg: "", names: "close", instead: insteadOfChan},
 	{pkg: "time", names: "Now Since Until", instead: insteadOfClock},
 	{pkg: "time", names: "Sleep After AfterFunc Tick NewTimer NewTicker", instead: insteadOfTimer},
 	{pkg: "time", names: "Local LoadLocation Time.Local",
 		instead: "it depends on the machine's time zone: use time.UTC"},
-	{pkg: "time", names: "Unix UnixMilli UnixMicro", unless: (*walker).thenUTC,
+	{pkg: "time", names: "Unix UnixMilli UnixMicro", unless: (*determinismChecker).isConvertedToUTC,
 		instead: "it returns a time in the machine's time zone: add .UTC()"},
 	{pkg: "context", names: "Background TODO WithCancel WithCancelCause WithTimeout WithTimeoutCause " +
 		"WithDeadline WithDeadlineCause AfterFunc WithoutCancel", instead: insteadOfContext},
@@ -84,22 +84,24 @@ var bans = []ban{
 		instead: insteadOfServer},
 	{pkg: "mime", names: "TypeByExtension ExtensionsByType AddExtensionType",
 		instead: "it reads tables of the machine; keep a table of your own"},
-	{pkg: "mime/multipart", names: "NewWriter", unless: (*walker).setsBoundary,
+	{pkg: "mime/multipart", names: "NewWriter", unless: (*determinismChecker).setsMultipartBoundary,
 		instead: "it draws a random boundary: call SetBoundary in the same function"},
 	{pkg: "mime/multipart", names: "Reader.ReadForm", instead: insteadOfForm},
-	{pkg: "github.com/klauspost/compress/zstd", names: "NewWriter NewReader", unless: (*walker).singleThreaded,
+	{pkg: "github.com/klauspost/compress/zstd", names: "NewWriter NewReader",
+		unless:  (*determinismChecker).isSingleThreadedZstd,
 		instead: "it starts goroutines: give zstd.WithEncoderConcurrency(1) or WithDecoderConcurrency(1)"},
-	{pkg: "maps", names: "Keys Values All", unless: (*walker).seqOrderFree, instead: insteadOfMap},
-	{pkg: "maps", names: "DeleteFunc", unless: (*walker).deletesPurely,
+	{pkg: "maps", names: "Keys Values All", unless: (*determinismChecker).iteratorOrderIsUnused, instead: insteadOfMap},
+	{pkg: "maps", names: "DeleteFunc", unless: (*determinismChecker).hasPureDeletePredicate,
 		instead: "its function runs in map order: give it a literal that only returns, without calls"},
-	{pkg: "reflect", names: "Value.MapKeys", unless: (*walker).resultSorted, instead: insteadOfMap},
+	{pkg: "reflect", names: "Value.MapKeys", unless: (*determinismChecker).resultIsSortedBeforeUse,
+		instead: insteadOfMap},
 	{pkg: "reflect", names: "Value.MapRange Value.Seq Value.Seq2", instead: insteadOfMap},
 	{pkg: "reflect", names: "Select MakeChan ChanOf Value.Send Value.Recv Value.TrySend Value.TryRecv",
 		instead: insteadOfChan},
 }
 
-var banOf = func() map[string]*ban {
-	m := map[string]*ban{}
+var banOf = func() map[string]*forbiddenAPI {
+	m := map[string]*forbiddenAPI{}
 	for i := range bans {
 		for _, n := range strings.Fields(bans[i].names) {
 			m[bans[i].pkg+" "+n] = &bans[i]
@@ -109,7 +111,7 @@ var banOf = func() map[string]*ban {
 }()
 
 // lookupBan returns the ban on a name as returned by qualifiedName, or nil.
-func lookupBan(pkg, name string) *ban {
+func lookupBan(pkg, name string) *forbiddenAPI {
 	if name == "" {
 		return nil
 	}
@@ -123,8 +125,9 @@ func lookupBan(pkg, name string) *ban {
 	return b
 }
 
-// thenUTC allows f(...).UTC().
-func (c *walker) thenUTC(id *ast.Ident) bool {
+// isConvertedToUTC reports whether the call of the function id is followed directly by .UTC(), which removes
+// its dependence on the machine's time zone.
+func (c *determinismChecker) isConvertedToUTC(id *ast.Ident) bool {
 	call := c.callOf(id)
 	if call == nil {
 		return false
@@ -133,8 +136,9 @@ func (c *walker) thenUTC(id *ast.Ident) bool {
 	return ok && sel.Sel.Name == "UTC"
 }
 
-// setsBoundary allows a multipart writer in a function that also calls SetBoundary.
-func (c *walker) setsBoundary(id *ast.Ident) bool {
+// setsMultipartBoundary reports whether the function that creates a multipart writer at id later calls
+// SetBoundary, which replaces the random boundary.
+func (c *determinismChecker) setsMultipartBoundary(id *ast.Ident) bool {
 	fn := c.enclosingFunc(id)
 	if fn == nil {
 		return false
@@ -150,8 +154,9 @@ func (c *walker) setsBoundary(id *ast.Ident) bool {
 	return set
 }
 
-// singleThreaded allows zstd.NewWriter and NewReader if an option sets the concurrency to the constant 1.
-func (c *walker) singleThreaded(id *ast.Ident) bool {
+// isSingleThreadedZstd reports whether a call of zstd.NewWriter or NewReader has an option that sets the
+// concurrency to the constant 1.
+func (c *determinismChecker) isSingleThreadedZstd(id *ast.Ident) bool {
 	call := c.callOf(id)
 	if call == nil {
 		return false
@@ -168,36 +173,39 @@ func (c *walker) singleThreaded(id *ast.Ident) bool {
 	})
 }
 
-// seqOrderFree allows maps.Keys and similar iterators if their order is discarded immediately: the result is
-// sorted, inserted into another map, or consumed by a loop that satisfies orderFree.
-func (c *walker) seqOrderFree(id *ast.Ident) bool {
+// iteratorOrderIsUnused reports whether a call of maps.Keys or a similar iterator discards the map order
+// immediately: the result is sorted, inserted into another map, or consumed by a loop that satisfies
+// loopIgnoresMapOrder.
+func (c *determinismChecker) iteratorOrderIsUnused(id *ast.Ident) bool {
 	call := c.callOf(id)
 	if call == nil {
 		return false
 	}
 	switch p := c.parents[call].(type) {
 	case *ast.RangeStmt:
-		return p.X == call && c.orderFree(p)
+		return p.X == call && c.loopIgnoresMapOrder(p)
 	case *ast.CallExpr:
 		pkg, name := c.calleeName(p)
 		switch pkg + "." + name {
 		case "slices.Sorted", "slices.SortedFunc", "slices.SortedStableFunc", "maps.Collect", "maps.Insert":
 			return true
 		case "slices.Collect", "slices.AppendSeq":
-			return c.assignedSorted(p)
+			return c.assignedThenSorted(p)
 		}
 	}
 	return false
 }
 
-// resultSorted allows a call whose result goes into a variable that is then sorted before any other use.
-func (c *walker) resultSorted(id *ast.Ident) bool {
+// resultIsSortedBeforeUse reports whether the result of calling id is assigned to a variable that is sorted
+// before any other use.
+func (c *determinismChecker) resultIsSortedBeforeUse(id *ast.Ident) bool {
 	call := c.callOf(id)
-	return call != nil && c.assignedSorted(call)
+	return call != nil && c.assignedThenSorted(call)
 }
 
-// deletesPurely allows maps.DeleteFunc with a literal of one return statement without calls.
-func (c *walker) deletesPurely(id *ast.Ident) bool {
+// hasPureDeletePredicate reports whether the predicate passed to maps.DeleteFunc is a literal with a single
+// side-effect-free return statement, so that the map order cannot matter.
+func (c *determinismChecker) hasPureDeletePredicate(id *ast.Ident) bool {
 	call := c.callOf(id)
 	if call == nil || len(call.Args) != 2 {
 		return false
@@ -207,6 +215,6 @@ func (c *walker) deletesPurely(id *ast.Ident) bool {
 		return false
 	}
 	ret, ok := lit.Body.List[0].(*ast.ReturnStmt)
-	l := newOrderProof(c, nil)
+	l := newMapOrderProver(c, nil)
 	return ok && len(ret.Results) == 1 && l.isPure(ret.Results[0]) && !l.readsMaps
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Analyzer reports code that could make two runs of the same seed differ. Its result is the package's
-// []Suppression. It skips packages for which [Checked] is false.
+// []Suppression. It skips packages for which [MustBeDeterministic] is false.
 var Analyzer = &analysis.Analyzer{
 	Name: "detlint",
 	Doc: "find goroutines, channels, clocks, global randomness, locks and map order in deterministic " +
@@ -33,8 +33,8 @@ var (
 	spawners     = []string{"core/rt", "sim/sched"}
 )
 
-// Checked reports whether the analyzer applies to the package with the given import path.
-func Checked(path string) bool {
+// MustBeDeterministic reports whether the analyzer applies to the package with the given import path.
+func MustBeDeterministic(path string) bool {
 	path, _, _ = strings.Cut(path, " ")
 	if !inModule(path) || strings.HasSuffix(path, ".test") { // a generated test main
 		return false
@@ -43,8 +43,8 @@ func Checked(path string) bool {
 	return isUnderAny(path, checkedParts) && !isUnderAny(path, exemptParts)
 }
 
-// walker checks the files of one package for nondeterminism.
-type walker struct {
+// determinismChecker checks the files of one package for nondeterminism.
+type determinismChecker struct {
 	pass    *analysis.Pass
 	path    string // package path, relative to the module
 	parents map[ast.Node]ast.Node
@@ -52,9 +52,9 @@ type walker struct {
 }
 
 func run(pass *analysis.Pass) (any, error) {
-	c := &walker{pass: pass, path: relativePath(strings.TrimSuffix(pass.Pkg.Path(), "_test"))}
+	c := &determinismChecker{pass: pass, path: relativePath(strings.TrimSuffix(pass.Pkg.Path(), "_test"))}
 	var suppressions []Suppression
-	if !Checked(pass.Pkg.Path()) {
+	if !MustBeDeterministic(pass.Pkg.Path()) {
 		return suppressions, nil
 	}
 	for _, f := range pass.Files {
@@ -73,11 +73,11 @@ func run(pass *analysis.Pass) (any, error) {
 	return suppressions, nil
 }
 
-func (c *walker) report(at ast.Node, format string, args ...any) {
+func (c *determinismChecker) report(at ast.Node, format string, args ...any) {
 	c.found = append(c.found, analysis.Diagnostic{Pos: at.Pos(), Message: fmt.Sprintf(format, args...)})
 }
 
-func (c *walker) checkFile(f *ast.File) {
+func (c *determinismChecker) checkFile(f *ast.File) {
 	c.parents = map[ast.Node]ast.Node{}
 	var stack []ast.Node
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -106,7 +106,7 @@ const (
 )
 
 // checkNode reports nondeterminism in n itself; its children are visited separately.
-func (c *walker) checkNode(n ast.Node) {
+func (c *determinismChecker) checkNode(n ast.Node) {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		c.report(n, "go statement: %s", insteadOfGo)
@@ -125,7 +125,7 @@ func (c *walker) checkNode(n ast.Node) {
 		if isChan(t) {
 			c.report(n, "range over a channel: %s", insteadOfChan)
 		}
-		if isMap(t) && !c.orderFree(n) {
+		if isMap(t) && !c.loopIgnoresMapOrder(n) {
 			c.report(n, "range over a map: %s", insteadOfMap)
 		}
 	case *ast.ImportSpec:
@@ -133,14 +133,14 @@ func (c *walker) checkNode(n ast.Node) {
 			c.report(n, "import of %s: addresses and foreign code differ from run to run", path)
 		}
 	case *ast.CallExpr:
-		c.checkFormat(n)
+		c.checkPointerVerb(n)
 	case *ast.Ident:
-		c.checkUse(n)
+		c.checkForbiddenName(n)
 	}
 }
 
-// checkFormat reports a %p verb in a call to package fmt.
-func (c *walker) checkFormat(call *ast.CallExpr) {
+// checkPointerVerb reports a %p verb in a call to package fmt.
+func (c *determinismChecker) checkPointerVerb(call *ast.CallExpr) {
 	if pkg, _ := c.calleeName(call); pkg != "fmt" {
 		return
 	}
@@ -152,8 +152,8 @@ func (c *walker) checkFormat(call *ast.CallExpr) {
 	}
 }
 
-// checkUse reports any use of a forbidden name, whether or not it is called.
-func (c *walker) checkUse(id *ast.Ident) {
+// checkForbiddenName reports any use of a forbidden name, whether or not it is called.
+func (c *determinismChecker) checkForbiddenName(id *ast.Ident) {
 	obj := c.pass.TypesInfo.Uses[id]
 	if obj == nil {
 		return
@@ -173,7 +173,7 @@ func (c *walker) checkUse(id *ast.Ident) {
 
 // isEnvSpawn reports whether f is the Spawn method of rt.Env or of a type that implements it, used outside
 // the packages that may call it.
-func (c *walker) isEnvSpawn(id *ast.Ident, f *types.Func) bool {
+func (c *determinismChecker) isEnvSpawn(id *ast.Ident, f *types.Func) bool {
 	if slices.Contains(spawners, c.path) {
 		return false
 	}
@@ -223,8 +223,9 @@ func qualifiedName(obj types.Object) (pkg, name string) {
 	return obj.Pkg().Path(), obj.Name()
 }
 
-// calleeName returns the qualifiedName of the function that call invokes by name.
-func (c *walker) calleeName(call *ast.CallExpr) (pkg, name string) {
+// calleeName returns the package path and name of the function that call invokes, or empty strings if the
+// callee is not a named function or method.
+func (c *determinismChecker) calleeName(call *ast.CallExpr) (pkg, name string) {
 	fun := ast.Unparen(call.Fun)
 	switch x := fun.(type) {
 	case *ast.IndexExpr:
@@ -248,7 +249,7 @@ func (c *walker) calleeName(call *ast.CallExpr) (pkg, name string) {
 }
 
 // callOf returns the call whose function is the name id, nil if id is used as a value.
-func (c *walker) callOf(id *ast.Ident) *ast.CallExpr {
+func (c *determinismChecker) callOf(id *ast.Ident) *ast.CallExpr {
 	var fun ast.Node = id
 	for {
 		switch p := c.parents[fun].(type) {
@@ -271,7 +272,7 @@ func (c *walker) callOf(id *ast.Ident) *ast.CallExpr {
 }
 
 // enclosingFunc returns the innermost function, declared or literal, around n, nil at package level.
-func (c *walker) enclosingFunc(n ast.Node) ast.Node {
+func (c *determinismChecker) enclosingFunc(n ast.Node) ast.Node {
 	for n = c.parents[n]; n != nil; n = c.parents[n] {
 		switch n.(type) {
 		case *ast.FuncDecl, *ast.FuncLit:
@@ -282,16 +283,16 @@ func (c *walker) enclosingFunc(n ast.Node) ast.Node {
 }
 
 func isChan(t types.Type) bool {
-	return anyCore(t, func(u types.Type) bool { _, ok := u.(*types.Chan); return ok })
+	return anyUnderlyingType(t, func(u types.Type) bool { _, ok := u.(*types.Chan); return ok })
 }
 
 func isMap(t types.Type) bool {
-	return anyCore(t, func(u types.Type) bool { _, ok := u.(*types.Map); return ok })
+	return anyUnderlyingType(t, func(u types.Type) bool { _, ok := u.(*types.Map); return ok })
 }
 
-// anyCore reports whether the predicate holds for t's underlying type or, if t is a type parameter, for any
+// anyUnderlyingType reports whether the predicate holds for t's underlying type or, if t is a type parameter, for any
 // term of its constraint.
-func anyCore(t types.Type, is func(types.Type) bool) bool {
+func anyUnderlyingType(t types.Type, is func(types.Type) bool) bool {
 	if t == nil {
 		return false
 	}

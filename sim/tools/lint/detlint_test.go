@@ -60,7 +60,7 @@ func TestChecked(t *testing.T) {
 		"granary/sim/tools/lint": false, "granary/prod/tcp": false, "granary/corex": false, "fmt": false,
 		"granary/core/rt [granary/core/rt.test]": true, "granary/core/rt.test": false,
 	} {
-		if Checked(path) != want {
+		if MustBeDeterministic(path) != want {
 			t.Errorf("Checked(%q) = %v", path, !want)
 		}
 	}
@@ -88,7 +88,7 @@ func TestDeterminism(t *testing.T) {
 	root := rootOf(t)
 	var paths []string
 	for _, p := range listOf(t, root) {
-		if Checked(Module + "/" + p.Path) {
+		if MustBeDeterministic(Module + "/" + p.Path) {
 			paths = append(paths, Module+"/"+p.Path)
 		}
 	}

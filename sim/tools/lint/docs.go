@@ -8,11 +8,12 @@ import (
 	"strings"
 )
 
-// Docs returns the names without a doc comment in the files outside tests, in order: packages, exported names
+// CheckDocComments returns the names without a doc comment in the files outside tests, in order: packages,
+// exported names
 // at top level, and exported methods of exported types. A comment must begin with the name. A group of
 // constants or variables may share the comment of the group. Fields, interface methods and methods called
 // Error need no comment.
-func Docs(files []*File) []string {
+func CheckDocComments(files []*File) []string {
 	var problems []string
 	packages := map[string][]*File{} // by directory
 	var folders []string
@@ -24,19 +25,19 @@ func Docs(files []*File) []string {
 			folders = append(folders, f.Dir())
 		}
 		packages[f.Dir()] = append(packages[f.Dir()], f)
-		problems = append(problems, fileDocs(f)...)
+		problems = append(problems, checkFileDocComments(f)...)
 	}
 	slices.Sort(folders)
 	for _, dir := range folders {
-		if fault := packageDoc(dir, packages[dir]); fault != "" {
+		if fault := checkPackageComment(dir, packages[dir]); fault != "" {
 			problems = append(problems, fault)
 		}
 	}
 	return problems
 }
 
-// packageDoc returns the problem with the package comment in a directory's files, or "" if there is none.
-func packageDoc(dir string, files []*File) string {
+// checkPackageComment returns the problem with the package comment in a directory's files, or "" if there is none.
+func checkPackageComment(dir string, files []*File) string {
 	name := files[0].Syntax.Name.Name
 	var text string
 	for _, f := range files {
@@ -54,8 +55,8 @@ func packageDoc(dir string, files []*File) string {
 	return fmt.Sprintf("%s: the package comment must begin with %q", dir, want)
 }
 
-// fileDocs returns the undocumented names of one file.
-func fileDocs(f *File) []string {
+// checkFileDocComments returns the undocumented names of one file.
+func checkFileDocComments(f *File) []string {
 	var problems []string
 	fault := func(n ast.Node, what string) {
 		line := f.Set.Position(n.Pos()).Line
@@ -65,7 +66,7 @@ func fileDocs(f *File) []string {
 	for _, d := range f.Syntax.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
-			if name := exportedFunc(d); name != "" && !beginsWith(d.Doc, d.Name.Name) {
+			if name := exportedFuncName(d); name != "" && !docBeginsWithName(d.Doc, d.Name.Name) {
 				fault(d.Name, name)
 			}
 		case *ast.GenDecl:
@@ -79,8 +80,8 @@ func fileDocs(f *File) []string {
 	return problems
 }
 
-// exportedFunc returns the name of a function or method that needs a comment, or "".
-func exportedFunc(d *ast.FuncDecl) string {
+// exportedFuncName returns the name of a function or method that needs a comment, or "".
+func exportedFuncName(d *ast.FuncDecl) string {
 	if !d.Name.IsExported() {
 		return ""
 	}
@@ -116,7 +117,7 @@ func firstUndocumented(d *ast.GenDecl, s ast.Spec) *ast.Ident {
 		if doc == nil && !d.Lparen.IsValid() {
 			doc = d.Doc
 		}
-		if s.Name.IsExported() && !beginsWith(doc, s.Name.Name) {
+		if s.Name.IsExported() && !docBeginsWithName(doc, s.Name.Name) {
 			return s.Name
 		}
 	case *ast.ValueSpec:
@@ -128,7 +129,7 @@ func firstUndocumented(d *ast.GenDecl, s ast.Spec) *ast.Ident {
 			doc = d.Doc
 		}
 		for _, id := range s.Names {
-			named := slices.ContainsFunc(s.Names, func(n *ast.Ident) bool { return beginsWith(doc, n.Name) })
+			named := slices.ContainsFunc(s.Names, func(n *ast.Ident) bool { return docBeginsWithName(doc, n.Name) })
 			if id.IsExported() && !named {
 				return id
 			}
@@ -137,7 +138,7 @@ func firstUndocumented(d *ast.GenDecl, s ast.Spec) *ast.Ident {
 	return nil
 }
 
-func beginsWith(doc *ast.CommentGroup, name string) bool {
+func docBeginsWithName(doc *ast.CommentGroup, name string) bool {
 	if doc == nil {
 		return false
 	}

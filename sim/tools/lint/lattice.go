@@ -10,36 +10,36 @@ import (
 //go:embed lattice.txt
 var latticeText string
 
-// Lattice holds the parsed import rules: which package may import which, and why.
-type Lattice struct {
-	layers     []row // indexed by layer; cols[0] is the directory under core
-	ranks      []row // indexed by rank; cols[0] lists the packages
-	children   []row // columns: parent, subpackage
-	parts      []row // columns: importer, allowed imports, additional imports for tests
-	only       []row // columns: package, allowed importers
-	thirdParty []row // columns: import path, allowed importers, additional importers in tests
-	std        []row // columns: import path
-	stdSuites  []row // columns: import path
+// ImportRules holds the parsed import rules: which package may import which, and why.
+type ImportRules struct {
+	layers     []importRule // indexed by layer; cols[0] is the directory under core
+	ranks      []importRule // indexed by rank; cols[0] lists the packages
+	children   []importRule // columns: parent, subpackage
+	parts      []importRule // columns: importer, allowed imports, additional imports for tests
+	only       []importRule // columns: package, allowed importers
+	thirdParty []importRule // columns: import path, allowed importers, additional importers in tests
+	std        []importRule // columns: import path
+	stdSuites  []importRule // columns: import path
 }
 
-// row is one rule of lattice.txt: its columns split into words, and the reason from the last column.
-type row struct {
+// importRule is one rule of lattice.txt: its columns split into words, and the reason from the last column.
+type importRule struct {
 	cols   [][]string
 	reason string
 }
 
-func (r row) key() string { return r.cols[0][0] }
+func (r importRule) key() string { return r.cols[0][0] }
 
-// ModuleLattice returns this module's import rules, parsed from the embedded lattice.txt.
-func ModuleLattice() (*Lattice, error) { return ParseLattice(latticeText) }
+// ModuleImportRules returns this module's import rules, parsed from the embedded lattice.txt.
+func ModuleImportRules() (*ImportRules, error) { return ParseImportRules(latticeText) }
 
-// ParseLattice reads the text form: sections in brackets, columns separated by |, # comments.
+// ParseImportRules reads the text form: sections in brackets, columns separated by |, # comments.
 //
 // Errors: an unknown section, a row with the wrong number of columns, a row without a name or a reason.
-func ParseLattice(text string) (*Lattice, error) {
-	l := new(Lattice)
+func ParseImportRules(text string) (*ImportRules, error) {
+	l := new(ImportRules)
 	sections := map[string]struct {
-		rows  *[]row
+		rows  *[]importRule
 		width int
 	}{
 		"layers": {&l.layers, 2}, "ranks": {&l.ranks, 2}, "children": {&l.children, 3},
@@ -64,7 +64,7 @@ func ParseLattice(text string) (*Lattice, error) {
 			return nil, fmt.Errorf("lattice line %d: %d columns, section %q has %d",
 				i+1, len(cols), name, into.width)
 		}
-		r := row{reason: strings.TrimSpace(cols[len(cols)-1])}
+		r := importRule{reason: strings.TrimSpace(cols[len(cols)-1])}
 		for _, c := range cols[:len(cols)-1] {
 			r.cols = append(r.cols, strings.Fields(c))
 		}
@@ -76,18 +76,18 @@ func ParseLattice(text string) (*Lattice, error) {
 	return l, nil
 }
 
-// Check returns one message, including the reason, for each forbidden import of p, or nil.
-func (l *Lattice) Check(p Package) []string {
+// CheckPackage returns one message, including the reason, for each forbidden import of p, or nil.
+func (l *ImportRules) CheckPackage(p Package) []string {
 	var problems []string
 	check := func(imports []string, test bool) {
 		for _, imp := range imports {
 			if why := l.checkImport(p.Path, imp, test); why != "" {
 				problems = append(problems,
-					fmt.Sprintf("%s%s imports %s: %s", p.Path, testSuffix(test), relativePath(imp), why))
+					fmt.Sprintf("%s%s imports %s: %s", p.Path, testLabel(test), relativePath(imp), why))
 			}
 		}
 	}
-	if l.partOf(p.Path) == nil {
+	if l.partRuleFor(p.Path) == nil {
 		return []string{p.Path + ": no row in [parts] covers it; say there what it may import, and why"}
 	}
 	if isUnder(p.Path, "core") && l.layerOf(p.Path) < 0 {
@@ -101,7 +101,7 @@ func (l *Lattice) Check(p Package) []string {
 	return problems
 }
 
-func testSuffix(test bool) string {
+func testLabel(test bool) string {
 	if test {
 		return " (test)"
 	}
@@ -109,20 +109,20 @@ func testSuffix(test bool) string {
 }
 
 // checkImport returns the reason why package from must not import imp, or "" if it may.
-func (l *Lattice) checkImport(from, imp string, test bool) string {
+func (l *ImportRules) checkImport(from, imp string, test bool) string {
 	switch {
 	case imp == "C":
 		return "cgo is not portable and starts threads of its own"
 	case inStd(imp):
-		return l.checkStd(from, imp, test)
+		return l.checkStdlibImport(from, imp, test)
 	case !inModule(imp):
-		return l.checkThirdParty(from, imp, test)
+		return l.checkThirdPartyImport(from, imp, test)
 	}
 	to := relativePath(imp)
 	if test && to == from {
 		return "" // package x_test
 	}
-	part := l.partOf(from)
+	part := l.partRuleFor(from)
 	if !isUnderAny(to, part.cols[1]) && !(test && isUnderAny(to, part.cols[2])) {
 		return part.reason
 	}
@@ -131,17 +131,18 @@ func (l *Lattice) checkImport(from, imp string, test bool) string {
 			return "only " + strings.Join(r.cols[1], ", ") + " may: " + r.reason
 		}
 	}
-	if isSuite(to) && !test && !isSuite(from) {
+	if isTestSupport(to) && !test && !isTestSupport(from) {
 		return "a conformance suite is for tests; here it would pull package testing into a binary"
 	}
 	if isUnder(from, "core") && isUnder(to, "core") {
-		return l.checkRank(from, to, test)
+		return l.checkCoreImportOrder(from, to, test)
 	}
 	return ""
 }
 
-// checkRank applies the layer and rank rules to an import within core.
-func (l *Lattice) checkRank(from, to string, test bool) string {
+// checkCoreImportOrder returns the reason why one core package must not import another, or "" if it may. A
+// package may import lower layers and, within its layer, packages of a lower rank in lattice.txt.
+func (l *ImportRules) checkCoreImportOrder(from, to string, test bool) string {
 	rf, rt := l.rankOf(from), l.rankOf(to)
 	lf, lt := l.layerOf(from), l.layerOf(to)
 	switch {
@@ -152,8 +153,8 @@ func (l *Lattice) checkRank(from, to string, test bool) string {
 			l.layers[lf].key(), l.layers[lf].reason, l.layers[lt].key(), l.layers[lt].reason)
 	case lt < lf, rt < rf:
 		return ""
-	case l.familyOf(from) == l.familyOf(to):
-		if isUnder(from, to) || test || l.childListed(from, to) {
+	case l.rankedAncestor(from) == l.rankedAncestor(to):
+		if isUnder(from, to) || test || l.allowsChildImport(from, to) {
 			return ""
 		}
 		return "a package imports its parent; others of its family only where [children] lists it"
@@ -163,14 +164,14 @@ func (l *Lattice) checkRank(from, to string, test bool) string {
 		from, rf, l.ranks[rf].reason, to, rt, l.ranks[rt].reason)
 }
 
-// checkStd checks an import from the standard library. Only non-test code in core is restricted to an
+// checkStdlibImport checks an import from the standard library. Only non-test code in core is restricted to an
 // allow-list.
-func (l *Lattice) checkStd(from, imp string, test bool) string {
-	is := func(r row) bool { return r.key() == imp }
+func (l *ImportRules) checkStdlibImport(from, imp string, test bool) string {
+	is := func(r importRule) bool { return r.key() == imp }
 	switch {
 	case test, !isUnder(from, "core"), slices.ContainsFunc(l.std, is):
 		return ""
-	case isSuite(from) && slices.ContainsFunc(l.stdSuites, is):
+	case isTestSupport(from) && slices.ContainsFunc(l.stdSuites, is):
 		return ""
 	}
 	return "not in the list [std] of sim/tools/lint/lattice.txt; add it to the allow-list with a reason if it " +
@@ -178,13 +179,13 @@ func (l *Lattice) checkStd(from, imp string, test bool) string {
 		"and sockets; else go through core/rt"
 }
 
-// checkThirdParty checks an import from another module. Conformance suites count as tests.
-func (l *Lattice) checkThirdParty(from, imp string, test bool) string {
+// checkThirdPartyImport checks an import from another module. Conformance suites count as tests.
+func (l *ImportRules) checkThirdPartyImport(from, imp string, test bool) string {
 	for _, r := range l.thirdParty {
 		if !isUnder(imp, r.key()) {
 			continue
 		}
-		if isUnderAny(from, r.cols[1]) || (test || isSuite(from)) && isUnderAny(from, r.cols[2]) {
+		if isUnderAny(from, r.cols[1]) || (test || isTestSupport(from)) && isUnderAny(from, r.cols[2]) {
 			return ""
 		}
 		return fmt.Sprintf("allowed in [%s], in tests also in [%s]: %s",
@@ -194,9 +195,10 @@ func (l *Lattice) checkThirdParty(from, imp string, test bool) string {
 		"with its reason"
 }
 
-// partOf returns the row of [parts] with the longest path that covers p, nil if none does.
-func (l *Lattice) partOf(p string) *row {
-	var best *row
+// partRuleFor returns the rule in the [parts] section of lattice.txt, which lists a directory's allowed
+// imports, whose directory is the longest prefix of package p. It returns nil if there is none.
+func (l *ImportRules) partRuleFor(p string) *importRule {
+	var best *importRule
 	for i, r := range l.parts {
 		if isUnder(p, r.key()) && (best == nil || len(r.key()) > len(best.key())) {
 			best = &l.parts[i]
@@ -206,24 +208,25 @@ func (l *Lattice) partOf(p string) *row {
 }
 
 // layerOf returns the index of a core package's layer, or -1 if it is in none.
-func (l *Lattice) layerOf(p string) int {
-	return slices.IndexFunc(l.layers, func(r row) bool { return isUnder(p, "core/"+r.key()) })
+func (l *ImportRules) layerOf(p string) int {
+	return slices.IndexFunc(l.layers, func(r importRule) bool { return isUnder(p, "core/"+r.key()) })
 }
 
-// rankOf returns the index of a core package's row in [ranks], or -1 if it has none.
-func (l *Lattice) rankOf(p string) int {
-	family := l.familyOf(p)
-	return slices.IndexFunc(l.ranks, func(r row) bool { return slices.Contains(r.cols[0], family) })
+// rankOf returns a core package's position in the import order given by the [ranks] section of lattice.txt,
+// lowest first, or -1 if it is not listed.
+func (l *ImportRules) rankOf(p string) int {
+	family := l.rankedAncestor(p)
+	return slices.IndexFunc(l.ranks, func(r importRule) bool { return slices.Contains(r.cols[0], family) })
 }
 
-func (l *Lattice) childListed(from, to string) bool {
-	return slices.ContainsFunc(l.children, func(r row) bool {
+func (l *ImportRules) allowsChildImport(from, to string) bool {
+	return slices.ContainsFunc(l.children, func(r importRule) bool {
 		return r.key() == from && slices.Contains(r.cols[1], to)
 	})
 }
 
-// familyOf returns the name in [ranks] that covers p, such as lib/kv for core/lib/kv/memkv, or "" if none does.
-func (l *Lattice) familyOf(p string) string {
+// rankedAncestor returns the name in [ranks] that covers p, such as lib/kv for core/lib/kv/memkv, or "" if none does.
+func (l *ImportRules) rankedAncestor(p string) string {
 	for _, r := range l.ranks {
 		for _, name := range r.cols[0] {
 			if isUnder(p, "core/"+name) {
@@ -234,8 +237,8 @@ func (l *Lattice) familyOf(p string) string {
 	return ""
 }
 
-// isSuite reports whether p is test support in core: a conformance suite, whose name ends in "test", or the
+// isTestSupport reports whether p is test support in core: a conformance suite, whose name ends in "test", or the
 // package for golden files.
-func isSuite(p string) bool {
+func isTestSupport(p string) bool {
 	return isUnder(p, "core") && strings.HasSuffix(p, "test") || p == "core/lib/golden"
 }

@@ -8,16 +8,16 @@ import (
 )
 
 var listOnce = sync.OnceValues(func() ([]Package, error) {
-	root, err := Root(".")
+	root, err := FindModuleRoot(".")
 	if err != nil {
 		return nil, err
 	}
-	return List(root)
+	return ListPackages(root)
 })
 
 func rootOf(t *testing.T) string {
 	t.Helper()
-	root, err := Root(".")
+	root, err := FindModuleRoot(".")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,9 +37,9 @@ func listOf(t *testing.T, root string) []Package {
 	return list
 }
 
-func granaryLattice(t *testing.T) *Lattice {
+func granaryLattice(t *testing.T) *ImportRules {
 	t.Helper()
-	l, err := ModuleLattice()
+	l, err := ModuleImportRules()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestLattice(t *testing.T) {
 		if p.Err != "" {
 			t.Errorf("%s cannot be listed: %s", p.Path, p.Err)
 		}
-		for _, fault := range l.Check(p) {
+		for _, fault := range l.CheckPackage(p) {
 			t.Error(fault)
 		}
 	}
@@ -144,7 +144,7 @@ func TestLatticeRejectsImports(t *testing.T) {
 		if c.test {
 			p = Package{Path: c.from, TestImports: []string{c.imp}}
 		}
-		got := strings.Join(l.Check(p), "\n")
+		got := strings.Join(l.CheckPackage(p), "\n")
 		if c.wantReason == "" && got != "" || !strings.Contains(got, c.wantReason) {
 			t.Errorf("%s imports %s (test: %v): got %q, want the reason to have %q",
 				c.from, c.imp, c.test, got, c.wantReason)
@@ -157,7 +157,7 @@ func TestLatticeRejectsImports(t *testing.T) {
 func TestLatticeRejectsUnlistedPackage(t *testing.T) {
 	l := granaryLattice(t)
 	for _, path := range []string{"core/util", "core/lib/util", "tools", "granary"} {
-		if len(l.Check(Package{Path: path})) == 0 {
+		if len(l.CheckPackage(Package{Path: path})) == 0 {
 			t.Errorf("%s was accepted", path)
 		}
 	}
@@ -167,7 +167,7 @@ func TestParseLatticeErrors(t *testing.T) {
 	for _, text := range []string{
 		"rt | before any section", "[nosuch]", "[ranks]\nrt", "[ranks]\nrt | ", "[ranks]\n | why",
 	} {
-		if _, err := ParseLattice(text); err == nil {
+		if _, err := ParseImportRules(text); err == nil {
 			t.Errorf("ParseLattice(%q) succeeded", text)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// orderProof tries to prove that the iteration order of a loop over a map has no observable effect. It
+// mapOrderProver tries to prove that the iteration order of a loop over a map has no observable effect. It
 // accepts the following statements and gives up on any other:
 //
 //	x = append(x, e)                   if x is sorted before any other use (see sort.go)
@@ -19,13 +19,13 @@ import (
 //
 // They may be nested in if, switch and loops over slices, and combined with continue. Each e must be free of
 // calls and must not read any variable that the loop modifies.
-type orderProof struct {
-	c    *walker
+type mapOrderProver struct {
+	c    *determinismChecker
 	body *ast.BlockStmt
 	key  types.Object // the loop's key, distinct in every iteration; nil if there is none
 
 	appended []*types.Var
-	changed  []change
+	changed  []loopAssignment
 	returns  []string            // returned constants
 	reads    map[*types.Var]bool // variables and fields mentioned in expressions
 	whole    map[*types.Var]bool // the subset of reads used as a whole value, not just to select a field
@@ -38,32 +38,32 @@ type orderProof struct {
 	depth      int // nesting of inner loops and switches, where break is harmless
 }
 
-// change is an assignment to a variable or field that outlives the iteration.
-type change struct {
+// loopAssignment is an assignment to a variable or field that outlives the iteration.
+type loopAssignment struct {
 	of   *types.Var // the variable, or the field of any struct
 	root *types.Var // the base variable, such as s in s.total
 	how  string     // "+", "max" …, or "=" and the constant
 }
 
-func newOrderProof(c *walker, body *ast.BlockStmt) *orderProof {
-	return &orderProof{c: c, body: body, reads: map[*types.Var]bool{}, whole: map[*types.Var]bool{}}
+func newMapOrderProver(c *determinismChecker, body *ast.BlockStmt) *mapOrderProver {
+	return &mapOrderProver{c: c, body: body, reads: map[*types.Var]bool{}, whole: map[*types.Var]bool{}}
 }
 
-// orderFree reports whether the order in which loop runs over its map has no visible effect.
-func (c *walker) orderFree(loop *ast.RangeStmt) bool {
+// loopIgnoresMapOrder reports whether the order in which loop runs over its map has no visible effect.
+func (c *determinismChecker) loopIgnoresMapOrder(loop *ast.RangeStmt) bool {
 	if isBlank(loop.Key) && isBlank(loop.Value) {
 		return true // all iterations are identical
 	}
 	if loop.Tok != token.DEFINE {
 		return false // the last key stays visible
 	}
-	l := newOrderProof(c, loop.Body)
-	if id, ok := loop.Key.(*ast.Ident); ok && !c.rangesValues(loop) {
+	l := newMapOrderProver(c, loop.Body)
+	if id, ok := loop.Key.(*ast.Ident); ok && !c.rangesOverMapValues(loop) {
 		l.key = c.pass.TypesInfo.Defs[id]
 	}
 	return l.checkBlock(loop.Body) && l.iterationsIndependent() && !slices.ContainsFunc(l.appended,
 		func(x *types.Var) bool {
-			return !c.sortedAfter(loop, x)
+			return !c.isSortedBeforeUse(loop, x)
 		})
 }
 
@@ -72,8 +72,8 @@ func isBlank(e ast.Expr) bool {
 	return e == nil || ok && id.Name == "_"
 }
 
-// rangesValues reports whether loop ranges over maps.Values, whose loop variable may repeat.
-func (c *walker) rangesValues(loop *ast.RangeStmt) bool {
+// rangesOverMapValues reports whether loop ranges over maps.Values, whose loop variable may repeat.
+func (c *determinismChecker) rangesOverMapValues(loop *ast.RangeStmt) bool {
 	call, ok := loop.X.(*ast.CallExpr)
 	if !ok {
 		return false
@@ -83,7 +83,7 @@ func (c *walker) rangesValues(loop *ast.RangeStmt) bool {
 }
 
 // iterationsIndependent reports whether no iteration reads state that another iteration modifies.
-func (l *orderProof) iterationsIndependent() bool {
+func (l *mapOrderProver) iterationsIndependent() bool {
 	if l.writesMaps && l.readsMaps {
 		return false
 	}
@@ -107,7 +107,7 @@ func (l *orderProof) iterationsIndependent() bool {
 		return false
 	}
 	if l.breaks { // any iteration may be the last, so all must have the same effect
-		first := func(t change) bool { return t.how[0] == '=' && t.of == l.changed[0].of }
+		first := func(t loopAssignment) bool { return t.how[0] == '=' && t.of == l.changed[0].of }
 		return l.effects == len(l.changed) && allOf(l.changed, first)
 	}
 	return true
@@ -117,9 +117,9 @@ func allOf[T any](list []T, is func(T) bool) bool {
 	return !slices.ContainsFunc(list, func(t T) bool { return !is(t) })
 }
 
-func (l *orderProof) checkBlock(b *ast.BlockStmt) bool { return l.checkStmts(b.List) }
+func (l *mapOrderProver) checkBlock(b *ast.BlockStmt) bool { return l.checkStmts(b.List) }
 
-func (l *orderProof) checkStmts(list []ast.Stmt) bool {
+func (l *mapOrderProver) checkStmts(list []ast.Stmt) bool {
 	for _, s := range list {
 		if !l.checkStmt(s) {
 			return false
@@ -128,7 +128,7 @@ func (l *orderProof) checkStmts(list []ast.Stmt) bool {
 	return true
 }
 
-func (l *orderProof) checkStmt(s ast.Stmt) bool {
+func (l *mapOrderProver) checkStmt(s ast.Stmt) bool {
 	switch s := s.(type) {
 	case nil, *ast.EmptyStmt:
 		return true
@@ -149,7 +149,7 @@ func (l *orderProof) checkStmt(s ast.Stmt) bool {
 	case *ast.RangeStmt:
 		inner := s.Tok == token.DEFINE || isBlank(s.Key) && isBlank(s.Value)
 		_, iterates := l.c.pass.TypesInfo.TypeOf(s.X).Underlying().(*types.Signature)
-		return inner && !iterates && l.isPure(s.X) && l.checkNested(s.Body.List)
+		return inner && !iterates && l.isPure(s.X) && l.checkInnerLoopOrCase(s.Body.List)
 	case *ast.BranchStmt:
 		if s.Label != nil || s.Tok != token.BREAK && s.Tok != token.CONTINUE {
 			return false
@@ -162,26 +162,26 @@ func (l *orderProof) checkStmt(s ast.Stmt) bool {
 	return false
 }
 
-func (l *orderProof) checkNested(list []ast.Stmt) bool {
+func (l *mapOrderProver) checkInnerLoopOrCase(list []ast.Stmt) bool {
 	l.depth++
 	defer func() { l.depth-- }()
 	return l.checkStmts(list)
 }
 
-func (l *orderProof) checkSwitch(s *ast.SwitchStmt) bool {
+func (l *mapOrderProver) checkSwitch(s *ast.SwitchStmt) bool {
 	if !l.checkStmt(s.Init) || s.Tag != nil && !l.isPure(s.Tag) {
 		return false
 	}
 	for _, clause := range s.Body.List {
 		c := clause.(*ast.CaseClause)
-		if !l.allPure(c.List) || !l.checkNested(c.Body) {
+		if !l.allPure(c.List) || !l.checkInnerLoopOrCase(c.Body) {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *orderProof) checkDecl(s *ast.DeclStmt) bool {
+func (l *mapOrderProver) checkDecl(s *ast.DeclStmt) bool {
 	d := s.Decl.(*ast.GenDecl)
 	for _, spec := range d.Specs {
 		if v, ok := spec.(*ast.ValueSpec); ok && !l.allPure(v.Values) {
@@ -191,10 +191,10 @@ func (l *orderProof) checkDecl(s *ast.DeclStmt) bool {
 	return true
 }
 
-func (l *orderProof) checkReturn(s *ast.ReturnStmt) bool {
+func (l *mapOrderProver) checkReturn(s *ast.ReturnStmt) bool {
 	var what []string
 	for _, r := range s.Results {
-		k := l.constantKey(r)
+		k := l.constantIdentity(r)
 		if k == "" {
 			return false
 		}
@@ -204,7 +204,7 @@ func (l *orderProof) checkReturn(s *ast.ReturnStmt) bool {
 	return true
 }
 
-func (l *orderProof) checkAssign(s *ast.AssignStmt) bool {
+func (l *mapOrderProver) checkAssign(s *ast.AssignStmt) bool {
 	if s.Tok == token.DEFINE {
 		return l.allPure(s.Rhs)
 	}
@@ -212,7 +212,7 @@ func (l *orderProof) checkAssign(s *ast.AssignStmt) bool {
 		return false
 	}
 	lhs, rhs := s.Lhs[0], s.Rhs[0]
-	if l.ownElement(lhs) {
+	if l.isElementAtLoopKey(lhs) {
 		l.effects++
 		l.writesMaps = true
 		if call := l.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
@@ -232,7 +232,7 @@ func (l *orderProof) checkAssign(s *ast.AssignStmt) bool {
 }
 
 // checkPlainAssign reports whether lhs = rhs is independent of the iteration order.
-func (l *orderProof) checkPlainAssign(lhs, rhs ast.Expr) bool {
+func (l *mapOrderProver) checkPlainAssign(lhs, rhs ast.Expr) bool {
 	if x := l.asVariable(lhs); x != nil {
 		if call := l.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
 			if !l.isLoopLocal(x) {
@@ -250,13 +250,13 @@ func (l *orderProof) checkPlainAssign(lhs, rhs ast.Expr) bool {
 			return l.allPure(call.Args[1:]) && !l.isFloat(lhs) && l.recordChange(lhs, fold)
 		}
 	}
-	k := l.constantKey(rhs)
+	k := l.constantIdentity(rhs)
 	return k != "" && l.recordChange(lhs, "="+k)
 }
 
 // checkIncDec reports whether x++ or x-- is independent of the iteration order.
-func (l *orderProof) checkIncDec(x ast.Expr) bool {
-	if l.ownElement(x) {
+func (l *mapOrderProver) checkIncDec(x ast.Expr) bool {
+	if l.isElementAtLoopKey(x) {
 		l.effects++
 		l.writesMaps = true
 		return true
@@ -265,9 +265,9 @@ func (l *orderProof) checkIncDec(x ast.Expr) bool {
 }
 
 // checkDelete reports whether e is delete(m, k) with the loop's own key.
-func (l *orderProof) checkDelete(e ast.Expr) bool {
+func (l *mapOrderProver) checkDelete(e ast.Expr) bool {
 	call := l.asBuiltinCall(e, "delete")
-	if call == nil || !l.isKey(call.Args[1]) || l.rootVariable(call.Args[0]) == nil {
+	if call == nil || !l.isLoopKey(call.Args[1]) || l.rootVariable(call.Args[0]) == nil {
 		return false
 	}
 	l.effects++
@@ -276,7 +276,7 @@ func (l *orderProof) checkDelete(e ast.Expr) bool {
 }
 
 // recordChange records that the loop assigns to lhs. It returns false if lhs is not a variable or field.
-func (l *orderProof) recordChange(lhs ast.Expr, how string) bool {
+func (l *mapOrderProver) recordChange(lhs ast.Expr, how string) bool {
 	of, root := l.assignTarget(lhs), l.rootVariable(lhs)
 	if of == nil || root == nil {
 		return false
@@ -285,6 +285,6 @@ func (l *orderProof) recordChange(lhs ast.Expr, how string) bool {
 		return true
 	}
 	l.effects++
-	l.changed = append(l.changed, change{of, root, how})
+	l.changed = append(l.changed, loopAssignment{of, root, how})
 	return true
 }

@@ -16,12 +16,12 @@ var purePackages = []string{
 // pureBuiltins have no side effects.
 var pureBuiltins = []string{"cap", "len", "max", "min", "make", "new"}
 
-func (l *orderProof) allPure(list []ast.Expr) bool {
+func (l *mapOrderProver) allPure(list []ast.Expr) bool {
 	return allOf(list, l.isPure)
 }
 
 // isPure reports whether evaluating e has no side effects, and records the variables that e reads.
-func (l *orderProof) isPure(e ast.Expr) bool {
+func (l *mapOrderProver) isPure(e ast.Expr) bool {
 	ok := true
 	ast.Inspect(e, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -32,9 +32,9 @@ func (l *orderProof) isPure(e ast.Expr) bool {
 		case *ast.UnaryExpr:
 			ok = ok && n.Op != token.ARROW
 		case *ast.CallExpr:
-			ok = ok && l.pureCall(n)
+			ok = ok && l.isPureCall(n)
 		case *ast.IndexExpr:
-			if isMap(l.c.pass.TypesInfo.TypeOf(n.X)) && !l.isKey(n.Index) {
+			if isMap(l.c.pass.TypesInfo.TypeOf(n.X)) && !l.isLoopKey(n.Index) {
 				l.readsMaps = true
 			}
 		case *ast.Ident:
@@ -45,7 +45,7 @@ func (l *orderProof) isPure(e ast.Expr) bool {
 	return ok
 }
 
-func (l *orderProof) recordRead(id *ast.Ident) {
+func (l *mapOrderProver) recordRead(id *ast.Ident) {
 	x, ok := l.c.pass.TypesInfo.Uses[id].(*types.Var)
 	if !ok {
 		return
@@ -56,7 +56,7 @@ func (l *orderProof) recordRead(id *ast.Ident) {
 	}
 }
 
-func (l *orderProof) pureCall(call *ast.CallExpr) bool {
+func (l *mapOrderProver) isPureCall(call *ast.CallExpr) bool {
 	info := l.c.pass.TypesInfo
 	if info.Types[call.Fun].IsType() {
 		return true // a conversion
@@ -80,7 +80,7 @@ func (l *orderProof) pureCall(call *ast.CallExpr) bool {
 }
 
 // asBuiltinCall returns e as a call of the named builtin, nil if it is not one.
-func (l *orderProof) asBuiltinCall(e ast.Expr, name string) *ast.CallExpr {
+func (l *mapOrderProver) asBuiltinCall(e ast.Expr, name string) *ast.CallExpr {
 	call, ok := ast.Unparen(e).(*ast.CallExpr)
 	if !ok {
 		return nil
@@ -95,19 +95,19 @@ func (l *orderProof) asBuiltinCall(e ast.Expr, name string) *ast.CallExpr {
 	return call
 }
 
-// ownElement reports whether e is m[k], where k is the loop's key and m a variable or a field.
-func (l *orderProof) ownElement(e ast.Expr) bool {
+// isElementAtLoopKey reports whether e is m[k], where k is the loop's key and m a variable or a field.
+func (l *mapOrderProver) isElementAtLoopKey(e ast.Expr) bool {
 	ix, ok := ast.Unparen(e).(*ast.IndexExpr)
-	return ok && isMap(l.c.pass.TypesInfo.TypeOf(ix.X)) && l.rootVariable(ix.X) != nil && l.isKey(ix.Index)
+	return ok && isMap(l.c.pass.TypesInfo.TypeOf(ix.X)) && l.rootVariable(ix.X) != nil && l.isLoopKey(ix.Index)
 }
 
-func (l *orderProof) isKey(e ast.Expr) bool {
+func (l *mapOrderProver) isLoopKey(e ast.Expr) bool {
 	x := l.asVariable(e)
 	return x != nil && x == l.key
 }
 
 // asVariable returns the variable that e names, nil if e is anything else.
-func (l *orderProof) asVariable(e ast.Expr) *types.Var {
+func (l *mapOrderProver) asVariable(e ast.Expr) *types.Var {
 	id, ok := ast.Unparen(e).(*ast.Ident)
 	if !ok {
 		return nil
@@ -117,7 +117,7 @@ func (l *orderProof) asVariable(e ast.Expr) *types.Var {
 }
 
 // assignTarget returns the variable x, or the field f of x.y.f, nil for anything else.
-func (l *orderProof) assignTarget(e ast.Expr) *types.Var {
+func (l *mapOrderProver) assignTarget(e ast.Expr) *types.Var {
 	if sel, ok := ast.Unparen(e).(*ast.SelectorExpr); ok {
 		return l.asVariable(sel.Sel)
 	}
@@ -125,7 +125,7 @@ func (l *orderProof) assignTarget(e ast.Expr) *types.Var {
 }
 
 // rootVariable returns x of x.y.f, nil if e is not such a chain.
-func (l *orderProof) rootVariable(e ast.Expr) *types.Var {
+func (l *mapOrderProver) rootVariable(e ast.Expr) *types.Var {
 	for {
 		sel, ok := ast.Unparen(e).(*ast.SelectorExpr)
 		if !ok {
@@ -139,13 +139,13 @@ func (l *orderProof) rootVariable(e ast.Expr) *types.Var {
 }
 
 // isLoopLocal reports whether x is declared inside the loop body.
-func (l *orderProof) isLoopLocal(x *types.Var) bool {
+func (l *mapOrderProver) isLoopLocal(x *types.Var) bool {
 	return l.body.Pos() <= x.Pos() && x.Pos() < l.body.End()
 }
 
-// constantKey returns a string that identifies the value of e, or "" if e is not constant. Package-level
+// constantIdentity returns a string that identifies the value of e, or "" if e is not constant. Package-level
 // variables count as constants, because functions return them only as sentinel errors.
-func (l *orderProof) constantKey(e ast.Expr) string {
+func (l *mapOrderProver) constantIdentity(e ast.Expr) string {
 	tv := l.c.pass.TypesInfo.Types[e]
 	switch {
 	case tv.Value != nil:
@@ -159,11 +159,11 @@ func (l *orderProof) constantKey(e ast.Expr) string {
 	return ""
 }
 
-func (l *orderProof) isInteger(e ast.Expr) bool { return l.basicInfo(e)&types.IsInteger != 0 }
+func (l *mapOrderProver) isInteger(e ast.Expr) bool { return l.basicInfo(e)&types.IsInteger != 0 }
 
-func (l *orderProof) isFloat(e ast.Expr) bool { return l.basicInfo(e)&types.IsFloat != 0 }
+func (l *mapOrderProver) isFloat(e ast.Expr) bool { return l.basicInfo(e)&types.IsFloat != 0 }
 
-func (l *orderProof) basicInfo(e ast.Expr) types.BasicInfo {
+func (l *mapOrderProver) basicInfo(e ast.Expr) types.BasicInfo {
 	t := l.c.pass.TypesInfo.TypeOf(e)
 	if t == nil {
 		return 0

@@ -44,8 +44,8 @@ type File struct {
 // Dir returns the file's directory, relative to the module root.
 func (f *File) Dir() string { return path.Dir(f.Path) }
 
-// Files parses every Go file under root, in path order, skipping testdata and hidden directories.
-func Files(root string) ([]*File, error) {
+// ParseGoFiles parses every Go file under root, in path order, skipping testdata and hidden directories.
+func ParseGoFiles(root string) ([]*File, error) {
 	var all []*File
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -66,7 +66,7 @@ func Files(root string) ([]*File, error) {
 		if err != nil {
 			return err
 		}
-		all = append(all, NewFile(filepath.ToSlash(rel), string(text)))
+		all = append(all, ParseFile(filepath.ToSlash(rel), string(text)))
 		return nil
 	})
 	if err != nil {
@@ -75,8 +75,8 @@ func Files(root string) ([]*File, error) {
 	return all, nil
 }
 
-// NewFile parses one file.
-func NewFile(name, text string) *File {
+// ParseFile parses one file.
+func ParseFile(name, text string) *File {
 	f := &File{Path: name, Text: text, Test: strings.HasSuffix(name, "_test.go"), Set: token.NewFileSet()}
 	syntax, err := parser.ParseFile(f.Set, name, text, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
@@ -87,8 +87,8 @@ func NewFile(name, text string) *File {
 	return f
 }
 
-// Sizes reports overlong files and lines, markers of unfinished work in core, and unnecessary exemptions.
-func Sizes(files []*File) []string {
+// CheckSizeLimits reports overlong files and lines, markers of unfinished work in core, and unnecessary exemptions.
+func CheckSizeLimits(files []*File) []string {
 	var problems []string
 	used := map[string]bool{}
 	for _, f := range files {

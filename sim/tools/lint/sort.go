@@ -14,9 +14,9 @@ var sorters = []string{
 	"slices.Sort", "slices.SortFunc", "slices.SortStableFunc",
 }
 
-// assignedSorted reports whether call is the right side of an assignment to a local variable that is then
+// assignedThenSorted reports whether call is the right side of an assignment to a local variable that is then
 // sorted before any other use.
-func (c *walker) assignedSorted(call *ast.CallExpr) bool {
+func (c *determinismChecker) assignedThenSorted(call *ast.CallExpr) bool {
 	s, ok := c.parents[call].(*ast.AssignStmt)
 	if !ok || len(s.Lhs) != 1 || len(s.Rhs) != 1 {
 		return false
@@ -26,12 +26,12 @@ func (c *walker) assignedSorted(call *ast.CallExpr) bool {
 		return false
 	}
 	x, ok := c.pass.TypesInfo.ObjectOf(id).(*types.Var)
-	return ok && c.sortedAfter(s, x)
+	return ok && c.isSortedBeforeUse(s, x)
 }
 
-// sortedAfter reports whether the slice x, filled in an unknown order by the statement at, is sorted before
+// isSortedBeforeUse reports whether the slice x, filled in an unknown order by the statement at, is sorted before
 // any use but len. The sort must be in the same function, and on every path.
-func (c *walker) sortedAfter(at ast.Stmt, x *types.Var) bool {
+func (c *determinismChecker) isSortedBeforeUse(at ast.Stmt, x *types.Var) bool {
 	fn := c.enclosingFunc(at)
 	if fn == nil || x.Pos() < fn.Pos() || x.Pos() >= fn.End() {
 		return false
@@ -68,7 +68,7 @@ func (c *walker) sortedAfter(at ast.Stmt, x *types.Var) bool {
 
 // firstSort returns the first statement after at that sorts x and that is on every path, nil if there is
 // none.
-func (c *walker) firstSort(fn ast.Node, at ast.Stmt, x *types.Var) ast.Stmt {
+func (c *determinismChecker) firstSort(fn ast.Node, at ast.Stmt, x *types.Var) ast.Stmt {
 	var first ast.Stmt
 	ast.Inspect(fn, func(n ast.Node) bool {
 		s, ok := n.(*ast.ExprStmt)
@@ -85,7 +85,7 @@ func (c *walker) firstSort(fn ast.Node, at ast.Stmt, x *types.Var) ast.Stmt {
 }
 
 // isSortOf reports whether s is a call that sorts x.
-func (c *walker) isSortOf(s *ast.ExprStmt, x *types.Var) bool {
+func (c *determinismChecker) isSortOf(s *ast.ExprStmt, x *types.Var) bool {
 	call, ok := s.X.(*ast.CallExpr)
 	if !ok || len(call.Args) == 0 {
 		return false
@@ -108,10 +108,10 @@ func (c *walker) isSortOf(s *ast.ExprStmt, x *types.Var) bool {
 
 // exposesOrder reports whether n may observe the order of x. Any use of x does, except len, a comparison with
 // nil and further appends. So does a jump, and a bare return if x is a named result.
-func (c *walker) exposesOrder(n ast.Node, fn ast.Node, x *types.Var) bool {
+func (c *determinismChecker) exposesOrder(n ast.Node, fn ast.Node, x *types.Var) bool {
 	switch n := n.(type) {
 	case *ast.ReturnStmt:
-		return len(n.Results) == 0 && c.isResult(fn, x)
+		return len(n.Results) == 0 && c.isNamedResult(fn, x)
 	case *ast.BranchStmt:
 		return n.Tok == token.GOTO || n.Label != nil
 	case *ast.Ident:
@@ -121,7 +121,7 @@ func (c *walker) exposesOrder(n ast.Node, fn ast.Node, x *types.Var) bool {
 }
 
 // ignoresOrder reports whether the use id of a slice does not depend on the order of its elements.
-func (c *walker) ignoresOrder(id *ast.Ident) bool {
+func (c *determinismChecker) ignoresOrder(id *ast.Ident) bool {
 	switch p := c.parents[id].(type) {
 	case *ast.BinaryExpr:
 		other := p.X
@@ -144,8 +144,8 @@ func (c *walker) ignoresOrder(id *ast.Ident) bool {
 	return false
 }
 
-// isResult reports whether x is a named result of fn.
-func (c *walker) isResult(fn ast.Node, x *types.Var) bool {
+// isNamedResult reports whether x is a named result of fn.
+func (c *determinismChecker) isNamedResult(fn ast.Node, x *types.Var) bool {
 	var t *ast.FuncType
 	switch fn := fn.(type) {
 	case *ast.FuncDecl:

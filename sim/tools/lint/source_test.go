@@ -9,7 +9,7 @@ import (
 
 func filesOf(t *testing.T) []*File {
 	t.Helper()
-	files, err := Files(rootOf(t))
+	files, err := ParseGoFiles(rootOf(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,14 +23,14 @@ func filesOf(t *testing.T) []*File {
 
 // TestDocs checks the comments of the tree.
 func TestDocs(t *testing.T) {
-	for _, fault := range Docs(filesOf(t)) {
+	for _, fault := range CheckDocComments(filesOf(t)) {
 		t.Error(fault)
 	}
 }
 
 // TestSizes checks the files and lines of the tree.
 func TestSizes(t *testing.T) {
-	for _, fault := range Sizes(filesOf(t)) {
+	for _, fault := range CheckSizeLimits(filesOf(t)) {
 		t.Error(fault)
 	}
 }
@@ -86,7 +86,7 @@ func Func() {}
 `
 	want := []string{"Good.Bare", "Good.Wrong", "Gen", "Gen.Of", "D", "Z", "Out", "Func"}
 	var got []string
-	for _, fault := range Docs([]*File{NewFile("core/p/p.go", src)}) {
+	for _, fault := range CheckDocComments([]*File{ParseFile("core/p/p.go", src)}) {
 		got = append(got, strings.Fields(strings.ReplaceAll(fault, ":", " "))[2])
 	}
 	if d := cmp.Diff(want, got); d != "" {
@@ -96,15 +96,15 @@ func Func() {}
 
 func TestDocsReportsMissingPackageComment(t *testing.T) {
 	files := []*File{
-		NewFile("core/a/a.go", "package a\n"),
-		NewFile("core/b/b.go", "package b\n"), NewFile("core/b/doc.go", "// Package b is here.\npackage b\n"),
-		NewFile("core/c/c.go", "// Package other is here.\npackage c\n"),
-		NewFile("core/d/d_test.go", "package d\n"),
-		NewFile("prod/cmd/m/main.go", "package main\n"),
+		ParseFile("core/a/a.go", "package a\n"),
+		ParseFile("core/b/b.go", "package b\n"), ParseFile("core/b/doc.go", "// Package b is here.\npackage b\n"),
+		ParseFile("core/c/c.go", "// Package other is here.\npackage c\n"),
+		ParseFile("core/d/d_test.go", "package d\n"),
+		ParseFile("prod/cmd/m/main.go", "package main\n"),
 	}
 	want := []string{"core/a", "core/c", "prod/cmd/m"}
 	var got []string
-	for _, fault := range Docs(files) {
+	for _, fault := range CheckDocComments(files) {
 		dir, _, _ := strings.Cut(fault, ":")
 		got = append(got, dir)
 	}
@@ -116,20 +116,20 @@ func TestDocsReportsMissingPackageComment(t *testing.T) {
 func TestSizesReportsViolations(t *testing.T) {
 	word := "TO" + "DO"
 	files := []*File{
-		NewFile("core/a/ok.go", "package a\n"+strings.Repeat("\n", FileLinesMax-1)),
-		NewFile("core/a/long.go", "package a\n"+strings.Repeat("\n", FileLinesMax)),
-		NewFile("core/a/wide.go", "package a\n\t// "+strings.Repeat("é", LineColumnsMax-7)+
+		ParseFile("core/a/ok.go", "package a\n"+strings.Repeat("\n", FileLinesMax-1)),
+		ParseFile("core/a/long.go", "package a\n"+strings.Repeat("\n", FileLinesMax)),
+		ParseFile("core/a/wide.go", "package a\n\t// "+strings.Repeat("é", LineColumnsMax-7)+
 			"\n\t// "+strings.Repeat("é", LineColumnsMax-6)+"\n"),
-		NewFile("core/a/todo.go", "package a\n\n// "+word+": later\n"),
-		NewFile("core/a/todo_test.go", "package a\n\n// "+word+": later\n"),
-		NewFile("prod/a/todo.go", "package a\n\n// "+word+": later\n"),
+		ParseFile("core/a/todo.go", "package a\n\n// "+word+": later\n"),
+		ParseFile("core/a/todo_test.go", "package a\n\n// "+word+": later\n"),
+		ParseFile("prod/a/todo.go", "package a\n\n// "+word+": later\n"),
 	}
 	want := []string{
 		"core/a/long.go: 801 lines, at most 800: split it by noun",
 		"core/a/todo.go:3: " + word + ": core holds finished work",
 		"core/a/wide.go:3: 121 columns, at most 120",
 	}
-	if d := cmp.Diff(want, Sizes(files)); d != "" {
+	if d := cmp.Diff(want, CheckSizeLimits(files)); d != "" {
 		t.Errorf("Sizes (-want +got):\n%s", d)
 	}
 }
@@ -139,9 +139,9 @@ func TestLongFuncs(t *testing.T) {
 		return "package a\n\nfunc F() {" + strings.Repeat("\n", lines-1) + "}\n"
 	}
 	files := []*File{
-		NewFile("core/a/short.go", body(CoreFuncMax)), NewFile("core/a/long.go", body(CoreFuncMax+1)),
-		NewFile("prod/a/short.go", body(FuncMax)), NewFile("prod/a/long.go", body(FuncMax+1)),
-		NewFile("core/a/long_test.go", body(FuncMax+1)),
+		ParseFile("core/a/short.go", body(CoreFuncMax)), ParseFile("core/a/long.go", body(CoreFuncMax+1)),
+		ParseFile("prod/a/short.go", body(FuncMax)), ParseFile("prod/a/long.go", body(FuncMax+1)),
+		ParseFile("core/a/long_test.go", body(FuncMax+1)),
 	}
 	want := []string{
 		" 101 lines (at most 100) prod/a/long.go:3 F",

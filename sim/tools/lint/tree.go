@@ -23,8 +23,8 @@ type Package struct {
 	Err         string   // the error from go list, or empty
 }
 
-// Root returns the root of the module that contains dir: the nearest directory with a go.mod.
-func Root(dir string) (string, error) {
+// FindModuleRoot returns the root of the module that contains dir: the nearest directory with a go.mod.
+func FindModuleRoot(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
@@ -39,9 +39,9 @@ func Root(dir string) (string, error) {
 	}
 }
 
-// List runs go list and returns every package of the module in root. A package that cannot be loaded has Err
+// ListPackages runs go list and returns every package of the module in root. A package that cannot be loaded has Err
 // set.
-func List(root string) ([]Package, error) {
+func ListPackages(root string) ([]Package, error) {
 	fields := "-json=ImportPath,Imports,TestImports,XTestImports,Error"
 	cmd := exec.Command("go", "list", "-e", fields, "./...")
 	cmd.Dir = root
@@ -51,11 +51,11 @@ func List(root string) ([]Package, error) {
 	if err != nil {
 		return nil, fmt.Errorf("go list ./... in %s: %w: %s", root, err, stderr.String())
 	}
-	return decodeList(strings.NewReader(string(out)))
+	return decodeGoList(strings.NewReader(string(out)))
 }
 
-// decodeList reads the stream of objects that go list -json prints.
-func decodeList(r io.Reader) ([]Package, error) {
+// decodeGoList reads the stream of objects that go list -json prints.
+func decodeGoList(r io.Reader) ([]Package, error) {
 	var all []Package
 	for dec := json.NewDecoder(r); ; {
 		var p struct {

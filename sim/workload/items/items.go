@@ -50,14 +50,15 @@ const requestTimeout = 30 * time.Second
 // errRefused means that the node was down, so the request was never sent.
 var errRefused = errors.New("connection refused")
 
-// doer sends the requests of an http.Client to one node.
-type doer struct {
+// nodeHTTPClient sends the requests of an http.Client to one node.
+type nodeHTTPClient struct {
 	c    *Config
 	node int
 }
 
-// Do implements client.Doer.
-func (d doer) Do(req *http.Request) (*http.Response, error) {
+// Do sends the request to the node over a simulated connection, with a longer timeout for polls. It returns
+// errRefused if the node is down.
+func (d nodeHTTPClient) Do(req *http.Request) (*http.Response, error) {
 	env, h, ok := d.c.Serve(d.node)
 	if !ok {
 		return nil, errRefused
@@ -81,10 +82,10 @@ func (d doer) Do(req *http.Request) (*http.Response, error) {
 // responseBody adapts a wire.Response to io.ReadCloser.
 type responseBody struct{ r *wire.Response }
 
-// Read implements io.Reader.
+// Read reads from the response body.
 func (b responseBody) Read(p []byte) (int, error) { return b.r.Body.Read(p) }
 
-// Close implements io.Closer.
+// Close ends the HTTP exchange. It always returns nil.
 func (b responseBody) Close() error { b.r.Close(); return nil }
 
 var _ io.ReadCloser = responseBody{}
@@ -100,8 +101,8 @@ type Step struct {
 	Pause  time.Duration
 }
 
-// Draw draws the operations of 2 to 6 clients, spread over a span.
-func Draw(r *rand.Rand, ops int, span time.Duration) (steps []Step) {
+// DrawSteps draws the operations of 2 to 6 clients, spread over a span.
+func DrawSteps(r *rand.Rand, ops int, span time.Duration) (steps []Step) {
 	clients := 2 + r.IntN(5)
 	each := ops / clients
 	for n := range each * clients {
@@ -111,7 +112,7 @@ func Draw(r *rand.Rand, ops int, span time.Duration) (steps []Step) {
 	return steps
 }
 
-// runner is the state of a run of the workload.
+// runner holds the configuration and the randomly drawn key space that all K2V clients of a run share.
 type runner struct {
 	Config
 	partitionKeys int
@@ -134,30 +135,32 @@ func newRunner(c Config) *runner {
 }
 
 func (r *runner) clientFor(node int) *client.Client {
-	return &client.Client{HTTP: doer{&r.Config, node % r.Nodes}, Endpoint: "http://k2v.test",
+	return &client.Client{HTTP: nodeHTTPClient{&r.Config, node % r.Nodes}, Endpoint: "http://k2v.test",
 		Bucket: r.Bucket,
 		Region: r.Region, Key: r.Key, Secret: r.Secret, Now: r.Env.Wall}
 }
 
-// Run is a running workload. Call Do, heal all faults, and call End, all from tasks of Config.Env.
-type Run struct {
+// Workload is a running K2V workload. Call RunClients, heal all faults, and call Verify, all from tasks of
+// Config.Env.
+type Workload struct {
 	r       *runner
 	pollers *rt.Group
 }
 
-// Start draws a workload, and starts the tasks that poll its ranges.
-func Start(c Config) *Run {
+// Start draws the key space of a workload, and starts one background range poller for each partition key.
+func Start(c Config) *Workload {
 	r := newRunner(c)
-	run := &Run{r, rt.NewGroup(c.Env, c.Env.Background())}
+	run := &Workload{r, rt.NewGroup(c.Env, c.Env.Background())}
 	c.History.Polled = map[string]crdt.Context{}
 	for pk := range r.partitionKeys {
-		run.pollers.Go("follower", func(context.Context) error { r.pollRange(pk); return nil })
+		run.pollers.Go("follower", func(context.Context) error { r.pollRangeUntilDone(pk); return nil })
 	}
 	return run
 }
 
-// Do runs the operations of the clients.
-func (run *Run) Do() {
+// RunClients runs each client's steps in its own task, and returns when all clients have finished or
+// Config.Until has passed.
+func (run *Workload) RunClients() {
 	r := run.r
 	g := rt.NewGroup(r.Env, r.Env.Background())
 	lines := map[int][]Step{}
@@ -166,7 +169,7 @@ func (run *Run) Do() {
 	}
 	for _, client := range slices.Sorted(maps.Keys(lines)) {
 		g.Go("item client", func(ctx context.Context) error {
-			w := worker{runner: r, seen: map[string]check.CausalContext{}}
+			w := simulatedClient{runner: r, seen: map[string]check.CausalContext{}}
 			for _, s := range lines[client] {
 				if r.Env.Sleep(ctx, s.Pause); r.Sched.Now() > r.Until {
 					break
@@ -181,9 +184,9 @@ func (run *Run) Do() {
 	}
 }
 
-// End must be called after all faults are healed. It reads every item through every node, stops the range
-// pollers and compares the index with the items.
-func (run *Run) End() (found []check.Violation, err error) {
+// Verify reads every item through every node, stops the range pollers and returns a violation if the K2V
+// index does not match the items. It must be called after all faults are healed.
+func (run *Workload) Verify() (found []check.Violation, err error) {
 	r := run.r
 	for range 2 { // these passes trigger read repair
 		r.readAll(func(int) int { return -1 })
@@ -218,12 +221,12 @@ func (r *runner) readAll(end func(node int) int) {
 	}
 }
 
-// itemName returns the key under which an item appears in histories.
-func itemName(pk, sk int) string { return fmt.Sprintf("pk%d/sk%d", pk, sk) }
+// historyKey returns the key under which an item appears in histories.
+func historyKey(pk, sk int) string { return fmt.Sprintf("pk%d/sk%d", pk, sk) }
 
 // readItem reads an item and records the result. end is the node's index for a final read, and -1 otherwise.
 func (r *runner) readItem(node, pk, sk, end int) check.CausalContext {
-	op := check.ItemOp{Key: itemName(pk, sk), Node: end + 1}
+	op := check.ItemOp{Key: historyKey(pk, sk), Node: end + 1}
 	i := r.History.Begin(r.Sched.Now(), op)
 	item, err := r.clientFor(node).Read(r.Env.Background(), fmt.Sprint("pk", pk), fmt.Sprint("sk", sk))
 	return r.recordRead(i, item, err)
@@ -247,12 +250,12 @@ func (r *runner) recordRead(i int, item client.Item, err error) (s check.CausalC
 	r.History.End(r.Sched.Now(), i, check.OK)
 	s.At = r.History.Ops[i].Return
 	r.History.Ops[i].Got = s
-	r.Sched.Fold("item read", uint64(i), uint64(len(s.Values)), 0)
+	r.Sched.AddToTrace("item read", uint64(i), uint64(len(s.Values)), 0)
 	return s
 }
 
-// pollRange polls a partition key until the run has finished and no changes remain.
-func (r *runner) pollRange(pk int) {
+// pollRangeUntilDone polls a partition key until the run has finished and no changes remain.
+func (r *runner) pollRangeUntilDone(pk int) {
 	polled, marker := r.History.Polled, ""
 	for n, over := pk, false; !over; n++ {
 		last := r.finishedAt > 0
@@ -290,9 +293,9 @@ func (r *runner) checkIndex() (found []check.Violation, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the index: %w", err)
 	}
-	var want []client.Partition
+	var want []client.PartitionCounts
 	for pk := range r.partitionKeys {
-		p := client.Partition{PK: fmt.Sprint("pk", pk)}
+		p := client.PartitionCounts{PK: fmt.Sprint("pk", pk)}
 		all, err := c.ReadBatch(ctx, []client.Search{{PK: p.PK, Tombstones: true}})
 		if err != nil {
 			return nil, fmt.Errorf("read partition %s: %w", p.PK, err)

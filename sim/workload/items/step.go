@@ -10,8 +10,8 @@ import (
 	"granary/sim/workload/wire"
 )
 
-// worker is the state of one simulated K2V client.
-type worker struct {
+// simulatedClient is the state of one simulated K2V client.
+type simulatedClient struct {
 	*runner
 	seen    map[string]check.CausalContext // causal context of the last token, by key
 	current Step
@@ -20,12 +20,12 @@ type worker struct {
 }
 
 // runStep draws and executes the action of one step.
-func (w *worker) runStep(s Step) {
+func (w *simulatedClient) runStep(s Step) {
 	w.current, w.values = s, 0
 	w.random = rand.New(rand.NewPCG(w.Seed^0x6974656d73, uint64(s.Client)<<32|uint64(s.Number)))
 	node := w.random.IntN(w.Nodes)
 	pk, sk := w.random.IntN(w.partitionKeys), w.random.IntN(w.sortKeys)
-	key := itemName(pk, sk)
+	key := historyKey(pk, sk)
 	action := w.random.IntN(12)
 	if w.shortLived && action < 4 && w.seen[key].Token != "" {
 		action = 7
@@ -34,12 +34,12 @@ func (w *worker) runStep(s Step) {
 	case 0, 1, 2, 3: // read, merge, write
 		seen := w.readItem(node, pk, sk, -1)
 		if seen.At > 0 {
-			w.seen[key] = w.writeItem(node, pk, sk, seen, w.nextValue())
+			w.seen[key] = w.writeItem(node, pk, sk, seen, w.nextUniqueValue())
 		}
 	case 4, 5: // write with the last token, from a read or a write
-		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], w.nextValue())
+		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], w.nextUniqueValue())
 	case 6: // blind write, without a token
-		w.seen[key] = w.writeItem(node, pk, sk, check.CausalContext{}, w.nextValue())
+		w.seen[key] = w.writeItem(node, pk, sk, check.CausalContext{}, w.nextUniqueValue())
 	case 7:
 		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], "")
 	case 8:
@@ -57,25 +57,25 @@ func (w *worker) runStep(s Step) {
 	}
 }
 
-// nextValue returns a value that no other write uses.
-func (w *worker) nextValue() string {
+// nextUniqueValue returns a value that no other write uses.
+func (w *simulatedClient) nextUniqueValue() string {
 	w.values++
 	return fmt.Sprintf("v%d.%d.%d", w.current.Client, w.current.Number, w.values)
 }
 
 // writeItem writes a value, or deletes the item if the value is empty. It returns the client's new causal
 // context.
-func (w *worker) writeItem(node, pk, sk int, from check.CausalContext, v string) check.CausalContext {
+func (w *simulatedClient) writeItem(node, pk, sk int, from check.CausalContext, v string) check.CausalContext {
 	conditional := w.current.Number%3 == 0
-	i := w.History.Begin(w.Sched.Now(), check.ItemOp{Write: true, Key: itemName(pk, sk), Value: v, From: from,
+	i := w.History.Begin(w.Sched.Now(), check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: v, From: from,
 		Conditional: conditional})
 	var value client.Value
 	if v != "" {
 		value = client.Value(v)
 	}
-	to, ctx, seen := w.clientFor(node), w.Env.Background(), client.Token(from.Token)
+	to, ctx, seen := w.clientFor(node), w.Env.Background(), client.CausalityToken(from.Token)
 	partition, sort := fmt.Sprint("pk", pk), fmt.Sprint("sk", sk)
-	var token client.Token
+	var token client.CausalityToken
 	var err error
 	if conditional {
 		condition := client.Condition{Absent: seen == "", Token: seen}
@@ -83,12 +83,12 @@ func (w *worker) writeItem(node, pk, sk int, from check.CausalContext, v string)
 	} else {
 		token, err = to.Insert(ctx, partition, sort, seen, value)
 	}
-	outcome := writeOutcome(err)
+	outcome := classifyWriteError(err)
 	w.History.End(w.Sched.Now(), i, outcome)
 	if conditional && from.Token == "" { // the write supersedes any deletions it finds
 		w.History.Ops[i].From = check.CausalContext{Deleted: true, At: w.History.Ops[i].Return}
 	}
-	w.Sched.Fold("item write", uint64(i), uint64(outcome), 0)
+	w.Sched.AddToTrace("item write", uint64(i), uint64(outcome), 0)
 	if outcome != check.OK || token == "" {
 		return check.CausalContext{}
 	}
@@ -100,8 +100,8 @@ func (w *worker) writeItem(node, pk, sk int, from check.CausalContext, v string)
 	return op.Got
 }
 
-// writeOutcome classifies the result of a write as acknowledged, failed or unknown.
-func writeOutcome(err error) check.Outcome {
+// classifyWriteError classifies the result of a write as acknowledged, failed or unknown.
+func classifyWriteError(err error) check.Outcome {
 	var refused *client.Error
 	var lost *wire.Error
 	switch {
@@ -116,17 +116,17 @@ func writeOutcome(err error) check.Outcome {
 }
 
 // insertBatch writes a random subset of a partition's items, each blindly or with its last token.
-func (w *worker) insertBatch(node, pk int) {
-	var list []client.Insertion
+func (w *simulatedClient) insertBatch(node, pk int) {
+	var list []client.BatchWrite
 	var ops []int
 	for sk := range w.sortKeys {
 		if w.random.IntN(2) == 0 {
 			continue
 		}
-		in := client.Insertion{PK: fmt.Sprint("pk", pk), SK: fmt.Sprint("sk", sk)}
-		op := check.ItemOp{Write: true, Key: itemName(pk, sk), Value: w.nextValue()}
+		in := client.BatchWrite{PK: fmt.Sprint("pk", pk), SK: fmt.Sprint("sk", sk)}
+		op := check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: w.nextUniqueValue()}
 		if seen, ok := w.seen[op.Key]; ok && seen.Token != "" && w.random.IntN(2) == 0 {
-			token := client.Token(seen.Token)
+			token := client.CausalityToken(seen.Token)
 			in.Token, op.From = &token, seen
 		}
 		in.Value = client.Value(op.Value)
@@ -135,41 +135,41 @@ func (w *worker) insertBatch(node, pk int) {
 	if len(list) == 0 {
 		return
 	}
-	outcome := writeOutcome(w.clientFor(node).InsertBatch(w.Env.Background(), list))
+	outcome := classifyWriteError(w.clientFor(node).InsertBatch(w.Env.Background(), list))
 	for _, i := range ops {
 		w.History.End(w.Sched.Now(), i, outcome)
 	}
 }
 
 // deleteBatch deletes one item or a whole partition with DeleteBatch, which takes no tokens.
-func (w *worker) deleteBatch(node, pk, sk int) {
+func (w *simulatedClient) deleteBatch(node, pk, sk int) {
 	from, to := 0, w.sortKeys
-	d := client.Deletion{PK: fmt.Sprint("pk", pk)}
+	d := client.DeleteRange{PK: fmt.Sprint("pk", pk)}
 	if w.random.IntN(2) == 0 {
 		from, to = sk, sk+1
 		d.Start, d.SingleItem = fmt.Sprint("sk", sk), true
 	}
 	var ops []int
 	for sk := from; sk < to; sk++ {
-		op := check.ItemOp{Write: true, Sweep: true, Key: itemName(pk, sk)}
+		op := check.ItemOp{Write: true, Sweep: true, Key: historyKey(pk, sk)}
 		ops = append(ops, w.History.Begin(w.Sched.Now(), op))
 	}
-	counts, err := w.clientFor(node).DeleteBatch(w.Env.Background(), []client.Deletion{d})
-	outcome, deleted := writeOutcome(err), 0
+	counts, err := w.clientFor(node).DeleteBatch(w.Env.Background(), []client.DeleteRange{d})
+	outcome, deleted := classifyWriteError(err), 0
 	if err == nil {
 		deleted = counts[0]
 	}
 	for _, i := range ops {
 		w.History.End(w.Sched.Now(), i, outcome)
 	}
-	w.Sched.Fold("item sweep", uint64(ops[0]), uint64(outcome), uint64(deleted))
+	w.Sched.AddToTrace("item sweep", uint64(ops[0]), uint64(outcome), uint64(deleted))
 }
 
 // readPartition reads all items of a partition with ReadBatch.
-func (w *worker) readPartition(node, pk int) {
+func (w *simulatedClient) readPartition(node, pk int) {
 	var ops []int
 	for sk := range w.sortKeys {
-		ops = append(ops, w.History.Begin(w.Sched.Now(), check.ItemOp{Key: itemName(pk, sk)}))
+		ops = append(ops, w.History.Begin(w.Sched.Now(), check.ItemOp{Key: historyKey(pk, sk)}))
 	}
 	found, err := w.clientFor(node).ReadBatch(w.Env.Background(),
 		[]client.Search{{PK: fmt.Sprint("pk", pk), Tombstones: true, Reverse: w.random.IntN(2) == 0}})
@@ -182,17 +182,17 @@ func (w *worker) readPartition(node, pk int) {
 				}
 			}
 		}
-		w.seen[itemName(pk, sk)] = w.recordRead(i, item, err)
+		w.seen[historyKey(pk, sk)] = w.recordRead(i, item, err)
 	}
 }
 
 // pollItem waits for a change to an item since the client's last token.
-func (w *worker) pollItem(node, pk, sk int) {
-	key := itemName(pk, sk)
+func (w *simulatedClient) pollItem(node, pk, sk int) {
+	key := historyKey(pk, sk)
 	from := w.seen[key]
 	i := w.History.Begin(w.Sched.Now(), check.ItemOp{Key: key, Poll: true, From: from})
 	item, err := w.clientFor(node).Poll(w.Env.Background(), fmt.Sprint("pk", pk), fmt.Sprint("sk", sk),
-		client.Token(from.Token), pollTimeout)
+		client.CausalityToken(from.Token), pollTimeout)
 	if errors.Is(err, client.ErrNotModified) {
 		w.History.Ops[i].NoChange = true
 		w.History.End(w.Sched.Now(), i, check.OK)

@@ -9,18 +9,18 @@ import (
 	"granary/sim/check"
 )
 
-// cache is a client's local copy of a mailbox. Like a real client, it fetches only changes (RFC 7162), so any
+// mailboxCache is a client's local copy of a mailbox. Like a real client, it fetches only changes (RFC 7162), so any
 // change that a server fails to report once is missed permanently.
-type cache struct {
+type mailboxCache struct {
 	validity uint32
 	next     mail.UID
 	modSeq   uint64
 	messages []mail.Message // sorted by UID
 }
 
-// update applies the changes that a client would fetch from a view: messages from its UIDNEXT on, and flags
+// fetchChanges applies the changes that a client would fetch from a view: messages from its UIDNEXT on, and flags
 // and expunges after its HIGHESTMODSEQ. It does nothing if both numbers are unchanged.
-func (c *cache) update(v *mail.View) {
+func (c *mailboxCache) fetchChanges(v *mail.View) {
 	if v.UIDNext == c.next && v.HighestModSeq == c.modSeq {
 		return
 	}
@@ -46,19 +46,19 @@ type recordedView struct {
 }
 
 // recordCache records a cache that was brought up to date with a final view.
-func (r *Run) recordCache(who string, c *cache, final recordedView) {
+func (r *Workload) recordCache(who string, c *mailboxCache, final recordedView) {
 	op := *final.MailOp
 	op.Kind, op.Who, op.Session, op.Messages = check.MailCache, who, 0, nil
 	r.beginOp(op, c.messages...)
 }
 
-// hopsMax is the number of later views to which a hypothetical client may switch.
+// hopsMax is the number of later mailbox views that checkHypotheticalClients tries as a client's second view.
 const hopsMax = 6
 
 // checkHypotheticalClients simulates clients that were not part of the run. Each starts from some recorded
 // view of the mailbox, optionally switches to another server, and then fetches the changes up to the final
 // view. The first cache that ends up wrong is recorded in the history.
-func (r *Run) checkHypotheticalClients(final recordedView) {
+func (r *Workload) checkHypotheticalClients(final recordedView) {
 	views := slices.DeleteFunc(slices.Clone(r.views), func(v recordedView) bool { return v.Box != final.Box })
 	same := func(a, b mail.Message) bool { return a.UID == b.UID && a.Flags == b.Flags }
 	for i, first := range views {
@@ -69,10 +69,10 @@ func (r *Run) checkHypotheticalClients(final recordedView) {
 			}
 		}
 		for _, second := range hops {
-			c := &cache{}
-			c.update(first.view)
-			c.update(second.view)
-			c.update(final.view)
+			c := &mailboxCache{}
+			c.fetchChanges(first.view)
+			c.fetchChanges(second.view)
+			c.fetchChanges(final.view)
 			if !slices.EqualFunc(c.messages, final.view.Messages.Slice(), same) {
 				a, b := slices.Index(r.History.Ops, first.MailOp), slices.Index(r.History.Ops, second.MailOp)
 				r.recordCache(fmt.Sprintf("a client of #%d and #%d", a, b), c, final)

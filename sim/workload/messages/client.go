@@ -20,13 +20,13 @@ const stepTimeout = 30 * time.Second
 // client is a simulated mail user agent. Its caches outlive its sessions.
 type client struct {
 	name    string
-	caches  map[string]*cache // by the name of the mailbox
-	session *session          // nil while disconnected
+	caches  map[string]*mailboxCache // by the name of the mailbox
+	session *session                 // nil while disconnected
 }
 
 // session is a client's connection to a server. Its commands run in a task of the server's node.
 type session struct {
-	*Run
+	*Workload
 	client *client
 	server *server
 	who    string
@@ -45,8 +45,8 @@ type session struct {
 var errDisconnected = errors.New("the connection ended")
 
 // newSession connects a client to a server.
-func (r *Run) newSession(c *client, at *server) *session {
-	s := &session{Run: r, client: c, server: at, who: c.name + "@" + at.env.Name(),
+func (r *Workload) newSession(c *client, at *server) *session {
+	s := &session{Workload: r, client: c, server: at, who: c.name + "@" + at.env.Name(),
 		work: rt.NewQueue[func()](at.env, 1)}
 	s.ctx, s.close = at.env.WithCancel(at.ctx)
 	at.env.Go("session", func() {
@@ -60,7 +60,7 @@ func (r *Run) newSession(c *client, at *server) *session {
 
 // callServer runs f in the client's session on the given server and waits for the result. The client
 // disconnects if that takes longer than limit.
-func (r *Run) callServer(c *client, at *server, limit time.Duration, f func(*session) error) error {
+func (r *Workload) callServer(c *client, at *server, limit time.Duration, f func(*session) error) error {
 	if at == nil {
 		return errDisconnected
 	}
@@ -89,13 +89,13 @@ func (s *session) login() (err error) {
 }
 
 func (s *session) logout() {
-	if s.unselect(); s.account != nil {
+	if s.closeMailbox(); s.account != nil {
 		s.account.Close()
 		s.account = nil
 	}
 }
 
-func (s *session) unselect() {
+func (s *session) closeMailbox() {
 	if s.box != nil {
 		s.unfollow()
 		s.box.Close()
@@ -109,10 +109,10 @@ func (s *session) fetchView(name string, stale bool) (v *mail.View, start check.
 	call, fresh := s.History.Tick(), true
 	switch {
 	case s.box == nil || s.info.Name != name:
-		s.unselect()
-		if s.box, s.info, err = s.account.Open(s.ctx, name); err == nil {
+		s.closeMailbox()
+		if s.box, s.info, err = s.account.OpenMailbox(s.ctx, name); err == nil {
 			s.id, v = int(call), s.box.View()
-			defer s.followViews(v)
+			defer s.recordLaterViews(v)
 		}
 	case stale:
 		v, fresh = s.box.View(), false
@@ -124,19 +124,19 @@ func (s *session) fetchView(name string, stale bool) (v *mail.View, start check.
 	}
 	start = s.newOp(check.MailView, s.info)
 	start.Call, start.Fresh = call, fresh
-	s.showView(start, v, s.id)
+	s.recordAndCacheView(start, v, s.id)
 	return v, start, nil
 }
 
-// followViews records every later view of the selected mailbox, because any of them could be shown to a
+// recordLaterViews records every later view of the selected mailbox, because any of them could be shown to a
 // client.
-func (s *session) followViews(v *mail.View) {
+func (s *session) recordLaterViews(v *mail.View) {
 	box, info := s.box, s.info
 	var ctx context.Context
 	ctx, s.unfollow = s.server.env.WithCancel(s.ctx)
 	s.server.env.Go("follow", func() {
 		for err := error(nil); ; {
-			if v, err = box.Wait(ctx, v); err != nil {
+			if v, err = box.WaitForChange(ctx, v); err != nil {
 				return
 			}
 			if !slices.ContainsFunc(s.views, func(old recordedView) bool { return old.view == v }) {
@@ -153,7 +153,7 @@ func (s *session) newOp(kind check.MailKind, box mail.MailboxInfo) check.MailOp 
 }
 
 // beginOp appends an operation on the given messages to the history.
-func (r *Run) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp {
+func (r *Workload) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp {
 	for _, m := range list {
 		op.Messages = append(op.Messages, check.MailMessage{UID: uint32(m.UID), Text: int(m.Size),
 			ModSeq: m.ModSeq, Flags: string(m.Flags)})
@@ -176,18 +176,18 @@ func (s *session) recordView(op check.MailOp, v *mail.View) {
 	s.views = append(s.views, recordedView{s.beginOp(op, v.Messages.Slice()...), v})
 }
 
-// showView records a view and updates the client's cache from it.
-func (s *session) showView(op check.MailOp, v *mail.View, session int) {
+// recordAndCacheView records a view and updates the client's cache from it.
+func (s *session) recordAndCacheView(op check.MailOp, v *mail.View, session int) {
 	op.Session = session
 	if s.recordView(op, v); s.ctx.Err() != nil {
 		return // the client has disconnected
 	}
 	c := s.client.caches[op.Name]
 	if c == nil || c.validity != op.Validity {
-		c = &cache{validity: op.Validity}
+		c = &mailboxCache{validity: op.Validity}
 		s.client.caches[op.Name] = c
 	}
-	c.update(v)
+	c.fetchChanges(v)
 }
 
 // pickMessages picks a few random messages of a view, usually among the newest, and occasionally all.
@@ -199,7 +199,7 @@ func pickMessages(r *rand.Rand, v *mail.View) (list []mail.Message, uids mail.UI
 	all, first := r.IntN(12) == 0, r.IntN(max(1, len(from)))
 	for i, m := range from {
 		if all || i == first || r.IntN(len(from)) == 0 {
-			list, uids = append(list, m), uids.AddVersion(m.UID)
+			list, uids = append(list, m), uids.Add(m.UID)
 		}
 	}
 	return list, uids

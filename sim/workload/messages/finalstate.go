@@ -13,14 +13,14 @@ import (
 	"granary/sim/world"
 )
 
-// End records the final state and returns all violations. All requests must succeed by now.
+// Verify records the final state and returns all violations. All requests must succeed by now.
 //
 //  1. Every server opens every mailbox and idles while one more message is delivered. It must then show the
 //     final state without an explicit synchronization.
 //  2. A freshly started server lists every mailbox and reads every message.
 //  3. Every client updates its caches once, and so do hypothetical clients; see checkHypotheticalClients.
 //  4. No disk may contain the user's data in plaintext.
-func (r *Run) End() ([]check.Violation, error) {
+func (r *Workload) Verify() ([]check.Violation, error) {
 	r.healed = true
 	if err := r.World.Do(phaseTimeout, r.verifyFinalState); err != nil {
 		return r.violations, err
@@ -28,7 +28,7 @@ func (r *Run) End() ([]check.Violation, error) {
 	return slices.Concat(r.violations, check.Mail(r.History), r.findPlaintext()), nil
 }
 
-func (r *Run) verifyFinalState(ctx context.Context) error {
+func (r *Workload) verifyFinalState(ctx context.Context) error {
 	if err := r.World.Env.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
@@ -55,19 +55,19 @@ func (r *Run) verifyFinalState(ctx context.Context) error {
 	})
 	if nodes := len(r.servers); err == nil {
 		err = together(len(boxes)*nodes, watcher,
-			func(s *session, i int) error { return s.watchMailbox(boxes[i/nodes].Name) })
+			func(s *session, i int) error { return s.recordViewAfterIdle(boxes[i/nodes].Name) })
 	}
 	if err == nil {
-		err = together(len(boxes), reader, func(s *session, i int) error { return s.readAll(boxes[i].Name) })
+		err = together(len(boxes), reader, func(s *session, i int) error { return s.verifyMailbox(boxes[i].Name) })
 	}
 	if err == nil {
-		err = together(len(r.clients), known, func(s *session, _ int) error { return s.catchUp(boxes) })
+		err = together(len(r.clients), known, func(s *session, _ int) error { return s.recordFinalCaches(boxes) })
 	}
 	return err
 }
 
-// watchMailbox opens a mailbox, idles, and then records the server's view as final.
-func (s *session) watchMailbox(name string) error {
+// recordViewAfterIdle opens a mailbox, idles, and then records the server's view as final.
+func (s *session) recordViewAfterIdle(name string) error {
 	if _, _, err := s.fetchView(name, false); err != nil {
 		return err
 	}
@@ -94,8 +94,9 @@ func (s *session) recordFinalView(name string, stale bool) (recordedView, error)
 	return v, nil
 }
 
-// readAll records a final view, and reads its messages.
-func (s *session) readAll(name string) error {
+// verifyMailbox records the final view of a mailbox in the history, and verifies the content of all its
+// messages.
+func (s *session) verifyMailbox(name string) error {
 	v, err := s.recordFinalView(name, false)
 	if err != nil {
 		return err
@@ -104,13 +105,13 @@ func (s *session) readAll(name string) error {
 	return s.verifyContent(v.view.Messages.Slice(), true)
 }
 
-// catchUp brings the client's caches of some mailboxes up to date, and records them.
-func (s *session) catchUp(boxes []mail.MailboxInfo) error {
+// recordFinalCaches brings the client's caches of some mailboxes up to date, and records them.
+func (s *session) recordFinalCaches(boxes []mail.MailboxInfo) error {
 	for _, box := range boxes {
 		if s.client.caches[box.Name] == nil {
 			continue
 		}
-		s.unselect() // the name may refer to a different mailbox by now
+		s.closeMailbox() // the name may refer to a different mailbox by now
 		v, err := s.recordFinalView(box.Name, false)
 		if err != nil {
 			return err
@@ -121,7 +122,7 @@ func (s *session) catchUp(boxes []mail.MailboxInfo) error {
 }
 
 // findPlaintext searches all disks for unencrypted user data.
-func (r *Run) findPlaintext() (all []check.Violation) {
+func (r *Workload) findPlaintext() (all []check.Violation) {
 	for _, m := range r.World.Machines {
 		for _, text := range []string{plaintextMarker, world.MailPassword} {
 			if m.ContainsText(text) {

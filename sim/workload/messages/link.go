@@ -16,7 +16,7 @@ import (
 // faultyLink is the HTTP client between a mail server and its node. It injects faults into individual
 // requests, because cluster-level faults rarely fall between two steps of a protocol.
 type faultyLink struct {
-	run  *Run
+	run  *Workload
 	from *server
 	to   outbound.Client
 }
@@ -66,7 +66,8 @@ func (l faultyLink) drawFault(r *http.Request) (requestFault, time.Duration) {
 	return none, 0
 }
 
-// Do implements client.Doer and outbound.Client.
+// Do forwards the request to the node, unless a randomly drawn fault delays it, loses it or its response,
+// alters a poll response, or crashes the mail server.
 func (l faultyLink) Do(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err = errors.Join(err, r.Body.Close(), l.from.ctx.Err()); err != nil {
@@ -88,7 +89,7 @@ func (l faultyLink) Do(r *http.Request) (*http.Response, error) {
 	case loseRequest:
 		return nil, errLink
 	case refusePoll:
-		return refusedPoll(), nil
+		return refusedPollResponse(), nil
 	case failEarly:
 		env.Go("late request", func() {
 			_ = env.Sleep(rt.Forever, delay)

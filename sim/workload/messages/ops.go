@@ -19,12 +19,12 @@ var flags = []string{mail.Seen, mail.Flagged, "$" + plaintextMarker}
 // idleDuration is the duration of an Idle step.
 const idleDuration = 3 * time.Second
 
-// execute runs one step in the session.
-func (s *session) execute(step Step) error {
+// executeStep runs one step in the session.
+func (s *session) executeStep(step Step) error {
 	r := rand.New(rand.NewPCG(s.World.Sched.Seed(), uint64(step.ID)))
 	switch step.Kind {
 	case Deliver:
-		return s.deliverMessage(drawText(r, step.ID, 0))
+		return s.deliverMessage(drawMessageSize(r, step.ID, 0))
 	case Logout:
 		s.logout()
 		return nil
@@ -36,13 +36,13 @@ func (s *session) execute(step Step) error {
 	case Append:
 		return s.appendMessages(r, step)
 	case Status:
-		return s.statusAll()
+		return s.recordAllViews()
 	case Create, Rename, Delete, Restore:
-		return s.manageMailboxes(step)
+		return s.executeMailboxStep(step)
 	}
 	err := s.executeSelected(r, step)
 	if errors.Is(err, mail.ErrNoMailbox) {
-		s.unselect()
+		s.closeMailbox()
 	}
 	return err
 }
@@ -64,7 +64,7 @@ func (s *session) executeSelected(r *rand.Rand, step Step) error {
 	case step.Kind == Store:
 		return s.storeFlags(r, op, list, uids)
 	case step.Kind == StoreIf:
-		return s.storeIf(op, list[0])
+		return s.toggleFlagIfUnchanged(op, list[0])
 	case step.Kind == Expunge:
 		op.Kind = check.MailExpunge
 		begun := s.beginOp(op, list...)
@@ -91,11 +91,11 @@ func drawFlags(r *rand.Rand) mail.Flags {
 
 func (s *session) appendMessages(r *rand.Rand, step Step) error {
 	var list []mail.Message
-	var news []mail.NewMessage
+	var news []mail.MessageToAppend
 	for k := range 1 + r.IntN(textsPerStep)*r.IntN(2) {
-		m := mail.Message{Size: uint32(drawText(r, step.ID, k)), Flags: drawFlags(r)}
+		m := mail.Message{Size: uint32(drawMessageSize(r, step.ID, k)), Flags: drawFlags(r)}
 		list = append(list, m)
-		news = append(news, mail.NewMessage{Bytes: messageContent(int(m.Size)), Flags: m.Flags})
+		news = append(news, mail.MessageToAppend{Bytes: messageContent(int(m.Size)), Flags: m.Flags})
 	}
 	return s.recordAdd(step.Box, list, func() (mail.MailboxInfo, []mail.UID, error) {
 		return s.account.Append(s.ctx, step.Box, news...)
@@ -132,8 +132,8 @@ func (s *session) copyOrMove(step Step, op check.MailOp, list []mail.Message) er
 	}))
 }
 
-// storeOp returns op as the history entry of a flag change.
-func storeOp(op check.MailOp, how mail.FlagOp, with mail.Flags) check.MailOp {
+// flagChangeOp returns op as the history entry of a flag change.
+func flagChangeOp(op check.MailOp, how mail.FlagOp, with mail.Flags) check.MailOp {
 	op.Kind, op.Set = check.MailStore, with.List()
 	switch how {
 	case mail.RemoveFlags:
@@ -146,23 +146,23 @@ func storeOp(op check.MailOp, how mail.FlagOp, with mail.Flags) check.MailOp {
 
 func (s *session) storeFlags(r *rand.Rand, op check.MailOp, list []mail.Message, uids mail.UIDSet) error {
 	how, with := []mail.FlagOp{mail.AddFlags, mail.RemoveFlags, mail.ReplaceFlags}[r.IntN(3)], drawFlags(r)
-	begun := s.beginOp(storeOp(op, how, with), list...)
-	v, err := s.box.Store(s.ctx, uids, how, with)
+	begun := s.beginOp(flagChangeOp(op, how, with), list...)
+	v, err := s.box.StoreFlags(s.ctx, uids, how, with)
 	if s.endOp(begun, err) == nil {
-		s.showView(s.newOp(check.MailView, s.info), v, s.id)
+		s.recordAndCacheView(s.newOp(check.MailView, s.info), v, s.id)
 	}
 	return err
 }
 
-// storeIf toggles a message's Flagged flag, provided that the message's ModSeq is unchanged.
-func (s *session) storeIf(op check.MailOp, m mail.Message) error {
+// toggleFlagIfUnchanged toggles a message's Flagged flag, provided that the message's ModSeq is unchanged.
+func (s *session) toggleFlagIfUnchanged(op check.MailOp, m mail.Message) error {
 	how := mail.AddFlags
 	if m.Flags.Has(mail.Flagged) {
 		how = mail.RemoveFlags
 	}
 	op.Conditional = true
-	begun := s.beginOp(storeOp(op, how, mail.Flagged), m)
-	v, modified, err := s.box.StoreIf(s.ctx, mail.UIDSet{}.AddVersion(m.UID), how, mail.Flagged, m.ModSeq)
+	begun := s.beginOp(flagChangeOp(op, how, mail.Flagged), m)
+	v, modified, err := s.box.StoreFlagsIfUnchanged(s.ctx, mail.UIDSet{}.Add(m.UID), how, mail.Flagged, m.ModSeq)
 	if err != nil {
 		return err
 	}
@@ -178,8 +178,8 @@ func (s *session) idleMailbox(v *mail.View) (err error) {
 	ctx, cancel := s.server.env.WithTimeout(s.ctx, idleDuration)
 	defer cancel()
 	for ctx.Err() == nil {
-		if v, err = s.box.Wait(ctx, v); err == nil {
-			s.showView(s.newOp(check.MailView, s.info), v, s.id)
+		if v, err = s.box.WaitForChange(ctx, v); err == nil {
+			s.recordAndCacheView(s.newOp(check.MailView, s.info), v, s.id)
 		} else if ctx.Err() == nil {
 			return err
 		}
@@ -187,21 +187,21 @@ func (s *session) idleMailbox(v *mail.View) (err error) {
 	return nil
 }
 
-// statusAll fetches and records a view of every mailbox.
-func (s *session) statusAll() error {
+// recordAllViews fetches and records a view of every mailbox.
+func (s *session) recordAllViews() error {
 	call := s.History.Tick()
 	boxes, err := s.listMailboxes()
 	if err != nil {
 		return err
 	}
-	views, err := s.account.Status(s.ctx, boxes)
+	views, err := s.account.SyncMailboxes(s.ctx, boxes)
 	if err != nil {
 		return err
 	}
 	for i, v := range views {
 		op := s.newOp(check.MailView, boxes[i])
 		op.Call, op.Fresh = call, true
-		s.showView(op, v, 0)
+		s.recordAndCacheView(op, v, 0)
 	}
 	return nil
 }
@@ -214,30 +214,30 @@ func (s *session) listMailboxes() ([]mail.MailboxInfo, error) {
 	}), err
 }
 
-// manageMailboxes creates, deletes or renames a mailbox, or restores deleted mail.
-func (s *session) manageMailboxes(step Step) (err error) {
+// executeMailboxStep creates, deletes or renames a mailbox, or restores deleted mail.
+func (s *session) executeMailboxStep(step Step) (err error) {
 	var op *check.MailOp
 	switch box := (mail.MailboxInfo{Name: step.Box}); {
 	case step.Kind == Create:
-		if box, err = s.account.Create(s.ctx, step.Box, ""); err == nil {
+		if box, err = s.account.CreateMailbox(s.ctx, step.Box, ""); err == nil {
 			op = s.beginOp(s.newOp(check.MailAdd, box))
 		}
 	case step.Kind == Delete:
 		op = s.beginOp(s.newOp(check.MailDelete, box))
-		err = s.account.Delete(s.ctx, step.Box)
+		err = s.account.DeleteMailbox(s.ctx, step.Box)
 	case step.Kind == Restore && s.lastDay > 0:
 		// not recorded, because mail deleted on earlier days can no longer be restored
-		_, err = s.account.Restore(s.ctx, time.Time{})
+		_, err = s.account.RestoreDeleted(s.ctx, time.Time{})
 		return err
 	case step.Kind == Restore:
 		op = s.beginOp(s.newOp(check.MailRestore, box))
-		_, err = s.account.Restore(s.ctx, time.Time{})
+		_, err = s.account.RestoreDeleted(s.ctx, time.Time{})
 	case step.Box == mail.Inbox:
 		op = s.beginOp(s.newOp(check.MailEmpty, s.inbox))
-		err = s.account.Rename(s.ctx, step.Box, step.To)
+		err = s.account.RenameMailbox(s.ctx, step.Box, step.To)
 	default:
 		op = s.beginOp(s.newOp(check.MailRename, box))
-		err = s.account.Rename(s.ctx, step.Box, step.To)
+		err = s.account.RenameMailbox(s.ctx, step.Box, step.To)
 	}
 	return s.endOp(op, err)
 }
@@ -255,7 +255,7 @@ func (s *session) verifyContent(list []mail.Message, fresh bool) error {
 	for i, m := range list {
 		var got bytes.Buffer
 		if err = mail.ErrNoMessage; summaries[i] != nil {
-			err = s.account.Read(s.ctx, summaries[i], 0, int64(m.Size), &got)
+			err = s.account.ReadMessage(s.ctx, summaries[i], 0, int64(m.Size), &got)
 		}
 		switch {
 		case err == nil && !bytes.Equal(got.Bytes(), messageContent(int(m.Size))):

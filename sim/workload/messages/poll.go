@@ -11,8 +11,8 @@ import (
 
 // This file lets faultyLink produce two K2V poll responses that small simulations almost never see.
 
-// refusedPoll returns the error response to a poll of a range with too many recent rows.
-func refusedPoll() *http.Response {
+// refusedPollResponse returns the error response to a poll of a range with too many recent rows.
+func refusedPollResponse() *http.Response {
 	return &http.Response{StatusCode: http.StatusBadRequest,
 		Body: io.NopCloser(strings.NewReader(`{"code":"InvalidRequest","message":"refused on purpose"}`))}
 }

@@ -16,7 +16,8 @@ import (
 	"granary/sim/world"
 )
 
-// Config describes a workload.
+// Config holds the cluster, the client steps and the request fault rate of a mail workload, and the history
+// in which it is recorded.
 type Config struct {
 	World   *world.World // the cluster must already be formed
 	Steps   []Step
@@ -24,9 +25,9 @@ type Config struct {
 	History *check.MailHistory
 }
 
-// Run is a running mail workload. Call Work for each of its Days, and End once all faults are healed. These
+// Workload is a running mail workload. Call Work for each of its Days, and End once all faults are healed. These
 // methods advance the simulation.
-type Run struct {
+type Workload struct {
 	Config
 	key        bucket.Key
 	inbox      mail.MailboxInfo
@@ -50,8 +51,8 @@ const (
 )
 
 // Start creates the mail user and returns the workload, ready for Work.
-func Start(c Config) (r *Run, err error) {
-	r = &Run{Config: c, servers: make([]*server, len(c.World.Machines)), healed: true}
+func Start(c Config) (r *Workload, err error) {
+	r = &Workload{Config: c, servers: make([]*server, len(c.World.Machines)), healed: true}
 	for _, s := range c.Steps {
 		for len(r.clients) <= s.Client {
 			r.clients = append(r.clients, newClient(fmt.Sprint("client ", len(r.clients))))
@@ -68,7 +69,7 @@ func Start(c Config) (r *Run, err error) {
 	return r, err
 }
 
-func newClient(name string) *client { return &client{name: name, caches: map[string]*cache{}} }
+func newClient(name string) *client { return &client{name: name, caches: map[string]*mailboxCache{}} }
 
 func (s *session) addUser() error {
 	defer s.close()
@@ -84,7 +85,7 @@ func (s *session) addUser() error {
 }
 
 // Days returns the days that have steps, ascending. Day 0 is always among them.
-func (r *Run) Days() []int {
+func (r *Workload) Days() []int {
 	days := []int{0}
 	for _, s := range r.Steps {
 		days = append(days, s.Day)
@@ -93,8 +94,9 @@ func (r *Run) Days() []int {
 	return slices.Compact(days)
 }
 
-// Work runs the steps of a day. Sessions stay open afterwards.
-func (r *Run) Work(day int) error {
+// RunDay runs the steps of one simulated day, with the clients in parallel, and advances the simulation until
+// they finish. Sessions stay open afterwards.
+func (r *Workload) RunDay(day int) error {
 	env, begun := r.World.Env, r.World.Sched.Now()
 	return r.World.Do(phaseTimeout, func(ctx context.Context) error {
 		n := len(r.clients)
@@ -114,11 +116,12 @@ func (r *Run) Work(day int) error {
 	})
 }
 
-// runStep has a client execute a step. The step may fail, but not permanently.
-func (r *Run) runStep(step Step) {
+// runStep executes a step in its client's session. Transient errors are ignored; a permanent error is
+// recorded as a violation.
+func (r *Workload) runStep(step Step) {
 	step.Limit = cmp.Or(step.Limit, stepTimeout)
 	_ = r.callServer(r.clients[step.Client], r.serverAt(step.Node), step.Limit, func(s *session) error {
-		err := s.execute(step)
+		err := s.executeStep(step)
 		s.server.env.Debug("mail step", "id", step.ID, "kind", step.Kind, "who", s.who, "error", err)
 		s.checkStepError(step, err)
 		return err

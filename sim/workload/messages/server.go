@@ -18,7 +18,7 @@ type server struct {
 }
 
 // serverAt returns a node's mail server, starting it if necessary, or nil if the node is down.
-func (r *Run) serverAt(node int) *server {
+func (r *Workload) serverAt(node int) *server {
 	node %= len(r.servers)
 	if r.World.Machines[node].Down() {
 		return nil
@@ -30,7 +30,7 @@ func (r *Run) serverAt(node int) *server {
 }
 
 // startServer starts a mail server with empty caches on a node.
-func (r *Run) startServer(node int) *server {
+func (r *Workload) startServer(node int) *server {
 	s := &server{env: r.World.Machines[node].Env}
 	s.ctx, s.crash = s.env.WithCancel(s.env.Background())
 	c := r.World.MailConfig(s.env, node, r.key)

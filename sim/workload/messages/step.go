@@ -59,9 +59,9 @@ var (
 // mail is kept.
 var laterDays = []int{9, 18}
 
-// Draw draws n steps of 3 to 6 clients, spread over a span. Each seed leaves out some kinds of steps. A
+// DrawSteps draws n steps of 3 to 6 clients, spread over a span. Each seed leaves out some kinds of steps. A
 // quarter of the seeds have more steps, days later.
-func Draw(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
+func DrawSteps(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
 	kinds := drawKinds(r)
 	at := make([]int, 3+r.IntN(4)) // the node of each client
 	for client := range at {
@@ -94,7 +94,7 @@ func Draw(r *rand.Rand, n, nodes int, span time.Duration) (steps []Step) {
 			at[s.Client] = r.IntN(nodes)
 		}
 		s.ID, s.Node = i, at[s.Client]
-		s.drawNames(r, slices.Contains(kinds, Create))
+		s.drawMailboxes(r, slices.Contains(kinds, Create))
 	}
 	return steps
 }
@@ -114,8 +114,8 @@ func drawKinds(r *rand.Rand) []Kind {
 	return kinds
 }
 
-// drawNames draws the mailboxes of a step. Most steps use INBOX, to provoke conflicts.
-func (s *Step) drawNames(r *rand.Rand, withVolatile bool) {
+// drawMailboxes draws the mailboxes of a step. Most steps use INBOX, to provoke conflicts.
+func (s *Step) drawMailboxes(r *rand.Rand, withVolatile bool) {
 	names := stableMailboxes
 	if withVolatile {
 		names = slices.Concat(stableMailboxes, volatileMailboxes)

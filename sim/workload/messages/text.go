@@ -15,9 +15,9 @@ const (
 	chunks       = 65      // strides in a message of more than one chunk
 )
 
-// drawText returns the size of a step's k-th message. Sizes are unique, so the sizes in a view identify the
+// drawMessageSize returns the size of a step's k-th message. Sizes are unique, so the sizes in a view identify the
 // contents of its messages.
-func drawText(r *rand.Rand, step, k int) int {
+func drawMessageSize(r *rand.Rand, step, k int) int {
 	size := textMin + step*textsPerStep + k
 	switch n := r.IntN(400); {
 	case n == 0:

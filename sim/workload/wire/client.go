@@ -88,12 +88,12 @@ func (c *Client) Do(server *sched.Env, h http.Handler, req Request, timeout time
 		x.sender.Go("send", func(context.Context) error { return x.sendBody() })
 	}
 	for {
-		g, err := x.down.nextSegment(x.ctx)
+		g, err := x.down.peekSegment(x.ctx)
 		if err == nil && g.head == nil {
 			err = ErrReset
 		}
 		if err != nil {
-			return nil, x.failWith(err)
+			return nil, x.closeWithError(err)
 		}
 		hd := g.head
 		x.down.popSegment()
@@ -105,7 +105,7 @@ func (c *Client) Do(server *sched.Env, h http.Handler, req Request, timeout time
 		}
 		x.proceed.Set(false, nil)
 		r := &Response{Status: hd.status, Header: canonicalHeader(hd.header), Length: hd.length, x: x}
-		r.Body = readerFunc(r.read)
+		r.Body = readerFunc(r.readBody)
 		x.remaining = hd.body
 		return r, nil
 	}
@@ -190,8 +190,8 @@ func (x *exchange) sendBody() error {
 	}
 }
 
-// failWith closes an exchange that got no response and returns the error for the caller.
-func (x *exchange) failWith(err error) error {
+// closeWithError closes an exchange that got no response and returns the error for the caller.
+func (x *exchange) closeWithError(err error) error {
 	x.close()
 	if errors.Is(err, context.Canceled) {
 		err = ErrReset
@@ -232,8 +232,8 @@ func (x *exchange) close() {
 	}
 }
 
-// read reads from the response body.
-func (r *Response) read(p []byte) (int, error) {
+// readBody reads from the response body.
+func (r *Response) readBody(p []byte) (int, error) {
 	x := r.x
 	if x.remaining == 0 {
 		x.done = true
@@ -272,8 +272,8 @@ func (r *Response) Close() {
 // RequestSent reports whether the client has sent the entire request.
 func (r *Response) RequestSent() bool { return r.x.requestSent }
 
-// serverRequest builds the http.Request that the handler receives.
-func (x *exchange) serverRequest(ctx context.Context) *http.Request {
+// newServerRequest builds the http.Request that the handler receives.
+func (x *exchange) newServerRequest(ctx context.Context) *http.Request {
 	u, err := url.ParseRequestURI(x.req.Target)
 	if err != nil {
 		rt.Break("wire: target %q: %v", x.req.Target, err)

@@ -26,11 +26,12 @@ type responseHead struct {
 	body   int64 // body bytes that follow; -1 means until the end of the stream
 }
 
-// runHandler runs the handler. It must be called in a task of the server.
+// runHandler serves the request with h, and then completes the response or, if h aborts, resets the
+// connection. It must be called in a task of the server.
 func (x *exchange) runHandler(h http.Handler) {
 	ctx, cancel := x.server.WithCancel(x.server.Background())
 	x.cancelRequest = cancel
-	x.request = x.serverRequest(ctx)
+	x.request = x.newServerRequest(ctx)
 	x.w = &responseWriter{x: x, header: http.Header{}, length: -1}
 	x.cancelIfDisconnected()
 	finished := false
@@ -131,7 +132,7 @@ func (b *requestBody) read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements io.Closer.
+// Close makes further reads of the request body fail. It panics if the handler has already returned.
 func (b *requestBody) Close() error {
 	if b.handlerDone {
 		panic("wire: the body was closed after ServeHTTP had returned")
@@ -157,7 +158,8 @@ func (b *requestBody) discardRest() {
 	}
 }
 
-// responseWriter implements http.ResponseWriter.
+// responseWriter is the http.ResponseWriter of a simulated connection. It panics on uses that would be bugs
+// under net/http.
 type responseWriter struct {
 	x           *exchange
 	header      http.Header
@@ -171,13 +173,13 @@ type responseWriter struct {
 	busy        bool
 }
 
-// Header implements http.ResponseWriter.
+// Header returns the response headers. It panics if the handler has already returned.
 func (w *responseWriter) Header() http.Header {
-	w.checkUsable()
+	w.panicIfMisused()
 	return w.header
 }
 
-func (w *responseWriter) checkUsable() {
+func (w *responseWriter) panicIfMisused() {
 	if w.handlerDone {
 		panic("wire: the ResponseWriter was used after ServeHTTP had returned")
 	}
@@ -186,9 +188,10 @@ func (w *responseWriter) checkUsable() {
 	}
 }
 
-// WriteHeader implements http.ResponseWriter.
+// WriteHeader sets the status and snapshots the headers; a 1xx status is sent immediately. It panics on an
+// invalid status, a second final status or a malformed Content-Length.
 func (w *responseWriter) WriteHeader(status int) {
-	w.checkUsable()
+	w.panicIfMisused()
 	if status < 100 || status > 999 {
 		panic("wire: invalid status " + strconv.Itoa(status))
 	}
@@ -209,14 +212,15 @@ func (w *responseWriter) WriteHeader(status int) {
 	}
 }
 
-// bodyAllowed reports whether the status has a body.
+// bodyAllowed reports whether HTTP permits a response body with the status that was set.
 func (w *responseWriter) bodyAllowed() bool {
 	return w.status >= 200 && w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
 
-// Write implements http.ResponseWriter.
+// Write sends p as part of the response body, blocking while the link's window is full. It rejects bytes
+// beyond Content-Length, and buffers a short body of unknown length so that its length can be sent.
 func (w *responseWriter) Write(p []byte) (int, error) {
-	w.checkUsable()
+	w.panicIfMisused()
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
@@ -239,7 +243,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	}
 	w.busy = true
 	defer func() { w.busy = false }()
-	w.flushHead(-1)
+	w.sendHeaders(-1)
 	n, err := w.x.down.write(rt.Forever, p)
 	if err != nil {
 		w.x.cancelRequest()
@@ -247,8 +251,8 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// flushHead sends the headers and any buffered bytes. bodyLength is the length of the body, or -1 if unknown.
-func (w *responseWriter) flushHead(bodyLength int64) {
+// sendHeaders sends the headers and any buffered bytes. bodyLength is the length of the body, or -1 if unknown.
+func (w *responseWriter) sendHeaders(bodyLength int64) {
 	if w.headSent {
 		return
 	}
@@ -273,28 +277,30 @@ func (w *responseWriter) flushHead(bodyLength int64) {
 	}
 }
 
-// Flush implements http.Flusher.
+// Flush sends the status, the headers and any buffered body bytes to the client.
 func (w *responseWriter) Flush() {
-	w.checkUsable()
+	w.panicIfMisused()
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
 	w.busy = true
 	defer func() { w.busy = false }()
-	w.flushHead(-1)
+	w.sendHeaders(-1)
 }
 
-// SetReadDeadline is called by http.ResponseController. The time is on the server's wall clock.
+// SetReadDeadline makes reads of the request body time out at t, by the server's wall clock. It is called by
+// http.ResponseController.
 func (w *responseWriter) SetReadDeadline(t time.Time) error {
-	w.checkUsable()
+	w.panicIfMisused()
 	w.x.up.readDeadline = w.virtualDeadline(t)
 	w.x.up.canRead.Unpark()
 	return nil
 }
 
-// SetWriteDeadline is called by http.ResponseController. The time is on the server's wall clock.
+// SetWriteDeadline makes blocked writes of the response time out at t, by the server's wall clock. It is
+// called by http.ResponseController.
 func (w *responseWriter) SetWriteDeadline(t time.Time) error {
-	w.checkUsable()
+	w.panicIfMisused()
 	w.x.down.writeDeadline = w.virtualDeadline(t)
 	w.x.down.canWrite.Unpark()
 	return nil
@@ -312,7 +318,7 @@ func (w *responseWriter) finishResponse() {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	}
-	w.flushHead(w.written)
+	w.sendHeaders(w.written)
 }
 
 var (

@@ -77,7 +77,7 @@ func (t *stream) pushSegment(g segment, n int) {
 func (t *stream) write(ctx context.Context, p []byte) (n int, err error) {
 	for n < len(p) {
 		for t.broken == nil && t.buffered >= t.window {
-			if err := t.waitUntil(ctx, t.canWrite, t.writeDeadline, 0); err != nil {
+			if err := t.parkUntil(ctx, t.canWrite, t.writeDeadline, 0); err != nil {
 				return n, err
 			}
 		}
@@ -103,8 +103,8 @@ func (t *stream) closeWith(err error) {
 	}
 }
 
-// nextSegment waits for the oldest segment to arrive and returns it without removing it.
-func (t *stream) nextSegment(ctx context.Context) (*segment, error) {
+// peekSegment waits for the oldest segment to arrive and returns it without removing it.
+func (t *stream) peekSegment(ctx context.Context) (*segment, error) {
 	for {
 		if t.broken != nil {
 			return nil, t.broken
@@ -117,7 +117,7 @@ func (t *stream) nextSegment(ctx context.Context) (*segment, error) {
 			}
 			arrives = g.at
 		}
-		if err := t.waitUntil(ctx, t.canRead, t.readDeadline, arrives); err != nil {
+		if err := t.parkUntil(ctx, t.canRead, t.readDeadline, arrives); err != nil {
 			return nil, err
 		}
 	}
@@ -128,7 +128,7 @@ func (t *stream) read(ctx context.Context, p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	g, err := t.nextSegment(ctx)
+	g, err := t.peekSegment(ctx)
 	switch {
 	case err != nil:
 		return 0, err
@@ -155,9 +155,9 @@ func (t *stream) popSegment() {
 	}
 }
 
-// waitUntil parks until w is unparked, the time at is reached or the deadline by passes. Zero disables either
+// parkUntil parks until w is unparked, the time at is reached or the deadline by passes. Zero disables either
 // time.
-func (t *stream) waitUntil(ctx context.Context, w rt.Waiter, by, at time.Duration) error {
+func (t *stream) parkUntil(ctx context.Context, w rt.Waiter, by, at time.Duration) error {
 	until := at
 	if by > 0 && (until == 0 || by < until) {
 		until = by

@@ -41,22 +41,23 @@ func main() {
 					s.exists <- *m.NumMessages
 				}
 			}}}))
-	check(s.Login(os.Getenv("ADDRESS"), os.Getenv("PASSWORD")).Wait())
+	panicOnError(s.Login(os.Getenv("ADDRESS"), os.Getenv("PASSWORD")).Wait())
 	if s.Caps().Has(imap.CapIMAP4rev2) {
 		must(s.Enable(imap.CapIMAP4rev2).Wait())
 	}
-	map[string]func(){"look": s.look, "change": s.change, "resync": s.resync, "idle": s.idle}[os.Args[1]]()
-	check(s.Logout().Wait())
+	map[string]func(){"look": s.inspectMailboxes, "change": s.modifyMailboxes, "resync": s.fetchChanges,
+		"idle": s.awaitDelivery}[os.Args[1]]()
+	panicOnError(s.Logout().Wait())
 }
 
-func check(err error) {
+func panicOnError(err error) {
 	if err != nil {
 		log.Panic(err)
 	}
 }
 
 func must[T any](value T, err error) T {
-	check(err)
+	panicOnError(err)
 	return value
 }
 
@@ -78,7 +79,7 @@ func (s session) selectInbox() *imap.SelectData {
 
 var everyUID = imap.UIDSet{{Start: 1}}
 
-func (s session) look() {
+func (s session) inspectMailboxes() {
 	var mailboxes []string
 	status := &imap.StatusOptions{NumMessages: true, NumUnseen: true, Size: true}
 	for _, m := range must(s.List("", "*", &imap.ListOptions{ReturnStatus: status}).Collect()) {
@@ -107,14 +108,14 @@ func (s session) look() {
 	}
 }
 
-func (s session) change() {
-	check(s.Create("Größen", nil).Wait())
+func (s session) modifyMailboxes() {
+	panicOnError(s.Create("Größen", nil).Wait())
 	var appends []*imapclient.AppendCommand
 	for i := range 20 {
 		text := fmt.Sprintf("Subject: Pipelined %d\r\n\r\nOne of many.\r\n", i)
 		a := s.Append("Größen", int64(len(text)), &imap.AppendOptions{Time: time.Unix(1740000000, 0)})
 		must(a.Write([]byte(text)))
-		check(a.Close())
+		panicOnError(a.Close())
 		appends = append(appends, a)
 	}
 	var uids []imap.UID
@@ -126,17 +127,17 @@ func (s session) change() {
 	add := func(f imap.Flag) *imap.StoreFlags {
 		return &imap.StoreFlags{Op: imap.StoreFlagsAdd, Silent: true, Flags: []imap.Flag{f}}
 	}
-	check(s.Store(imap.UIDSetNum(2, 4), add(imap.FlagAnswered), nil).Close())
+	panicOnError(s.Store(imap.UIDSetNum(2, 4), add(imap.FlagAnswered), nil).Close())
 	moved := must(s.Move(imap.UIDSetNum(7), "Archive").Wait())
 	printSection("moved", moved.SourceUIDs.String(), moved.DestUIDs.String())
-	check(s.Store(imap.UIDSetNum(8), add(imap.FlagDeleted), nil).Close())
+	panicOnError(s.Store(imap.UIDSetNum(8), add(imap.FlagDeleted), nil).Close())
 	printSection("expunged", must(s.UIDExpunge(imap.UIDSetNum(8)).Collect()))
-	check(os.WriteFile("cache.json", must(json.Marshal(s.selectInbox())), 0o600))
+	panicOnError(os.WriteFile("cache.json", must(json.Marshal(s.selectInbox())), 0o600))
 }
 
-func (s session) resync() {
+func (s session) fetchChanges() {
 	var before imap.SelectData
-	check(json.Unmarshal(must(os.ReadFile("cache.json")), &before))
+	panicOnError(json.Unmarshal(must(os.ReadFile("cache.json")), &before))
 	now := s.selectInbox()
 	if now.UIDValidity != before.UIDValidity || now.HighestModSeq <= before.HighestModSeq {
 		log.Panicf("SELECT returned %+v before, and %+v now", before, now)
@@ -148,18 +149,18 @@ func (s session) resync() {
 	}
 }
 
-func (s session) idle() {
+func (s session) awaitDelivery() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	s.selectInbox()
 	idle := must(s.Idle())
-	check(exec.CommandContext(ctx, os.Getenv("MAIN"), "swaks", "deliver", "Delivered during IDLE").Run())
+	panicOnError(exec.CommandContext(ctx, os.Getenv("MAIN"), "swaks", "deliver", "Delivered during IDLE").Run())
 	select {
 	case count := <-s.exists:
 		printSection("told during IDLE", count)
 	case <-ctx.Done():
 		log.Panic("no notification during IDLE")
 	}
-	check(idle.Close())
-	check(idle.Wait())
+	panicOnError(idle.Close())
+	panicOnError(idle.Wait())
 }

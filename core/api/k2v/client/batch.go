@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// Insertion is one write in a batch. A nil Value deletes the item.
-type Insertion struct {
-	PK    string `json:"pk"`
-	SK    string `json:"sk"`
-	Token *Token `json:"ct"`
-	Value Value  `json:"v"`
+// BatchWrite is one write in a batch. A nil Value deletes the item.
+type BatchWrite struct {
+	PK    string          `json:"pk"`
+	SK    string          `json:"sk"`
+	Token *CausalityToken `json:"ct"`
+	Value Value           `json:"v"`
 }
 
 // InsertBatch writes several values. It is not atomic: after an error, some of them may have been written.
-func (c *Client) InsertBatch(ctx context.Context, list []Insertion) error {
+func (c *Client) InsertBatch(ctx context.Context, list []BatchWrite) error {
 	return c.doJSON(ctx, "POST", "", nil, list, nil)
 }
 
@@ -43,9 +43,9 @@ type SearchResult struct {
 
 // itemJSON is the JSON representation of an item in a response.
 type itemJSON struct {
-	SK string  `json:"sk"`
-	CT Token   `json:"ct"`
-	V  []Value `json:"v"`
+	SK string         `json:"sk"`
+	CT CausalityToken `json:"ct"`
+	V  []Value        `json:"v"`
 }
 
 func toItems(list []itemJSON) []Item {
@@ -73,8 +73,8 @@ func (c *Client) ReadBatch(ctx context.Context, list []Search) ([]SearchResult, 
 	return out, nil
 }
 
-// Deletion selects a range of items of one partition key for DeleteBatch.
-type Deletion struct {
+// DeleteRange selects a range of items of one partition key for DeleteBatch.
+type DeleteRange struct {
 	PK         string `json:"partitionKey"`
 	Prefix     string `json:"prefix,omitempty"`
 	Start      string `json:"start,omitempty"`
@@ -82,9 +82,9 @@ type Deletion struct {
 	SingleItem bool   `json:"singleItem,omitempty"`
 }
 
-// DeleteBatch deletes the selected items and returns the number deleted for each Deletion. Concurrent writes
-// survive.
-func (c *Client) DeleteBatch(ctx context.Context, list []Deletion) ([]int, error) {
+// DeleteBatch deletes the selected items and returns the number deleted for each range. Values written
+// concurrently are not deleted.
+func (c *Client) DeleteBatch(ctx context.Context, list []DeleteRange) ([]int, error) {
 	var results []struct {
 		DeletedItems int `json:"deletedItems"`
 	}
@@ -98,8 +98,8 @@ func (c *Client) DeleteBatch(ctx context.Context, list []Deletion) ([]int, error
 	return out, nil
 }
 
-// Partition is an index entry: the item counts of one partition key.
-type Partition struct {
+// PartitionCounts is an index entry: the item counts of one partition key.
+type PartitionCounts struct {
 	PK        string `json:"pk"`
 	Entries   int64  `json:"entries"`   // live items
 	Conflicts int64  `json:"conflicts"` // items with concurrent values
@@ -107,16 +107,16 @@ type Partition struct {
 	Bytes     int64  `json:"bytes"`     // total size of the live values
 }
 
-// Index is one page of the partition key index. If More is set, NextStart is the first partition key of the
+// IndexPage is one page of the partition key index. If More is set, NextStart is the first partition key of the
 // next page.
-type Index struct {
-	Partitions []Partition `json:"partitionKeys"`
-	More       bool        `json:"more"`
-	NextStart  string      `json:"nextStart"`
+type IndexPage struct {
+	Partitions []PartitionCounts `json:"partitionKeys"`
+	More       bool              `json:"more"`
+	NextStart  string            `json:"nextStart"`
 }
 
 // ReadIndex lists partition keys. It uses only the Prefix, Start, End, Limit and Reverse fields of s.
-func (c *Client) ReadIndex(ctx context.Context, s Search) (page Index, err error) {
+func (c *Client) ReadIndex(ctx context.Context, s Search) (page IndexPage, err error) {
 	q := url.Values{}
 	for _, p := range []struct{ name, value string }{{"prefix", s.Prefix}, {"start", s.Start},
 		{"end", s.End}} {

@@ -19,8 +19,8 @@ import (
 	"granary/core/s3/auth"
 )
 
-// Doer sends HTTP requests. *http.Client implements it.
-type Doer interface {
+// HTTPDoer sends HTTP requests. *http.Client implements it.
+type HTTPDoer interface {
 	Do(*http.Request) (*http.Response, error)
 }
 
@@ -30,7 +30,7 @@ const responseMax = 256 << 20
 // Client sends K2V requests for one bucket. All fields are required, except that Key, Secret and Region may
 // be empty if HTTP signs the requests itself. It is safe for concurrent use if HTTP is.
 type Client struct {
-	HTTP     Doer
+	HTTP     HTTPDoer
 	Endpoint string // base URL, such as http://127.0.0.1:3904
 	Bucket   string
 	Region   string
@@ -40,9 +40,9 @@ type Client struct {
 	Now func() time.Time
 }
 
-// Token is an opaque causality token that identifies the values a client has read. It is empty if the client
+// CausalityToken is an opaque causality token that identifies the values a client has read. It is empty if the client
 // has read none.
-type Token string
+type CausalityToken string
 
 // Value is one of the concurrent values of an item. nil is a tombstone.
 type Value []byte
@@ -50,7 +50,7 @@ type Value []byte
 // Item is the result of reading an item. It has several Values if they were written concurrently.
 type Item struct {
 	SortKey string
-	Token   Token
+	Token   CausalityToken
 	Values  []Value
 }
 
@@ -61,7 +61,7 @@ type Error struct {
 	Message string `json:"message"`
 }
 
-// Error implements error.
+// Error returns the K2V error code, the HTTP status and the server's message.
 func (e *Error) Error() string { return fmt.Sprintf("k2v: %s (%d): %s", e.Code, e.Status, e.Message) }
 
 // Sentinel errors, for use with errors.Is.
@@ -89,9 +89,9 @@ type Response struct {
 	Body   []byte
 }
 
-// Raw signs and sends an arbitrary request. target is the escaped path and query. An HTTP error status is
+// DoRaw signs and sends an arbitrary request. target is the escaped path and query. An HTTP error status is
 // returned as a Response, not as an error.
-func (c *Client) Raw(ctx context.Context, method, target string, header http.Header, body []byte) (Response,
+func (c *Client) DoRaw(ctx context.Context, method, target string, header http.Header, body []byte) (Response,
 	error) {
 	u, err := url.Parse(strings.TrimSuffix(c.Endpoint, "/") + target)
 	if err != nil {
@@ -105,7 +105,7 @@ func (c *Client) Raw(ctx context.Context, method, target string, header http.Hea
 	if len(body) > 0 {
 		req.Body = io.NopCloser(bytes.NewReader(body))
 	}
-	signer := auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: k2v.Service,
+	signer := auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: k2v.SigningService,
 		PathTwice: true}
 	_, err = signer.Sign(&auth.Request{Method: method, Path: u.EscapedPath(), Query: u.RawQuery, Host: u.Host,
 		Header: header, ContentLength: req.ContentLength}, c.Now(),
@@ -137,7 +137,7 @@ func (c *Client) doRequest(ctx context.Context, method, pk string, query url.Val
 	if len(query) > 0 {
 		target += "?" + strings.ReplaceAll(query.Encode(), "+", "%20")
 	}
-	a, err := c.Raw(ctx, method, target, header, body)
+	a, err := c.DoRaw(ctx, method, target, header, body)
 	switch {
 	case err != nil:
 		return a, err
@@ -179,7 +179,7 @@ func (c *Client) getItem(ctx context.Context, pk string, query url.Values) (Item
 	if err != nil {
 		return Item{}, err
 	}
-	item := Item{SortKey: query.Get("sort_key"), Token: Token(a.Header.Get(k2v.TokenHeader))}
+	item := Item{SortKey: query.Get("sort_key"), Token: CausalityToken(a.Header.Get(k2v.CausalityTokenHeader))}
 	if err := json.Unmarshal(a.Body, &item.Values); err != nil {
 		return item, fmt.Errorf("k2v: cannot decode the response (is the server another version?): %w", err)
 	}
@@ -197,7 +197,7 @@ func (c *Client) Read(ctx context.Context, pk, sk string) (Item, error) {
 // token waits for the item to be created.
 //
 // Errors: ErrNotModified on timeout; *Error.
-func (c *Client) Poll(ctx context.Context, pk, sk string, token Token, wait time.Duration) (Item, error) {
+func (c *Client) Poll(ctx context.Context, pk, sk string, token CausalityToken, wait time.Duration) (Item, error) {
 	token = cmp.Or(token, emptyToken)
 	return c.getItem(ctx, pk, url.Values{"sort_key": {sk}, "causality_token": {string(token)},
 		"timeout": {formatSeconds(wait)}})
@@ -212,10 +212,10 @@ func formatSeconds(d time.Duration) string { return strconv.Itoa(int(d / time.Se
 // the new value's token, or an empty token if concurrent values remain.
 //
 // Errors: *Error. The write may have taken effect unless the error is an *Error with a status below 500.
-func (c *Client) Insert(ctx context.Context, pk, sk string, token Token, v Value) (Token, error) {
+func (c *Client) Insert(ctx context.Context, pk, sk string, token CausalityToken, v Value) (CausalityToken, error) {
 	header := http.Header{}
 	if token != "" {
-		header.Set(k2v.TokenHeader, string(token))
+		header.Set(k2v.CausalityTokenHeader, string(token))
 	}
 	return c.writeItem(ctx, pk, sk, header, v)
 }
@@ -225,7 +225,7 @@ type Condition struct {
 	// Absent requires that the item was never written or has only tombstones.
 	Absent bool
 	// Token requires that this token covers all current values of the item.
-	Token Token
+	Token CausalityToken
 	// Request is a random idempotency key that must be the same for all attempts of one write. A retry of a
 	// successful attempt then succeeds too. If it is empty, a retry may get ErrPrecondition because of the
 	// client's own write.
@@ -236,7 +236,7 @@ type Condition struct {
 // ErrPrecondition it returns the item's current token.
 //
 // Errors: ErrPrecondition; ErrNoSuchItem if the token's item no longer exists; the errors of Insert.
-func (c *Client) InsertIf(ctx context.Context, pk, sk string, condition Condition, v Value) (Token, error) {
+func (c *Client) InsertIf(ctx context.Context, pk, sk string, condition Condition, v Value) (CausalityToken, error) {
 	header := http.Header{}
 	if condition.Absent {
 		header.Set("If-None-Match", "*")
@@ -250,11 +250,11 @@ func (c *Client) InsertIf(ctx context.Context, pk, sk string, condition Conditio
 	return c.writeItem(ctx, pk, sk, header, v)
 }
 
-func (c *Client) writeItem(ctx context.Context, pk, sk string, header http.Header, v Value) (Token, error) {
+func (c *Client) writeItem(ctx context.Context, pk, sk string, header http.Header, v Value) (CausalityToken, error) {
 	method := "PUT"
 	if v == nil {
 		method = "DELETE"
 	}
 	a, err := c.doRequest(ctx, method, pk, url.Values{"sort_key": {sk}}, header, v)
-	return Token(a.Header.Get(k2v.TokenHeader)), err
+	return CausalityToken(a.Header.Get(k2v.CausalityTokenHeader)), err
 }

@@ -1,4 +1,4 @@
-// Package client is a Go client for the K2V API. It works over an *http.Client or any other [Doer], such as
+// Package client is a Go client for the K2V API. It works over an *http.Client or any other [HTTPDoer], such as
 // the simulator's.
 //
 // To update an item, a client sends the causality token that it received when reading. Values that other

@@ -10,7 +10,7 @@ import (
 // merge receives the current values, or none if the item was never written. A nil result deletes the item.
 //
 // Errors: the errors of Read and Insert.
-func (c *Client) Update(ctx context.Context, pk, sk string, merge func([]Value) Value) (Token, error) {
+func (c *Client) Update(ctx context.Context, pk, sk string, merge func([]Value) Value) (CausalityToken, error) {
 	item, err := c.Read(ctx, pk, sk)
 	if err != nil && !errors.Is(err, ErrNoSuchItem) {
 		return "", err

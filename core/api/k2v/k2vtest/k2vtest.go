@@ -26,11 +26,11 @@ import (
 )
 
 //go:embed testdata/answers.txt
-var story string
+var script string
 
-// World is the system under test: the K2V endpoint of one of three replicas, with a bucket named "bucket".
+// Fixture is the system under test: the K2V endpoint of one of three replicas, with a bucket named "bucket".
 // Reader has only read permission on the bucket, and Writer only write permission.
-type World struct {
+type Fixture struct {
 	Ctx    context.Context
 	Client *client.Client
 	Reader *client.Client
@@ -45,7 +45,7 @@ type World struct {
 	IsolateNode func()
 }
 
-// CreateKeys creates the access keys for World.Reader and World.Writer, and grants them their permissions.
+// CreateKeys creates the access keys for Fixture.Reader and Fixture.Writer, and grants them their permissions.
 func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer bucket.Key, err error) {
 	for _, k := range []struct {
 		name string
@@ -83,18 +83,18 @@ func SetCORS(ctx context.Context, s *bucket.Store, rules cors.Rules) error {
 // and "cors" followed by rules, are directives without a response. "$name." in a request expands to the token
 // or marker that a line "keep name" saved from an earlier response. A line "row names" lists the guarantees
 // that the block exercises. The expected response follows "=> ", with tokens and markers masked.
-func Run(t *testing.T, w World) string {
+func Run(t *testing.T, w Fixture) string {
 	t.Helper()
-	s := &runner{t: t, w: w, coverage: newCoverage(t)}
+	s := &suiteRunner{t: t, w: w, coverage: newCoverage(t)}
 	var transcript []string
-	for block := range strings.SplitSeq(strings.TrimSpace(story), "\n\n") {
+	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
 		got := s.runBlock(block)
 		if transcript = append(transcript, got); got != block {
 			t.Errorf("%s\n\ndiffers from the script, which has\n\n%s\n\nRun the test in sim/world with -update "+
 				"to rewrite it.", got, block)
 		}
 	}
-	for _, scene := range []func(*runner){checkKeyLimits, checkValueLimits, checkBatchLimits, checkPagination,
+	for _, scene := range []func(*suiteRunner){checkKeyLimits, checkValueLimits, checkBatchLimits, checkPagination,
 		checkWithoutQuorum} {
 		scene(s)
 	}
@@ -102,10 +102,10 @@ func Run(t *testing.T, w World) string {
 	return strings.Join(transcript, "\n\n") + "\n"
 }
 
-type runner struct {
+type suiteRunner struct {
 	t              *testing.T
-	w              World
-	coverage       *coverage
+	w              Fixture
+	coverage       *guaranteeCoverage
 	saved          []savedToken  // newest first
 	waitBackground func() string // waits for the block that runs concurrently
 }
@@ -114,7 +114,7 @@ type runner struct {
 type savedToken struct{ name, value string }
 
 // runBlock executes one block of the script and returns it with the actual response.
-func (s *runner) runBlock(text string) string {
+func (s *suiteRunner) runBlock(text string) string {
 	var requestLines []string
 	body, keep := []string(nil), ""
 	header := http.Header{}
@@ -169,7 +169,7 @@ func (s *runner) runBlock(text string) string {
 }
 
 // runDirective executes a "settle" or "cors" directive, and reports whether the line was one.
-func (s *runner) runDirective(line string) bool {
+func (s *suiteRunner) runDirective(line string) bool {
 	rules, isCORS := strings.CutPrefix(line, "cors ")
 	switch {
 	case line == "settle":
@@ -189,26 +189,26 @@ func (s *runner) runDirective(line string) bool {
 	return true
 }
 
-// sender sends a raw K2V request.
-type sender func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Response,
+// sendFunc sends a raw K2V request.
+type sendFunc func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Response,
 	error)
 
 // senderFor returns the sender that a request line selects, and the rest of the line.
-func (s *runner) senderFor(line string) (sender, string) {
+func (s *suiteRunner) senderFor(line string) (sendFunc, string) {
 	who, rest, _ := strings.Cut(line, " ")
 	switch who {
 	case "reader":
-		return s.w.Reader.Raw, rest
+		return s.w.Reader.DoRaw, rest
 	case "writer":
-		return s.w.Writer.Raw, rest
+		return s.w.Writer.DoRaw, rest
 	case "unsigned":
 		return s.sendUnsigned, rest
 	}
-	return s.w.Client.Raw, line
+	return s.w.Client.DoRaw, line
 }
 
 // sendUnsigned sends a request without a signature, as a browser does for a CORS preflight.
-func (s *runner) sendUnsigned(ctx context.Context, method, target string, header http.Header, _ []byte) (
+func (s *suiteRunner) sendUnsigned(ctx context.Context, method, target string, header http.Header, _ []byte) (
 	client.Response, error) {
 	u, err := url.Parse(s.w.Client.Endpoint + target)
 	if err != nil {
@@ -229,12 +229,12 @@ var (
 	errorPath = regexp.MustCompile(`"region":"[^"]*"`)
 )
 
-func (s *runner) sendRequest(send sender, method, target string, header http.Header, body, keep string) string {
+func (s *suiteRunner) sendRequest(send sendFunc, method, target string, header http.Header, body, keep string) string {
 	a, err := send(s.w.Ctx, method, target, header, []byte(body))
 	if err != nil {
 		return "\n=> " + err.Error()
 	}
-	token := a.Header.Get(k2v.TokenHeader)
+	token := a.Header.Get(k2v.CausalityTokenHeader)
 	text := string(a.Body)
 	if keep != "" {
 		k := savedToken{keep, token}

@@ -12,7 +12,7 @@ import (
 )
 
 // expectError checks that a request failed with the given status, code and message text.
-func (s *runner) expectError(what string, status int, code, text string, err error) {
+func (s *suiteRunner) expectError(what string, status int, code, text string, err error) {
 	s.t.Helper()
 	var e *client.Error
 	if !errors.As(err, &e) || e.Status != status || e.Code != code || !strings.Contains(e.Message, text) {
@@ -21,19 +21,19 @@ func (s *runner) expectError(what string, status int, code, text string, err err
 }
 
 // expectSuccess checks that a request succeeded.
-func (s *runner) expectSuccess(what string, err error) {
+func (s *suiteRunner) expectSuccess(what string, err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Errorf("%s: %v", what, err)
 	}
 }
 
-func singleInsertion(pk, sk string, v client.Value) []client.Insertion {
-	return []client.Insertion{{PK: pk, SK: sk, Value: v}}
+func singleInsertion(pk, sk string, v client.Value) []client.BatchWrite {
+	return []client.BatchWrite{{PK: pk, SK: sk, Value: v}}
 }
 
 // checkKeyLimits checks that keys of the maximum length work, and that every operation rejects longer keys.
-func checkKeyLimits(s *runner) {
+func checkKeyLimits(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	most, over, x := strings.Repeat("k", 1024), strings.Repeat("k", 1025), client.Value("x")
 	_, err := c.Insert(ctx, most, most, "", x)
@@ -43,7 +43,7 @@ func checkKeyLimits(s *runner) {
 		s.t.Errorf("under the longest keys: %q, %v", item.Values, err)
 	}
 	search := func(q client.Search) error { _, err := c.ReadBatch(ctx, []client.Search{q}); return err }
-	remove := func(q client.Deletion) error { _, err := c.DeleteBatch(ctx, []client.Deletion{q}); return err }
+	remove := func(q client.DeleteRange) error { _, err := c.DeleteBatch(ctx, []client.DeleteRange{q}); return err }
 	list := func(q client.Search) error { _, err := c.ReadIndex(ctx, q); return err }
 	follow := func(q client.Search) error { _, err := c.PollRange(ctx, q, "", time.Second); return err }
 	insert := func(pk, sk string, v client.Value) error { _, err := c.Insert(ctx, pk, sk, "", v); return err }
@@ -68,9 +68,9 @@ func checkKeyLimits(s *runner) {
 		{"ReadBatch", "[0].prefix", search(client.Search{PK: "a", Prefix: over})},
 		{"ReadBatch", "[0].start", search(client.Search{PK: "a", Start: over, SingleItem: true})},
 		{"ReadBatch", "[0].end", search(client.Search{PK: "a", End: over})},
-		{"DeleteBatch", "[0].partitionKey", remove(client.Deletion{PK: over})},
-		{"DeleteBatch", "[0].prefix", remove(client.Deletion{PK: "a", Prefix: over})},
-		{"DeleteBatch", "[0].start", remove(client.Deletion{PK: "a", Start: over, SingleItem: true})},
+		{"DeleteBatch", "[0].partitionKey", remove(client.DeleteRange{PK: over})},
+		{"DeleteBatch", "[0].prefix", remove(client.DeleteRange{PK: "a", Prefix: over})},
+		{"DeleteBatch", "[0].start", remove(client.DeleteRange{PK: "a", Start: over, SingleItem: true})},
 		{"PollRange", "partition key", follow(client.Search{PK: over})},
 		{"PollRange", "prefix", follow(client.Search{PK: "a", Prefix: over})},
 	} {
@@ -81,11 +81,11 @@ func checkKeyLimits(s *runner) {
 
 // checkValueLimits checks that a value of the maximum size works, and that larger values and writes that
 // overfill an item are rejected.
-func checkValueLimits(s *runner) {
+func checkValueLimits(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	over := make(client.Value, 1<<20+1)
 	most := over[1:]
-	insert := func(token client.Token, v client.Value) error {
+	insert := func(token client.CausalityToken, v client.Value) error {
 		_, err := c.Insert(ctx, "limits", "big", token, v)
 		return err
 	}
@@ -114,7 +114,7 @@ func checkValueLimits(s *runner) {
 	_, err = c.ReadBatch(ctx, again)
 	s.expectError("searches that find 65 MiB", 400, "InvalidRequest", "exceed 67108864 bytes", err)
 	s.coverage.markCovered("limit/answer")
-	var many []client.Insertion
+	var many []client.BatchWrite
 	for i := range 1001 {
 		many = append(many, singleInsertion("limits", "many", client.Value(fmt.Sprint(i)))...)
 	}
@@ -125,13 +125,13 @@ func checkValueLimits(s *runner) {
 
 // checkBatchLimits checks the limits on the length of each kind of batch, on the request body and on poll
 // markers.
-func checkBatchLimits(s *runner) {
+func checkBatchLimits(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const over = 10_001
-	insertions, searches, deletions := make([]client.Insertion, over), make([]client.Search, over),
-		make([]client.Deletion, over)
+	insertions, searches, deletions := make([]client.BatchWrite, over), make([]client.Search, over),
+		make([]client.DeleteRange, over)
 	for i := range over {
-		insertions[i] = client.Insertion{PK: "nothing", SK: fmt.Sprint(i), Value: client.Value("x")}
+		insertions[i] = client.BatchWrite{PK: "nothing", SK: fmt.Sprint(i), Value: client.Value("x")}
 		searches[i].PK, deletions[i].PK = "nothing", "nothing"
 	}
 	s.expectError("an InsertBatch of 10,001", 400, "InvalidRequest", "more than 10000 writes",
@@ -146,7 +146,7 @@ func checkBatchLimits(s *runner) {
 	}
 	// The server responds before the body is sent.
 	header := http.Header{"Expect": {"100-continue"}}
-	a, err := c.Raw(ctx, "POST", "/bucket", header, make([]byte, 32<<20+1))
+	a, err := c.DoRaw(ctx, "POST", "/bucket", header, make([]byte, 32<<20+1))
 	if err != nil || a.Status != 400 || !strings.Contains(string(a.Body), "body: more than 33554432 bytes") {
 		s.t.Errorf("a body of 32 MiB and a byte: %d %s, %v", a.Status, a.Body, err)
 	}
@@ -158,17 +158,17 @@ func checkBatchLimits(s *runner) {
 
 // checkPagination checks that a batch of the maximum size works, and that its items and the index can be read
 // page by page. A client that began polling the partition before the batch receives all the items.
-func checkPagination(s *runner) {
+func checkPagination(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const most, page = 10_000, 1500
 	before, err := c.PollRange(ctx, client.Search{PK: "pages"}, "", time.Second)
 	s.expectSuccess("a marker for an empty partition", err)
-	items, keys := make([]client.Insertion, most), make([]client.Insertion, page+1)
+	items, keys := make([]client.BatchWrite, most), make([]client.BatchWrite, page+1)
 	for i := range items {
-		items[i] = client.Insertion{PK: "pages", SK: fmt.Sprintf("%05d", i), Value: client.Value("x")}
+		items[i] = client.BatchWrite{PK: "pages", SK: fmt.Sprintf("%05d", i), Value: client.Value("x")}
 	}
 	for i := range keys {
-		keys[i] = client.Insertion{PK: fmt.Sprintf("pages/%05d", i), SK: "x", Value: client.Value("x")}
+		keys[i] = client.BatchWrite{PK: fmt.Sprintf("pages/%05d", i), SK: "x", Value: client.Value("x")}
 	}
 	s.expectSuccess("a batch of 10,000", c.InsertBatch(ctx, items))
 	s.coverage.markCovered("limit/batch")
@@ -212,7 +212,7 @@ func checkPagination(s *runner) {
 }
 
 // checkLargePages checks that a search without a limit stops at 8 MiB and returns the start of the next page.
-func checkLargePages(s *runner) {
+func checkLargePages(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const most = 12
 	for i := range most {
@@ -235,7 +235,7 @@ func checkLargePages(s *runner) {
 
 // checkWithoutQuorum checks that every operation fails with the appropriate error when the other replicas are
 // unreachable.
-func checkWithoutQuorum(s *runner) {
+func checkWithoutQuorum(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	token, err := c.Insert(ctx, "alone", "a", "", client.Value("x"))
 	s.expectSuccess("an item", err)
@@ -266,7 +266,7 @@ func checkWithoutQuorum(s *runner) {
 				singleInsertion("else", "d", nil)...))
 		}, nil},
 		{"DeleteBatch", "write", func() error {
-			_, err := c.DeleteBatch(ctx, []client.Deletion{{PK: "alone"}})
+			_, err := c.DeleteBatch(ctx, []client.DeleteRange{{PK: "alone"}})
 			return err
 		}, nil},
 		{"PollItem", "poll", func() error {

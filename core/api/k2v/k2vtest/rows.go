@@ -10,15 +10,15 @@ import (
 //go:embed testdata/rows.txt
 var rowsFile string
 
-// coverage tracks which of the named guarantees in rows.txt have been exercised.
-type coverage struct {
+// guaranteeCoverage tracks which of the named guarantees in rows.txt have been exercised.
+type guaranteeCoverage struct {
 	t       *testing.T
 	names   []string
 	covered map[string]bool
 }
 
-func newCoverage(t *testing.T) *coverage {
-	r := &coverage{t: t, covered: map[string]bool{}}
+func newCoverage(t *testing.T) *guaranteeCoverage {
+	r := &guaranteeCoverage{t: t, covered: map[string]bool{}}
 	for line := range strings.Lines(rowsFile) {
 		if name, text, ok := strings.Cut(strings.TrimSpace(line), " "); ok && name != "#" {
 			if _, twice := r.covered[name]; twice || strings.TrimSpace(text) == "" {
@@ -31,7 +31,7 @@ func newCoverage(t *testing.T) *coverage {
 }
 
 // markCovered records that the named guarantees are exercised.
-func (r *coverage) markCovered(names ...string) {
+func (r *guaranteeCoverage) markCovered(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
 		if _, ok := r.covered[name]; !ok {
@@ -42,7 +42,7 @@ func (r *coverage) markCovered(names ...string) {
 }
 
 // reportUncovered fails the test for each guarantee that was not exercised.
-func (r *coverage) reportUncovered() {
+func (r *guaranteeCoverage) reportUncovered() {
 	for _, name := range r.names {
 		if !r.covered[name] {
 			r.t.Errorf("row %s of rows.txt has no test", name)

@@ -1,5 +1,5 @@
 // Package crdttest checks that a type obeys the lattice laws of package crdt. The tests of every row type
-// pass a generator to Laws.
+// pass a generator to CheckLaws.
 package crdttest
 
 import (
@@ -13,22 +13,22 @@ import (
 	"granary/core/lib/crdt"
 )
 
-// Laws checks that T is a lattice, using values drawn from gen. Join must be commutative, associative,
+// CheckLaws checks that T is a lattice, using values drawn from gen. Join must be commutative, associative,
 // idempotent and monotone, and must not modify its operands. The zero value must be the bottom element. Equal
 // values must have equal encodings that decode to equal values.
 //
-// Like replicas, Laws compares values by their encoding. gen should often produce colliding values, with
+// Like replicas, CheckLaws compares values by their encoding. gen should often produce colliding values, with
 // equal keys or equal timestamps, and should produce nil for an empty slice, as decoding does.
-func Laws[T crdt.Lattice[T]](t *testing.T, gen *rapid.Generator[T]) {
+func CheckLaws[T crdt.Lattice[T]](t *testing.T, gen *rapid.Generator[T]) {
 	t.Helper()
 	rapid.Check(t, func(t *rapid.T) {
-		Check(t, gen.Draw(t, "a"), gen.Draw(t, "b"), gen.Draw(t, "c"))
+		CheckLawsOn(t, gen.Draw(t, "a"), gen.Draw(t, "b"), gen.Draw(t, "c"))
 	})
 }
 
-// Check checks the lattice laws on three values. t may be a testing.T, a rapid.T, or a fake that records
+// CheckLawsOn checks the lattice laws on three values. t may be a testing.T, a rapid.T, or a fake that records
 // failures.
-func Check[T crdt.Lattice[T]](t Reporter, a, b, c T) {
+func CheckLawsOn[T crdt.Lattice[T]](t Reporter, a, b, c T) {
 	t.Helper()
 	l := lawChecker[T]{t}
 	before := [][]byte{l.mustEncode(a), l.mustEncode(b), l.mustEncode(c)}
@@ -51,7 +51,7 @@ func Check[T crdt.Lattice[T]](t Reporter, a, b, c T) {
 	l.checkRoundTrip(ab)
 }
 
-// Reporter is the subset of testing.T that Check uses.
+// Reporter is the subset of testing.T that CheckLawsOn uses.
 type Reporter interface {
 	Helper()
 	Errorf(format string, args ...any)

@@ -45,10 +45,10 @@ func TestCheckDetectsBrokenLattices(t *testing.T) {
 			t.Errorf("%s: want a fault with %q, got:\n%s", name, want, all)
 		}
 	}
-	check("first", "commutative", func(r Reporter) { Check(r, first{1}, first{2}, first{3}) })
-	check("sum", "idempotent", func(r Reporter) { Check(r, sum{1}, sum{2}, sum{3}) })
+	check("first", "commutative", func(r Reporter) { CheckLawsOn(r, first{1}, first{2}, first{3}) })
+	check("sum", "idempotent", func(r Reporter) { CheckLawsOn(r, sum{1}, sum{2}, sum{3}) })
 	check("vandal", "changed operand", func(r Reporter) {
-		Check(r, vandal{[]uint64{1}}, vandal{[]uint64{2}}, vandal{[]uint64{3}})
+		CheckLawsOn(r, vandal{[]uint64{1}}, vandal{[]uint64{2}}, vandal{[]uint64{3}})
 	})
-	check("private", "decoded", func(r Reporter) { Check(r, private{1}, private{2}, private{3}) })
+	check("private", "decoded", func(r Reporter) { CheckLawsOn(r, private{1}, private{2}, private{3}) })
 }

@@ -74,7 +74,7 @@ func (c *Committer) commitBatch(ctx context.Context) error {
 		return err
 	}
 	for _, u := range c.pending[:n] {
-		u.complete()
+		u.wakeCaller()
 	}
 	rest := copy(c.pending, c.pending[n:])
 	clear(c.pending[rest:])
@@ -82,8 +82,8 @@ func (c *Committer) commitBatch(ctx context.Context) error {
 	return nil
 }
 
-// recordCommit counts a commit of n updates. It returns the store's error instead if the store failed during
-// the commit.
+// recordCommit adds a commit of n updates to the statistics. It returns the store's error instead if the
+// store failed during the commit.
 func (c *Committer) recordCommit(n int) error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -97,19 +97,19 @@ func (c *Committer) recordCommit(n int) error {
 }
 
 // applyUpdate runs one update on top of the earlier writes in the batch, and rolls it back if it fails.
-func (c *Committer) applyUpdate(u *update) {
+func (c *Committer) applyUpdate(u *pendingUpdate) {
 	if !u.state.CompareAndSwap(queued, started) {
 		return // abandoned by its caller
 	}
-	c.writes.Begin()
+	c.writes.Savepoint()
 	u.err = rt.Guard(c.env, "kv update", func() error { return u.f(c.writes) })
 	if u.err != nil {
 		c.writes.Rollback()
 	}
 }
 
-// complete wakes the caller of Update, which may reuse u immediately.
-func (u *update) complete() {
+// wakeCaller wakes the caller of Update, which may reuse u immediately.
+func (u *pendingUpdate) wakeCaller() {
 	if u.state.CompareAndSwap(started, completed) {
 		u.done.Unpark()
 	}
@@ -120,7 +120,7 @@ func (c *Committer) failPending(err error) {
 	for _, u := range c.pending {
 		if u.state.CompareAndSwap(queued, started) || u.state.Load() == started {
 			u.err = err
-			u.complete()
+			u.wakeCaller()
 		}
 	}
 	clear(c.pending)

@@ -43,20 +43,20 @@ type Committer struct {
 	tasks     *rt.Group
 	wake      rt.Waiter
 	writes    *overlay.Overlay // writes of the commit in progress
-	pending   []*update        // dequeued updates in order; owned by commitLoop
+	pending   []*pendingUpdate // dequeued updates in order; owned by commitLoop
 
 	lock    rt.Locker
-	queue   []*update
-	backlog int       // number of pending updates
-	free    []*update // free list
+	queue   []*pendingUpdate
+	backlog int              // number of pending updates
+	free    []*pendingUpdate // free list
 	closed  bool
 	err     error // first failure; never cleared
 	commits int64
 	updates int64
 }
 
-// update is the state of one call of Update.
-type update struct {
+// pendingUpdate is the state of one call of Update.
+type pendingUpdate struct {
 	f     func(kv.Writer) error
 	state atomic.Int32
 	err   error // result of f; set before the state is completed
@@ -83,7 +83,7 @@ func New(env rt.Env, engine Engine, onFailure func(error)) *Committer {
 	return c
 }
 
-// Update implements kv.Store.
+// Update queues f for the next commit and blocks until that commit is durable. See kv.Store for the contract.
 func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -111,19 +111,19 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	return err
 }
 
-func (c *Committer) enqueueUpdate(f func(kv.Writer) error) (*update, error) {
+func (c *Committer) enqueueUpdate(f func(kv.Writer) error) (*pendingUpdate, error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if err := c.errLocked(); err != nil {
 		return nil, err
 	}
-	var u *update
+	var u *pendingUpdate
 	if n := len(c.free); n > 0 {
 		u, c.free = c.free[n-1], c.free[:n-1]
 		u.state.Store(queued)
 		u.err = nil
 	} else {
-		u = &update{done: c.env.NewWaiter()}
+		u = &pendingUpdate{done: c.env.NewWaiter()}
 	}
 	u.f = f
 	c.queue = append(c.queue, u)

@@ -42,8 +42,8 @@ type Cursor interface {
 	Last() (k, stored []byte)
 }
 
-// Seal returns a newly allocated copy of value, prefixed with the checksum of key.
-func Seal(key, value []byte) []byte {
+// PrependChecksum returns a newly allocated copy of value, prefixed with the checksum of key.
+func PrependChecksum(key, value []byte) []byte {
 	stored := make([]byte, Size, Size+len(value))
 	binary.BigEndian.PutUint32(stored, crc32.Checksum(key, castagnoli))
 	return append(stored, value...)
@@ -63,13 +63,13 @@ func verifyRecord(key, stored []byte) error {
 	return nil
 }
 
-// Correct returns the original key of a record in which at most one bit of the key or its checksum has
+// RepairKey returns the original key of a record in which at most one bit of the key or its checksum has
 // flipped. damaged reports whether a bit had flipped. CRC-32C has a Hamming distance of at least 4 at all key
 // lengths, so two flipped bits are never mistaken for one.
 //
 // Errors: ErrDamaged if more than one bit has flipped.
 // Cost: for a damaged key, one checksum per key bit.
-func Correct(key, stored []byte) (original []byte, damaged bool, err error) {
+func RepairKey(key, stored []byte) (original []byte, damaged bool, err error) {
 	if err = verifyRecord(key, stored); err == nil {
 		return key, false, nil
 	}

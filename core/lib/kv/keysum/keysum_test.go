@@ -20,7 +20,7 @@ type page struct {
 func newPage(keys ...byte) *page {
 	p := &page{}
 	for _, k := range keys {
-		p.keys, p.stored = append(p.keys, []byte{k}), append(p.stored, keysum.Seal([]byte{k}, []byte{k}))
+		p.keys, p.stored = append(p.keys, []byte{k}), append(p.stored, keysum.PrependChecksum([]byte{k}, []byte{k}))
 	}
 	return p
 }
@@ -99,13 +99,13 @@ func TestKeyBitFlipNeverCausesWrongRead(t *testing.T) {
 
 func TestCorrect(t *testing.T) {
 	key := []byte("a key")
-	record := slices.Concat(key, keysum.Seal(key, nil))
+	record := slices.Concat(key, keysum.PrependChecksum(key, nil))
 	correct := func(bits ...int) ([]byte, bool, error) {
 		r := bytes.Clone(record)
 		for _, bit := range bits {
 			r[bit/8] ^= 1 << (bit % 8)
 		}
-		return keysum.Correct(r[:len(key)], r[len(key):])
+		return keysum.RepairKey(r[:len(key)], r[len(key):])
 	}
 	if got, damaged, err := correct(); !bytes.Equal(got, key) || damaged || err != nil {
 		t.Errorf("intact: %q, %v, %v", got, damaged, err)
@@ -120,7 +120,7 @@ func TestCorrect(t *testing.T) {
 			}
 		}
 	}
-	if _, _, err := keysum.Correct(key, []byte{1}); !errors.Is(err, keysum.ErrDamaged) {
+	if _, _, err := keysum.RepairKey(key, []byte{1}); !errors.Is(err, keysum.ErrDamaged) {
 		t.Errorf("a value without a checksum: %v", err)
 	}
 }

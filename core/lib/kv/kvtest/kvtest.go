@@ -27,8 +27,8 @@ type Harness interface {
 	Do(t T, f func(env rt.Env, s kv.Store))
 }
 
-// Crasher is a Harness that can also simulate a power failure of its node.
-type Crasher interface {
+// CrashHarness is a Harness that can also simulate a power failure of its node.
+type CrashHarness interface {
 	Harness
 	// Crash is like Do, but without a clean shutdown: f or another task of the node calls crash, which kills
 	// the node and does not return.

@@ -151,24 +151,24 @@ func testCloseDrainsQueue(t *testing.T, h Harness) {
 // testCrashRecovery runs numbered updates and simulates a power failure. The recovered store must contain a
 // prefix of the updates that includes every acknowledged update.
 func testCrashRecovery(t *testing.T, open func(T) Harness) {
-	if _, ok := open(t).(Crasher); !ok {
+	if _, ok := open(t).(CrashHarness); !ok {
 		return
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		h := open(t).(Crasher)
+		h := open(t).(CrashHarness)
 		acked := 0
 		for range rapid.IntRange(1, 4).Draw(t, "crashes") {
 			tasks := rapid.IntRange(1, 8).Draw(t, "tasks")
 			after := time.Duration(rapid.IntRange(1, 20_000).Draw(t, "microseconds")) * time.Microsecond
 			writeUntilCrash(t, h, tasks, after, &acked)
 			h.Do(t, func(_ rt.Env, s kv.Store) {
-				mustView(t, s, func(r kv.Reader) { acked = checkPrefix(t, r, acked) })
+				mustView(t, s, func(r kv.Reader) { acked = checkRecoveredUpdates(t, r, acked) })
 			})
 		}
 	})
 }
 
-func writeUntilCrash(t T, h Crasher, tasks int, after time.Duration, acked *int) {
+func writeUntilCrash(t T, h CrashHarness, tasks int, after time.Duration, acked *int) {
 	h.Crash(t, func(env rt.Env, s kv.Store, crash func()) {
 		g := rt.NewGroup(env, env.Background())
 		for range tasks {
@@ -201,7 +201,7 @@ func writeUntilCrash(t T, h Crasher, tasks int, after time.Duration, acked *int)
 	})
 }
 
-func checkPrefix(t T, r kv.Reader, acked int) int {
+func checkRecoveredUpdates(t T, r kv.Reader, acked int) int {
 	n := parseNumber(r.Get([]byte("n")))
 	if n < acked {
 		t.Errorf("update %d was acknowledged, but only %d survived the crash", acked, n)

@@ -28,18 +28,18 @@ func (m referenceStore) keysInRange(start, end []byte) []string {
 	return keys
 }
 
-// op is one read or write inside a transaction.
-type op struct {
+// scriptOp is one read or write inside a transaction.
+type scriptOp struct {
 	kind       string // put, delete, get, up, down
 	key, value []byte
 	end        []byte
 	limit      int
 }
 
-// step is one transaction, or a restart of the store.
-type step struct {
+// scriptStep is one transaction, or a restart of the store.
+type scriptStep struct {
 	kind string // update, refuse, panic, view, reopen
-	ops  []op
+	ops  []scriptOp
 }
 
 // testAgainstReference runs random scripts against both the store and a referenceStore and compares the
@@ -67,18 +67,18 @@ func testAgainstReference(t *testing.T, open func(T) Harness) {
 	})
 }
 
-func drawStep(t *rapid.T) step {
+func drawStep(t *rapid.T) scriptStep {
 	kinds := []string{"update", "update", "update", "refuse", "panic", "view", "view", "reopen"}
-	return step{
+	return scriptStep{
 		kind: rapid.SampledFrom(kinds).Draw(t, "step"),
 		ops:  rapid.SliceOfN(rapid.Custom(drawOp), 0, 12).Draw(t, "ops"),
 	}
 }
 
-func drawOp(t *rapid.T) op {
+func drawOp(t *rapid.T) scriptOp {
 	key := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 'a', 'b', 0xff}), 1, 3)
 	kinds := []string{"put", "put", "put", "delete", "delete", "get", "up", "down"}
-	o := op{
+	o := scriptOp{
 		kind:  rapid.SampledFrom(kinds).Draw(t, "op"),
 		key:   key.Draw(t, "key"),
 		value: rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(t, "value"),
@@ -94,7 +94,7 @@ func drawOp(t *rapid.T) op {
 }
 
 // runStep executes a step on the store and on the reference, and describes the first difference.
-func (m referenceStore) runStep(env rt.Env, s kv.Store, st step) (diff string) {
+func (m referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff string) {
 	work := maps.Clone(m)
 	f := func(r kv.Reader, w kv.Writer) {
 		for _, o := range st.ops {
@@ -131,7 +131,7 @@ func (m referenceStore) runStep(env rt.Env, s kv.Store, st step) (diff string) {
 }
 
 // runOp executes one operation on the store and on the reference. In a view, w is nil and writes are skipped.
-func (m referenceStore) runOp(r kv.Reader, w kv.Writer, o op) string {
+func (m referenceStore) runOp(r kv.Reader, w kv.Writer, o scriptOp) string {
 	switch {
 	case o.kind == "put" && w != nil:
 		w.Put(o.key, o.value)
@@ -150,7 +150,7 @@ func (m referenceStore) runOp(r kv.Reader, w kv.Writer, o op) string {
 	return ""
 }
 
-func (m referenceStore) compareScan(r kv.Reader, o op) string {
+func (m referenceStore) compareScan(r kv.Reader, o scriptOp) string {
 	keys := m.keysInRange(o.key, o.end)
 	var got, want strings.Builder
 	visit := func(k, v []byte) bool {

@@ -14,8 +14,8 @@ import (
 //
 // As in a corrupted disk page, the record keeps its position and misdirects searches. A transaction that
 // encounters it fails the store with keysum.ErrDamaged, and the next Open corrects it.
-func (m *Image) FlipKeyBitFrom(from []byte, draw func() uint64) bool {
-	p := m.pickRecord(from, draw)
+func (m *DiskImage) FlipKeyBitFrom(from []byte, draw func() uint64) bool {
+	p := m.randomRecord(from, draw)
 	if p == nil {
 		return false
 	}
@@ -26,32 +26,32 @@ func (m *Image) FlipKeyBitFrom(from []byte, draw func() uint64) bool {
 	return true
 }
 
-// flippedCursor implements keysum.Cursor over a tree in which some keys have a flipped bit.
-type flippedCursor struct {
+// corruptKeyCursor implements keysum.Cursor over a tree in which some keys have a flipped bit.
+type corruptKeyCursor struct {
 	tree    *tree
 	flipped map[*record][]byte
 	index   int
 }
 
-func (c *flippedCursor) keyOf(p *record) []byte {
+func (c *corruptKeyCursor) keyOf(p *record) []byte {
 	if key, ok := c.flipped[p]; ok {
 		return key
 	}
 	return p.key
 }
 
-func (c *flippedCursor) moveTo(index int) (key, stored []byte) {
+func (c *corruptKeyCursor) moveTo(index int) (key, stored []byte) {
 	c.index = index
 	p, ok := c.tree.GetAt(index)
 	if !ok {
 		return nil, nil
 	}
-	return c.keyOf(p), keysum.Seal(p.key, p.value)
+	return c.keyOf(p), keysum.PrependChecksum(p.key, p.value)
 }
 
 // Seek implements keysum.Cursor with a binary search, which a corrupted key misdirects just as it would on
 // disk.
-func (c *flippedCursor) Seek(key []byte) (k, stored []byte) {
+func (c *corruptKeyCursor) Seek(key []byte) (k, stored []byte) {
 	return c.moveTo(sort.Search(c.tree.Len(), func(i int) bool {
 		p, _ := c.tree.GetAt(i)
 		return bytes.Compare(c.keyOf(p), key) >= 0
@@ -59,28 +59,28 @@ func (c *flippedCursor) Seek(key []byte) (k, stored []byte) {
 }
 
 // Next implements keysum.Cursor.
-func (c *flippedCursor) Next() (key, stored []byte) { return c.moveTo(c.index + 1) }
+func (c *corruptKeyCursor) Next() (key, stored []byte) { return c.moveTo(c.index + 1) }
 
 // Prev implements keysum.Cursor.
-func (c *flippedCursor) Prev() (key, stored []byte) { return c.moveTo(c.index - 1) }
+func (c *corruptKeyCursor) Prev() (key, stored []byte) { return c.moveTo(c.index - 1) }
 
 // Last implements keysum.Cursor.
-func (c *flippedCursor) Last() (key, stored []byte) { return c.moveTo(c.tree.Len() - 1) }
+func (c *corruptKeyCursor) Last() (key, stored []byte) { return c.moveTo(c.tree.Len() - 1) }
 
 // verifyingReader implements kv.Reader through package keysum, like the production engine. It is slow, so it
 // is used only for stores with flipped keys. On corruption it aborts the transaction with a panic.
 type verifyingReader struct {
-	*reader
+	*snapshotReader
 	flipped map[*record][]byte
 	damage  error
 }
 
 func (r *verifyingReader) newCursor() keysum.Cursor {
 	r.checkOpen()
-	return &flippedCursor{tree: r.tree, flipped: r.flipped}
+	return &corruptKeyCursor{tree: r.tree, flipped: r.flipped}
 }
 
-func (r *verifyingReader) abortOn(err error) {
+func (r *verifyingReader) panicOnCorruption(err error) {
 	if err != nil {
 		r.damage = err
 		panic(err)
@@ -90,24 +90,24 @@ func (r *verifyingReader) abortOn(err error) {
 // Get implements kv.Reader.
 func (r *verifyingReader) Get(key []byte) []byte {
 	value, err := keysum.Get(r.newCursor(), key)
-	r.abortOn(err)
+	r.panicOnCorruption(err)
 	return value
 }
 
 // Ascend implements kv.Reader.
 func (r *verifyingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	r.abortOn(keysum.Ascend(r.newCursor(), start, end, f))
+	r.panicOnCorruption(keysum.Ascend(r.newCursor(), start, end, f))
 }
 
 // Descend implements kv.Reader.
 func (r *verifyingReader) Descend(start, end []byte, f func(key, value []byte) bool) {
-	r.abortOn(keysum.Descend(r.newCursor(), start, end, f))
+	r.panicOnCorruption(keysum.Descend(r.newCursor(), start, end, f))
 }
 
 // viewVerified runs f on a verifyingReader. It returns the corruption error if the reader found any, and
 // otherwise f's error.
-func viewVerified(base *reader, flipped map[*record][]byte, f func(kv.Reader) error) (err error) {
-	r := &verifyingReader{reader: base, flipped: flipped}
+func viewVerified(base *snapshotReader, flipped map[*record][]byte, f func(kv.Reader) error) (err error) {
+	r := &verifyingReader{snapshotReader: base, flipped: flipped}
 	defer func() {
 		if r.damage != nil {
 			_ = recover() // nil if the committer has already recovered the panic

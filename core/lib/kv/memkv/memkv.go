@@ -1,8 +1,8 @@
 // Package memkv is an in-memory kv engine that can simulate crashes. It is the metadata store of every
 // simulated node.
 //
-// An Image holds the contents of the simulated disk and outlives the node: Open creates a store on it, and a
-// killed node simply abandons it. The next Open recovers the last durable commit, and possibly the commit
+// A DiskImage holds the contents of the simulated disk and outlives the node: Open creates a store on it, and
+// a killed node simply abandons it. The next Open recovers the last durable commit, and possibly the commit
 // that was in flight, which is legal because that commit was never acknowledged. Commits take virtual time,
 // and a sync can fail.
 //
@@ -46,9 +46,9 @@ type snapshot struct {
 	bytes int64
 }
 
-// Image is the durable state of one store. It is not safe for concurrent use, except through the store that
+// DiskImage is the durable state of one store. It is not safe for concurrent use, except through the store that
 // has it open.
-type Image struct {
+type DiskImage struct {
 	durable  snapshot
 	inFlight snapshot // result of the commit in progress, if its tree is non-nil
 	owner    *Store
@@ -56,28 +56,28 @@ type Image struct {
 	flippedKeys map[*record][]byte
 }
 
-// NewImage returns an empty image.
-func NewImage() *Image { return &Image{durable: snapshot{tree: newTree()}} }
+// NewDiskImage returns an empty image.
+func NewDiskImage() *DiskImage { return &DiskImage{durable: snapshot{tree: newTree()}} }
 
 // Copy returns an independent image of the durable state, like a backup taken now.
 // Cost: O(1).
-func (m *Image) Copy() *Image {
-	return &Image{durable: snapshot{tree: m.durable.tree.Copy(), bytes: m.durable.bytes}}
+func (m *DiskImage) Copy() *DiskImage {
+	return &DiskImage{durable: snapshot{tree: m.durable.tree.Copy(), bytes: m.durable.bytes}}
 }
 
 // Reader returns a reader of the current durable state, for checkers that inspect a store from outside its
 // node. It does not see later commits.
-func (m *Image) Reader() kv.Reader { return &reader{tree: m.durable.tree} }
+func (m *DiskImage) Reader() kv.Reader { return &snapshotReader{tree: m.durable.tree} }
 
-// FlipBit simulates bit rot by flipping one bit in the value of a random record, using draw as the source of
+// FlipValueBit simulates bit rot by flipping one bit in the value of a random record, using draw as the source of
 // randomness. An open store sees the change. It reports false if there is no record or its value is empty.
-func (m *Image) FlipBit(draw func() uint64) bool {
-	return m.FlipBitFrom(nil, draw)
+func (m *DiskImage) FlipValueBit(draw func() uint64) bool {
+	return m.FlipValueBitFrom(nil, draw)
 }
 
-// FlipBitFrom is like FlipBit, but chooses among the records with keys >= from.
-func (m *Image) FlipBitFrom(from []byte, draw func() uint64) bool {
-	p := m.pickRecord(from, draw)
+// FlipValueBitFrom is like FlipValueBit, but chooses among the records with keys >= from.
+func (m *DiskImage) FlipValueBitFrom(from []byte, draw func() uint64) bool {
+	p := m.randomRecord(from, draw)
 	if p == nil || len(p.value) == 0 {
 		return false
 	}
@@ -91,8 +91,8 @@ func (m *Image) FlipBitFrom(from []byte, draw func() uint64) bool {
 	return true
 }
 
-// pickRecord returns a random record with a key >= from, or nil if there is none.
-func (m *Image) pickRecord(from []byte, draw func() uint64) *record {
+// randomRecord returns a random record with a key >= from, or nil if there is none.
+func (m *DiskImage) randomRecord(from []byte, draw func() uint64) *record {
 	n, below := m.durable.tree.Len(), 0
 	m.durable.tree.Scan(func(p *record) bool {
 		if bytes.Compare(p.key, from) < 0 {
@@ -128,10 +128,10 @@ type Options struct {
 	OnFailure func(error)
 }
 
-// Store implements kv.Store over an Image.
+// Store implements kv.Store over a DiskImage.
 type Store struct {
 	env       rt.Env
-	image     *Image
+	image     *DiskImage
 	opts      Options
 	committer *group.Committer
 
@@ -142,7 +142,7 @@ type Store struct {
 
 // Open opens a store on the image. Any previous store on the image must have been closed or killed with its
 // node; otherwise its commits panic.
-func Open(env rt.Env, image *Image, opts Options) *Store {
+func Open(env rt.Env, image *DiskImage, opts Options) *Store {
 	if image.inFlight.tree != nil {
 		if survives := env.Buggify("kv: the commit in flight survives the crash", 0.5); survives {
 			image.durable = image.inFlight
@@ -188,7 +188,7 @@ func (s *Store) Close() error {
 // engine is the view of a Store that implements group.Engine.
 type engine Store
 
-// View implements group.Engine.
+// View runs f on the last committed snapshot. If f encounters a corrupted key, the store fails permanently.
 func (s *engine) View(f func(kv.Reader) error) error {
 	err := s.runView(f)
 	if errors.Is(err, keysum.ErrDamaged) {
@@ -202,7 +202,7 @@ func (s *engine) runView(f func(kv.Reader) error) error {
 	scribble := s.env.Buggify("kv: scribble over what a transaction read", 0.1)
 	s.tx.Lock()
 	defer s.tx.Unlock()
-	r := &reader{tree: s.visible.tree, scribble: scribble}
+	r := &snapshotReader{tree: s.visible.tree, scribble: scribble}
 	defer r.invalidate()
 	if flipped := s.image.flippedKeys; flipped != nil {
 		return viewVerified(r, flipped, f)
@@ -210,7 +210,8 @@ func (s *engine) runView(f func(kv.Reader) error) error {
 	return f(r)
 }
 
-// Commit implements group.Engine.
+// Commit applies the writes to a copy of the snapshot, simulates the commit latency and the sync, and then
+// makes the result durable and visible.
 func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 	if s.image.owner != (*Store)(s) {
 		rt.Break("kv image opened again while a store still commits to it")

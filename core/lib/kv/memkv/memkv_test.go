@@ -26,13 +26,13 @@ func slow(writes int, _ int64) time.Duration {
 // place is the image of a simulated node, over several starts of the node.
 type place struct {
 	sched *sched.Sched
-	image *memkv.Image
+	image *memkv.DiskImage
 	lives byte
 }
 
 func newPlace(seed uint64) *place {
 	opts := sched.Options{Seed: seed, Shuffle: seed%2 == 1, YieldPerMille: int(seed%5) * 30, Buggify: true}
-	return &place{sched: sched.New(opts), image: memkv.NewImage()}
+	return &place{sched: sched.New(opts), image: memkv.NewDiskImage()}
 }
 
 // life starts the node and runs f as its task, until f ends or the node is killed.
@@ -60,7 +60,7 @@ func (p *place) Do(t kvtest.T, f func(env rt.Env, s kv.Store)) {
 	})
 }
 
-// Crash implements kvtest.Crasher.
+// Crash implements kvtest.CrashHarness.
 func (p *place) Crash(t kvtest.T, f func(env rt.Env, s kv.Store, crash func())) {
 	p.life(t, func(env *sched.Env, s *memkv.Store) { f(env, s, env.Kill) })
 }
@@ -203,7 +203,7 @@ func TestDeadlockingTransactionPanics(t *testing.T) {
 			kept.Get([]byte("k"))
 		},
 		"image opened twice": func(env *sched.Env, s *memkv.Store) {
-			image := memkv.NewImage()
+			image := memkv.NewDiskImage()
 			a := memkv.Open(env, image, memkv.Options{})
 			memkv.Open(env, image, memkv.Options{})
 			put(env.Background(), a, "k")
@@ -248,7 +248,7 @@ func TestRetainedSlicesAreOverwritten(t *testing.T) {
 
 func TestImageCopy(t *testing.T) {
 	p := newPlace(0)
-	var copied *memkv.Image
+	var copied *memkv.DiskImage
 	p.life(t, func(env *sched.Env, s *memkv.Store) {
 		put(env.Background(), s, "a")
 		copied = p.image.Copy()
@@ -270,7 +270,7 @@ func TestDeterminism(t *testing.T) {
 			}
 			g.Wait()
 		})
-		return p.sched.Hash()
+		return p.sched.TraceHash()
 	}
 	for seed := range uint64(10) {
 		if a, b := run(seed), run(seed); a != b {
@@ -320,7 +320,7 @@ func BenchmarkGet(b *testing.B) {
 func TestFlipBitWhileCommitting(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
-	env, image := s.NewEnv(rt.NodeID{1}, "node"), memkv.NewImage()
+	env, image := s.NewEnv(rt.NodeID{1}, "node"), memkv.NewDiskImage()
 	done := false
 	env.Go("test", func() {
 		store := memkv.Open(env, image, memkv.Options{Latency: func(int, int64) time.Duration {
@@ -337,7 +337,7 @@ func TestFlipBitWhileCommitting(t *testing.T) {
 		}
 		env.Go("rot", func() {
 			env.Sleep(env.Background(), time.Second/2)
-			if !image.FlipBit(rand.New(rand.NewPCG(1, 2)).Uint64) {
+			if !image.FlipValueBit(rand.New(rand.NewPCG(1, 2)).Uint64) {
 				t.Error("there is no row")
 			}
 		})
@@ -361,8 +361,8 @@ func TestFlipBitWhileCommitting(t *testing.T) {
 func TestFlipBit(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	defer s.Stop()
-	env, image := s.NewEnv(rt.NodeID{1}, "node"), memkv.NewImage()
-	if r := rand.New(rand.NewPCG(1, 2)); image.FlipBit(r.Uint64) {
+	env, image := s.NewEnv(rt.NodeID{1}, "node"), memkv.NewDiskImage()
+	if r := rand.New(rand.NewPCG(1, 2)); image.FlipValueBit(r.Uint64) {
 		t.Error("an empty store has a row")
 	}
 	done := false
@@ -372,7 +372,7 @@ func TestFlipBit(t *testing.T) {
 			w.Put([]byte("k"), make([]byte, 8))
 			return nil
 		})
-		if err != nil || !image.FlipBit(rand.New(rand.NewPCG(1, 2)).Uint64) {
+		if err != nil || !image.FlipValueBit(rand.New(rand.NewPCG(1, 2)).Uint64) {
 			t.Error(err)
 		}
 		for _, reader := range []*memkv.Store{store, memkv.Open(env, image, memkv.Options{})} {

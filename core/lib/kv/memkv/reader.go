@@ -7,8 +7,8 @@ import (
 	"granary/core/rt"
 )
 
-// reader implements kv.Reader on an immutable tree.
-type reader struct {
+// snapshotReader implements kv.Reader on an immutable tree.
+type snapshotReader struct {
 	tree      *tree
 	ended     bool
 	scribble  bool
@@ -17,29 +17,30 @@ type reader struct {
 }
 
 // Get implements kv.Reader.
-func (r *reader) Get(key []byte) []byte {
+func (r *snapshotReader) Get(key []byte) []byte {
 	r.checkOpen()
 	r.searchKey.key = key
 	p, found := r.tree.Get(&r.searchKey)
 	if !found {
 		return nil
 	}
-	return r.lendSlice(p.value)
+	return r.copyIfScribbling(p.value)
 }
 
 // Ascend implements kv.Reader.
-func (r *reader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+func (r *snapshotReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	r.checkOpen()
 	r.tree.Ascend(&record{key: start}, func(p *record) bool {
-		return (end == nil || bytes.Compare(p.key, end) < 0) && f(r.lendSlice(p.key), r.lendSlice(p.value))
+		return (end == nil || bytes.Compare(p.key, end) < 0) && f(r.copyIfScribbling(p.key),
+			r.copyIfScribbling(p.value))
 	})
 }
 
 // Descend implements kv.Reader.
-func (r *reader) Descend(start, end []byte, f func(key, value []byte) bool) {
+func (r *snapshotReader) Descend(start, end []byte, f func(key, value []byte) bool) {
 	r.checkOpen()
 	visit := func(p *record) bool {
-		return bytes.Compare(p.key, start) >= 0 && f(r.lendSlice(p.key), r.lendSlice(p.value))
+		return bytes.Compare(p.key, start) >= 0 && f(r.copyIfScribbling(p.key), r.copyIfScribbling(p.value))
 	}
 	if end == nil {
 		r.tree.Reverse(visit)
@@ -50,14 +51,15 @@ func (r *reader) Descend(start, end []byte, f func(key, value []byte) bool) {
 	})
 }
 
-func (r *reader) checkOpen() {
+func (r *snapshotReader) checkOpen() {
 	if r.ended {
 		rt.Break("kv reader used after its transaction")
 	}
 }
 
-// lendSlice returns b or, if scribble is set, a copy of b that invalidate will overwrite.
-func (r *reader) lendSlice(b []byte) []byte {
+// copyIfScribbling returns b or, if scribble is set, a copy of b that invalidate will overwrite to expose
+// callers that retain it after the transaction.
+func (r *snapshotReader) copyIfScribbling(b []byte) []byte {
 	if !r.scribble {
 		return b
 	}
@@ -68,7 +70,7 @@ func (r *reader) lendSlice(b []byte) []byte {
 
 // invalidate ends the transaction, so that later use of the reader panics and retained copies contain
 // garbage.
-func (r *reader) invalidate() {
+func (r *snapshotReader) invalidate() {
 	r.ended = true
 	for _, b := range r.copies {
 		for i := range b {

@@ -66,8 +66,8 @@ func (l *Layer) removeWrite(key []byte) {
 	}
 }
 
-// Over returns a reader that shows base with the layer's writes applied.
-func (l *Layer) Over(base kv.Reader) kv.Reader { return mergedReader{l, base} }
+// ReaderOver returns a reader that shows base with the layer's writes applied.
+func (l *Layer) ReaderOver(base kv.Reader) kv.Reader { return mergedReader{l, base} }
 
 // mergedReader is a kv.Reader that shows a layer's writes on top of a base.
 type mergedReader struct {

@@ -32,16 +32,16 @@ func New() *Overlay { return &Overlay{Layer: NewLayer()} }
 func (o *Overlay) Reset(base kv.Reader) {
 	o.base, o.bytes = base, 0
 	o.tree.Clear()
-	o.Begin()
+	o.Savepoint()
 }
 
-// Begin starts an update. Rollback undoes the writes since Begin.
-func (o *Overlay) Begin() {
+// Savepoint marks the start of an update, so that Rollback undoes only the later writes.
+func (o *Overlay) Savepoint() {
 	clear(o.undoLog)
 	o.undoLog, o.scans = o.undoLog[:0], 0
 }
 
-// Rollback undoes all writes since Begin.
+// Rollback undoes all writes since the last Savepoint.
 func (o *Overlay) Rollback() {
 	for i := len(o.undoLog) - 1; i >= 0; i-- {
 		u := o.undoLog[i]
@@ -50,10 +50,11 @@ func (o *Overlay) Rollback() {
 			o.Set(u.prev)
 		}
 	}
-	o.Begin()
+	o.Savepoint()
 }
 
-// Put implements kv.Writer.
+// Put buffers a copy of key and value. It panics if key is empty, if either exceeds its size limit, or if a
+// scan is in progress.
 func (o *Overlay) Put(key, value []byte) {
 	if len(key) == 0 || len(key) > kv.KeyMax || len(value) > kv.ValueMax {
 		panic(fmt.Sprintf("kv put: key of %d bytes (1 to %d), value of %d (0 to %d)",
@@ -65,7 +66,8 @@ func (o *Overlay) Put(key, value []byte) {
 	o.recordWrite(Write{Key: buf[:n:n], Value: buf[n:]})
 }
 
-// Delete implements kv.Writer.
+// Delete buffers the deletion of key, unless key has an invalid length. Like Put, it must not be called
+// during a scan.
 func (o *Overlay) Delete(key []byte) {
 	if len(key) == 0 || len(key) > kv.KeyMax {
 		return // no such key can exist

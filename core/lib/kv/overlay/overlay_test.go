@@ -63,7 +63,7 @@ func TestOverlayMatchesAppliedWrites(t *testing.T) {
 		o, want := New(), maps.Clone(base)
 		o.Reset(base)
 		for range rapid.IntRange(0, 6).Draw(t, "updates") {
-			o.Begin()
+			o.Savepoint()
 			before := maps.Clone(want)
 			for range rapid.IntRange(0, 10).Draw(t, "writes") {
 				k, v := key.Draw(t, "key"), rapid.SliceOfN(rapid.Byte(), 0, 2).Draw(t, "value")

@@ -11,15 +11,15 @@ import (
 	"granary/core/rt"
 )
 
-// bodySource is a body reader that records how much was read and can end with an error.
-type bodySource struct {
+// trackingBodyReader is a body reader that records how much was read and can end with an error.
+type trackingBodyReader struct {
 	data   []byte
 	at     atomic.Int64
 	err    error // returned instead of io.EOF
 	closed *rt.Future[bool]
 }
 
-func (s *bodySource) Read(p []byte) (int, error) {
+func (s *trackingBodyReader) Read(p []byte) (int, error) {
 	at := s.at.Load()
 	if int(at) == len(s.data) {
 		if s.err != nil {
@@ -32,7 +32,7 @@ func (s *bodySource) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (s *bodySource) Close() error {
+func (s *trackingBodyReader) Close() error {
 	if s.closed != nil {
 		s.closed.Set(true, nil)
 	}
@@ -42,7 +42,7 @@ func (s *bodySource) Close() error {
 // echoBody is a handler that responds with the request's message and body.
 func echoBody(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
 	all, err := io.ReadAll(r)
-	return req, rpc.Bytes(all), err
+	return req, rpc.BytesBody(all), err
 }
 
 func testLargeBodies(e *testEnv) {
@@ -52,9 +52,9 @@ func testLargeBodies(e *testEnv) {
 		for _, stream := range []bool{false, true} {
 			fs = append(fs, func() {
 				data := testData(i, size)
-				b := rpc.Bytes(data)
+				b := rpc.BytesBody(data)
 				if stream {
-					b = rpc.Stream(&bodySource{data: data})
+					b = rpc.ReaderBody(&trackingBodyReader{data: data})
 				}
 				req := &testMessage{N: i, Data: testData(i, 100_000)}
 				resp, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, req, b)
@@ -76,7 +76,7 @@ func testLargeBodies(e *testEnv) {
 
 func testSlowReader(e *testEnv) {
 	const size = 8 << 20
-	src := &bodySource{data: testData(1, size)}
+	src := &trackingBodyReader{data: testData(1, size)}
 	p := e.newPair(func(p *endpointPair) {
 		rpc.Handle(p.b, methodEcho, echo)
 		rpc.HandleBody(p.b, methodBulk,
@@ -84,7 +84,7 @@ func testSlowReader(e *testEnv) {
 				if req.N == 0 {
 					return req, rpc.Body{}, nil
 				}
-				return req, rpc.Stream(src), nil
+				return req, rpc.ReaderBody(src), nil
 			})
 	}, func(c *rpc.Config) { c.BulkConnsMax = 1 })
 	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.Body{})
@@ -121,8 +121,8 @@ func testEarlyResponse(e *testEnv) {
 			})
 	}, nil)
 	for _, n := range []int{0, 1000, 3 << 20} {
-		src := &bodySource{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
-		_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: n}, rpc.Stream(src))
+		src := &trackingBodyReader{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
+		_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: n}, rpc.ReaderBody(src))
 		if err != nil {
 			e.Errorf("CallBody: %v", err)
 			continue
@@ -149,11 +149,11 @@ func testBodyReadError(e *testEnv) {
 					seen.Set(err, nil)
 					return req, rpc.Body{}, err
 				}
-				return req, rpc.Stream(&bodySource{data: testData(1, 700_000), err: errRegistered}), nil
+				return req, rpc.ReaderBody(&trackingBodyReader{data: testData(1, 700_000), err: errRegistered}), nil
 			})
 	}, nil)
-	src := &bodySource{data: testData(1, 500_000), err: broken}
-	_, _, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.Stream(src))
+	src := &trackingBodyReader{data: testData(1, 500_000), err: broken}
+	_, _, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.ReaderBody(src))
 	if !errors.Is(err, broken) || errors.Is(err, rpc.ErrUnsent) {
 		e.Errorf("Call with a broken body: %v", err)
 	}
@@ -173,11 +173,11 @@ func testBodyReadError(e *testEnv) {
 }
 
 func testBodyClosedEarly(e *testEnv) {
-	src := &bodySource{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
+	src := &trackingBodyReader{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
 	p := e.newPair(func(p *endpointPair) {
 		rpc.HandleBody(p.b, methodBulk,
 			func(_ context.Context, _ rt.NodeID, req *testMessage, _ io.Reader) (*testMessage, rpc.Body, error) {
-				return req, rpc.Stream(src), nil
+				return req, rpc.ReaderBody(src), nil
 			})
 	}, nil)
 	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{}, rpc.Body{})

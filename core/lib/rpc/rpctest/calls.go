@@ -157,7 +157,7 @@ func testLocalCall(e *testEnv) {
 		rpc.HandleBody(ep, methodBulk,
 			func(_ context.Context, _ rt.NodeID, req *testMessage, r io.Reader) (*testMessage, rpc.Body, error) {
 				all, err := io.ReadAll(r)
-				return req, rpc.Bytes(all), err
+				return req, rpc.BytesBody(all), err
 			})
 		req := &testMessage{N: 3}
 		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrInternal) {
@@ -169,7 +169,7 @@ func testLocalCall(e *testEnv) {
 		if _, err := methodMissing.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrUnknownMethod) {
 			e.Errorf("encode %t: missing: %v", encode, err)
 		}
-		resp, r, err := methodBulk.CallBody(e.ctx(), ep, ep.Self(), req, rpc.Bytes(testData(1, 1000)))
+		resp, r, err := methodBulk.CallBody(e.ctx(), ep, ep.Self(), req, rpc.BytesBody(testData(1, 1000)))
 		if err != nil {
 			e.Errorf("encode %t: %v", encode, err)
 			return
@@ -204,7 +204,7 @@ func testEnvelope(e *testEnv) {
 	if got := p.clocks[0].Last(); got != 9000 {
 		e.Errorf("the caller's clock is at %d, want 9000", got)
 	}
-	if level, ok := p.a.Feature(p.idb); level != 11 || !ok {
+	if level, ok := p.a.FeatureLevel(p.idb); level != 11 || !ok {
 		e.Errorf("feature level of the peer: %d, %t, want 11", level, ok)
 	}
 	if a, b := p.seen[0].Load(), p.seen[1].Load(); a != 8 || b != 7 {

@@ -60,7 +60,7 @@ func (e *testEnv) checkEchoCalls(p *endpointPair, data []byte) {
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{Data: data}); err != nil {
 		e.Errorf("call: %v", err)
 	}
-	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{}, rpc.Bytes(data))
+	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{}, rpc.BytesBody(data))
 	if err != nil {
 		e.Errorf("body: %v", err)
 		return
@@ -133,9 +133,9 @@ func testSilentPeer(e *testEnv) {
 	e.closePair(p)
 }
 
-// testStorm makes calls of every kind in both directions while contexts expire and connections break.
+// testStress makes calls of every kind in both directions while contexts expire and connections break.
 // Successful calls must return correct results, and no resources may be leaked.
-func testStorm(e *testEnv) {
+func testStress(e *testEnv) {
 	p := e.newPair(func(p *endpointPair) {
 		for i, ep := range []*rpc.Endpoint{p.a, p.b} {
 			env := e.w.Nodes[i].Env
@@ -155,7 +155,7 @@ func testStorm(e *testEnv) {
 		fs = append(fs, func() {
 			r := rand.New(rand.NewPCG(uint64(i), 1))
 			for n := range 25 {
-				e.stormCall(p, r, i*100+n)
+				e.makeRandomCall(p, r, i*100+n)
 			}
 		})
 	}
@@ -166,7 +166,7 @@ func testStorm(e *testEnv) {
 	e.closePair(p)
 }
 
-func (e *testEnv) stormCall(p *endpointPair, r *rand.Rand, n int) {
+func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) {
 	ep, to := p.a, p.idb
 	if r.IntN(2) == 0 {
 		ep, to = p.b, p.ida
@@ -184,7 +184,7 @@ func (e *testEnv) stormCall(p *endpointPair, r *rand.Rand, n int) {
 			e.Errorf("a call that waits for ever succeeded")
 		}
 	case n < 44:
-		err = e.stormBody(ctx, ep, to, r, data)
+		err = e.makeRandomBodyCall(ctx, ep, to, r, data)
 	default:
 		var resp *testMessage
 		resp, err = methodEcho.Call(ctx, ep, to, &testMessage{Data: data})
@@ -200,12 +200,12 @@ func (e *testEnv) stormCall(p *endpointPair, r *rand.Rand, n int) {
 	}
 }
 
-func (e *testEnv) stormBody(
+func (e *testEnv) makeRandomBodyCall(
 	ctx context.Context, ep *rpc.Endpoint, to rt.NodeID, r *rand.Rand, data []byte,
 ) error {
-	b := rpc.Bytes(data)
+	b := rpc.BytesBody(data)
 	if r.IntN(2) == 0 {
-		b = rpc.Stream(&bodySource{data: data})
+		b = rpc.ReaderBody(&trackingBodyReader{data: data})
 	}
 	_, body, err := methodBulk.CallBody(ctx, ep, to, &testMessage{Data: data[:len(data)/3]}, b)
 	if err != nil {

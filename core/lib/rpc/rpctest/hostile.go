@@ -87,9 +87,9 @@ func testProtocolViolations(e *testEnv) {
 	})
 }
 
-// Samples returns seed inputs for Receive: the short protocol violations, and a connection with two valid
-// calls.
-func Samples() (all [][]byte) {
+// FuzzSeeds returns seed inputs for CheckSurvivesInput: the short protocol violations, and a connection with
+// two valid calls.
+func FuzzSeeds() (all [][]byte) {
 	for _, b := range protocolViolations() {
 		if whole := slices.Concat(b.frames...); len(whole) < 1000 {
 			all = append(all, whole)
@@ -101,9 +101,9 @@ func Samples() (all [][]byte) {
 		rawFrame(5, 0, 2, []byte{0, 0, 0, 1}), rawFrame(6, 0, 2, []byte{1, 'x'})))
 }
 
-// Receive sends arbitrary bytes to an endpoint over a raw connection, and checks that the endpoint still
+// CheckSurvivesInput sends arbitrary bytes to an endpoint over a raw connection, and checks that the endpoint still
 // serves calls and leaks no resources. It sleeps, so it is intended for the simulator.
-func Receive(t *testing.T, w World, sent []byte) {
+func CheckSurvivesInput(t *testing.T, w World, sent []byte) {
 	e := &testEnv{T: t, w: w}
 	w.Run(func() {
 		e.checkServesAfter(func() {

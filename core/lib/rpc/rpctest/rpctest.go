@@ -46,9 +46,9 @@ func Run(t *testing.T, make func(t *testing.T) World) {
 	}
 }
 
-// Storm runs only the randomized stress test, for use in a sweep over seeds.
-func Storm(t *testing.T, w World) {
-	w.Run(func() { testStorm(&testEnv{T: t, w: w}) })
+// RunStressTest runs only the randomized stress test, for use in a sweep over seeds.
+func RunStressTest(t *testing.T, w World) {
+	w.Run(func() { testStress(&testEnv{T: t, w: w}) })
 }
 
 var tests = []struct {
@@ -79,7 +79,7 @@ var tests = []struct {
 	{"failure: a protocol violation closes the connection", testProtocolViolations, false},
 	{"failure: a dead peer fails calls", testDeadPeer, false},
 	{"failure: silence is noticed", testSilentPeer, true},
-	{"storm: no resources leak", testStorm, false},
+	{"storm: no resources leak", testStress, false},
 }
 
 // testEnv holds the testing.T and the World of a running test.
@@ -112,7 +112,7 @@ type endpointPair struct {
 	clocks   [2]*fakeClock
 	seen     [2]atomic.Uint64 // last version passed to each node's OnLayout
 	permit   atomic.Bool
-	done     atomic.Int64 // successful calls in testStorm
+	done     atomic.Int64 // successful calls in testStress
 }
 
 // fakeClock implements rpc.Clock with a plain counter.
@@ -176,8 +176,8 @@ func (e *testEnv) closePair(p *endpointPair) {
 	}
 }
 
-// guestIdentity returns an identity that belongs to neither node.
-func guestIdentity() (rpc.Identity, rt.NodeID) {
+// nonMemberIdentity returns an identity that belongs to neither node.
+func nonMemberIdentity() (rpc.Identity, rt.NodeID) {
 	id := rpc.Identity{Seed: [32]byte{1, 2, 3}}
 	return id, rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }

@@ -14,7 +14,7 @@ import (
 // world is two nodes 10 ms apart on a line that loses packets.
 func world(t testing.TB, s *sched.Sched) rpctest.World {
 	line := netsim.Path{Delay: 5 * time.Millisecond, Jitter: time.Millisecond, Loss: 2000}
-	topo := netsim.Regular("pair", 2, 1, line, netsim.Path{})
+	topo := netsim.UniformTopology("pair", 2, 1, line, netsim.Path{})
 	m, err := netsim.NewModel(topo)
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +27,7 @@ func world(t testing.TB, s *sched.Sched) rpctest.World {
 	var envs [2]*sched.Env
 	for i, node := range topo.Nodes {
 		id := rpc.Identity{Seed: [32]byte{byte(i + 1)}}
-		envs[i] = s.NewEnv(net.PeerOf(id), node.Name)
+		envs[i] = s.NewEnv(net.NodeIDOf(id), node.Name)
 		tr, err := n.NewTransport(envs[i], node.Name, id)
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func world(t testing.TB, s *sched.Sched) rpctest.World {
 		}
 	}
 	w.Cut = func(on bool) {
-		m.Clear()
+		m.ClearFaults()
 		if on {
 			if err := m.Cut(topo.Nodes[0].Name, topo.Nodes[1].Name); err != nil {
 				t.Fatal(err)
@@ -63,7 +63,7 @@ func options(seed uint64) sched.Options {
 func TestStorm(t *testing.T) {
 	for seed := range uint64(20) {
 		s := sched.New(options(seed))
-		rpctest.Storm(t, world(t, s))
+		rpctest.RunStressTest(t, world(t, s))
 		s.Stop()
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
@@ -75,13 +75,13 @@ func TestStorm(t *testing.T) {
 //
 //fuzz:others
 func FuzzConnection(f *testing.F) {
-	for _, sample := range rpctest.Samples() {
+	for _, sample := range rpctest.FuzzSeeds() {
 		f.Add(sample)
 	}
 	f.Fuzz(func(t *testing.T, sent []byte) {
 		s := sched.New(options(1))
 		defer s.Stop()
-		rpctest.Receive(t, world(t, s), sent)
+		rpctest.CheckSurvivesInput(t, world(t, s), sent)
 	})
 }
 
@@ -90,8 +90,8 @@ func TestSameSeedSameTrace(t *testing.T) {
 	var hash [2]uint64
 	for i := range hash {
 		s := sched.New(options(7))
-		rpctest.Storm(t, world(t, s))
-		hash[i] = s.Hash()
+		rpctest.RunStressTest(t, world(t, s))
+		hash[i] = s.TraceHash()
 		s.Stop()
 	}
 	if hash[0] != hash[1] {

@@ -9,8 +9,8 @@ import (
 	"granary/core/rt"
 )
 
-// connectNodes opens a transport connection from node 0 to node 1 and returns both ends.
-func (e *testEnv) connectNodes(class rpc.Class) (near, far rpc.Conn) {
+// openTransportConn opens a transport connection from node 0 to node 1 and returns both ends.
+func (e *testEnv) openTransportConn(class rpc.Class) (near, far rpc.Conn) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
 	b.Admit(func(id rt.NodeID) bool { return id == a.Self() })
 	e.runConcurrently(
@@ -39,7 +39,7 @@ func (e *testEnv) connectNodes(class rpc.Class) (near, far rpc.Conn) {
 
 func testByteStreams(e *testEnv) {
 	for _, class := range []rpc.Class{rpc.Meta, rpc.Bulk} {
-		near, far := e.connectNodes(class)
+		near, far := e.openTransportConn(class)
 		there, back := testData(1, 3<<20), testData(2, 2<<20)
 		write := func(c rpc.Conn, p []byte) func() {
 			return func() {
@@ -76,7 +76,7 @@ func testByteStreams(e *testEnv) {
 
 func testAuthentication(e *testEnv) {
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
-	id, key := guestIdentity()
+	id, key := nonMemberIdentity()
 	dial := func(t rpc.Target) error {
 		t.Addr = b.Addr()
 		c, err := a.Dial(e.ctx(), t)
@@ -124,7 +124,7 @@ func testUnreachable(e *testEnv) {
 }
 
 func testTransportClose(e *testEnv) {
-	near, far := e.connectNodes(rpc.Meta)
+	near, far := e.openTransportConn(rpc.Meta)
 	a, b := e.w.Nodes[0].Transport, e.w.Nodes[1].Transport
 	e.runConcurrently(
 		func() {

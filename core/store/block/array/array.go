@@ -31,7 +31,7 @@ var _ block.MultiDisk = (*Array)(nil)
 
 // New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
 // Disk or, in Failed, the reason why it could not be opened. New fails if no disk is usable.
-func New(env rt.Env, parts []block.Part) (*Array, error) {
+func New(env rt.Env, parts []block.MemberDisk) (*Array, error) {
 	a := &Array{env: env, lock: env.NewLock(), onFailure: func() {}}
 	var reasons []error
 	for _, p := range parts {
@@ -54,27 +54,27 @@ func New(env rt.Env, parts []block.Part) (*Array, error) {
 	return a, nil
 }
 
-// Parts implements block.MultiDisk.
-func (a *Array) Parts() []block.Part {
+// MemberDisks returns the current state of each disk, in the order given to New.
+func (a *Array) MemberDisks() []block.MemberDisk {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	parts := make([]block.Part, len(a.ids))
+	parts := make([]block.MemberDisk, len(a.ids))
 	for i := range parts {
-		parts[i] = block.Part{ID: a.ids[i], Name: a.names[i], Disk: a.disks[i], Failed: a.failed[i],
+		parts[i] = block.MemberDisk{ID: a.ids[i], Name: a.names[i], Disk: a.disks[i], Failed: a.failed[i],
 			Weight: a.weights[i]}
 	}
 	return parts
 }
 
-// Watch implements block.MultiDisk.
-func (a *Array) Watch(f func()) {
+// OnDiskFailure registers f to be called whenever a disk goes offline, replacing any earlier function.
+func (a *Array) OnDiskFailure(f func()) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	a.onFailure = f
 }
 
-// Home implements block.MultiDisk.
-func (a *Array) Home(h block.Hash) int {
+// HomeDisk returns the index of the online disk on which a block belongs, or -1 if there is none.
+func (a *Array) HomeDisk(h block.Hash) int {
 	if places := a.preferredDisks(h); len(places) > 0 {
 		return places[0]
 	}
@@ -89,9 +89,9 @@ func (a *Array) preferredDisks(h block.Hash) []int {
 	return slices.DeleteFunc(places, func(i int) bool { return a.failed[i] != nil })
 }
 
-// Fail takes a disk offline, unless it is the last disk in use. It reports whether another disk remains in
+// TakeOffline takes a disk offline, unless it is the last disk in use. It reports whether another disk remains in
 // use.
-func (a *Array) Fail(id string, cause error) bool {
+func (a *Array) TakeOffline(id string, cause error) bool {
 	i := slices.Index(a.ids, id)
 	if i < 0 {
 		rt.Break("array: no disk %q", id)
@@ -130,19 +130,20 @@ func (a *Array) notFoundError() error {
 	return block.ErrNotFound
 }
 
-// Write implements block.Disk.
+// Write stores a block on the first disk in its order of preference that accepts it, and removes it from the
+// others. A disk that returns block.ErrDisk is taken offline, unless it is the last disk.
 func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 	var full error
 	for _, i := range a.preferredDisks(h) {
 		err := a.disks[i].Write(ctx, h, data)
 		switch {
 		case err == nil:
-			return a.removeOthers(ctx, h, i)
+			return a.removeFromOtherDisks(ctx, h, i)
 		case errors.Is(err, block.ErrDiskFull):
 			full = err
 			a.env.Sometimes("a block went to another disk, its own being full", true)
 		case errors.Is(err, block.ErrDisk):
-			if !a.Fail(a.ids[i], err) {
+			if !a.TakeOffline(a.ids[i], err) {
 				return err
 			}
 		default:
@@ -159,9 +160,9 @@ func (a *Array) noDiskError(op string, h block.Hash) error {
 	return fmt.Errorf("%s block %v: %w: every disk is offline", op, h, block.ErrDisk)
 }
 
-// removeOthers removes a block from every disk except keep. Failures are only logged, since the block is
+// removeFromOtherDisks removes a block from every disk except keep. Failures are only logged, since the block is
 // stored and the scrub will clean up.
-func (a *Array) removeOthers(ctx context.Context, h block.Hash, keep int) error {
+func (a *Array) removeFromOtherDisks(ctx context.Context, h block.Hash, keep int) error {
 	for _, i := range a.preferredDisks(h) {
 		if i == keep {
 			continue
@@ -174,7 +175,8 @@ func (a *Array) removeOthers(ctx context.Context, h block.Hash, keep int) error 
 	return nil
 }
 
-// Read implements block.Disk.
+// Read tries the online disks in the block's order of preference and returns the first file found. A disk
+// whose reads fail persistently is taken offline.
 func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	var failure error
 	for _, i := range a.preferredDisks(h) {
@@ -189,7 +191,7 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 			return got, nil
 		case errors.Is(err, block.ErrDisk):
 			failure = err
-			a.recordFailure(ctx, i, err)
+			a.recordReadFailure(ctx, i, err)
 		case !errors.Is(err, block.ErrNotFound):
 			return dst, err
 		}
@@ -200,19 +202,19 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 	return dst, fmt.Errorf("read block %v: %w", h, failure)
 }
 
-// recordFailure counts a failed read. It takes the disk offline after readFailuresMax consecutive failures,
+// recordReadFailure counts a failed read. It takes the disk offline after readFailuresMax consecutive failures,
 // or immediately if the disk cannot report its usage either.
-func (a *Array) recordFailure(ctx context.Context, i int, cause error) {
+func (a *Array) recordReadFailure(ctx context.Context, i int, cause error) {
 	a.lock.Lock()
 	a.failures[i]++
 	out := a.failures[i] >= readFailuresMax
 	a.lock.Unlock()
 	if _, err := a.disks[i].Usage(ctx); out || errors.Is(err, block.ErrDisk) {
-		a.Fail(a.ids[i], cause)
+		a.TakeOffline(a.ids[i], cause)
 	}
 }
 
-// Remove implements block.Disk.
+// Remove deletes a block from every online disk.
 func (a *Array) Remove(ctx context.Context, h block.Hash) error {
 	var failed error
 	for _, i := range a.preferredDisks(h) {
@@ -226,13 +228,13 @@ func (a *Array) Remove(ctx context.Context, h block.Hash) error {
 // List implements block.Disk. A block on several disks is listed once.
 func (a *Array) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
 	var all []block.Hash
-	parts := a.Parts()
+	parts := a.MemberDisks()
 	for i, p := range parts {
 		if p.Failed != nil {
 			continue
 		}
 		page, err := p.Disk.List(ctx, after, limit)
-		if errors.Is(err, block.ErrDisk) && a.Fail(p.ID, err) {
+		if errors.Is(err, block.ErrDisk) && a.TakeOffline(p.ID, err) {
 			continue
 		}
 		if err != nil {
@@ -246,13 +248,13 @@ func (a *Array) List(ctx context.Context, after block.Hash, limit int) ([]block.
 }
 
 // Usage implements block.Disk. It sums the disks in use, excluding disks that are being drained.
-func (a *Array) Usage(ctx context.Context) (sum block.Usage, err error) {
-	for _, p := range a.Parts() {
+func (a *Array) Usage(ctx context.Context) (sum block.DiskUsage, err error) {
+	for _, p := range a.MemberDisks() {
 		if p.Failed != nil {
 			continue
 		}
 		u, err := p.Disk.Usage(ctx)
-		if errors.Is(err, block.ErrDisk) && a.Fail(p.ID, err) {
+		if errors.Is(err, block.ErrDisk) && a.TakeOffline(p.ID, err) {
 			continue
 		}
 		if err != nil {

@@ -33,10 +33,10 @@ func newRig(t testing.TB, weights ...int64) *rig {
 
 // open makes the array of a node.
 func (m *rig) open(env rt.Env) (*array.Array, error) {
-	var parts []block.Part
+	var parts []block.MemberDisk
 	for i, image := range m.images {
 		d, err := disk.Open(env, image)
-		p := block.Part{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: m.weights[i],
+		p := block.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: m.weights[i],
 			Failed: err}
 		if err == nil {
 			p.Disk = d
@@ -47,7 +47,7 @@ func (m *rig) open(env rt.Env) (*array.Array, error) {
 }
 
 // run runs f as a task of a node, for at most so many steps; it reports whether f was cut short.
-func (m *rig) run(crashAt int, f disktest.Task) (cut bool) {
+func (m *rig) run(crashAt int, f disktest.DiskTask) (cut bool) {
 	m.t.Helper()
 	m.seed++
 	s := sched.New(sched.Options{Seed: m.seed})
@@ -81,14 +81,14 @@ func (m *rig) run(crashAt int, f disktest.Task) (cut bool) {
 
 // An Array passes the block.Disk conformance suite.
 func TestConformance(t *testing.T) {
-	disktest.Run(t, func(t *testing.T) disktest.Machine {
+	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 		m := newRig(t, 3<<40, 1<<40, 5<<38)
-		return disktest.Machine{
-			Run:   func(f disktest.Task) { m.run(-1, f) },
-			Crash: func(n int, f disktest.Task) bool { return m.run(n, f) },
+		return disktest.DiskHarness{
+			Run:   func(f disktest.DiskTask) { m.run(-1, f) },
+			Crash: func(n int, f disktest.DiskTask) bool { return m.run(n, f) },
 			Fill: func() {
 				for _, image := range m.images {
-					image.Capacity = max(1, image.Used()) // 0 would be without end
+					image.Capacity = max(1, image.UsedBytes()) // 0 would be without end
 				}
 			},
 		}
@@ -117,7 +117,7 @@ func TestFullAndFailedDisks(t *testing.T) {
 	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
 		a := d.(*array.Array)
 		failed := 0
-		a.Watch(func() { failed++ })
+		a.OnDiskFailure(func() { failed++ })
 		for n := range 30 {
 			if err := d.Write(ctx, hash(n), []byte{byte(n)}); err != nil {
 				t.Fatal(err)
@@ -134,7 +134,7 @@ func TestFullAndFailedDisks(t *testing.T) {
 		if _, err := d.Read(ctx, onOne[0], nil); !errors.Is(err, block.ErrNotFound) || failed != 1 {
 			t.Errorf("read again: %v, %d disks failed", err, failed)
 		}
-		if parts := a.Parts(); parts[1].Failed == nil || parts[0].Failed != nil || parts[2].Failed != nil {
+		if parts := a.MemberDisks(); parts[1].Failed == nil || parts[0].Failed != nil || parts[2].Failed != nil {
 			t.Errorf("parts %+v", parts)
 		}
 		page, err := d.List(ctx, block.Hash{}, 100)
@@ -149,7 +149,7 @@ func TestFullAndFailedDisks(t *testing.T) {
 				t.Errorf("%q, %v", got, err)
 			}
 		}
-		m.images[2].FailSync(0)
+		m.images[2].FailNthSync(0)
 		m.images[0].Capacity = 0
 		if err := d.Write(ctx, onOne[0], []byte("once more")); err != nil {
 			t.Errorf("with one disk of three: %v", err)
@@ -167,8 +167,8 @@ func TestMisplaced(t *testing.T) {
 	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
 		a := d.(*array.Array)
 		h := hash(1)
-		home := a.Home(h)
-		if err := a.Parts()[1-home].Disk.Write(ctx, h, []byte("old")); err != nil {
+		home := a.HomeDisk(h)
+		if err := a.MemberDisks()[1-home].Disk.Write(ctx, h, []byte("old")); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := d.Read(ctx, h, nil); err != nil || string(got) != "old" {
@@ -194,15 +194,15 @@ func TestNew(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone := errors.New("is it mounted?")
-	if a, err := array.New(env, []block.Part{{ID: "a", Disk: d, Weight: 1},
-		{ID: "b", Failed: gone, Weight: 9}}); err != nil || a.Home(hash(1)) != 0 ||
-		!errors.Is(a.Parts()[1].Failed, gone) {
+	if a, err := array.New(env, []block.MemberDisk{{ID: "a", Disk: d, Weight: 1},
+		{ID: "b", Failed: gone, Weight: 9}}); err != nil || a.HomeDisk(hash(1)) != 0 ||
+		!errors.Is(a.MemberDisks()[1].Failed, gone) {
 		t.Errorf("%v", err)
 	}
-	if _, err := array.New(env, []block.Part{{ID: "b", Failed: gone}}); !errors.Is(err, gone) {
+	if _, err := array.New(env, []block.MemberDisk{{ID: "b", Failed: gone}}); !errors.Is(err, gone) {
 		t.Errorf("without any disk: %v", err)
 	}
-	if _, err := array.New(env, []block.Part{{ID: "a", Disk: d}, {ID: "a", Disk: d}}); err == nil {
+	if _, err := array.New(env, []block.MemberDisk{{ID: "a", Disk: d}, {ID: "a", Disk: d}}); err == nil {
 		t.Error("one disk twice")
 	}
 }

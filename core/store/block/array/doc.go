@@ -8,7 +8,7 @@
 //     preference. It then removes the block from all other disks.
 //  2. Read tries the disks in the block's order of preference and returns the first file found.
 //  3. A disk goes offline until the node restarts if a write fails for any reason other than lack of space,
-//     if its reads fail persistently, or if [Array.Fail] is called for it. Its blocks then count as absent,
+//     if its reads fail persistently, or if [Array.TakeOffline] is called for it. Its blocks then count as absent,
 //     and the other disks continue. The last disk never goes offline; the array returns its errors.
 //  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
 //     start.

@@ -11,8 +11,8 @@ import (
 	"granary/core/store/block"
 )
 
-func testBasics(t *testing.T, m Machine) {
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+func testBasics(t *testing.T, m DiskHarness) {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		h := testHash(7)
 		steps := []func() error{
 			func() error { return wantFile(ctx, d, h, nil) },
@@ -41,8 +41,8 @@ func testBasics(t *testing.T, m Machine) {
 	})
 }
 
-func testNoAlias(t *testing.T, m Machine) {
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+func testNoBufferAliasing(t *testing.T, m DiskHarness) {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		data := testContent(1, 9000)
 		if err := d.Write(ctx, testHash(3), data); err != nil {
 			return err
@@ -57,8 +57,8 @@ func testNoAlias(t *testing.T, m Machine) {
 	})
 }
 
-func testEndedContext(t *testing.T, m Machine) {
-	runChecked(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+func testEndedContext(t *testing.T, m DiskHarness) {
+	mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
 		if err := d.Write(ctx, testHash(3), testContent(1, 100)); err != nil {
 			return err
 		}
@@ -83,8 +83,8 @@ func testEndedContext(t *testing.T, m Machine) {
 	})
 }
 
-func testList(t *testing.T, m Machine) {
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+func testList(t *testing.T, m DiskHarness) {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		var all []block.Hash
 		for n := range 25 {
 			all = append(all, testHash(n))
@@ -94,7 +94,7 @@ func testList(t *testing.T, m Machine) {
 		}
 		slices.SortFunc(all, block.Hash.Compare)
 		for _, size := range []int{1, 2, 7, 25, 26, 1000} {
-			if err := wantPages(ctx, d, all, size); err != nil {
+			if err := wantListing(ctx, d, all, size); err != nil {
 				return fmt.Errorf("pages of %d: %w", size, err)
 			}
 		}
@@ -113,8 +113,8 @@ func testList(t *testing.T, m Machine) {
 	})
 }
 
-// wantPages lists the disk with the given page size and compares the result with the sorted hashes in all.
-func wantPages(ctx context.Context, d block.Disk, all []block.Hash, size int) error {
+// wantListing lists the disk with the given page size and compares the result with the sorted hashes in all.
+func wantListing(ctx context.Context, d block.Disk, all []block.Hash, size int) error {
 	var got []block.Hash
 	for after := (block.Hash{}); ; after = got[len(got)-1] {
 		page, err := d.List(ctx, after, size)
@@ -138,8 +138,8 @@ func wantPages(ctx context.Context, d block.Disk, all []block.Hash, size int) er
 	return nil
 }
 
-func testUsage(t *testing.T, m Machine) {
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+func testUsage(t *testing.T, m DiskHarness) {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		u, err := d.Usage(ctx)
 		if err != nil {
 			return err
@@ -151,8 +151,8 @@ func testUsage(t *testing.T, m Machine) {
 	})
 }
 
-func testReopen(t *testing.T, m Machine) {
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+func testReopen(t *testing.T, m DiskHarness) {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		for n := range 6 {
 			if err := d.Write(ctx, testHash(n), testContent(n, 5000*n)); err != nil {
 				return err
@@ -161,7 +161,7 @@ func testReopen(t *testing.T, m Machine) {
 		return nil
 	})
 	for range 2 {
-		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			var all []block.Hash
 			for n := range 6 {
 				all = append(all, testHash(n))
@@ -170,18 +170,18 @@ func testReopen(t *testing.T, m Machine) {
 				}
 			}
 			slices.SortFunc(all, block.Hash.Compare)
-			return wantPages(ctx, d, all, 4)
+			return wantListing(ctx, d, all, 4)
 		})
 	}
 }
 
-func testFull(t *testing.T, m Machine) {
+func testFullDisk(t *testing.T, m DiskHarness) {
 	a, b, c := testHash(3), testHash(4), testHash(50)
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		return errors.Join(d.Write(ctx, a, testContent(1, 9000)), d.Write(ctx, b, testContent(2, 9000)))
 	})
 	m.Fill()
-	runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		if u, err := d.Usage(ctx); err != nil || u.Free != 0 {
 			return fmt.Errorf("usage of a full disk: %+v, error %v", u, err)
 		}
@@ -191,7 +191,7 @@ func testFull(t *testing.T, m Machine) {
 			}
 		}
 		return errors.Join(wantFile(ctx, d, a, testContent(1, 9000)), wantFile(ctx, d, b, testContent(2, 9000)),
-			wantFile(ctx, d, c, nil), wantPages(ctx, d, []block.Hash{a, b}, 10),
+			wantFile(ctx, d, c, nil), wantListing(ctx, d, []block.Hash{a, b}, 10),
 			d.Remove(ctx, b), wantFile(ctx, d, b, nil))
 	})
 }

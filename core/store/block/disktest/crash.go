@@ -32,7 +32,7 @@ func newCrashModel() *crashModel {
 
 // applyOp runs one write or remove on the disk and updates the legal versions. During a write both the old
 // and new versions are legal, and afterwards only the new one. A removal need not survive a crash.
-func (l *crashModel) applyOp(ctx context.Context, d block.Disk, o op) error {
+func (l *crashModel) applyOp(ctx context.Context, d block.Disk, o diskOp) error {
 	before := l.versions[o.File]
 	if o.Kind == "remove" {
 		l.versions[o.File] = append(before[:len(before):len(before)], versionAbsent)
@@ -66,7 +66,7 @@ func (l *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
 			present[testHash(f)] = data
 		}
 	}
-	return wantPages(ctx, d, present.list(block.Hash{}, fileCount), 4)
+	return wantListing(ctx, d, present.list(block.Hash{}, fileCount), 4)
 }
 
 func (l *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {
@@ -88,7 +88,7 @@ func (l *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (ver
 
 // runAndCrash runs a script, crashes at the nth crash point, and checks the recovered disk. It reports
 // whether the crash interrupted the script.
-func (l *crashModel) runAndCrash(m Machine, n int, script []op) (bool, error) {
+func (l *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, error) {
 	failure := error(nil)
 	interrupted := m.Crash(n, func(ctx context.Context, _ rt.Env, d block.Disk) {
 		for i, o := range script {
@@ -111,8 +111,8 @@ func (l *crashModel) runAndCrash(m Machine, n int, script []op) (bool, error) {
 
 // testCrash crashes one script at every crash point in turn. It reuses the disk, so each run starts from the
 // state that the previous crash left.
-func testCrash(t *testing.T, m Machine) {
-	script := []op{
+func testCrash(t *testing.T, m DiskHarness) {
+	script := []diskOp{
 		{"write", 2, 9000}, {"write", 2, 5000}, {"write", 3, 100}, {"remove", 3, 0}, {"write", 3, 4096},
 		{"write", 0, 0}, {"remove", 2, 0}, {"write", 1, 70_000},
 	}
@@ -132,7 +132,7 @@ func testCrash(t *testing.T, m Machine) {
 	}
 }
 
-func testCrashRandom(t *testing.T, m Machine) {
+func testCrashRandom(t *testing.T, m DiskHarness) {
 	l := newCrashModel()
 	rapid.Check(t, func(t *rapid.T) {
 		script := drawPlan(t, 6, "write", "write", "write", "remove")
@@ -143,19 +143,19 @@ func testCrashRandom(t *testing.T, m Machine) {
 }
 
 // testFailedSync fails each sync of an overwriting Write in turn.
-func testFailedSync(t *testing.T, m Machine) {
+func testFailedSync(t *testing.T, m DiskHarness) {
 	l := newCrashModel()
 	n := 0
 	for failed := true; failed; n++ {
 		if n > 10 {
 			t.Fatal("a Write with more than 10 syncs")
 		}
-		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			return l.applyOp(ctx, d, op{"write", 2, 9000})
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+			return l.applyOp(ctx, d, diskOp{"write", 2, 9000})
 		})
 		m.FailSync(n)
-		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
-			err := l.applyOp(ctx, d, op{"write", 2, 7000})
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+			err := l.applyOp(ctx, d, diskOp{"write", 2, 7000})
 			failed = err != nil
 			if !failed {
 				return nil
@@ -165,7 +165,10 @@ func testFailedSync(t *testing.T, m Machine) {
 		if m.Crash != nil {
 			m.Crash(0, func(context.Context, rt.Env, block.Disk) {})
 		}
-		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error { return l.checkRecovered(ctx, d) })
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env,
+			d block.Disk) error {
+			return l.checkRecovered(ctx, d)
+		})
 	}
 	if n < 2 {
 		t.Fatal("a Write without a sync")

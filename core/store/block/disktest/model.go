@@ -13,9 +13,9 @@ import (
 	"granary/core/store/block"
 )
 
-// op is one Disk call in a test plan. Plans are generated before they run, so that a failing plan can be
+// diskOp is one Disk call in a test plan. Plans are generated before they run, so that a failing plan can be
 // shrunk.
-type op struct {
+type diskOp struct {
 	Kind string // write, read, remove, list
 	File int    // index of the hash; for a list, the hash to start after
 	Size int    // bytes for a write, page size for a list
@@ -25,9 +25,9 @@ type op struct {
 const fileCount = 9
 
 // drawPlan generates a random plan of up to n calls of the given kinds.
-func drawPlan(t *rapid.T, n int, kinds ...string) []op {
-	one := rapid.Custom(func(t *rapid.T) op {
-		o := op{
+func drawPlan(t *rapid.T, n int, kinds ...string) []diskOp {
+	one := rapid.Custom(func(t *rapid.T) diskOp {
+		o := diskOp{
 			Kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
 			File: rapid.IntRange(0, fileCount-1).Draw(t, "file"),
 		}
@@ -53,7 +53,7 @@ func (w diskModel) list(after block.Hash, limit int) []block.Hash {
 
 // runPlan runs a plan on both the disk and the model and compares the results. file maps the plan's file
 // indexes to hashes.
-func runPlan(ctx context.Context, d block.Disk, w diskModel, plan []op, file func(int) block.Hash) error {
+func runPlan(ctx context.Context, d block.Disk, w diskModel, plan []diskOp, file func(int) block.Hash) error {
 	for i, o := range plan {
 		if err := runOp(ctx, d, w, i, o, file(o.File)); err != nil {
 			return fmt.Errorf("call %d, %+v: %w", i, o, err)
@@ -62,7 +62,7 @@ func runPlan(ctx context.Context, d block.Disk, w diskModel, plan []op, file fun
 	return nil
 }
 
-func runOp(ctx context.Context, d block.Disk, w diskModel, i int, o op, h block.Hash) error {
+func runOp(ctx context.Context, d block.Disk, w diskModel, i int, o diskOp, h block.Hash) error {
 	switch o.Kind {
 	case "write":
 		w[h] = testContent(i, o.Size)
@@ -80,10 +80,10 @@ func runOp(ctx context.Context, d block.Disk, w diskModel, i int, o op, h block.
 	return wantFile(ctx, d, h, w[h])
 }
 
-func testModel(t *testing.T, m Machine) {
+func testAgainstModel(t *testing.T, m DiskHarness) {
 	rapid.Check(t, func(t *rapid.T) {
 		plan := drawPlan(t, 25, "write", "write", "read", "read", "remove", "list")
-		runChecked(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			if err := removeAll(ctx, d); err != nil {
 				return err
 			}
@@ -91,20 +91,20 @@ func testModel(t *testing.T, m Machine) {
 			if err := runPlan(ctx, d, w, plan, testHash); err != nil {
 				return err
 			}
-			return wantPages(ctx, d, w.list(block.Hash{}, fileCount), 3)
+			return wantListing(ctx, d, w.list(block.Hash{}, fileCount), 3)
 		})
 	})
 }
 
 // testConcurrent runs several plans concurrently, each on its own hashes in shared directories.
-func testConcurrent(t *testing.T, m Machine) {
+func testConcurrent(t *testing.T, m DiskHarness) {
 	const tasks = 5
 	rapid.Check(t, func(t *rapid.T) {
-		var plans [tasks][]op
+		var plans [tasks][]diskOp
 		for i := range plans {
 			plans[i] = drawPlan(t, 6, "write", "write", "read", "remove")
 		}
-		runChecked(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
+		mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
 			if err := removeAll(ctx, d); err != nil {
 				return err
 			}
@@ -113,25 +113,25 @@ func testConcurrent(t *testing.T, m Machine) {
 			for i, plan := range plans {
 				models[i] = diskModel{}
 				g.Go("plan", func(ctx context.Context) error {
-					return runPlan(ctx, d, models[i], plan, func(n int) block.Hash { return ownHash(i, n) })
+					return runPlan(ctx, d, models[i], plan, func(n int) block.Hash { return taskPrivateHash(i, n) })
 				})
 			}
 			if err := g.Wait(); err != nil {
 				return err
 			}
-			return wantModels(ctx, d, models[:])
+			return wantDiskMatchesModels(ctx, d, models[:])
 		})
 	})
 }
 
-// ownHash returns a hash that no other task uses, in a directory that all tasks share.
-func ownHash(task, n int) block.Hash {
+// taskPrivateHash returns a hash that no other task uses, in a directory that all tasks share.
+func taskPrivateHash(task, n int) block.Hash {
 	h := testHash(n)
 	h[15] = byte(task) + 1
 	return h
 }
 
-func wantModels(ctx context.Context, d block.Disk, models []diskModel) error {
+func wantDiskMatchesModels(ctx context.Context, d block.Disk, models []diskModel) error {
 	all := diskModel{}
 	for _, w := range models {
 		for _, h := range w.list(block.Hash{}, fileCount) {
@@ -141,5 +141,5 @@ func wantModels(ctx context.Context, d block.Disk, models []diskModel) error {
 			}
 		}
 	}
-	return wantPages(ctx, d, all.list(block.Hash{}, len(all)), 7)
+	return wantListing(ctx, d, all.list(block.Hash{}, len(all)), 7)
 }

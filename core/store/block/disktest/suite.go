@@ -12,19 +12,19 @@ import (
 	"granary/core/store/block"
 )
 
-// Task is a function that runs on a node with an open disk. ctx ends when the node stops.
-type Task func(ctx context.Context, env rt.Env, d block.Disk)
+// DiskTask is a function that runs on a node with an open disk. ctx ends when the node stops.
+type DiskTask func(ctx context.Context, env rt.Env, d block.Disk)
 
-// Machine is a disk that persists across node restarts, with the hooks through which the suite drives it. A
+// DiskHarness is a disk that persists across node restarts, with the hooks through which the suite drives it. A
 // nil hook means that the implementation does not support it, and the tests that need it are skipped.
-type Machine struct {
+type DiskHarness struct {
 	// Run boots a node on the disk, runs f to completion as one of its tasks, and shuts the node down
 	// cleanly.
-	Run func(f Task)
+	Run func(f DiskTask)
 	// Crash is like Run, but kills the node at its nth crash point, counting from 0, either while the disk is
 	// being opened or during f. Data that was not durable is lost. Crash reports whether f was interrupted,
 	// which is false for all sufficiently large n.
-	Crash func(n int, f Task) bool
+	Crash func(n int, f DiskTask) bool
 	// Fill makes the disk so full, from the next boot on, that every non-empty Write fails.
 	Fill func()
 	// FailSync makes the nth sync issued by Write calls fail, counting from 0 and only during the next boot.
@@ -35,24 +35,24 @@ type Machine struct {
 const crashPointsMax = 20_000
 
 // Run runs the suite. open returns a new machine with an empty disk.
-func Run(t *testing.T, open func(t *testing.T) Machine) {
+func Run(t *testing.T, open func(t *testing.T) DiskHarness) {
 	tests := []struct {
 		name string
-		run  func(t *testing.T, m Machine)
-		can  func(m Machine) bool
+		run  func(t *testing.T, m DiskHarness)
+		can  func(m DiskHarness) bool
 	}{
 		{"Basics", testBasics, nil},
-		{"NoAlias", testNoAlias, nil},
+		{"NoAlias", testNoBufferAliasing, nil},
 		{"EndedContext", testEndedContext, nil},
 		{"List", testList, nil},
 		{"Usage", testUsage, nil},
 		{"Reopen", testReopen, nil},
-		{"Model", testModel, nil},
+		{"Model", testAgainstModel, nil},
 		{"Concurrent", testConcurrent, nil},
-		{"Full", testFull, func(m Machine) bool { return m.Fill != nil }},
-		{"FailedSync", testFailedSync, func(m Machine) bool { return m.FailSync != nil }},
-		{"Crash", testCrash, func(m Machine) bool { return m.Crash != nil }},
-		{"CrashRandom", testCrashRandom, func(m Machine) bool { return m.Crash != nil }},
+		{"Full", testFullDisk, func(m DiskHarness) bool { return m.Fill != nil }},
+		{"FailedSync", testFailedSync, func(m DiskHarness) bool { return m.FailSync != nil }},
+		{"Crash", testCrash, func(m DiskHarness) bool { return m.Crash != nil }},
+		{"CrashRandom", testCrashRandom, func(m DiskHarness) bool { return m.Crash != nil }},
 	}
 	for _, test := range tests {
 		if test.can != nil && !test.can(open(t)) {
@@ -62,12 +62,12 @@ func Run(t *testing.T, open func(t *testing.T) Machine) {
 	}
 }
 
-// runChecked runs f on m and fails t if f returns an error. The assertion is made outside the task, which may
+// mustRunOnMachine runs f on m and fails t if f returns an error. The assertion is made outside the task, which may
 // run as a coroutine.
-func runChecked(t interface {
+func mustRunOnMachine(t interface {
 	Helper()
 	Fatal(...any)
-}, m Machine, f func(ctx context.Context, env rt.Env, d block.Disk) error) {
+}, m DiskHarness, f func(ctx context.Context, env rt.Env, d block.Disk) error) {
 	t.Helper()
 	err := errors.New("the task did not end")
 	m.Run(func(ctx context.Context, env rt.Env, d block.Disk) { err = f(ctx, env, d) })

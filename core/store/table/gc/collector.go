@@ -15,8 +15,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Job is the name of the garbage collection job.
-const Job = "gc"
+// JobName is the name of the garbage collection job.
+const JobName = "gc"
 
 // Config holds the dependencies and settings of a Collector.
 type Config struct {
@@ -51,10 +51,10 @@ type Collector struct {
 func New(cfg Config) *Collector {
 	c := &Collector{Config: cfg}
 	if cfg.MinAge > 0 {
-		c.job = cfg.Jobs.New(Job, "hash prefixes with garbage")
+		c.job = cfg.Jobs.NewJob(JobName, "hash prefixes with garbage")
 	}
-	rpc.Handle(cfg.Endpoint, methodClose, c.handleClose)
-	rpc.Handle(cfg.Endpoint, methodRaise, c.handleRaise)
+	rpc.Handle(cfg.Endpoint, methodCloseTimestamp, c.handleCloseTimestamp)
+	rpc.Handle(cfg.Endpoint, methodRaiseWatermark, c.handleRaiseWatermark)
 	rpc.Handle(cfg.Endpoint, methodExpedite, c.handleExpedite)
 	return c
 }
@@ -75,32 +75,32 @@ func (c *Collector) nextInterval() time.Duration {
 
 // runPass runs one collection pass and updates the count of consecutive failures.
 func (c *Collector) runPass(ctx context.Context) error {
-	err := c.Pass(ctx)
+	err := c.CollectOnce(ctx)
 	if c.failures++; err == nil {
 		c.failures = 0
 	}
 	return err
 }
 
-// Pass purges the tombstones below the purge marks, and runs a GC round for the hash prefixes that have
+// CollectOnce purges the tombstones below the purge marks, and runs a GC round for the hash prefixes that have
 // sufficiently old tombstones above the watermark.
 //
 // Errors: the errors of failed rounds, which name the unreachable replicas.
-func (c *Collector) Pass(ctx context.Context) error {
+func (c *Collector) CollectOnce(ctx context.Context) error {
 	minAge, _ := c.currentSettings()
-	at := c.Clock.Wall().AddVersion(-minAge)
+	at := c.Clock.Wall().Add(-minAge)
 	var due []layout.Prefix
 	from := layout.Prefix(0)
 	for more := true; more; {
 		var aged []replica.PrefixTombstones
 		var err error
-		if aged, more, err = c.Rows.Tombstones(from); err != nil {
+		if aged, more, err = c.Rows.SummarizeTombstones(from); err != nil {
 			return err
 		}
 		for _, summary := range aged {
 			from = summary.Prefix + 1
 			if summary.Purgeable {
-				if err := c.Purge(ctx, summary.Prefix); err != nil {
+				if err := c.PurgeTombstones(ctx, summary.Prefix); err != nil {
 					return err
 				}
 			}
@@ -115,22 +115,22 @@ func (c *Collector) Pass(ctx context.Context) error {
 	c.job.BeginPass(int64(len(due)))
 	var fails []error
 	for page := range slices.Chunk(due, prefixesMax) {
-		if err := c.Round(ctx, c.groupByReplicaSet(page), at); err != nil {
+		if err := c.RunRound(ctx, c.groupByReplicaSet(page), at); err != nil {
 			fails = append(fails, err)
 		}
-		if err := c.job.Wait(ctx); err != nil {
+		if err := c.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
 	}
 	return errors.Join(fails...)
 }
 
-// Purge removes the tombstones of a hash prefix up to its purge mark, in small, throttled transactions.
-func (c *Collector) Purge(ctx context.Context, p layout.Prefix) error {
-	next, err := c.Rows.Purge(ctx, p, nil)
+// PurgeTombstones removes the tombstones of a hash prefix up to its purge mark, in small, throttled transactions.
+func (c *Collector) PurgeTombstones(ctx context.Context, p layout.Prefix) error {
+	next, err := c.Rows.PurgeTombstones(ctx, p, nil)
 	for err == nil && next != nil {
 		if err = c.throttle(ctx); err == nil {
-			next, err = c.Rows.Purge(ctx, p, next)
+			next, err = c.Rows.PurgeTombstones(ctx, p, next)
 		}
 	}
 	return errors.Join(err, c.throttle(ctx))
@@ -140,7 +140,7 @@ func (c *Collector) throttle(ctx context.Context) error {
 	if err := c.Env.Sleep(ctx, purgePause); err != nil {
 		return err
 	}
-	return c.job.Wait(ctx)
+	return c.job.WaitWhilePaused(ctx)
 }
 
 // roundIsDue reports whether this node should start a GC round for a hash prefix. The first replica starts
@@ -157,23 +157,23 @@ func (c *Collector) roundIsDue(p layout.Prefix, oldest, at hlc.Stamp, wait time.
 		return false
 	}
 	rank = (rank + int(p>>8)) % len(nodes)
-	return oldest <= at.AddVersion(-time.Duration(rank+1)*wait)
+	return oldest <= at.Add(-time.Duration(rank+1)*wait)
 }
 
 // groupByReplicaSet groups hash prefixes by replica set, skipping prefixes with a layout migration in
 // progress.
-func (c *Collector) groupByReplicaSet(prefixes []layout.Prefix) (all []Group) {
+func (c *Collector) groupByReplicaSet(prefixes []layout.Prefix) (all []ReplicaGroup) {
 	for _, p := range prefixes {
 		view, err := c.Topology.View(p)
 		if err != nil || len(view.Live) != 1 {
 			continue
 		}
 		set := view.Live[0]
-		i := slices.IndexFunc(all, func(g Group) bool {
+		i := slices.IndexFunc(all, func(g ReplicaGroup) bool {
 			return g.Set.Version == set.Version && slices.Equal(g.Set.Nodes, set.Nodes)
 		})
 		if i < 0 {
-			i, all = len(all), append(all, Group{Set: set})
+			i, all = len(all), append(all, ReplicaGroup{Set: set})
 		}
 		all[i].Prefixes = append(all[i].Prefixes, p)
 	}

@@ -29,12 +29,12 @@ type roundRequest struct {
 type roundResponse struct{}
 
 var (
-	// methodClose asks a replica to close a timestamp for a GC round, after which it accepts older rows only
+	// methodCloseTimestamp asks a replica to close a timestamp for a GC round, after which it accepts older rows only
 	// by pulling them from in-sync replicas.
-	methodClose = rpc.NewMethod[roundRequest, roundResponse]("table.close", rpc.Meta)
-	// methodRaise asks a replica to raise its GC watermark to the closed timestamp, once all replicas have
+	methodCloseTimestamp = rpc.NewMethod[roundRequest, roundResponse]("table.close", rpc.Meta)
+	// methodRaiseWatermark asks a replica to raise its GC watermark to the closed timestamp, once all replicas have
 	// identical rows.
-	methodRaise = rpc.NewMethod[roundRequest, roundResponse]("table.raise", rpc.Meta)
+	methodRaiseWatermark = rpc.NewMethod[roundRequest, roundResponse]("table.raise", rpc.Meta)
 )
 
 func (q *roundRequest) validate() error {
@@ -48,10 +48,10 @@ func (q *roundRequest) validate() error {
 // or the replica has lost the closed timestamp.
 var errRoundSuperseded = errors.New("GC round superseded by another round on the replica")
 
-// handleClose raises this replica's closed timestamp and records the GC round that closed it.
+// handleCloseTimestamp raises this replica's closed timestamp and records the GC round that closed it.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing, hlc.ErrAhead.
-func (c *Collector) handleClose(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
+func (c *Collector) handleCloseTimestamp(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
 	if err := req.validate(); err != nil {
 		return nil, err
 	}
@@ -65,10 +65,10 @@ func (c *Collector) handleClose(ctx context.Context, _ rt.NodeID, req *roundRequ
 		})
 }
 
-// handleRaise raises this replica's GC watermark.
+// handleRaiseWatermark raises this replica's GC watermark.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing, errRoundSuperseded.
-func (c *Collector) handleRaise(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
+func (c *Collector) handleRaiseWatermark(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
 	if err := req.validate(); err != nil {
 		return nil, err
 	}
@@ -82,63 +82,64 @@ func (c *Collector) handleRaise(ctx context.Context, _ rt.NodeID, req *roundRequ
 		})
 }
 
-// Group is a replica set together with the hash prefixes for which it takes part in a GC round.
-type Group struct {
+// ReplicaGroup is a replica set together with the hash prefixes for which it takes part in a GC round.
+type ReplicaGroup struct {
 	Set      layout.QuorumSet
 	Prefixes []layout.Prefix
 }
 
-// Round runs one GC round up to the timestamp at: Close, Sync and Raise for each group. A round can safely be
-// interrupted at any step.
+// RunRound runs one GC round up to the timestamp at. For each group it closes the timestamp, syncs the
+// replicas and raises their GC watermarks. A round can safely be interrupted at any step.
 //
 // Errors: errors that name the replicas that are unreachable or not in sync.
-func (c *Collector) Round(ctx context.Context, groups []Group, at hlc.Stamp) error {
+func (c *Collector) RunRound(ctx context.Context, groups []ReplicaGroup, at hlc.Stamp) error {
 	id := uint64(0)
 	for id == 0 {
 		id = c.Env.Rand("table/tombstones").Uint64()
 	}
 	var fails []error
 	for _, g := range groups {
-		err := c.Close(ctx, g, id, at)
+		err := c.CloseTimestamp(ctx, g, id, at)
 		if err == nil {
-			err = c.Sync(ctx, g)
+			err = c.SyncReplicas(ctx, g)
 		} else {
 			c.Env.Sometimes("a GC round waits for a replica that is away", true)
 		}
 		if err == nil {
-			err = c.Raise(ctx, g, id, at)
+			err = c.RaiseWatermark(ctx, g, id, at)
 		}
 		isDuplicate := func(f error) bool { return f.Error() == err.Error() }
 		if err != nil && !slices.ContainsFunc(fails, isDuplicate) {
 			fails = append(fails, err)
 		}
-		c.job.Add(int64(len(g.Prefixes)))
+		c.job.AddDone(int64(len(g.Prefixes)))
 	}
 	return errors.Join(fails...)
 }
 
-// Close is the first step of a GC round: all replicas close the timestamp.
-func (c *Collector) Close(ctx context.Context, g Group, round uint64, at hlc.Stamp) error {
-	return c.callAll(ctx, methodClose, g, round, at)
+// CloseTimestamp is the first step of a GC round: all replicas stop accepting new writes with timestamps up
+// to at.
+func (c *Collector) CloseTimestamp(ctx context.Context, g ReplicaGroup, round uint64, at hlc.Stamp) error {
+	return c.callAllReplicas(ctx, methodCloseTimestamp, g, round, at)
 }
 
-// Raise is the last step of a GC round: all replicas raise their GC watermarks to the closed timestamp. This
+// RaiseWatermark is the last step of a GC round: all replicas raise their GC watermarks to the closed timestamp. This
 // node raises its watermark last, so if another replica fails, the local tombstones stay above the watermark
 // and the next pass repeats the round.
-func (c *Collector) Raise(ctx context.Context, g Group, round uint64, at hlc.Stamp) error {
+func (c *Collector) RaiseWatermark(ctx context.Context, g ReplicaGroup, round uint64, at hlc.Stamp) error {
 	others, last := g, g
 	others.Set.Nodes = c.otherReplicas(g)
 	last.Set.Nodes = []rt.NodeID{c.Env.Self()}
-	if err := c.callAll(ctx, methodRaise, others, round, at); err != nil {
+	if err := c.callAllReplicas(ctx, methodRaiseWatermark, others, round, at); err != nil {
 		return err
 	}
-	return c.callAll(ctx, methodRaise, last, round, at)
+	return c.callAllReplicas(ctx, methodRaiseWatermark, last, round, at)
 }
 
-// callAll sends a round request to every replica of a group in parallel.
+// callAllReplicas sends a round request to every replica of a group in parallel.
 //
 // Errors: the first failure, naming the replica.
-func (c *Collector) callAll(ctx context.Context, method rpc.Method[roundRequest, roundResponse], g Group,
+func (c *Collector) callAllReplicas(ctx context.Context, method rpc.Method[roundRequest, roundResponse], g ReplicaGroup,
 	round uint64, at hlc.Stamp) error {
 	req := &roundRequest{Version: g.Set.Version, Round: round, At: at, Prefixes: g.Prefixes}
 	call := func(ctx context.Context, i int) error {
@@ -154,14 +155,14 @@ func (c *Collector) callAll(ctx context.Context, method rpc.Method[roundRequest,
 }
 
 // otherReplicas returns the replicas of a group except this node.
-func (c *Collector) otherReplicas(g Group) []rt.NodeID {
+func (c *Collector) otherReplicas(g ReplicaGroup) []rt.NodeID {
 	return slices.DeleteFunc(slices.Clone(g.Set.Nodes), func(n rt.NodeID) bool { return n == c.Env.Self() })
 }
 
-// Sync is the second step of a GC round: it makes the rows identical on all replicas. This node syncs with
+// SyncReplicas is the second step of a GC round: it makes the rows identical on all replicas. This node syncs with
 // each peer, and then again with every peer except the last, which has already received all rows.
-func (c *Collector) Sync(ctx context.Context, g Group) error {
-	ranges, source := rangesUnder(g.Prefixes), migration.SourceRequirement{Fenced: g.Set.Version, Synced: g.Set.Version}
+func (c *Collector) SyncReplicas(ctx context.Context, g ReplicaGroup) error {
+	ranges, source := keyRangesOf(g.Prefixes), migration.SourceRequirement{Fenced: g.Set.Version, Synced: g.Set.Version}
 	peers := c.otherReplicas(g)
 	if len(peers) == 0 {
 		return nil
@@ -174,11 +175,11 @@ func (c *Collector) Sync(ctx context.Context, g Group) error {
 	return nil
 }
 
-// rangesUnder returns the key ranges that cover a sorted list of hash prefixes. Adjacent prefixes are
+// keyRangesOf returns the key ranges that cover a sorted list of hash prefixes. Adjacent prefixes are
 // coalesced, so that a few digests can compare thousands of them.
-func rangesUnder(prefixes []layout.Prefix) (all []rowkey.Range) {
+func keyRangesOf(prefixes []layout.Prefix) (all []rowkey.Range) {
 	for _, p := range prefixes {
-		all = rowkey.Extend(all, rowkey.Under(p, p))
+		all = rowkey.AppendRange(all, rowkey.RangeOfPrefixes(p, p))
 	}
 	return all
 }

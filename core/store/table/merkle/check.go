@@ -17,13 +17,13 @@ var keyBuilt = []byte{recordPrefix, 0}
 
 // digestBuilder computes the tree's digests from scratch, given the rows in key order.
 type digestBuilder struct {
-	hash  Hash
+	hash  RowHashFunc
 	emit  func(record []byte, d Digest)
 	group []byte
-	open  [levelGroup + 1]node // unfinished digest per level; record is nil if the level has none
+	open  [levelGroup + 1]digestRecord // unfinished digest per level; record is nil if the level has none
 }
 
-type node struct {
+type digestRecord struct {
 	record []byte // key under which the digest is stored
 	digest Digest
 }
@@ -33,20 +33,20 @@ type node struct {
 func (c *digestBuilder) addRow(key, stored []byte) (skipTo []byte) {
 	d := c.hash(key, stored)
 	if d.Rows == 0 {
-		return kv.PrefixEnd(rowkey.Group(key))
+		return kv.PrefixEnd(rowkey.GroupPrefix(key))
 	}
-	if !bytes.Equal(c.group, rowkey.Group(key)) {
+	if !bytes.Equal(c.group, rowkey.GroupPrefix(key)) {
 		c.flushAll()
-		c.group = bytes.Clone(rowkey.Group(key))
+		c.group = bytes.Clone(rowkey.GroupPrefix(key))
 		c.open[levelGroup].record = recordKey(levelGroup, c.group)
 	}
-	rank := rankOf(key)
+	rank := rangeLevelOf(key)
 	for level := range c.open {
 		if level >= levelRange && level <= rank {
 			c.flushLevel(level)
 			c.open[level].record = recordKey(level, key)
 		}
-		c.open[level].digest = c.open[level].digest.AddVersion(d)
+		c.open[level].digest = c.open[level].digest.Add(d)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ func (c *digestBuilder) flushLevel(level int) {
 	if n := c.open[level]; n.record != nil {
 		c.emit(n.record, n.digest)
 	}
-	c.open[level] = node{}
+	c.open[level] = digestRecord{}
 }
 
 // flushAll emits the unfinished digests of all levels, ending the current group.
@@ -93,7 +93,7 @@ const faultsMax = 10
 // digest is correct and there are no extra digests.
 //
 // Cost: a full scan of the rows.
-func Check(r kv.Reader, hash Hash) error {
+func Check(r kv.Reader, hash RowHashFunc) error {
 	var faults []string
 	n := 0
 	fault := func(format string, args ...any) {
@@ -159,7 +159,7 @@ const buildRows = 4096
 // writes.
 //
 // Cost: a full scan of the rows, once in the lifetime of a store.
-func Build(ctx context.Context, store kv.Store, hash Hash) error {
+func Build(ctx context.Context, store kv.Store, hash RowHashFunc) error {
 	built := false
 	err := store.View(func(r kv.Reader) error {
 		built = bytes.Equal(r.Get(keyBuilt), []byte{storedVersion})
@@ -171,8 +171,8 @@ func Build(ctx context.Context, store kv.Store, hash Hash) error {
 	if err := Drop(ctx, store); err != nil {
 		return err
 	}
-	var nodes []node
-	emit := func(record []byte, d Digest) { nodes = append(nodes, node{record, d}) }
+	var nodes []digestRecord
+	emit := func(record []byte, d Digest) { nodes = append(nodes, digestRecord{record, d}) }
 	c := &digestBuilder{hash: hash, emit: emit}
 	for from := []byte{rowkey.First}; from != nil; {
 		err := store.View(func(r kv.Reader) error {

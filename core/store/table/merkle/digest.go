@@ -26,8 +26,8 @@ type Usage struct {
 	Metadata int64 `cbor:"3,keyasint,omitempty"`
 }
 
-// AddVersion returns the combined usage of two disjoint sets of rows.
-func (u Usage) AddVersion(o Usage) Usage {
+// Add returns the combined usage of two disjoint sets of rows.
+func (u Usage) Add(o Usage) Usage {
 	return Usage{u.Count + o.Count, u.Bytes + o.Bytes, u.Metadata + o.Metadata}
 }
 
@@ -35,8 +35,8 @@ func (u Usage) sub(o Usage) Usage {
 	return Usage{u.Count - o.Count, u.Bytes - o.Bytes, u.Metadata - o.Metadata}
 }
 
-// OfRow returns the digest of a single row. incomplete is true if parts of the row are missing locally.
-func OfRow(key, row []byte, incomplete bool) Digest {
+// DigestOfRow returns the digest of a single row. incomplete is true if parts of the row are missing locally.
+func DigestOfRow(key, row []byte, incomplete bool) Digest {
 	var head [9]byte
 	binary.BigEndian.PutUint64(head[:], uint64(len(key)))
 	if incomplete {
@@ -46,9 +46,9 @@ func OfRow(key, row []byte, incomplete bool) Digest {
 	return Digest{Rows: 1, Sum: [2]uint64{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}}
 }
 
-// AddVersion returns the combined digest of two disjoint sets of rows.
-func (d Digest) AddVersion(o Digest) Digest {
-	return Digest{d.Rows + o.Rows, [2]uint64{d.Sum[0] + o.Sum[0], d.Sum[1] + o.Sum[1]}, d.Usage.AddVersion(o.Usage)}
+// Add returns the combined digest of two disjoint sets of rows.
+func (d Digest) Add(o Digest) Digest {
+	return Digest{d.Rows + o.Rows, [2]uint64{d.Sum[0] + o.Sum[0], d.Sum[1] + o.Sum[1]}, d.Usage.Add(o.Usage)}
 }
 
 func (d Digest) sub(o Digest) Digest {

@@ -21,7 +21,7 @@ func hash(key, stored []byte) Digest {
 	if rowkey.Table(key) == leftOut {
 		return Digest{}
 	}
-	d := OfRow(key, stored, false)
+	d := DigestOfRow(key, stored, false)
 	d.Usage = Usage{1, int64(stored[0]), int64(len(key))}
 	return d
 }
@@ -38,7 +38,7 @@ func set(w kv.Writer, key, value []byte) {
 		w.Put(key, value)
 		is = hash(key, value)
 	}
-	Tree{w, hash}.Change(key, was, is)
+	Tree{w, hash}.UpdateRow(key, was, is)
 }
 
 // inStore runs f in a transaction of a new store.
@@ -47,7 +47,7 @@ func inStore(t *testing.T, f func(store kv.Store)) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv([32]byte{1}, "a")
-	env.Go("test", func() { f(memkv.Open(env, memkv.NewImage(), memkv.Options{})) })
+	env.Go("test", func() { f(memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})) })
 	if err := s.Run(0); err != nil {
 		t.Fatal(err)
 	}
@@ -66,8 +66,8 @@ func keysOf(r *rand.Rand, n int) (keys [][]byte) {
 	for i := 0; len(keys) < n && i < 50_000; i++ {
 		table := uint8(1 + r.IntN(3))
 		key := rowkey.Append(nil, 7, table, nil, fmt.Appendf(nil, "%d", r.IntN(1_000_000)))
-		if limit := []int{n / 2, n/2 - 2, 2}[rankOf(key)]; ranks[rankOf(key)] < limit {
-			ranks[rankOf(key)]++
+		if limit := []int{n / 2, n/2 - 2, 2}[rangeLevelOf(key)]; ranks[rangeLevelOf(key)] < limit {
+			ranks[rangeLevelOf(key)]++
 			keys = append(keys, key)
 		}
 	}
@@ -115,7 +115,7 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 		return append(bytes.Clone(k[:[]int{len(k), 3, 4}[r.IntN(3)]]), make([]byte, r.IntN(2))...)
 	}
 	for range 50 {
-		all := rowkey.Under(0, 0xffff)
+		all := rowkey.RangeOfPrefixes(0, 0xffff)
 		at := rowkey.Range{Lo: edge(all.Lo), Hi: edge(all.Hi)}
 		if bytes.Compare(at.Lo, at.Hi) >= 0 {
 			continue
@@ -124,15 +124,15 @@ func checkRanges(t *testing.T, r *rand.Rand, v View) {
 		var list []Leaf
 		for i, row := range rows {
 			if bytes.Compare(row.Key, at.Lo) >= 0 && bytes.Compare(row.Key, at.Hi) < 0 {
-				want, list = want.AddVersion(digests[i]), append(list, row)
+				want, list = want.Add(digests[i]), append(list, row)
 			}
 		}
-		got, next := v.List(at, len(list)+1)
+		got, next := v.ListLeaves(at, len(list)+1)
 		same := slices.EqualFunc(got, list, func(a, b Leaf) bool {
-			return a.Sum == b.Sum && bytes.Equal(a.Key, b.Key) && v.Sum(a.Key) == b.Sum
+			return a.Sum == b.Sum && bytes.Equal(a.Key, b.Key) && v.RowHash(a.Key) == b.Sum
 		})
 		for _, part := range at.SplitAt(v.Split(at, want.Rows)) {
-			parts = parts.AddVersion(v.Digest(part))
+			parts = parts.Add(v.Digest(part))
 		}
 		if d := v.Digest(at); d != want || parts != want || next != nil || !same {
 			t.Errorf("[%x, %x): %v, its parts %v, want %v; %d rows", at.Lo, at.Hi, d, parts, want, len(got))
@@ -161,9 +161,9 @@ func TestRecountAfterCorruption(t *testing.T) {
 				}
 				for i := range keys {
 					if rotten[i] {
-						was := Tree{w, hash}.Recount(keys[i], w.Get(keys[i]))
+						was := Tree{w, hash}.RecountCorruptRow(keys[i], w.Get(keys[i]))
 						w.Delete(keys[i])
-						Tree{w, hash}.Change(keys[i], was, Digest{})
+						Tree{w, hash}.UpdateRow(keys[i], was, Digest{})
 					}
 				}
 				if err := Check(w, hash); err != nil {
@@ -226,7 +226,7 @@ func TestStoredDigestIsGolden(t *testing.T) {
 		!bytes.Equal(rowKeyOf(k), key) {
 		t.Errorf("%x", k)
 	}
-	if d := OfRow([]byte("k"), []byte("row"), false); fmt.Sprintf("%016x", d.Sum) != goldenRow {
+	if d := DigestOfRow([]byte("k"), []byte("row"), false); fmt.Sprintf("%016x", d.Sum) != goldenRow {
 		t.Errorf("%016x", d.Sum)
 	}
 }

@@ -1,11 +1,11 @@
 // Package merkle maintains a Merkle tree over the rows in a node's store, so that replicas can find the rows
 // in which they differ by comparing a few digests (source: Dynamo).
 //
-// Every transaction that changes a row updates the tree with [Tree.Change], at the cost of a few records.
+// Every transaction that changes a row updates the tree with [Tree.UpdateRow], at the cost of a few records.
 // Range boundaries depend only on the keys, so replicas with the same rows have the same tree regardless of
 // insertion order.
 //
-// Rows for which the [Hash] function returns the zero Digest are excluded from the tree. A table must be
+// Rows for which the [RowHashFunc] function returns the zero Digest are excluded from the tree. A table must be
 // either included or excluded as a whole.
 package merkle
 
@@ -20,9 +20,9 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// Hash returns the digest of a stored row as computed by OfRow, or the zero Digest if the row's table is
+// RowHashFunc returns the digest of a stored row as computed by DigestOfRow, or the zero Digest if the row's table is
 // excluded from the tree.
-type Hash func(key, stored []byte) Digest
+type RowHashFunc func(key, stored []byte) Digest
 
 // recordPrefix is the first byte of every digest key. Digests are node-local records and sort below all rows.
 const recordPrefix = 0x7f
@@ -41,8 +41,8 @@ const (
 // rangeBits is the binary logarithm of the mean number of rows in a range, and of ranges in a broad range.
 const rangeBits = 7
 
-// rankOf returns the highest level at which the row with this key starts a range, or 0 if it starts none.
-func rankOf(key []byte) int {
+// rangeLevelOf returns the highest level at which the row with this key starts a range, or 0 if it starts none.
+func rangeLevelOf(key []byte) int {
 	sum := blake3.Sum256(key)
 	return min(bits.TrailingZeros64(binary.BigEndian.Uint64(sum[:]))/rangeBits, levelBroad)
 }
@@ -70,27 +70,27 @@ func recordEnd(level int, end []byte) []byte {
 // Tree updates the Merkle digests of a store inside a transaction that changes rows.
 type Tree struct {
 	kv.Writer
-	Hash Hash // hashes the rows of the group being changed
+	Hash RowHashFunc // hashes the rows of the group being changed
 }
 
-// Change updates the digests after a row was inserted (before is zero), updated, or removed (after is zero).
+// UpdateRow updates the digests after a row was inserted (before is zero), updated, or removed (after is zero).
 //
 // Cost: a few records, independent of the table size. One in 1 << rangeBits inserted rows also costs two
 // scans of about that many rows.
-func (t Tree) Change(key []byte, before, after Digest) {
+func (t Tree) UpdateRow(key []byte, before, after Digest) {
 	delta := after.sub(before)
 	if delta == (Digest{}) {
 		return
 	}
-	rank := rankOf(key)
+	rank := rangeLevelOf(key)
 	if rank >= levelRange && before.Rows < after.Rows {
 		t.recountRange(key, before) // the range's digest must match its rows before the range is split
 	}
-	t.addDelta(recordKey(levelGroup, rowkey.Group(key)), delta, false)
+	t.addDelta(recordKey(levelGroup, rowkey.GroupPrefix(key)), delta, false)
 	for level := levelRange; level <= levelBroad; level++ {
 		switch {
 		case level > rank:
-			t.addToPreceding(level, key, delta)
+			t.addToPrecedingRange(level, key, delta)
 		case before.Rows == after.Rows:
 			t.addDelta(recordKey(level, key), delta, true)
 		case after.Rows > 0:
@@ -103,7 +103,7 @@ func (t Tree) Change(key []byte, before, after Digest) {
 
 // addDelta adds delta to a stored digest. A digest that becomes zero is deleted unless keepEmpty is set.
 func (t Tree) addDelta(record []byte, delta Digest, keepEmpty bool) {
-	d := decode(t.Get(record)).AddVersion(delta)
+	d := decode(t.Get(record)).Add(delta)
 	if d == (Digest{}) && !keepEmpty {
 		t.Delete(record)
 		return
@@ -111,9 +111,9 @@ func (t Tree) addDelta(record []byte, delta Digest, keepEmpty bool) {
 	t.Put(record, d.encode())
 }
 
-// addToPreceding adds delta to the digest of the last range that starts before key in the same group, if
+// addToPrecedingRange adds delta to the digest of the last range that starts before key in the same group, if
 // there is such a range.
-func (t Tree) addToPreceding(level int, key []byte, delta Digest) {
+func (t Tree) addToPrecedingRange(level int, key []byte, delta Digest) {
 	if at := t.lastRecordBefore(level, key, recordKey(level, key)); at != nil {
 		t.addDelta(at, delta, true)
 	}
@@ -127,7 +127,7 @@ func (t Tree) coveringRecord(level int, key []byte) []byte {
 
 // lastRecordBefore returns the greatest digest key below end at a level within the group of key, or nil.
 func (t Tree) lastRecordBefore(level int, key, end []byte) (at []byte) {
-	t.Descend(recordKey(level, rowkey.Group(key)), end, func(k, _ []byte) bool {
+	t.Descend(recordKey(level, rowkey.GroupPrefix(key)), end, func(k, _ []byte) bool {
 		at = bytes.Clone(k)
 		return false
 	})
@@ -139,17 +139,17 @@ func (t Tree) lastRecordBefore(level int, key, end []byte) (at []byte) {
 func (t Tree) splitRange(level int, key []byte, row Digest) {
 	all := row
 	from := append(bytes.Clone(key), 0)
-	end := nextRangeStart(t, level, from, kv.PrefixEnd(rowkey.Group(key)))
+	end := nextRangeStart(t, level, from, kv.PrefixEnd(rowkey.GroupPrefix(key)))
 	if level == levelRange {
 		t.Ascend(from, end, func(k, stored []byte) bool {
-			all = all.AddVersion(t.Hash(k, stored))
+			all = all.Add(t.Hash(k, stored))
 			return true
 		})
 	} else {
 		all = sumDigests(t, level-1, key, end)
 	}
 	t.Put(recordKey(level, key), all.encode())
-	t.addToPreceding(level, key, row.sub(all))
+	t.addToPrecedingRange(level, key, row.sub(all))
 }
 
 // mergeRange merges the range that started at a removed row into the preceding range.
@@ -157,15 +157,15 @@ func (t Tree) mergeRange(level int, key []byte, row Digest) {
 	at := recordKey(level, key)
 	rest := decode(t.Get(at)).sub(row)
 	t.Delete(at)
-	t.addToPreceding(level, key, rest)
+	t.addToPrecedingRange(level, key, rest)
 }
 
-// Recount corrects the digests that cover an unreadable row, which still reflect the row's lost content, and
+// RecountCorruptRow corrects the digests that cover an unreadable row, which still reflect the row's lost content, and
 // returns the row's current digest. It must be called before the row is replaced or removed.
 //
 // Cost: a scan of one range. For a row before the first range, also a scan of the digests of all broad ranges
 // in the group.
-func (t Tree) Recount(key, stored []byte) (was Digest) {
+func (t Tree) RecountCorruptRow(key, stored []byte) (was Digest) {
 	if was = t.Hash(key, stored); was != (Digest{}) {
 		t.recountRange(key, was)
 	}
@@ -175,7 +175,7 @@ func (t Tree) Recount(key, stored []byte) (was Digest) {
 // recountRange corrects the digests that cover the row at key after rows in its range may have been silently
 // corrupted on disk. The row itself is counted as own, regardless of its stored content.
 func (t Tree) recountRange(key []byte, own Digest) {
-	group := rowkey.Group(key)
+	group := rowkey.GroupPrefix(key)
 	end := kv.PrefixEnd(group)
 	from, recorded := group, decode(t.Get(recordKey(levelGroup, group)))
 	if at := t.coveringRecord(levelRange, key); at != nil {
@@ -187,7 +187,7 @@ func (t Tree) recountRange(key []byte, own Digest) {
 	actual := own
 	t.Ascend(from, nextRangeStart(t, levelRange, append(bytes.Clone(key), 0), end), func(k, stored []byte) bool {
 		if !bytes.Equal(k, key) {
-			actual = actual.AddVersion(t.Hash(k, stored))
+			actual = actual.Add(t.Hash(k, stored))
 		}
 		return true
 	})
@@ -217,7 +217,7 @@ func nextRangeStart(r kv.Reader, level int, from, end []byte) []byte {
 // sumDigests adds up the digests of a level's ranges that start in [from, end).
 func sumDigests(r kv.Reader, level int, from, end []byte) (all Digest) {
 	r.Ascend(recordKey(level, from), recordEnd(level, end), func(_, v []byte) bool {
-		all = all.AddVersion(decode(v))
+		all = all.Add(decode(v))
 		return true
 	})
 	return all

@@ -10,12 +10,13 @@ import (
 // View provides read access to the Merkle digests and the rows that they cover.
 type View struct {
 	kv.Reader
-	Hash Hash // hashes rows of any table
+	Hash RowHashFunc // hashes rows of any table
 	// ListMax is the row count up to which Split leaves a key range undivided, to be compared row by row.
 	ListMax int64
 }
 
-// groupSpan is the intersection of a group with a key range.
+// groupSpan is the part of a key range that lies within one group, the rows of one table under one hash
+// prefix.
 type groupSpan struct {
 	rowkey.Range
 	end []byte // end of the whole group
@@ -28,14 +29,14 @@ func (v View) Digest(at rowkey.Range) (all Digest) {
 	var edges []groupSpan
 	v.eachGroup(at, func(g groupSpan, d Digest) bool {
 		if len(g.Lo) == rowkey.GroupLen && bytes.Equal(g.Hi, g.end) {
-			all = all.AddVersion(d)
+			all = all.Add(d)
 		} else {
 			edges = append(edges, g)
 		}
 		return true
 	})
 	for _, g := range edges {
-		all = all.AddVersion(v.sumWithinGroup(levelBroad, g.Lo, g.Hi, g.end))
+		all = all.Add(v.sumWithinGroup(levelBroad, g.Lo, g.Hi, g.end))
 	}
 	return all
 }
@@ -63,7 +64,7 @@ func (v View) eachGroup(at rowkey.Range, f func(groupSpan, Digest) bool) {
 func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {
 	if level == 0 {
 		v.Ascend(lo, hi, func(k, stored []byte) bool {
-			all = all.AddVersion(v.Hash(k, stored))
+			all = all.Add(v.Hash(k, stored))
 			return true
 		})
 		return all
@@ -73,7 +74,7 @@ func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {
 	var last []byte
 	var d Digest
 	v.Ascend(recordKey(level, first), recordEnd(level, hi), func(k, stored []byte) bool {
-		all = all.AddVersion(d)
+		all = all.Add(d)
 		last, d = rowKeyOf(k), decode(stored)
 		return true
 	})
@@ -81,9 +82,9 @@ func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {
 	case last == nil:
 		return all
 	case bytes.Equal(nextRangeStart(v, level, hi, end), hi):
-		return all.AddVersion(d)
+		return all.Add(d)
 	}
-	return all.AddVersion(v.sumWithinGroup(level-1, last, hi, end))
+	return all.Add(v.sumWithinGroup(level-1, last, hi, end))
 }
 
 // splitMax is the maximum number of subranges into which Split divides a key range.
@@ -146,9 +147,9 @@ type Leaf struct {
 	Sum uint64
 }
 
-// List returns up to max rows of a key range, in order. next is the key of the first omitted row, or nil if
+// ListLeaves returns up to max rows of a key range, in order. next is the key of the first omitted row, or nil if
 // the list is complete.
-func (v View) List(at rowkey.Range, max int) (rows []Leaf, next []byte) {
+func (v View) ListLeaves(at rowkey.Range, max int) (rows []Leaf, next []byte) {
 	var groups []groupSpan
 	v.eachGroup(at, func(g groupSpan, _ Digest) bool {
 		groups = append(groups, g)
@@ -174,17 +175,17 @@ func (v View) List(at rowkey.Range, max int) (rows []Leaf, next []byte) {
 	return rows, next
 }
 
-// Sum returns the first 64 bits of a row's hash, or 0 if the row is missing.
-func (v View) Sum(key []byte) uint64 {
+// RowHash returns the first 64 bits of a row's hash, or 0 if the row is missing.
+func (v View) RowHash(key []byte) uint64 {
 	if stored := v.Get(key); stored != nil {
 		return v.Hash(key, stored).Sum[0]
 	}
 	return 0
 }
 
-// Group returns the digest of all rows in the group of a key.
+// GroupDigest returns the digest of all rows that have the same table and hash prefix as key.
 //
 // Cost: one record.
-func (v View) Group(key []byte) Digest {
-	return decode(v.Get(recordKey(levelGroup, rowkey.Group(key))))
+func (v View) GroupDigest(key []byte) Digest {
+	return decode(v.Get(recordKey(levelGroup, rowkey.GroupPrefix(key))))
 }

@@ -52,7 +52,7 @@ type peerBackoff struct {
 }
 
 func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
-	return &antiEntropy{r: r, job: jobs.New(AntiEntropyJob, "partitions compared with their other replicas"),
+	return &antiEntropy{r: r, job: jobs.NewJob(AntiEntropyJob, "partitions compared with their other replicas"),
 		lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{}, failed: map[rt.NodeID]peerBackoff{}}
 }
 
@@ -82,7 +82,7 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 		err = nil
 	}
 	if err == nil {
-		e.job.Add(int64(shared[peer].partitions))
+		e.job.AddDone(int64(shared[peer].partitions))
 	}
 	return e.recordResult(peer, err)
 }
@@ -102,7 +102,7 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 	return err
 }
 
-func (e *antiEntropy) recordStats(s Stats) {
+func (e *antiEntropy) recordStats(s SyncStats) {
 	env := e.r.env
 	env.Count("table_entropy_rounds_total", float64(s.Rounds))
 	env.Count("table_entropy_bytes_total", float64(s.Bytes))

@@ -48,23 +48,23 @@ var methodPull = rpc.NewMethod[pullRequest, pullResponse]("table.pull", rpc.Bulk
 
 // handlePull returns the requested rows with their parts.
 func (r *Repairer) handlePull(_ context.Context, _ rt.NodeID, req *pullRequest) (*pullResponse, error) {
-	return r.readBatches(req.Keys, req.Skip, req.Source)
+	return r.readRowsForPull(req.Keys, req.Skip, req.Source)
 }
 
-// readBatches reads as many of the requested rows and their parts as fit into one message, omitting the first
+// readRowsForPull reads as many of the requested rows and their parts as fit into one message, omitting the first
 // skip parts of the first row. In the same transaction it checks that this node is in the state that source
 // requires. A missing row yields an empty batch.
-func (r *Repairer) readBatches(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
+func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.SourceRequirement) (*pullResponse, error) {
 	out, size := &pullResponse{}, 0
 	err := r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitSync(r.env, snap, source); err != nil {
+		if err := migration.AdmitSyncSource(r.env, snap, source); err != nil {
 			return err
 		}
 		for _, key := range keys {
 			if size >= answerBytesMax {
 				return nil
 			}
-			b, n, err := r.readBatch(snap, key, skip, answerBytesMax-size)
+			b, n, err := r.readRowWithParts(snap, key, skip, answerBytesMax-size)
 			if err != nil {
 				return err
 			}
@@ -95,10 +95,10 @@ func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 	})
 }
 
-// readBatch reads a row and its parts, omitting the first skip parts. Parts that exceed the byte budget are
+// readRowWithParts reads a row and its parts, omitting the first skip parts. Parts that exceed the byte budget are
 // left for the next batch.
-func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, budget int) (b rowBatch, size int, err error) {
-	s, at, err := r.rows.Registry().Locate(key)
+func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int) (b rowBatch, size int, err error) {
+	s, at, err := r.rows.Registry().ParseKey(key)
 	if err == nil && s.Derived() {
 		err = fmt.Errorf("row %x is derived and cannot be pulled on its own: %w", key, replica.ErrMalformedRow)
 	}
@@ -139,14 +139,14 @@ func (r *Repairer) readBatch(snap kv.Reader, key []byte, skip, budget int) (b ro
 // be repeated.
 var errClosedDuringPull = errors.New("a timestamp was closed during the pull")
 
-// mergeBatches merges pulled rows in one transaction, without validation. The replica votes on each row as if
+// mergePulledRows merges pulled rows in one transaction, without validation. The replica votes on each row as if
 // it came from its coordinator. A batch is skipped if there is no free space for it or its timestamps are
 // beyond the horizon; the other batches, such as deletions, are still merged. closeCount is the value of
 // Store.CloseCount before the pull. purged lists the purge marks that caused old tombstones to be skipped.
 //
 // Errors: replica.ErrFull or hlc.ErrAhead if a batch was skipped. After any other error, including
 // errClosedDuringPull, no rows were merged.
-func (r *Repairer) mergeBatches(ctx context.Context, in *pullResponse, origin replica.Origin, closeCount uint64) (
+func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse, origin replica.Origin, closeCount uint64) (
 	purged []purgeMark, err error) {
 	var skipped error
 	err = r.rows.UpdateLocal(ctx, func(rows func(pk []byte) *replica.Tx) error {

@@ -30,7 +30,7 @@ func TestBatchesOfManyParts(t *testing.T) {
 		return true, parts.ScanRows(r, at.Sort, end, func(row replica.Row) bool { f(row); return true })
 	}
 	tab := replica.Register(registry, def)
-	store := memkv.Open(env, memkv.NewImage(), memkv.Options{})
+	store := memkv.Open(env, memkv.NewDiskImage(), memkv.Options{})
 	rows := replica.NewStore(replica.StoreConfig{Env: env, KV: store, Registry: registry})
 	r := &Repairer{env: env, rows: rows, store: store, topology: newCluster(t, 0).nodes[0].topology}
 	env.Go("test", func() {
@@ -64,7 +64,7 @@ func TestBatchesOfManyParts(t *testing.T) {
 func readAll(t *testing.T, r *Repairer, keys [][]byte) (got []string, messages int) {
 	t.Helper()
 	for skip := 0; len(keys) > 0; messages++ {
-		out, err := r.readBatches(keys, skip, migration.SourceRequirement{})
+		out, err := r.readRowsForPull(keys, skip, migration.SourceRequirement{})
 		if err != nil {
 			t.Error(err)
 			return nil, 0
@@ -103,7 +103,7 @@ func TestPullChecksSourceState(t *testing.T) {
 	} {
 		c.guard(n, tt.guard)
 		n.Do(func(context.Context) {
-			if _, err := n.readBatches(nil, 0, tt.source); !errors.Is(err, tt.want) {
+			if _, err := n.readRowsForPull(nil, 0, tt.source); !errors.Is(err, tt.want) {
 				t.Errorf("%+v at %+v: %v, want %v", tt.source, tt.guard, err, tt.want)
 			}
 		})
@@ -125,7 +125,7 @@ func TestMalformedRequests(t *testing.T) {
 			}
 		}
 		for _, key := range []string{"", "\x01node/store", "\x80\x00\x00\xffx", "\x80\x00\x00\xc9"} {
-			if got, err := n.readBatches([][]byte{[]byte(key)}, 0, migration.SourceRequirement{}); err == nil {
+			if got, err := n.readRowsForPull([][]byte{[]byte(key)}, 0, migration.SourceRequirement{}); err == nil {
 				t.Errorf("%x: %+v", key, got)
 			}
 		}

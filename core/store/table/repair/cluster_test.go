@@ -39,11 +39,11 @@ type marks map[string]mark
 var (
 	markPK     = []byte("p")
 	kindMark   = codec.Register(0xf1, 1, "mark")
-	everything = []rowkey.Range{rowkey.Under(0, 0xffff)}
+	everything = []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)}
 )
 
-func markDef(id replica.ID, name string) replica.Def[mark] {
-	return replica.Def[mark]{ID: id, Name: name, Kind: kindMark, Version: 1, PKLen: 1, Join: mark.join,
+func markDef(id replica.TableID, name string) replica.TableDef[mark] {
+	return replica.TableDef[mark]{ID: id, Name: name, Kind: kindMark, Version: 1, PKLen: 1, Join: mark.join,
 		SpaceHooks: replica.SpaceHooks[mark]{Data: func(m mark) bool { return m.Pad != nil }},
 	}
 }
@@ -57,7 +57,7 @@ type cluster struct {
 type node struct {
 	*Repairer
 	*testcluster.Host
-	image *memkv.Image
+	image *memkv.DiskImage
 	voted *replica.Table[mark]
 	plain *replica.Table[mark] // without votes
 	full  error                // why there is no room
@@ -66,7 +66,8 @@ type node struct {
 func newCluster(t *testing.T, seed uint64) *cluster {
 	t.Helper()
 	const roundTrip = 100 * time.Millisecond
-	c := &cluster{Cluster: testcluster.New(t, testcluster.Flat(3, roundTrip), roundTrip, testcluster.Seeded(seed),
+	c := &cluster{Cluster: testcluster.New(t, testcluster.FlatTopology(3, roundTrip), roundTrip,
+		testcluster.SchedOptions(seed),
 		simnet.DefaultOptions())}
 	for _, h := range c.Hosts {
 		c.nodes = append(c.nodes, bootNode(h))
@@ -75,14 +76,14 @@ func newCluster(t *testing.T, seed uint64) *cluster {
 }
 
 func bootNode(h *testcluster.Host) *node {
-	n := &node{Host: h, image: memkv.NewImage()}
+	n := &node{Host: h, image: memkv.NewDiskImage()}
 	n.Boot(func() {
 		registry := &replica.Registry{}
 		n.plain = replica.Register(registry, markDef(200, "mark"))
 		def := markDef(202, "voted mark")
 		def.Head = func(m mark) replica.Head { return replica.Head{Stamp: hlc.Stamp(m.Stamp)} }
 		n.voted = replica.Register(registry, def)
-		queue := NewQueue(n.Env, n.Jobs)
+		queue := NewUnreadableQueue(n.Env, n.Jobs)
 		rows := replica.NewStore(replica.StoreConfig{Env: n.Env,
 			KV: memkv.Open(n.Env, n.image, memkv.Options{}), Clock: n.Clock, Registry: registry,
 			CheckSpace: func() error { return n.full }, OnUnreadable: queue.Add})
@@ -99,7 +100,7 @@ func (c *cluster) have(n *node, tab *replica.Table[mark], pk []byte, rows marks)
 	n.Do(func(ctx context.Context) {
 		err := n.rows.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range sorted(rows) {
-				row, err := tab.Row([]byte(k), rows[k])
+				row, err := tab.EncodeRow([]byte(k), rows[k])
 				if err == nil {
 					_, err = of(pk).MergeFrom(replica.Bootstrap, []replica.Row{row})
 				}
@@ -134,7 +135,7 @@ func (c *cluster) local(n *node, tab *replica.Table[mark], pk []byte) marks {
 }
 
 // sync makes everything equal at two nodes.
-func (c *cluster) sync(a, b *node) (done Stats, err error) {
+func (c *cluster) sync(a, b *node) (done SyncStats, err error) {
 	c.T.Helper()
 	a.Do(func(ctx context.Context) {
 		done, err = a.Sync(ctx, b.Env.Self(), everything, migration.SourceRequirement{},
@@ -144,7 +145,7 @@ func (c *cluster) sync(a, b *node) (done Stats, err error) {
 }
 
 // mustSync is sync without an error.
-func (c *cluster) mustSync(a, b *node) Stats {
+func (c *cluster) mustSync(a, b *node) SyncStats {
 	c.T.Helper()
 	done, err := c.sync(a, b)
 	if err != nil {

@@ -67,7 +67,7 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 	}
 	size := 0
 	err := r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitSync(r.env, snap, req.Source); err != nil {
+		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
 			return err
 		}
 		for i, ask := range req.Queries {
@@ -75,7 +75,7 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 				resp.Answers[i].Deferred = true
 				continue
 			}
-			resp.Answers[i] = compareRange(r.rows.Digests(snap), ask)
+			resp.Answers[i] = compareRange(r.rows.MerkleView(snap), ask)
 			size += resp.Answers[i].size()
 		}
 		return nil
@@ -106,7 +106,7 @@ func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
 		}
 		return a
 	}
-	rows, next := v.List(ask.Range, listPageMax)
+	rows, next := v.ListLeaves(ask.Range, listPageMax)
 	a.Next = next
 	if len(rows) > 0 {
 		a.Prefix = commonPrefix(rows[0].Key, rows[len(rows)-1].Key)

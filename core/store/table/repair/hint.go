@@ -31,10 +31,10 @@ func (r *Repairer) handleHint(_ context.Context, _ rt.NodeID, req *hintRequest) 
 	return &hintResponse{}, nil
 }
 
-// HintMissed records that a replica missed a write, so that another replica syncs with it soon (hinted
+// HintMissedWrite records that a replica missed a write, so that another replica syncs with it soon (hinted
 // handoff; source: Dynamo). A hint names only the node, not the write, so memory use is bounded. If the hint
 // is lost, the next regular anti-entropy session finds the difference.
-func (r *Repairer) HintMissed(node rt.NodeID, view migration.View) {
+func (r *Repairer) HintMissedWrite(node rt.NodeID, view migration.View) {
 	targets := r.topology.Nearest(view.Targets())
 	if slices.Contains(targets, r.env.Self()) {
 		if node != r.env.Self() {

@@ -7,20 +7,20 @@ import (
 	"granary/core/lib/job"
 )
 
-// Pace throttles a sync session. It is called after every message with the message's size in bytes. An error
+// ThrottleFunc throttles a sync session. It is called after every message with the message's size in bytes. An error
 // aborts the session.
-type Pace func(ctx context.Context, bytes int) error
+type ThrottleFunc func(ctx context.Context, bytes int) error
 
 // bytesPerSecond limits the average traffic of a job's sync sessions, in both directions combined.
 const bytesPerSecond = 16 << 20
 
 // Throttle returns a Pace that limits a job's sync sessions to an average of 16 MiB/s, and blocks while the
 // job is paused.
-func (r *Repairer) Throttle(j *job.Job) Pace {
+func (r *Repairer) Throttle(j *job.Job) ThrottleFunc {
 	return func(ctx context.Context, bytes int) error {
 		if err := r.env.Sleep(ctx, time.Duration(bytes)*time.Second/bytesPerSecond); err != nil {
 			return err
 		}
-		return j.Wait(ctx)
+		return j.WaitWhilePaused(ctx)
 	}
 }

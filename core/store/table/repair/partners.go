@@ -35,7 +35,7 @@ func (r *Repairer) sharedRangesByPeer() map[rt.NodeID]*sharedRanges {
 		if !slices.Contains(nodes, self) {
 			return
 		}
-		at := rowkey.Under(first, last)
+		at := rowkey.RangeOfPrefixes(first, last)
 		for _, n := range nodes {
 			if n == self {
 				continue
@@ -46,7 +46,7 @@ func (r *Repairer) sharedRangesByPeer() map[rt.NodeID]*sharedRanges {
 				all[n] = s
 			}
 			s.partitions++
-			s.ranges = rowkey.Extend(s.ranges, at)
+			s.ranges = rowkey.AppendRange(s.ranges, at)
 		}
 	})
 	return all

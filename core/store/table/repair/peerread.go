@@ -14,10 +14,10 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// readFromPeers returns the join of a row over R replicas other than this node, or nil if none of them has
+// readRowFromPeers returns the join of a row over R replicas other than this node, or nil if none of them has
 // the row. A full read quorum is needed because a peer may have missed a write that this replica
 // acknowledged.
-func (r *Repairer) readFromPeers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
+func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
 	row []byte, err error) {
 	set := view.ReadSet()
 	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
@@ -28,9 +28,9 @@ func (r *Repairer) readFromPeers(ctx context.Context, s replica.Schema, view mig
 	req := &rowRequest{Key: key, Plan: view.Plan()}
 	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
-	round := quorum.Start(r.quorum, r.topology.Nearest(others), 0, replica.ReadTimeout,
+	round := quorum.StartRound(r.quorum, r.topology.Nearest(others), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*rowResponse, error) {
-			return methodRow.Call(ctx, r.endpoint, to, req)
+			return methodGetRow.Call(ctx, r.endpoint, to, req)
 		})
 	defer round.Close()
 	tally := quorum.NewReadTally(set.ForReads())
@@ -39,7 +39,7 @@ func (r *Repairer) readFromPeers(ctx context.Context, s replica.Schema, view mig
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
 		}
-		if tally.Add(reply.Node, reply.Answer(quorum.Stored)); reply.Err != nil {
+		if tally.Add(reply.Node, reply.ToAnswer(quorum.Stored)); reply.Err != nil {
 			continue
 		}
 		switch theirs := reply.Value.Value; {
@@ -68,11 +68,11 @@ type rowResponse struct {
 	Value []byte `cbor:"1,keyasint,omitempty"` // nil if the row does not exist
 }
 
-// methodRow fetches a single row from another replica to replace an unreadable copy.
-var methodRow = rpc.NewMethod[rowRequest, rowResponse]("table.row", rpc.Meta)
+// methodGetRow fetches a single row from another replica to replace an unreadable copy.
+var methodGetRow = rpc.NewMethod[rowRequest, rowResponse]("table.row", rpc.Meta)
 
-func (r *Repairer) handleRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
-	s, _, err := r.rows.Registry().Locate(req.Key)
+func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
+	s, _, err := r.rows.Registry().ParseKey(req.Key)
 	if err != nil {
 		return nil, err
 	}

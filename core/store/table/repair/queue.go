@@ -27,8 +27,8 @@ const (
 	queueMax = 4096
 )
 
-// Queue holds a node's unreadable rows until they are repaired. It is safe for concurrent use.
-type Queue struct {
+// UnreadableQueue holds a node's unreadable rows until they are repaired. It is safe for concurrent use.
+type UnreadableQueue struct {
 	env  rt.Env
 	job  *job.Job
 	lock rt.Locker
@@ -42,13 +42,13 @@ type queuedRow struct {
 	err error // error of the last repair attempt
 }
 
-// NewQueue returns an empty queue.
-func NewQueue(env rt.Env, jobs *job.Registry) *Queue {
-	return &Queue{env: env, job: jobs.New(RowRepairJob, "unreadable rows"), lock: env.NewLock()}
+// NewUnreadableQueue returns an empty queue.
+func NewUnreadableQueue(env rt.Env, jobs *job.Registry) *UnreadableQueue {
+	return &UnreadableQueue{env: env, job: jobs.NewJob(RowRepairJob, "unreadable rows"), lock: env.NewLock()}
 }
 
 // Add queues the unreadable row at a local key for repair, unless it is already queued or the queue is full.
-func (q *Queue) Add(key []byte) {
+func (q *UnreadableQueue) Add(key []byte) {
 	q.lock.Lock()
 	skip := len(q.rows) == queueMax ||
 		slices.ContainsFunc(q.rows, func(row queuedRow) bool { return bytes.Equal(row.key, key) })
@@ -73,20 +73,20 @@ func (q *Queue) Add(key []byte) {
 }
 
 // isFull reports whether the repair queue is at capacity.
-func (q *Queue) isFull() bool {
+func (q *UnreadableQueue) isFull() bool {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	return len(q.rows) >= queueMax
 }
 
 // isEmpty reports whether no rows are waiting for repair.
-func (q *Queue) isEmpty() bool {
+func (q *UnreadableQueue) isEmpty() bool {
 	_, waits := q.peek()
 	return !waits
 }
 
 // peek returns the row that is due for repair first, without removing it.
-func (q *Queue) peek() (row queuedRow, ok bool) {
+func (q *UnreadableQueue) peek() (row queuedRow, ok bool) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	if len(q.rows) == 0 {
@@ -96,16 +96,16 @@ func (q *Queue) peek() (row queuedRow, ok bool) {
 }
 
 // schedule queues a row for repair after a delay. The caller must hold q.lock.
-func (q *Queue) schedule(row queuedRow, delay time.Duration) {
+func (q *UnreadableQueue) schedule(row queuedRow, delay time.Duration) {
 	row.due = q.env.Now() + delay
 	q.rows = append(q.rows, row)
 	slices.SortStableFunc(q.rows, func(a, b queuedRow) int { return cmp.Compare(a.due, b.due) })
 }
 
 // finishAttempt removes the first row from the queue, and reschedules it if its repair failed.
-func (q *Queue) finishAttempt(row queuedRow) {
+func (q *UnreadableQueue) finishAttempt(row queuedRow) {
 	if row.err == nil {
-		q.job.Add(1)
+		q.job.AddDone(1)
 	}
 	q.lock.Lock()
 	defer q.lock.Unlock()

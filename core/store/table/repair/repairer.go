@@ -33,9 +33,9 @@ type Config struct {
 	Env rt.Env
 	// Rows is the node's local row store. It must report unreadable rows to the Unreadable queue.
 	Rows       *replica.Store
-	Unreadable *Queue
+	Unreadable *UnreadableQueue
 	Topology   Topology
-	Quorum     *quorum.Engine
+	Quorum     *quorum.RoundRunner
 	Endpoint   *rpc.Endpoint
 	Jobs       *job.Registry
 	Group      *rt.Group // the node's task group
@@ -47,13 +47,13 @@ type Repairer struct {
 	rows             *replica.Store
 	store            kv.Store // kv store underlying rows
 	topology         Topology
-	quorum           *quorum.Engine
+	quorum           *quorum.RoundRunner
 	endpoint         *rpc.Endpoint
 	group            *rt.Group
 	antiEntropy      *antiEntropy
 	hints            *rt.Semaphore // limits the hint RPCs in flight
-	unreadable       *Queue
-	scrub            *scrub
+	unreadable       *UnreadableQueue
+	scrub            *rowScrubber
 	lastClockWarning atomic.Int64 // Env.Now reading at the last warning from ReportFutureStamp
 }
 
@@ -62,12 +62,12 @@ func New(c Config) *Repairer {
 	r := &Repairer{env: c.Env, rows: c.Rows, store: c.Rows.KV(), topology: c.Topology, quorum: c.Quorum,
 		endpoint: c.Endpoint, group: c.Group, hints: rt.NewSemaphore(c.Env, hintsMax),
 		unreadable: c.Unreadable}
-	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newScrub(r, c.Jobs)
+	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
 	rpc.Handle(c.Endpoint, methodCompare, r.handleCompare)
 	rpc.Handle(c.Endpoint, methodPull, r.handlePull)
 	rpc.Handle(c.Endpoint, methodOffer, r.handleOffer)
 	rpc.Handle(c.Endpoint, methodHint, r.handleHint)
-	rpc.Handle(c.Endpoint, methodRow, r.handleRow)
+	rpc.Handle(c.Endpoint, methodGetRow, r.handleGetRow)
 	rpc.Handle(c.Endpoint, methodGCState, r.handleGCState)
 	return r
 }
@@ -79,6 +79,6 @@ func (r *Repairer) StartAntiEntropy() {
 
 // StartRowRepair starts the repair of unreadable rows, and the scrub that finds them.
 func (r *Repairer) StartRowRepair() {
-	r.unreadable.job.Start(r.group, r.repairNext)
+	r.unreadable.job.Start(r.group, r.repairNextRow)
 	r.scrub.job.Start(r.group, r.scrub.runStep)
 }

@@ -49,8 +49,8 @@ type scrubState struct {
 	Resume []byte `cbor:"3,keyasint,omitempty"`
 }
 
-// scrub periodically verifies the checksums of all local rows, one page at a time.
-type scrub struct {
+// rowScrubber periodically verifies the checksums of all local rows, one page at a time.
+type rowScrubber struct {
 	r         *Repairer
 	job       *job.Job
 	lock      rt.Locker
@@ -60,10 +60,10 @@ type scrub struct {
 	progressShown bool // the job's progress has been initialized for this pass
 }
 
-func newScrub(r *Repairer, jobs *job.Registry) *scrub {
-	j := jobs.New(ScrubJob, "hash prefixes scanned")
-	j.SetSpeed(scrubSpeed)
-	return &scrub{r: r, job: j, lock: r.env.NewLock()}
+func newRowScrubber(r *Repairer, jobs *job.Registry) *rowScrubber {
+	j := jobs.NewJob(ScrubJob, "hash prefixes scanned")
+	j.SetSpeedLimit(scrubSpeed)
+	return &rowScrubber{r: r, job: j, lock: r.env.NewLock()}
 }
 
 // StartScrub immediately starts a scrub pass over all local rows.
@@ -85,7 +85,7 @@ func (r *Repairer) EnsureScrub() error {
 }
 
 // runStep scrubs the next page, starts a pass that is due, or returns how long the job should sleep.
-func (c *scrub) runStep(ctx context.Context) (rest time.Duration, err error) {
+func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err error) {
 	state, err := c.loadState()
 	if err != nil {
 		return 0, err
@@ -110,14 +110,14 @@ func (c *scrub) runStep(ctx context.Context) (rest time.Duration, err error) {
 	}
 	if !c.progressShown {
 		c.job.BeginPass(prefixCount)
-		c.job.Add(prefixesBefore(state.Next))
+		c.job.AddDone(prefixesBefore(state.Next))
 		c.progressShown = true
 	}
 	return c.scrubNextPage(ctx, state)
 }
 
 // takeRequest reports whether a scrub pass was requested, and clears the request.
-func (c *scrub) takeRequest() bool {
+func (c *rowScrubber) takeRequest() bool {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	asked := c.requested
@@ -126,11 +126,11 @@ func (c *scrub) takeRequest() bool {
 }
 
 // scrubNextPage verifies the next page of rows, queues unreadable rows for repair, and saves the progress.
-func (c *scrub) scrubNextPage(ctx context.Context, state scrubState) (rest time.Duration, err error) {
+func (c *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest time.Duration, err error) {
 	if c.r.unreadable.isFull() {
 		return scrubRetry, nil
 	}
-	next, size, bad, err := c.readPage(state.Next)
+	next, size, bad, err := c.findCorruptRows(state.Next)
 	if err != nil {
 		return 0, err
 	}
@@ -144,21 +144,21 @@ func (c *scrub) scrubNextPage(ctx context.Context, state scrubState) (rest time.
 	case len(state.Resume) == 0 && len(bad) > 0:
 		state.Resume = state.Next
 	}
-	if err := c.job.Pace(ctx, size); err != nil {
+	if err := c.job.Throttle(ctx, size); err != nil {
 		return 0, err
 	}
 	before := prefixesBefore(state.Next)
 	if state.Next = next; next == nil {
-		c.job.Add(prefixCount - before)
+		c.job.AddDone(prefixCount - before)
 	} else {
-		c.job.Add(prefixesBefore(next) - before)
+		c.job.AddDone(prefixesBefore(next) - before)
 	}
 	return 0, c.saveState(ctx, state)
 }
 
-// readPage reads a page of rows and returns in bad the keys of rows that fail their checksum. next is nil
+// findCorruptRows reads a page of rows and returns in bad the keys of rows that fail their checksum. next is nil
 // after the last page.
-func (c *scrub) readPage(from []byte) (next []byte, size int64, bad [][]byte, err error) {
+func (c *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad [][]byte, err error) {
 	err = c.r.store.View(func(snap kv.Reader) error {
 		snap.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
 			if size >= scrubPageBytes {
@@ -178,8 +178,8 @@ func (c *scrub) readPage(from []byte) (next []byte, size int64, bad [][]byte, er
 
 // isUnreadable reports whether a row fails its checksum. Keys of unknown tables are left for replica.Check to
 // report.
-func (c *scrub) isUnreadable(key, stored []byte) bool {
-	s, _, err := c.r.rows.Registry().Locate(key)
+func (c *rowScrubber) isUnreadable(key, stored []byte) bool {
+	s, _, err := c.r.rows.Registry().ParseKey(key)
 	if err != nil {
 		return false
 	}
@@ -194,7 +194,7 @@ func prefixesBefore(key []byte) int64 {
 	return int64(at[0])<<8 | int64(at[1])
 }
 
-func (c *scrub) loadState() (state scrubState, err error) {
+func (c *rowScrubber) loadState() (state scrubState, err error) {
 	err = c.r.store.View(func(snap kv.Reader) (err error) {
 		if raw := snap.Get(keyScrub); raw != nil {
 			state, err = codec.Load[scrubState](raw, kindScrub)
@@ -204,7 +204,7 @@ func (c *scrub) loadState() (state scrubState, err error) {
 	return state, err
 }
 
-func (c *scrub) saveState(ctx context.Context, state scrubState) error {
+func (c *rowScrubber) saveState(ctx context.Context, state scrubState) error {
 	raw, err := codec.Seal(kindScrub, 1, state)
 	if err != nil {
 		return err

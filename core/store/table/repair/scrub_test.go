@@ -43,7 +43,7 @@ func TestScrubPasses(t *testing.T) {
 	c := newCluster(t, 1)
 	a := c.nodes[0]
 	a.Do(func(ctx context.Context) {
-		s := newScrub(a.Repairer, job.NewRegistry(a.Env))
+		s := newRowScrubber(a.Repairer, job.NewRegistry(a.Env))
 		step := func() time.Duration {
 			rest, err := s.runStep(ctx)
 			if err != nil {
@@ -57,7 +57,7 @@ func TestScrubPasses(t *testing.T) {
 		}
 		s.saveState(ctx, scrubState{Began: a.Env.Wall().Add(-scrubInterval).UnixMilli()}) // the last one is long ago
 		step()
-		s = newScrub(a.Repairer, job.NewRegistry(a.Env)) // another life
+		s = newRowScrubber(a.Repairer, job.NewRegistry(a.Env)) // another life
 		for step() == 0 {
 		}
 		if state := s.job.State(); state.Done != prefixCount {
@@ -76,10 +76,10 @@ func TestScrubResumes(t *testing.T) {
 	a := c.nodes[0]
 	a.rot(t, "1500")
 	a.Do(func(ctx context.Context) {
-		var s *scrub
+		var s *rowScrubber
 		restart := func() {
 			a.unreadable.rows = nil
-			s = newScrub(a.Repairer, job.NewRegistry(a.Env))
+			s = newRowScrubber(a.Repairer, job.NewRegistry(a.Env))
 		}
 		pass := func() (found int) {
 			for rest := time.Duration(0); rest == 0; {

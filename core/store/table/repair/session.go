@@ -32,31 +32,31 @@ const (
 	listPageMax = 512
 )
 
-// session syncs a set of key ranges between this node and a peer. It is not safe for concurrent use.
-type session struct {
+// syncSession syncs a set of key ranges between this node and a peer. It is not safe for concurrent use.
+type syncSession struct {
 	r      *Repairer
 	peer   rt.NodeID
 	source migration.SourceRequirement
-	pace   Pace
+	pace   ThrottleFunc
 	// watermarks holds the peer's GC watermarks during a TakeOver, and is nil in an ordinary sync.
 	watermarks map[layout.Prefix]hlc.Stamp
 	stack      []rangeQuery  // ranges still to compare; depth-first order keeps the list short
 	toPull     []merkle.Leaf // rows that differ or exist only on the peer, with the peer's hash
 	toOffer    [][]byte      // keys of rows that exist only locally
-	stats      Stats
+	stats      SyncStats
 	skipped    error // ErrFull or ErrAhead if either side skipped rows
 }
 
-// Stats counts the work done by sync sessions.
-type Stats struct {
+// SyncStats counts the work done by sync sessions.
+type SyncStats struct {
 	Rounds   int // round trips
 	Bytes    int // bytes of keys, digests and rows, in both directions
 	Received int // rows that were stale or missing locally
 	Sent     int // rows that were stale or missing on the peer
 }
 
-func (x Stats) add(y Stats) Stats {
-	return Stats{x.Rounds + y.Rounds, x.Bytes + y.Bytes, x.Received + y.Received, x.Sent + y.Sent}
+func (x SyncStats) add(y SyncStats) SyncStats {
+	return SyncStats{x.Rounds + y.Rounds, x.Bytes + y.Bytes, x.Received + y.Received, x.Sent + y.Sent}
 }
 
 // Sync makes the given key ranges identical on this node and a peer. The peer must be in the migration state
@@ -66,19 +66,19 @@ func (x Stats) add(y Stats) Stats {
 // either side lacked free space for some rows; hlc.ErrAhead if the peer has rows with timestamps beyond this
 // node's horizon; errors from pace, RPCs and the kv store. Rows transferred before an error are kept.
 func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range, source migration.SourceRequirement,
-	pace Pace) (Stats, error) {
-	return (&session{r: r, peer: peer, source: source, pace: pace}).run(ctx, ranges)
+	pace ThrottleFunc) (SyncStats, error) {
+	return (&syncSession{r: r, peer: peer, source: source, pace: pace}).run(ctx, ranges)
 }
 
-func (x *session) run(ctx context.Context, ranges []rowkey.Range) (Stats, error) {
+func (x *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats, error) {
 	err := x.r.store.View(func(snap kv.Reader) error {
 		for _, at := range slices.Backward(ranges) {
-			x.stack = append(x.stack, rangeQuery{at, x.r.rows.Digests(snap).Digest(at)})
+			x.stack = append(x.stack, rangeQuery{at, x.r.rows.MerkleView(snap).Digest(at)})
 		}
 		return nil
 	})
 	for err == nil && len(x.stack) > 0 {
-		err = x.compareNext(ctx)
+		err = x.compareNextRanges(ctx)
 	}
 	if err == nil {
 		err = x.transferRows(ctx)
@@ -86,15 +86,15 @@ func (x *session) run(ctx context.Context, ranges []rowkey.Range) (Stats, error)
 	return x.stats, cmp.Or(err, x.skipped)
 }
 
-// recordMessage adds a round trip of the given size to the statistics, and throttles the session.
-func (x *session) recordMessage(ctx context.Context, bytes int) error {
+// recordAndThrottle adds a round trip of the given size to the statistics, and throttles the session.
+func (x *syncSession) recordAndThrottle(ctx context.Context, bytes int) error {
 	x.stats.Rounds++
 	x.stats.Bytes += bytes
 	return x.pace(ctx, bytes)
 }
 
-// compareNext pops a batch of key ranges from the stack and compares them with the peer.
-func (x *session) compareNext(ctx context.Context) error {
+// compareNextRanges pops a batch of key ranges from the stack and compares them with the peer.
+func (x *syncSession) compareNextRanges(ctx context.Context) error {
 	n := max(0, len(x.stack)-queriesMax)
 	asks := slices.Clone(x.stack[n:])
 	x.stack = x.stack[:n]
@@ -112,19 +112,19 @@ func (x *session) compareNext(ctx context.Context) error {
 	for i, ask := range asks {
 		size += len(ask.Lo) + len(ask.Hi) + 32 + resp.Answers[i].size()
 	}
-	if err := x.recordMessage(ctx, size); err != nil {
+	if err := x.recordAndThrottle(ctx, size); err != nil {
 		return err
 	}
 	for i, ask := range asks {
-		if err := x.handleAnswer(ctx, ask, resp.Answers[i]); err != nil {
+		if err := x.handleRangeAnswer(ctx, ask, resp.Answers[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// handleAnswer queues the comparisons and row transfers that the peer's answer for a range calls for.
-func (x *session) handleAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
+// handleRangeAnswer queues the comparisons and row transfers that the peer's answer for a range calls for.
+func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
 	switch {
 	case a.Same:
 		return nil
@@ -153,15 +153,15 @@ func (x *session) handleAnswer(ctx context.Context, ask rangeQuery, a rangeAnswe
 }
 
 // refreshDigest sets the digest of a range query from the current local rows.
-func (x *session) refreshDigest(ask *rangeQuery) error {
+func (x *syncSession) refreshDigest(ask *rangeQuery) error {
 	return x.r.store.View(func(snap kv.Reader) error {
-		ask.Digest = x.r.rows.Digests(snap).Digest(ask.Range)
+		ask.Digest = x.r.rows.MerkleView(snap).Digest(ask.Range)
 		return nil
 	})
 }
 
 // queueSubranges pushes each subrange onto the stack if its local digest differs from the peer's.
-func (x *session) queueSubranges(at rowkey.Range, a rangeAnswer) error {
+func (x *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 	all := at.SplitAt(a.Starts)
 	if len(a.Digests) != len(all) {
 		return fmt.Errorf("%d digests for %d subranges: %w", len(a.Digests), len(all), replica.ErrMalformedRow)
@@ -171,7 +171,7 @@ func (x *session) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 			if bytes.Compare(part.Lo, part.Hi) >= 0 {
 				return fmt.Errorf("invalid subrange [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
 			}
-			if mine := x.r.rows.Digests(snap).Digest(part); mine != a.Digests[i] {
+			if mine := x.r.rows.MerkleView(snap).Digest(part); mine != a.Digests[i] {
 				x.stack = append(x.stack, rangeQuery{part, mine})
 			}
 		}
@@ -180,12 +180,12 @@ func (x *session) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 }
 
 // compareRows compares the peer's row list for a key range with the local rows, one page at a time.
-func (x *session) compareRows(ctx context.Context, at rowkey.Range, theirs []merkle.Leaf) error {
+func (x *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs []merkle.Leaf) error {
 	for {
 		var mine []merkle.Leaf
 		var next []byte
 		err := x.r.store.View(func(snap kv.Reader) error {
-			mine, next = x.r.rows.Digests(snap).List(at, listPageMax)
+			mine, next = x.r.rows.MerkleView(snap).ListLeaves(at, listPageMax)
 			return nil
 		})
 		if err != nil {
@@ -211,7 +211,7 @@ func (x *session) compareRows(ctx context.Context, at rowkey.Range, theirs []mer
 }
 
 // queueDifferences compares two sorted row lists, and queues each differing row to be pulled or offered.
-func (x *session) queueDifferences(mine, theirs []merkle.Leaf) {
+func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 	for len(mine) > 0 || len(theirs) > 0 {
 		order := -1
 		switch {

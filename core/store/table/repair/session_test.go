@@ -112,7 +112,7 @@ func TestSyncedRowsGetTheirVotes(t *testing.T) {
 	c.mustSync(b, a)
 	vote := func(sort string, stamp uint64) (v quorum.Vote) {
 		b.Do(func(ctx context.Context) {
-			row, err := b.voted.Row([]byte(sort), mark{Stamp: stamp})
+			row, err := b.voted.EncodeRow([]byte(sort), mark{Stamp: stamp})
 			if err != nil {
 				t.Error(err)
 				return

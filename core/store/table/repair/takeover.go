@@ -39,7 +39,7 @@ func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateReq
 	error) {
 	resp := &gcStateResponse{}
 	err := r.store.View(func(snap kv.Reader) error {
-		if err := migration.AdmitSync(r.env, snap, req.Source); err != nil {
+		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
 			return err
 		}
 		for _, keys := range req.Ranges {
@@ -97,13 +97,13 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 //
 // Errors: the same as Sync.
 func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
-	source migration.SourceRequirement, pace Pace) (done Stats, err error) {
+	source migration.SourceRequirement, pace ThrottleFunc) (done SyncStats, err error) {
 	states, err := r.fetchGCStates(ctx, peer, ranges, source)
 	for err == nil {
 		if err = r.adoptGCStates(ctx, states, false); err != nil {
 			break
 		}
-		x := &session{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states)}
+		x := &syncSession{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states)}
 		some, failed := x.run(ctx, ranges)
 		if done = done.add(some); failed != nil {
 			return done, failed

@@ -25,7 +25,8 @@ type offerRequest struct {
 	From rt.NodeID `cbor:"4,keyasint,omitzero"`
 }
 
-// offerResponse reports the progress of a pull. Whole and Next are the results of pullResponse.countProgress.
+// offerResponse reports the progress of a pull. Whole is the number of rows that arrived completely, and Next
+// is the number of parts received so far of the following row.
 type offerResponse struct {
 	Whole int  `cbor:"1,keyasint,omitempty"`
 	Next  int  `cbor:"2,keyasint,omitempty"`
@@ -35,7 +36,7 @@ type offerResponse struct {
 	Purged []purgeMark `cbor:"5,keyasint,omitempty"`
 }
 
-// purgeMark reports that a replica may have purged the tombstones of a hash prefix up to the timestamp At.
+// purgeMark reports that a replica may have removed the tombstones of a hash prefix up to the timestamp At.
 type purgeMark struct {
 	Prefix layout.Prefix `cbor:"1,keyasint"`
 	At     hlc.Stamp     `cbor:"2,keyasint"`
@@ -46,7 +47,7 @@ var methodOffer = rpc.NewMethod[offerRequest, offerResponse]("table.offer", rpc.
 
 // transferRows exchanges the queued rows. It first pulls and merges the peer's rows, and then offers the rows
 // that still differ from the peer's.
-func (x *session) transferRows(ctx context.Context) error {
+func (x *syncSession) transferRows(ctx context.Context) error {
 	keys := make([][]byte, len(x.toPull))
 	for i, l := range x.toPull {
 		keys[i] = l.Key
@@ -57,7 +58,7 @@ func (x *session) transferRows(ctx context.Context) error {
 	onlyHere := len(x.toOffer)
 	err := x.r.store.View(func(snap kv.Reader) error {
 		for _, l := range x.toPull {
-			if x.r.rows.Digests(snap).Sum(l.Key) != l.Sum {
+			if x.r.rows.MerkleView(snap).RowHash(l.Key) != l.Sum {
 				x.toOffer = append(x.toOffer, l.Key)
 			}
 		}
@@ -77,13 +78,13 @@ func (x *session) transferRows(ctx context.Context) error {
 }
 
 // pullRows fetches rows and their parts from the peer and merges them locally.
-func (x *session) pullRows(ctx context.Context, keys [][]byte) error {
+func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 	for skip := 0; len(keys) > 0; {
 		got, err := x.pullOnce(ctx, keys, skip)
 		if err != nil {
 			return err
 		}
-		if err := x.recordMessage(ctx, keysSize(keys)+got.Size); err != nil {
+		if err := x.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
 		x.stats.Received += got.Whole
@@ -94,7 +95,7 @@ func (x *session) pullRows(ctx context.Context, keys [][]byte) error {
 
 // pullOnce fetches and merges as many rows as fit into one message. It repeats the fetch if this replica
 // closes a timestamp in the meantime.
-func (x *session) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
+func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
 		closings := x.r.rows.CloseCount()
 		cctx, cancel := x.r.env.WithTimeout(ctx, syncTimeout)
@@ -110,7 +111,7 @@ func (x *session) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offe
 		if x.watermarks != nil {
 			origin = replica.Bootstrap
 		}
-		p.Purged, err = x.r.mergeBatches(ctx, got, origin, closings)
+		p.Purged, err = x.r.mergePulledRows(ctx, got, origin, closings)
 		if errors.Is(err, errClosedDuringPull) {
 			x.r.env.Sometimes("a pull began before a timestamp was closed", true)
 			continue
@@ -129,7 +130,7 @@ func (x *session) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offe
 
 // offerRows asks the peer to pull rows. Rows are never pushed, because a replica may accept old rows only
 // from pulls that it started itself.
-func (x *session) offerRows(ctx context.Context, keys [][]byte) error {
+func (x *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 	source := x.source
 	if x.watermarks != nil { // in a TakeOver, source constrains the peer and not this node
 		source = migration.SourceRequirement{}
@@ -144,12 +145,12 @@ func (x *session) offerRows(ctx context.Context, keys [][]byte) error {
 		}
 		if x.watermarks == nil {
 			for _, p := range got.Purged {
-				if err := x.r.rows.AdoptPurge(ctx, p.Prefix, p.At); err != nil {
+				if err := x.r.rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
 					return err
 				}
 			}
 		}
-		if err := x.recordMessage(ctx, keysSize(keys)+got.Size); err != nil {
+		if err := x.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
 		x.stats.Sent += got.Whole
@@ -169,10 +170,10 @@ func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerReques
 	return got, err
 }
 
-// Offer asks one replica (to) to pull the rows at the given local keys from another replica (from).
+// OfferRows asks one replica (to) to pull the rows at the given local keys from another replica (from).
 //
 // Errors: RPC errors.
-func (r *Repairer) Offer(ctx context.Context, to, from rt.NodeID, keys [][]byte) error {
+func (r *Repairer) OfferRows(ctx context.Context, to, from rt.NodeID, keys [][]byte) error {
 	for skip := 0; len(keys) > 0; {
 		got, err := r.sendOffer(ctx, to, &offerRequest{Keys: keys, Skip: skip, From: from})
 		if err != nil {
@@ -189,7 +190,7 @@ func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRe
 	if len(req.Keys) == 0 {
 		return nil, fmt.Errorf("no rows offered: %w", replica.ErrMalformedRow)
 	}
-	x := &session{r: r, peer: cmp.Or(req.From, from), source: req.Source}
+	x := &syncSession{r: r, peer: cmp.Or(req.From, from), source: req.Source}
 	got, err := x.pullOnce(ctx, req.Keys, req.Skip)
 	return &got, err
 }

@@ -13,8 +13,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// repairNext repairs the first row in the repair queue, if it is due.
-func (r *Repairer) repairNext(ctx context.Context) (rest time.Duration, err error) {
+// repairNextRow repairs the first row in the repair queue, if it is due.
+func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err error) {
 	next, ok := r.unreadable.peek()
 	if !ok {
 		return job.Idle, nil
@@ -35,7 +35,7 @@ func (r *Repairer) repairNext(ctx context.Context) (rest time.Duration, err erro
 // been superseded there. The owning row is replaced in the same way, because it would otherwise spread
 // without its part.
 func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
-	s, at, err := r.rows.Registry().Locate(key)
+	s, at, err := r.rows.Registry().ParseKey(key)
 	if err != nil {
 		return err
 	}
@@ -46,10 +46,10 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	if err != nil {
 		return err
 	}
-	theirs, err := r.readFromPeers(ctx, s, view, key)
-	var broken *brokenRow
+	theirs, err := r.readRowFromPeers(ctx, s, view, key)
+	var broken *rowWithLostPart
 	if err == nil && theirs == nil {
-		broken, err = r.findBrokenRow(ctx, s, view, at)
+		broken, err = r.findRowWithLostPart(ctx, s, view, at)
 	}
 	if err != nil {
 		_, name, _ := s.Describe()
@@ -66,7 +66,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		}
 		r.env.Count("table_repaired_rows_total", 1)
 		r.env.Sometimes("unreadable row repaired", true)
-		if err := s.Replace(tx, key, stored, theirs); err != nil {
+		if err := s.ReplaceUnreadable(tx, key, stored, theirs); err != nil {
 			return err
 		}
 		if broken == nil {
@@ -76,8 +76,8 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	})
 }
 
-// brokenRow is a local row that depends on a part that no replica has.
-type brokenRow struct {
+// rowWithLostPart is a local row that depends on a part that no replica has.
+type rowWithLostPart struct {
 	replica.Schema
 	key    []byte
 	stored []byte // local record
@@ -88,31 +88,31 @@ type brokenRow struct {
 // replicas.
 var errChangedDuringRepair = errors.New("row changed during repair")
 
-// findBrokenRow finds the local row that owns a lost part, and reads that row from the other replicas. It
+// findRowWithLostPart finds the local row that owns a lost part, and reads that row from the other replicas. It
 // returns nil if no row needs the part.
-func (r *Repairer) findBrokenRow(ctx context.Context, s replica.Schema, view migration.View,
-	part replica.Address) (b *brokenRow, err error) {
+func (r *Repairer) findRowWithLostPart(ctx context.Context, s replica.Schema, view migration.View,
+	part replica.Address) (b *rowWithLostPart, err error) {
 	err = r.rows.ViewLocal(part.PK, func(rows *replica.Reader) error {
 		id, sort, needed, err := s.PartOf(rows, part)
 		if err != nil || !needed {
 			return err
 		}
 		key := rows.KeyOf(id, sort)
-		b = &brokenRow{stored: bytes.Clone(rows.Records().Get(key)), key: key}
+		b = &rowWithLostPart{stored: bytes.Clone(rows.Records().Get(key)), key: key}
 		b.Schema, err = r.rows.Registry().Schema(id)
 		return err
 	})
 	if b == nil || err != nil {
 		return nil, err
 	}
-	b.theirs, err = r.readFromPeers(ctx, b.Schema, view, b.key)
+	b.theirs, err = r.readRowFromPeers(ctx, b.Schema, view, b.key)
 	return b, err
 }
 
 // replaceLocal replaces the local row with the join of the other replicas' rows.
-func (b *brokenRow) replaceLocal(tx *replica.Tx) error {
+func (b *rowWithLostPart) replaceLocal(tx *replica.Tx) error {
 	if !bytes.Equal(tx.Records().Get(b.key), b.stored) {
 		return errChangedDuringRepair
 	}
-	return b.Schema.Replace(tx, b.key, b.stored, b.theirs)
+	return b.Schema.ReplaceUnreadable(tx, b.key, b.stored, b.theirs)
 }

@@ -14,7 +14,7 @@ import (
 func (n *node) rot(t *testing.T, sort string) {
 	t.Helper()
 	draws := 0
-	if !n.image.FlipBitFrom(keyOf(n.voted, sort), func() uint64 { draws++; return uint64(draws-1) * 77 }) {
+	if !n.image.FlipValueBitFrom(keyOf(n.voted, sort), func() uint64 { draws++; return uint64(draws-1) * 77 }) {
 		t.Fatalf("no row %q", sort)
 	}
 }
@@ -107,7 +107,7 @@ func TestRowRepairAfterOutage(t *testing.T) {
 	if err := c.Sched.RunUntil(time.Minute, failed); err != nil {
 		t.Fatal(err)
 	}
-	c.Model.Clear()
+	c.Model.ClearFaults()
 	a.rot(t, "0001")
 	wait(0, "0001", replica.ErrUnreadable)
 	wait(repairDelay+time.Second, "0001", nil)

@@ -83,16 +83,16 @@ func (a *Acceptor) put(w kv.Writer, row []byte) error {
 
 // Acceptor returns the local Paxos acceptor of a row. pending is false if the row has no conditional write in
 // progress.
-func (r *Reader) Acceptor(id ID, sort []byte) (a Acceptor, pending bool, err error) {
+func (r *Reader) Acceptor(id TableID, sort []byte) (a Acceptor, pending bool, err error) {
 	return loadAcceptor(r.kv, r.KeyOf(id, sort))
 }
 
 // RowQuery identifies a row that supports conditional writes, and the query that reads it.
 type RowQuery struct {
-	Table ID     `cbor:"1,keyasint"`
-	PK    []byte `cbor:"2,keyasint,omitempty"`
-	Sort  []byte `cbor:"3,keyasint"`
-	Query Query  `cbor:"4,keyasint"`
+	Table TableID `cbor:"1,keyasint"`
+	PK    []byte  `cbor:"2,keyasint,omitempty"`
+	Sort  []byte  `cbor:"3,keyasint"`
+	Query Query   `cbor:"4,keyasint"`
 }
 
 // EachPending calls f for each row in a key range that has a pending conditional write, until f returns
@@ -105,7 +105,7 @@ func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, A
 			failed = fmt.Errorf("acceptor of row %.160x: %w", key, err)
 			return false
 		}
-		s, address, err := r.Locate(key)
+		s, address, err := r.ParseKey(key)
 		if err != nil {
 			failed = err
 			return false
@@ -118,12 +118,12 @@ func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, A
 
 // deleteAcceptors deletes the Paxos acceptors of hash prefixes whose rows have moved to other nodes.
 func deleteAcceptors(w kv.Writer, first, last layout.Prefix) {
-	in := rowkey.Under(first, last)
+	in := rowkey.RangeOfPrefixes(first, last)
 	kv.DeleteRange(w, acceptorKey(in.Lo), acceptorKey(in.Hi))
 }
 
-// checkAcceptor validates a stored Acceptor record. known is false if key belongs to another kind of record.
-func checkAcceptor(key, value []byte) (known bool, err error) {
+// checkAcceptorRecord validates a stored Acceptor record. known is false if key belongs to another kind of record.
+func checkAcceptorRecord(key, value []byte) (known bool, err error) {
 	row, ok := bytes.CutPrefix(key, keyAcceptor)
 	if !ok {
 		return false, nil
@@ -139,22 +139,22 @@ func checkAcceptor(key, value []byte) (known bool, err error) {
 	return true, err
 }
 
-// State is the part of a row that the conditional write protocol uses. A missing row has only Absent set.
-type State struct {
+// PaxosState is the part of a row that the conditional write protocol uses. A missing row has only Absent set.
+type PaxosState struct {
 	Head    Head
 	Absent  bool   // tombstone, missing row or unvoted table: the successor may start from the purge mark
 	Decided Ballot // highest resolved ballot; see VoteHooks.Decided
-	// Lasted is the position of the newest decided lasting proposal; see VoteHooks.Lasted.
-	Lasted Position
+	// Lasted identifies the newest decided write of table.Tables.WriteLasting; see VoteHooks.Lasted.
+	Lasted ChainPosition
 }
 
-// Next returns the head of a conditional write that replaces the state, like [Head.Next].
+// NextHead returns the head of a conditional write that replaces the state, like [Head.Next].
 //
 // purged is the purge mark. Rows deleted at or before the mark must lose against the new state, even on
 // replicas that have purged the tombstone, so a write that follows such a deletion starts a new chain at the
 // purge mark. The new head still lists the conditional writes after the mark, because their coordinators may
 // be waiting for the outcome.
-func (s State) Next(purged, stamp hlc.Stamp, id [16]byte) Head {
+func (s PaxosState) NextHead(purged, stamp hlc.Stamp, id [16]byte) Head {
 	mark := Head{Stamp: purged, ID: maxID}
 	if !s.Absent || s.Head.Compare(mark) >= 0 {
 		return s.Head.Next(stamp, id)
@@ -167,38 +167,39 @@ func (s State) Next(purged, stamp hlc.Stamp, id [16]byte) Head {
 	return next
 }
 
-// Admits reports whether a proposed head is a direct successor of the state.
-func (s State) Admits(next Head) bool {
+// IsDirectSuccessor reports whether the proposed head next belongs to a conditional write that was based on
+// exactly this state of the row.
+func (s PaxosState) IsDirectSuccessor(next Head) bool {
 	base := next.Replaced()
 	return base.Compare(s.Head) == 0 || base.ID == maxID && s.Absent && s.Head.Compare(base) < 0
 }
 
-// Resolved reports whether a proposal is no longer pending: it was decided and is stored in the row, has
+// HasResolved reports whether a proposal is no longer pending: it was decided and is stored in the row, has
 // since been replaced, or can never be decided.
-func (s State) Resolved(p *Proposal) bool {
+func (s PaxosState) HasResolved(p *Proposal) bool {
 	return s.supersedes(p) || p.Ballot.Compare(s.Decided) <= 0
 }
 
-// Conditional implements Schema.
-func (t *Table[T]) Conditional() bool { return t.def.Decide != nil }
+// SupportsConditional reports whether the table supports conditional writes.
+func (t *Table[T]) SupportsConditional() bool { return t.def.Decide != nil }
 
-// State implements Schema.
-func (t *Table[T]) State(row []byte) (State, error) {
+// State returns the version and the Paxos state of an encoded row. A nil row means that the row is missing.
+func (t *Table[T]) State(row []byte) (PaxosState, error) {
 	if row == nil {
-		return State{Absent: true}, nil
+		return PaxosState{Absent: true}, nil
 	}
 	v, err := t.Decode(row)
 	if err != nil {
-		return State{}, err
+		return PaxosState{}, err
 	}
 	return t.stateOf(v), nil
 }
 
-func (t *Table[T]) stateOf(v T) State {
+func (t *Table[T]) stateOf(v T) PaxosState {
 	if !t.Voted() {
-		return State{Head: t.def.Last(v), Absent: true, Decided: t.def.Decided(v)}
+		return PaxosState{Head: t.def.Last(v), Absent: true, Decided: t.def.Decided(v)}
 	}
-	s := State{Head: t.def.Head(v), Absent: t.def.Tombstone != nil && t.def.Tombstone(v),
+	s := PaxosState{Head: t.def.Head(v), Absent: t.def.Tombstone != nil && t.def.Tombstone(v),
 		Decided: t.def.Decided(v)}
 	if t.def.Lasted != nil {
 		s.Lasted = t.def.Lasted(v)
@@ -206,8 +207,9 @@ func (t *Table[T]) stateOf(v T) State {
 	return s
 }
 
-// Decide implements Schema.
-func (t *Table[T]) Decide(row []byte, b Ballot) ([]byte, error) {
+// RaiseDecidedBallot returns the encoded row with its highest resolved Paxos ballot raised to at least b. A
+// nil row means that the row is missing.
+func (t *Table[T]) RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error) {
 	var v T
 	if row != nil {
 		var err error
@@ -215,7 +217,7 @@ func (t *Table[T]) Decide(row []byte, b Ballot) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return codec.Marshal(t.def.Decide(v, b.Higher(t.def.Decided(v))))
+	return codec.Marshal(t.def.Decide(v, b.Max(t.def.Decided(v))))
 }
 
 // checkProposed implements Schema. It applies the free space and validation checks of a coordinator's write
@@ -243,7 +245,7 @@ func (t *Table[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 // pruneAcceptor runs after every merge of a row. It drops the accepted proposal once that is resolved, and
 // deletes the acceptor once the promised ballot is resolved too.
 func (t *Table[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
-	if !t.Conditional() {
+	if !t.SupportsConditional() {
 		return nil
 	}
 	a, open, err := loadAcceptor(tx.w, key)
@@ -251,12 +253,12 @@ func (t *Table[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 		return err
 	}
 	state, accepted := t.stateOf(joined), a.Accepted
-	if accepted != nil && state.Confirms(accepted) {
-		if err := tx.mergeLasting(accepted); err != nil {
+	if accepted != nil && state.ConfirmsLasting(accepted) {
+		if err := tx.mergeLastingRows(accepted); err != nil {
 			return err
 		}
 	}
-	if a.Accepted != nil && state.Resolved(a.Accepted) {
+	if a.Accepted != nil && state.HasResolved(a.Accepted) {
 		a.Accepted = nil
 	}
 	switch {
@@ -314,18 +316,18 @@ type PaxosReply struct {
 	Accepted *Proposal `cbor:"4,keyasint,omitempty"`
 }
 
-// Decide runs one Paxos phase of a conditional write on this replica, and then calls read in the same
+// HandlePaxosRequest runs one Paxos phase of a conditional write on this replica, and then calls read in the same
 // transaction. For stampMax, see Batch.StampMax.
 //
 // Errors: *Refusal; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
-func (s *Store) Decide(ctx context.Context, q *PaxosRequest, stampMax hlc.Stamp,
+func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMax hlc.Stamp,
 	read func(*Reader) error) (p PaxosReply,
 	err error) {
 	schema, err := s.registry.Schema(q.Row.Table)
 	if err != nil {
 		return p, err
 	}
-	if !schema.Conditional() || q.Phase != Prepare && q.Proposal == nil {
+	if !schema.SupportsConditional() || q.Phase != Prepare && q.Proposal == nil {
 		return p, fmt.Errorf("conditional write of table %d: %w", q.Row.Table, ErrMalformedRow)
 	}
 	if err := s.CheckBallot(q.Ballot, q.Proposal); err != nil {
@@ -356,8 +358,8 @@ type paxosStep struct {
 	tx       *Tx
 	key      []byte
 	acceptor Acceptor
-	row      Row   // local row; Value is nil if the row is missing
-	state    State // state of the local row
+	row      Row        // local row; Value is nil if the row is missing
+	state    PaxosState // state of the local row
 }
 
 func (d *paxosStep) run(p *PaxosReply) (err error) {
@@ -368,7 +370,7 @@ func (d *paxosStep) run(p *PaxosReply) (err error) {
 		return err
 	}
 	if d.Phase == Learn {
-		p.Promised = d.acceptor.Promised.Higher(d.state.Decided)
+		p.Promised = d.acceptor.Promised.Max(d.state.Decided)
 		p.OK, err = d.applyDecision()
 		return err
 	}
@@ -380,7 +382,7 @@ func (d *paxosStep) run(p *PaxosReply) (err error) {
 	if gc.Closed == 0 {
 		closed = Ballot{}
 	}
-	p.Promised = closed.Higher(d.acceptor.Promised).Higher(d.state.Decided)
+	p.Promised = closed.Max(d.acceptor.Promised).Max(d.state.Decided)
 	if p.OK = d.admitsBallot(p); !p.OK {
 		p.Accepted = d.acceptor.Accepted
 		return nil
@@ -417,7 +419,7 @@ func (d *paxosStep) admitsBallot(p *PaxosReply) bool {
 		return order < 0
 	case FastAccept:
 		return order < 0 && p.InSync && d.acceptor.Promised == (Ballot{}) &&
-			d.state.Admits(d.Proposal.Head)
+			d.state.IsDirectSuccessor(d.Proposal.Head)
 	default:
 		return order <= 0
 	}
@@ -438,7 +440,7 @@ func (d *paxosStep) acceptProposal() error {
 		return fmt.Errorf("proposal without rows: %w", ErrMalformedRow)
 	}
 	if !d.Recovery {
-		if err := d.tx.checkBegan(); err != nil {
+		if err := d.tx.checkUploadAge(); err != nil {
 			return err
 		}
 	}
@@ -470,7 +472,7 @@ func (d *paxosStep) applyDecision() (ok bool, err error) {
 	}
 	rows = append([]Row(nil), rows...)
 	last := &rows[len(rows)-1]
-	if last.Value, err = d.Decide(last.Value, d.Ballot); err != nil {
+	if last.Value, err = d.RaiseDecidedBallot(last.Value, d.Ballot); err != nil {
 		return false, err
 	}
 	if _, err := d.tx.MergeFrom(Learned, rows); err != nil {
@@ -479,5 +481,5 @@ func (d *paxosStep) applyDecision() (ok bool, err error) {
 	if err := d.loadRow(); err != nil {
 		return false, err
 	}
-	return d.state.Head == head || d.state.Confirms(d.Proposal), nil
+	return d.state.Head == head || d.state.ConfirmsLasting(d.Proposal), nil
 }

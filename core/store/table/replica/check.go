@@ -26,7 +26,7 @@ func Check(r kv.Reader, registry *Registry, fault func(format string, args ...an
 			fault("record %.80x: not a row key", key)
 			return true
 		}
-		s, err := registry.Schema(ID(rowkey.Table(key)))
+		s, err := registry.Schema(TableID(rowkey.Table(key)))
 		if err != nil {
 			fault("row %.80x: %w", key, err)
 			return true
@@ -64,7 +64,7 @@ func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 // verifyStored implements Schema. It checks the encoding, votes, parts and tombstone index entry of a stored
 // row, and runs the Verify hook.
 func (t *Table[T]) verifyStored(r *Reader, at Address, stored []byte) error {
-	rec, err := codec.Load[record](stored, t.def.Kind)
+	rec, err := codec.Load[storedRow](stored, t.def.Kind)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 	for from := []byte{rowkey.First}; from != nil; {
 		var next []byte
 		r.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
-			if len(key) < rowkey.GroupLen+t.def.PKLen || ID(rowkey.Table(key)) != t.def.ID {
+			if len(key) < rowkey.GroupLen+t.def.PKLen || TableID(rowkey.Table(key)) != t.def.ID {
 				next = t.nextCandidateKey(key)
 				return false
 			}
@@ -119,8 +119,8 @@ func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 	}
 }
 
-// Name returns the name of a registered table.
-func (r *Registry) Name(id ID) string {
+// TableName returns the name of a registered table.
+func (r *Registry) TableName(id TableID) string {
 	s, err := r.Schema(id)
 	if err != nil {
 		return fmt.Sprintf("table %d", id)
@@ -129,14 +129,14 @@ func (r *Registry) Name(id ID) string {
 	return name
 }
 
-// ScanAt is like Scan, but reads all rows of a partition key directly from a kv store that is not in use by a
+// ScanKV is like Scan, but reads all rows of a partition key directly from a kv store that is not in use by a
 // node.
-func (t *Table[T]) ScanAt(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
+func (t *Table[T]) ScanKV(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
 	return t.Scan(NewReader(r, pk), nil, nil, f)
 }
 
-// GetAt is like Get, but reads from a kv transaction that the caller supplies.
-func (t *Table[T]) GetAt(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
+// GetKV is like Get, but reads from a kv transaction that the caller supplies.
+func (t *Table[T]) GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
 	return t.Get(NewReader(r, pk), sort)
 }
 
@@ -146,10 +146,10 @@ func (t *Table[T]) nextCandidateKey(key []byte) []byte {
 	if len(key) < rowkey.GroupLen {
 		return append(bytes.Clone(key), 0)
 	}
-	if ID(rowkey.Table(key)) < t.def.ID {
+	if TableID(rowkey.Table(key)) < t.def.ID {
 		return append(bytes.Clone(key[:rowkey.GroupLen-1]), byte(t.def.ID))
 	}
-	if ID(rowkey.Table(key)) == t.def.ID { // truncated key
+	if TableID(rowkey.Table(key)) == t.def.ID { // truncated key
 		return append(bytes.Clone(key), 0)
 	}
 	next := kv.PrefixEnd(key[:rowkey.GroupLen-1])
@@ -162,7 +162,8 @@ func (t *Table[T]) nextCandidateKey(key []byte) []byte {
 // CheckRecord validates a node-local record (not a row) of this package or of package merkle. known is false
 // for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	checks := []func(_, _ []byte) (bool, error){checkGCState, checkTombstone, checkAcceptor, checkFlag}
+	checks := []func(_, _ []byte) (bool, error){checkGCStateRecord, checkTombstoneRecord, checkAcceptorRecord,
+		checkFlagRecord}
 	for _, check := range checks {
 		if known, err = check(key, value); known {
 			return known, err
@@ -171,9 +172,9 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	return merkle.CheckRecord(key, value)
 }
 
-// checkTombstone validates an entry of the tombstone index. known is false if key belongs to another kind of
+// checkTombstoneRecord validates an entry of the tombstone index. known is false if key belongs to another kind of
 // record.
-func checkTombstone(key, _ []byte) (known bool, err error) {
+func checkTombstoneRecord(key, _ []byte) (known bool, err error) {
 	if !bytes.HasPrefix(key, keyTombstone) {
 		return false, nil
 	}

@@ -25,7 +25,7 @@ func TestCheckFindsInvalidVotes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := func(r record, id ID, pk []byte) string {
+	check := func(r storedRow, id TableID, pk []byte) string {
 		w := newWriter()
 		stored, err := codec.Seal(kindMark, 1, r)
 		if err != nil {
@@ -34,7 +34,7 @@ func TestCheckFindsInvalidVotes(t *testing.T) {
 		key := NewReader(w, pk).KeyOf(id, []byte("k"))
 		w.Put(key, stored)
 		tree := merkle.Tree{Writer: w, Hash: tab.digestOf}
-		tree.Change(key, merkle.Digest{}, merkle.OfRow(key, r.Row, false))
+		tree.UpdateRow(key, merkle.Digest{}, merkle.DigestOfRow(key, r.Row, false))
 		var faults []string
 		rows := Check(w, registry, func(format string, args ...any) {
 			faults = append(faults, fmt.Errorf(format, args...).Error())
@@ -45,14 +45,14 @@ func TestCheckFindsInvalidVotes(t *testing.T) {
 		return strings.Join(faults, "; ")
 	}
 	pk := slices.Repeat([]byte{1}, def.PKLen)
-	if got := check(record{Row: row, Votes: []Head{{Stamp: 6}}}, def.ID, pk); got != "" {
+	if got := check(storedRow{Row: row, Votes: []Head{{Stamp: 6}}}, def.ID, pk); got != "" {
 		t.Errorf("a vote for an older head: %s", got)
 	}
-	if got := check(record{Row: row, Votes: []Head{{Stamp: 7}}}, def.ID, pk); !strings.Contains(got,
+	if got := check(storedRow{Row: row, Votes: []Head{{Stamp: 7}}}, def.ID, pk); !strings.Contains(got,
 		"not older than the row") {
 		t.Errorf("a vote for the head: %q", got)
 	}
-	if got := check(record{Row: row}, full.ID, pk); !strings.Contains(got, "in a global table") {
+	if got := check(storedRow{Row: row}, full.ID, pk); !strings.Contains(got, "in a global table") {
 		t.Errorf("a global row elsewhere: %q", got)
 	}
 }

@@ -6,13 +6,13 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// Def describes a table whose rows are values of type T. A minimal table sets ID, Name, Kind, Version, PKLen
+// TableDef describes a table whose rows are values of type T. A minimal table sets ID, Name, Kind, Version, PKLen
 // and Join. Each embedded group of hooks enables one optional feature.
 //
 // Hooks must be deterministic. They may read and change only the transaction that they are given.
-type Def[T any] struct {
+type TableDef[T any] struct {
 	// ID identifies the table in keys and messages, and Name in errors and reports.
-	ID   ID
+	ID   TableID
 	Name string
 	// Kind and Version label the encoding of stored rows; see package codec.
 	Kind    codec.Kind
@@ -53,7 +53,7 @@ type VoteHooks[T any] struct {
 	Decide  func(T, Ballot) T
 	// Lasted returns the position of the newest lasting proposal that was decided. Join must preserve it,
 	// like Decided, when a plain write replaces the state. It is nil in a table without lasting proposals.
-	Lasted func(T) Position
+	Lasted func(T) ChainPosition
 }
 
 // ListHooks select the rows and fields that appear in listings. Without them a listing returns every row in
@@ -85,7 +85,7 @@ type PartHooks[T any] struct {
 	Parts func(r *Reader, at Address, v T, f func(Row)) (whole bool, err error)
 	// PartOf is the inverse of Parts, and is set on the table of the parts. It returns the row that needs the
 	// part at an address; needed is false if there is none.
-	PartOf func(r *Reader, at Address) (table ID, sort []byte, needed bool, err error)
+	PartOf func(r *Reader, at Address) (table TableID, sort []byte, needed bool, err error)
 }
 
 // GCHooks enable the garbage collection of tombstones. Newest and Tombstone must be set together; without them

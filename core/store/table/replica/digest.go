@@ -7,12 +7,12 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// rowDigest is the merkle.Hash function for rows of any registered table.
+// rowDigest is the merkle.RowHashFunc function for rows of any registered table.
 func (r *Registry) rowDigest(key, stored []byte) merkle.Digest {
 	if len(key) < rowkey.GroupLen {
 		return merkle.Digest{}
 	}
-	s, err := r.Schema(ID(rowkey.Table(key)))
+	s, err := r.Schema(TableID(rowkey.Table(key)))
 	if err != nil {
 		return merkle.Digest{}
 	}
@@ -25,19 +25,19 @@ func (t *Table[T]) digestOf(key, stored []byte) merkle.Digest {
 	if t.def.Derived {
 		return merkle.Digest{}
 	}
-	rec, err := codec.Load[record](stored, t.def.Kind)
+	rec, err := codec.Load[storedRow](stored, t.def.Kind)
 	if err != nil {
-		return merkle.OfRow(key, stored, true)
+		return merkle.DigestOfRow(key, stored, true)
 	}
 	return t.digestOfRecord(key, rec)
 }
 
 // digestOfRecord returns the Merkle digest of a decoded record.
-func (t *Table[T]) digestOfRecord(key []byte, rec record) merkle.Digest {
+func (t *Table[T]) digestOfRecord(key []byte, rec storedRow) merkle.Digest {
 	if t.def.Derived {
 		return merkle.Digest{}
 	}
-	d := merkle.OfRow(key, rec.Row, rec.Incomplete)
+	d := merkle.DigestOfRow(key, rec.Row, rec.Incomplete)
 	if t.def.Usage != nil {
 		d.Usage = t.def.Usage(key[min(len(key), rowkey.GroupLen+t.def.PKLen):], rec.Row)
 	}
@@ -60,8 +60,8 @@ const (
 	listMin = 4
 )
 
-// Digests returns a read-only view of the Merkle tree in a transaction.
-func (s *Store) Digests(r kv.Reader) merkle.View {
+// MerkleView returns a read-only view of the Merkle tree in a transaction.
+func (s *Store) MerkleView(r kv.Reader) merkle.View {
 	view := merkle.View{Reader: r, Hash: s.registry.rowDigest, ListMax: listMax}
 	if s.env.Buggify("table: spans are split early", 0.5) {
 		view.ListMax = listMin
@@ -74,7 +74,7 @@ func (s *Store) Digests(r kv.Reader) merkle.View {
 //
 // Cost: at most a few hundred rows and digests at each end of the range, plus one digest per 16,000 rows in
 // between.
-func (s *Store) LocalUsage(r *Reader, id ID, start, end []byte) merkle.Usage {
-	lo, hi := r.Bounds(id, start, end)
-	return s.Digests(r.kv).Digest(rowkey.Range{Lo: lo, Hi: hi}).Usage
+func (s *Store) LocalUsage(r *Reader, id TableID, start, end []byte) merkle.Usage {
+	lo, hi := r.KeyBounds(id, start, end)
+	return s.MerkleView(r.kv).Digest(rowkey.Range{Lo: lo, Hi: hi}).Usage
 }

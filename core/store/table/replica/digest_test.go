@@ -163,9 +163,9 @@ func TestRepairRowWithCorruptPart(t *testing.T) {
 	}
 	value, err := codec.Marshal(m)
 	if err == nil {
-		err = d.first.Replace(tx, key, w.Get(key), value)
+		err = d.first.ReplaceUnreadable(tx, key, w.Get(key), value)
 	}
-	rec, bad := codec.Load[record](w.Get(key), d.first.def.Kind)
+	rec, bad := codec.Load[storedRow](w.Get(key), d.first.def.Kind)
 	if err != nil || bad != nil || !rec.Incomplete {
 		t.Errorf("%v, %v, lacks %v", err, bad, rec.Incomplete)
 	}
@@ -174,7 +174,7 @@ func TestRepairRowWithCorruptPart(t *testing.T) {
 	}
 }
 
-// repair repairs an unreadable row, or removes it: as a repair does that finds no copy, as DropSurplus does,
+// repair repairs an unreadable row, or removes it: as a repair does that finds no copy, as DropMovedRows does,
 // or as Remove does.
 func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []byte, m mark) {
 	t.Helper()
@@ -184,9 +184,9 @@ func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []by
 	switch {
 	case err != nil:
 	case r.IntN(3) > 0:
-		err = d.last.Replace(tx, key, w.Get(key), value)
+		err = d.last.ReplaceUnreadable(tx, key, w.Get(key), value)
 	case r.IntN(2) > 0:
-		err = d.last.Replace(tx, key, w.Get(key), nil)
+		err = d.last.ReplaceUnreadable(tx, key, w.Get(key), nil)
 	default:
 		err = d.last.dropMoved(tx, key, w.Get(key))
 	}

@@ -25,7 +25,7 @@ var kindHighScore = codec.Register(0xf9, 1, "high score")
 // package table sends such rows to a quorum of replicas.
 func ExampleDef() {
 	var registry replica.Registry
-	scores := replica.Register(&registry, replica.Def[highScore]{
+	scores := replica.Register(&registry, replica.TableDef[highScore]{
 		ID: 250, Name: "high score", Kind: kindHighScore, Version: 1, PKLen: 4,
 		Join: func(a, b highScore) highScore { return highScore{max(a.Points, b.Points)} },
 	})
@@ -33,7 +33,7 @@ func ExampleDef() {
 	withStore(&registry, func(ctx context.Context, store *replica.Store) error {
 		game, player := []byte("pong"), []byte("alice") // the partition key and the sort key
 		for _, points := range []int{21, 15} {
-			row, err := scores.Row(player, highScore{points})
+			row, err := scores.EncodeRow(player, highScore{points})
 			if err != nil {
 				return err
 			}
@@ -58,7 +58,7 @@ func withStore(registry *replica.Registry, f func(context.Context, *replica.Stor
 	var failed error
 	env.Go("example", func() {
 		failed = f(env.Background(), replica.NewStore(replica.StoreConfig{Env: env, Registry: registry,
-			KV:    memkv.Open(env, memkv.NewImage(), memkv.Options{}),
+			KV:    memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}),
 			Clock: hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })}))
 	})
 	stopped := s.Run(time.Minute)

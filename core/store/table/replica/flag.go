@@ -14,7 +14,9 @@ import (
 //	table, 1 byte | local key of the row
 var keyFlag = []byte("\x01table/flag/")
 
-func flagKey(id ID, row []byte) []byte { return append(append(bytes.Clone(keyFlag), byte(id)), row...) }
+func flagKey(id TableID, row []byte) []byte {
+	return append(append(bytes.Clone(keyFlag), byte(id)), row...)
+}
 
 // SetFlag sets or clears the node-local flag that marks a row for a background job. A flag may outlive its
 // row, in which case the job must clear it.
@@ -28,10 +30,10 @@ func (t *Table[T]) SetFlag(tx *Tx, sort []byte, on bool) {
 	}
 }
 
-// Flagged returns the addresses of the table's flagged rows on this node, in local key order.
+// FlaggedRows returns the addresses of the table's flagged rows on this node, in local key order.
 //
 // Cost: proportional to the number of flags.
-func (t *Table[T]) Flagged(s *Store) (all []Address, err error) {
+func (t *Table[T]) FlaggedRows(s *Store) (all []Address, err error) {
 	prefix := flagKey(t.def.ID, nil)
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(prefix, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
@@ -45,8 +47,8 @@ func (t *Table[T]) Flagged(s *Store) (all []Address, err error) {
 	return all, err
 }
 
-// checkFlag validates a flag record. known is false if key belongs to another kind of record.
-func checkFlag(key, _ []byte) (known bool, err error) {
+// checkFlagRecord validates a flag record. known is false if key belongs to another kind of record.
+func checkFlagRecord(key, _ []byte) (known bool, err error) {
 	rest, ok := bytes.CutPrefix(key, keyFlag)
 	if ok && (len(rest) <= rowkey.GroupLen || rest[1] != rowkey.First || rest[0] != rowkey.Table(rest[1:])) {
 		err = errors.New("flag record with an invalid row key")

@@ -42,9 +42,10 @@ type GCState struct {
 	CopiedWatermark hlc.Stamp `cbor:"8,keyasint,omitempty"`
 }
 
-// PurgeMarkIsFinal reports whether this replica can rely on the guarantee of the purge mark: every write up
-// to the mark has reached all replicas, and requests from before the mark have ended. A replica that copied
-// its rows has not seen the objects replaced just before the copy, so it must take part in a GC round first.
+// PurgeMarkIsFinal reports whether this replica may delete data on the basis of its purge mark, which
+// guarantees that every write up to the mark has reached all replicas and that requests from before the mark
+// have ended. It is false for a replica that copied its rows and has not completed a GC round since, because
+// that replica has not seen the objects replaced just before the copy.
 func (s GCState) PurgeMarkIsFinal() bool { return s.Purged > s.CopiedWatermark }
 
 var (
@@ -71,8 +72,9 @@ func ReadGCState(r kv.Reader, p layout.Prefix) (s GCState, err error) {
 // GCState returns the garbage collection state of the partition key's hash prefix.
 func (r *Reader) GCState() (GCState, error) { return ReadGCState(r.kv, r.prefix) }
 
-// Purged returns the purge mark of the partition key's hash prefix.
-func (r *Reader) Purged() (hlc.Stamp, error) {
+// PurgeMark returns the timestamp up to which tombstones under the partition key's hash prefix may have been
+// removed.
+func (r *Reader) PurgeMark() (hlc.Stamp, error) {
 	s, err := r.GCState()
 	return s.Purged, err
 }
@@ -99,8 +101,8 @@ func deleteGCStates(w kv.Writer, first, last layout.Prefix) {
 	kv.DeleteRange(w, gcStateKey(first), append(gcStateKey(last), 0))
 }
 
-// checkGCState validates a stored GCState record. known is false if key belongs to another kind of record.
-func checkGCState(key, value []byte) (known bool, err error) {
+// checkGCStateRecord validates a stored GCState record. known is false if key belongs to another kind of record.
+func checkGCStateRecord(key, value []byte) (known bool, err error) {
 	prefix, ok := bytes.CutPrefix(key, keyGCState)
 	if !ok {
 		return false, nil
@@ -165,7 +167,7 @@ func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) err
 func (s *Store) ChangeGCStates(ctx context.Context, version uint64, under []layout.Prefix,
 	f func(*GCState) error) error {
 	return s.kv.Update(ctx, func(w kv.Writer) error {
-		if err := migration.AdmitStable(s.env, w, version); err != nil {
+		if err := migration.AdmitIfNotMigrating(s.env, w, version); err != nil {
 			return err
 		}
 		for _, p := range under {
@@ -206,12 +208,12 @@ func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) e
 	})
 }
 
-// AdoptPurge adopts another replica's purge mark and removes the local tombstones up to it. This is safe
+// AdoptPurgeMark adopts another replica's purge mark and removes the local tombstones up to it. This is safe
 // because all replicas have seen these tombstones and the other replica has observed the purge delay. A
 // replica that is not in sync ignores the call.
 //
 // Errors: hlc.ErrAhead if the mark is ahead of the cluster's clocks; kv store errors.
-func (s *Store) AdoptPurge(ctx context.Context, p layout.Prefix, at hlc.Stamp) error {
+func (s *Store) AdoptPurgeMark(ctx context.Context, p layout.Prefix, at hlc.Stamp) error {
 	if err := s.checkGCStamp(at); err != nil {
 		return err
 	}
@@ -226,7 +228,7 @@ func (s *Store) AdoptPurge(ctx context.Context, p layout.Prefix, at hlc.Stamp) e
 		return err
 	})
 	for next := []byte(nil); err == nil; {
-		if next, err = s.Purge(ctx, p, next); next == nil {
+		if next, err = s.PurgeTombstones(ctx, p, next); next == nil {
 			return err
 		}
 	}
@@ -238,8 +240,9 @@ func (s *Store) AdoptPurge(ctx context.Context, p layout.Prefix, at hlc.Stamp) e
 
 var errNotInSync = errors.New("not in sync")
 
-// closedStamps is the in-memory summary of a node's closed timestamps.
-type closedStamps struct {
+// closedStampSummary is the in-memory summary of a node's closed timestamps, up to which garbage collection
+// makes it refuse new writes. It lets most writes skip reading a GCState.
+type closedStampSummary struct {
 	env   rt.Env
 	clock *hlc.Clock
 	// max is an upper bound of all closed timestamps. Newer rows, the common case, are merged without reading
@@ -252,19 +255,19 @@ type closedStamps struct {
 	slack hlc.Stamp
 }
 
-func newClosedStamps(env rt.Env, clock *hlc.Clock, keep time.Duration) *closedStamps {
-	c := &closedStamps{env: env, clock: clock, slack: hlc.Stamp(0).AddVersion(keep / 2)}
+func newClosedStampSummary(env rt.Env, clock *hlc.Clock, keep time.Duration) *closedStampSummary {
+	c := &closedStampSummary{env: env, clock: clock, slack: hlc.Stamp(0).Add(keep / 2)}
 	c.max.Store(uint64(hlc.StampMax)) // until loadUpperBound has run
 	return c
 }
 
-func (c *closedStamps) now() hlc.Stamp { return max(c.clock.Wall(), c.clock.Last()) }
+func (c *closedStampSummary) now() hlc.Stamp { return max(c.clock.Wall(), c.clock.Last()) }
 
-func (c *closedStamps) upperBound() hlc.Stamp { return hlc.Stamp(c.max.Load()) }
+func (c *closedStampSummary) upperBound() hlc.Stamp { return hlc.Stamp(c.max.Load()) }
 
 // recordClose records a newly closed timestamp. It must be called inside the transaction that closes the
 // timestamp.
-func (c *closedStamps) recordClose(at hlc.Stamp) {
+func (c *closedStampSummary) recordClose(at hlc.Stamp) {
 	c.count.Add(1)
 	for now := c.max.Load(); now < uint64(at) && !c.max.CompareAndSwap(now, uint64(at)); now = c.max.Load() {
 	}
@@ -272,7 +275,7 @@ func (c *closedStamps) recordClose(at hlc.Stamp) {
 
 // loadUpperBound initializes the upper bound from the stored GC states. It must run at startup, before any
 // write.
-func (c *closedStamps) loadUpperBound(store kv.Store) error {
+func (c *closedStampSummary) loadUpperBound(store kv.Store) error {
 	var newest hlc.Stamp
 	err := store.View(func(r kv.Reader) error {
 		return EachGCState(r, 0, layout.Prefix(1<<16-1), func(s GCState) bool {
@@ -286,8 +289,10 @@ func (c *closedStamps) loadUpperBound(store kv.Store) error {
 	return err
 }
 
-// ClosedMax returns an upper bound of this replica's closed timestamps across all hash prefixes.
-func (s *Store) ClosedMax() hlc.Stamp { return s.closed.upperBound() }
+// MaxClosedStamp returns an upper bound, across all hash prefixes, of the timestamps up to which this replica
+// refuses new writes because of garbage collection.
+func (s *Store) MaxClosedStamp() hlc.Stamp { return s.closed.upperBound() }
 
-// CloseCount returns the number of times that this replica has closed a timestamp.
+// CloseCount returns how many times garbage collection has closed a timestamp on this replica since the
+// process started. A pull of rows compares it before and after to detect a concurrent close.
 func (s *Store) CloseCount() uint64 { return s.closed.count.Load() }

@@ -16,8 +16,8 @@ var globalPK = []byte{0}
 // GlobalPK returns the one-byte partition key shared by all global tables, which must set PKLen to 1.
 func GlobalPK() []byte { return globalPK }
 
-func globalRange(id ID) rowkey.Range {
-	lo, hi := NewReader(nil, globalPK).Bounds(id, nil, nil)
+func globalRange(id TableID) rowkey.Range {
+	lo, hi := NewReader(nil, globalPK).KeyBounds(id, nil, nil)
 	return rowkey.Range{Lo: lo, Hi: hi}
 }
 
@@ -29,7 +29,7 @@ func (s *Store) GlobalRanges() []rowkey.Range { return slices.Clone(s.registry.g
 // GlobalDigest returns the digest of all rows of the global tables.
 func (s *Store) GlobalDigest(r kv.Reader) (all merkle.Digest) {
 	for _, at := range s.registry.global {
-		all = all.AddVersion(s.Digests(r).Group(at.Lo))
+		all = all.Add(s.MerkleView(r).GroupDigest(at.Lo))
 	}
 	return all
 }

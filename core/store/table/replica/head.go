@@ -20,8 +20,8 @@ func (b Ballot) Compare(o Ballot) int {
 	return cmp.Or(cmp.Compare(b.Stamp, o.Stamp), bytes.Compare(b.ID[:], o.ID[:]))
 }
 
-// Higher returns the higher of two ballots.
-func (b Ballot) Higher(o Ballot) Ballot {
+// Max returns the higher of two ballots.
+func (b Ballot) Max(o Ballot) Ballot {
 	if b.Compare(o) < 0 {
 		return o
 	}
@@ -48,19 +48,19 @@ type Chain struct {
 	Base Ballot `cbor:"2,keyasint"`
 	// Ancestors holds the ID prefixes of the states before Base, newest first. It lets a coordinator whose
 	// write was overtaken determine whether the write took effect. If Base is a purge mark, Ancestors lists
-	// the states that the mark replaces; see [State.Next].
+	// the states that the mark replaces; see [PaxosState.NextHead].
 	Ancestors [12][8]byte `cbor:"3,keyasint"`
 }
 
-// Conditional reports whether h belongs to a conditional write.
-func (h Head) Conditional() bool { return h.Chain != Chain{} }
+// IsConditional reports whether h belongs to a conditional write.
+func (h Head) IsConditional() bool { return h.Chain != Chain{} }
 
 // ownBallot returns the timestamp and ID of the write itself, without its chain.
 func (h Head) ownBallot() Ballot { return Ballot{h.Stamp, h.ID} }
 
 // rootBallot returns the timestamp and ID of the plain write that started h's chain.
 func (h Head) rootBallot() Ballot {
-	if h.Conditional() {
+	if h.IsConditional() {
 		return h.Root
 	}
 	return h.ownBallot()
@@ -68,14 +68,14 @@ func (h Head) rootBallot() Ballot {
 
 // Compare returns -1, 0 or 1 as h is older than, the same as, or newer than o.
 func (h Head) Compare(o Head) int {
-	if c := h.rootBallot().Compare(o.rootBallot()); c != 0 || !h.Conditional() && !o.Conditional() {
+	if c := h.rootBallot().Compare(o.rootBallot()); c != 0 || !h.IsConditional() && !o.IsConditional() {
 		return c
 	}
 	var a, b Ballot
-	if h.Conditional() {
+	if h.IsConditional() {
 		a = h.ownBallot()
 	}
-	if o.Conditional() {
+	if o.IsConditional() {
 		b = o.ownBallot()
 	}
 	return a.Compare(b)
@@ -85,7 +85,7 @@ func (h Head) Compare(o Head) int {
 // that the timestamp is raised above h's if h is conditional too, because the writer's clock may lag behind h
 // or equal it.
 func (h Head) Next(stamp hlc.Stamp, id [16]byte) Head {
-	if h.Conditional() {
+	if h.IsConditional() {
 		stamp = max(stamp, h.Stamp+1)
 	}
 	next := Head{stamp, id, Chain{Root: h.rootBallot(), Base: h.ownBallot()}}
@@ -100,16 +100,16 @@ func (h Head) ancestorIDs() [][8]byte {
 	return append([][8]byte{[8]byte(h.ID[:8]), [8]byte(h.Base.ID[:8])}, h.Ancestors[:]...)
 }
 
-// Outcome reports whether a proposal was decided, given the head h that a write quorum holds after a higher
+// ProposalOutcome reports whether a proposal was decided, given the head h that a write quorum holds after a higher
 // ballot was prepared. known is false if a plain write or too many conditional writes have intervened.
 //
 // h and proposed can have different roots without an intervening plain write, because replicas raise their
 // purge marks at different times. A write below a purge mark is older than any request in progress, so it
 // cannot have replaced the proposal.
-func (h Head) Outcome(proposed Head) (decided, known bool) {
+func (h Head) ProposalOutcome(proposed Head) (decided, known bool) {
 	replaced := [8]byte(proposed.Base.ID[:8])
 	switch {
-	case !h.Conditional():
+	case !h.IsConditional():
 		return false, false
 	case h.Root == proposed.Root:
 	case h.Compare(proposed) < 0: // a decided proposal would not be newer than h

@@ -31,7 +31,7 @@ func TestOutcomeAcrossPurgeMarks(t *testing.T) {
 	var writes byte
 	after := func(h Head, purged hlc.Stamp) Head { // a conditional write after the deletion h
 		writes++
-		return State{Head: h, Absent: true}.Next(purged, 100+hlc.Stamp(writes), [16]byte{writes})
+		return PaxosState{Head: h, Absent: true}.NextHead(purged, 100+hlc.Stamp(writes), [16]byte{writes})
 	}
 	later := func(h Head, n int) Head {
 		for range n {
@@ -49,7 +49,7 @@ func TestOutcomeAcrossPurgeMarks(t *testing.T) {
 	second := later(mine, 1)
 	afterLongChain := later(mine, 20)
 	rebased := after(afterLongChain, 20)
-	slowClock := State{Absent: true}.Next(10, 12, [16]byte{204})
+	slowClock := PaxosState{Absent: true}.NextHead(10, 12, [16]byte{204})
 	for _, tc := range []struct {
 		name            string
 		proposed, now   Head
@@ -70,7 +70,7 @@ func TestOutcomeAcrossPurgeMarks(t *testing.T) {
 		{"a plain write came between", mine, after(newTombstone, 20), false, false},
 		{"decided with a stamp below the mark", slowClock, after(slowClock, 20), false, false},
 	} {
-		if happened, known := tc.now.Outcome(tc.proposed); happened != tc.happened || known != tc.known {
+		if happened, known := tc.now.ProposalOutcome(tc.proposed); happened != tc.happened || known != tc.known {
 			t.Errorf("%s: happened %v, known %v; want %v, %v", tc.name, happened, known, tc.happened,
 				tc.known)
 		}

@@ -29,7 +29,8 @@ func (t *Table[T]) hasStamps() bool {
 	return t.def.Stamp != nil || t.def.Newest != nil || t.def.Head != nil || t.def.Last != nil
 }
 
-// checkStamp implements Schema.
+// checkStamp returns hlc.ErrAhead if an encoded row from another node has a timestamp so far in the future
+// that later writes could not exceed it.
 func (t *Table[T]) checkStamp(clock *hlc.Clock, row []byte) error {
 	if !t.hasStamps() {
 		return nil
@@ -82,7 +83,7 @@ func (s *Store) CheckBallot(b Ballot, p *Proposal) error {
 // cluster's clocks. A legitimate value is always in the past, because every replica has checked it against
 // its own clock.
 func (s *Store) checkGCStamp(at hlc.Stamp) error {
-	if limit := s.clock.Limit(); at > limit {
+	if limit := s.clock.MergeLimit(); at > limit {
 		return fmt.Errorf("garbage collection timestamp %v exceeds the local limit %v: %w", at, limit, hlc.ErrAhead)
 	}
 	return nil

@@ -5,42 +5,46 @@ import (
 	"cmp"
 )
 
-// Position is a compact identifier of a conditional write, ordered like the write's Head. The zero Position
-// is the oldest.
-type Position struct {
+// ChainPosition is a compact identifier of a conditional write: the plain write that started its chain, and
+// its own timestamp and ID. Positions are ordered like the writes' heads, and the zero ChainPosition is the
+// oldest.
+type ChainPosition struct {
 	Root Ballot `cbor:"1,keyasint"`
 	Own  Ballot `cbor:"2,keyasint"`
 }
 
 // Position returns the position of the conditional write h.
-func (h Head) Position() Position { return Position{h.Root, h.ownBallot()} }
+func (h Head) Position() ChainPosition { return ChainPosition{h.Root, h.ownBallot()} }
 
-// Later returns the later of two positions.
-func (p Position) Later(o Position) Position {
+// Max returns the later of two positions.
+func (p ChainPosition) Max(o ChainPosition) ChainPosition {
 	if cmp.Or(p.Root.Compare(o.Root), p.Own.Compare(o.Own)) < 0 {
 		return o
 	}
 	return p
 }
 
-// Confirms reports whether the row records that a lasting proposal was decided.
-func (s State) Confirms(p *Proposal) bool { return p.Lasting && s.Lasted == p.Head.Position() }
+// ConfirmsLasting reports whether the row records p as decided. Only a lasting proposal, whose additional
+// rows must survive later plain writes, leaves such a record.
+func (s PaxosState) ConfirmsLasting(p *Proposal) bool {
+	return p.Lasting && s.Lasted == p.Head.Position()
+}
 
 // PlainWriteOvertook reports whether a plain write has replaced the base of a lasting proposal. The proposal
 // stays pending in that case: it may have been decided, and then its other rows must still be stored.
-func (s State) PlainWriteOvertook(p *Proposal) bool {
+func (s PaxosState) PlainWriteOvertook(p *Proposal) bool {
 	return p.Lasting && p.Head.Root.Compare(s.Head.rootBallot()) < 0
 }
 
 // supersedes reports whether the state has moved past a proposal, so that accepting the proposal would have
 // no effect.
-func (s State) supersedes(p *Proposal) bool {
-	return s.Confirms(p) || p.Head.Replaced().Compare(s.Head) < 0 && !s.PlainWriteOvertook(p)
+func (s PaxosState) supersedes(p *Proposal) bool {
+	return s.ConfirmsLasting(p) || p.Head.Replaced().Compare(s.Head) < 0 && !s.PlainWriteOvertook(p)
 }
 
-// mergeLasting merges the unvoted rows of a decided lasting proposal that are not yet stored locally. Read
+// mergeLastingRows merges the unvoted rows of a decided lasting proposal that are not yet stored locally. Read
 // repair and anti-entropy can deliver the voted row without them.
-func (tx *Tx) mergeLasting(p *Proposal) error {
+func (tx *Tx) mergeLastingRows(p *Proposal) error {
 	var missing []Row
 	for _, row := range p.Rows[:len(p.Rows)-1] {
 		s, err := tx.registry.Schema(row.Table)

@@ -50,8 +50,8 @@ type Batch struct {
 // Merge merges a batch in one transaction and returns this replica's answer for each item. An item that is
 // refused or too old has no effect. A replica that is not in sync cannot determine whether a row is the
 // newest, so it stores rows without voting.
-func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.Answer, error) {
-	answers := make([]quorum.Answer, len(b.Items))
+func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error) {
+	answers := make([]quorum.WriteAnswer, len(b.Items))
 	var after []func()
 	inSync := true
 	err := s.kv.Update(ctx, func(w kv.Writer) (err error) {
@@ -84,7 +84,7 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.Answer, error) {
 
 // mergeItem merges one item of a batch. A rejected item is rolled back on its own or, if it is the only item,
 // by failing the whole transaction.
-func (tx *Tx) mergeItem(rows []Row, onlyItem bool) (quorum.Answer, error) {
+func (tx *Tx) mergeItem(rows []Row, onlyItem bool) (quorum.WriteAnswer, error) {
 	if onlyItem {
 		return tx.applyItem(rows)
 	}
@@ -97,23 +97,23 @@ func (tx *Tx) mergeItem(rows []Row, onlyItem bool) (quorum.Answer, error) {
 
 // rejectionAnswer converts the error of an item that was refused or too old into the replica's answer. ok is
 // false for any other error.
-func rejectionAnswer(err error) (a quorum.Answer, ok bool) {
+func rejectionAnswer(err error) (a quorum.WriteAnswer, ok bool) {
 	var refusal *Refusal
 	var old *tooOldError
 	switch {
 	case errors.As(err, &refusal):
-		return quorum.Answer{Vote: quorum.Refused, Err: refusal}, true
+		return quorum.WriteAnswer{Vote: quorum.Refused, Err: refusal}, true
 	case errors.As(err, &old):
-		return old.Answer, true
+		return old.WriteAnswer, true
 	}
 	return a, false
 }
 
 // applyItem merges the rows of a batch item and returns the answer for the voted row. Rows of derived tables
 // are merged first, so that they are present when their owning row is merged.
-func (tx *Tx) applyItem(rows []Row) (quorum.Answer, error) {
-	answer := quorum.Answer{Vote: quorum.Stored}
-	if err := tx.checkBegan(); err != nil {
+func (tx *Tx) applyItem(rows []Row) (quorum.WriteAnswer, error) {
+	answer := quorum.WriteAnswer{Vote: quorum.Stored}
+	if err := tx.checkUploadAge(); err != nil {
 		return answer, err
 	}
 	for _, parts := range []bool{true, false} {
@@ -133,7 +133,7 @@ func (tx *Tx) applyItem(rows []Row) (quorum.Answer, error) {
 	return answer, nil
 }
 
-func (tx *Tx) applyRow(s Schema, row Row, answer *quorum.Answer) error {
+func (tx *Tx) applyRow(s Schema, row Row, answer *quorum.WriteAnswer) error {
 	if _, name, n := s.Describe(); len(tx.pk) != n {
 		return fmt.Errorf("table %s: partition key of %d bytes, want %d: %w", name, len(tx.pk), n,
 			ErrMalformedRow)
@@ -149,7 +149,7 @@ func (tx *Tx) applyRow(s Schema, row Row, answer *quorum.Answer) error {
 }
 
 // applyAtomically merges rows, and rolls all of them back if any merge fails.
-func (tx *Tx) applyAtomically(rows []Row) (quorum.Answer, error) {
+func (tx *Tx) applyAtomically(rows []Row) (quorum.WriteAnswer, error) {
 	undo, after := &undoWriter{Writer: tx.w}, len(*tx.afterCommit)
 	tx.w = undo
 	answer, err := tx.applyItem(rows)
@@ -173,41 +173,41 @@ func (tx *Tx) MergeFrom(origin Origin, rows []Row) (purged hlc.Stamp, err error)
 }
 
 // applyRow checks the encoded row in, merges it into the local row, and returns this replica's vote.
-func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.Answer, error) {
+func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, error) {
 	incoming, err := t.Decode(in)
 	if err != nil {
-		return quorum.Answer{}, err
+		return quorum.WriteAnswer{}, err
 	}
 	if tx.origin != Local && tx.closed != nil {
 		if err := checkHorizon(tx.closed.clock, t.def.Name, t.maxStamp(incoming)); err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 	}
 	if tx.checkSpace != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.hasExactRow(t, at.Sort, in) {
 		if err := tx.checkSpace(); err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 	}
-	var rec record
+	var rec storedRow
 	var old *T
 	if stored := tx.storedRecord(t.def.ID, at.Sort); stored != nil {
-		if rec, err = codec.Load[record](stored, t.def.Kind); err != nil {
-			return quorum.Answer{}, WrapUnreadable(tx.key, fmt.Errorf("table %s: %w", t.def.Name, err))
+		if rec, err = codec.Load[storedRow](stored, t.def.Kind); err != nil {
+			return quorum.WriteAnswer{}, WrapUnreadable(tx.key, fmt.Errorf("table %s: %w", t.def.Name, err))
 		}
 		v, err := t.Decode(rec.Row)
 		if err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 		old = &v
 	}
 	if checksByOrigin[tx.origin].valid {
 		if err := t.validateWrite(tx, at, old, incoming); err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 	}
 	above, in, err := t.checkAge(tx, rec.Row, incoming, in)
 	if err != nil {
-		return quorum.Answer{}, err
+		return quorum.WriteAnswer{}, err
 	}
 	return t.joinAndStore(tx, at, rec, old, incoming, above, in)
 }
@@ -235,7 +235,8 @@ var errMissingParts = errors.New("row is missing its parts")
 // joinAndStore joins above, the portion of the incoming row that passed checkAge, with the local row. It
 // stores the result, updates the Merkle tree and the tombstone index, and runs the OnMerge hook. in is the
 // encoding of above.
-func (t *Table[T]) joinAndStore(tx *Tx, at Address, rec record, old *T, incoming, above T, in []byte) (quorum.Answer,
+func (t *Table[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, incoming, above T,
+	in []byte) (quorum.WriteAnswer,
 	error) {
 	key := tx.KeyOf(t.def.ID, at.Sort)
 	var was merkle.Digest
@@ -250,29 +251,29 @@ func (t *Table[T]) joinAndStore(tx *Tx, at Address, rec record, old *T, incoming
 		joined = t.def.Join(before, above)
 		var err error
 		if row, err = codec.Marshal(joined); err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 	}
 	rec.Row = row
 	if t.def.Parts != nil {
 		whole, err := t.def.Parts(&tx.Reader, at, joined, func(Row) {})
 		if err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 		if rec.Incomplete = !whole; rec.Incomplete && checksByOrigin[tx.origin].whole {
-			return quorum.Answer{}, errMissingParts
+			return quorum.WriteAnswer{}, errMissingParts
 		}
 	}
 	stored, err := codec.Seal(t.def.Kind, t.def.Version, rec)
 	if err != nil {
-		return quorum.Answer{}, err
+		return quorum.WriteAnswer{}, err
 	}
 	tx.w.Put(key, stored)
-	t.merkleTree(tx).Change(key, was, t.digestOfRecord(key, rec))
+	t.merkleTree(tx).UpdateRow(key, was, t.digestOfRecord(key, rec))
 	updateTombstoneIndex(tx.w, entry, t.tombstoneEntry(key, joined))
 	if t.def.OnMerge != nil {
 		if err := t.def.OnMerge(tx, at, old, incoming, joined); err != nil {
-			return quorum.Answer{}, err
+			return quorum.WriteAnswer{}, err
 		}
 	}
 	return vote, t.pruneAcceptor(tx, key, joined)

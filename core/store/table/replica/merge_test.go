@@ -15,7 +15,7 @@ import (
 )
 
 func TestRecordIsGolden(t *testing.T) {
-	rec := record{Row: []byte("row"), Votes: []Head{{Stamp: 5, ID: [16]byte{1}}}, ForgottenUpTo: 3}
+	rec := storedRow{Row: []byte("row"), Votes: []Head{{Stamp: 5, ID: [16]byte{1}}}, ForgottenUpTo: 3}
 	got, err := codec.Seal(kindMark, 1, rec)
 	want := "f101a30143726f770281a20105025001000000000000000000000000000000" + "0303"
 	if err != nil || fmt.Sprintf("%x", got[:len(got)-4]) != want {
@@ -49,7 +49,7 @@ func (emptyReader) Get([]byte) []byte                                   { return
 func (emptyReader) Ascend(_, _ []byte, _ func(key, value []byte) bool)  {}
 func (emptyReader) Descend(_, _ []byte, _ func(key, value []byte) bool) {}
 
-func (v *voter) apply(m mark, byMerge bool) quorum.Answer {
+func (v *voter) apply(m mark, byMerge bool) quorum.WriteAnswer {
 	v.t.Helper()
 	tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w, stampMax: hlc.StampMax}
 	if byMerge {
@@ -107,7 +107,7 @@ func TestForgottenVotesBecomeStored(t *testing.T) {
 	v = newVoter(t)
 	old := hlc.Stamp(1 << 40)
 	v.apply(mark{Stamp: uint64(old)}, false)
-	v.apply(mark{Stamp: uint64(old.AddVersion(voteRetention) + 1)}, false)
+	v.apply(mark{Stamp: uint64(old.Add(voteRetention) + 1)}, false)
 	if got := v.apply(mark{Stamp: uint64(old)}, false).Vote; got != quorum.Stored {
 		t.Errorf("an old vote: %d, want Stored", got)
 	}
@@ -172,8 +172,8 @@ func TestUndoRestoresAllKeys(t *testing.T) {
 // rowInRecord agrees with the decoder on every form of record.
 func TestRowInRecord(t *testing.T) {
 	for _, n := range []int{0, 1, 23, 24, 255, 256, 65_535, 65_536, 200_000} {
-		both := record{Votes: make([]Head, 32), ForgottenUpTo: 1 << 60}
-		for _, rec := range []record{{}, {Votes: []Head{{Stamp: 5}}}, {ForgottenUpTo: 9}, both} {
+		both := storedRow{Votes: make([]Head, 32), ForgottenUpTo: 1 << 60}
+		for _, rec := range []storedRow{{}, {Votes: []Head{{Stamp: 5}}}, {ForgottenUpTo: 9}, both} {
 			rec.Row = bytes.Repeat([]byte{7}, n)
 			b, err := codec.Marshal(rec)
 			if err != nil {

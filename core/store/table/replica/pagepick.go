@@ -7,23 +7,23 @@ import (
 	"granary/core/lib/codec"
 )
 
-// Field selects a field of an encoded struct for Pick, by its integer CBOR key. If In is nil, the whole field
+// FieldSelector selects a field of an encoded struct for Pick, by its integer CBOR key. If In is nil, the whole field
 // is kept. Otherwise the field is a struct, and only its subfields listed in In are kept.
-type Field struct {
+type FieldSelector struct {
 	Key uint64
-	In  []Field
+	In  []FieldSelector
 }
 
 // pickMax is the maximum number of fields that Pick keeps per struct. A larger count would not fit into the
 // first byte of a CBOR map.
 const pickMax = 23
 
-// Pick appends to dst the encoding of a struct reduced to the fields in keep. encoded must have been produced
+// PickSubset appends to dst the encoding of a struct reduced to the fields in keep. encoded must have been produced
 // by package codec. Provided that empty fields are omitted, the result is the same as decoding, clearing the
 // other fields and encoding again, at a tenth of the cost. Summary hooks are built on it.
 //
 // Errors: ErrMalformedRow, in which case dst ends with an incomplete struct.
-func Pick(dst, encoded []byte, keep []Field) ([]byte, error) {
+func PickSubset(dst, encoded []byte, keep []FieldSelector) ([]byte, error) {
 	dst, rest, ok := pickStruct(dst, encoded, keep)
 	if !ok || len(rest) > 0 {
 		return dst, fmt.Errorf("pick %d fields from %d bytes: stopped %d bytes before the end: %w",
@@ -65,11 +65,11 @@ func PickAt(encoded []byte, path ...uint64) []byte {
 	return encoded
 }
 
-// PickFields sets fields[k] to the subslice of encoded that holds the struct field with key k. Keys beyond
+// SplitFields sets fields[k] to the subslice of encoded that holds the struct field with key k. Keys beyond
 // the length of fields are ignored.
 //
 // Errors: ErrMalformedRow.
-func PickFields(fields [][]byte, encoded []byte) error {
+func SplitFields(fields [][]byte, encoded []byte) error {
 	major, n, rest, ok := cborHead(encoded)
 	for ok = ok && major == cborMap; ok && n > 0; n-- {
 		kind, key, value, isHead := cborHead(rest)
@@ -94,16 +94,16 @@ func PickBytes(encoded []byte, path ...uint64) []byte {
 	return rest[:n:n]
 }
 
-// PickFirst returns the suffix of an encoded array that starts with its first element, or nil if the array is
+// PickFirstElement returns the suffix of an encoded array that starts with its first element, or nil if the array is
 // empty.
-func PickFirst(encoded []byte) []byte {
+func PickFirstElement(encoded []byte) []byte {
 	if major, n, rest, ok := cborHead(encoded); ok && major == cborArray && n > 0 {
 		return rest
 	}
 	return nil
 }
 
-func pickStruct(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
+func pickStruct(dst, b []byte, keep []FieldSelector) (out, rest []byte, ok bool) {
 	major, n, rest, ok := cborHead(b)
 	if !ok || major != cborMap {
 		return dst, b, false
@@ -134,7 +134,7 @@ func pickStruct(dst, b []byte, keep []Field) (out, rest []byte, ok bool) {
 	return dst, rest, true
 }
 
-func findField(keep []Field, key uint64) *Field {
+func findField(keep []FieldSelector, key uint64) *FieldSelector {
 	for i := range keep {
 		if keep[i].Key == key {
 			return &keep[i]

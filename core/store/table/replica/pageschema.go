@@ -2,8 +2,8 @@ package replica
 
 import "granary/core/lib/codec"
 
-// Page appends the listing projection of a stored row to dst, and reports whether the row is live.
-func (t *Table[T]) Page(dst, stored []byte) (projected []byte, live bool, err error) {
+// ProjectForListing appends the listing projection of a stored row to dst, and reports whether the row is live.
+func (t *Table[T]) ProjectForListing(dst, stored []byte) (projected []byte, live bool, err error) {
 	row, err := t.Unseal(stored)
 	if err != nil {
 		return dst, false, err
@@ -26,7 +26,7 @@ func (t *Table[T]) Page(dst, stored []byte) (projected []byte, live bool, err er
 	return dst, live, err
 }
 
-// Visible implements ListSchema.
+// Visible reports whether an encoded row appears in listings, according to the table's Live hook.
 func (t *Table[T]) Visible(row []byte) (bool, error) {
 	if t.def.Live == nil {
 		return true, nil
@@ -35,16 +35,17 @@ func (t *Table[T]) Visible(row []byte) (bool, error) {
 	return err == nil && t.def.Live(v), err
 }
 
-// Foldable implements ListSchema.
-func (t *Table[T]) Foldable(sort []byte) int {
+// FoldableLen returns the length of the leading part of a sort key in which listings search for delimiters.
+func (t *Table[T]) FoldableLen(sort []byte) int {
 	if t.def.Foldable == nil {
 		return len(sort)
 	}
 	return t.def.Foldable(sort)
 }
 
-// Skip implements Schema.
-func (t *Table[T]) Skip(sort []byte) []byte {
+// SkipTarget returns the sort key at which a listing continues if the table hides the row at sort, and
+// otherwise nil.
+func (t *Table[T]) SkipTarget(sort []byte) []byte {
 	if t.def.Skip == nil {
 		return nil
 	}

@@ -15,26 +15,26 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// ID identifies a table in local keys and on the wire. All IDs are assigned in this package.
-type ID uint8
+// TableID identifies a table in local keys and on the wire. All IDs are assigned in this package.
+type TableID uint8
 
 // Table IDs. Once released, an ID must never be reused for another table.
 const (
-	Object    ID = 1
-	Garbage   ID = 2
-	Content   ID = 3
-	Version   ID = 4
-	BlockRef  ID = 5
-	Upload    ID = 6
-	WriteLock ID = 7
-	Counter   ID = 8
-	K2VItem   ID = 9
-	K2VIndex  ID = 10
-	Bucket    ID = 11
-	Key       ID = 12
-	File      ID = 15
-	Token     ID = 16
-	Change    ID = 17
+	Object    TableID = 1
+	Garbage   TableID = 2
+	Content   TableID = 3
+	Version   TableID = 4
+	BlockRef  TableID = 5
+	Upload    TableID = 6
+	WriteLock TableID = 7
+	Counter   TableID = 8
+	K2VItem   TableID = 9
+	K2VIndex  TableID = 10
+	Bucket    TableID = 11
+	Key       TableID = 12
+	File      TableID = 15
+	Token     TableID = 16
+	Change    TableID = 17
 )
 
 // Address identifies a row within its table by partition key and sort key.
@@ -45,7 +45,7 @@ type Address struct {
 
 // Table provides typed access to the local rows of a registered table. Create it with Register.
 type Table[T any] struct {
-	def         Def[T]
+	def         TableDef[T]
 	splitsByAge bool // rows hold values of different ages, which the Above hook separates
 }
 
@@ -55,37 +55,38 @@ type Table[T any] struct {
 type Schema interface {
 	ListSchema
 	// Describe returns the table's ID, name and partition key length.
-	Describe() (id ID, name string, pkLen int)
+	Describe() (id TableID, name string, pkLen int)
 	// Voted reports whether replicas vote on writes. Collectable reports whether the table has tombstones
 	// that garbage collection removes.
 	Voted() bool
 	Collectable() bool
-	// Global and Derived return the Def fields of the same name.
+	// Global reports whether the table is replicated to every node, and Derived whether its rows depend on
+	// rows of other tables; see TableDef.
 	Global() bool
 	Derived() bool
 	Head(row []byte) (Head, error)
-	// Conditional reports whether the table supports conditional writes.
-	Conditional() bool
-	// State returns the conditional write state of a row, and Decide raises the row's highest resolved
-	// ballot. A nil row means that the row is missing.
-	State(row []byte) (State, error)
-	Decide(row []byte, b Ballot) ([]byte, error)
-	// Age returns the newest timestamp in a row, and whether the row is a tombstone.
-	Age(row []byte) (newest hlc.Stamp, tombstone bool, err error)
-	// Retain reports whether the tombstone at a local key must be kept regardless of its age.
-	Retain(r kv.Reader, key []byte) (bool, error)
+	// SupportsConditional reports whether the table supports conditional writes.
+	SupportsConditional() bool
+	// State returns the version and the Paxos state of a row, and RaiseDecidedBallot raises the row's highest
+	// resolved ballot. A nil row means that the row is missing.
+	State(row []byte) (PaxosState, error)
+	RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error)
+	// NewestStamp returns the newest timestamp in a row, and whether the row is a tombstone.
+	NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, err error)
+	// RetainsTombstone reports whether the tombstone at a local key must be kept regardless of its age.
+	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
 	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
-	PartOf(r *Reader, addressOf Address) (table ID, sort []byte, needed bool, err error)
+	PartOf(r *Reader, addressOf Address) (table TableID, sort []byte, needed bool, err error)
 	// Unseal verifies the checksum of a stored record and returns the encoded row, which aliases stored.
 	Unseal(stored []byte) ([]byte, error)
-	// Page appends the listing projection of a stored row to dst.
-	Page(dst, stored []byte) (row []byte, live bool, err error)
-	Skip(sort []byte) []byte
-	// Replace stores value in place of an unreadable row, or removes the row if value is nil.
-	Replace(tx *Tx, key, stored, value []byte) error
+	// ProjectForListing appends the listing projection of a stored row to dst.
+	ProjectForListing(dst, stored []byte) (row []byte, live bool, err error)
+	SkipTarget(sort []byte) []byte
+	// ReplaceUnreadable stores value in place of an unreadable row, or removes the row if value is nil.
+	ReplaceUnreadable(tx *Tx, key, stored, value []byte) error
 
 	addressOf(key []byte) Address
-	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.Answer, error)
+	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.WriteAnswer, error)
 	checkProposed(tx *Tx, addressOf Address, in []byte) error
 	// checkStamp rejects a row from another node if its timestamps are beyond the clock's horizon.
 	checkStamp(clock *hlc.Clock, row []byte) error
@@ -103,7 +104,7 @@ type Registry struct {
 }
 
 // Register adds a table to the registry and returns it. It panics if the ID is already registered.
-func Register[T any](r *Registry, def Def[T]) *Table[T] {
+func Register[T any](r *Registry, def TableDef[T]) *Table[T] {
 	t := &Table[T]{def: def, splitsByAge: def.Above != nil}
 	if def.Newest != nil && def.Oldest == nil {
 		t.def.Oldest = def.Newest
@@ -125,31 +126,31 @@ func Register[T any](r *Registry, def Def[T]) *Table[T] {
 // Schema returns the table with the given ID.
 //
 // Errors: ErrUnknownTable.
-func (r *Registry) Schema(id ID) (Schema, error) {
+func (r *Registry) Schema(id TableID) (Schema, error) {
 	if s := r.tables[id]; s != nil {
 		return s, nil
 	}
 	return nil, fmt.Errorf("table %d: %w", id, ErrUnknownTable)
 }
 
-// Locate parses a local key into the row's table and address. The address aliases key.
+// ParseKey parses a local key into the row's table and address. The address aliases key.
 //
 // Errors: ErrMalformedRow, ErrUnknownTable.
-func (r *Registry) Locate(key []byte) (s Schema, at Address, err error) {
+func (r *Registry) ParseKey(key []byte) (s Schema, at Address, err error) {
 	if len(key) < rowkey.GroupLen || key[0] != rowkey.First {
 		return nil, at, fmt.Errorf("local key %.80x: %w", key, ErrMalformedRow)
 	}
-	if s, err = r.Schema(ID(rowkey.Table(key))); err != nil {
+	if s, err = r.Schema(TableID(rowkey.Table(key))); err != nil {
 		return nil, at, err
 	}
 	_, name, n := s.Describe()
 	if len(key) < rowkey.GroupLen+n {
 		return nil, at, fmt.Errorf("table %s: local key %.80x: %w", name, key, ErrMalformedRow)
 	}
-	return s, addressIn(key, n), nil
+	return s, addressFromKey(key, n), nil
 }
 
-func addressIn(key []byte, pkLen int) Address {
+func addressFromKey(key []byte, pkLen int) Address {
 	return Address{PK: key[rowkey.GroupLen : rowkey.GroupLen+pkLen], Sort: key[rowkey.GroupLen+pkLen:]}
 }
 
@@ -163,13 +164,13 @@ var (
 
 // Row is the wire form of a row. Value is the codec encoding of the table's row type.
 type Row struct {
-	Table ID     `cbor:"1,keyasint"`
-	Sort  []byte `cbor:"2,keyasint"`
-	Value []byte `cbor:"3,keyasint"`
+	Table TableID `cbor:"1,keyasint"`
+	Sort  []byte  `cbor:"2,keyasint"`
+	Value []byte  `cbor:"3,keyasint"`
 }
 
-// Row encodes a row for a write.
-func (t *Table[T]) Row(sort []byte, v T) (Row, error) {
+// EncodeRow encodes a row for a write.
+func (t *Table[T]) EncodeRow(sort []byte, v T) (Row, error) {
 	value, err := codec.Marshal(v)
 	if err != nil {
 		return Row{}, fmt.Errorf("table %s: row %x: %w", t.def.Name, sort, err)
@@ -187,24 +188,26 @@ func (t *Table[T]) Decode(value []byte) (T, error) {
 }
 
 // ID returns the table's ID.
-func (t *Table[T]) ID() ID { return t.def.ID }
+func (t *Table[T]) ID() TableID { return t.def.ID }
 
 // addressOf returns the row address contained in a local key of this table.
-func (t *Table[T]) addressOf(key []byte) Address { return addressIn(key, t.def.PKLen) }
+func (t *Table[T]) addressOf(key []byte) Address { return addressFromKey(key, t.def.PKLen) }
 
-// Describe implements Schema.
-func (t *Table[T]) Describe() (ID, string, int) { return t.def.ID, t.def.Name, t.def.PKLen }
+// Describe returns the table's ID, name and partition key length.
+func (t *Table[T]) Describe() (TableID, string, int) { return t.def.ID, t.def.Name, t.def.PKLen }
 
-// Global implements Schema.
+// Global reports whether the table is replicated to every node.
 func (t *Table[T]) Global() bool { return t.def.Global }
 
-// Voted implements Schema.
+// Voted reports whether the table's rows carry a version, which replicas must confirm as the newest before a
+// write succeeds.
 func (t *Table[T]) Voted() bool { return t.def.Head != nil }
 
-// Collectable implements Schema.
+// Collectable reports whether the table has tombstones that garbage collection removes.
 func (t *Table[T]) Collectable() bool { return t.def.Newest != nil }
 
-// Derived implements Schema.
+// Derived reports whether the table's rows depend on rows of other tables, and so are not compared separately
+// by anti-entropy.
 func (t *Table[T]) Derived() bool { return t.def.Derived }
 
 // Head returns the version of an encoded row, on which replicas vote.
@@ -216,7 +219,8 @@ func (t *Table[T]) Head(row []byte) (Head, error) {
 	return t.def.Head(v), nil
 }
 
-// HasZeroHead implements ListSchema.
+// HasZeroHead reports whether an encoded row of a voted table has no version yet, and so is invisible to
+// readers.
 func (t *Table[T]) HasZeroHead(row []byte) bool {
 	if !t.Voted() {
 		return false
@@ -237,7 +241,7 @@ func (t *Table[T]) Parts(r *Reader, at Address, row []byte, f func(Row)) (whole 
 	return t.def.Parts(r, at, v, f)
 }
 
-// Join implements ListSchema.
+// Join merges two encoded rows with the table's Join hook, and returns the encoded result.
 func (t *Table[T]) Join(a, b []byte) ([]byte, error) {
 	if bytes.Equal(a, b) {
 		return a, nil
@@ -259,8 +263,8 @@ type ListSchema interface {
 	Join(a, b []byte) ([]byte, error)
 	// Visible reports whether a projected row appears in listings.
 	Visible(row []byte) (bool, error)
-	// Foldable returns the length of the leading part of a sort key that is searched for delimiters.
-	Foldable(sort []byte) int
+	// FoldableLen returns the length of the leading part of a sort key that is searched for delimiters.
+	FoldableLen(sort []byte) int
 	// BelowPurgeMark reports whether a projected row is a tombstone that some replicas may already have
 	// purged. purged is the highest purge mark among the replicas.
 	BelowPurgeMark(row []byte, purged hlc.Stamp) bool

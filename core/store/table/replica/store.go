@@ -40,8 +40,8 @@ type Store struct {
 	registry   *Registry
 	checkSpace func() error
 	minAge     time.Duration
-	closed     *closedStamps
-	// complianceClock and purgeDelay come from StoreConfig.
+	closed     *closedStampSummary
+	// purgeDelay is the time between raising the GC watermark and purging, as measured by complianceClock.
 	complianceClock func() time.Duration
 	purgeDelay      time.Duration
 	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
@@ -69,8 +69,8 @@ func NewStore(c StoreConfig) *Store {
 	if c.ComplianceClock == nil {
 		c.ComplianceClock = c.Env.Now
 	}
-	return &Store{env: c.Env, kv: reportingStore{c.KV, c.OnUnreadable}, clock: c.Clock, registry: c.Registry,
-		checkSpace: c.CheckSpace, minAge: c.MinAge, closed: newClosedStamps(c.Env, c.Clock, c.MinAge),
+	return &Store{env: c.Env, kv: corruptionReportingStore{c.KV, c.OnUnreadable}, clock: c.Clock, registry: c.Registry,
+		checkSpace: c.CheckSpace, minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
 		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay}
 }
 
@@ -139,12 +139,12 @@ func (s *Store) ViewLocal(pk []byte, f func(*Reader) error) error {
 // Apply durably merges rows into the local store. The caller must have established that they are valid, for
 // example because a Paxos register decided them.
 func (s *Store) Apply(ctx context.Context, pk []byte, rows []Row) error {
-	return s.kv.Update(ctx, func(w kv.Writer) error { return s.ApplyIn(w, pk, rows) })
+	return s.kv.Update(ctx, func(w kv.Writer) error { return s.ApplyInTx(w, pk, rows) })
 }
 
-// ApplyIn merges a coordinator's unvoted rows into the local store, in a transaction that the caller
+// ApplyInTx merges a coordinator's unvoted rows into the local store, in a transaction that the caller
 // supplies.
-func (s *Store) ApplyIn(w kv.Writer, pk []byte, rows []Row) error {
+func (s *Store) ApplyInTx(w kv.Writer, pk []byte, rows []Row) error {
 	return s.MergeUnvoted(s.newTx(w, pk, nil), rows)
 }
 

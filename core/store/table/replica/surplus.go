@@ -10,13 +10,13 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// DropSurplus removes up to limit rows in the hash prefixes from first to last, which the given layout
+// DropMovedRows removes up to limit rows in the hash prefixes from first to last, which the given layout
 // version has assigned to other nodes. It leaves no tombstones and skips global tables. It returns the number
 // of rows removed; a result below limit means that no rows remain. It has no effect if this node has learned
 // a newer layout version.
 //
 // Errors: kv store errors; errors from OnMove hooks.
-func (s *Store) DropSurplus(ctx context.Context, first, last layout.Prefix, version uint64, limit int) (n int,
+func (s *Store) DropMovedRows(ctx context.Context, first, last layout.Prefix, version uint64, limit int) (n int,
 	err error) {
 	var after []func()
 	err = s.kv.Update(ctx, func(w kv.Writer) error {
@@ -26,7 +26,7 @@ func (s *Store) DropSurplus(ctx context.Context, first, last layout.Prefix, vers
 		deleteGCStates(w, first, last) // the removals below must not look like deletions
 		deleteAcceptors(w, first, last)
 		var failed error
-		n, failed = s.dropRows(w, rowkey.Under(first, last), limit, &after)
+		n, failed = s.dropRows(w, rowkey.RangeOfPrefixes(first, last), limit, &after)
 		return failed
 	})
 	return n, runAfterCommit(after, err)
@@ -35,13 +35,13 @@ func (s *Store) DropSurplus(ctx context.Context, first, last layout.Prefix, vers
 func (s *Store) dropRows(w kv.Writer, at rowkey.Range, limit int, after *[]func()) (n int, err error) {
 	var keys [][]byte
 	w.Ascend(at.Lo, at.Hi, func(k, _ []byte) bool {
-		if tab, err := s.registry.Schema(ID(rowkey.Table(k))); err == nil && !tab.Global() {
+		if tab, err := s.registry.Schema(TableID(rowkey.Table(k))); err == nil && !tab.Global() {
 			keys = append(keys, bytes.Clone(k))
 		}
 		return len(keys) < limit
 	})
 	for _, key := range keys {
-		tab, at, err := s.registry.Locate(key)
+		tab, at, err := s.registry.ParseKey(key)
 		if err != nil {
 			return n, err
 		}

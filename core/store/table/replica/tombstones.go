@@ -29,7 +29,7 @@ func tombstoneKey(p layout.Prefix, age hlc.Stamp, row []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(key, uint64(age)), row...)
 }
 
-func ageOfTombstone(key []byte) hlc.Stamp {
+func tombstoneStamp(key []byte) hlc.Stamp {
 	return hlc.Stamp(binary.BigEndian.Uint64(key[tombstoneLen-8:]))
 }
 
@@ -58,16 +58,16 @@ func updateTombstoneIndex(w kv.Writer, oldEntry, newEntry []byte) {
 func (t *Table[T]) removeRow(tx *Tx, key, stored []byte) {
 	was := t.digestOf(key, stored)
 	if v, err := t.decodeStored(stored); err != nil {
-		was = t.merkleTree(tx).Recount(key, stored)
+		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
 	} else {
 		updateTombstoneIndex(tx.w, t.tombstoneEntry(key, v), nil)
 	}
 	tx.w.Delete(key)
-	t.merkleTree(tx).Change(key, was, merkle.Digest{})
+	t.merkleTree(tx).UpdateRow(key, was, merkle.Digest{})
 }
 
-// Age implements Schema.
-func (t *Table[T]) Age(row []byte) (newest hlc.Stamp, tombstone bool, err error) {
+// NewestStamp returns the newest timestamp in an encoded row, and whether the row is a tombstone.
+func (t *Table[T]) NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, err error) {
 	v, err := t.Decode(row)
 	if err != nil {
 		return 0, false, err
@@ -75,9 +75,11 @@ func (t *Table[T]) Age(row []byte) (newest hlc.Stamp, tombstone bool, err error)
 	return t.def.Newest(v), t.def.Tombstone(v), nil
 }
 
-// Retain implements Schema.
-func (t *Table[T]) Retain(r kv.Reader, key []byte) (bool, error) {
-	if t.Conditional() && r.Get(acceptorKey(key)) != nil { // a pending conditional write builds on the tombstone
+// RetainsTombstone reports whether the tombstone at a local key must be kept regardless of its age, because a
+// pending conditional write or the table's Retain hook needs it.
+func (t *Table[T]) RetainsTombstone(r kv.Reader, key []byte) (bool, error) {
+	// a pending conditional write builds on the tombstone
+	if t.SupportsConditional() && r.Get(acceptorKey(key)) != nil {
 		return true, nil
 	}
 	if t.def.Retain == nil {
@@ -91,12 +93,13 @@ func (t *Table[T]) Retain(r kv.Reader, key []byte) (bool, error) {
 	return t.def.Retain(NewReader(r, at.PK), at, v)
 }
 
-// BelowPurgeMark implements ListSchema.
+// BelowPurgeMark reports whether an encoded row is a tombstone no newer than the purge mark purged, so that
+// some replicas may already have removed it.
 func (t *Table[T]) BelowPurgeMark(row []byte, purged hlc.Stamp) bool {
 	if purged == 0 || !t.Collectable() {
 		return false
 	}
-	newest, tombstone, err := t.Age(row)
+	newest, tombstone, err := t.NewestStamp(row)
 	return err == nil && tombstone && newest <= purged
 }
 
@@ -136,7 +139,7 @@ func (t *Table[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource b
 		// The merge has already dropped the values that were superseded at the source. The remaining old
 		// values may be live there, and the Above hook would mark them as deleted for all replicas.
 		return true, nil
-	case !t.splitsByAge && t.Conditional() && t.stateOf(v).Head.Stamp > mark:
+	case !t.splitsByAge && t.SupportsConditional() && t.stateOf(v).Head.Stamp > mark:
 		return true, nil // a recent change of an old row, which the source has not received yet
 	}
 	above, left := t.def.Above(v, mark)
@@ -161,7 +164,7 @@ func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte
 	err = s.UpdateLocal(ctx, func(rows func([]byte) *Tx) error {
 		left = left[:0]
 		for i, key := range keys {
-			tab, at, err := s.registry.Locate(key)
+			tab, at, err := s.registry.ParseKey(key)
 			if err != nil {
 				return err
 			}
@@ -193,15 +196,15 @@ type PrefixTombstones struct {
 // tombstonePrefixesMax limits the number of hash prefixes that Tombstones examines in one transaction.
 const tombstonePrefixesMax = 256
 
-// Tombstones returns a page of the hash prefixes that have tombstones, starting at from. more reports whether
+// SummarizeTombstones returns a page of the hash prefixes that have tombstones, starting at from. more reports whether
 // further prefixes follow.
-func (s *Store) Tombstones(from layout.Prefix) (all []PrefixTombstones, more bool, err error) {
+func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones, more bool, err error) {
 	now := s.complianceClock()
 	err = s.kv.View(func(r kv.Reader) error {
 		first := func(lo []byte) (p layout.Prefix, age hlc.Stamp, ok bool) {
 			r.Ascend(lo, kv.PrefixEnd(keyTombstone), func(k, _ []byte) bool {
 				p = layout.Prefix(binary.BigEndian.Uint16(k[len(keyTombstone):]))
-				age, ok = ageOfTombstone(k), true
+				age, ok = tombstoneStamp(k), true
 				return false
 			})
 			return p, age, ok
@@ -234,10 +237,10 @@ func (s *Store) Tombstones(from layout.Prefix) (all []PrefixTombstones, more boo
 // purgeMax is the maximum number of tombstones that one transaction removes.
 const purgeMax = 256
 
-// Purge advances the purge mark of a hash prefix if it is due, and removes one batch of the tombstones below
+// PurgeTombstones advances the purge mark of a hash prefix if it is due, and removes one batch of the tombstones below
 // the mark. from is nil for the first call, and afterwards the previous result. next is nil after the last
 // batch.
-func (s *Store) Purge(ctx context.Context, p layout.Prefix, from []byte) (next []byte, err error) {
+func (s *Store) PurgeTombstones(ctx context.Context, p layout.Prefix, from []byte) (next []byte, err error) {
 	purged := 0
 	var after []func()
 	err = s.kv.Update(ctx, func(w kv.Writer) error {
@@ -283,7 +286,7 @@ func (s *Store) Purge(ctx context.Context, p layout.Prefix, from []byte) (next [
 // a stale entry, in which case only the entry is deleted.
 func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged bool, err error) {
 	key := entry[tombstoneLen:]
-	schema, at, err := s.registry.Locate(key)
+	schema, at, err := s.registry.ParseKey(key)
 	if err != nil {
 		return false, err
 	}
@@ -292,12 +295,12 @@ func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged b
 		if err != nil {
 			return false, WrapUnreadable(key, err)
 		}
-		newest, tombstone, err := schema.Age(row)
+		newest, tombstone, err := schema.NewestStamp(row)
 		if err != nil {
 			return false, err
 		}
-		if tombstone && newest == ageOfTombstone(entry) {
-			if kept, err := schema.Retain(w, key); kept || err != nil {
+		if tombstone && newest == tombstoneStamp(entry) {
+			if kept, err := schema.RetainsTombstone(w, key); kept || err != nil {
 				return false, err
 			}
 			return true, schema.collectRow(s.newTx(w, at.PK, after), key)

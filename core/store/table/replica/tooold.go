@@ -13,7 +13,7 @@ import (
 
 // tooOldError rejects a whole batch item because one of its rows is too old. It carries the replica's answer.
 type tooOldError struct {
-	quorum.Answer
+	quorum.WriteAnswer
 	purged hlc.Stamp // the purge mark if the row is a tombstone below it, otherwise 0
 }
 
@@ -46,7 +46,7 @@ func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byt
 			age = t.def.Oldest(incoming)
 		}
 		if age <= max(g.Closed, tx.unsyncedFloor) {
-			return incoming, in, t.refuseOld(tx, g, old, incoming, in)
+			return incoming, in, t.refuseOldRow(tx, g, old, incoming, in)
 		}
 		return incoming, in, nil
 	}
@@ -55,23 +55,23 @@ func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byt
 	}
 	if t.def.Tombstone(incoming) && age <= g.Purged {
 		tx.closed.env.Sometimes("an old tombstone was left out", true)
-		return incoming, in, &tooOldError{quorum.Answer{Vote: quorum.Stored}, g.Purged}
+		return incoming, in, &tooOldError{quorum.WriteAnswer{Vote: quorum.Stored}, g.Purged}
 	}
 	if !t.splitsByAge || t.def.Oldest(incoming) > g.Watermark {
 		return incoming, in, nil
 	}
 	above, left := t.def.Above(incoming, g.Watermark)
 	if !left {
-		return incoming, in, &tooOldError{Answer: quorum.Answer{Vote: quorum.Stored}}
+		return incoming, in, &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.Stored}}
 	}
 	in, err = codec.Marshal(above)
 	return above, in, err
 }
 
-// refuseOld rejects a row at or below the closed timestamp, unless merging it would not change the local row.
+// refuseOldRow rejects a row at or below the closed timestamp, unless merging it would not change the local row.
 // An old tombstone without a local row is acknowledged but not stored, because this replica had it and purged
 // it.
-func (t *Table[T]) refuseOld(tx *Tx, g GCState, old []byte, incoming T, in []byte) error {
+func (t *Table[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, in []byte) error {
 	if old != nil {
 		joined, err := t.Join(old, in)
 		if err != nil || bytes.Equal(joined, old) {
@@ -81,11 +81,11 @@ func (t *Table[T]) refuseOld(tx *Tx, g GCState, old []byte, incoming T, in []byt
 	newest := t.def.Newest(incoming)
 	if old == nil && tx.origin != Coordinator && t.def.Tombstone(incoming) && newest <= g.Watermark {
 		if t.def.Head == nil {
-			return &tooOldError{Answer: quorum.Answer{Vote: quorum.Stored}}
+			return &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.Stored}}
 		}
-		return &tooOldError{Answer: quorum.Answer{Vote: quorum.Newest}}
+		return &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.Newest}}
 	}
-	e := &tooOldError{Answer: quorum.Answer{Vote: quorum.TooOld, Head: g.Closed}}
+	e := &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.TooOld, Head: g.Closed}}
 	if newest <= tx.unsyncedFloor {
 		e.Head = max(e.Head, tx.unsyncedFloor+tx.closed.slack)
 	}
@@ -98,10 +98,11 @@ const RefusedLate = "late"
 var errLate = &Refusal{Code: RefusedLate,
 	Msg: "the request took too long and its data may have been garbage collected: retry with smaller parts"}
 
-// checkBegan refuses a write whose request began at or before the closed timestamp.
+// checkUploadAge refuses a coordinator's write if its upload began at or before the closed timestamp, because
+// garbage collection may have deleted the uploaded data.
 //
 // Errors: errLate; migration.ErrSyncing if this replica is not in sync and cannot decide.
-func (tx *Tx) checkBegan() error {
+func (tx *Tx) checkUploadAge() error {
 	if tx.origin != Coordinator {
 		return nil
 	}
@@ -143,5 +144,5 @@ func (s *Store) unsyncedFloor(r kv.Reader) hlc.Stamp {
 	if guard, ok := migration.ReadGuard(r); ok && guard.Replacement {
 		keep = min(keep, ExpeditedRequestMax)
 	}
-	return s.closed.now().AddVersion(-keep)
+	return s.closed.now().Add(-keep)
 }

@@ -11,13 +11,13 @@ type undoWriter struct {
 
 type undoEntry struct{ key, value []byte } // a nil value means that the key did not exist
 
-// Put implements kv.Writer.
+// Put saves the key's old value for rollback, and then stores the new value.
 func (u *undoWriter) Put(key, value []byte) {
 	u.saveOldValue(key)
 	u.Writer.Put(key, value)
 }
 
-// Delete implements kv.Writer.
+// Delete saves the key's old value for rollback, and then deletes the key.
 func (u *undoWriter) Delete(key []byte) {
 	u.saveOldValue(key)
 	u.Writer.Delete(key)

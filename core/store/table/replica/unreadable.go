@@ -37,23 +37,23 @@ func WrapUnreadable(key []byte, err error) error {
 	return &unreadableError{bytes.Clone(key), err}
 }
 
-// reportingStore is a kv.Store that calls onUnreadable when a transaction fails on an unreadable row.
-type reportingStore struct {
+// corruptionReportingStore is a kv.Store that calls onUnreadable when a transaction fails on an unreadable row.
+type corruptionReportingStore struct {
 	kv.Store
 	onUnreadable func(key []byte)
 }
 
-// View implements kv.Store.
-func (s reportingStore) View(f func(kv.Reader) error) error {
+// View runs a read transaction, and calls onUnreadable if it fails on a corrupt row.
+func (s corruptionReportingStore) View(f func(kv.Reader) error) error {
 	return s.reportUnreadable(s.Store.View(f))
 }
 
-// Update implements kv.Store.
-func (s reportingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
+// Update runs a write transaction, and calls onUnreadable if it fails on a corrupt row.
+func (s corruptionReportingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
 	return s.reportUnreadable(s.Store.Update(ctx, f))
 }
 
-func (s reportingStore) reportUnreadable(err error) error {
+func (s corruptionReportingStore) reportUnreadable(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -63,11 +63,11 @@ func (s reportingStore) reportUnreadable(err error) error {
 	return err
 }
 
-// Replace implements Schema. It stores value in place of an unreadable row, or removes the row if value is
+// ReplaceUnreadable implements Schema. It stores value in place of an unreadable row, or removes the row if value is
 // nil. OnMerge is not called, because it already ran when the row was first merged.
-func (t *Table[T]) Replace(tx *Tx, key, stored, value []byte) error {
+func (t *Table[T]) ReplaceUnreadable(tx *Tx, key, stored, value []byte) error {
 	at := t.addressOf(key)
-	was := t.merkleTree(tx).Recount(key, stored)
+	was := t.merkleTree(tx).RecountCorruptRow(key, stored)
 	var digest merkle.Digest
 	var row *T
 	if value == nil {
@@ -82,7 +82,7 @@ func (t *Table[T]) Replace(tx *Tx, key, stored, value []byte) error {
 		}
 		row = &v
 	}
-	t.merkleTree(tx).Change(key, was, digest)
+	t.merkleTree(tx).UpdateRow(key, was, digest)
 	if t.def.OnRepair == nil {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (t *Table[T]) Replace(tx *Tx, key, stored, value []byte) error {
 // putRepaired stores a row recovered from other replicas and returns its digest. This replica's earlier votes
 // on the row are marked as forgotten.
 func (t *Table[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (digest merkle.Digest, err error) {
-	rec := record{Row: value}
+	rec := storedRow{Row: value}
 	if t.def.Head != nil {
 		rec.ForgottenUpTo = t.def.Head(v).Stamp
 	}
@@ -115,8 +115,9 @@ func (t *Table[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (dige
 	return t.digestOfRecord(key, rec), nil
 }
 
-// PartOf implements Schema.
-func (t *Table[T]) PartOf(r *Reader, at Address) (table ID, sort []byte, needed bool, err error) {
+// PartOf returns the table and sort key of the row that owns the part at an address, such as the object that
+// owns a block list. needed is false if no row needs the part.
+func (t *Table[T]) PartOf(r *Reader, at Address) (table TableID, sort []byte, needed bool, err error) {
 	if t.def.PartOf == nil {
 		return 0, nil, false, nil
 	}

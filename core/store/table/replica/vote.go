@@ -7,8 +7,8 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// record is the stored form of a row: the replicated value and this replica's vote history.
-type record struct {
+// storedRow is the stored form of a row: the replicated value and this replica's vote history.
+type storedRow struct {
 	Row []byte `cbor:"1,keyasint"`
 	// Votes lists the heads of plain writes on which this replica voted Newest and that have since been
 	// replaced.
@@ -30,50 +30,50 @@ const (
 // castVote returns this replica's vote on an incoming head: Newest if the head was the newest when it was
 // first merged here, whatever its origin, and otherwise Superseded. A head always receives the same vote, or
 // Stored once the vote has been forgotten. Only Batch.VoteAgain forces a new vote.
-func (t *Table[T]) castVote(tx *Tx, rec *record, old *T, incoming T) quorum.Answer {
+func (t *Table[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quorum.WriteAnswer {
 	if t.def.Head == nil {
-		return quorum.Answer{Vote: quorum.Stored}
+		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}
 	in := t.def.Head(incoming)
 	if in == (Head{}) {
-		return quorum.Answer{Vote: quorum.Stored}
+		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}
 	if old == nil {
-		return quorum.Answer{Vote: quorum.Newest}
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	}
 	head := t.def.Head(*old)
 	switch order := in.Compare(head); {
 	case order == 0:
-		return quorum.Answer{Vote: quorum.Newest}
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	case order > 0:
 		if head != (Head{}) && head.rootBallot() != in.rootBallot() {
 			rec.rememberVote(head.rootBallot(), in.Stamp)
 		}
-		return quorum.Answer{Vote: quorum.Newest}
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	// a write quorum held this plain write when the chain started
-	case !in.Conditional() && in.rootBallot() == head.rootBallot():
-		return quorum.Answer{Vote: quorum.Newest}
+	case !in.IsConditional() && in.rootBallot() == head.rootBallot():
+		return quorum.WriteAnswer{Vote: quorum.Newest}
 	}
 	if tx.voteAgain {
-		return quorum.Answer{Vote: quorum.Superseded, Head: head.RootStamp()}
+		return quorum.WriteAnswer{Vote: quorum.Superseded, Head: head.RootStamp()}
 	}
 	for _, v := range rec.Votes {
 		if v == in {
-			return quorum.Answer{Vote: quorum.Newest}
+			return quorum.WriteAnswer{Vote: quorum.Newest}
 		}
 	}
 	if in.Stamp <= rec.ForgottenUpTo {
-		return quorum.Answer{Vote: quorum.Stored}
+		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}
-	return quorum.Answer{Vote: quorum.Superseded, Head: head.RootStamp()}
+	return quorum.WriteAnswer{Vote: quorum.Superseded, Head: head.RootStamp()}
 }
 
 // rememberVote records a Newest vote for a plain write that is being replaced by a write with timestamp in.
 // It drops votes that exceed votesMax or are too old for any write to still depend on them.
-func (r *record) rememberVote(head Ballot, in hlc.Stamp) {
+func (r *storedRow) rememberVote(head Ballot, in hlc.Stamp) {
 	r.Votes = append(r.Votes, Head{Stamp: head.Stamp, ID: head.ID})
 	drop := 0
-	for drop < len(r.Votes) && (len(r.Votes)-drop > votesMax || r.Votes[drop].Stamp.AddVersion(voteRetention) < in) {
+	for drop < len(r.Votes) && (len(r.Votes)-drop > votesMax || r.Votes[drop].Stamp.Add(voteRetention) < in) {
 		r.ForgottenUpTo = max(r.ForgottenUpTo, r.Votes[drop].Stamp)
 		drop++
 	}

@@ -7,8 +7,8 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// WalkSeeks limits the number of hash prefixes that one call of Walk visits, to keep its transaction short.
-const WalkSeeks = 1024
+// WalkPrefixesMax limits the number of hash prefixes that one call of Walk visits, to keep its transaction short.
+const WalkPrefixesMax = 1024
 
 // Walk calls f for up to max local rows of the table, across all partition keys, in local key order. It
 // starts at from, or at the beginning if from is nil, and returns the key at which to continue, or nil at the
@@ -35,12 +35,12 @@ func (t *Table[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admit fun
 		if failed = admit(r); failed != nil {
 			return failed
 		}
-		for seeks := 0; key != nil && seeks < WalkSeeks && max > 0; seeks++ {
+		for seeks := 0; key != nil && seeks < WalkPrefixesMax && max > 0; seeks++ {
 			at := key
 			key = nil
 			r.Ascend(at, end, func(k, stored []byte) bool {
 				if k[rowkey.GroupLen-1] != byte(t.def.ID) || !bytes.HasPrefix(k[rowkey.GroupLen:], pkPrefix) {
-					key = GroupAfter(k, byte(t.def.ID), pkPrefix)
+					key = NextTableKey(k, byte(t.def.ID), pkPrefix)
 					return false
 				}
 				if max == 0 {
@@ -74,9 +74,9 @@ func (t *Table[T]) decodeStored(stored []byte) (v T, err error) {
 	return t.Decode(row)
 }
 
-// GroupAfter returns the lowest local key after k at which table id can have rows with a partition key that
+// NextTableKey returns the lowest local key after k at which table id can have rows with a partition key that
 // starts with pkPrefix, or nil if there is no such key. k itself must not be such a row.
-func GroupAfter(k []byte, id byte, pkPrefix []byte) []byte {
+func NextTableKey(k []byte, id byte, pkPrefix []byte) []byte {
 	prefix := k[:rowkey.GroupLen-1]
 	if bytes.Compare(k[rowkey.GroupLen-1:], append([]byte{id}, pkPrefix...)) > 0 {
 		if prefix = kv.PrefixEnd(prefix); len(prefix) < rowkey.GroupLen-1 {

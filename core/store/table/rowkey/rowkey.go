@@ -33,8 +33,8 @@ func Prefix(key []byte) layout.Prefix { return layout.Prefix(key[1])<<8 | layout
 // Table returns the table ID of a row key, which must be at least GroupLen bytes long.
 func Table(key []byte) uint8 { return key[GroupLen-1] }
 
-// Group returns the key prefix shared by all rows in the group of key.
-func Group(key []byte) []byte { return key[:GroupLen] }
+// GroupPrefix returns the leading bytes of key, which all rows of the same table and hash prefix share.
+func GroupPrefix(key []byte) []byte { return key[:GroupLen] }
 
 // Range is the half-open range [Lo, Hi) of local keys.
 type Range struct {
@@ -42,9 +42,9 @@ type Range struct {
 	Hi []byte `cbor:"2,keyasint"`
 }
 
-// Under returns the key range of all rows with hash prefixes from first to last. The ranges of adjacent
+// RangeOfPrefixes returns the key range of all rows with hash prefixes from first to last. The ranges of adjacent
 // prefixes are contiguous.
-func Under(first, last layout.Prefix) Range {
+func RangeOfPrefixes(first, last layout.Prefix) Range {
 	lo := []byte{First, byte(first >> 8), byte(first)}
 	if last == math.MaxUint16 {
 		return Range{lo, []byte{First + 1}}
@@ -74,8 +74,8 @@ func (r Range) SplitAt(starts [][]byte) (all []Range) {
 	return append(all, Range{lo, r.Hi})
 }
 
-// Extend appends next to a sorted list of ranges, coalescing it with the last range if the two are adjacent.
-func Extend(all []Range, next Range) []Range {
+// AppendRange appends next to a sorted list of ranges, coalescing it with the last range if the two are adjacent.
+func AppendRange(all []Range, next Range) []Range {
 	if n := len(all); n > 0 && string(all[n-1].Hi) == string(next.Lo) {
 		all[n-1].Hi = next.Hi
 		return all

@@ -18,11 +18,11 @@ func TestKeyIsGolden(t *testing.T) {
 // The ranges of adjacent prefixes are contiguous, and Prefixes is the inverse of Under.
 func TestUnder(t *testing.T) {
 	for _, at := range [][2]layout.Prefix{{0, 0}, {0, 0xffff}, {0xff, 0x100}, {0xffff, 0xffff}, {3, 0x7f00}} {
-		r := Under(at[0], at[1])
+		r := RangeOfPrefixes(at[0], at[1])
 		if first, last := r.Prefixes(); first != at[0] || last != at[1] {
 			t.Errorf("%x: %x to %x", at, first, last)
 		}
-		if at[1] < 0xffff && string(r.Hi) != string(Under(at[1]+1, 0xffff).Lo) {
+		if at[1] < 0xffff && string(r.Hi) != string(RangeOfPrefixes(at[1]+1, 0xffff).Lo) {
 			t.Errorf("%x ends at %x", at, r.Hi)
 		}
 	}
@@ -33,13 +33,13 @@ func TestExtend(t *testing.T) {
 	for _, partitions := range []int{1, 16, 256, 1024, 1 << 16} {
 		var all []Range
 		for p := range partitions {
-			all = Extend(all, Under(layout.Partition(p).Range(partitions)))
+			all = AppendRange(all, RangeOfPrefixes(layout.Partition(p).Range(partitions)))
 		}
-		if want := Under(0, math.MaxUint16); len(all) != 1 || !bytes.Equal(all[0].Hi, want.Hi) {
+		if want := RangeOfPrefixes(0, math.MaxUint16); len(all) != 1 || !bytes.Equal(all[0].Hi, want.Hi) {
 			t.Errorf("%d partitions are %d ranges, up to %x", partitions, len(all), all[0].Hi)
 		}
 	}
-	if apart := Extend([]Range{Under(0, 3)}, Under(5, 6)); len(apart) != 2 {
+	if apart := AppendRange([]Range{RangeOfPrefixes(0, 3)}, RangeOfPrefixes(5, 6)); len(apart) != 2 {
 		t.Errorf("ranges with a gap became %x", apart)
 	}
 }
