@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Fault methods take node names, zone names or Any. They apply to packets sent afterwards, so packets in
+// Fault methods take node names, zone names or AnyNode. They apply to packets sent afterwards, so packets in
 // flight still arrive. Packets from a node to itself are never affected.
 
 // Degradation is the extra delay, jitter and loss that Degrade adds to a path. The zero value adds none.

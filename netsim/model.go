@@ -16,7 +16,7 @@ const MTU = 1500
 // times per packet.
 type RandFunc func() uint64
 
-// ErrUnknownName means that a name is not a node or, for a fault, not a node, a zone or Any.
+// ErrUnknownName means that a name is not a node or, for a fault, not a node, a zone or AnyNode.
 var ErrUnknownName = errors.New("unknown name in the topology")
 
 // Model simulates packet delivery over a topology. It is not safe for concurrent use.

@@ -161,7 +161,7 @@ func TestQuantitiesRoundTrip(t *testing.T) {
 	}
 }
 
-// Every topology that Parse accepts is valid and makes a model.
+// Every topology that ParseTopology accepts is valid and makes a model.
 //
 //fuzz:others
 func FuzzParse(f *testing.F) {

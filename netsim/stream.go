@@ -8,9 +8,9 @@ import (
 // Stream models one direction of a TCP connection, which delivers bytes from one node to another in order and
 // exactly once. It tracks only byte counts, not the data.
 //
-// The owner drives it: after every call, the owner must query Due and call Step no later than that time.
-// Packet loss, cuts and a receiver that stops reading only delay the stream, which retransmits forever. See
-// DESIGN.md, "The stream", for the model and its parameters.
+// The owner drives it: after every call, the owner must query NextEventTime and call AdvanceTo no later than
+// that time. Packet loss, cuts and a receiver that stops reading only delay the stream, which retransmits
+// forever. See DESIGN.md, "The stream", for the model and its parameters.
 //
 // Invariants: acked <= arrived <= sent <= queued; consumed <= arrived <= consumed + Receive; inFlight is the
 // total size of the trains in state trainInFlight or trainMissing; missing trains exist only while the
@@ -131,8 +131,8 @@ func (m *Model) NewStream(
 }
 
 // PairStreams makes a and b the two directions of one connection, so that each stream's acknowledgements are
-// piggybacked on the other's data. Call it before sending. Afterwards, the owner must query Due on both
-// streams after a call on either.
+// piggybacked on the other's data. Call it before sending. Afterwards, the owner must query NextEventTime on
+// both streams after a call on either.
 func PairStreams(a, b *Stream) { a.reverse, b.reverse = b, a }
 
 // ArrivedBytes returns the total number of bytes received in order.
@@ -145,8 +145,8 @@ func (s *Stream) UnackedBytes() int64 { return s.queued - s.acked }
 // CongestionWindow returns the congestion window in bytes, for an owner that sizes its send buffer accordingly.
 func (s *Stream) CongestionWindow() int64 { return s.cwnd }
 
-// WatchAcks sets whether the owner is waiting for Unacked to decrease. If so, Due also includes acknowledgements
-// that have no other effect.
+// WatchAcks sets whether the owner is waiting for UnackedBytes to decrease. If so, NextEventTime also
+// includes acknowledgements that have no other effect.
 func (s *Stream) WatchAcks(on bool) { s.watch = on }
 
 // HaltSender stops the sender. Data in flight still arrives, but no more is sent or retransmitted.
@@ -184,7 +184,7 @@ func (s *Stream) sendWindowUpdate(now time.Duration) {
 		windowOnly: true})
 }
 
-// NextEventTime returns when Step must be called next, or false if no event is pending.
+// NextEventTime returns when AdvanceTo must be called next, or false if no event is pending.
 func (s *Stream) NextEventTime() (time.Duration, bool) {
 	due, ok := s.arrivals.nextTime()
 	consider := func(at time.Duration, is bool) {

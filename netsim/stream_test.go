@@ -247,7 +247,7 @@ func TestReceiveWindow(t *testing.T) {
 	}
 }
 
-// After Halt, the bytes in flight arrive and no other event is pending.
+// After HaltSender, the bytes in flight arrive and no other event is pending.
 func TestHalt(t *testing.T) {
 	m := mustModel(t, flat())
 	s := mustStream(t, m, DefaultTCP())
@@ -267,7 +267,7 @@ func TestHalt(t *testing.T) {
 	}
 }
 
-// Watch makes Due include acknowledgements.
+// WatchAcks makes NextEventTime include acknowledgements.
 func TestWatch(t *testing.T) {
 	s := mustStream(t, mustModel(t, flat()), DefaultTCP())
 	s.Send(0, 100)
@@ -285,7 +285,7 @@ func TestWatch(t *testing.T) {
 }
 
 // Under any network faults, bytes arrive in order and at most once, and all arrive after the network heals.
-// Due is never in the past.
+// NextEventTime is never in the past.
 func TestStreamsDeliver(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := mustModel(t, drawTopology(t))

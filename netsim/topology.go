@@ -85,7 +85,7 @@ func UniformTopology(name string, zones, perZone int, between, inside Path) Topo
 	return t
 }
 
-// ErrTopology is wrapped by all errors from Validate and Parse.
+// ErrTopology is wrapped by all errors from Validate and ParseTopology.
 var ErrTopology = errors.New("bad topology")
 
 // Validate reports all problems in t at once.

@@ -21,7 +21,7 @@ type CSVTable struct {
 	Rows    []Row
 }
 
-// Row is one record of a Table.
+// Row is one record of a CSVTable.
 type Row struct {
 	Line  int // 1-based line number in the file
 	Texts []string

@@ -110,7 +110,7 @@ func resolveProgram(path string) (string, error) {
 	return filepath.Abs(path)
 }
 
-// Setup declares -folder and -keep, parses the command line, creates Dir, and prints Machine.
+// Setup declares -folder and -keep, parses the command line, creates Dir, and prints MachineInfo.
 func (h *Harness) Setup(ctx context.Context) (err error) {
 	parent := h.Flags.String("folder", os.TempDir(), "parent `directory` for data and logs, on the disk to measure")
 	h.Flags.BoolVar(&h.keep, "keep", false, "keep the data directories and logs")

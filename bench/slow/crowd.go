@@ -49,8 +49,8 @@ type ClientGroup struct {
 }
 
 // StartClients connects n slow clients of one kind to the first node of a cluster. Each transfers rate bytes
-// per second, or stalls after its request headers if rate is 0. The Crowd is not safe for concurrent use, and
-// the caller must close it.
+// per second, or stalls after its request headers if rate is 0. The ClientGroup is not safe for concurrent
+// use, and the caller must close it.
 func StartClients(ctx context.Context, c *cluster.Cluster, kind TrafficPattern, n, rate int) (*ClientGroup, error) {
 	client, err := c.S3Client(0)
 	if err != nil {

@@ -215,8 +215,8 @@ func (l *LevelBound) marginalPrices(v int) (gain, loss MarginalValue) {
 	return 0, 0
 }
 
-// Headroom returns how many bytes can be added to a storage node before its Gain falls. It returns nil if
-// Gain is already zero or never falls.
+// Headroom returns how many bytes can be added to a storage node before its MarginalGain falls. It returns
+// nil if MarginalGain is already zero or never falls.
 func (b *CapacityBound) Headroom(node rt.NodeID) *big.Rat {
 	gain := b.MarginalGain(node)
 	if gain == 0 {

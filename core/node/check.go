@@ -37,7 +37,7 @@ type OfflineChecker struct {
 	Leaks bool
 }
 
-// FaultsMax limits the faults that a Report lists. The report still counts all of them.
+// FaultsMax limits the faults that a CheckReport lists. The report still counts all of them.
 const FaultsMax = 1000
 
 // CheckReport is the result of OfflineChecker.Check.

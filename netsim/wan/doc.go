@@ -10,9 +10,9 @@
 // The command netsim/cmd/wan runs a network in a separate process. [ServeControl] exposes a control socket, and a
 // [Client] from [Connect] uses it to run programs in a namespace, cut paths or read counters.
 //
-// No state outlives the process that called Up, even if it is killed: the namespaces and devices have no
-// names in any file system, and the control socket is abstract. A namespace in which processes still run
-// survives without connectivity.
+// No state outlives the process that called StartNetwork, even if it is killed: the namespaces and devices
+// have no names in any file system, and the control socket is abstract. A namespace in which processes still
+// run survives without connectivity.
 //
 // DESIGN.md describes the timing guarantees and how they are measured.
 package wan

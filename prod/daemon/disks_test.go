@@ -192,7 +192,8 @@ func TestFullDiskIsReportedToPeers(t *testing.T) {
 	}
 }
 
-// TestAbsentDisks checks that Check reports each missing disk but no lost blocks, and that Restore fails.
+// TestAbsentDisks checks that Check reports each missing disk but no lost blocks, and that RestoreSnapshot
+// fails.
 func TestAbsentDisks(t *testing.T) {
 	base, ctx := t.TempDir(), context.Background()
 	s := &stock{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}

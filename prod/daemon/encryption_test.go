@@ -109,7 +109,7 @@ func readable(t *testing.T, folder string, all map[string][]byte) map[string]str
 }
 
 // TestEncryption searches the data directory for the plaintext of everything that a node stored. It must find
-// all of it without encryption, and none with encryption. Start, Check and Restore work either way.
+// all of it without encryption, and none with encryption. Start, Check and RestoreSnapshot work either way.
 func TestEncryption(t *testing.T) {
 	for _, file := range []string{"", keyFile(t, encryption.GenerateMasterKey())} {
 		all := secrets()

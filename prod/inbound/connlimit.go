@@ -49,7 +49,7 @@ type addressConns struct {
 	heapIndex int       // index in byCount; -1 if not in the heap
 }
 
-// ConnSlot represents one admitted connection. A new Slot is idle.
+// ConnSlot represents one admitted connection. A new ConnSlot is idle.
 type ConnSlot struct {
 	limiter *ConnLimiter
 	conn    net.Conn

@@ -47,7 +47,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// slotConn is a connection that holds a Slot until it is closed.
+// slotConn is a connection that holds a ConnSlot until it is closed.
 type slotConn struct {
 	net.Conn
 	slot *ConnSlot
@@ -83,7 +83,7 @@ func CountConnsFromSameAddress(c net.Conn) int {
 	return p.owner.open
 }
 
-// slotOf returns the Slot of a connection, or nil if the connection is not from a Listener.
+// slotOf returns the ConnSlot of a connection, or nil if the connection is not from a Listener.
 func slotOf(c net.Conn) *ConnSlot {
 	switch c := c.(type) {
 	case *slotConn:

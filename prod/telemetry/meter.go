@@ -79,7 +79,7 @@ func (m *Meter) RegisterGaugeFunc(name, help string, f func() float64) {
 	}
 }
 
-// GaugeColumn describes one gauge registered with Table.
+// GaugeColumn describes one gauge registered with RegisterGaugeTable.
 type GaugeColumn struct{ Name, Help string }
 
 // RegisterGaugeTable registers one gauge per column, all with the same label. On each scrape, rows yields
@@ -96,7 +96,7 @@ func (m *Meter) RegisterGaugeTable(label string, columns []GaugeColumn, rows ite
 	}
 }
 
-// tableCollector is the prometheus.Collector behind Table.
+// tableCollector is the prometheus.Collector behind RegisterGaugeTable.
 type tableCollector struct {
 	m       *Meter
 	name    string // name of the first column, for misuse reports

@@ -10,7 +10,7 @@ import (
 // reached.
 const seedsPerGoal = 2
 
-// coverageGoals returns the rare states and fault kinds that a campaign must reach, named as in Missing.
+// coverageGoals returns the rare states and fault kinds that a campaign must reach, named as in UnreachedGoals.
 func (t *Summary) coverageGoals() []string {
 	return (&Summary{Mail: t.Mail}).UnreachedGoals()
 }
@@ -46,7 +46,7 @@ func (t *Summary) CoveringSeeds() (seeds []uint64) {
 	}
 }
 
-// reachedGoals returns the rare states and fault kinds that occurred in a run, named as in Missing.
+// reachedGoals returns the rare states and fault kinds that occurred in a run, named as in UnreachedGoals.
 func (r *Result) reachedGoals() []string {
 	names := slices.Sorted(maps.Keys(r.Sometimes))
 	for _, kind := range slices.Sorted(maps.Keys(r.Faults)) {

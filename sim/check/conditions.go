@@ -18,7 +18,7 @@ const WasAbsent = "absent"
 // object, and a conditional write takes effect if and only if its condition holds at some point between its
 // call and its return.
 //
-// Conditions returns the violations and the number of keys on which the budget ran out. The budget is in
+// ConditionalWrites returns the violations and the number of keys on which the budget ran out. The budget is in
 // model steps per key; 0 means BudgetDefault.
 func ConditionalWrites(h *History, budget int) (all []Violation, unknown int) {
 	if budget <= 0 {

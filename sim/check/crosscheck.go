@@ -7,8 +7,8 @@ import (
 
 // CrossCheckResult holds the results of the two consistency checkers for one history.
 type CrossCheckResult struct {
-	Violations []Violation // found by Direct
-	Report     ModelReport // result of Porcupine
+	Violations []Violation // found by ReadAfterWriteDirect
+	Report     ModelReport // result of ReadAfterWriteModel
 }
 
 // CrossCheck runs [ReadAfterWriteDirect] and [ReadAfterWriteModel] and verifies that they agree on every key.

@@ -11,7 +11,7 @@ import (
 	"granary/sim/net"
 )
 
-// messagesMax is the maximum number of messages in a Diagram; later messages are not recorded.
+// messagesMax is the maximum number of messages in a SpaceTimeDiagram; later messages are not recorded.
 const messagesMax = 400_000
 
 // SpaceTimeDiagram collects the messages between nodes for a space-time diagram. Each node is a horizontal line, with
@@ -98,7 +98,7 @@ const (
 	drawnMax      = 6000 // maximum number of messages in a diagram; the largest are drawn
 )
 
-// canvas accumulates the SVG of a Diagram for one time range.
+// canvas accumulates the SVG of a SpaceTimeDiagram for one time range.
 type canvas struct {
 	strings.Builder
 	diagram  *SpaceTimeDiagram

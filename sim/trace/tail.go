@@ -13,7 +13,7 @@ type LogTail struct {
 	total int
 }
 
-// NewLogTail returns a Tail of n lines, at least one.
+// NewLogTail returns a LogTail of n lines, at least one.
 func NewLogTail(n int) *LogTail { return &LogTail{lines: make([]sched.LogLine, 0, max(n, 1))} }
 
 // Add adds a line. It can be used as sched.Options.Log.

@@ -38,7 +38,7 @@ type request struct {
 type response struct {
 	*wire.Response               // nil if there was no response; otherwise the caller must close it
 	outcome        check.Outcome // the outcome, if the request was a write
-	name           string        // label in Stats
+	name           string        // label in ResponseCounts
 	xmlBody        []byte        // the body, unless it is object content
 }
 

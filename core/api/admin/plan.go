@@ -321,8 +321,8 @@ func (h *Handler) simulateAdd(c membership.Status, to *plan.ReportInput, in Simu
 	return nil
 }
 
-// SimulationOf converts a planner report to a Simulation, including the partition table. The report's layout
-// must be feasible.
+// SimulationOf converts a planner report to a LayoutSimulation, including the partition table. The report's
+// layout must be feasible.
 func SimulationOf(r *plan.Report) LayoutSimulation {
 	s := LayoutSimulation{Usable: r.Usable.After, Bound: r.Usable.Bound, PartitionSize: r.Usable.PartitionSize,
 		Limiting: r.Limit.Limiting, Prices: map[string]float64{}, Version: r.Number, Split: r.Next.Split,

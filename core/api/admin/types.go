@@ -574,7 +574,7 @@ type LayoutSimulation struct {
 	Report *plan.Report `json:"report,omitempty"`
 }
 
-// SimulatedNode describes a node in a Simulation.
+// SimulatedNode describes a node in a LayoutSimulation.
 type SimulatedNode struct {
 	Name       string `json:"name"`
 	Zone       string `json:"zone"`

@@ -74,7 +74,7 @@ func (a *ResponseReservation) Release() {
 	}
 }
 
-// BodyReader reads a request body and reserves memory from a Budget as the bytes arrive. It is owned by a
+// BodyReader reads a request body and reserves memory from a MemoryBudget as the bytes arrive. It is owned by a
 // single task.
 type BodyReader struct {
 	budget   *MemoryBudget

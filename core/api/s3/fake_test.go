@@ -31,7 +31,7 @@ type fakeStore struct {
 	fail    error // returned by every operation on objects
 	failAt  int64 // reads of bytes from this offset on fail; 0: never
 	failAll bool  // Open fails
-	again   error // returned by Revalidate
+	again   error // returned by ConfirmExists
 	gets    []object.GetOptions
 	headed  func() // called after each Head; nil: nothing is
 	// versions are those that can be read by their id, whatever the key.

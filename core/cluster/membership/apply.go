@@ -104,7 +104,7 @@ func pluralize(n int, noun string) string {
 // writes continue; see DESIGN.md.
 //
 // Errors: ErrNoCluster; ErrNotReady and ErrUnsuitable, with the reason; ErrMigrating; ErrChanged if a
-// different version was chosen; errors from the Agreement. After an error with an unknown outcome, the
+// different version was chosen; errors from Consensus. After an error with an unknown outcome, the
 // version may already be chosen, or may be chosen later.
 func (c *Cluster) ApplyStaged(ctx context.Context) (number uint64, err error) {
 	if err := c.SyncWithVoters(ctx); err != nil {
@@ -116,9 +116,9 @@ func (c *Cluster) ApplyStaged(ctx context.Context) (number uint64, err error) {
 // ApplyVersion applies a version that was computed in advance, so that an operator could review it. v must be
 // the successor of the live version, and must have either the staged roles and parameters or, for a
 // rebalance, those of the live version. ApplyVersion therefore never applies a change that was staged after v
-// was computed. Calling Sync before computing v makes a rejection unlikely.
+// was computed. Calling SyncWithVoters before computing v makes a rejection unlikely.
 //
-// Errors: ErrChanged if v does not match the current state; otherwise as for Apply.
+// Errors: ErrChanged if v does not match the current state; otherwise as for ApplyStaged.
 func (c *Cluster) ApplyVersion(ctx context.Context, v *layout.Version) error {
 	if err := c.SyncWithVoters(ctx); err != nil {
 		return err

@@ -179,8 +179,8 @@ func TestApply(t *testing.T) {
 	}
 }
 
-// TestConcurrentApplies checks that concurrent calls to Apply on any nodes yield one version, which all nodes
-// learn, and that the other callers get an error (invariant 4).
+// TestConcurrentApplies checks that concurrent calls to ApplyStaged on any nodes yield one version, which all
+// nodes learn, and that the other callers get an error (invariant 4).
 func TestConcurrentApplies(t *testing.T) {
 	for seed := range uint64(6) {
 		w := newTestCluster(t, seed, 4)
@@ -409,8 +409,8 @@ func TestOneSuccessorIsChosen(t *testing.T) {
 	}
 }
 
-// TestProposerStopsAfterChoice checks that a chosen version becomes live without another Apply, even if its
-// proposer crashed before announcing it.
+// TestProposerStopsAfterChoice checks that a chosen version becomes live without another ApplyStaged, even if
+// its proposer crashed before announcing it.
 func TestProposerStopsAfterChoice(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: a lost proposer is not replaced") {
 		w := newTestCluster(t, 48, 4, mutant)

@@ -62,7 +62,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestRevertSkipsRemovedNodes checks that Revert gives no role to a removed node.
+// TestRevertSkipsRemovedNodes checks that StageRevert gives no role to a removed node.
 func TestRevertSkipsRemovedNodes(t *testing.T) {
 	w := newTestCluster(t, 23, 4)
 	w.form(3)

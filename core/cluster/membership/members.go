@@ -46,8 +46,9 @@ func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layo
 // and any data that only it held is lost. If the node returns, no other node uses it.
 //
 // Use MarkNodeLost only when so many nodes are gone that no quorum remains. If one node of three is gone, call
-// Retire and apply a layout instead. Other members accept the mark once the node has been unreachable from
-// them for lossTimeout. This node probes it first, since it may simply not have connected yet.
+// StageRoleRemoval and apply a layout instead. Other members accept the mark once the node has been
+// unreachable from them for lossTimeout. This node probes it first, since it may simply not have connected
+// yet.
 //
 // Errors: ErrNotMember, ErrReachable.
 func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {

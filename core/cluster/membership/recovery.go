@@ -17,7 +17,7 @@ func layoutRegisterKey(version uint64) string { return fmt.Sprintf("layout/%d", 
 
 // finishAbandonedLayoutDecision completes the decision on the next version in the background, if this voter accepted
 // a proposal long ago and never learned the outcome. If the proposer crashed after the version was chosen, no
-// node would otherwise learn of it until the next Apply. Only runGossip calls it.
+// node would otherwise learn of it until the next ApplyStaged. Only runGossip calls it.
 func (c *Cluster) finishAbandonedLayoutDecision(doc document) {
 	accepted := c.acceptedVersion(doc)
 	switch now := c.env.Now(); {

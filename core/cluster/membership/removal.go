@@ -221,7 +221,7 @@ func (d document) layoutUsesRemovedNode() bool {
 // reassignRemovedNodes applies the live layout without the removed nodes, if it assigns partitions to any. Other
 // staged changes remain staged. It returns the number of the newest version.
 //
-// Errors: ErrUnsuitable if too few nodes remain; otherwise as for Apply.
+// Errors: ErrUnsuitable if too few nodes remain; otherwise as for ApplyStaged.
 func (c *Cluster) reassignRemovedNodes(ctx context.Context) (uint64, error) {
 	doc := c.currentDocument()
 	switch {

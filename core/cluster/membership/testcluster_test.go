@@ -35,7 +35,7 @@ type testCluster struct {
 	rolledBack func(error)
 }
 
-// Decide implements Agreement.
+// Decide implements Consensus.
 func (w *testCluster) Decide(_ context.Context, key string, value []byte) ([]byte, error) {
 	if w.decided[key] == nil {
 		w.decided[key] = value
@@ -43,7 +43,7 @@ func (w *testCluster) Decide(_ context.Context, key string, value []byte) ([]byt
 	return w.decided[key], nil
 }
 
-// ScanAccepted implements Agreement: every machine accepted what was decided.
+// ScanAccepted implements Consensus: every machine accepted what was decided.
 func (w *testCluster) ScanAccepted(prefix string, f func(string, []byte) bool) error {
 	for _, key := range slices.Sorted(maps.Keys(w.decided)) {
 		if strings.HasPrefix(key, prefix) && !f(key, w.decided[key]) {

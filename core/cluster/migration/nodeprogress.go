@@ -32,7 +32,7 @@ type NodeProgress struct {
 	ReadFencing StepsDone `cbor:"9,keyasint,omitzero"`
 	// Lost is true if an operator has marked the node as lost. Quorums do not wait for a lost node.
 	Lost bool `cbor:"6,keyasint,omitempty"`
-	// Proof is the node's signature over the result of Claims.
+	// Proof is the node's signature over the result of SignedFields.
 	Proof []byte `cbor:"10,keyasint,omitempty"`
 }
 

@@ -11,7 +11,7 @@ import (
 	"granary/core/rt"
 )
 
-// ErrPreempted, as the error of an Answer, indicates that the replica has promised a higher Paxos ballot.
+// ErrPreempted, as the error of a WriteAnswer, indicates that the replica has promised a higher Paxos ballot.
 var ErrPreempted = errors.New("preempted by a higher ballot")
 
 // ExpectedDelay returns the time within which the nodes that have not yet answered would normally respond. It

@@ -45,7 +45,8 @@ func (r *Round[R]) Gather(ctx context.Context, hedgeDelay time.Duration,
 // Err returns the error that made Gather stop without a verdict, or nil.
 func (r *Round[R]) Err() error { return r.err }
 
-// ToAnswer converts the reply to an Answer with the given vote, or with Failed if the call returned an error.
+// ToAnswer converts the reply to a WriteAnswer with the given vote, or with Failed if the call returned an
+// error.
 func (r Reply[R]) ToAnswer(vote Vote) WriteAnswer {
 	if r.Err != nil {
 		return WriteAnswer{Vote: Failed, Err: r.Err}

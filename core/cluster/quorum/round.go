@@ -30,7 +30,7 @@ type RoundRunner struct {
 	group *rt.Group
 }
 
-// New returns an Engine whose calls run in group.
+// New returns a RoundRunner whose calls run in group.
 func New(env rt.Env, group *rt.Group) *RoundRunner {
 	return &RoundRunner{env: env, lock: env.NewLock(), group: group}
 }
@@ -64,7 +64,7 @@ type Reply[R any] struct {
 }
 
 // Round is one broadcast of a call to a list of nodes. It must be used by a single task, and ended with Close
-// or Detach.
+// or FinishInBackground.
 type Round[R any] struct {
 	engine  *RoundRunner
 	ctx     context.Context
@@ -84,7 +84,7 @@ type roundState struct {
 	lock     rt.Locker
 	running  int
 	detached bool
-	bytes    int64 // payload per call, set by Detach
+	bytes    int64 // payload per call, set by FinishInBackground
 }
 
 // StartRound begins a round. It immediately calls the leading first nodes, in order, or all nodes if first is 0 or
@@ -155,7 +155,7 @@ func (r *Round[R]) Remaining() int { return len(r.nodes) - r.taken }
 //
 // Errors: rt.ErrTimeout after wait; ErrAllAnswered if no call is outstanding; the error of ctx. A reply found
 // after the deadline of ctx, for example by a node that was paused, is not returned (see [BeforeDeadline])
-// but is left for Drain.
+// but is left for DrainReplies.
 func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R], err error) {
 	if r.Outstanding() == 0 {
 		return reply, ErrAllAnswered

@@ -223,7 +223,7 @@ func TestDrain(t *testing.T) {
 }
 
 // TestLateRepliesAreLeftForDrain checks that replies found after the deadline do not count and remain
-// available to Drain.
+// available to DrainReplies.
 func TestLateRepliesAreLeftForDrain(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env, e *RoundRunner) {
 		ctx, cancel := env.WithTimeout(env.Background(), time.Second)

@@ -71,7 +71,7 @@ func naive(v *layout.Version, good func(rt.NodeID) bool) (e FailedRequests) {
 	return e
 }
 
-// TestSurveyMatchesExhaustiveLosses compares Survey with evaluating the loss of each zone and node
+// TestSurveyMatchesExhaustiveLosses compares FaultTolerance with evaluating the loss of each zone and node
 // separately, on random layouts with some nodes down.
 func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))

@@ -12,8 +12,8 @@ import (
 	"granary/core/rt"
 )
 
-// ExpansionRequest is the input of Buy: a cluster, a target for its usable capacity, and the prices and limits for
-// adding capacity.
+// ExpansionRequest is the input of CheapestExpansion: a cluster, a target for its usable capacity, and the
+// prices and limits for adding capacity.
 type ExpansionRequest struct {
 	Roles  []layout.Role
 	Params layout.Params
@@ -34,7 +34,7 @@ type ExpansionRequest struct {
 	Unit uint64
 }
 
-// ExpansionPlan is the result of Buy: the capacity to add to each node, and its cost.
+// ExpansionPlan is the result of CheapestExpansion: the capacity to add to each node, and its cost.
 type ExpansionPlan struct {
 	Target uint64 `json:"target_bytes"`
 	// Usable is the optimal usable capacity after the purchase, and Before the optimum without it.
@@ -107,7 +107,7 @@ func CheapestExpansion(in ExpansionRequest) (*ExpansionPlan, error) {
 	return order, nil
 }
 
-// expansionSolver holds the state of a call to Buy.
+// expansionSolver holds the state of a call to CheapestExpansion.
 type expansionSolver struct {
 	ExpansionRequest
 	roles    []layout.Role // includes the candidate new nodes, with zero capacity

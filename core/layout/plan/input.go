@@ -7,7 +7,7 @@ import (
 	"granary/core/rt"
 )
 
-// ReportInput is the input of Make. Only Roles and Params are required.
+// ReportInput is the input of BuildReport. Only Roles and Params are required.
 type ReportInput struct {
 	// Previous is the live version whose successor is being planned, or nil for a first layout.
 	Previous *layout.Version
@@ -32,9 +32,9 @@ type ReportInput struct {
 	Down []rt.NodeID
 	// Encrypted lists the nodes that encrypt data at rest.
 	Encrypted []rt.NodeID
-	// Interrupt is polled between the layouts and variants that Make computes, and Make fails with its error.
-	// Once it has returned an error it must keep doing so, like the Err method of a context. If nil, Make is
-	// never interrupted.
+	// Interrupt is polled between the layouts and variants that BuildReport computes, and BuildReport fails
+	// with its error. Once it has returned an error it must keep doing so, like the Err method of a context.
+	// If nil, BuildReport is never interrupted.
 	Interrupt func() error
 }
 

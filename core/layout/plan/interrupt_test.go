@@ -9,8 +9,8 @@ import (
 	"granary/core/layout"
 )
 
-// TestInterrupt checks that Make polls between variants, whose number grows with the cluster, and fails at
-// the first poll after the deadline.
+// TestInterrupt checks that BuildReport polls between variants, whose number grows with the cluster, and
+// fails at the first poll after the deadline.
 func TestInterrupt(t *testing.T) {
 	const nodes = 20
 	in := ReportInput{Params: layout.Params{Replicas: 3, Partitions: 64}}

@@ -10,7 +10,7 @@ import (
 	"granary/core/rt"
 )
 
-// reportBuilder holds the state of a call to Make.
+// reportBuilder holds the state of a call to BuildReport.
 type reportBuilder struct {
 	*Report
 	in        ReportInput

@@ -11,8 +11,8 @@ import (
 	"granary/core/rt"
 )
 
-// TestReport runs random changes through Make and checks that each report is consistent with itself and with
-// package layout.
+// TestReport runs random changes through BuildReport and checks that each report is consistent with itself
+// and with package layout.
 func TestReport(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "before")

@@ -158,7 +158,7 @@ func TestConcurrentNowSharesOneCeilingWrite(t *testing.T) {
 	}
 }
 
-// TestRenewKeepsNowFast: with Renew running, Now never waits for the store, for an hour.
+// TestRenewKeepsNowFast: with RenewCeiling running, Now never waits for the store, for an hour.
 func TestRenewKeepsNowFast(t *testing.T) {
 	inSim(t, 3, func(env *sched.Env) {
 		disk := &store{t: t}

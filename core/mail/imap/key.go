@@ -40,7 +40,7 @@ type searchCandidate struct {
 	// text is the complete message and root is its MIME structure. Both are nil until the message is loaded.
 	text []byte
 	root *mime.Part
-	// found caches which of keyParser.needles occur in the message. It is computed on first use.
+	// found caches which of searchKeyParser.needles occur in the message. It is computed on first use.
 	found [2][]bool
 }
 

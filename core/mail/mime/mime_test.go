@@ -216,7 +216,7 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-// The chunks must equal Fold of the whole text, even if a chunk ends inside a character or between its
+// The chunks must equal FoldForSearch of the whole text, even if a chunk ends inside a character or between its
 // combining marks.
 func TestFoldChunks(t *testing.T) {
 	for short := range 8 {

@@ -74,7 +74,7 @@ func (k *Enforcer) bucketUsage(ctx context.Context, b bucket.BucketID, age time.
 	})
 }
 
-// sumTasks is the number of buckets whose usage Sum fetches concurrently.
+// sumTasks is the number of buckets whose usage SumUsage fetches concurrently.
 const sumTasks = 16
 
 // SumUsage returns the total usage of the listed buckets, calling usage concurrently for each.

@@ -40,14 +40,14 @@ const (
 // JobName is the name of the layout migration job.
 const JobName = "layout"
 
-// Blocks is the part of a *block.Store that a Mover needs.
+// Blocks is the part of a *block.Store that a Migrator needs.
 type Blocks interface {
 	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
 	// this node and that another replica may hold.
 	CountRecoverable(first, last layout.Prefix) (int64, error)
 }
 
-// Config holds the dependencies of a Mover. All fields are required.
+// Config holds the dependencies of a Migrator. All fields are required.
 type Config struct {
 	Env       rt.Env
 	Cluster   *membership.Cluster
@@ -86,7 +86,7 @@ type unassignedPartitions struct {
 	partitions int
 }
 
-// New returns a node's Mover and registers its job and RPC handler.
+// New returns a node's Migrator and registers its job and RPC handler.
 func New(c Config) *Migrator {
 	m := &Migrator{Config: c, lock: c.Env.NewLock(), copied: map[partitionSource]bool{},
 		slots: newTransferSlots(layout.TransfersPerNode),

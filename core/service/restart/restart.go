@@ -55,7 +55,7 @@ type StopDecision struct {
 	Others []rt.NodeID `cbor:"2,keyasint,omitempty"`
 }
 
-// Config holds the dependencies of Permits.
+// Config holds the dependencies of a Coordinator.
 type Config struct {
 	Env       rt.Env // its wall clock must be the cluster's
 	Cluster   *membership.Cluster
@@ -74,7 +74,7 @@ type Config struct {
 // same time. It is safe for concurrent use.
 type Coordinator struct{ config Config }
 
-// New returns a node's Permits and registers its RPC handler with the endpoint.
+// New returns a node's Coordinator and registers its RPC handler with the endpoint.
 func New(c Config) *Coordinator {
 	p := &Coordinator{c}
 	rpc.Handle(c.Endpoint, methodRestart, p.handleRestart)

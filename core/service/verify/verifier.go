@@ -141,7 +141,7 @@ func (v *Verifier) LocalReports() (spot, full *Report) {
 // LatestReports returns the latest report from any node, and the latest complete report. Either is nil if there is
 // none. It reads only local data.
 //
-// Errors: errors of the metadata store and of Parse.
+// Errors: errors of the metadata store and of ParseSignedReport.
 func (v *Verifier) LatestReports() (last, complete *Report, err error) {
 	read := func(name string) (*Report, error) {
 		raw, err := v.Buckets.LocalFile(name)

@@ -20,7 +20,8 @@ type MultiDisk interface {
 	Disk
 	// MemberDisks returns the current state of the member disks, in a stable order.
 	MemberDisks() []MemberDisk
-	// HomeDisk returns the index in Parts of the disk on which a block belongs, or -1 if no disk is in use.
+	// HomeDisk returns the index in MemberDisks of the disk on which a block belongs, or -1 if no disk is in
+	// use.
 	HomeDisk(Hash) int
 	// OnDiskFailure registers f to be called whenever a disk fails, replacing any earlier function. f must not block.
 	OnDiskFailure(f func())
@@ -37,7 +38,7 @@ func (s *Store) MemberDisks() []MemberDisk {
 	return []MemberDisk{{ID: soleDisk, Name: soleDisk, Disk: s.disk, Weight: 1}}
 }
 
-// homeDisk returns the index in Parts of the disk on which a block belongs.
+// homeDisk returns the index in MemberDisks of the disk on which a block belongs.
 func (s *Store) homeDisk(h Hash) int {
 	if p, ok := s.disk.(MultiDisk); ok {
 		return p.HomeDisk(h)

@@ -26,7 +26,7 @@ type Ref struct {
 	// owner still exists.
 	Upload [16]byte
 	Part   int // part number within Upload, or 0 for none
-	// Created is the reference's timestamp. Put and Refer set it.
+	// Created is the reference's timestamp. Put and AddReference set it.
 	Created hlc.Stamp
 }
 

@@ -147,9 +147,9 @@ func (f *spoolStream) Close() error { return f.file.Close() }
 // BufferUpload reads the next block of a client's upload, up to size bytes, from r into a buffer, and reports whether
 // r has reached EOF. The caller must release the buffer.
 //
-// While few uploads are active, Fill reads directly into the buffer. Otherwise it spools the bytes to a
+// While few uploads are active, BufferUpload reads directly into the buffer. Otherwise it spools the bytes to a
 // temporary file and acquires the buffer only when the block is complete. A slow upload is also moved to a
-// spool file when others could use its buffer. If no spool file can be created, Fill waits until fewer
+// spool file when others could use its buffer. If no spool file can be created, BufferUpload waits until fewer
 // uploads are active, and a slow client may be aborted.
 //
 // Errors: any error from r; ErrDiskFull, ErrDisk; rpc.ErrOverloaded if no buffer becomes free in time; the

@@ -245,7 +245,7 @@ func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending f
 }
 
 // AddReference adds a reference to a block that is already stored, without sending its content. If too few replicas
-// have the block, Refer reads it and writes it to all of them.
+// have the block, AddReference reads it and writes it to all of them.
 func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref) error {
 	row, err := s.newRefRow(ctx, ref)
 	if err != nil {

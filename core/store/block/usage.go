@@ -12,7 +12,7 @@ import (
 
 // usedBytes tracks the total stored size of the present blocks. It is kept only in memory so that it adds no
 // cost to writes. A change that is counted twice, or whose transaction fails, leaves it inaccurate until the
-// next Recount.
+// next RecountUsedBytes.
 type usedBytes struct {
 	total atomic.Int64
 	// shards splits the total by the first byte of the hash, so that each shard can be recounted quickly,
@@ -25,7 +25,8 @@ func (u *usedBytes) add(h Hash, size int64) {
 	u.total.Add(size)
 }
 
-// UsedBytes returns the total stored size of the blocks on this node. It is too low until the first Recount.
+// UsedBytes returns the total stored size of the blocks on this node. It is too low until the first
+// RecountUsedBytes.
 func (s *Store) UsedBytes() int64 { return max(0, s.used.total.Load()) }
 
 // RecountUsedBytes recomputes UsedBytes from the presence records.

@@ -50,7 +50,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 // RestoreEntry recreates an access key or a bucket from a backup, without the bucket's objects. If the bucket
 // already exists with the same owner, its settings are updated. Bucket replication is not restored, because
 // an empty bucket could delete objects at the destination; the saved target, if any, is returned instead.
-// Restore is idempotent.
+// RestoreEntry is idempotent.
 //
 // Errors: ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.

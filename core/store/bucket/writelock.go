@@ -65,8 +65,8 @@ func (r *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
 	return err
 }
 
-// CheckObjectWritable is like Admit, but for a new object version. It also refuses a write that assumes a different
-// versioning state than the bucket's; see RequiredVersioning.
+// CheckObjectWritable is like CheckWritable, but for a new object version. It also refuses a write that
+// assumes a different versioning state than the bucket's; see RequiredVersioning.
 func (r *Tables) CheckObjectWritable(reader *replica.Reader, b BucketID, as Versioning) error {
 	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	switch {

@@ -29,7 +29,7 @@ func EncodeToken(c crdt.Context) string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// ParseToken decodes a causality token produced by Token. Errors: ErrInvalid.
+// ParseToken decodes a causality token produced by EncodeToken. Errors: ErrInvalid.
 func ParseToken(token string) (crdt.Context, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(token)
 	switch {

@@ -124,7 +124,7 @@ func (v version) listEntry(k Key) ListEntry {
 }
 
 // decodeEntry is equivalent to version.listEntry on an encoded object row, but decodes only the fields that
-// an Entry needs.
+// a ListEntry needs.
 func decodeEntry(k Key, row []byte) (ListEntry, error) {
 	const stamp, size, tag, checksums, class = 2, 4, 5, 7, 15 // CBOR keys of the version fields
 	var f [class + 1][]byte

@@ -26,7 +26,7 @@ type RemoveRequest struct {
 	Condition Condition
 }
 
-// RemoveResult is the outcome of one Removal.
+// RemoveResult is the outcome of one RemoveRequest.
 type RemoveResult struct {
 	// Version is the ID of the deleted version or of the new delete marker. It is empty in an unversioned
 	// bucket.

@@ -46,10 +46,10 @@ func (r ListPosition) startKey() (start []byte, ok bool) {
 	return nil, true
 }
 
-// positionFormatVersion is the first byte of an encoded Resume.
+// positionFormatVersion is the first byte of an encoded ListPosition.
 const positionFormatVersion = 1
 
-// Encode serializes r for a continuation token. The zero Resume encodes as nil.
+// Encode serializes r for a continuation token. The zero ListPosition encodes as nil.
 //
 //	version 1 | kind: 1 after key, 2 after prefix | key or prefix
 func (r ListPosition) Encode() []byte {

@@ -388,7 +388,7 @@ func joinRange[T any](f *FetchResult, tab *replica.Table[T], c *rangeCutoff, q R
 	return out, nil
 }
 
-// emptyRound returns a quorum round without any calls, for a Fetched that already has all its replies.
+// emptyRound returns a quorum round without any calls, for a FetchResult that already has all its replies.
 func emptyRound(t *Tables) *quorum.Round[*fetchResponse] {
 	return quorum.StartRound(t.quorum, nil, 0, 0,
 		func(context.Context, rt.NodeID) (*fetchResponse, error) { return nil, nil })

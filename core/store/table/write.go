@@ -147,8 +147,8 @@ func (t *Tables) maxAcceptableStamp(floor hlc.Stamp) hlc.Stamp {
 // answer.
 const deadlineGrace = 100 * time.Millisecond
 
-// Write sends the batch to every replica of every live replica set, and returns one Result per item once each
-// item has reached a write quorum or failed.
+// Write sends the batch to every replica of every live replica set, and returns one WriteResult per item once
+// each item has reached a write quorum or failed.
 //
 // If ctx is cancelled, Write returns immediately and reports the outcome as unknown. The write continues in
 // the background until ctx's deadline, so that a client disconnect does not leave it partially sent.

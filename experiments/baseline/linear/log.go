@@ -9,7 +9,7 @@ import (
 	"granary/experiments/baseline/site"
 )
 
-// Recorder records the history observed by clients. The zero Log is empty and ready to use.
+// Recorder records the history observed by clients. The zero Recorder is empty and ready to use.
 type Recorder struct {
 	History          []Op
 	Answered, Failed int // request counts

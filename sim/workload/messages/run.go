@@ -25,8 +25,8 @@ type Config struct {
 	History *check.MailHistory
 }
 
-// Workload is a running mail workload. Call Work for each of its Days, and End once all faults are healed. These
-// methods advance the simulation.
+// Workload is a running mail workload. Call RunDay for each of its Days, and Verify once all faults are
+// healed. These methods advance the simulation.
 type Workload struct {
 	Config
 	key        bucket.Key
@@ -50,7 +50,7 @@ const (
 	settleTime = 20 * time.Second
 )
 
-// Start creates the mail user and returns the workload, ready for Work.
+// Start creates the mail user and returns the workload, ready for RunDay.
 func Start(c Config) (r *Workload, err error) {
 	r = &Workload{Config: c, servers: make([]*server, len(c.World.Machines)), healed: true}
 	for _, s := range c.Steps {

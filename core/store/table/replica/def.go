@@ -65,7 +65,7 @@ type ListHooks[T any] struct {
 	// must keep the fields that Join and Live depend on, in particular timestamps and IDs:
 	// Join(Project(a), Project(b)) and Join(a, b) must look the same in a listing.
 	Project func(T) T
-	// Summary is an optional fast path for Live and Project that works on the encoded row; see Pick and
+	// Summary is an optional fast path for Live and Project that works on the encoded row; see PickSubset and
 	// PickUint. It appends to dst exactly the encoding of Project's result.
 	Summary func(dst, row []byte) (projected []byte, live bool, err error)
 	// Foldable returns the length of the leading part of a sort key in which listings search for delimiters;

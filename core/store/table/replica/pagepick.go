@@ -7,15 +7,15 @@ import (
 	"granary/core/lib/codec"
 )
 
-// FieldSelector selects a field of an encoded struct for Pick, by its integer CBOR key. If In is nil, the whole field
-// is kept. Otherwise the field is a struct, and only its subfields listed in In are kept.
+// FieldSelector selects a field of an encoded struct for PickSubset, by its integer CBOR key. If In is nil,
+// the whole field is kept. Otherwise the field is a struct, and only its subfields listed in In are kept.
 type FieldSelector struct {
 	Key uint64
 	In  []FieldSelector
 }
 
-// pickMax is the maximum number of fields that Pick keeps per struct. A larger count would not fit into the
-// first byte of a CBOR map.
+// pickMax is the maximum number of fields that PickSubset keeps per struct. A larger count would not fit into
+// the first byte of a CBOR map.
 const pickMax = 23
 
 // PickSubset appends to dst the encoding of a struct reduced to the fields in keep. encoded must have been produced

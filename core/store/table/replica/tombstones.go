@@ -193,7 +193,7 @@ type PrefixTombstones struct {
 	Purgeable bool
 }
 
-// tombstonePrefixesMax limits the number of hash prefixes that Tombstones examines in one transaction.
+// tombstonePrefixesMax limits the number of hash prefixes that SummarizeTombstones examines in one transaction.
 const tombstonePrefixesMax = 256
 
 // SummarizeTombstones returns a page of the hash prefixes that have tombstones, starting at from. more reports whether

@@ -15,7 +15,7 @@ func TestKeyIsGolden(t *testing.T) {
 	}
 }
 
-// The ranges of adjacent prefixes are contiguous, and Prefixes is the inverse of Under.
+// The ranges of adjacent prefixes are contiguous, and Prefixes is the inverse of RangeOfPrefixes.
 func TestUnder(t *testing.T) {
 	for _, at := range [][2]layout.Prefix{{0, 0}, {0, 0xffff}, {0xff, 0x100}, {0xffff, 0xffff}, {3, 0x7f00}} {
 		r := RangeOfPrefixes(at[0], at[1])
