@@ -144,6 +144,51 @@ func TestImport(t *testing.T) {
 	}
 }
 
+// TestImportRestartsChangedObject checks that the interrupted upload of an object that has since changed in the
+// source is aborted instead of resumed, even if only the metadata differs.
+func TestImportRestartsChangedObject(t *testing.T) {
+	here, ctx := t.TempDir(), t.Context()
+	from, source := startDevStore(t, t.TempDir(), "photos")
+	to, destination := startDevStore(t, here, "photos")
+	if err := from.CreateBucket(ctx); err != nil {
+		t.Fatal(err)
+	}
+	put := func(label string) {
+		t.Helper()
+		content := make([]byte, 5<<20+1)
+		if _, err := source.PutObject(ctx, "photos", "big", bytes.NewReader(content), int64(len(content)),
+			minio.PutObjectOptions{PartSize: 5 << 20, ContentType: "text/" + label,
+				UserMetadata: map[string]string{"V": label}, UserTags: map[string]string{"v": label}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	proxy, reached, free := newBlockingProxy(t, from.Endpoint, "bytes=5242880-") // the second part
+	start := func() *process {
+		return startGranaryWithInput(t, here, from.Secret+"\n", "import", proxy, "--key", from.Key, "photos")
+	}
+	put("old")
+	killed := start()
+	<-reached
+	killed.cmd.Process.Kill()
+	killed.awaitExit()
+	close(free)
+
+	put("new")
+	if code, text := start().awaitExit(); code != 0 {
+		t.Fatalf("exit %d: %s", code, text)
+	}
+	info, err := destination.StatObject(ctx, "photos", "big", minio.StatObjectOptions{})
+	if err != nil || info.ContentType != "text/new" || info.UserMetadata["V"] != "new" {
+		t.Errorf("content type %q, metadata %v, error %v; want the new values", info.ContentType, info.UserMetadata, err)
+	}
+	if set, err := to.Tags(ctx, "big", ""); err != nil || set.String() != "v=new" {
+		t.Errorf("tags %v, error %v; want v=new", set, err)
+	}
+	if uploads, err := to.ListUploads(ctx, "big"); err != nil || len(uploads) != 0 {
+		t.Errorf("incomplete uploads %v, error %v; want none", uploads, err)
+	}
+}
+
 // listVersionsText lists a bucket's object versions as text, omitting version IDs and times.
 func listVersionsText(t *testing.T, b *s3client.Bucket) string {
 	t.Helper()

@@ -1,8 +1,12 @@
 package importer
 
 import (
+	"bytes"
 	"context"
+	"crypto/md5"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -92,11 +96,14 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, v *s3client.V
 // if possible.
 func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Version, h, condition http.Header,
 	size int64) error {
-	up, err := i.findResumableUpload(ctx, m, v, size)
+	label := uploadLabel(v, h, size)
+	up, err := i.findResumableUpload(ctx, m, v.Key, label)
 	if err == nil && up == nil {
 		up = &transfer.Upload{}
-		up.ID, err = m.To.CreateUpload(ctx, v.Key, h)
-		i.uploads.Store(m.To.Name+"/"+v.Key, up.ID)
+		if up.ID, err = m.To.CreateUpload(ctx, v.Key, h); err == nil {
+			i.uploads.Store(m.To.Name+"/"+v.Key, up.ID)
+			_, err = m.To.PutPart(ctx, v.Key, up.ID, partsMax, nil, bytes.NewReader(label), int64(len(label)))
+		}
 	}
 	if err != nil {
 		return err
@@ -132,28 +139,37 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 	return err
 }
 
-// findResumableUpload returns an interrupted upload whose first part matches the source object, or nil if
-// there is none.
-func (i *Importer) findResumableUpload(ctx context.Context, m *BucketTask, v *s3client.Version,
-	size int64) (*transfer.Upload,
-	error) {
-	uploads, err := m.To.ListUploads(ctx, v.Key)
-	if i.Shared {
-		own, _ := i.uploads.Load(m.To.Name + "/" + v.Key)
-		uploads = slices.DeleteFunc(uploads, func(id string) bool { return id != own })
-	}
-	if err != nil || len(uploads) == 0 {
-		return nil, err
-	}
-	size = min(size, v.Size)
-	first, err := md5Range(ctx, m.job, m.From, v, 0, size)
+// uploadLabel returns a digest of everything that determines a multipart copy. S3 does not reveal the headers of
+// an incomplete upload, so the importer stores this label as the highest-numbered part, which is discarded when
+// the upload completes. Only an object that needs all part numbers overwrites it, with its last part.
+func uploadLabel(v *s3client.Version, h http.Header, size int64) []byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %d %d %d %q", v.ETag, v.Size, v.LastModified.UnixNano(), size, h))
+	return sum[:]
+}
+
+// findResumableUpload returns the interrupted upload with the given label, or nil if there is none. It aborts
+// uploads with a different label, and ignores those without one, which may belong to clients.
+func (i *Importer) findResumableUpload(ctx context.Context, m *BucketTask, key string,
+	label []byte) (*transfer.Upload, error) {
+	uploads, err := m.To.ListUploads(ctx, key)
 	if err != nil {
 		return nil, err
 	}
+	if i.Shared {
+		own, _ := i.uploads.Load(m.To.Name + "/" + key)
+		uploads = slices.DeleteFunc(uploads, func(id string) bool { return id != own })
+	}
 	for _, id := range uploads {
-		up, err := transfer.ResumeUpload(ctx, &m.To.Bucket, v.Key, id)
-		if err != nil || up != nil && up.Stored[1].ETag == first && up.Stored[1].Size == size {
-			return up, err
+		up, err := transfer.ResumeUpload(ctx, &m.To.Bucket, key, id)
+		if up != nil && up.Stored[partsMax].ETag == fmt.Sprintf("%x", md5.Sum(label)) {
+			delete(up.Stored, partsMax)
+			return up, nil
+		}
+		if up != nil && up.Stored[partsMax].Size == int64(len(label)) {
+			err = m.To.AbortUpload(ctx, key, id)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return nil, nil

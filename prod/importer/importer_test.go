@@ -152,8 +152,49 @@ func TestUploadOfClient(t *testing.T) {
 	i.Shared = true
 	b := &Bucket{Bucket: s3client.Bucket{Env: i.env, HTTP: s.Client(), Endpoint: s.URL, Name: "b", Key: "k",
 		Secret: "s"}}
-	up, err := i.findResumableUpload(t.Context(), &BucketTask{From: b, To: b, job: i.job}, &versions("a", 0)[0], 1)
+	up, err := i.findResumableUpload(t.Context(), &BucketTask{From: b, To: b, job: i.job}, "k", nil)
 	if up != nil || err != nil {
 		t.Errorf("upload %+v, %v", up, err)
+	}
+}
+
+// newTestBucket returns a bucket whose requests are served by handler.
+func newTestBucket(t *testing.T, handler http.HandlerFunc) *Bucket {
+	s := httptest.NewServer(handler)
+	t.Cleanup(s.Close)
+	return &Bucket{Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: s.Client(),
+		Endpoint: s.URL, Name: "b", Key: "k", Secret: "s"}}
+}
+
+// TestCopyParamsWithoutFirstPart checks that a multipart object with no part 1 gets the default part size.
+func TestCopyParamsWithoutFirstPart(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Query().Has("partNumber"):
+			w.WriteHeader(http.StatusRequestedRangeNotSatisfiable)
+		case r.Method == http.MethodHead:
+			w.Header().Set("Content-Length", "11000000")
+			w.Header().Set("Content-Type", "text/x")
+		default:
+			io.WriteString(w, "<Tagging/>")
+		}
+	})
+	h, part, err := b.CopyParams(t.Context(), &s3client.Version{Key: "k", ETag: "e-3", Size: 11_000_000})
+	if err != nil || part != partSize || h.Get("Content-Type") != "text/x" {
+		t.Errorf("headers %v, part size %d, error %v", h, part, err)
+	}
+}
+
+// TestCopyParamsReportsReason checks that the error for an unreadable object includes the source's message.
+func TestCopyParamsReportsReason(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusBadRequest)
+		io.WriteString(w, "<Error><Code>InvalidRequest</Code><Message>stored with SSE-C</Message></Error>")
+	})
+	for _, etag := range []string{"e", "e-2"} {
+		_, _, err := b.CopyParams(t.Context(), &s3client.Version{Key: "k", ETag: etag, Size: 1})
+		if !isPermanentError(err) || !strings.Contains(err.Error(), "stored with SSE-C") {
+			t.Errorf("ETag %s: %v", etag, err)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/hex"
@@ -97,15 +98,11 @@ var copiedHeaders = []string{"Content-Type", "Cache-Control", "Content-Dispositi
 	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location"}
 
 // CopyParams implements Source. A multipart object keeps its part size, so that the copy has the same ETag,
-// unless its parts differ in size.
+// unless its parts differ in size or it has no part 1.
 func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Header, int64, error) {
 	_, suffix, _ := strings.Cut(v.ETag, "-")
 	parts, _ := strconv.ParseInt(suffix, 10, 64)
-	head := b.Head
-	if parts > 0 {
-		head = b.HeadFirstPart
-	}
-	all, size, err := head(ctx, v.Key, v.VersionId)
+	all, size, err := b.headForCopy(ctx, v, parts > 0)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -127,6 +124,21 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 		size = partSizeFor(v.Size)
 	}
 	return h, size, b.addTags(ctx, v, h)
+}
+
+// headForCopy returns the headers of a version, and the size of its part 1 or, if it has none, its total size.
+func (b *Bucket) headForCopy(ctx context.Context, v *s3client.Version, multipart bool) (h http.Header, size int64,
+	err error) {
+	if multipart {
+		if h, size, err = b.HeadFirstPart(ctx, v.Key, v.VersionId); !s3client.IsPermanentError(err) {
+			return h, size, err
+		}
+	}
+	if h, size, err = b.Head(ctx, v.Key, v.VersionId); s3client.IsPermanentError(err) {
+		// A response to HEAD has no body, so only a GET reveals the reason.
+		err = cmp.Or(b.GetRange(ctx, v, 0, min(v.Size, 1), func(io.Reader) error { return nil }), err)
+	}
+	return h, size, err
 }
 
 // addTags adds a version's tags to the headers of its copy. It always requests them, because many stores omit
