@@ -258,6 +258,48 @@ func TestReplicationPreservesParts(t *testing.T) {
 	}
 }
 
+// TestReplicationUpdatesTagsOfResumedUpload checks that tags that change while a multipart upload to the
+// destination is interrupted still reach the destination.
+func TestReplicationUpdatesTagsOfResumedUpload(t *testing.T) {
+	for _, versioned := range []bool{false, true} {
+		w, c, e := copied(t, 3, false, func(w *World) {
+			for _, name := range []string{"photos", "there"} {
+				if versioned {
+					if err := w.SetVersioning(name, bucket.Versioned); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			w.mustRun(t, 5*time.Second)
+		})
+		interrupted, tagged := false, false
+		e.fails = func(r *http.Request) (int, bool) {
+			if tagged || !r.URL.Query().Has("partNumber") {
+				return 0, false
+			}
+			interrupted = true
+			return 503, false
+		}
+		id := between(c.expect(200, "POST", "/photos/film?uploads", nil).Body.String(), "<UploadId>", "<")
+		etag := c.expect(200, "PUT", "/photos/film?partNumber=1&uploadId="+id, content(7)).Header().Get("ETag")
+		c.expect(200, "POST", "/photos/film?uploadId="+id, []byte("<CompleteMultipartUpload><Part><PartNumber>1"+
+			"</PartNumber><ETag>"+etag+"</ETag></Part></CompleteMultipartUpload>"))
+		for !interrupted {
+			w.mustRun(t, time.Second)
+		}
+		c.lock("/photos/film?tagging", "<Tagging><TagSet><Tag><Key>v</Key><Value>new</Value></Tag></TagSet></Tagging>")
+		tagged = true
+		e.settle(t)
+		if got, want := w.holds(t, "there"), w.holds(t, "photos"); !slices.Equal(got, want) {
+			t.Errorf("versioned=%v: the destination has %q, want %q", versioned, got, want)
+		}
+		c.key = e.key
+		if doc := c.expect(200, "GET", "/there/film?tagging", nil).Body.String(); !strings.Contains(doc, ">new<") {
+			t.Errorf("versioned=%v: the destination lacks the new tag: %s", versioned, doc)
+		}
+	}
+}
+
 // between returns what is between two texts.
 func between(s, before, after string) string {
 	_, s, _ = strings.Cut(s, before)

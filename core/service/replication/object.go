@@ -14,8 +14,17 @@ import (
 	"granary/core/store/object"
 )
 
-// syncKey brings the destination to the current state of one key.
+// syncKey brings the destination to the current state of one key. A resumed multipart upload completes with the
+// tags and lock that it started with, so a metadata change that accompanies a write needs a second pass.
 func (c *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
+	if err := c.syncKeyOnce(ctx, it); err != nil || len(it.changes) == 1 || !it.metadataChanged() {
+		return err
+	}
+	return c.syncKeyOnce(ctx, it)
+}
+
+// syncKeyOnce copies what the destination lacks for one key, and updates or deletes what it already has.
+func (c *bucketReplicator) syncKeyOnce(ctx context.Context, it keyChanges) error {
 	c.lock.Lock()
 	dest := c.dest
 	c.lock.Unlock()
