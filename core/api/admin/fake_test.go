@@ -207,14 +207,14 @@ func (f *fakeBuckets) RotateKey(ctx context.Context, id bucket.KeyID, overlap ti
 	return k, err
 }
 
-func (f *fakeBuckets) Backup(context.Context) (all []bucket.BackupEntry, err error) {
+func (f *fakeBuckets) BackupConfig(context.Context) (all []bucket.BackupEntry, err error) {
 	for _, k := range f.keys {
 		all = append(all, bucket.BackupEntry{Key: k.ID, Row: []byte(k.Secret)})
 	}
 	return all, f.err
 }
 
-func (f *fakeBuckets) Restore(_ context.Context, one bucket.BackupEntry) (*bucket.ReplicationTarget, error) {
+func (f *fakeBuckets) RestoreEntry(_ context.Context, one bucket.BackupEntry) (*bucket.ReplicationTarget, error) {
 	f.keys = append(f.keys, bucket.Key{ID: one.Key, Secret: string(one.Row)})
 	return nil, f.err
 }
