@@ -123,14 +123,18 @@ func (r *Tables) registerChanges(to *replica.Registry) {
 // recordChange appends the new state of an object or version to the change feed of each of the bucket's
 // consumers. old is the local row before the merge, or nil if there was none.
 func (r *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
+	head := now.head()
 	if o := tx.Origin(); o != replica.Coordinator && o != replica.Learned {
-		return nil // the replica that sent the row has already recorded the change
+		// The replica that sent the row has recorded the change, unless the row is a conditional write that a
+		// reader found decided before any replica learned of the decision.
+		if accepted, err := hasAccepted(tx, at.Sort, key, head); err != nil || !accepted {
+			return err
+		}
 	}
 	consumers, err := r.writeLocks.Consumers(&tx.Reader, bucketOf(at.PK))
 	if err != nil || consumers == 0 {
 		return err
 	}
-	head := now.head()
 	c := changeRow{Key: key, Kind: now.changeKind(), Version: now.s3VersionID(), Stamp: head.Stamp,
 		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.IsConditional()}
 	switch {
@@ -153,6 +157,19 @@ func (r *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		}
 	}
 	return nil
+}
+
+// hasAccepted reports whether this replica holds head as the accepted proposal of a conditional write, either
+// for the version row at versionSort or for the object row of key.
+func hasAccepted(tx *replica.Tx, versionSort, key []byte, head replica.Head) (bool, error) {
+	if !head.IsConditional() {
+		return false, nil
+	}
+	a, _, err := tx.Acceptor(replica.Object, key)
+	if err == nil && (a.Accepted == nil || a.Accepted.Head != head) {
+		a, _, err = tx.Acceptor(replica.Version, versionSort)
+	}
+	return err == nil && a.Accepted != nil && a.Accepted.Head == head, err
 }
 
 // changeSequence returns the Change.Sequence of the change that produced this state. It depends only on the

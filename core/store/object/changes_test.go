@@ -73,6 +73,39 @@ func TestChangeFeedDeliversInOrder(t *testing.T) {
 	}
 }
 
+// TestChangeFeedHasConditionalWriteSpreadByReader checks that a conditional write is in the feed even if its
+// coordinator fails before announcing the decision, and the replicas receive the decided rows by read repair.
+func TestChangeFeedHasConditionalWriteSpreadByReader(t *testing.T) {
+	for _, b := range []*bucket.Bucket{plainBucket, versionedBucket} {
+		c := newTestCluster(t, 3, 1<<20)
+		c.setBucket(b.Versioning, bucket.Notifier)
+		coordinator := c.nodes[0]
+		coordinator.changes(bucket.Notifier) // opens the connections
+		coordinator.Env.Go("put", func() {
+			_, _ = putWith(coordinator.Env.Background(), coordinator.store, b, "k", []byte("1"),
+				WriteOptions{Condition: Condition{Absent: true}})
+		})
+		c.Run(roundTrip * 3 / 4) // all replicas have accepted, and their replies are under way
+		coordinator.crash()
+		for _, n := range c.nodes[1:] {
+			n.must(func(ctx context.Context, _ *Store) error {
+				return n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+					tx := rows(pkOf(testBucket))
+					a, pending, err := tx.Acceptor(replica.Object, []byte("k"))
+					if !pending {
+						return fmt.Errorf("the replica has no pending proposal (%v)", err)
+					}
+					_, err = tx.MergeFrom(replica.ReadRepair, a.Accepted.Rows)
+					return err
+				})
+			})
+		}
+		if got := c.nodes[1].changes(bucket.Notifier); !strings.HasPrefix(got, "put k") {
+			t.Errorf("versioning %v: the feed has %q, want the creation of k", b.Versioning, got)
+		}
+	}
+}
+
 // TestChangeFeedNamesVersions: a change carries the ID of the version that it created, amended or deleted.
 func TestChangeFeedNamesVersions(t *testing.T) {
 	c := newTestCluster(t, 4, 1<<20)
