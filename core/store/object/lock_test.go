@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -241,6 +242,25 @@ func TestReplicasEnforceRetention(t *testing.T) {
 		if mutant == "" {
 			gateway.expect("k", v, "locked")
 		}
+	}
+}
+
+// TestDeletionRefusedByOneReplicaHasUnknownOutcome checks that a deletion is not reported as denied while another
+// replica holds its proposal, from which a reader can still complete it.
+func TestDeletionRefusedByOneReplicaHasUnknownOutcome(t *testing.T) {
+	c, a, _ := newLockedBucket(t, 36)
+	v := a.locked("k", "locked", a.in(bucket.Compliance, 40*time.Second))
+	c.Run(time.Second)
+	a.Env.SetWallOffset(50 * time.Second) // the retention has ended by a's clocks only
+	a.ahead = time.Hour
+	c.isolate(c.nodes[2])
+	err := a.do(func(ctx context.Context, s *Store) error {
+		ctx, cancel := a.Env.WithTimeout(ctx, 2*time.Second) // expires while the third replica is still awaited
+		defer cancel()
+		return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: "k", Version: v}})[0].Err
+	})
+	if !errors.Is(err, quorum.ErrUnknown) || errors.Is(err, ErrLocked) {
+		t.Errorf("got %v, want an unknown outcome", err)
 	}
 }
 

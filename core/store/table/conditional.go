@@ -147,6 +147,11 @@ func (c *proposer) timeoutError() error {
 func (c *proposer) quorumError() error {
 	e := &quorum.Error{Op: "write", Subject: c.subject, Unknown: c.proposal != nil}
 	for _, f := range c.causes {
+		// Callers treat a Refusal anywhere in the error chain as final. But an outstanding proposal that one
+		// replica refused can still be recovered from another, so only the refusal's text is kept.
+		if e.Unknown && errors.As(f.Err, new(*replica.Refusal)) {
+			f.Err = errors.New(f.Err.Error())
+		}
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: c.topology.Describe(f.Node), Err: f.Err})
 	}
 	return e
