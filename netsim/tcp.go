@@ -68,8 +68,7 @@ func (t TCPParams) Validate() error {
 	check(t.MinRTO > 0 && t.MinRTO <= t.InitialRTO && t.InitialRTO <= t.MaxRTO && t.MaxRTO <= DelayMax,
 		"MinRTO %v, InitialRTO %v, MaxRTO %v: want 0 < MinRTO <= InitialRTO <= MaxRTO <= %v",
 		t.MinRTO, t.InitialRTO, t.MaxRTO, DelayMax)
-	check(t.AckDelay >= 0 && t.AckDelay < t.MinRTO, "AckDelay %v, want 0 or more and less than MinRTO",
-		t.AckDelay)
+	check(t.AckDelay >= 0 && t.AckDelay < t.MinRTO, "AckDelay %v, want 0 or more and less than MinRTO", t.AckDelay)
 	if faults == nil {
 		return nil
 	}

@@ -59,8 +59,7 @@ func compare(t *testing.T, spec string) int {
 			t.Error(err)
 		}
 		if !bytes.Equal(got, want) {
-			t.Errorf("%s is out of date; run go run ./plots/cmd/plots %s", file,
-				filepath.Dir(spec))
+			t.Errorf("%s is out of date; run go run ./plots/cmd/plots %s", file, filepath.Dir(spec))
 		}
 	}
 	return len(s.Figures)
@@ -189,8 +188,7 @@ func TestBadSpec(t *testing.T) {
 		{"unknown", swap(`title =`, `titel =`), []string{"figures.toml:5:", "titel"}},
 		{"type", swap(`km = "0"`, `km = 0`), []string{"figures.toml:39:", "integer"}},
 		{"several", func(s string) string {
-			return strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`,
-				"420", "42").Replace(s)
+			return strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`, "420", "42").Replace(s)
 		}, []string{"figures.toml", `kind is "pie"`, `spread "cloud"`, "side of 42 points", `"bars.svg"`}},
 		{"folders", swap("lines.svg", "../lines.svg"), []string{"want NAME.svg"}},
 		{"same file", swap("bars.svg", "lines.svg"), []string{"two figures"}},

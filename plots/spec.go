@@ -185,8 +185,7 @@ func (s *Series) listProblems(kind string) []string {
 	default:
 		check(false, "style %q, want %q, %q, %q or %q", s.Style, Both, Points, Line, Dashed)
 	}
-	check(s.Spread == "" || s.Spread == Bars || s.Spread == Band, "spread %q, want %q or %q", s.Spread, Bars,
-		Band)
+	check(s.Spread == "" || s.Spread == Bars || s.Spread == Band, "spread %q, want %q or %q", s.Spread, Bars, Band)
 	check(s.Spread == "" || s.Low != "", "spread without low and high")
 	return faults
 }

@@ -72,8 +72,7 @@ func (t *CSVTable) columnIndex(name string) (int, error) {
 	if i := slices.Index(t.Columns, name); i >= 0 {
 		return i, nil
 	}
-	return 0, fmt.Errorf("%s: %w: no column %q; there are %s", t.Name, ErrData, name,
-		strings.Join(t.Columns, ", "))
+	return 0, fmt.Errorf("%s: %w: no column %q; there are %s", t.Name, ErrData, name, strings.Join(t.Columns, ", "))
 }
 
 // parseNumber parses a row's value in the named column, which must be a finite number.

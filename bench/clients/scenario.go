@@ -34,8 +34,7 @@ func (c *s3Client) run(ctx context.Context, s *testEnv) (cells []string, err err
 // runOnCluster calls use with a session on an empty bucket of a three-node cluster whose nodes are being
 // killed and restarted. The client must leave the bucket empty. runOnCluster returns the client's version.
 func (c *s3Client) runOnCluster(ctx context.Context, s *testEnv,
-	use func(*clientSession, context.Context) error) (string,
-	error) {
+	use func(*clientSession, context.Context) error) (string, error) {
 	if err := s.installClient(ctx, c.installTarget); err != nil {
 		return "", err
 	}

@@ -114,8 +114,7 @@ func attackBucket(ctx context.Context, c *minio.Core, all []minio.ObjectInfo) (d
 		err := c.RemoveObject(ctx, lockedBucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID,
 			GovernanceBypass: true})
 		if minio.ToErrorResponse(err).Code != minio.AccessDenied {
-			return 0, fmt.Errorf("deletion of version %s of %q: %w, want AccessDenied", o.VersionID, o.Key,
-				err)
+			return 0, fmt.Errorf("deletion of version %s of %q: %w, want AccessDenied", o.VersionID, o.Key, err)
 		}
 		_, overwritten := c.PutObject(ctx, lockedBucket, o.Key, nil, 0, "", "", minio.PutObjectOptions{})
 		gone := c.RemoveObject(ctx, lockedBucket, o.Key, minio.RemoveObjectOptions{})

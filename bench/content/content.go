@@ -127,8 +127,7 @@ func (c Content) verifyBody(r io.Reader) error {
 		}
 		c.Fill(want[:n], off)
 		if string(got[:n]) != string(want[:n]) {
-			return fmt.Errorf("%w: content %d differs between its bytes %d and %d", ErrCorrupt, c.ID, off,
-				off+int64(n))
+			return fmt.Errorf("%w: content %d differs between its bytes %d and %d", ErrCorrupt, c.ID, off, off+int64(n))
 		}
 		off += int64(n)
 		if isCleanEOF(err) {

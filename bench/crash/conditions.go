@@ -60,8 +60,7 @@ func (c *conditionalWriteLoad) start(ctx context.Context) (stop func()) {
 // returns the latency and the number of the writes that started within window after delay. Every write must
 // either succeed or fail its precondition.
 func (c *conditionalWriteLoad) measureRaces(ctx context.Context, nodes [2]int, delay,
-	window time.Duration) (LatencySummary, int,
-	error) {
+	window time.Duration) (LatencySummary, int, error) {
 	// Leave a tombstone, so that garbage collection advances the bucket's purge mark during the measurement.
 	err := c.load.clients[nodes[0]].RemoveObject(ctx, conditionBucket, "deleted", minio.RemoveObjectOptions{})
 	if err != nil {
@@ -126,8 +125,7 @@ func (c *conditionalWriteLoad) writeIf(ctx context.Context, node int, key, condi
 	}
 	i := c.recorder.beginOp(check.Op{Client: node, Kind: check.Put, Key: key, Condition: condition, Size: value.Size,
 		Value: check.ValueID(value.ID), ETag: hex.EncodeToString(sum[:]), Note: "if " + condition})
-	_, err := c.load.clients[node].PutObject(ctx, conditionBucket, key, value.Reader(), value.Size, "", "",
-		options)
+	_, err := c.load.clients[node].PutObject(ctx, conditionBucket, key, value.Reader(), value.Size, "", "", options)
 	refused := httpStatus(err) == http.StatusPreconditionFailed || minio.ToErrorResponse(err).Code == "NoSuchKey"
 	c.recorder.endOp(i, classifyOutcome(err), func(op *check.Op) { op.ConditionFailed = refused })
 	if refused {

@@ -159,8 +159,7 @@ func isDiskFull(err error) bool {
 }
 
 func put(ctx context.Context, client *minio.Core, key string, what content.Content) error {
-	_, err := client.PutObject(ctx, fullBucket, key, what.Reader(), what.Size, "", "",
-		minio.PutObjectOptions{})
+	_, err := client.PutObject(ctx, fullBucket, key, what.Reader(), what.Size, "", "", minio.PutObjectOptions{})
 	return wrapError("PUT", key, err)
 }
 

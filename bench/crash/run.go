@@ -99,8 +99,7 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	}
 	o.Logf("verified: %s", l.Summary())
 	if n, first := l.Failures(); n > 0 {
-		return fmt.Errorf("no data was lost, but %d operations through live nodes failed, the first %w", n,
-			first)
+		return fmt.Errorf("no data was lost, but %d operations through live nodes failed, the first %w", n, first)
 	}
 	return c.Stop(ctx)
 }

@@ -133,8 +133,7 @@ func (v *versionLoad) put(ctx context.Context, node int, key string, size int64,
 		options.RetainUntilDate, op.Until = v.retentionEnd(retention)
 	}
 	return v.recordRequest(node, op, func(op *check.VersionOp) error {
-		info, err := v.load.clients[node].Client.PutObject(ctx, versionBucket, key, value.Reader(), size,
-			options)
+		info, err := v.load.clients[node].Client.PutObject(ctx, versionBucket, key, value.Reader(), size, options)
 		op.Version = info.VersionID
 		return err
 	})
@@ -236,8 +235,7 @@ func (v *versionLoad) list(ctx context.Context, node int) error {
 }
 
 // listVersions returns all versions and delete markers of a bucket.
-func listVersions(ctx context.Context, client *minio.Core, bucket string) (all []check.ListedVersion,
-	err error) {
+func listVersions(ctx context.Context, client *minio.Core, bucket string) (all []check.ListedVersion, err error) {
 	for o := range client.ListObjectsIter(ctx, bucket,
 		minio.ListObjectsOptions{WithVersions: true, Recursive: true}) {
 		if o.Err != nil {

@@ -107,8 +107,7 @@ func (w *worker) put(ctx context.Context, node int, key string, size int64) erro
 	i := w.recorder.beginOp(check.Op{Client: w.id, Kind: check.Put, Key: key,
 		Value: check.ValueID(c.ID), Size: size, ETag: hex.EncodeToString(sum[:]),
 		Note: w.cluster.Nodes[node].Name})
-	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), size, "", "",
-		minio.PutObjectOptions{})
+	info, err := w.clients[node].PutObject(ctx, loadBucket, key, c.Reader(), size, "", "", minio.PutObjectOptions{})
 	if err == nil && info.ETag != hex.EncodeToString(sum[:]) {
 		err = fmt.Errorf("PUT %s: ETag %q, want %x", key, info.ETag, sum)
 	}
@@ -130,8 +129,7 @@ func (w *worker) putMultipart(ctx context.Context, node int, key string) error {
 	for i, part := range [][]byte{body[:partSize], body[partSize:]} {
 		sum := md5.Sum(part)
 		sums = append(sums, sum[:]...)
-		p, err := client.PutObjectPart(ctx, loadBucket, key, id, i+1, strings.NewReader(string(part)),
-			int64(len(part)),
+		p, err := client.PutObjectPart(ctx, loadBucket, key, id, i+1, strings.NewReader(string(part)), int64(len(part)),
 			minio.PutObjectPartOptions{})
 		if err != nil {
 			return wrapError("upload a part of", key, err)

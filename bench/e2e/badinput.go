@@ -220,8 +220,7 @@ func expectResponse(ctx context.Context, r *rawRequest, code string, status int)
 	}
 	if e.Code != code || status != resp.StatusCode || code != "" && e.Message == "" {
 		return fmt.Errorf("status %d, code %q, message %q, want status %d, code %q: %.300s", resp.StatusCode,
-			e.Code, e.Message,
-			status, code, body)
+			e.Code, e.Message, status, code, body)
 	}
 	return nil
 }
@@ -239,8 +238,7 @@ func checkInvalidPartLists(ctx context.Context, client *minio.Core) error {
 		if i == 3 {
 			c.Size = 1000
 		}
-		p, err := client.PutObjectPart(ctx, badBucket, key, id, i, c.Reader(), c.Size,
-			minio.PutObjectPartOptions{})
+		p, err := client.PutObjectPart(ctx, badBucket, key, id, i, c.Reader(), c.Size, minio.PutObjectPartOptions{})
 		if err != nil {
 			return err
 		}

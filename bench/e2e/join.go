@@ -105,8 +105,7 @@ func checkCrossNodeReads(ctx context.Context, c *cluster.Cluster) error {
 			}
 			for k, reader := range clients {
 				if err := expectObject(ctx, reader, crossNodeBucket, key, v); err != nil {
-					return fmt.Errorf("through %s, after a PUT through %s: %w", c.Nodes[k].Name,
-						c.Nodes[i].Name, err)
+					return fmt.Errorf("through %s, after a PUT through %s: %w", c.Nodes[k].Name, c.Nodes[i].Name, err)
 				}
 			}
 		}

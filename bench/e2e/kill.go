@@ -87,8 +87,7 @@ func freezeAndCheckLatency(ctx context.Context, s *testEnv, l *crash.Load) error
 	s.printNote("before: %v", before)
 	s.printNote("meanwhile: %v", meanwhile)
 	if meanwhile.Max > stallMax {
-		return fmt.Errorf("an operation through another node took %v, want less than %v", meanwhile.Max,
-			stallMax)
+		return fmt.Errorf("an operation through another node took %v, want less than %v", meanwhile.Max, stallMax)
 	}
 	return nil
 }

@@ -144,8 +144,7 @@ func checkObjectFeatures(ctx context.Context, client *minio.Core) error {
 	if httpStatus(err) != http.StatusNotModified {
 		return fmt.Errorf("GET if none match: %v, want 304", err)
 	}
-	_, err = client.CopyObject(ctx, minioBucket, "details", minioBucket, "details copied", nil,
-		minio.CopySrcOptions{},
+	_, err = client.CopyObject(ctx, minioBucket, "details", minioBucket, "details copied", nil, minio.CopySrcOptions{},
 		minio.PutObjectOptions{})
 	if err != nil {
 		return fmt.Errorf("copy: %w", err)
@@ -240,8 +239,7 @@ func checkListings(client *minio.Core) error {
 			}
 			if len(got.keys) != c.keys || len(got.prefixes) != c.prefixes || got.pages != c.pages {
 				return fmt.Errorf("by %q, pages of %d: %d keys, %d prefixes, %d pages, want %d, %d, %d",
-					c.delimiter, c.page, len(got.keys), len(got.prefixes), got.pages,
-					c.keys, c.prefixes, c.pages)
+					c.delimiter, c.page, len(got.keys), len(got.prefixes), got.pages, c.keys, c.prefixes, c.pages)
 			}
 			for i := range got.keys {
 				if i > 0 && got.keys[i-1] >= got.keys[i] {

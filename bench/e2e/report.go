@@ -33,8 +33,7 @@ func (r *stepReport) runStep(name string, f func() error) bool {
 		r.failed++
 		r.failedSteps = append(r.failedSteps, name)
 		fmt.Fprintf(r.out, "FAIL    %6.2f s  %s\n", took, name)
-		fmt.Fprintf(r.out, "        %s\n", strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n",
-			"\n        "))
+		fmt.Fprintf(r.out, "        %s\n", strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "\n        "))
 		return false
 	}
 	r.passed++
@@ -74,8 +73,7 @@ func (r *stepReport) skipClient(name string) {
 // printSummary prints the summary, with the totals alone on its last line. It returns an error if a step failed or
 // none ran.
 func (r *stepReport) printSummary() error {
-	fmt.Fprintf(r.out, "\nclients: %s\ntook %.0f s\n", strings.Join(r.clients, ", "),
-		time.Since(r.began).Seconds())
+	fmt.Fprintf(r.out, "\nclients: %s\ntook %.0f s\n", strings.Join(r.clients, ", "), time.Since(r.began).Seconds())
 	for _, name := range r.failedSteps {
 		fmt.Fprintf(r.out, "failed: %s\n", name)
 	}

@@ -98,8 +98,7 @@ func (r *rawRequest) marshalHTTP() string {
 		target += "?" + strings.ReplaceAll(r.query.Encode(), "+", "%20")
 	}
 	length := cmp.Or(r.length, len(r.body))
-	text := fmt.Sprintf("%s %s HTTP/1.1\r\ncontent-length: %d\r\nconnection: close\r\n", r.method, target,
-		length)
+	text := fmt.Sprintf("%s %s HTTP/1.1\r\ncontent-length: %d\r\nconnection: close\r\n", r.method, target, length)
 	for _, name := range r.headerNames() {
 		text += name + ": " + r.header[name] + "\r\n"
 	}

@@ -224,8 +224,7 @@ func expectLineCount(out, containing string, want int) error {
 		}
 	}
 	if got != want {
-		return fmt.Errorf("%d lines contain %q, want %d; the output begins with\n%.300s", got, containing,
-			want, out)
+		return fmt.Errorf("%d lines contain %q, want %d; the output begins with\n%.300s", got, containing, want, out)
 	}
 	return nil
 }

@@ -71,8 +71,7 @@ func runUpgradeScenario(ctx context.Context, s *testEnv) {
 // writes and reads objects before, during and after the restart.
 func (c *populatedCluster) restartWithBinary(ctx context.Context, n *cluster.Node, binary string) error {
 	err := errors.Join(c.writeAndVerify(ctx), awaitOutput(ctx, n, "", "node", "stop-check", "--wait", "1m"),
-		n.Stop(ctx),
-		c.writeAndVerify(ctx))
+		n.Stop(ctx), c.writeAndVerify(ctx))
 	if err != nil {
 		return err
 	}

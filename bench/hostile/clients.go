@@ -44,8 +44,7 @@ func (b *benchmark) measureClients(ctx context.Context) error {
 	b.checkSlowdown("PUT", &quiet.puts, &hostile.puts)
 	b.checkSlowdown("GET", &quiet.gets, &hostile.gets)
 	b.recordViolationUnless(hostile.memory <= memoryMax, "the node used %d MB of memory, more than %d",
-		hostile.memory/1e6,
-		memoryMax/1_000_000)
+		hostile.memory/1e6, memoryMax/1_000_000)
 	return nil
 }
 
@@ -138,8 +137,7 @@ func (b *benchmark) newHostileClients(ctx context.Context, c *cluster.Cluster,
 		case download:
 			line = "GET " + get.RequestURI()
 		}
-		one.head = fmt.Appendf(nil, "%s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n", line, get.Host,
-			length)
+		one.head = fmt.Appendf(nil, "%s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n", line, get.Host, length)
 		if err := one.setTarget(c.Nodes[0].S3); err != nil {
 			return nil, err
 		}
@@ -197,8 +195,7 @@ func (b *benchmark) addRequestRows(name string, m *loadResult, extraCells ...str
 		line = append(line, extraCells...)
 		if n := len(op.Failed); n > 0 {
 			b.recordViolationUnless(false, "%s (%s): %d answered, %d failed, the first: %w", op.name, name,
-				len(op.Latencies), n,
-				op.Failed[0])
+				len(op.Latencies), n, op.Failed[0])
 		}
 		b.requestRows = append(b.requestRows, line)
 		fmt.Println(line)

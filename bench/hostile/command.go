@@ -109,8 +109,7 @@ func (b *benchmark) writeReport() error {
 		b.harness.MachineInfo, b.honest, b.interval, b.duration, b.hostile, trickleBytes>>10, b.settle) +
 		report.MarkdownTable(slices.Concat(requestColumns, []string{"connections at the end"}), b.requestRows) +
 		fmt.Sprintf("\nA member of a cluster of three restarts %d times, until it serves and all nodes\n"+
-			"are connected. Strangers hold connections to the ports of peers, and send nothing.\n\n",
-			b.restarts) +
+			"are connected. Strangers hold connections to the ports of peers, and send nothing.\n\n", b.restarts) +
 		report.MarkdownTable([]string{"strangers", "fastest s", "slowest s", "connections at the end"}, b.restartRows) +
 		"\nBounds: "
 	if err := errors.Join(b.violations...); err != nil {

@@ -180,8 +180,7 @@ func raiseFileLimit(files uint64) error {
 	}
 	limit.Cur, limit.Max = max(limit.Cur, files), max(limit.Max, files)
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return fmt.Errorf("%d open files are needed: raise the limit by ulimit -n, or run as root: %w", files,
-			err)
+		return fmt.Errorf("%d open files are needed: raise the limit by ulimit -n, or run as root: %w", files, err)
 	}
 	return nil
 }

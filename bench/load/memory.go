@@ -91,8 +91,7 @@ func (b *benchmark) measureStartup(ctx context.Context) (err error) {
 		return err
 	}
 	b.results.addMetric(fmt.Sprintf("start-up on %d rows after SIGKILL", b.batches*listPageSize),
-		"%.0f ms (%s of metadata)",
-		report.Millis(took), formatMegabytes(info.Size()))
+		"%.0f ms (%s of metadata)", report.Millis(took), formatMegabytes(info.Size()))
 	u, err := c.Nodes[0].Usage()
 	b.results.addMetric("memory after that start", "%s resident (%s without mapped files)", formatMegabytes(u.RSS),
 		formatMegabytes(u.Anon))

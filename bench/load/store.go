@@ -262,8 +262,7 @@ func (s *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	}
 	all := slices.Sorted(slices.Values(slices.Concat(took...)))
 	if len(all) == 0 {
-		return fmt.Errorf("%s %s with %d clients: nothing succeeded: %w", c.op, c.size, c.clients,
-			failed.first)
+		return fmt.Errorf("%s %s with %d clients: nothing succeeded: %w", c.op, c.size, c.clients, failed.first)
 	}
 	s.results.addRow(workloadResult{store: s.name, workload: c, ops: len(all), failures: failed,
 		cpu:     after.CPU - before.CPU,

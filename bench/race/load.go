@@ -119,8 +119,7 @@ func (l *clientLoad) stopAndReport(out io.Writer) error {
 	for i, o := range l.outcomes {
 		fmt.Fprintf(table, "%s\t%d\t%d\t%d\n", operations[i].name, o.succeeded, o.cancelled, o.failed)
 		if o.succeeded == 0 {
-			errs = append(errs, fmt.Errorf("%s never succeeded; last error: %v", operations[i].name,
-				o.lastError))
+			errs = append(errs, fmt.Errorf("%s never succeeded; last error: %v", operations[i].name, o.lastError))
 		}
 	}
 	return errors.Join(append(errs, table.Flush())...)

@@ -83,8 +83,7 @@ func uploadParts(ctx context.Context, t requestTarget) error {
 		return err
 	}
 	body := randomContent(100_000)
-	part, err := t.s3.PutObjectPart(ctx, t.bucket, t.key, id, 1, body.Reader(), body.Size,
-		minio.PutObjectPartOptions{})
+	part, err := t.s3.PutObjectPart(ctx, t.bucket, t.key, id, 1, body.Reader(), body.Size, minio.PutObjectPartOptions{})
 	if err != nil {
 		return err
 	}

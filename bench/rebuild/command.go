@@ -124,8 +124,7 @@ func (b *benchmark) writeObjects(ctx context.Context) error {
 			}
 			random.Read(data[:size])
 			key, body := fmt.Sprintf("%06d", i), bytes.NewReader(data[:size])
-			_, err = client.PutObject(ctx, "load", key, body, int64(size), "", "",
-				minio.PutObjectOptions{})
+			_, err = client.PutObject(ctx, "load", key, body, int64(size), "", "", minio.PutObjectOptions{})
 		}
 		return err
 	})

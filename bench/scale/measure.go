@@ -40,8 +40,7 @@ func (b *benchmark) measureAtObjectCount(ctx context.Context) error {
 	}
 	b.recordValue("a second at rest, CPU ms", report.Millis(cpu)/idleSeconds)
 	b.recordValue("memory of a node at rest, MB", float64(b.peakMemory)/1e6)
-	err = b.measureBatches(ctx,
-		requestBatch{"GET", 3000, b.getRandom},
+	err = b.measureBatches(ctx, requestBatch{"GET", 3000, b.getRandom},
 		requestBatch{"LIST of 1,000 keys", 200, b.listKeys},
 		requestBatch{"LIST of 1,000 folders", 100, b.listFolders},
 		requestBatch{"LIST of a folder at depth 9", 1000, b.listDeepFolder},

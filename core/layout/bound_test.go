@@ -96,8 +96,7 @@ func TestBoundMatchesEnumeration(t *testing.T) {
 		}
 		for i, l := range b.Levels {
 			if l.Usable.Cmp(own[i]) != 0 || l.Tight != (own[i].Cmp(least) == 0) {
-				t.Fatalf("level %s: %v, tight %v; the subsets give %v of %v", l.Name, l.Usable, l.Tight,
-					own[i], least)
+				t.Fatalf("level %s: %v, tight %v; the subsets give %v of %v", l.Name, l.Usable, l.Tight, own[i], least)
 			}
 		}
 		size, err := OptimalPartitionSize(c.Roles, c.Params)

@@ -119,8 +119,7 @@ func TestDoubling(t *testing.T) {
 	if doubled.CountMovesFrom(first) != 0 || doubled.Split != 2 ||
 		doubled.UsableCapacity()>>20 != first.UsableCapacity()>>20 {
 		t.Errorf("%d moves, split %d, usable %d of %d", doubled.CountMovesFrom(first), doubled.Split,
-			doubled.UsableCapacity(),
-			first.UsableCapacity())
+			doubled.UsableCapacity(), first.UsableCapacity())
 	}
 	again := assign(t, talk(), params, doubled)
 	if again.CountMovesFrom(doubled) != 0 || again.Split != 2 {

@@ -114,8 +114,7 @@ func (s QuorumSet) ForReads() QuorumSet {
 func (s QuorumSet) ZonesBelowQuorum(has func(rt.NodeID) bool) (zones []string) {
 	for _, z := range s.Zones {
 		if n := CountNodes(z.Nodes, has); n < z.Write {
-			zones = append(zones, fmt.Sprintf("zone %s (%d of %d nodes, %d needed)", z.Name, n, len(z.Nodes),
-				z.Write))
+			zones = append(zones, fmt.Sprintf("zone %s (%d of %d nodes, %d needed)", z.Name, n, len(z.Nodes), z.Write))
 		}
 	}
 	return zones

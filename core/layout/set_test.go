@@ -57,8 +57,7 @@ func TestVoterQuorumsIntersect(t *testing.T) {
 			writes, reads := s.HasWriteQuorum(these(mask)), s.HasReadQuorum(these(mask))
 			rest := all &^ mask
 			if writes && (s.HasWriteQuorum(these(rest)) || s.HasReadQuorum(these(rest))) || writes && !reads {
-				t.Fatalf("zones %v: %b and %b are both quorums, or it writes and does not read", list, mask,
-					rest)
+				t.Fatalf("zones %v: %b and %b are both quorums, or it writes and does not read", list, mask, rest)
 			}
 			if !reads && !s.HasWriteQuorum(these(rest)) {
 				t.Fatalf("zones %v: %b does not meet every write quorum, and %b is none", list, mask, rest)
@@ -118,8 +117,7 @@ func TestVotersWithout(t *testing.T) {
 					t.Fatalf("zones %v without %b: %b and %b both decide", list, gone, mask, rest)
 				}
 				if s.HasReadQuorum(these(all&^gone)) && s.HasWriteQuorum(these(rest|gone)) {
-					t.Fatalf("zones %v without %b: %b decides, and %b did before", list, gone, mask,
-						rest|gone)
+					t.Fatalf("zones %v without %b: %b decides, and %b did before", list, gone, mask, rest|gone)
 				}
 			}
 		}

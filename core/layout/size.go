@@ -69,8 +69,7 @@ func newPlacementProblem(roles []Role, params Params) (*placementProblem, error)
 	if len(regions) < c.minRegions {
 		return nil, fmt.Errorf("layout: %d regions with storage nodes %.200q, %d needed: %w; add a node in "+
 			"another region (the part of the zone name before the slash), or lower the minimum number of "+
-			"regions", len(regions),
-			regions, c.minRegions, ErrTooFewZones)
+			"regions", len(regions), regions, c.minRegions, ErrTooFewZones)
 	}
 	if pairs := c.partitions * len(names); pairs > PairsMax {
 		return nil, fmt.Errorf("layout: %d partitions in %d zones: their product must be at most %d: %w; use "+

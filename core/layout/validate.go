@@ -109,8 +109,7 @@ func (v *Version) validateSplit(faults *violationList) {
 	for p := range Partition(v.Params.Partitions) {
 		if first := p >> v.Split << v.Split; !slices.Equal(v.ReplicaIndices(p), v.ReplicaIndices(first)) {
 			faults.add("partition %d is on %v, but was split from the same partition as %d on %v", p,
-				v.ReplicaIndices(p),
-				first, v.ReplicaIndices(first))
+				v.ReplicaIndices(p), first, v.ReplicaIndices(first))
 		}
 	}
 }

@@ -45,8 +45,7 @@ func TestVersionLookups(t *testing.T) {
 		}
 	}
 	if total != len(v.Table) || len(v.StorageNodes()) != 7 {
-		t.Errorf("%d replicas in all, %d storing nodes; want %d, 7", total, len(v.StorageNodes()),
-			len(v.Table))
+		t.Errorf("%d replicas in all, %d storing nodes; want %d, 7", total, len(v.StorageNodes()), len(v.Table))
 	}
 	if _, ok := v.Role(node(99)); ok {
 		t.Error("a stranger has a role")

@@ -55,8 +55,7 @@ func TestUserAndAliasLifecycle(t *testing.T) {
 		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress), mail.ErrInvalid)
 
 		home := s.StartMailServer(s.Env, s.bucket())
-		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"),
-			"1 hello")
+		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"), "1 hello")
 
 		check(here.RemoveUser(s.ctx, world.MailAddress))
 		s.sleep(2 * time.Minute)
@@ -90,8 +89,7 @@ func TestPasswordChangesAndRekey(t *testing.T) {
 		s.add(a, mail.Inbox, "to the new key")
 		const all = "1 before, 2 to the old key, 3 to the new key"
 		s.want("a session that goes on", s.show(stays, mail.Inbox), all)
-		s.want("by the recovery key", s.show(must(s.Stores[2].Login(s.ctx, address, recovery)), mail.Inbox),
-			all)
+		s.want("by the recovery key", s.show(must(s.Stores[2].Login(s.ctx, address, recovery)), mail.Inbox), all)
 		check(a.SetPassword(s.ctx, mail.RecoveryPassword, ""))
 		s.refused("the last password", a.SetPassword(s.ctx, mail.MainPassword, ""), mail.ErrInvalid)
 	})
@@ -278,7 +276,6 @@ func TestSwappedBlobsAreDetected(t *testing.T) {
 		must(raw.K2V.Update(s.ctx, pk, sk, func([]client.Value) client.Value { return yes }))
 		_, faults, err := a.VerifyMessages(s.ctx)
 		s.want("faults", len(must(faults, err)), 1)
-		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"),
-			true)
+		s.want("the fault", strings.Contains(fmt.Sprint(faults), "INBOX, UID 2: summary/"+sk+" is damaged"), true)
 	})
 }

@@ -261,8 +261,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 	a.highestUID = UID(min(first+uint64(n)-1, math.MaxUint32))
 	a.lock.Unlock()
 	if first+uint64(n) > math.MaxUint32 {
-		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox",
-			ErrLimit)
+		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox", ErrLimit)
 	}
 	r = &logRow{First: UID(first), last: UID(first) + UID(n) - 1, Since: max(a.env.Wall().Unix(), 1)}
 	r.key = claimKey(r.last, a.randomSuffix())

@@ -132,8 +132,7 @@ func decodeUnencrypted[T any](value []byte, kind codec.Kind) (v T, err error) {
 
 // insertItem writes a K2V value that supersedes the values covered by the causality token.
 func (b *bucketClient) insertItem(ctx context.Context, pk, sk string, token client.CausalityToken,
-	v []byte) (client.CausalityToken,
-	error) {
+	v []byte) (client.CausalityToken, error) {
 	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return b.k2v.Insert(ctx, pk, sk, token, v)
@@ -147,8 +146,7 @@ var errConflict = errors.New("write conflict with another server")
 //
 // Errors: errConflict.
 func (b *bucketClient) compareAndSwap(ctx context.Context, pk, sk string, token client.CausalityToken,
-	v []byte) (client.CausalityToken,
-	error) {
+	v []byte) (client.CausalityToken, error) {
 	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	token, err := b.k2v.InsertIf(ctx, pk, sk, client.Condition{Absent: token == "", Token: token,

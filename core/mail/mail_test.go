@@ -115,8 +115,7 @@ func (s *scene) show(a *mail.Account, name string) string {
 	defer m.Close()
 	var lines []string
 	for _, msg := range m.View().Messages.Slice() {
-		lines = append(lines, strings.TrimSpace(fmt.Sprint(msg.UID, " ", s.read(a, msg, 0, 1<<30), " ",
-			msg.Flags)))
+		lines = append(lines, strings.TrimSpace(fmt.Sprint(msg.UID, " ", s.read(a, msg, 0, 1<<30), " ", msg.Flags)))
 	}
 	return strings.Join(lines, ", ")
 }

@@ -92,8 +92,7 @@ func (n *Node) currentIncarnation() membership.StoreIncarnation {
 // handleRollback gives a rolled-back store a new identity and asks the caller to reopen the node. Peers then
 // treat the store as a replacement, which resyncs its data from them.
 func (n *Node) handleRollback(cause error) {
-	n.env.Error("the store was rolled back and gets a new identity: restart the node", "err",
-		cause)
+	n.env.Error("the store was rolled back and gets a new identity: restart the node", "err", cause)
 	n.group.Go("renew store", func(ctx context.Context) error {
 		sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: n.env.Secret(16), NeedsBlockCheck: true})
 		if err == nil {

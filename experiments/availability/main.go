@@ -49,7 +49,6 @@ func writeResults(dir string, p params) error {
 			return err
 		}
 	}
-	fmt.Printf("%s: %d runs of %d requests in %.1f s\n", dir, len(runs), len(runs[0]),
-		time.Since(start).Seconds())
+	fmt.Printf("%s: %d runs of %d requests in %.1f s\n", dir, len(runs), len(runs[0]), time.Since(start).Seconds())
 	return nil
 }

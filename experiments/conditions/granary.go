@@ -82,8 +82,7 @@ func (s *s3Client) releaseLock(c *lockClient, lock, etag string) error {
 // sendUntilDefinite retries a request after status 503 or 409 until it gets a definite outcome. Like an AWS
 // SDK, it sends the same invocation ID with every attempt.
 func (s *s3Client) sendUntilDefinite(c *lockClient, method, lock, condition, value, content string) (status int,
-	etag string,
-	repeated bool, err error) {
+	etag string, repeated bool, err error) {
 	header := http.Header{condition: {value}, "Amz-Sdk-Invocation-Id": {fmt.Sprint(s.lastRequest)}}
 	for {
 		status, etag, err = s.sendRequest(c, method, "/locks/"+lock, header.Clone(), content)

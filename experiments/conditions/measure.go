@@ -144,8 +144,7 @@ func (c *lockClient) acquireAndRelease(ctx context.Context, s *lockService, lock
 	}
 	now := s.sched.Now()
 	if other := holders[lock]; other != nil {
-		return fmt.Errorf("%s is held twice at %v, by the clients %d and %d", lock, now, other.number,
-			c.number)
+		return fmt.Errorf("%s is held twice at %v, by the clients %d and %d", lock, now, other.number, c.number)
 	}
 	holders[lock] = c
 	if now >= zero {

@@ -45,8 +45,7 @@ func measureAll(p params) (string, error) {
 				return "", fmt.Errorf("%d clients, tokens %v: %w", clients, tokens, err)
 			}
 			fmt.Fprintf(&b, "%d,%v,%d,%.3f,%d,%d,%d,%d\n", clients, tokens, c.reads, c.meanValuesPerRead(), c.maxValues,
-				c.minValues,
-				c.finalValues, c.rejected)
+				c.minValues, c.finalValues, c.rejected)
 		}
 	}
 	return b.String(), nil

@@ -98,8 +98,7 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 			}
 			most := transmissionTime(topology.Between.Bandwidth, largeSize) * 10 / 8
 			if i > 0 && (put.Total > most || get.Total > most) { // the first opens the parallel connections
-				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total,
-					most)
+				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total, most)
 			}
 		}
 	}

@@ -45,8 +45,7 @@ func TestChangesDoNotModifyOriginal(t *testing.T) {
 		for i, n := range changes[2].after.nodes {
 			grown += n.capacity - c.nodes[i].capacity
 			if n.capacity != c.nodes[i].capacity && n.capacity != 2*c.nodes[i].capacity {
-				t.Errorf("seed %d: node %d went from %d to %d GB", seed, n.id, c.nodes[i].capacity,
-					n.capacity)
+				t.Errorf("seed %d: node %d went from %d to %d GB", seed, n.id, c.nodes[i].capacity, n.capacity)
 			}
 		}
 		if grown == 0 {

@@ -163,8 +163,7 @@ func eventCSV(samples []tableMetrics) string {
 	}
 	return fmt.Sprintf("%.3f,%.3f,%s,%.2f,%s,%s,%s,%.2f,%.2f,%.2f,%.2f,%.2f", bound.mean(), usable.mean(),
 		usablePct.formatCSV(), violations.mean(), moved.formatCSV(), formatRatio(moves, gained),
-		formatRatio(moves, least),
-		pair.mean(), excess.mean(), partner.mean(), partners.mean(), rebuild.mean())
+		formatRatio(moves, least), pair.mean(), excess.mean(), partner.mean(), partners.mean(), rebuild.mean())
 }
 
 func formatRatio(moves, needed int) string {

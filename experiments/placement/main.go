@@ -20,8 +20,7 @@ func allStudies() []study {
 			return measureEvents(eventScenarios(), allAlgorithms(), seeds)
 		}},
 		{"frontier.csv", func(seeds int) ([]byte, error) {
-			return measureToleranceTradeoff(tradeoffScenarios(),
-				seeds)
+			return measureToleranceTradeoff(tradeoffScenarios(), seeds)
 		}},
 		{"partitions.csv", func(seeds int) ([]byte, error) {
 			return measurePartitions(partitionSettings(), log2PartitionsMax, seeds)

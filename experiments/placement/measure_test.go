@@ -93,8 +93,7 @@ func TestBusiestSourceIsNearOptimal(t *testing.T) {
 			}
 			got, best := rows.busiestSourceRows(c, n.id), fewest(held, n.id, make([]int, c.idLimit()), len(held))
 			if got != best && got != best+1 {
-				t.Errorf("seed %d: the busiest source sends %d of %d rows, %d at the best", seed, got,
-					len(held), best)
+				t.Errorf("seed %d: the busiest source sends %d of %d rows, %d at the best", seed, got, len(held), best)
 			}
 		}
 	}

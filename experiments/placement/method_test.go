@@ -126,8 +126,7 @@ func TestLoadsByCapacity(t *testing.T) {
 			want := share * float64(len(got))
 			slack := try.slack * math.Sqrt(want*(1-share))
 			if load := got.rowsPerNode(c)[n.id]; math.Abs(float64(load)-want) > slack {
-				t.Errorf("%s: node of %d GB in %d rows, want %.0f ± %.0f", try.name, n.capacity, load, want,
-					slack)
+				t.Errorf("%s: node of %d GB in %d rows, want %.0f ± %.0f", try.name, n.capacity, load, want, slack)
 			}
 		}
 	}

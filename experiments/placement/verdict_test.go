@@ -107,8 +107,7 @@ func TestVerdictOfRandomClusters(t *testing.T) {
 		}
 		for _, name := range zoned {
 			if excess("optimum") >= excess(name) {
-				t.Errorf("%s nodes: excess of the optimum %v, of %s %v", nodes, excess("optimum"), name,
-					excess(name))
+				t.Errorf("%s nodes: excess of the optimum %v, of %s %v", nodes, excess("optimum"), name, excess(name))
 			}
 		}
 	}
@@ -182,8 +181,7 @@ func TestVerdictOfDrift(t *testing.T) {
 		}
 		kept, fresh, hashed := excess("kept"), excess("fresh"), excess("rendezvous")
 		if fresh > kept || kept > 2 || hashed < 2.5 {
-			t.Errorf("after %d changes: excess %v fresh, %v kept, %v by rendezvous", event, fresh, kept,
-				hashed)
+			t.Errorf("after %d changes: excess %v fresh, %v kept, %v by rendezvous", event, fresh, kept, hashed)
 		}
 	}
 	if worst["kept"] < 4 || worst["rebalanced"] > 2.5 {

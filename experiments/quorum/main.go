@@ -59,7 +59,6 @@ func writeResults(name string, p params) error {
 	if err := os.WriteFile(name, resultsCSV(p, results), 0o644); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %d cells of %d reads in %.1f s\n", name, len(results), p.reads,
-		time.Since(start).Seconds())
+	fmt.Printf("%s: %d cells of %d reads in %.1f s\n", name, len(results), p.reads, time.Since(start).Seconds())
 	return nil
 }

@@ -66,8 +66,7 @@ func TestReadmeTable(t *testing.T) {
 			t.Errorf("%s: data.csv has %d reads, %d of them stale; totals.csv has %d and %d", row[0],
 				sums[row[0]], sums[row[0]+" stale"], reads, stale)
 		}
-		verdict := fmt.Sprintf("*%s*: %s of %s reads are stale", variantNames[row[0]], grouped(stale),
-			grouped(reads))
+		verdict := fmt.Sprintf("*%s*: %s of %s reads are stale", variantNames[row[0]], grouped(stale), grouped(reads))
 		if !bytes.Contains(readme, []byte(verdict)) {
 			t.Errorf("the verdict does not say %q", verdict)
 		}

@@ -53,8 +53,7 @@ func (e *DelayHistogram) Quantile(perMille int64) time.Duration {
 func (s Stats) String() string {
 	text := fmt.Sprintf("delivered   %d packets or trains, %d bytes\n", s.Packets, s.Bytes)
 	text += fmt.Sprintf("lost %d to random loss or cuts\n", s.Lost)
-	text += fmt.Sprintf("dropped %d at full link queues, %d at the router's buffer limit, ", s.Dropped,
-		s.Overflown)
+	text += fmt.Sprintf("dropped %d at full link queues, %d at the router's buffer limit, ", s.Dropped, s.Overflown)
 	text += fmt.Sprintf("%d to unknown addresses\n", s.Strange)
 	e := &s.Errors
 	text += fmt.Sprintf("packets were late by at most %v (median), %v (99 %%), %v (99.9 %%), %v (all)",

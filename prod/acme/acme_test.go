@@ -69,8 +69,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 	server := httptest.NewTLSServer(nil) // it has a certificate for example.com
 	defer server.Close()
 	c.config.OCSP.DisableStapling = true
-	if _, err := c.config.CacheUnmanagedTLSCertificate(t.Context(), server.TLS.Certificates[0],
-		nil); err != nil {
+	if _, err := c.config.CacheUnmanagedTLSCertificate(t.Context(), server.TLS.Certificates[0], nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := get(1, "EXAMPLE.com"); err != nil {

@@ -47,8 +47,7 @@ func newTenantOrderLimiter(o Options) *tenantOrderLimiter {
 
 // admitOrder counts a certificate order against the rate limits of the tenant that owns the host name, and
 // returns an error if a limit is exceeded. The operator's own names are exempt.
-func (l *tenantOrderLimiter) admitOrder(ctx context.Context, files certmagic.Storage, name string,
-	renewal bool) error {
+func (l *tenantOrderLimiter) admitOrder(ctx context.Context, files certmagic.Storage, name string, renewal bool) error {
 	tenant, err := l.Allow(ctx, name)
 	if err != nil || tenant == "" {
 		return err

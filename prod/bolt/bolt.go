@@ -218,8 +218,7 @@ var errDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
 func newDamageError(v any) error {
 	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
 		return fmt.Errorf("%w: %w: a restart corrects single-bit errors; if that fails, the node must resync "+
-			"from the other nodes",
-			errDamaged, err)
+			"from the other nodes", errDamaged, err)
 	}
 	return fmt.Errorf("%w: %v: keep the file; the node must resync from the other nodes", errDamaged, v)
 }

@@ -42,8 +42,7 @@ func (c backupCmd) Run(a *app) error {
 	return a.printResult(counts, func() {
 		a.printf("%s contains %v, including secrets and settings but no objects.\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
-			c.File, counts,
-			shellQuoteIfNeeded(c.File))
+			c.File, counts, shellQuoteIfNeeded(c.File))
 	})
 }
 
@@ -116,8 +115,7 @@ func (a *app) readBackupFile(path string) (*admin.Backup, error) {
 // withBackupRestore wraps createCluster, an action for initOrJoinCluster, so that it also waits until the cluster
 // is ready and then restores the backup's entries. If the cluster already exists, the restore resumes there.
 func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient, admin.InitialRole) (admin.Status,
-	error)) func(*adminClient,
-	admin.InitialRole) (admin.Status, error) {
+	error)) func(*adminClient, admin.InitialRole) (admin.Status, error) {
 	return func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		var apiErr *admin.Error
 		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "in_cluster" {

@@ -128,8 +128,7 @@ func (c *adminClient) call(ctx context.Context, method, path string, in, out any
 		return nil
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("invalid response from the server %s (does it run a different version?): %w", c.location,
-			err)
+		return fmt.Errorf("invalid response from the server %s (does it run a different version?): %w", c.location, err)
 	}
 	return nil
 }

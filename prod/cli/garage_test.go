@@ -33,8 +33,7 @@ func TestImportGarageKeys(t *testing.T) {
 	defer garage.Close()
 	t.Setenv("GARAGE_ADMIN_TOKEN", "token")
 	code, text := startGranaryWithInput(t, here, from.Secret+"\n", "import", from.Endpoint, "demo:moved", "--key",
-		from.Key,
-		"--garage-admin", garage.URL).awaitExit()
+		from.Key, "--garage-admin", garage.URL).awaitExit()
 	want := regexp.MustCompile(`"demo" was imported as moved\n.*GKexpired.*skipped.*\n.*GKstranger.*skipped`)
 	if code != 0 || !want.MatchString(text) || strings.Contains(text, from.Secret) {
 		t.Fatalf("exit %d: %s", code, text)

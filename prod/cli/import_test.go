@@ -179,7 +179,8 @@ func TestImportRestartsChangedObject(t *testing.T) {
 	}
 	info, err := destination.StatObject(ctx, "photos", "big", minio.StatObjectOptions{})
 	if err != nil || info.ContentType != "text/new" || info.UserMetadata["V"] != "new" {
-		t.Errorf("content type %q, metadata %v, error %v; want the new values", info.ContentType, info.UserMetadata, err)
+		t.Errorf("content type %q, metadata %v, error %v; want the new values", info.ContentType, info.UserMetadata,
+			err)
 	}
 	if set, err := to.Tags(ctx, "big", ""); err != nil || set.String() != "v=new" {
 		t.Errorf("tags %v, error %v; want v=new", set, err)

@@ -43,8 +43,7 @@ func (a *app) printJobs(list []admin.Job) {
 		if j.ETASeconds > 0 {
 			eta = (time.Duration(j.ETASeconds) * time.Second).String()
 		}
-		t.addRow(j.Name, j.Passes+1, fmt.Sprintf("%d of %d %s", j.Done, j.Total, j.Unit), rate, eta, limit,
-			state)
+		t.addRow(j.Name, j.Passes+1, fmt.Sprintf("%d of %d %s", j.Done, j.Total, j.Unit), rate, eta, limit, state)
 	}
 	t.flush("no background jobs on this node")
 }

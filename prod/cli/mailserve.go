@@ -84,8 +84,7 @@ func (c mailServeCmd) Run(a *app) error {
 	server.Serve(config.IMAP, &inbound.Listener{Listener: l,
 		Limiter: inbound.NewConnLimiter(inbound.LimiterOptions{Listener: config.IMAP, Max: maxLocalIMAPConns,
 			Log: log})})
-	a.printf("Serving the mail in %s at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket,
-		l.Addr())
+	a.printf("Serving the mail in %s at imap://%s. Passwords and keys stay on this machine.\n", c.Bucket, l.Addr())
 	<-a.ctx.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)
 	defer cancel()

@@ -93,8 +93,7 @@ func (mailUserListCmd) Run(a *app) error {
 		t := a.newTable("ADDRESS", "ALIASES", "QUOTA", "PASSWORDS", "BUCKET", "CREATED")
 		for _, u := range users {
 			t.addRow(u.Address, joinOrDash(u.Aliases), formatQuota(admin.Quota{Bytes: u.Quota}),
-				joinOrDash(u.Passwords),
-				u.Bucket, formatTime(u.Created))
+				joinOrDash(u.Passwords), u.Bucket, formatTime(u.Created))
 		}
 		t.flush("no users: add one with granary mail user add ADDRESS")
 	})

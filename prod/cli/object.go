@@ -54,8 +54,7 @@ func (c objectHistoryCmd) Run(a *app) error {
 
 // listVersions lists an object's versions, newest first. If prefix is set, it lists the versions of all
 // objects whose keys start with key.
-func listVersions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) (all []objectVersion,
-	err error) {
+func listVersions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) (all []objectVersion, err error) {
 	for last, version := "", ""; ; {
 		page, err := b.ListVersions(ctx, key, last, version)
 		if err != nil {

@@ -56,8 +56,7 @@ func (c layoutPlanCmd) Run(a *app) error {
 		}
 		a.printf("%s", p.Text())
 		if len(p.Refusals) == 0 {
-			a.printf("\nApply it with granary layout apply --version %d%s\n", p.Number,
-				formatConfirmFlag(&p.Report))
+			a.printf("\nApply it with granary layout apply --version %d%s\n", p.Number, formatConfirmFlag(&p.Report))
 		}
 	})
 	if err == nil && len(p.Refusals) > 0 {
@@ -243,8 +242,7 @@ func editRolesFile(path string, f *roles.ClusterDescription, in admin.SimulateRe
 		for _, n := range f.Nodes {
 			names = append(names, n.Name)
 		}
-		return fmt.Errorf("%s %s: no such node in %s, which lists %.200s", flag, name, path,
-			strings.Join(names, ", "))
+		return fmt.Errorf("%s %s: no such node in %s, which lists %.200s", flag, name, path, strings.Join(names, ", "))
 	}
 	for _, name := range in.Remove {
 		i := find(name)

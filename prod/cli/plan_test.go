@@ -71,8 +71,7 @@ func TestSimulateFiles(t *testing.T) {
 	} {
 		got, _ := simulateJSON(t, "--roles "+exampleRolesFile+" --previous "+path+" "+change)
 		if got.Usable != want.Usable || got.Moves != want.Moves {
-			t.Errorf("%s: usable %d, %d moves, want %d, %d", change, got.Usable, got.Moves, want.Usable,
-				want.Moves)
+			t.Errorf("%s: usable %d, %d moves, want %d, %d", change, got.Usable, got.Moves, want.Usable, want.Moves)
 		}
 	}
 }

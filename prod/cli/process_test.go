@@ -318,8 +318,7 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		t.Errorf("a key before the cluster is complete: exit %d: %s", code, text)
 	}
 	second := startGranary(t, dir, "join", tokens[0], "--zone", "lyon", "--data", "b", "--s3-listen", "127.0.0.1:0",
-		"--advertise",
-		freePort(t))
+		"--advertise", freePort(t))
 	second.awaitOutput("! nodes \\S+ and \\S+ share the name") // both default to the host name
 	second.checkFirstLine("survives the loss of: nothing yet; with one more node")
 	far, err := membership.ParseToken(tokens[1])
@@ -342,8 +341,7 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		}
 	}
 	third := startGranary(t, dir, "join", tokens[1], "--zone", "nice", "--data", "c", "--s3-listen", "127.0.0.1:0",
-		"--advertise",
-		freePort(t))
+		"--advertise", freePort(t))
 	third.awaitOutput("Joined the cluster")
 	third.checkFirstLine("survives the loss of: ")
 	third.signal(syscall.SIGTERM)

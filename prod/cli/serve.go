@@ -537,8 +537,7 @@ func (a *app) printNextStep(s admin.Status) error {
 			a.printf("S3 is available at %s\n", s.S3.Endpoint)
 			return
 		case s.Ready:
-			a.printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n",
-				s.S3.Endpoint)
+			a.printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", s.S3.Endpoint)
 			return
 		}
 		a.printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)
@@ -593,8 +592,7 @@ func (devEnvCmd) Run(a *app) error {
 
 // shellQuoteIfNeeded returns s as a single POSIX shell word, quoting it only if necessary.
 func shellQuoteIfNeeded(s string) string {
-	if s != "" && strings.Trim(s,
-		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=+,@") == "" {
+	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=+,@") == "" {
 		return s
 	}
 	return shellQuote(s)

@@ -243,8 +243,7 @@ func (c nodeRemoveCmd) Run(a *app) error {
 		return c.evictNode(a)
 	}
 	return a.callAndPrintSuccess("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil,
-		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n",
-		c.Node)
+		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n", c.Node)
 }
 
 // evictNode removes a stolen node immediately, without waiting for its data to migrate.

@@ -146,8 +146,7 @@ func (a *app) printVerifyReport(r *verify.Report) {
 	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), formatCount(int(r.Objects), "object"),
 		formatSize(r.Bytes), scope)
 	for _, c := range r.Classes {
-		a.printf("         %d with %s in %s\n", c.Objects, admin.FormatReplicas(c.Copies),
-			formatCount(c.Zones, "zone"))
+		a.printf("         %d with %s in %s\n", c.Objects, admin.FormatReplicas(c.Copies), formatCount(c.Zones, "zone"))
 	}
 	if r.Changed > 0 {
 		a.printf("         %d more were overwritten or deleted during verification\n", r.Changed)

@@ -320,8 +320,7 @@ func (p *websitePublisher) allowPublicRead(ctx context.Context) error {
 	}
 	before := string(raw)
 	after, err := policy.ParseOrDenyAll(p.Bucket, before).WithStatements(p.Bucket, policy.FolderStatement(p.Bucket,
-		"", "",
-		policy.AccessRead))
+		"", "", policy.AccessRead))
 	if err != nil || after.Document() == before {
 		return err
 	}

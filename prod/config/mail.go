@@ -153,8 +153,7 @@ func (l *loader) validateMail(m Mail) {
 	l.recordKeyError("mail.message_max", checkSizeRange(m.MessageMax, messageSizeMin, messageSizeMax))
 	if d := m.KeepDeleted; d < keepDeletedMin || d > keepDeletedMax {
 		l.recordKeyError("mail.keep_deleted", fmt.Errorf("%s: must be between %s and %s", shortDuration(d),
-			shortDuration(keepDeletedMin),
-			shortDuration(keepDeletedMax)))
+			shortDuration(keepDeletedMin), shortDuration(keepDeletedMax)))
 	}
 }
 

@@ -105,8 +105,7 @@ func (l *loader) validateAll() {
 func (l *loader) validateMetadata(m Metadata) {
 	if d := m.SnapshotEvery; d != 0 && (d < snapshotIntervalMin || d > snapshotIntervalMax) {
 		l.addError(l.originOf("metadata.snapshot_every"), "metadata.snapshot_every: %v: must be 0s or between "+
-			"%v and %v", d,
-			snapshotIntervalMin, snapshotIntervalMax)
+			"%v and %v", d, snapshotIntervalMin, snapshotIntervalMax)
 	}
 	if n := m.Snapshots; n < 0 || n > snapshotsMax {
 		l.addError(l.originOf("metadata.snapshots"), "metadata.snapshots: %d: must be between 0 and %d", n,
@@ -121,8 +120,7 @@ func (l *loader) validateS3(s S3) {
 		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must have 1 to %d characters", s.Region, nameMax)
 	case strings.Trim(s.Region, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must contain only lowercase letters, digits and "+
-			"hyphens",
-			s.Region)
+			"hyphens", s.Region)
 	}
 	_, err := auth.ParseSigV2(s.SignatureV2)
 	l.recordKeyError("s3.signature_v2", err)
@@ -136,8 +134,7 @@ func (l *loader) validateS3(s S3) {
 	l.recordKeyError("s3.idle_timeout", checkTimeout(s.IdleTimeout))
 	if n := s.ConnectionsMax; n < connectionsMin || n > connectionsMax {
 		l.addError(l.originOf("s3.connections_max"), "s3.connections_max: %d: must be between %d and %d", n,
-			connectionsMin,
-			connectionsMax)
+			connectionsMin, connectionsMax)
 	}
 	if n := s.RequestRate; n < 0 || n > requestRateMax {
 		l.addError(l.originOf("s3.request_rate"), "s3.request_rate: %d: must be between 0 and %d", n, requestRateMax)
@@ -178,8 +175,7 @@ func (l *loader) validateWeb(w Web) {
 func (l *loader) validateReclaim(r Reclaim) {
 	if d := r.RequestMax; d < requestTimeMin || d > requestTimeMax {
 		l.addError(l.originOf("reclaim.request_max"), "reclaim.request_max: %v: must be between %v and %v", d,
-			requestTimeMin,
-			requestTimeMax)
+			requestTimeMin, requestTimeMax)
 	}
 }
 

@@ -154,8 +154,7 @@ func checkDataDirKind(have, want string) error {
 			"node of a cluster with granary init, or choose another directory with --data", ErrWrongDataDirKind)
 	}
 	return fmt.Errorf("%w: it belongs to a cluster node; start it without --dev, or choose another directory "+
-		"with --data",
-		ErrWrongDataDirKind)
+		"with --data", ErrWrongDataDirKind)
 }
 
 // readDataDirKind returns the kind of a data directory, or "" if it has no FORMAT file.

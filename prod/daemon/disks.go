@@ -48,8 +48,7 @@ func (b *blockDisks) Spool() (f block.SpoolFile, err error) {
 // openDisks opens the block disks and verifies that they are the ones used at the last start. A node with
 // several disks starts without the missing or mismatched ones, as long as one remains. failed is called when
 // no writable disk is left. If readOnly is set, no disk is modified.
-func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks,
-	error) {
+func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks, error) {
 	known, err := f.readKnownDisks()
 	if err != nil {
 		return nil, err

@@ -31,8 +31,7 @@ func readOnly(t *testing.T, d *Daemon, keys []string) error {
 	for _, size := range []int{100, 1 << 20} {
 		content := make([]byte, size)
 		rand.Read(content) // a block that is there already takes no space
-		_, err := c.PutObject(ctx, DevBucket, "new", bytes.NewReader(content), int64(size),
-			minio.PutObjectOptions{})
+		_, err := c.PutObject(ctx, DevBucket, "new", bytes.NewReader(content), int64(size), minio.PutObjectOptions{})
 		var refused minio.ErrorResponse
 		if !errors.As(err, &refused) || refused.Code != "InsufficientStorage" ||
 			!strings.Contains(refused.Message, "disk full") {

@@ -86,8 +86,7 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = c.PutObject(t.Context(), DevBucket, "x", strings.NewReader("secret"), 6,
-		minio.PutObjectOptions{})
+	_, err = c.PutObject(t.Context(), DevBucket, "x", strings.NewReader("secret"), 6, minio.PutObjectOptions{})
 	if err != nil {
 		t.Fatalf("put over TLS: %v", err)
 	}
@@ -122,8 +121,7 @@ func TestTLS(t *testing.T) {
 }
 
 // refusesOthers checks that a TLS listener refuses plain HTTP, old versions, and clients without trust.
-func refusesOthers(t *testing.T, addr string, transport func(*tls.Config) *http.Transport,
-	trust *x509.CertPool) {
+func refusesOthers(t *testing.T, addr string, transport func(*tls.Config) *http.Transport, trust *x509.CertPool) {
 	t.Helper()
 	client := &http.Client{Timeout: waitMax, Transport: transport(nil)}
 	if resp, err := client.Get("http://" + addr + "/livez"); err == nil {

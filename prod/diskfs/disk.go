@@ -252,8 +252,7 @@ func (d *Disk) checkFreeSpace(n int64) error {
 	}
 	if free < n || free == 0 {
 		return fmt.Errorf("%w: %d bytes are free outside the reserve, but %d are needed: free up space on %s or "+
-			"add a disk",
-			block.ErrDiskFull, free, n, d.opts.Root)
+			"add a disk", block.ErrDiskFull, free, n, d.opts.Root)
 	}
 	return nil
 }

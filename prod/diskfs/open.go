@@ -111,8 +111,7 @@ func (d *Disk) open() error {
 func (d *Disk) verifyMarker(m diskMarker) error {
 	if d.opts.ID != (ID{}) && d.opts.ID != m.id {
 		return fmt.Errorf("%w: found disk %s, expected %s: check whether two mount points were swapped",
-			ErrWrongDisk, m.id,
-			d.opts.ID)
+			ErrWrongDisk, m.id, d.opts.ID)
 	}
 	if d.key == nil && m.keyCheck == nil {
 		return nil
@@ -122,8 +121,7 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 	}
 	if d.key == nil {
 		return fmt.Errorf("%w: the disk is encrypted, but this node is not: empty the disk, or restore its data "+
-			"directory",
-			ErrWrongDisk)
+			"directory", ErrWrongDisk)
 	}
 	if id, err := d.key.Decrypt(nil, m.keyCheck, nil); err != nil || string(id) != string(m.id[:]) {
 		return fmt.Errorf("%w: the disk is encrypted with the key of another data directory: restore that "+
@@ -174,8 +172,7 @@ func parseMarker(text string) (m diskMarker, err error) {
 	}
 	if err != nil || m.id == (ID{}) || m.encode() != text {
 		return diskMarker{}, fmt.Errorf("%w: the %s file is damaged or from another version: %.60q", ErrWrongDisk,
-			markerName,
-			text)
+			markerName, text)
 	}
 	return m, nil
 }

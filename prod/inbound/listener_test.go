@@ -16,8 +16,7 @@ import (
 
 // serve serves HTTP at a listener with places. The answer to each request is the address of its client. A
 // request for /wait is answered once the test sends into wait. Connections between requests come out of idle.
-func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait chan bool,
-	idle chan net.Conn) {
+func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait chan bool, idle chan net.Conn) {
 	t.Helper()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

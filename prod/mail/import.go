@@ -96,8 +96,7 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		return err
 	}
 	if r.Messages = max(count, len(list)); len(list) < count {
-		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list),
-			count))
+		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list), count))
 	}
 	info, err := im.ensureMailbox(ctx, box)
 	if err != nil {

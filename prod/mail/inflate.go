@@ -178,8 +178,7 @@ type huffmanCode [16][]uint16
 
 var (
 	fixedLiterals = newHuffmanCode(slices.Concat(repeatCodeLength(8, 144), repeatCodeLength(9, 112),
-		repeatCodeLength(7, 24),
-		repeatCodeLength(8, 8)))
+		repeatCodeLength(7, 24), repeatCodeLength(8, 8)))
 	fixedDistances = newHuffmanCode(repeatCodeLength(5, 30))
 )
 

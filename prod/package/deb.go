@@ -73,8 +73,7 @@ func writeDeb(w io.Writer, b buildInfo, list []archiveFile) error {
 		{path: "control.tar.gz", body: controlArchive},
 		{path: "data.tar.gz", body: data},
 	} {
-		fmt.Fprintf(out, "%-16s%-12d%-6d%-6d%-8s%-10d`\n", member.path, b.time.Unix(), 0, 0, "100644",
-			len(member.body))
+		fmt.Fprintf(out, "%-16s%-12d%-6d%-6d%-8s%-10d`\n", member.path, b.time.Unix(), 0, 0, "100644", len(member.body))
 		out.Write(member.body)
 		if len(member.body)%2 == 1 {
 			out.WriteByte('\n')

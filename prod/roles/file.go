@@ -194,8 +194,7 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 	}
 	if n := out.Partitions; n&(n-1) != 0 {
 		p.addError(p.positionOf("partitions"), "partitions = %d: must be a power of two, such as %d or %d", n,
-			floorPowerOfTwo(n),
-			2*floorPowerOfTwo(n))
+			floorPowerOfTwo(n), 2*floorPowerOfTwo(n))
 	}
 	if out.MinRegions > out.Replicas {
 		p.addError(p.positionOf("min_regions"), "min_regions = %d: must not exceed replicas (%d)", out.MinRegions,
@@ -254,8 +253,7 @@ func (p *parser) parseNodes(values map[string]any, f *ClusterDescription) {
 		n := p.parseNode(where, i, table)
 		if before, twice := first[n.Name]; twice && n.Name != "" {
 			p.addError(p.positionOf(where+".name"), "name = %q: already used by the node at line %d: names must "+
-				"be unique",
-				n.Name, p.positionOf(fmt.Sprintf("node.%d", before)).line)
+				"be unique", n.Name, p.positionOf(fmt.Sprintf("node.%d", before)).line)
 		}
 		first[n.Name] = i
 		f.Nodes = append(f.Nodes, n)

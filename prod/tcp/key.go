@@ -58,8 +58,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
 		return id, false, fmt.Errorf("tcp: node key %s is accessible to other users (mode %04o): run chmod 600 "+
-			"on it", path,
-			mode)
+			"on it", path, mode)
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {

@@ -162,8 +162,7 @@ func (m *Meter) findOrCreateSeries(name string, kind metricKind, labels []string
 		}
 	}
 	if x.kind != kind || !x.hasLabelNames(labels) {
-		m.reportMisuse(name, fmt.Sprintf("is a %s with labels %q and was used as a %s with %q", x.kind, x.labels,
-			kind,
+		m.reportMisuse(name, fmt.Sprintf("is a %s with labels %q and was used as a %s with %q", x.kind, x.labels, kind,
 			everyOtherElement(labels, 0)))
 		return nil
 	}

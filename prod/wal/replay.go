@@ -35,8 +35,7 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 				len(first))
 		case n == applied+2 && int64(binary.LittleEndian.Uint64(first)) != end:
 			return fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes", ErrDamaged,
-				path, n-1, end,
-				binary.LittleEndian.Uint64(first))
+				path, n-1, end, binary.LittleEndian.Uint64(first))
 		}
 		if end, err = s.replayRecords(b, next, f); err != nil {
 			return fmt.Errorf("%s: %w", segmentPath(path, n), err)
@@ -61,8 +60,7 @@ func (s segmentID) replayRecords(b []byte, offset int64, f func(record []byte) e
 	for later := offset + align; later < int64(len(b)); later += align {
 		if payload, _ := s.readRecord(b, later); payload != nil {
 			return offset, fmt.Errorf("%w: the record at offset %d is corrupt, but a later one at %d is intact",
-				ErrDamaged, offset,
-				later)
+				ErrDamaged, offset, later)
 		}
 	}
 	return offset, nil

@@ -235,8 +235,7 @@ func TestPowerCut(t *testing.T) {
 		want := strings.Join(slices.Concat(segments[applied:]...), " ")
 		got, err := replay(path, l.log, uint64(applied))
 		if err != nil || got != want && got != strings.TrimSpace(want+" "+last) {
-			t.Fatalf("seed %d: %v; %d bytes, want %d, perhaps with %d more", seed, err, len(got), len(want),
-				len(last))
+			t.Fatalf("seed %d: %v; %d bytes, want %d, perhaps with %d more", seed, err, len(got), len(want), len(last))
 		}
 	}
 }

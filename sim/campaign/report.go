@@ -33,8 +33,7 @@ func (r *Result) WriteReport(w io.Writer) {
 			break
 		}
 		lines := slices.Concat(r.History.FormatKeyOps(key), r.Items.FormatKeyOps(key), r.Mail.FormatMailboxOps(key))
-		fmt.Fprintf(w, "  history of %q (the last %d of %d):\n", key, min(reportOpsMax, len(lines)),
-			len(lines))
+		fmt.Fprintf(w, "  history of %q (the last %d of %d):\n", key, min(reportOpsMax, len(lines)), len(lines))
 		for _, l := range lines[max(0, len(lines)-reportOpsMax):] {
 			fmt.Fprintf(w, "    %s\n", l)
 		}

@@ -51,8 +51,7 @@ func ConditionalWrites(h *History, budget int) (all []Violation, unknown int) {
 			unknown++
 		default:
 			all = append(all, Violation{Kind: ConditionViolated, Key: key, Op: -1, By: -1,
-				Text: fmt.Sprintf("no linearization of its %d operations explains their results",
-					len(ops))})
+				Text: fmt.Sprintf("no linearization of its %d operations explains their results", len(ops))})
 		}
 	}
 	slices.SortFunc(all, func(a, b Violation) int { return cmp.Compare(a.Key, b.Key) })

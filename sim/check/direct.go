@@ -231,8 +231,7 @@ func listViolationKind(f ViolationKind, s *keyObservation) ViolationKind {
 // checkContent compares the bytes, size and ETag returned by a read with those of the write.
 func (b *keyedHistory) checkContent(i int, op *Op) []Violation {
 	wrong := func(format string, args ...any) []Violation {
-		return []Violation{{Kind: WrongBytes, Key: op.Key, Op: i, By: -1, Text: fmt.Sprintf(format,
-			args...)}}
+		return []Violation{{Kind: WrongBytes, Key: op.Key, Op: i, By: -1, Text: fmt.Sprintf(format, args...)}}
 	}
 	first, known := b.origin[op.Value]
 	if op.Mismatch != "" {

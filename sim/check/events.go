@@ -69,8 +69,7 @@ func VersionEventsDelivered(c *BucketContents, events []NotificationEvent, h *Ve
 			return e.Name == name && e.Key == op.Key && e.Version == op.Version
 		}
 		if !slices.ContainsFunc(events, announces) {
-			all = append(all, c.NewViolation(Undelivered, op.Key, "no %s of version %q for #%d", name,
-				op.Version, i))
+			all = append(all, c.NewViolation(Undelivered, op.Key, "no %s of version %q for #%d", name, op.Version, i))
 		}
 	}
 	return all

@@ -130,8 +130,7 @@ func (o Op) String() string {
 	s := fmt.Sprintf("[%d, %s] client %d %s %q", o.Call, ret, o.Client, o.Kind, o.Key)
 	switch {
 	case o.Kind == List && o.Listing != nil:
-		s += fmt.Sprintf(" delimiter %q after %q: %d pages", o.Listing.Delimiter, o.Listing.After,
-			len(o.Listing.Pages))
+		s += fmt.Sprintf(" delimiter %q after %q: %d pages", o.Listing.Delimiter, o.Listing.After, len(o.Listing.Pages))
 	case o.Kind.isRead() && o.Absent:
 		s += " absent"
 	case o.CopySource != "":

@@ -69,8 +69,7 @@ func (o ItemOp) String() string {
 	case o.Write:
 		what = fmt.Sprintf("write %q in place of %q, deleted %v", o.Value, o.From.Values, o.From.Deleted)
 	}
-	return fmt.Sprintf("[%d,%d] %v to %v %s %s: %v", o.Call, o.Return, o.CalledAt, o.ReturnedAt, o.Key, what,
-		o.Outcome)
+	return fmt.Sprintf("[%d,%d] %v to %v %s %s: %v", o.Call, o.Return, o.CalledAt, o.ReturnedAt, o.Key, what, o.Outcome)
 }
 
 // ItemHistory is the history of the K2V clients.

@@ -53,14 +53,12 @@ func Leaks(nodes []NodeInventory) []Violation {
 		for c := range n.Refs { //det:ok sorted below
 			referred[c.Hash] = true
 			if needed[c] == "" {
-				found("%s keeps a reference of owner %x to block %v that nothing needs", n.Node, c.Owner,
-					c.Hash)
+				found("%s keeps a reference of owner %x to block %v that nothing needs", n.Node, c.Owner, c.Hash)
 			}
 		}
 		for c, by := range needed { //det:ok sorted below
 			if n.IsReplica(c.Hash) && !n.Refs[c] {
-				found("%s lacks the reference of owner %x to block %v, which %s needs", n.Node, c.Owner,
-					c.Hash, by)
+				found("%s lacks the reference of owner %x to block %v, which %s needs", n.Node, c.Owner, c.Hash, by)
 			}
 		}
 		for h := range n.Blocks { //det:ok sorted below

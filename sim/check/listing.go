@@ -95,8 +95,7 @@ func (l *Listing) validateItem(it *listItem) string {
 	}
 	name, common := l.listedName(it.name)
 	if common != it.common || name != it.name {
-		return fmt.Sprintf("%q does not go with the delimiter %q: it should be %q", it.name, l.Delimiter,
-			name)
+		return fmt.Sprintf("%q does not go with the delimiter %q: it should be %q", it.name, l.Delimiter, name)
 	}
 	return ""
 }

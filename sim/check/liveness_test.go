@@ -54,8 +54,7 @@ func TestMirror(t *testing.T) {
 		MirrorDiffers)
 	created.Sequencer = "5"
 	expectFaults(t, "a creation follows its deletion", EventsReproduceBucket(c, []NotificationEvent{put, marker,
-		deleted, created}),
-		MirrorDiffers)
+		deleted, created}), MirrorDiffers)
 	marker.Sequencer = "0"
 	expectFaults(t, "another version seems current", EventsReproduceBucket(c, []NotificationEvent{put, marker}),
 		MirrorDiffers)

@@ -145,8 +145,7 @@ func (b *keyedHistory) stepRegularModel(r *keyHistory, now modelState, in modelS
 // searchRegularModel runs porcupine on one key. The linearization info is set only if verbose is, for
 // visualization.
 func (b *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget int,
-	verbose bool) (porcupine.CheckResult,
-	porcupine.LinearizationInfo) {
+	verbose bool) (porcupine.CheckResult, porcupine.LinearizationInfo) {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}

@@ -59,8 +59,7 @@ func (o Options) Validate() error {
 	}
 	check(o.SendBuffer >= 1, "SendBuffer %d, want 1 or more", o.SendBuffer)
 	check(o.TLSRounds >= 0 && o.TLSRounds <= 8, "TLSRounds %d, want 0 to 8", o.TLSRounds)
-	check(o.DialTimeout > 0 && o.DialTimeout <= time.Hour, "DialTimeout %v, want above 0 and at most 1h",
-		o.DialTimeout)
+	check(o.DialTimeout > 0 && o.DialTimeout <= time.Hour, "DialTimeout %v, want above 0 and at most 1h", o.DialTimeout)
 	check(o.Tries >= 1 && o.Tries <= 20, "Tries %d, want 1 to 20", o.Tries)
 	check(o.Linger >= 0, "Linger %v, want 0 or more", o.Linger)
 	check(o.Backlog >= 1, "Backlog %d, want 1 or more", o.Backlog)

@@ -211,7 +211,6 @@ func (p *canvas) drawMessages() {
 		}
 		fmt.Fprintf(p, `<line x1="%d" y1="%d" x2="%d" y2="%d" stroke="teal" stroke-opacity="0.5">`+
 			`<title>%d bytes, %v to %v</title></line>`+"\n", p.timeX(m.sent), p.nodeY(m.from), p.timeX(m.arrived),
-			p.nodeY(m.to), m.bytes, m.sent,
-			m.arrived)
+			p.nodeY(m.to), m.bytes, m.sent, m.arrived)
 	}
 }

@@ -65,8 +65,7 @@ func (r *runner) deleteMany(op *Op) {
 // listObjects reads all pages of a listing and records it in the history.
 func (r *runner) listObjects(op *Op) {
 	l := &check.Listing{Prefix: op.Prefix, Delimiter: op.Delim, Max: op.Max}
-	i := r.beginOp(op, check.Op{Kind: check.List, Size: -1, Listing: l, Note: fmt.Sprintf("list %q",
-		op.Prefix)})
+	i := r.beginOp(op, check.Op{Kind: check.List, Size: -1, Listing: l, Note: fmt.Sprintf("list %q", op.Prefix)})
 	outcome, token := check.Failed, ""
 	for range pagesMax {
 		page, next, ok := r.listPage(op, token)
@@ -167,8 +166,7 @@ func (r *runner) uploadParts(op *Op) (id, document string, ok bool) {
 		off, end := v.partRange(n, op.Parts)
 		query := fmt.Sprintf("partNumber=%d&uploadId=%s", n+1, auth.EscapeQuery(x.UploadId))
 		part := r.roundTrip(op, request{method: http.MethodPut, key: op.Key, query: query,
-			signed: "none"}.withContentBody(v,
-			off, end))
+			signed: "none"}.withContentBody(v, off, end))
 		if part.outcome != check.OK {
 			return x.UploadId, "", false
 		}

@@ -47,8 +47,7 @@ func NewBucketInspector(c Config) BucketInspector { return BucketInspector{newRu
 func (in BucketInspector) doRequest(a request) (response, error) {
 	ans := in.r.roundTrip(&Op{}, a)
 	if ans.outcome != check.OK {
-		return ans, fmt.Errorf("%s /%s/%s?%s: %s %s", a.method, in.r.c.Bucket, a.key, a.query, ans.name,
-			ans.xmlBody)
+		return ans, fmt.Errorf("%s /%s/%s?%s: %s %s", a.method, in.r.c.Bucket, a.key, a.query, ans.name, ans.xmlBody)
 	}
 	return ans, nil
 }
@@ -70,8 +69,7 @@ func (in BucketInspector) Contents() (*check.BucketContents, error) {
 		Keys        []string `xml:"Upload>Key"`
 	}
 	if !decodeXML(ans.xmlBody, &uploads) || uploads.IsTruncated {
-		return nil, fmt.Errorf("the uploads of bucket %s are not one page: %.200s", in.r.c.Bucket,
-			ans.xmlBody)
+		return nil, fmt.Errorf("the uploads of bucket %s are not one page: %.200s", in.r.c.Bucket, ans.xmlBody)
 	}
 	return &check.BucketContents{Bucket: in.r.c.Bucket, Versions: listing.Listed, Uploads: uploads.Keys}, nil
 }

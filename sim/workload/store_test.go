@@ -174,8 +174,7 @@ func (n *testNode) get(w http.ResponseWriter, r *http.Request, key string) {
 			fail(w, 416, "InvalidRange")
 			return
 		}
-		w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", first, min(last, len(body)-1),
-			len(body)))
+		w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", first, min(last, len(body)-1), len(body)))
 		body, status = body[first:min(last+1, len(body))], 206
 	}
 	if n.s.seq++; n.s.flip && n.s.seq%10 == 0 && len(body) > 0 {
@@ -227,9 +226,8 @@ func (n *testNode) list(w http.ResponseWriter, q url.Values) {
 		out += fmt.Sprintf("<Contents><Key>%s</Key><ETag>&quot;%s&quot;</ETag><Size>%d</Size></Contents>",
 			auth.EscapePath(name), e.etag, len(e.body))
 	}
-	fmt.Fprintf(w,
-		"<ListBucketResult>%s<IsTruncated>%v</IsTruncated><NextContinuationToken>%s</NextContinuationToken>"+
-			"</ListBucketResult>", out, truncated, escapeXML(last))
+	fmt.Fprintf(w, "<ListBucketResult>%s<IsTruncated>%v</IsTruncated><NextContinuationToken>%s</NextContinuationToken>"+
+		"</ListBucketResult>", out, truncated, escapeXML(last))
 }
 
 func (n *testNode) multipart(w http.ResponseWriter, r *http.Request, key string, q url.Values, body []byte) {
@@ -240,8 +238,7 @@ func (n *testNode) multipart(w http.ResponseWriter, r *http.Request, key string,
 		n.s.seq++
 		id = fmt.Sprint("u/", n.s.seq)
 		n.s.uploads[id], n.s.ids[id] = map[int][]byte{}, r.Header.Get(idHeader)
-		fmt.Fprintf(w,
-			"<InitiateMultipartUploadResult><UploadId>%s</UploadId></InitiateMultipartUploadResult>", id)
+		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%s</UploadId></InitiateMultipartUploadResult>", id)
 	case up == nil:
 		fail(w, 404, "NoSuchUpload")
 	case r.Method == "PUT":
@@ -272,6 +269,5 @@ func (n *testNode) complete(w http.ResponseWriter, key, id string, up map[int][]
 	e := entry{n.s.ids[id], fmt.Sprintf("%s-%d", hex.EncodeToString(whole[:]), len(x.Part)), all}
 	n.s.objects[key] = e
 	delete(n.s.uploads, id)
-	fmt.Fprintf(w,
-		"<CompleteMultipartUploadResult><ETag>&quot;%s&quot;</ETag></CompleteMultipartUploadResult>", e.etag)
+	fmt.Fprintf(w, "<CompleteMultipartUploadResult><ETag>&quot;%s&quot;</ETag></CompleteMultipartUploadResult>", e.etag)
 }

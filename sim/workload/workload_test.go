@@ -127,8 +127,7 @@ func TestCorrectStorePasses(t *testing.T) {
 		}
 	}
 	for name := range total {
-		if strings.Contains(name, " 400") || strings.Contains(name, " 403") || strings.Contains(name,
-			" 501") {
+		if strings.Contains(name, " 400") || strings.Contains(name, " 403") || strings.Contains(name, " 501") {
 			t.Errorf("the store refused a request: %s", name)
 		}
 	}

@@ -80,8 +80,7 @@ func TestZoneLossBarelyAffectsLatency(t *testing.T) {
 				after := p99(method)
 				t.Logf("%s: p99 %v, without the zone %v", method, before, after)
 				if float64(after) > worsening*float64(before) {
-					t.Errorf("%s: p99 %v, without the zone %v: more than %v times", method, before, after,
-						worsening)
+					t.Errorf("%s: p99 %v, without the zone %v: more than %v times", method, before, after, worsening)
 				}
 			}
 		})

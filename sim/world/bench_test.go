@@ -110,8 +110,7 @@ func BenchmarkQuorum(b *testing.B) {
 			events, used, virtual := c.w.Sched.EventCount(), cpuTime(b), c.w.Sched.Now()
 			b.ResetTimer()
 			if err := c.w.Do(24*time.Hour, func(ctx context.Context) error {
-				return c.load(ctx, b.N,
-					content)
+				return c.load(ctx, b.N, content)
 			}); err != nil {
 				b.Fatal(err)
 			}

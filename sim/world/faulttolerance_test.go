@@ -20,8 +20,7 @@ func TestReportedFaultToleranceIsAccurate(t *testing.T) {
 		s := asked.Node.Cluster().Status().Needs.FaultTolerance()
 		all := s.Now.Reads == s.Partitions && s.Now.Writes == s.Partitions
 		if s.Survives() != want || all != everything {
-			t.Errorf("survives the loss of %s; stopped now: %s; want %s", s.Survives(), s.Now.Text(s.Partitions),
-				want)
+			t.Errorf("survives the loss of %s; stopped now: %s; want %s", s.Survives(), s.Now.Text(s.Partitions), want)
 		}
 		status := 200
 		if everything {

@@ -74,8 +74,7 @@ func usageMismatches(n *node.Node, recount map[bucket.BucketID]object.Usage) (wr
 			return nil, err
 		}
 		if here && u != recount[b.ID] {
-			wrong = append(wrong, fmt.Sprintf("bucket %s holds %+v, its usage is %+v", b.Name,
-				recount[b.ID], u))
+			wrong = append(wrong, fmt.Sprintf("bucket %s holds %+v, its usage is %+v", b.Name, recount[b.ID], u))
 		}
 	}
 	return wrong, nil

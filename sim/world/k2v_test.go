@@ -83,8 +83,7 @@ func TestK2VStory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if golden.Updating() {
-		if err := os.WriteFile("../../core/api/k2v/k2vtest/testdata/answers.txt", []byte(story),
-			0o644); err != nil {
+		if err := os.WriteFile("../../core/api/k2v/k2vtest/testdata/answers.txt", []byte(story), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -113,8 +112,7 @@ func TestK2VRoundTripBudgets(t *testing.T) {
 		var token k2v.CausalityToken
 		insert := func(v string) func() error {
 			return func() (err error) {
-				token, err = c.Insert(ctx, "pk", "sk", token,
-					k2v.Value(v))
+				token, err = c.Insert(ctx, "pk", "sk", token, k2v.Value(v))
 				return err
 			}
 		}
@@ -390,8 +388,7 @@ func TestK2VIndexSkipsUnavailableBucket(t *testing.T) {
 
 // twoBuckets creates buckets until two conditions hold. The index of one bucket lies on all of the given
 // machines. The index of another one, with a higher id, lies on at most one of them.
-func twoBuckets(ctx context.Context, w *World, owner bucket.KeyID, down []*Machine) (stuck, free string,
-	err error) {
+func twoBuckets(ctx context.Context, w *World, owner bucket.KeyID, down []*Machine) (stuck, free string, err error) {
 	var first bucket.BucketID
 	for i := 0; stuck == "" || free == ""; i++ {
 		err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {

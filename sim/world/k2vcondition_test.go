@@ -392,8 +392,7 @@ func TestK2VConditionalContentionUnderFaults(t *testing.T) {
 				break
 			}
 		}
-		t.Logf("mutant %q: %d written, %d refused, %d failed: %.200q", mutant, written, refused, unknown,
-			wrong)
+		t.Logf("mutant %q: %d written, %d refused, %d failed: %.200q", mutant, written, refused, unknown, wrong)
 		if (len(wrong) > 0) != (mutant != "") {
 			t.Errorf("mutant %q: %q", mutant, wrong)
 		}

@@ -39,8 +39,7 @@ func TestK2VPollPages(t *testing.T) {
 				}
 			}
 			if n, err := poll(ctx); err != nil || n != len(some) || len(seen) != len(list) {
-				return fmt.Errorf("%d items written, %d returned, %d in all: %v", len(some), n, len(seen),
-					err)
+				return fmt.Errorf("%d items written, %d returned, %d in all: %v", len(some), n, len(seen), err)
 			}
 		}
 		return nil

@@ -47,8 +47,7 @@ func (h tokenHolder) request(status int, text, method, path, body string) {
 		})
 	}))
 	if rec.Code != status || !strings.Contains(rec.Body.String(), text) {
-		h.t.Errorf("%s %s %s: %d %.300s; want %d with %q", method, path, body, rec.Code, rec.Body, status,
-			text)
+		h.t.Errorf("%s %s %s: %d %.300s; want %d with %q", method, path, body, rec.Code, rec.Body, status, text)
 	}
 }
 

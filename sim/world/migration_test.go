@@ -33,8 +33,7 @@ func spareWorld(t *testing.T, seed uint64, mutants ...string) (*World, *client) 
 func makeSpare(t *testing.T, seed uint64, mutants ...string) (*World, *client, error) {
 	t.Helper()
 	topology := netsim.UniformTopology("spare", 3, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
-	topology.Nodes = append(oneOfEachZone(topology.Nodes), topology.Nodes[1], topology.Nodes[3],
-		topology.Nodes[5])
+	topology.Nodes = append(oneOfEachZone(topology.Nodes), topology.Nodes[1], topology.Nodes[3], topology.Nodes[5])
 	o := DefaultOptions(seed, topology)
 	for _, n := range topology.Nodes[3:] {
 		o.Gateways = append(o.Gateways, n.Name)
@@ -195,8 +194,7 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	w.Boot(lags)
 	w.mustRun(t, 100*time.Millisecond)
 	before := knows.Node.Cluster().LayoutNumber()
-	if err := errors.Join(w.stage(knows, added, 1<<40), w.stage(knows, replaced, -1),
-		w.apply(knows)); err != nil {
+	if err := errors.Join(w.stage(knows, added, 1<<40), w.stage(knows, replaced, -1), w.apply(knows)); err != nil {
 		t.Fatal(err)
 	}
 	w.mustSettle(t, before)
@@ -508,8 +506,7 @@ func TestLostStoreDoesNotVote(t *testing.T) {
 				}
 			}
 			if (denied > 0) != (mutant != "") {
-				t.Errorf("seed %d, mutant %q: %d of 20 acknowledged objects were denied", seed, mutant,
-					denied)
+				t.Errorf("seed %d, mutant %q: %d of 20 acknowledged objects were denied", seed, mutant, denied)
 			}
 			if mutant != "" {
 				continue

@@ -57,8 +57,7 @@ func TestPresignedURLExpiresByMedianClock(t *testing.T) {
 				})
 			}))
 			if rec.Code != phase.want {
-				t.Errorf("node %d, %v after the start: %d %s, want %d", i, phase.after, rec.Code, rec.Body,
-					phase.want)
+				t.Errorf("node %d, %v after the start: %d %s, want %d", i, phase.after, rec.Code, rec.Body, phase.want)
 			}
 		}
 	}

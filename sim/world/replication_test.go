@@ -230,8 +230,7 @@ func TestReplicationPreservesParts(t *testing.T) {
 	for n, size := range []int{5 << 20, 6 << 20, 7} {
 		target := fmt.Sprintf("/photos/film?partNumber=%d&uploadId=%s", n+1, id)
 		part := c.expect(200, "PUT", target, content(size))
-		fmt.Fprintf(&list, "<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", n+1,
-			part.Header().Get("ETag"))
+		fmt.Fprintf(&list, "<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", n+1, part.Header().Get("ETag"))
 	}
 	c.expect(200, "POST", "/photos/film?uploadId="+id, []byte("<CompleteMultipartUpload>"+list.String()+
 		"</CompleteMultipartUpload>"))

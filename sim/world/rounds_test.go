@@ -67,8 +67,7 @@ func (c *client) do(method, target string, body []byte, header ...string) *answe
 }
 
 // ask sends one request, from a task outside the cluster.
-func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL, body []byte,
-	header []string) error {
+func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL, body []byte, header []string) error {
 	env, handler, ok := c.w.ServeS3(c.at)
 	if !ok {
 		return fmt.Errorf("node %d is down", c.at)
@@ -106,8 +105,7 @@ func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL
 }
 
 // must is do with an expected status and an expected number of round trips.
-func (c *client) must(status int, rounds float64, method, target string, body []byte,
-	header ...string) *answer {
+func (c *client) must(status int, rounds float64, method, target string, body []byte, header ...string) *answer {
 	c.t.Helper()
 	a := c.do(method, target, body, header...)
 	if a.Code != status {
@@ -176,8 +174,7 @@ func TestRoundTripBudgets(t *testing.T) {
 		"bytes=2000000-2000009"); !bytes.Equal(got.Body.Bytes(), big[2000000:2000010]) {
 		t.Error("range of the big object came back changed")
 	}
-	if got := c.must(200, 1, "GET", "/bucket?list-type=2", nil); strings.Count(got.Body.String(),
-		"<Key>") != 2 {
+	if got := c.must(200, 1, "GET", "/bucket?list-type=2", nil); strings.Count(got.Body.String(), "<Key>") != 2 {
 		t.Errorf("listing: %s", got.Body)
 	}
 	c.must(200, 2, "PUT", "/bucket/copy", nil, "X-Amz-Copy-Source", "/bucket/small")

@@ -174,8 +174,7 @@ func (r *roundTripTable) measureConditionalWrites() {
 	r.addSection("Conditional writes")
 	etag := r.measureS3("PutObject with `If-None-Match: *`, small", "PUT /bucket/lock", content(1024),
 		"If-None-Match", "*").Header().Get("ETag")
-	r.measureS3("PutObject with `If-None-Match: *`, large", "PUT /bucket/new", content(3<<20),
-		"If-None-Match", "*")
+	r.measureS3("PutObject with `If-None-Match: *`, large", "PUT /bucket/new", content(3<<20), "If-None-Match", "*")
 	etag = r.measureS3("PutObject with `If-Match`, small", "PUT /bucket/lock", content(1000),
 		"If-Match", etag).Header().Get("ETag")
 	r.measureS3("DeleteObject with `If-Match`", "DELETE /bucket/lock", nil, "If-Match", etag)

@@ -123,8 +123,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 		stays, added, lags := w.Machines[1], w.Machines[3], w.Machines[5]
 		lags.Node.Jobs().Find(block.ResyncJob).Pause()
 		if err := errors.Join(w.stage(stays, added, 1<<40), w.stage(stays, lags, 1<<40),
-			w.stage(stays, w.Machines[0], -1), w.stage(stays, w.Machines[2], -1),
-			w.apply(stays)); err != nil {
+			w.stage(stays, w.Machines[0], -1), w.stage(stays, w.Machines[2], -1), w.apply(stays)); err != nil {
 			t.Fatal(err)
 		}
 		w.mustRun(t, 3*time.Minute)

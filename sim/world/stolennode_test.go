@@ -91,11 +91,10 @@ func TestStolenNodeIsExcluded(t *testing.T) {
 			t.Errorf("seed %d: the new key gets %d at an honest node", seed, got.Code)
 		}
 		for what, got := range map[string]*answer{
-			"an object":               s.from(3).do("GET", "/photos/new", nil),
-			"an object, by a new key": late.from(3).do("GET", "/photos/new", nil),
-			"its own copy, eventually": s.from(3).do("GET", "/photos/new", nil, "X-Granary-Consistency",
-				"eventual"),
-			"a write": s.from(3).do("PUT", "/photos/001", []byte("forged")),
+			"an object":                s.from(3).do("GET", "/photos/new", nil),
+			"an object, by a new key":  late.from(3).do("GET", "/photos/new", nil),
+			"its own copy, eventually": s.from(3).do("GET", "/photos/new", nil, "X-Granary-Consistency", "eventual"),
+			"a write":                  s.from(3).do("PUT", "/photos/001", []byte("forged")),
 		} {
 			if got.Code < 400 {
 				t.Errorf("seed %d: %s through the stolen node: %d", seed, what, got.Code)

@@ -147,8 +147,7 @@ func TestVerifyFindsMissedWrites(t *testing.T) {
 	c.store("replaced", 20)
 	lacks := func(faults string) {
 		t.Helper()
-		c.finds(c.verify(`{"full":true}`), "degraded, 2 with 2 in 2", "c1: 0 damaged, "+faults, "new: 2",
-			"replaced: 2")
+		c.finds(c.verify(`{"full":true}`), "degraded, 2 with 2 in 2", "c1: 0 damaged, "+faults, "new: 2", "replaced: 2")
 	}
 	lacks("0 missing, 3 unanswered")
 	w.mustRun(t, 2*time.Minute)
@@ -172,8 +171,7 @@ func TestVerifyVersionsAndParts(t *testing.T) {
 	list, last := "", unique("last", 7)
 	for i, data := range [][]byte{unique("first", 5<<20+1), last} { // a block more than the size suggests
 		a := c.expect(200, "PUT", fmt.Sprintf("/photos/parts?partNumber=%d&uploadId=%s", i+1, id), data)
-		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>",
-			i+1, a.Header().Get("ETag"))
+		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, a.Header().Get("ETag"))
 	}
 	c.expect(200, "POST", "/photos/parts?uploadId="+id,
 		[]byte("<CompleteMultipartUpload>"+list+"</CompleteMultipartUpload>"))
@@ -333,8 +331,7 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 			})
 		})
 	})
-	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 0 damaged, 1 missing, 0 unanswered",
-		"k: 2")
+	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
 }
 
 // Of the two nodes that have a block, only one gets a permit to stop, although the quorums allow both.

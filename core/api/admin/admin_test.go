@@ -58,8 +58,7 @@ func TestGuardedRequiresToken(t *testing.T) {
 		rec := httptest.NewRecorder()
 		newWorld().api.WithTokenAuth().ServeHTTP(rec, r)
 		if rec.Code != c.want {
-			t.Errorf("%s from %s with %q: %d, want %d: %s", c.path, c.from, c.header, rec.Code, c.want,
-				rec.Body)
+			t.Errorf("%s from %s with %q: %d, want %d: %s", c.path, c.from, c.header, rec.Code, c.want, rec.Body)
 		}
 	}
 	for header, value := range map[string]string{"Host": "pages.example", "Origin": "http://pages.example",
@@ -272,8 +271,7 @@ func TestExplainWarnsOfVersions(t *testing.T) {
 		w.must(t, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Statement":{"Effect":"Deny",`+
 			`"Principal":"*","Action":"`+action+`","Resource":"arn:aws:s3:::photos/*"}}}`, nil)
 		var got AccessDecision
-		w.must(t, "POST", "/v1/buckets/photos/explain", `{"key":"GKA","action":"s3:GetObject","object":"a"}`,
-			&got)
+		w.must(t, "POST", "/v1/buckets/photos/explain", `{"key":"GKA","action":"s3:GetObject","object":"a"}`, &got)
 		if got.Allowed || strings.Contains(got.Warning, "deny s3:GetObjectVersion") != warns {
 			t.Errorf("Deny of %s: %+v", action, got)
 		}
@@ -553,8 +551,7 @@ func TestErrorCodes(t *testing.T) {
 		var e Error
 		status, text := w.do(t, c.method, c.path, c.body, &e)
 		if status != c.status || e.Code != c.code || e.Message == "" {
-			t.Errorf("%s %s %.60s: %d %s, want %d %s", c.method, c.path, c.body, status, text, c.status,
-				c.code)
+			t.Errorf("%s %s %.60s: %d %s, want %d %s", c.method, c.path, c.body, status, text, c.status, c.code)
 		}
 	}
 }

@@ -174,8 +174,7 @@ func validateNewKey(in CreateKeyRequest) error {
 			keyIDMin, keyIDMax)
 	}
 	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !isVisibleASCII(in.Secret, "") {
-		return badRequest("invalid secret for key %s: want %d to %d visible characters", in.ID, secretMin,
-			secretMax)
+		return badRequest("invalid secret for key %s: want %d to %d visible characters", in.ID, secretMin, secretMax)
 	}
 	return nil
 }

@@ -76,8 +76,7 @@ func (h *Handler) presignURL(r request, _ noBody) (ExpiringURL, error) {
 	seconds, err := strconv.ParseUint(cmp.Or(q.Get("seconds"), "60"), 10, 32)
 	valid := time.Duration(seconds) * time.Second
 	if err != nil || valid == 0 || valid > auth.ExpiresMax {
-		return ExpiringURL{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"),
-			auth.ExpiresMax.Seconds())
+		return ExpiringURL{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"), auth.ExpiresMax.Seconds())
 	}
 	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Get("key")))
 	if err != nil {

@@ -131,8 +131,7 @@ func (f *fakeBuckets) SetPolicy(_ context.Context, b bucket.Bucket, p *policy.Po
 	return f.err
 }
 
-func (f *fakeBuckets) SetQuota(_ context.Context, b bucket.Bucket, change func(*bucket.Quota)) (bucket.Quota,
-	error) {
+func (f *fakeBuckets) SetQuota(_ context.Context, b bucket.Bucket, change func(*bucket.Quota)) (bucket.Quota, error) {
 	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
 	change(&f.buckets[i].Quota)
 	return f.buckets[i].Quota, f.err
@@ -200,8 +199,7 @@ func (f *fakeBuckets) PutKey(_ context.Context, k bucket.Key) (bucket.Key, error
 	return k, f.err
 }
 
-func (f *fakeBuckets) RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key,
-	error) {
+func (f *fakeBuckets) RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key, error) {
 	k, err := f.Key(ctx, id)
 	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = k.Secret, epoch.Add(overlap), "rotated secret"
 	return k, err

@@ -192,8 +192,7 @@ func addRoute[In, Out any](h *Handler, needed Scope, pattern string, f func(requ
 		e := toError(err)
 		h.auditOperation(r, in, nil, e)
 		if e.Status >= http.StatusInternalServerError {
-			h.Env.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code,
-				"err", err)
+			h.Env.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code, "err", err)
 		}
 		writeJSON(w, nil, e)
 	})

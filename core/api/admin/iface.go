@@ -124,8 +124,7 @@ type Buckets interface {
 	// SetKeyQuota replaces the quota of an access key, in bytes.
 	SetKeyQuota(context.Context, bucket.KeyID, int64) (bucket.Key, error)
 	// ChangeGrant modifies an access key's grant on a bucket.
-	ChangeGrant(ctx context.Context, name string, key bucket.KeyID, change func(*bucket.Grant)) (bucket.Bucket,
-		error)
+	ChangeGrant(ctx context.Context, name string, key bucket.KeyID, change func(*bucket.Grant)) (bucket.Bucket, error)
 	// Keys lists the access keys, ordered by ID.
 	Keys() ([]bucket.Key, error)
 	// Key looks up an access key by ID.

@@ -37,8 +37,7 @@ func DuplicateNameWarnings(nodes []Node) (warnings []string) {
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		if len(ids[name]) > 1 {
 			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their IDs: "+
-				"give each a unique name under [node] in its granary.toml, and restart it",
-				joinNames(ids[name]), name))
+				"give each a unique name under [node] in its granary.toml, and restart it", joinNames(ids[name]), name))
 		}
 	}
 	return warnings

@@ -26,8 +26,7 @@ func (h *Handler) rebalanceLayout(r request, in RebalanceRequest) (RebalanceResu
 	if moves == 0 {
 		return RebalanceResult{}, &Error{Status: http.StatusBadRequest, Code: "bad_request",
 			Message: fmt.Sprintf("a budget of %d bytes is too small to move one partition, which can hold %d",
-				in.Budget,
-				c.Layout.Size),
+				in.Budget, c.Layout.Size),
 			Hint: "specify at least that much; the data actually stored, and thus copied, may be far less"}
 	}
 	next, err := layout.Rebalance(c.Layout, int(min(moves, layout.PartitionsMax*layout.ReplicasMax)))

@@ -79,8 +79,7 @@ func TestEveryRouteHasScope(t *testing.T) {
 	w.api.mux.HandleFunc("GET /v1/forgotten", func(http.ResponseWriter, *http.Request) {})
 	if read, admin := w.ask("GET", "/v1/forgotten", "for read"), w.ask("GET", "/v1/forgotten",
 		"for admin"); read != 403 || admin != 200 {
-		t.Errorf("a route without a scope: %d with the scope read, want 403; %d with admin, want 200", read,
-			admin)
+		t.Errorf("a route without a scope: %d with the scope read, want 403; %d with admin, want 200", read, admin)
 	}
 }
 

@@ -126,8 +126,7 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) &&
 			n.Synced < c.Layout.Number
-	}),
-		" has finished syncing", " have finished syncing")
+	}), " has finished syncing", " have finished syncing")
 	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) && n.Disks.Full()
 	}), " has free disk space", " have free disk space")

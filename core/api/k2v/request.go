@@ -83,8 +83,7 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 	}
 	for _, p := range slices.Sorted(maps.Keys(r.params)) {
 		if r.op.writes && !slices.Contains(r.op.params, p) && !strings.HasPrefix(p, "X-Amz-") {
-			return r, badRequest("query: unknown parameter %.40q of %s; supported: %q", p, r.op.name,
-				r.op.params)
+			return r, badRequest("query: unknown parameter %.40q of %s; supported: %q", p, r.op.name, r.op.params)
 		}
 	}
 	if strings.HasSuffix(r.op.name, "Item") && !r.params.Has("sort_key") {

@@ -25,8 +25,7 @@ func (w *world) setPolicy(statements ...string) {
 
 // allowed returns a statement.
 func allowed(effect, principal, action, resource string) string {
-	return fmt.Sprintf(`{"Effect":%q,"Principal":{"AWS":%q},"Action":%q,"Resource":%q}`, effect, principal,
-		action,
+	return fmt.Sprintf(`{"Effect":%q,"Principal":{"AWS":%q},"Action":%q,"Resource":%q}`, effect, principal, action,
 		"arn:aws:s3:::bucket"+resource)
 }
 
@@ -189,8 +188,7 @@ func TestPolicyOperations(t *testing.T) {
 	}
 	w.refused(403, "AccessDenied", on("GET", "policyStatus", ""))
 	w.must(204, on("PUT", "policy", `{"Statement":[`+everything+`]}`))
-	if _, body := w.must(200, on("GET", "policyStatus", "")); !strings.Contains(body,
-		"<IsPublic>true</IsPublic>") {
+	if _, body := w.must(200, on("GET", "policyStatus", "")); !strings.Contains(body, "<IsPublic>true</IsPublic>") {
 		t.Error(body)
 	}
 	w.must(204, on("DELETE", "policy", ""))
@@ -242,8 +240,7 @@ func TestACL(t *testing.T) {
 	for _, target := range []string{"/bucket?acl", "/bucket/a?acl", "/bucket/b", "/fresh"} {
 		w.must(200, put(target, "private"))
 		if body := w.refused(400, "AccessControlListNotSupported", put(target,
-			"public-read")); !strings.Contains(body,
-			"granary bucket public") {
+			"public-read")); !strings.Contains(body, "granary bucket public") {
 			t.Error(body)
 		}
 	}
@@ -261,8 +258,7 @@ func TestACL(t *testing.T) {
 	}
 	_, list := w.must(200, ask{method: "GET", target: "/bucket?acl"})
 	_, object := w.must(200, ask{method: "GET", target: "/bucket/a?acl"})
-	for _, want := range []string{entry(adminKey, "FULL_CONTROL"), entry(guestKey, "READ"), entry(guestKey,
-		"WRITE")} {
+	for _, want := range []string{entry(adminKey, "FULL_CONTROL"), entry(guestKey, "READ"), entry(guestKey, "WRITE")} {
 		if !strings.Contains(list, want) {
 			t.Errorf("%s is not in %s", want, list)
 		}

@@ -36,8 +36,7 @@ func (c *request) getObjectAttributes() error {
 	if err != nil {
 		return err
 	}
-	after, err := parseNumber("x-amz-part-number-marker", c.headers.Get("X-Amz-Part-Number-Marker"), 0,
-		object.PartMax)
+	after, err := parseNumber("x-amz-part-number-marker", c.headers.Get("X-Amz-Part-Number-Marker"), 0, object.PartMax)
 	if err != nil {
 		return err
 	}

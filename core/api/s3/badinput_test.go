@@ -246,8 +246,7 @@ func TestBadInput(t *testing.T) {
 			tamper: func(r *http.Request) { r.ContentLength = object.PutMax + 1 }}},
 		{"bad chunk signature", 403, "SignatureDoesNotMatch",
 			ask{method: "PUT", target: "/bucket/a", body: "data",
-				chunks: auth.SignedChunks, wire: strings.NewReader("4;chunk-signature=" + strings.Repeat("0",
-					64) +
+				chunks: auth.SignedChunks, wire: strings.NewReader("4;chunk-signature=" + strings.Repeat("0", 64) +
 					"\r\ndata\r\n0;chunk-signature=" + strings.Repeat("0", 64) + "\r\n\r\n")}},
 		{"chunked body cut off", 400, "IncompleteBody", ask{method: "PUT", target: "/bucket/a", body: "data",
 			chunks: auth.UnsignedTrailer, wire: strings.NewReader("4\r\nda")}},
@@ -419,8 +418,7 @@ func TestGrants(t *testing.T) {
 			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.LockState{})
 			w.grant(grant)
 			if resp := w.do(tt.ask); resp.StatusCode != want {
-				t.Errorf("%s with %+v: status %d, want %d: %s", tt.name, grant, resp.StatusCode, want,
-					text(resp))
+				t.Errorf("%s with %+v: status %d, want %d: %s", tt.name, grant, resp.StatusCode, want, text(resp))
 			}
 		}
 	}

@@ -22,8 +22,7 @@ func (w *world) upload(key string, sent auth.Algorithm, numbers []int, parts []s
 			part.headers = []string{sent.HeaderName() + ": " + checksum(sent, data)}
 		}
 		w.must(200, part)
-		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", numbers[i],
-			md5Of(data))
+		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", numbers[i], md5Of(data))
 	}
 	w.must(200, ask{method: "POST", target: upload,
 		body: "<CompleteMultipartUpload>" + list + "</CompleteMultipartUpload>"})

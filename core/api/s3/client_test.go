@@ -206,8 +206,7 @@ func TestClientPresignAndErrors(t *testing.T) {
 	core := minio.Core{Client: c.Client}
 	id, err := core.NewMultipartUpload(c.ctx, "bucket", "up", minio.PutObjectOptions{})
 	c.ok(err)
-	_, err = core.PutObjectPart(c.ctx, "bucket", "up", id, 1, strings.NewReader("x"), 1,
-		minio.PutObjectPartOptions{})
+	_, err = core.PutObjectPart(c.ctx, "bucket", "up", id, 1, strings.NewReader("x"), 1, minio.PutObjectPartOptions{})
 	c.ok(err)
 	parts, err := core.ListObjectParts(c.ctx, "bucket", "up", id, 0, 10)
 	c.ok(err)

@@ -264,8 +264,7 @@ func copySourceError(err error, key object.Key) error {
 	case "NoSuchKey":
 		return wrapError(f.name, "The copy source does not exist.", err).addDetail("Key", string(key))
 	case "EntityTooLarge":
-		return wrapError("InvalidRequest", "The copy source is larger than 5 GiB: use a multipart copy.",
-			err)
+		return wrapError("InvalidRequest", "The copy source is larger than 5 GiB: use a multipart copy.", err)
 	}
 	return err
 }

@@ -83,8 +83,7 @@ func (s *fakeStore) find(b bucket.BucketID, k object.Key, version string) (*fake
 	return o, nil
 }
 
-func (s *fakeStore) Get(_ context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object,
-	error) {
+func (s *fakeStore) Get(_ context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object, error) {
 	defer s.lock()()
 	s.gets = append(s.gets, o)
 	f, err := s.find(b, k, o.Version)
@@ -132,8 +131,7 @@ type failingReader struct{}
 
 func (failingReader) Read([]byte) (int, error) { return 0, quorum.ErrUnavailable }
 
-func (s *fakeStore) Head(_ context.Context, b bucket.BucketID, k object.Key, version string) (object.Info,
-	error) {
+func (s *fakeStore) Head(_ context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error) {
 	defer s.lock()()
 	if s.headed != nil {
 		defer s.headed()
@@ -187,8 +185,7 @@ func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Re
 	return done
 }
 
-func (s *fakeStore) SetRetention(context.Context, bucket.BucketID, object.Key, string, object.LockState,
-	bool) error {
+func (s *fakeStore) SetRetention(context.Context, bucket.BucketID, object.Key, string, object.LockState, bool) error {
 	return object.ErrLocked
 }
 

@@ -36,8 +36,7 @@ func (s *fakeStore) upload(b bucket.BucketID, k object.Key, u object.UploadID) (
 	return up, nil
 }
 
-func (s *fakeStore) PutPart(_ context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int,
-	size int64,
+func (s *fakeStore) PutPart(_ context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
 	body object.Body) (object.PartInfo, error) {
 	data, sums, err := readBody(body, size)
 	if err != nil {

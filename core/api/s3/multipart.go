@@ -126,8 +126,7 @@ func (c *request) listParts() error {
 	if err != nil {
 		return err
 	}
-	parts, truncated, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, int(after),
-		max(maxParts, 1))
+	parts, truncated, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, int(after), max(maxParts, 1))
 	if err != nil {
 		return err
 	}
@@ -195,8 +194,7 @@ func (c *request) listUploads() error {
 	}
 	var page object.UploadsPage
 	if maxUploads > 0 {
-		page, err = c.h.objects.ListUploads(c.ctx, c.bucket.ID, prefix, delimiter, keyMarker, uploadMarker,
-			maxUploads)
+		page, err = c.h.objects.ListUploads(c.ctx, c.bucket.ID, prefix, delimiter, keyMarker, uploadMarker, maxUploads)
 		if err != nil {
 			return err
 		}

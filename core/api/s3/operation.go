@@ -236,8 +236,7 @@ var (
 	opsStoreHeaders = opsOf(opPutObject, opPostObject, opCopyObject, opCreateMultipartUpload)
 	opsWrite        = opsOf(opCreateBucket, opDeleteBucket, opPutBucketCors, opDeleteBucketCors,
 		opPutBucketWebsite, opDeleteBucketWebsite, opPutBucketPolicy, opDeleteBucketPolicy,
-		opPutPublicAccessBlock, opDeletePublicAccessBlock, opPutBucketVersioning, opDeleteObjects,
-		opDeleteObject,
+		opPutPublicAccessBlock, opDeletePublicAccessBlock, opPutBucketVersioning, opDeleteObjects, opDeleteObject,
 		opCompleteMultipartUpload, opAbortMultipartUpload, opDeleteBucketSetting, opDeleteObjectSetting) |
 		opsStoreHeaders | opsPart | opsPutSetting | opsPutACL | opsPutTags | opsPutLock |
 		opsOf(opDeleteObjectTagging, opDeleteBucketTagging, opPutBucketLifecycle, opDeleteBucketLifecycle)

@@ -160,8 +160,7 @@ func TestPresignedURLCannotDisableReadThrough(t *testing.T) {
 		t.Errorf("the owner: %s", text(resp))
 	}
 	s := auth.Signer{Key: adminKey, Secret: "admin-secret", Region: region, Service: "s3"}
-	q, err := s.Presign(&auth.Request{Method: a.method, Path: a.target, Host: "s3.example.org"}, w.env.wall,
-		time.Hour)
+	q, err := s.Presign(&auth.Request{Method: a.method, Path: a.target, Host: "s3.example.org"}, w.env.wall, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

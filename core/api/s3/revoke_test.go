@@ -70,8 +70,7 @@ func TestRevokingAnyActionCancelsUpload(t *testing.T) {
 		for _, denied := range []string{action, "s3:DeleteObject"} {
 			w.setPolicy(allowed("Deny", adminKey, denied, "/*"))
 			if b = w.store.buckets["bucket"]; w.store.use.Allowed(&b) != (denied != action) {
-				t.Errorf("an upload that needs %s, after %s is denied: allowed %v", action, denied,
-					denied == action)
+				t.Errorf("an upload that needs %s, after %s is denied: allowed %v", action, denied, denied == action)
 			}
 		}
 	}

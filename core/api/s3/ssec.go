@@ -57,8 +57,7 @@ func (c *request) parseSSECKey(prefix string) (*ssec.Key, error) {
 		return bad("InvalidArgument", "The secret key was invalid for the specified algorithm: "+
 			"it must be 256 bits in base64.")
 	case base64.StdEncoding.EncodeToString(got[:]) != sum:
-		return bad("InvalidArgument",
-			"The calculated MD5 hash of the key did not match the hash that was provided.")
+		return bad("InvalidArgument", "The calculated MD5 hash of the key did not match the hash that was provided.")
 	}
 	return ssec.NewKey([ssec.KeySize]byte(secret)), nil
 }

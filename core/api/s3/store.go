@@ -16,8 +16,7 @@ func AdaptObjectStore(s *object.Store) Objects { return storeAdapter{s} }
 type storeAdapter struct{ *object.Store }
 
 // Get opens an object for reading. On failure it returns a nil interface, not a typed nil pointer.
-func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object,
-	error) {
+func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object, error) {
 	found, err := s.Store.Get(ctx, b, k, o)
 	if err != nil {
 		return nil, err

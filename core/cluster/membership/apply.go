@@ -83,8 +83,7 @@ func (d document) firstLayoutBlocker() string {
 	switch {
 	case storing < params.Replicas:
 		return fmt.Sprintf("%s needed: %d of %d storage nodes have joined",
-			pluralize(params.Replicas-storing, "more node"),
-			storing, params.Replicas)
+			pluralize(params.Replicas-storing, "more node"), storing, params.Replicas)
 	case len(zones) < params.MinZones:
 		return fmt.Sprintf("%s needed: the storage nodes are in %d of %d zones",
 			pluralize(params.MinZones-len(zones), "more zone"), len(zones), params.MinZones)
@@ -156,8 +155,7 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 		return 0, err
 	}
 	if doc.Migrating() {
-		return 0, fmt.Errorf("%w: version %d is not retired: see granary status", ErrMigrating,
-			doc.Before.Number)
+		return 0, fmt.Errorf("%w: version %d is not retired: see granary status", ErrMigrating, doc.Before.Number)
 	}
 	c.recomputeAndCompareLayout(version, doc.Layout)
 	chosen, err := c.decideAndInstall(ctx, version)

@@ -75,8 +75,7 @@ func (c *Cluster) onClockReading(peer rt.NodeID, resp *gossipResponse, rtt time.
 	c.env.Gauge("clock_offset_seconds", offset.Seconds())
 	switch {
 	case changed && warn:
-		c.env.Warn("this node's clock differs from its peers': synchronize it, for example with NTP", "offset",
-			offset,
+		c.env.Warn("this node's clock differs from its peers': synchronize it, for example with NTP", "offset", offset,
 			"tolerated", hlc.SkewMax)
 	case changed:
 		c.env.Info("this node's clock agrees with its peers' again", "offset", offset)

@@ -113,8 +113,7 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 
 // retentionReadings returns the voters and the fresh clock readings among them, including this node's. The
 // caller must hold c.lock.
-func (c *Cluster) retentionReadings(now time.Duration, wall time.Time) (voters []rt.NodeID,
-	fresh []clockReading) {
+func (c *Cluster) retentionReadings(now time.Duration, wall time.Time) (voters []rt.NodeID, fresh []clockReading) {
 	voters = c.doc.votersExcept(rt.NodeID{}).Nodes
 	for _, id := range voters {
 		r, ok := c.clocks.readings[id]

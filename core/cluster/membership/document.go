@@ -37,12 +37,10 @@ type MemberInfo struct {
 func (m MemberInfo) Validate() error {
 	var faults []error
 	if m.Addr == "" || len(m.Addr) > AddrMax {
-		faults = append(faults, fmt.Errorf("%w: address %.80q: want 1 to %d bytes", ErrBadMember, m.Addr,
-			AddrMax))
+		faults = append(faults, fmt.Errorf("%w: address %.80q: want 1 to %d bytes", ErrBadMember, m.Addr, AddrMax))
 	}
 	if len(m.Name) > NameMax {
-		faults = append(faults, fmt.Errorf("%w: name %.80q: want at most %d bytes", ErrBadMember, m.Name,
-			NameMax))
+		faults = append(faults, fmt.Errorf("%w: name %.80q: want at most %d bytes", ErrBadMember, m.Name, NameMax))
 	}
 	return errors.Join(faults...)
 }

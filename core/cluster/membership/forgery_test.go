@@ -152,8 +152,7 @@ func (f *forger) leaf(t *testing.T, of reflect.Type, v any, path string) any {
 }
 
 // each calls tell with every lie about a message, and check after those about each field.
-func (f *forger) each(t *testing.T, of reflect.Type, raw func() []byte, tell func([]byte),
-	check func(string)) {
+func (f *forger) each(t *testing.T, of reflect.Type, raw func() []byte, tell func([]byte), check func(string)) {
 	t.Helper()
 	for f.at = 0; ; f.at++ {
 		field := ""

@@ -67,8 +67,7 @@ func encodeDocument(d document) encodedDocument {
 }
 
 // handleGossip merges the caller's document and responds with this node's document if the two still differ.
-func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse,
-	error) {
+func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipRequest) (*gossipResponse, error) {
 	c.recordProgramVersion(from, req.Version)
 	if req.Refused {
 		if err := c.awaitDocumentCommit(ctx); err != nil {
@@ -127,8 +126,7 @@ func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipReq
 
 // onGossipResponse processes the document, clock readings and last-heard record in a peer's gossip response.
 // rtt is the round-trip time of the call.
-func (c *Cluster) onGossipResponse(ctx context.Context, peer rt.NodeID, resp *gossipResponse,
-	rtt time.Duration) error {
+func (c *Cluster) onGossipResponse(ctx context.Context, peer rt.NodeID, resp *gossipResponse, rtt time.Duration) error {
 	c.recordProgramVersion(peer, resp.Version)
 	c.onClockReading(peer, resp, rtt)
 	if len(resp.Doc) > 0 {
@@ -252,8 +250,7 @@ func (c *Cluster) FetchDocument(ctx context.Context, node rt.NodeID) error {
 		return c.awaitDocumentCommit(ctx)
 	}
 	_, cache := c.snapshot()
-	return c.sendGossip(ctx, node,
-		&gossipRequest{Digest: cache.digest, Version: c.program.Version, Refused: true})
+	return c.sendGossip(ctx, node, &gossipRequest{Digest: cache.digest, Version: c.program.Version, Refused: true})
 }
 
 // awaitDocumentCommit waits for any document update in progress. An update's guard rejects requests as soon as its

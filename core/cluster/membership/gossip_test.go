@@ -86,8 +86,7 @@ func TestClustersDoNotMix(t *testing.T) {
 	w.found(1, 0)
 	other := w.machines[1]
 	w.must(other, func(ctx context.Context, c *Cluster) error {
-		return c.Bootstrap(ctx, layout.DefaultParams(),
-			other.role())
+		return c.Bootstrap(ctx, layout.DefaultParams(), other.role())
 	})
 	before := other.c.cache.digest
 	err := w.on(other, func(ctx context.Context, c *Cluster) error {
@@ -346,8 +345,7 @@ func TestDamagedDocument(t *testing.T) {
 	var err error
 	w.must(m, func(ctx context.Context, c *Cluster) error {
 		if uerr := c.store.Update(ctx, func(w kv.Writer) error {
-			w.Put(keyDocument,
-				[]byte("damage"))
+			w.Put(keyDocument, []byte("damage"))
 			return nil
 		}); uerr != nil {
 			return uerr
@@ -428,8 +426,7 @@ func TestProposerStopsAfterChoice(t *testing.T) {
 		w.run(2 * abandonedChoiceTimeout)
 		for _, m := range w.machines {
 			if known := m.c.LayoutNumber() == v.Number; known != (mutant == "") || !w.agree(4) {
-				t.Errorf("mutant %q: %v knows version %d, and %d was chosen", mutant, m, m.c.LayoutNumber(),
-					v.Number)
+				t.Errorf("mutant %q: %v knows version %d, and %d was chosen", mutant, m, m.c.LayoutNumber(), v.Number)
 			}
 		}
 	}

@@ -70,8 +70,7 @@ func (c *Cluster) applyIfDataFits(ctx context.Context, v *layout.Version) error 
 		}
 		if stored > v.UsableCapacity() {
 			return fmt.Errorf("%w: %d bytes are stored, but the usable capacity with three replicas is %d",
-				ErrUnsuitable,
-				stored, v.UsableCapacity())
+				ErrUnsuitable, stored, v.UsableCapacity())
 		}
 	}
 	if err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas = v.Params.Replicas }); err != nil {

@@ -85,8 +85,7 @@ func (c *Cluster) NewJoinToken(ctx context.Context) (JoinToken, error) {
 	}
 	c.lock.Unlock()
 	if full {
-		return JoinToken{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens,
-			tokensMax)
+		return JoinToken{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens, tokensMax)
 	}
 	stored := append(binary.BigEndian.AppendUint64(nil, uint64(until.UnixMilli())), c.storeID...)
 	err := c.store.Update(ctx, func(w kv.Writer) error { w.Put(tokenKey(key), stored); return nil })
@@ -184,8 +183,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		return nil, err
 	}
 	refused := fmt.Errorf("node %s: %w: start it with an empty data directory, which gives it a new key",
-		req.Node.Short(),
-		ErrRemoved)
+		req.Node.Short(), ErrRemoved)
 	if doc, _ := c.snapshot(); doc.isRemoved(req.Node) {
 		return nil, refused
 	}

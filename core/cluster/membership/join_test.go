@@ -234,8 +234,7 @@ func TestBadRequestKeepsTheToken(t *testing.T) {
 	token, second := w.token(w.machines[0]), w.machines[1]
 	role := second.role()
 	role.Zone = ""
-	if err := w.on(second, func(ctx context.Context,
-		c *Cluster) error {
+	if err := w.on(second, func(ctx context.Context, c *Cluster) error {
 		return c.JoinWith(ctx, token, role)
 	}); !errors.Is(err, ErrUnsuitable) {
 		t.Errorf("without a zone: %v", err)
@@ -413,8 +412,7 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 			}
 		}
 		for _, m := range w.machines[:3] {
-			err := w.on(gone, func(ctx context.Context,
-				c *Cluster) error {
+			err := w.on(gone, func(ctx context.Context, c *Cluster) error {
 				return c.gossipWith(ctx, simnet.NodeIDOf(m.id), true)
 			})
 			if err == nil {
@@ -458,8 +456,7 @@ func TestFounderCannotBeRemovedBeforeLayout(t *testing.T) {
 	w := newTestCluster(t, 9, 2)
 	w.found(2, 0)
 	w.join(w.machines[1], w.machines[1].gateway())
-	err := w.on(w.machines[1], func(ctx context.Context,
-		c *Cluster) error {
+	err := w.on(w.machines[1], func(ctx context.Context, c *Cluster) error {
 		return c.RemoveEmptyMember(ctx, c.doc.Founder)
 	})
 	if !errors.Is(err, ErrFounder) {

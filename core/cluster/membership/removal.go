@@ -60,8 +60,7 @@ func (c *Cluster) RemoveEmptyMember(ctx context.Context, node rt.NodeID) error {
 	doc := c.currentDocument()
 	for _, v := range []*layout.Version{doc.Layout, doc.Before} {
 		if v != nil && doc.IsLive(v.Number) && slices.Contains(v.StorageNodes(), node) {
-			return fmt.Errorf("node %s stores data in layout version %d: %w", node.Short(), v.Number,
-				ErrHasData)
+			return fmt.Errorf("node %s stores data in layout version %d: %w", node.Short(), v.Number, ErrHasData)
 		}
 	}
 	_, err := c.removeMember(ctx, node)

@@ -251,8 +251,7 @@ func AdmitIfNotMigrating(env rt.Env, r kv.Reader, version uint64) error {
 		return nil
 	case g.Newest != version || g.ReadFence < version:
 		return fmt.Errorf("%w: version %d, but this replica has version %d, and %d is stable", ErrOldLayout,
-			version, g.Newest,
-			g.ReadFence)
+			version, g.Newest, g.ReadFence)
 	case !g.isInSync(env, Plan{Newest: version, Anchor: version}):
 		return fmt.Errorf("%w: with version %d", ErrSyncing, version)
 	}

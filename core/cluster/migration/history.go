@@ -103,8 +103,7 @@ func (l Layouts) RolesAt(number uint64) ([]layout.Role, layout.Params, error) {
 	for n := l.NewestNumber(); ; n-- {
 		made, ok := l.Past.Get(crdt.UintKey(n))
 		if !ok || made.Value.Hash != hash || number > n || n == 0 {
-			return nil, layout.Params{}, fmt.Errorf("layout version %d: %w: %s", number, ErrNoVersion,
-				l.historyRange())
+			return nil, layout.Params{}, fmt.Errorf("layout version %d: %w: %s", number, ErrNoVersion, l.historyRange())
 		}
 		if n == number {
 			byNode := func(a, b layout.Role) int { return a.Node.Compare(b.Node) }

@@ -156,8 +156,7 @@ func (s *RoutingState) allSynced(set layout.QuorumSet, step int) bool {
 // only that version can reach neither a read nor a write quorum.
 func (s *RoutingState) isSetRetired(set layout.QuorumSet, step int) bool {
 	return !set.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool {
-		return !n.isReadFenced(s.NewestNumber(),
-			step)
+		return !n.isReadFenced(s.NewestNumber(), step)
 	}))
 }
 

@@ -36,8 +36,7 @@ func TestSyncTargetOfReplacementStore(t *testing.T) {
 				got := share.HasEnoughSources(inMask(from))
 				want := meetsAll(set, from) || from == 1<<len(roles)-1-1<<lost
 				if got != want {
-					t.Errorf("zones %v: node %d, taken from %b: done %v, want %v", zones, lost, from, got,
-						want)
+					t.Errorf("zones %v: node %d, taken from %b: done %v, want %v", zones, lost, from, got, want)
 				}
 			}
 		}

@@ -97,8 +97,7 @@ func (r *Registers) checkRoundLimit(key string, s acceptorState) error {
 	return nil
 }
 
-func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepareRequest) (*prepareResponse,
-	error) {
+func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepareRequest) (*prepareResponse, error) {
 	var before acceptorState
 	if err := r.checkRoundLimit(req.Key, acceptorState{Promised: req.Ballot}); err != nil {
 		return nil, err
@@ -122,11 +121,9 @@ func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepare
 	return &prepareResponse{before}, err
 }
 
-func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRequest) (*acceptResponse,
-	error) {
+func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRequest) (*acceptResponse, error) {
 	if len(req.Value) > ValueMax {
-		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", req.Key, len(req.Value),
-			ValueMax)
+		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", req.Key, len(req.Value), ValueMax)
 	}
 	if err := r.checkRoundLimit(req.Key, acceptorState{Promised: req.Ballot, Value: req.Value}); err != nil {
 		return nil, err

@@ -24,8 +24,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		return true, fmt.Errorf("round %d was accepted, but only round %d was promised", s.Accepted.Round,
 			s.Promised.Round)
 	case (s.Accepted == ballot{}) != (s.Value == nil):
-		return true, fmt.Errorf("round %d was accepted with a value of %d bytes", s.Accepted.Round,
-			len(s.Value))
+		return true, fmt.Errorf("round %d was accepted with a value of %d bytes", s.Accepted.Round, len(s.Value))
 	}
 	return true, nil
 }

@@ -182,8 +182,7 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 	case refused != nil:
 		value = newest.Value // make sure that the value that f rejected is decided
 	case len(value) > ValueMax:
-		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", c.key, len(value),
-			ValueMax)
+		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", c.key, len(value), ValueMax)
 	}
 	if newest.Accepted == (ballot{}) && value == nil {
 		return nil, refused // the register was never set and stays unset

@@ -38,8 +38,7 @@ var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("reg
 
 // handleListAcceptorStates returns a page of this voter's acceptor states, starting after the requested key.
 func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
-	req *listStatesRequest) (*listStatesResponse,
-	error) {
+	req *listStatesRequest) (*listStatesResponse, error) {
 	resp := &listStatesResponse{}
 	start := append([]byte(keyPrefix+req.After), 0)
 	end := append([]byte(keyPrefix), 0xff)
@@ -82,8 +81,7 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 			}
 		}
 		if err := r.store.Update(ctx, func(w kv.Writer) error {
-			return mergeAcceptorStates(w,
-				resp.States)
+			return mergeAcceptorStates(w, resp.States)
 		}); err != nil {
 			return err
 		}

@@ -97,8 +97,7 @@ func TestOutageMatchesTallies(t *testing.T) {
 			got := outage.ClusterQuorums{Partitions: needs.Partitions[p : p+
 				1]}.FailuresWithout(func(rt.NodeID) bool { return false })
 			if got.Changes = false; got != want {
-				t.Fatalf("partition %d, view %+v: %+v, and the answers of the replicas say %+v", p, view, got,
-					want)
+				t.Fatalf("partition %d, view %+v: %+v, and the answers of the replicas say %+v", p, view, got, want)
 			}
 		}
 	})

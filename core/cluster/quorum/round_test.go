@@ -150,8 +150,7 @@ func TestDetach(t *testing.T) {
 			}
 			env.Sleep(rt.Forever, time.Second)
 			if finished != 3 || cut != 0 || e.BackgroundCalls() != 0 || r.ctx.Err() == nil {
-				t.Errorf("%d finished, %d cut, %d go on, context %v", finished, cut, e.BackgroundCalls(),
-					r.ctx.Err())
+				t.Errorf("%d finished, %d cut, %d go on, context %v", finished, cut, e.BackgroundCalls(), r.ctx.Err())
 			}
 		})
 	}
@@ -186,8 +185,7 @@ func TestDetachWithinLimits(t *testing.T) {
 				}
 				env.Sleep(rt.Forever, time.Second)
 				if e.BackgroundCalls() != 3*tt.detached || cut != 15 {
-					t.Errorf("%d in the background, %d cut, want %d and 15", e.BackgroundCalls(), cut,
-						3*tt.detached)
+					t.Errorf("%d in the background, %d cut, want %d and 15", e.BackgroundCalls(), cut, 3*tt.detached)
 				}
 			})
 		})

@@ -174,8 +174,7 @@ func checkReport(t *rapid.T, view migration.View, tally *Tally, so map[rt.NodeID
 	}
 	if tally.HighestConflictStamp() != head || tally.StoredCount() != got || len(tally.Failures()) != fails {
 		t.Fatalf("head %v got %d failures %v, want %v, %d, %d", tally.HighestConflictStamp(), tally.StoredCount(),
-			tally.Failures(),
-			head, got, fails)
+			tally.Failures(), head, got, fails)
 	}
 	if tally.Verdict(false) == Acked {
 		return
@@ -344,8 +343,7 @@ func TestErrorText(t *testing.T) {
 				t.Errorf("got  %v\nwant %s", err, tt.want)
 			}
 			if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknown) != tt.unknown {
-				t.Errorf("unavailable %v, unknown %v", errors.Is(err, ErrUnavailable),
-					errors.Is(err, ErrUnknown))
+				t.Errorf("unavailable %v, unknown %v", errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknown))
 			}
 			if len(tt.answers) > 1 && tt.answers[1].Err != nil && !errors.Is(err, cause) {
 				t.Error("the cause is lost")

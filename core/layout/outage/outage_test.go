@@ -90,8 +90,7 @@ func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 		c := of(v, up)
 		got := c.FaultTolerance()
 		if want := naive(v, up); got.Now != want {
-			t.Fatalf("%v, %d replicas, down %v: stopped %+v, want %+v", zones, v.Params.Replicas, down,
-				got.Now, want)
+			t.Fatalf("%v, %d replicas, down %v: stopped %+v, want %+v", zones, v.Params.Replicas, down, got.Now, want)
 		}
 		var want []LossImpact
 		for _, l := range c.candidateLosses(v.StorageNodes()) {
@@ -102,8 +101,7 @@ func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 			}
 		}
 		if !slices.Equal(got.Losses, want) {
-			t.Fatalf("%v, %d replicas, down %v:\ngot  %+v\nwant %+v", zones, v.Params.Replicas, down,
-				got.Losses, want)
+			t.Fatalf("%v, %d replicas, down %v:\ngot  %+v\nwant %+v", zones, v.Params.Replicas, down, got.Losses, want)
 		}
 		seen[got.Survives()]++
 	}
@@ -151,8 +149,7 @@ func TestText(t *testing.T) {
 		v := version(t, tt.replicas, tt.zones...)
 		s := of(v, func(id rt.NodeID) bool { return !slices.Contains(tt.down, id[0]) }).FaultTolerance()
 		if got := s.Text(func(id rt.NodeID) string { return fmt.Sprint("n", id[0]) }); got != tt.want {
-			t.Errorf("%d replicas in %v, down %v:\ngot  %s\nwant %s", tt.replicas, tt.zones, tt.down, got,
-				tt.want)
+			t.Errorf("%d replicas in %v, down %v:\ngot  %s\nwant %s", tt.replicas, tt.zones, tt.down, got, tt.want)
 		}
 	}
 }

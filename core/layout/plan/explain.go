@@ -77,8 +77,7 @@ func (l *CapacityLimit) describeDomains() string {
 	if len(l.Full) == 0 {
 		return text
 	}
-	return fmt.Sprintf("%s could hold every partition with capacity to spare; %s", formatNames(l.Full),
-		text)
+	return fmt.Sprintf("%s could hold every partition with capacity to spare; %s", formatNames(l.Full), text)
 }
 
 // ExplainNode describes in prose why a node is assigned its number of partitions. ok is false if the node is

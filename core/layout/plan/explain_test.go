@@ -24,8 +24,7 @@ func TestExplain(t *testing.T) {
 	first := make1(t, in)
 	tell("talk", first)
 	in.Previous = first.Next
-	in.Roles = append(talk()[:6], role(8, "neptune", 10*terabyte), role(9, "pluto", 0),
-		role(10, "pluto", 1000))
+	in.Roles = append(talk()[:6], role(8, "neptune", 10*terabyte), role(9, "pluto", 0), role(10, "pluto", 1000))
 	in.Down = []rt.NodeID{node(8)}
 	in.Params.MinZones, in.Params.Tolerance = 2, 100
 	tell("a node leaves, three come", make1(t, in))

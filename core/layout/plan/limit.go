@@ -68,8 +68,7 @@ func (m *reportBuilder) limitText() string {
 			answers = append(answers, fmt.Sprintf("%s gives %s", w.Text, formatByteDelta(w.Gain)))
 		case w.Gain > 0 && (w.MinZones > 0 && w.MinZones == m.Settings.MinZones-1 ||
 			w.MinRegions > 0 && w.MinRegions == m.Settings.MinRegions-1):
-			answers = append(answers,
-				fmt.Sprintf("dropping to %s would give %s", w.Text, formatBytes(w.Usable)))
+			answers = append(answers, fmt.Sprintf("dropping to %s would give %s", w.Text, formatBytes(w.Usable)))
 		}
 	}
 	text := formatNames(m.Limit.Limiting) + " " + verb

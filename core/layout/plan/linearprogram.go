@@ -111,8 +111,7 @@ func (p *linearProgram) runSimplex() (float64, []float64, error) {
 	}
 	value, x, err := safeSimplex(cost, a, right, basis)
 	if err != nil {
-		return 0, nil, fmt.Errorf("plan: linear program of %d rows and %d columns: %w", len(p.rows), columns,
-			err)
+		return 0, nil, fmt.Errorf("plan: linear program of %d rows and %d columns: %w", len(p.rows), columns, err)
 	}
 	x = x[:len(p.cost)]
 	return value, x, p.verifySolution(x)

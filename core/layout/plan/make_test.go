@@ -116,8 +116,7 @@ func TestDoubled(t *testing.T) {
 	params.Partitions *= 2
 	r := make1(t, ReportInput{Previous: first.Next, Roles: talk(), Params: params, Names: names()})
 	if r.Migration.Replicas != 0 || r.Usable.After/1e6 != first.Usable.After/1e6 {
-		t.Errorf("%d replicas move, usable %d, before %d", r.Migration.Replicas, r.Usable.After,
-			first.Usable.After)
+		t.Errorf("%d replicas move, usable %d, before %d", r.Migration.Replicas, r.Usable.After, first.Usable.After)
 	}
 	got := codes(r.Warnings)
 	if !strings.Contains(got, string(OnlyDoubled)) || strings.Contains(got, "falls") {

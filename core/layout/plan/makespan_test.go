@@ -119,8 +119,7 @@ func TestMigrationTime(t *testing.T) {
 			continue
 		}
 		if math.Abs(*g.Seconds-tt.seconds) > tt.seconds/1000 || g.Bottleneck != tt.slowest {
-			t.Errorf("%s: %g s by %s, want %g by %s", tt.name, *g.Seconds, g.Bottleneck, tt.seconds,
-				tt.slowest)
+			t.Errorf("%s: %g s by %s, want %g by %s", tt.name, *g.Seconds, g.Bottleneck, tt.seconds, tt.slowest)
 		}
 	}
 }

@@ -143,8 +143,7 @@ func (g *MigrationEstimate) timeText() string {
 
 func (d *Dispersion) text() string {
 	return fmt.Sprintf("two nodes share at most %s, %s times the expected number; a rebuild reads at most %s "+
-		"from one node", plural(d.MaxPair, "partition"), formatNumber(d.Excess),
-		formatPercent(d.Rebuild))
+		"from one node", plural(d.MaxPair, "partition"), formatNumber(d.Excess), formatPercent(d.Rebuild))
 }
 
 // writeZones writes the table of zones and their nodes.
@@ -267,8 +266,7 @@ func (o *ExpansionPlan) Text() string {
 		return b.String()
 	}
 	w.writeLine("%s usable (now %s) after adding %s of capacity at a cost of %s; the lower bound on the cost is %s",
-		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost),
-		formatNumber(o.Bound))
+		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost), formatNumber(o.Bound))
 	w.writeLine("")
 	rows := []string{"zone\tnode\tadd\tthen\tcost"}
 	for _, i := range o.Items {

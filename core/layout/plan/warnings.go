@@ -81,8 +81,7 @@ func (m *reportBuilder) fillFaultTolerance() (lessSafe bool) {
 		return false
 	}
 	m.requireConfirmation(LessSafe, "keep the current number of replicas and zones",
-		"the cluster will survive the loss of %s. Now it survives the loss of %s", m.Survives,
-		m.SurvivesBefore)
+		"the cluster will survive the loss of %s. Now it survives the loss of %s", m.Survives, m.SurvivesBefore)
 	return true
 }
 
@@ -115,13 +114,11 @@ func (m *reportBuilder) warnRegressions(lessSafe bool) {
 	}
 	if s.MinRegions < s.MinRegionsBefore {
 		m.requireConfirmation(SpreadFalls, "keep the current minimum number of regions",
-			"each partition will span %s instead of %d", plural(s.MinRegions, "region"),
-			s.MinRegionsBefore)
+			"each partition will span %s instead of %d", plural(s.MinRegions, "region"), s.MinRegionsBefore)
 	}
 	if before := m.in.Previous.Params.Replicas; s.Replicas < before {
 		m.requireConfirmation(ReplicasFall, "", "each partition will have %s instead of %d",
-			plural(s.Replicas, "replica"),
-			before)
+			plural(s.Replicas, "replica"), before)
 	}
 }
 
@@ -133,8 +130,7 @@ func (m *reportBuilder) warnUnencrypted() {
 	if i := slices.IndexFunc(after, plain); i >= 0 && !slices.ContainsFunc(before, plain) {
 		m.requireConfirmation(EncryptionEnds, "configure an encryption key on every storage node first",
 			"all data is encrypted now, but node %s will store it without encryption, and requests that require "+
-				"encryption will be denied",
-			m.in.nodeName(after[i]))
+				"encryption will be denied", m.in.nodeName(after[i]))
 	}
 }
 

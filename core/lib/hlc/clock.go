@@ -114,8 +114,7 @@ func (c *Clock) tryIssueStamp() (next Stamp, ok bool, err error) {
 	defer c.lock.Unlock()
 	c.reached = max(c.reached, wall)
 	if c.last >= StampMax {
-		return 0, false, fmt.Errorf("hlc: next after %v: %w; a member sent a forged timestamp", c.last,
-			ErrExhausted)
+		return 0, false, fmt.Errorf("hlc: next after %v: %w; a member sent a forged timestamp", c.last, ErrExhausted)
 	}
 	next = min(max(c.last+1, wall), StampMax)
 	if next > c.ceiling {

@@ -12,8 +12,7 @@ import (
 // client in *ctx. Waits are aborted when *ctx is done. ctx is a pointer so that the handler can replace the
 // context while it serves the request.
 func (r *ClientRateLimiter) Throttle(w http.ResponseWriter, req *http.Request,
-	ctx *context.Context) (http.ResponseWriter,
-	*http.Request) {
+	ctx *context.Context) (http.ResponseWriter, *http.Request) {
 	if r == nil || r.bytes == nil {
 		return w, req
 	}

@@ -141,8 +141,7 @@ func (ep *Endpoint) parallelConnsByLoad(id rt.NodeID) (*peer, []*conn) {
 	p := ep.getOrCreatePeer(id)
 	lanes := slices.DeleteFunc(slices.Clone(p.parallel), func(c *conn) bool { return c.unusable.Load() })
 	slices.SortStableFunc(lanes, func(a, b *conn) int {
-		return cmp.Compare(a.activeStreams.Load(),
-			b.activeStreams.Load())
+		return cmp.Compare(a.activeStreams.Load(), b.activeStreams.Load())
 	})
 	return p, lanes
 }

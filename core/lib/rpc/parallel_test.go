@@ -164,8 +164,7 @@ func (w *town) double(numbers []int, bytes int) (took time.Duration, err error) 
 		err = methodDouble.CallParallel(w.env[0].Background(), w.ep[0], w.peer(), reqs,
 			func(i int, resp *number) (enough bool, err error) {
 				if resp.N != 2*numbers[i] || len(resp.Data) != bytes {
-					err = fmt.Errorf("the answer to %d is %d with %d bytes", numbers[i], resp.N,
-						len(resp.Data))
+					err = fmt.Errorf("the answer to %d is %d with %d bytes", numbers[i], resp.N, len(resp.Data))
 				}
 				return false, err
 			})

@@ -210,8 +210,7 @@ func TestBadChunks(t *testing.T) {
 			i := bytes.Index(c.wire, []byte("x-amz-trailer-signature"))
 			c.wire = append(c.wire[:i], "\r\n\r\n"...)
 		}, ErrTrailerSignature},
-		{"trailer signature malformed", SignedChunksTrailer, replace("trailer-signature:",
-			"trailer-signature:x"),
+		{"trailer signature malformed", SignedChunksTrailer, replace("trailer-signature:", "trailer-signature:x"),
 			ErrMalformedTrailer},
 		{"field behind the signature", SignedChunksTrailer, func(c *chunked) {
 			c.wire = append(c.wire[:len(c.wire)-2], "a:b\r\n\r\n"...)
@@ -224,8 +223,7 @@ func TestBadChunks(t *testing.T) {
 		}, ErrMalformedTrailer},
 		{"trailer field too many", UnsignedTrailer, replace("x-amz-checksum", "a:b\r\nx-amz-checksum"),
 			ErrMalformedTrailer},
-		{"many fields", UnsignedTrailer, replace("x-amz-checksum", strings.Repeat("a:b\r\n",
-			9)+"x-amz-checksum"),
+		{"many fields", UnsignedTrailer, replace("x-amz-checksum", strings.Repeat("a:b\r\n", 9)+"x-amz-checksum"),
 			ErrMalformedTrailer},
 		{"long field", UnsignedTrailer, replace("x-amz-checksum", strings.Repeat("a", 600)),
 			ErrMalformedTrailer},

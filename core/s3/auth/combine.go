@@ -111,8 +111,7 @@ func CompositeChecksum(parts []Checksum) (Checksum, string, error) {
 	h := parts[0].Algorithm.newHash()
 	for i := range parts {
 		if parts[i].Algorithm != parts[0].Algorithm {
-			return Checksum{}, "", checksumError(ErrUnknownAlgorithm, "composite checksum",
-				"parts differ in algorithm")
+			return Checksum{}, "", checksumError(ErrUnknownAlgorithm, "composite checksum", "parts differ in algorithm")
 		}
 		h.Write(parts[i].Bytes())
 	}

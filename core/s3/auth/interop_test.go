@@ -58,8 +58,7 @@ func TestMinioHeaderSigner(t *testing.T) {
 			t.Fatal(explain(err))
 		}
 		req.URL.Path, req.URL.RawPath = req.URL.Path+"y", ""
-		if _, err := docVerifier().Verify(fromHTTP(req), time.Now(), docLookup); !errors.Is(err,
-			ErrSignature) {
+		if _, err := docVerifier().Verify(fromHTTP(req), time.Now(), docLookup); !errors.Is(err, ErrSignature) {
 			t.Fatalf("another path: %v", err)
 		}
 	})
@@ -106,8 +105,7 @@ func TestMinioAcceptsOurSignature(t *testing.T) {
 	if _, err := docSigner().computeSignature(ours, &c); err != nil {
 		t.Fatal(err)
 	}
-	if want := hex.EncodeToString(c.signature[:]); !strings.Contains(theirs.Header.Get("Authorization"),
-		want) {
+	if want := hex.EncodeToString(c.signature[:]); !strings.Contains(theirs.Header.Get("Authorization"), want) {
 		t.Fatalf("we sign %s, they %s", want, theirs.Header.Get("Authorization"))
 	}
 }
@@ -134,8 +132,7 @@ func TestMinioStreamingSigners(t *testing.T) {
 				req.Trailer = trailer
 				fallthrough
 			case SignedChunks:
-				req = signer.StreamingSignV4(req, string(docKey), string(docSecret), "", "us-east-1",
-					int64(size), now,
+				req = signer.StreamingSignV4(req, string(docKey), string(docSecret), "", "us-east-1", int64(size), now,
 					shaHasher{sha256.New()})
 			case UnsignedTrailer:
 				req.Header.Set("X-Amz-Content-Sha256", modeNames[UnsignedTrailer])

@@ -73,8 +73,7 @@ func TestPost(t *testing.T) {
 		t.Fatalf("%+v", v)
 	}
 	for size, want := range map[int64]error{9: ErrPolicyTooSmall, 10: nil, 100: nil, 101: ErrPolicyTooLarge} {
-		if err := v.Policy.CheckSize(size); want == nil && err != nil || want != nil && !errors.Is(err,
-			want) {
+		if err := v.Policy.CheckSize(size); want == nil && err != nil || want != nil && !errors.Is(err, want) {
 			t.Errorf("%d bytes: %v", size, err)
 		}
 	}
@@ -155,8 +154,7 @@ func TestBadPosts(t *testing.T) {
 		err, ErrPolicyViolated) {
 		t.Errorf("another bucket: %v", err)
 	}
-	if _, err := docVerifier().VerifyPost(postForm(postPolicy), "sigv4examplebucket", "user/user2/x",
-		postTime,
+	if _, err := docVerifier().VerifyPost(postForm(postPolicy), "sigv4examplebucket", "user/user2/x", postTime,
 		docLookup); !errors.Is(err, ErrPolicyViolated) {
 		t.Errorf("another key: %v", err)
 	}

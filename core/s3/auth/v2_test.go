@@ -75,8 +75,7 @@ func TestDocumentedV2Examples(t *testing.T) {
 			if err != nil || v.Key != docKey || v.Mechanism != ByHeader || !v.At.Equal(at) {
 				t.Fatalf("%+v, %v", v, err)
 			}
-			if _, err := v2Verifier(SigV2Links).Verify(&c.r, at, docLookup); !errors.Is(err,
-				ErrUnsupportedMechanism) {
+			if _, err := v2Verifier(SigV2Links).Verify(&c.r, at, docLookup); !errors.Is(err, ErrUnsupportedMechanism) {
 				t.Errorf("a header with only links allowed: %v", err)
 			}
 		})
@@ -88,8 +87,7 @@ func TestDocumentedV2Examples(t *testing.T) {
 	if err != nil || v.Mechanism != ByQuery {
 		t.Errorf("%+v, %v", v, err)
 	}
-	if _, err := v2Verifier(SigV2None).Verify(link, v2Time, docLookup); !errors.Is(err,
-		ErrUnsupportedMechanism) {
+	if _, err := v2Verifier(SigV2None).Verify(link, v2Time, docLookup); !errors.Is(err, ErrUnsupportedMechanism) {
 		t.Errorf("none allowed: %v", err)
 	}
 }
@@ -177,8 +175,7 @@ func TestInvalidPresignedURLsV2(t *testing.T) {
 		linkV2("GET", "/b", "prefix=a", "/b"), linkV2("GET", "/b/", "", "/b/"), linkV2("GET", "/", "", "/"),
 		linkV2("GET", "/b%2Fk", "", "/b%2Fk"),
 	} {
-		if _, err := v2Verifier(SigV2All).Verify(r, v2Time, docLookup); !errors.Is(err,
-			ErrUnsignedParameter) {
+		if _, err := v2Verifier(SigV2All).Verify(r, v2Time, docLookup); !errors.Is(err, ErrUnsignedParameter) {
 			t.Errorf("a link to %s: %v", r.Path, err)
 		}
 	}

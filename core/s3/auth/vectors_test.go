@@ -160,8 +160,7 @@ func verifyBody(t *testing.T, r *Request, body io.Reader, now time.Time) ([]byte
 func TestDocumentedChunkedExample(t *testing.T) {
 	r, body := chunkedExample(SignedChunks,
 		"content-encoding;content-length;host;x-amz-content-sha256;x-amz-date;x-amz-decoded-content-length;"+
-			"x-amz-storage-class",
-		"4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9", [3]string{
+			"x-amz-storage-class", "4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9", [3]string{
 			"ad80c730a21e5b8d04586a2213dd63b9a0e99e0e2307b0ade35a65485a288648",
 			"0055627c9e194cb4542bae2aa5492e3c1575bbb81b612b7d234b86a503ef5497",
 			"b6c6ea8a5354eaf15b3cb7646744f4275b71ea724fed81ceb9323e279d449df9",

@@ -349,8 +349,7 @@ func drawRequest(t *rapid.T) *Request {
 	}
 	r.Query = strings.Join(pieces, "&")
 	for i := range rapid.IntRange(0, 4).Draw(t, "headers") {
-		name := rapid.SampledFrom([]string{"X-Amz-Meta-A", "X-Amz-Acl", "Content-Type", "Range"}).Draw(t,
-			"header")
+		name := rapid.SampledFrom([]string{"X-Amz-Meta-A", "X-Amz-Acl", "Content-Type", "Range"}).Draw(t, "header")
 		r.Header[name] = append(r.Header[name], fmt.Sprintf(" v%d \t %s ", i, text.Draw(t, "value")))
 	}
 	return r

@@ -61,8 +61,7 @@ func (b *Bucket) putVerified(ctx context.Context, q request) (stored PutResult, 
 }
 
 // Put uploads an object of size bytes. After ErrUnconfirmed, the object exists but may be corrupted.
-func (b *Bucket) Put(ctx context.Context, key string, h http.Header, body io.Reader, size int64) (PutResult,
-	error) {
+func (b *Bucket) Put(ctx context.Context, key string, h http.Header, body io.Reader, size int64) (PutResult, error) {
 	return b.putVerified(ctx, request{key: key, header: h, body: body, size: size})
 }
 
@@ -79,8 +78,7 @@ func (b *Bucket) HeadFirstPart(ctx context.Context, key, id string) (h http.Head
 	return b.headObject(ctx, key, query)
 }
 
-func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (h http.Header, size int64,
-	err error) {
+func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (h http.Header, size int64, err error) {
 	err = b.doRequest(ctx, request{method: http.MethodHead, key: key, query: query},
 		func(answer *http.Response) error {
 			h, size = answer.Header, answer.ContentLength

@@ -17,8 +17,7 @@ func TestShortDay(t *testing.T) {
 		noncurrent := o.Add(Version{Modified: midnight})
 		current, upload := o.CurrentAction() == Expire, rules.ShouldAbortUpload(day, now, "key", written, written)
 		if current != want || noncurrent != want || upload != want {
-			t.Errorf("at %v: current %v, noncurrent %v, upload %v, want %v", now, current, noncurrent, upload,
-				want)
+			t.Errorf("at %v: current %v, noncurrent %v, upload %v, want %v", now, current, noncurrent, upload, want)
 		}
 	}
 	date := midnight.AddDate(0, 0, 1)

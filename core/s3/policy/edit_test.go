@@ -20,8 +20,7 @@ func TestEdit(t *testing.T) {
 	p := step(Parse("b", `{"Id":"I","Statement":`+theirs+`}`))
 	for range 2 { // the second time changes nothing
 		p = step(p.WithStatements("b", FolderStatement("b", "home/", "GK1", AccessRead),
-			FolderStatement("b", "home/", "GK1",
-				AccessList)))
+			FolderStatement("b", "home/", "GK1", AccessList)))
 		p = step(p.WithStatements("b", FolderStatement("b", "", "", AccessRead)))
 	}
 	judge := func(r Request) Effect {

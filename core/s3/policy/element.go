@@ -66,8 +66,7 @@ func (r *parser) parseConditions(v any) (list []condition) {
 			}
 			if several := c.key.values != nil; at >= 0 && several != (all || any) {
 				r.addProblem("Condition %s: %s or %s is required for multivalued keys, and not allowed for "+
-					"other keys",
-					c.key.name, forAllValuesPrefix, forAnyValuePrefix)
+					"other keys", c.key.name, forAllValuesPrefix, forAnyValuePrefix)
 			}
 			list = append(list, c)
 		}

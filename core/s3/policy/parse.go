@@ -211,8 +211,7 @@ func (r *parser) parseResources(m jsonMember) (patterns []string) {
 		case strings.Contains(name, "${"):
 			r.addProblem("%s: %.80q: variables are not supported", m.name, name)
 		case !matchPattern(of, arnPrefix+r.bucket):
-			r.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects", m.name,
-				name,
+			r.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects", m.name, name,
 				arnPrefix, r.bucket)
 		}
 		patterns = append(patterns, name)

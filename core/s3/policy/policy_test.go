@@ -209,8 +209,7 @@ func TestParseRejectsUnsupportedElements(t *testing.T) {
 		{strings.Repeat(`{"Statement":`, 20), "too deep"},
 	}
 	for _, tt := range tests {
-		if _, err := Parse("b", tt.policy); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(),
-			tt.fault) {
+		if _, err := Parse("b", tt.policy); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), tt.fault) {
 			t.Errorf("%.200s: %v, want %s", tt.policy, err, tt.fault)
 		}
 	}

@@ -63,8 +63,7 @@ func TestEvaluateMatchesReference(t *testing.T) {
 			"arn:aws:s3:::bucket/?*a").Draw(t, "resource"), "arn:aws:s3:::bucket")
 		if rapid.Bool().Draw(t, "conditions") {
 			operator := rapid.SampledFrom([]string{"StringLike", "StringNotLike"}).Draw(t, "operator")
-			s.Condition = map[string]map[string][]string{operator: {"s3:prefix": prefixes.Draw(t,
-				"prefixes")}}
+			s.Condition = map[string]map[string][]string{operator: {"s3:prefix": prefixes.Draw(t, "prefixes")}}
 		}
 		return s
 	})

@@ -49,8 +49,7 @@ func TestTagConditions(t *testing.T) {
 			r.Header["X-Amz-Tagging"] = strings.Fields(tt.sent)
 		}
 		if effect, _ := p.Evaluate(&r); (effect == Allow) != tt.want || reads != tt.reads {
-			t.Errorf("%s of %q, sent %q: effect %d, read %v", tt.condition, tt.existing, tt.sent, effect,
-				reads)
+			t.Errorf("%s of %q, sent %q: effect %d, read %v", tt.condition, tt.existing, tt.sent, effect, reads)
 		}
 		r.Action, reads = "s3:PutObject", false
 		if effect, _ := p.Evaluate(&r); effect != None || reads {

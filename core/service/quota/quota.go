@@ -152,8 +152,7 @@ func bytesFreedByOverwrite(b *bucket.Bucket, k object.Key, old object.Info) int6
 // errOverwritesPending is a retryable refusal: the write will fit once concurrent overwrites have freed their
 // space.
 var errOverwritesPending = fmt.Errorf("%w: the write will fit within the quota once concurrent overwrites have "+
-	"finished",
-	rpc.ErrOverloaded)
+	"finished", rpc.ErrOverloaded)
 
 // tryAdmit implements Admit with usage snapshots no older than maxAge. It checks the net growth against the
 // quotas but reserves the write's full size, since the old object is not freed until the write ends.

@@ -351,8 +351,7 @@ func (c *bucketReplicator) jobError() error {
 		return fmt.Errorf("bucket %q: replication has stopped: see granary bucket replicate %[1]s", c.name)
 	}
 	if n := len(c.failed); n > 0 {
-		return fmt.Errorf("bucket %q: %d keys failed to replicate: see granary bucket replicate %[1]s",
-			c.name, n)
+		return fmt.Errorf("bucket %q: %d keys failed to replicate: see granary bucket replicate %[1]s", c.name, n)
 	}
 	return nil
 }

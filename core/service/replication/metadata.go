@@ -35,8 +35,7 @@ func setLockHeaders(h http.Header, l object.LockState, now time.Time) {
 // syncMetadata updates the tags and lock of a destination object to match the source. h holds the destination
 // object's headers, and changed is set if the source's tags may have changed.
 func (c *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
-	h http.Header,
-	changed bool) error {
+	h http.Header, changed bool) error {
 	key := dest.target.Prefix + string(info.Key)
 	tags, err := tagging.Parse(object.TaggingOf(info.Headers))
 	if err != nil {

@@ -143,8 +143,7 @@ func (s *versionReconciler) findMissingVersions(ctx context.Context) (missing []
 // matchVersion matches one destination version, which is not a delete marker, with its source version, and
 // applies any pending change to it.
 func (s *versionReconciler) matchVersion(ctx context.Context, id string,
-	missing []object.VersionEntry) ([]object.VersionEntry,
-	error) {
+	missing []object.VersionEntry) ([]object.VersionEntry, error) {
 	h, _, err := s.dest.Head(ctx, s.key, id)
 	sourceID := h.Get(headerSourceVersion)
 	if err != nil || sourceID == "" {
@@ -167,8 +166,7 @@ func (s *versionReconciler) matchVersion(ctx context.Context, id string,
 // the next, at source index at. Before the first match, they are the versions to replicate. Delete markers
 // carry no metadata, so they are compared by count: any surplus at the destination was deleted at the source.
 func (s *versionReconciler) reconcileUnmatchedVersions(ctx context.Context, at int,
-	missing []object.VersionEntry) ([]object.VersionEntry,
-	error) {
+	missing []object.VersionEntry) ([]object.VersionEntry, error) {
 	between, extra := s.source.versions[s.last+1:at], len(s.markers)
 	if s.newest < 0 {
 		// These versions are missing at the destination, except for delete markers at the oldest end that it

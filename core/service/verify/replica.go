@@ -67,8 +67,7 @@ type copyResult struct {
 // methodInspect asks a replica to read its copies of rows and blocks and report which are intact.
 var methodInspect = rpc.NewMethod[inspectRequest, inspectResponse]("verify.inspect", rpc.Bulk)
 
-func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectRequest) (*inspectResponse,
-	error) {
+func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectRequest) (*inspectResponse, error) {
 	if len(req.Objects) > roundObjectsMax || len(req.Blocks) > roundBlocksMax {
 		return nil, fmt.Errorf("%d objects and %d blocks, at most %d and %d: %w", len(req.Objects),
 			len(req.Blocks), roundObjectsMax, roundBlocksMax, rpc.ErrMalformed)

@@ -260,8 +260,7 @@ func (s *Store) sendLostMarks(ctx context.Context, at []Hash, rows []replica.Row
 	})
 }
 
-func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRequest) (*markLostResponse,
-	error) {
+func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRequest) (*markLostResponse, error) {
 	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
 	if err != nil {
 		return nil, err

@@ -123,8 +123,7 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 	return nil, nil
 }
 
-func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequest) (*releaseResponse,
-	error) {
+func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequest) (*releaseResponse, error) {
 	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
 	if err != nil {
 		return nil, err

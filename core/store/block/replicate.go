@@ -51,8 +51,7 @@ func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
 }
 
 func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
-	view migration.View) ([]quorum.ReplicaFailure,
-	error) {
+	view migration.View) ([]quorum.ReplicaFailure, error) {
 	targets := s.topology.Nearest(view.Targets())
 	if c.buf != nil {
 		for range targets {
@@ -167,8 +166,7 @@ func (s *Store) notifyPending(c *replicatedWrite, view migration.View, tally *qu
 
 // delayExtraCopy delays by blockTime the copy for a distant replica that the write quorum does not need.
 // Copies sent simultaneously over a shared uplink would all finish as late as the last one.
-func (s *Store) delayExtraCopy(ctx context.Context, view migration.View, targets []rt.NodeID,
-	to rt.NodeID) error {
+func (s *Store) delayExtraCopy(ctx context.Context, view migration.View, targets []rt.NodeID, to rt.NodeID) error {
 	if len(view.Live) > 1 || slices.Index(targets, to) < view.Live[0].Write || !s.isFar(to) {
 		return nil
 	}

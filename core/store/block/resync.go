@@ -118,8 +118,7 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 // resyncStalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
 func resyncStalledError(lost, noSpace, markedLost int64) error {
 	if lost > 0 {
-		return fmt.Errorf("%d blocks are on no reachable replica; granary block lost lists them",
-			lost)
+		return fmt.Errorf("%d blocks are on no reachable replica; granary block lost lists them", lost)
 	}
 	if noSpace > 0 {
 		return fmt.Errorf("%d blocks do not fit within the capacity of the node: see granary usage", noSpace)

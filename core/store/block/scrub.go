@@ -448,8 +448,7 @@ func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) erro
 // not intact.
 //
 // Errors: ErrNotFound; errors of the context and the memory limits.
-func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool,
-	err error) {
+func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool, err error) {
 	stored, err = d.Read(ctx, h, buf.mem[:0])
 	if err == nil {
 		err = s.codecs.verifyStored(ctx, stored, h)

@@ -34,8 +34,7 @@ func TestSpoolRoundTrip(t *testing.T) {
 		s := crowded(env, func() (SpoolFile, error) { file = &memFile{}; return file, nil })
 		rapid.Check(t, func(t *rapid.T) {
 			size := rapid.SampledFrom([]int{0, 1, spoolChunk - 1, spoolChunk, spoolChunk + 1,
-				SizeMax}).Draw(t,
-				"bytes")
+				SizeMax}).Draw(t, "bytes")
 			data := bytes.Repeat([]byte("content "), SizeMax/8)[:size]
 			b, eof, err := s.BufferUpload(ctx, iotest.DataErrReader(bytes.NewReader(data)), SizeMax)
 			if err != nil || !eof && size < SizeMax || !bytes.Equal(b.Data, data) {

@@ -132,8 +132,7 @@ func (r *writeStripeRequest) validate() error {
 		r.Offset >= r.Size || len(r.Data) != min(stripeBytes, r.Size-r.Offset) ||
 		(r.Ref != nil) != (r.Offset == 0) {
 		return fmt.Errorf("invalid stripe at offset %d of a block of %d bytes, with length %d: %w", r.Offset,
-			r.Size, len(r.Data),
-			rpc.ErrMalformed)
+			r.Size, len(r.Data), rpc.ErrMalformed)
 	}
 	return nil
 }

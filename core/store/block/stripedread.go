@@ -163,8 +163,7 @@ func (s *Store) receiveStripes(ctx context.Context, h Hash, from rt.NodeID, maxL
 		if resp.Size != size || size > min(maxLen, cap(dst)) ||
 			len(resp.Data) != max(min(stripeBytes, size-off), 0) {
 			return false, fmt.Errorf("block %v: invalid stripe at offset %d of %d bytes, with length %d: %w", h,
-				off, resp.Size,
-				len(resp.Data), ErrCorrupt)
+				off, resp.Size, len(resp.Data), ErrCorrupt)
 		}
 		copy(dst[off:cap(dst)], resp.Data)
 		arrived.Add(int64(len(resp.Data)))

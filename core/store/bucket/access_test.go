@@ -33,8 +33,7 @@ func TestPolicy(t *testing.T) {
 	block := func(block *policy.PublicAccessBlock) {
 		t.Helper()
 		err := w.on(1, func(ctx context.Context, s *bucket.Store) error {
-			return s.SetPublicAccessBlock(ctx, b,
-				block)
+			return s.SetPublicAccessBlock(ctx, b, block)
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -72,8 +72,7 @@ func (n *NotificationConfig) normalize() error {
 	}
 	if len(n.Events) > len(events) || len(n.Prefix) > keyMax || len(n.Suffix) > keyMax {
 		return fmt.Errorf("%w: at most %d events are allowed, and a prefix or suffix of at most %d bytes",
-			ErrInvalidNotification,
-			len(events), keyMax)
+			ErrInvalidNotification, len(events), keyMax)
 	}
 	for _, pattern := range n.Events {
 		if !slices.ContainsFunc(events, func(event string) bool { return matchesEvent(pattern, event) }) {

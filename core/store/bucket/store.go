@@ -152,8 +152,7 @@ func (d *rowCache[T]) readLocal(s *Store, t *replica.Table[T], sort string) (v T
 type timestampedRow interface{ maxStamp() hlc.Stamp }
 
 // readQuorum reads a row of a global table from a quorum of the voters.
-func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
-	err error) {
+func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T, err error) {
 	f, err := s.tables.FetchGlobal(ctx, fetch, []byte(sort), fmt.Sprintf("%s %q", fetch, sort))
 	if err != nil {
 		return v, err
@@ -268,8 +267,7 @@ func (s *Store) Create(ctx context.Context, name string, owner KeyID) (Bucket, e
 		return Bucket{}, err
 	}
 	if name == MailDirectory && owner != MailKey {
-		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for the mail server", name,
-			ErrInvalidName)
+		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for the mail server", name, ErrInvalidName)
 	}
 	id := s.env.Secret(len(BucketID{}))
 	n, err := s.changeNameRecord(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
@@ -325,8 +323,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 		case !now.Incarnation.Live || !bytes.Equal(now.Incarnation.ID, b.ID[:]):
 			return now.Incarnation, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 		case !now.Locked || now.WriteLock != count:
-			return now.Incarnation, fmt.Errorf("bucket %q: %w: %w", b.Name, quorum.ErrUnavailable,
-				errLockChanged)
+			return now.Incarnation, fmt.Errorf("bucket %q: %w: %w", b.Name, quorum.ErrUnavailable, errLockChanged)
 		}
 		return bucketIncarnation{}, nil
 	})
@@ -348,8 +345,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
 	if err := s.unlockWrites(ctx, b.Name, b.ID, count); err != nil {
 		s.env.Warn("failed to unlock a bucket after a failed deletion; it will refuse writes for a few minutes",
-			"bucket", b.Name,
-			"err", err)
+			"bucket", b.Name, "err", err)
 	}
 }
 

@@ -244,15 +244,13 @@ func TestCatchUp(t *testing.T) {
 	}
 	w.run(30 * time.Second)
 	var have, want []bucket.Key
-	if err := w.on(2, func(context.Context,
-		*bucket.Store) error {
+	if err := w.on(2, func(context.Context, *bucket.Store) error {
 		have = known(2)
 		return nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.on(0, func(context.Context,
-		*bucket.Store) error {
+	if err := w.on(0, func(context.Context, *bucket.Store) error {
 		want = known(0)
 		return nil
 	}); err != nil {

@@ -160,8 +160,7 @@ func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return n.WriteLock, s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name),
-		[]replica.Row{row})
+	return n.WriteLock, s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name), []replica.Row{row})
 }
 
 // unlockWrites releases a bucket's write lock if the lock still has the version count.

@@ -241,8 +241,7 @@ func checkToken(token, item crdt.Context, latest uint64) error {
 			}
 		}
 		if d.Time > max(latest, item.TimeOf(d.Node)) {
-			return invalidf("causality token: it names a time more than %v ahead; check the nodes' clocks",
-				hlc.SkewMax)
+			return invalidf("causality token: it names a time more than %v ahead; check the nodes' clocks", hlc.SkewMax)
 		}
 	}
 	return nil

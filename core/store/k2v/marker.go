@@ -48,8 +48,7 @@ func seenItemOf(sk string, seen crdt.Context) seenItem { return seenItem{sk, see
 
 func (m pollMarker) findItem(sk string) (int, bool) {
 	return slices.BinarySearchFunc(m.Items, sk, func(t seenItem, sk string) int {
-		return cmp.Compare(t.SK,
-			sk)
+		return cmp.Compare(t.SK, sk)
 	})
 }
 
@@ -146,8 +145,7 @@ func parsePollMarker(text string) (pollMarker, error) {
 func (m pollMarker) isCanonical() bool {
 	sorted := func(c crdt.Context) bool {
 		return len(c) <= markedNodesMax && slices.IsSortedFunc(c, func(a, b crdt.Dot) int {
-			return cmp.Or(cmp.Compare(a.Node, b.Node),
-				-1)
+			return cmp.Or(cmp.Compare(a.Node, b.Node), -1)
 		})
 	}
 	for i, t := range m.Items {

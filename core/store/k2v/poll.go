@@ -29,8 +29,7 @@ const pollGrace = 50 * time.Millisecond
 // Errors: ErrNoChanges on timeout; ErrNoSuchItem if the item was deleted and its tombstone has been purged;
 // ErrTooManyPolls; ErrInvalid; *quorum.Error if the last read missed its quorum.
 // Cost: two round trips initially, and one after each change that reaches a replica.
-func (s *Store) PollItem(ctx context.Context, k Key, seen crdt.Context, limit time.Duration) (item Item,
-	err error) {
+func (s *Store) PollItem(ctx context.Context, k Key, seen crdt.Context, limit time.Duration) (item Item, err error) {
 	if err := errors.Join(CheckKey("partition key", k.PK), CheckKey("sort key", k.SK)); err != nil {
 		return item, err
 	}
@@ -205,8 +204,7 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r K
 // fetchChanges asks the replicas for the items that have changed since a marker, and returns them with the
 // next marker.
 func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollMarker) (items []Item,
-	next pollMarker, more bool,
-	err error) {
+	next pollMarker, more bool, err error) {
 	view, err := s.topology.View(layout.PrefixOf(pk))
 	if err != nil {
 		return nil, m, false, err

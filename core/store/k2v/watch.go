@@ -280,8 +280,7 @@ func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partition
 		return err
 	}
 	now := s.env.Now()
-	err = callReadQuorum(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse,
-		error) {
+	err = callReadQuorum(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse, error) {
 		return methodWatch.Call(ctx, s.endpoint, to, &watchRequest{PK: pk})
 	}, func(rt.NodeID, *watchResponse) error { return nil })
 	if err == nil {

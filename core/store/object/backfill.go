@@ -32,8 +32,7 @@ func (s *Store) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.C
 //
 // Errors: *quorum.Error. Cost: 3 round trips.
 func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
-	cursor Change) (n int64,
-	more bool, err error) {
+	cursor Change) (n int64, more bool, err error) {
 	page, err := s.ListVersions(ctx, b, VersionsQuery{KeyMarker: string(cursor.Key), Max: PageMax})
 	if err != nil {
 		return 0, false, err

@@ -279,8 +279,7 @@ func (s *Store) AckChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 // Without this mark, the retracted change simply disappears from the feed.
 //
 // Errors: *quorum.Error. Cost: 1 round trip, or none if no change is provisional.
-func (s *Store) MarkPublished(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
-	page []Change) error {
+func (s *Store) MarkPublished(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, page []Change) error {
 	page = slices.DeleteFunc(slices.Clone(page), func(c Change) bool { return !c.Provisional })
 	return s.markChanges(ctx, b, c, page, func(c Change, now hlc.Stamp) changeRow {
 		c.row.Published = now // write the whole row: it stays in the feed, and a replica may have missed it

@@ -223,8 +223,7 @@ func (n *testNode) wants(k Key, data []byte) {
 	n.must(func(ctx context.Context, s *Store) error {
 		got, err := get(ctx, s, k)
 		if err == nil && !bytes.Equal(got, data) {
-			err = fmt.Errorf("object %s at %s: %d bytes that differ from the %d stored", quoteKey(k), n.Name,
-				len(got),
+			err = fmt.Errorf("object %s at %s: %d bytes that differ from the %d stored", quoteKey(k), n.Name, len(got),
 				len(data))
 		}
 		return err

@@ -169,13 +169,11 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos 
 		a, ok := findAttempt(attempts, ref)
 		if !ok {
 			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: the part was not uploaded or its content "+
-				"differs",
-				ref.Number, ref.ETag, ErrInvalidPart)
+				"differs", ref.Number, ref.ETag, ErrInvalidPart)
 		}
 		if a.Size < PartSizeMin && i < len(o.Parts)-1 {
 			return v, nil, fmt.Errorf("part %d has %d bytes: %w: every part except the last needs at least %d",
-				ref.Number,
-				a.Size, ErrPartTooSmall, PartSizeMin)
+				ref.Number, a.Size, ErrPartTooSmall, PartSizeMin)
 		}
 		p := objectPart{Number: a.Number, Owner: a.owner, Size: a.Size}
 		if v.BlockSize == 0 {

@@ -23,8 +23,7 @@ func TestOverflowedReading(t *testing.T) {
 		})
 		c.refused("deletion before the date", b.deletes(k, names[k], true))
 	}
-	c.allowed("extension", b.retains("extended", names["extended"], b.in(bucket.Compliance, 2*time.Minute),
-		false))
+	c.allowed("extension", b.retains("extended", names["extended"], b.in(bucket.Compliance, 2*time.Minute), false))
 	c.Run(90 * time.Second)
 	c.allowed("deletion after the date", b.deletes("unchanged", names["unchanged"], false))
 	for _, n := range c.nodes {

@@ -164,8 +164,7 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	}
 	end := cmp.Or(src.End, o.version.Size)
 	if src.Start < 0 || src.Start > end || end > o.version.Size {
-		return PartInfo{}, fmt.Errorf("bytes %d to %d of %d: %w", src.Start, end, o.version.Size,
-			ErrInvalidRange)
+		return PartInfo{}, fmt.Errorf("bytes %d to %d of %d: %w", src.Start, end, o.version.Size, ErrInvalidRange)
 	}
 	r, err := o.Open(ctx, src.Start, end-src.Start)
 	if err != nil {

@@ -134,8 +134,7 @@ func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err
 		last := 0
 		for _, p := range v.Parts {
 			if p.Number <= last {
-				return fmt.Errorf("object %s: part %d after part %d: %w", quoteKey(k), p.Number, last,
-					block.ErrCorrupt)
+				return fmt.Errorf("object %s: part %d after part %d: %w", quoteKey(k), p.Number, last, block.ErrCorrupt)
 			}
 			last = p.Number
 		}

@@ -125,8 +125,7 @@ func (s *Store) pruneContent(f *table.FetchResult, rowTable *replica.Table[objec
 	})
 }
 
-func appendRow[T any](rows []replica.Row, t *replica.Table[T], r *replica.Reader, sort []byte) ([]replica.Row,
-	error) {
+func appendRow[T any](rows []replica.Row, t *replica.Table[T], r *replica.Reader, sort []byte) ([]replica.Row, error) {
 	row, ok, err := t.GetRow(r, sort)
 	if ok {
 		rows = append(rows, row)
@@ -256,8 +255,7 @@ func (s *Store) Get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 }
 
 // get implements Get. It prefetches the first block only if eager is set.
-func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions, eager bool) (*Object,
-	error) {
+func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions, eager bool) (*Object, error) {
 	o := &Object{s: s, bucket: b, key: k, ssec: opts.SSEC}
 	o.ctx, o.cancel = s.env.WithCancel(ctx)
 	if eager && opts.Version == "" {
@@ -312,8 +310,7 @@ func (m *DeleteMarkerError) Unwrap() error {
 // readExistingVersion reads an object row, or the row of the version called name, at a quorum, and fails unless it
 // holds an existing object. The caller must close the fetch result.
 func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Key, name string,
-	args fetchObjectArgs) (version,
-	*table.FetchResult, error) {
+	args fetchObjectArgs) (version, *table.FetchResult, error) {
 	v, f, err := s.readRowState(ctx, b, k, name, args)
 	if err == nil && v.State == 0 && isConditionalVersionID(name) {
 		f.Close()

@@ -96,8 +96,7 @@ func (h *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks in
 	}
 	if len(hashes) < blocks {
 		h.addOrphan("owner %x of key %s has %d blocks, but only %d are listed on this node", owner, quoteKey(key),
-			blocks,
-			len(hashes))
+			blocks, len(hashes))
 	}
 	h.Needs[owner] = hashes
 }

@@ -68,8 +68,7 @@ func (l LockState) checkDelete(now clockReading, bypass bool) error {
 	case l.LegalHold:
 		return fmt.Errorf("%w: it is on legal hold", ErrLocked)
 	case l.isRetained(now) && !(bypass && l.Mode == bucket.Governance):
-		return fmt.Errorf("%w: it is retained until %s (%v)", ErrLocked, l.RetainUntil().Format(time.RFC3339),
-			l.Mode)
+		return fmt.Errorf("%w: it is retained until %s (%v)", ErrLocked, l.RetainUntil().Format(time.RFC3339), l.Mode)
 	}
 	return nil
 }
@@ -169,8 +168,7 @@ func (s *Store) SetLegalHold(ctx context.Context, b bucket.BucketID, k Key, name
 
 // changeLock applies change to the lock of a version and sets LockChanged. Errors and cost are as for
 // amendMetadata.
-func (s *Store) changeLock(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version)) error {
+func (s *Store) changeLock(ctx context.Context, b bucket.BucketID, k Key, name string, change func(*version)) error {
 	return s.amendMetadata(ctx, b, k, name, true, func(v *version) {
 		change(v)
 		v.LockChanged = true

@@ -160,8 +160,7 @@ func (s *Store) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *findOrp
 	error) {
 	if len(req.Owners) > findOrphansOwnersMax {
 		return nil, fmt.Errorf("look-up request has %d owners, at most %d are allowed: %w", len(req.Owners),
-			findOrphansOwnersMax,
-			replica.ErrMalformedRow)
+			findOrphansOwnersMax, replica.ErrMalformedRow)
 	}
 	resp := &findOrphansResponse{Orphaned: make([]bool, len(req.Owners))}
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {

@@ -287,8 +287,7 @@ func TestAbort(t *testing.T) {
 					err := u.complete(ctx, s, refs...)
 				return err
 			}),
-			"abort": n.do(func(ctx context.Context,
-				s *Store) error {
+			"abort": n.do(func(ctx context.Context, s *Store) error {
 				return s.AbortUpload(ctx, testBucket, u.k, u.id)
 			}),
 			"list": n.do(func(ctx context.Context, s *Store) error {
@@ -408,8 +407,7 @@ func TestListUploads(t *testing.T) {
 			c.nodes[1].must(func(ctx context.Context, s *Store) error {
 				got, err := listUploads(ctx, s, q.prefix, q.delimiter, max)
 				if err == nil && strings.Join(got, " ") != q.want {
-					err = fmt.Errorf("prefix %q, delimiter %q, pages of %d: %q, want %q", q.prefix,
-						q.delimiter, max,
+					err = fmt.Errorf("prefix %q, delimiter %q, pages of %d: %q, want %q", q.prefix, q.delimiter, max,
 						strings.Join(got, " "), q.want)
 				}
 				return err

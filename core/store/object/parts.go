@@ -68,8 +68,7 @@ func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error)
 
 // readListedParts reads an upload's row and the attempts for the parts in refs, ordered by part number.
 func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
-	refs []PartRef) (up uploadRow,
-	all []partAttempt, err error) {
+	refs []PartRef) (up uploadRow, all []partAttempt, err error) {
 	var firsts []int
 	for _, ref := range refs {
 		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+partsPerFetch {
@@ -100,8 +99,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 
 // fetchAttempts reads, at a quorum, an upload's row and the attempts for partsPerFetch part numbers starting
 // at first.
-func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
-	first int) (up uploadRow,
+func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, first int) (up uploadRow,
 	all []partAttempt, err error) {
 	args, err := codec.Marshal(fetchPartsArgs{Sort: uploadSortKey(k, id), First: first,
 		Last: min(first+partsPerFetch-1, PartMax)})

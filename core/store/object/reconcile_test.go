@@ -119,8 +119,7 @@ func TestJobFinishesChange(t *testing.T) {
 		b.must(func(ctx context.Context, s *Store) error {
 			u, err := s.Usage(ctx, testBucket)
 			if gone := ofObject && change.name == "deletion"; u.Objects != 1 || (u.Versions == 1) != gone {
-				t.Errorf("%s cut after %v: visible in the object: %v, usage %+v", change.name, delay,
-					ofObject, u)
+				t.Errorf("%s cut after %v: visible in the object: %v, usage %+v", change.name, delay, ofObject, u)
 			}
 			return err
 		})

@@ -461,8 +461,7 @@ func (r *Tables) forEachContentRow(reader *replica.Reader, key []byte, v version
 // findContentParent returns the object, version or part attempt row that references a content row; needed is
 // false if there is none.
 func (r *Tables) findContentParent(reader *replica.Reader, part replica.Address) (id replica.TableID, sort []byte,
-	needed bool,
-	err error) {
+	needed bool, err error) {
 	owner, ok := ownerOfSortKey(part.Sort)
 	if !ok {
 		return 0, nil, false, nil

@@ -104,9 +104,8 @@ func TestRefusedBody(t *testing.T) {
 	for name, body := range map[string]Body{
 		"inline sums": &testBody{Reader: bytes.NewReader(content(1, 10)), fail: broken},
 		"block sums":  &testBody{Reader: bytes.NewReader(content(1, 100*kib)), fail: broken},
-		"body": &testBody{Reader: io.MultiReader(bytes.NewReader(content(1, 50*kib)),
-			failingReader{broken})},
-		"first read": &testBody{Reader: failingReader{broken}},
+		"body":        &testBody{Reader: io.MultiReader(bytes.NewReader(content(1, 50*kib)), failingReader{broken})},
+		"first read":  &testBody{Reader: failingReader{broken}},
 	} {
 		err := n.do(func(ctx context.Context, s *Store) error {
 			_, err := s.Put(ctx, plainBucket, Key(name), nil, -1, body, WriteOptions{})

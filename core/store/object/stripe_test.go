@@ -41,8 +41,7 @@ func TestRemoteBlocksAreStriped(t *testing.T) {
 			return err
 		})
 		if sent := c.Sched.Counter("block_pieces_total") - before; sent < 2*79*2 {
-			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 2 blocks or more", seed,
-				sent)
+			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 2 blocks or more", seed, sent)
 		}
 		c.quiet()
 		c.nodes[0].crash()

@@ -75,8 +75,7 @@ func ConsistencyOf(ctx context.Context) Consistency {
 // write, and its coordinator cannot retry it with a higher timestamp.
 // Source: DESIGN.md, "Monotonic reads"; the write-back phase of ABD (Attiya, Bar-Noy and Dolev).
 func (t *Tables) makeReadMonotonic(ctx context.Context, f *FetchResult, again func() (*FetchResult,
-	error)) (*FetchResult,
-	error) {
+	error)) (*FetchResult, error) {
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for {

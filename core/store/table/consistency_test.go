@@ -119,8 +119,7 @@ func TestMonotonicRead(t *testing.T) {
 			return id, trips
 		}
 		if id, trips := read(a); id != 1 || trips != tc.trips {
-			t.Errorf("%v %v: saw %d after %d round trips, want 1 after %d", tc.level, tc.mutant, id, trips,
-				tc.trips)
+			t.Errorf("%v %v: saw %d after %d round trips, want 1 after %d", tc.level, tc.mutant, id, trips, tc.trips)
 		}
 		if err := c.Model.Isolate("a"); err != nil { // before repair gets anywhere at the default level
 			t.Fatal(err)

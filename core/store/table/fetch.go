@@ -184,8 +184,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 }
 
 // FetchGlobal is like Fetch, but reads global tables from a read quorum of their voters.
-func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*FetchResult,
-	error) {
+func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*FetchResult, error) {
 	req := fetchRequest{Name: name, PK: replica.GlobalPK(), Args: args}
 	return t.fetch(ctx, t.topology.GlobalView, false, req, subject)
 }

@@ -124,8 +124,7 @@ func (t *Tables) handleRanges(_ context.Context, _ rt.NodeID, req *rangesRequest
 
 // readLocalRange returns the leading rows of a range that fit into the byte budget, and deducts their size from
 // it. The first range of a request returns at least one row, if it has any.
-func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangeRows,
-	err error) {
+func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangeRows, err error) {
 	s, err := t.Registry().Schema(req.Table)
 	if err != nil {
 		return part, err
@@ -326,8 +325,7 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	tally := quorum.NewReadTally(set)
 	for reply := range round.Gather(ctx, hedgeDelay, tally) {
 		if reply.Err == nil && (len(reply.Value.Parts) == 0 || len(reply.Value.Parts) > len(a.index)) {
-			reply.Err = fmt.Errorf("%d parts of %d ranges: %w", len(reply.Value.Parts), len(a.index),
-				rpc.ErrMalformed)
+			reply.Err = fmt.Errorf("%d parts of %d ranges: %w", len(reply.Value.Parts), len(a.index), rpc.ErrMalformed)
 		}
 		if reply.Err == nil {
 			replies = append(replies, reply)

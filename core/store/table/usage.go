@@ -38,8 +38,7 @@ const spansMax = 8
 
 func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) (*usageResponse, error) {
 	if len(req.Spans) > spansMax {
-		return nil, fmt.Errorf("usage of %d spans, at most %d: %w", len(req.Spans), spansMax,
-			rpc.ErrMalformed)
+		return nil, fmt.Errorf("usage of %d spans, at most %d: %w", len(req.Spans), spansMax, rpc.ErrMalformed)
 	}
 	resp := &usageResponse{}
 	err := t.store.View(func(r kv.Reader) error {

@@ -165,8 +165,7 @@ func (t *Tables) Write(ctx context.Context, w Write) []WriteResult {
 
 // runDetached runs write in a background task of the node, so that it continues until ctx's deadline even if
 // ctx is cancelled. On error, sent reports whether the write may have started.
-func runDetached[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool,
-	err error) {
+func runDetached[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool, err error) {
 	limit, err := replica.WriteTimeout, ctx.Err()
 	if d, ok := t.env.Remaining(ctx); ok {
 		limit = min(limit, d)
@@ -303,8 +302,7 @@ type writeAttempt struct {
 // runWriteAttempt broadcasts a write attempt and fills in the results of the finished items. It returns the items
 // that must be retried, and the timestamp that the retry must exceed.
 func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []int,
-	results []WriteResult) (retry []int,
-	floor hlc.Stamp) {
+	results []WriteResult) (retry []int, floor hlc.Stamp) {
 	tallies := t.broadcastWrite(ctx, &a, pending)
 	for n, i := range pending {
 		switch verdict := tallies[n].Verdict(true); {

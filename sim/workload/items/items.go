@@ -260,8 +260,7 @@ func (r *runner) pollRangeUntilDone(pk int) {
 	for n, over := pk, false; !over; n++ {
 		last := r.finishedAt > 0
 		news, err := r.clientFor(n).PollRange(r.Env.Background(), client.Search{PK: fmt.Sprint("pk", pk)},
-			marker,
-			pollTimeout/2)
+			marker, pollTimeout/2)
 		switch {
 		case errors.Is(err, client.ErrMarkerExpired):
 			marker = "" // the next poll returns all items again

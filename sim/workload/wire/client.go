@@ -78,8 +78,7 @@ func (e *Error) Unwrap() error { return e.Err }
 // covers reading the response body.
 //
 // Errors: an *Error that wraps ErrReset, context.DeadlineExceeded or the error of req.Body.
-func (c *Client) Do(server *sched.Env, h http.Handler, req Request, timeout time.Duration) (*Response,
-	error) {
+func (c *Client) Do(server *sched.Env, h http.Handler, req Request, timeout time.Duration) (*Response, error) {
 	x := c.newExchange(server, req, timeout)
 	c.Sched.After(c.Link.Delay, func() {
 		server.Go("http", func() { x.runHandler(h) })

@@ -107,8 +107,7 @@ func TestHandlerBugsPanic(t *testing.T) {
 		}, "after ServeHTTP had returned"},
 		{"body after return", func(w *world, _ http.ResponseWriter, r *http.Request) {
 			w.server.Go("late", func() {
-				w.server.Sleep(rt.Forever,
-					time.Second)
+				w.server.Sleep(rt.Forever, time.Second)
 				r.Body.Read(make([]byte, 1))
 			})
 		}, "after ServeHTTP had returned"},
@@ -329,8 +328,7 @@ func TestAbandonedBody(t *testing.T) {
 		})
 		req := put("")
 		giveUp := errors.New("gave up")
-		req.Body = io.MultiReader(bytes.NewReader(make([]byte, 50_000)), readerFunc(func([]byte) (int,
-			error) {
+		req.Body = io.MultiReader(bytes.NewReader(make([]byte, 50_000)), readerFunc(func([]byte) (int, error) {
 			return 0, giveUp
 		}))
 		req.Length = 100_000

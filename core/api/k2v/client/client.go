@@ -91,8 +91,7 @@ type Response struct {
 
 // DoRaw signs and sends an arbitrary request. target is the escaped path and query. An HTTP error status is
 // returned as a Response, not as an error.
-func (c *Client) DoRaw(ctx context.Context, method, target string, header http.Header, body []byte) (Response,
-	error) {
+func (c *Client) DoRaw(ctx context.Context, method, target string, header http.Header, body []byte) (Response, error) {
 	u, err := url.Parse(strings.TrimSuffix(c.Endpoint, "/") + target)
 	if err != nil {
 		return Response{}, fmt.Errorf("k2v: endpoint %q: %w", c.Endpoint, err)
@@ -127,8 +126,7 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 
 // doRequest sends a request and converts error responses to errors. pk is empty for a request on the whole
 // bucket.
-func (c *Client) doRequest(ctx context.Context, method, pk string, query url.Values, header http.Header,
-	body []byte) (
+func (c *Client) doRequest(ctx context.Context, method, pk string, query url.Values, header http.Header, body []byte) (
 	Response, error) {
 	target := "/" + auth.EscapePath(c.Bucket)
 	if pk != "" {

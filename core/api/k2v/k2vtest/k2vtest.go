@@ -190,8 +190,7 @@ func (s *suiteRunner) runDirective(line string) bool {
 }
 
 // sendFunc sends a raw K2V request.
-type sendFunc func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Response,
-	error)
+type sendFunc func(ctx context.Context, method, target string, header http.Header, body []byte) (client.Response, error)
 
 // senderFor returns the sender that a request line selects, and the rest of the line.
 func (s *suiteRunner) senderFor(line string) (sendFunc, string) {

@@ -123,8 +123,7 @@ func (a *Array) notFoundError() error {
 	defer a.lock.Unlock()
 	for i, err := range a.failed {
 		if err != nil {
-			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound,
-				a.names[i], err)
+			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound, a.names[i], err)
 		}
 	}
 	return block.ErrNotFound

@@ -165,8 +165,7 @@ func testFailedSync(t *testing.T, m DiskHarness) {
 		if m.Crash != nil {
 			m.Crash(0, func(context.Context, rt.Env, block.Disk) {})
 		}
-		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env,
-			d block.Disk) error {
+		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			return l.checkRecovered(ctx, d)
 		})
 	}

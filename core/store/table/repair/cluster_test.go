@@ -67,8 +67,7 @@ func newCluster(t *testing.T, seed uint64) *cluster {
 	t.Helper()
 	const roundTrip = 100 * time.Millisecond
 	c := &cluster{Cluster: testcluster.New(t, testcluster.FlatTopology(3, roundTrip), roundTrip,
-		testcluster.SchedOptions(seed),
-		simnet.DefaultOptions())}
+		testcluster.SchedOptions(seed), simnet.DefaultOptions())}
 	for _, h := range c.Hosts {
 		c.nodes = append(c.nodes, bootNode(h))
 	}

@@ -53,8 +53,7 @@ type compareResponse struct {
 var methodCompare = rpc.NewMethod[compareRequest, compareResponse]("table.compare", rpc.Bulk)
 
 // handleCompare answers all range queries of a request from one snapshot.
-func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareRequest) (*compareResponse,
-	error) {
+func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareRequest) (*compareResponse, error) {
 	if len(req.Queries) > queriesMax {
 		return nil, fmt.Errorf("comparison of %d ranges, at most %d: %w", len(req.Queries), queriesMax,
 			replica.ErrMalformedRow)

@@ -105,8 +105,7 @@ func (x *syncSession) compareNextRanges(ctx context.Context) error {
 		return err
 	}
 	if len(resp.Answers) != len(asks) {
-		return fmt.Errorf("%d answers to %d ranges: %w", len(resp.Answers), len(asks),
-			replica.ErrMalformedRow)
+		return fmt.Errorf("%d answers to %d ranges: %w", len(resp.Answers), len(asks), replica.ErrMalformedRow)
 	}
 	size := 0
 	for i, ask := range asks {

@@ -35,8 +35,7 @@ type gcStateResponse struct {
 // methodGCState fetches the closed timestamps and GC watermarks of the replica that a new replica is copying.
 var methodGCState = rpc.NewMethod[gcStateRequest, gcStateResponse]("table.gc_state", rpc.Meta)
 
-func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateRequest) (*gcStateResponse,
-	error) {
+func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateRequest) (*gcStateResponse, error) {
 	resp := &gcStateResponse{}
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {

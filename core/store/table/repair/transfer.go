@@ -164,8 +164,7 @@ func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerReques
 	defer cancel()
 	got, err := methodOffer.Call(ctx, r.endpoint, to, req)
 	if err == nil && (got.Whole < 0 || got.Whole > len(req.Keys) || got.Whole == 0 && got.Next <= req.Skip) {
-		err = fmt.Errorf("%d rows of %d, part %d: %w", got.Whole, len(req.Keys), got.Next,
-			replica.ErrMalformedRow)
+		err = fmt.Errorf("%d rows of %d, part %d: %w", got.Whole, len(req.Keys), got.Next, replica.ErrMalformedRow)
 	}
 	return got, err
 }
@@ -185,8 +184,7 @@ func (r *Repairer) OfferRows(ctx context.Context, to, from rt.NodeID, keys [][]b
 }
 
 // handleOffer pulls the offered rows from the replica that holds them.
-func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRequest) (*offerResponse,
-	error) {
+func (r *Repairer) handleOffer(ctx context.Context, from rt.NodeID, req *offerRequest) (*offerResponse, error) {
 	if len(req.Keys) == 0 {
 		return nil, fmt.Errorf("no rows offered: %w", replica.ErrMalformedRow)
 	}

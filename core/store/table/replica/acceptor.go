@@ -321,8 +321,7 @@ type PaxosReply struct {
 //
 // Errors: *Refusal; migration.ErrOldLayout; ErrFull; hlc.ErrAhead; kv store errors.
 func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMax hlc.Stamp,
-	read func(*Reader) error) (p PaxosReply,
-	err error) {
+	read func(*Reader) error) (p PaxosReply, err error) {
 	schema, err := s.registry.Schema(q.Row.Table)
 	if err != nil {
 		return p, err

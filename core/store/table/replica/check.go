@@ -78,8 +78,7 @@ func (t *Table[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	}
 	for _, vote := range rec.Votes {
 		if t.def.Head != nil && vote.Compare(t.def.Head(v)) >= 0 {
-			faults = append(faults, fmt.Errorf("remembered vote for %v is not older than the row",
-				vote.Stamp))
+			faults = append(faults, fmt.Errorf("remembered vote for %v is not older than the row", vote.Stamp))
 		}
 	}
 	if t.def.Parts != nil && !rec.Incomplete {

@@ -114,8 +114,7 @@ func checkGCStateRecord(key, value []byte) (known bool, err error) {
 		err = fmt.Errorf("GC state of prefix %04x is stored under %x", s.Prefix, prefix)
 	case s.Purged > s.Watermark || s.Watermark > s.Closed:
 		err = fmt.Errorf("GC state out of order: purge mark %v, GC watermark %v, closed timestamp %v", s.Purged,
-			s.Watermark,
-			s.Closed)
+			s.Watermark, s.Closed)
 	}
 	return true, err
 }

@@ -71,8 +71,7 @@ func TestOutcomeAcrossPurgeMarks(t *testing.T) {
 		{"decided with a stamp below the mark", slowClock, after(slowClock, 20), false, false},
 	} {
 		if happened, known := tc.now.ProposalOutcome(tc.proposed); happened != tc.happened || known != tc.known {
-			t.Errorf("%s: happened %v, known %v; want %v, %v", tc.name, happened, known, tc.happened,
-				tc.known)
+			t.Errorf("%s: happened %v, known %v; want %v, %v", tc.name, happened, known, tc.happened, tc.known)
 		}
 	}
 }

@@ -135,8 +135,7 @@ func (tx *Tx) applyItem(rows []Row) (quorum.WriteAnswer, error) {
 
 func (tx *Tx) applyRow(s Schema, row Row, answer *quorum.WriteAnswer) error {
 	if _, name, n := s.Describe(); len(tx.pk) != n {
-		return fmt.Errorf("table %s: partition key of %d bytes, want %d: %w", name, len(tx.pk), n,
-			ErrMalformedRow)
+		return fmt.Errorf("table %s: partition key of %d bytes, want %d: %w", name, len(tx.pk), n, ErrMalformedRow)
 	}
 	b, err := s.applyRow(tx, Address{tx.pk, row.Sort}, row.Value)
 	if err != nil {
@@ -218,8 +217,7 @@ func (t *Table[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) error {
 	if t.def.Head != nil {
 		if s := t.def.Head(incoming).Stamp; s > tx.stampMax {
 			return fmt.Errorf("table %s: timestamp %v exceeds the local limit %v: %w; check the clocks of both "+
-				"nodes",
-				t.def.Name, s,
+				"nodes", t.def.Name, s,
 				tx.stampMax, hlc.ErrAhead)
 		}
 	}
@@ -236,8 +234,7 @@ var errMissingParts = errors.New("row is missing its parts")
 // stores the result, updates the Merkle tree and the tombstone index, and runs the OnMerge hook. in is the
 // encoding of above.
 func (t *Table[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, incoming, above T,
-	in []byte) (quorum.WriteAnswer,
-	error) {
+	in []byte) (quorum.WriteAnswer, error) {
 	key := tx.KeyOf(t.def.ID, at.Sort)
 	var was merkle.Digest
 	var entry []byte
