@@ -124,14 +124,14 @@ func (t *causalityTokenFlag) Decode(ctx *kong.DecodeContext) error {
 
 // k2vConditionFlags holds the flags that make a K2V write conditional.
 type k2vConditionFlags struct {
-	IfToken  causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
+	IfToken  causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require this token to cover all values."`
 	IfAbsent bool               `xor:"seen" help:"Require that the item has no value."`
 }
 
 type k2vInsertCmd struct {
 	k2vItemArgs
 	k2vConditionFlags
-	Value string             `arg:"" optional:"" help:"Value to write. If omitted or -, it is read from standard input."`
+	Value string             `arg:"" optional:"" help:"Value to write; if omitted or -, standard input."`
 	Token causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to replace."`
 }
 
@@ -149,8 +149,8 @@ func (c k2vInsertCmd) Run(a *app) error {
 
 type k2vDeleteCmd struct {
 	k2vItemArgs
-	IfToken causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require that this token covers all current values."`
-	Token   causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Causality token of the values to delete (default: all)."`
+	IfToken causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Require this token to cover all values."`
+	Token   causalityTokenFlag `xor:"seen" placeholder:"TOKEN" help:"Token of the values to delete (default: all)."`
 }
 
 // Run deletes a K2V item. Without a token, it reads the item first in order to delete all current values.
