@@ -67,11 +67,15 @@ func (r *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
 
 // CheckObjectWritable is like CheckWritable, but for a new object version. It also refuses a write that
 // assumes a different versioning state than the bucket's; see RequiredVersioning.
-func (r *Tables) CheckObjectWritable(reader *replica.Reader, b BucketID, as Versioning) error {
-	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
+func (r *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) error {
+	g, found, err := r.writeLocks.Get(tx.ForPK(replica.GlobalPK()), b[:])
 	switch {
 	case err != nil:
 		return err
+	case !found && tx.Unsynced():
+		// The row may not have been copied here yet. A refusal would make the coordinator retry the write as
+		// unversioned, which leaves a spurious null version.
+		return nil
 	case g.State != writesOpen:
 		return errClosed
 	case g.Versioning != as:

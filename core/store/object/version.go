@@ -211,7 +211,7 @@ func (r *Tables) admitObject(tx *replica.Tx, at replica.Address, _ *objectRow, i
 	if v := in.Winner; tx.Origin() != replica.Coordinator || v.Amended != (replica.Head{}) {
 		return r.writeLocks.CheckWritable(&tx.Reader, bucketOf(at.PK))
 	}
-	return r.writeLocks.CheckObjectWritable(&tx.Reader, bucketOf(at.PK), in.Winner.Versioning)
+	return r.writeLocks.CheckObjectWritable(tx, bucketOf(at.PK), in.Winner.Versioning)
 }
 
 // refusedVersionChange is the code with which a replica refuses to delete or amend a version.

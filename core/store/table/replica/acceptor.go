@@ -340,7 +340,7 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 			return err
 		}
 		tx := s.newTx(w, q.Row.PK, &after)
-		tx.origin, tx.stampMax, tx.began = Coordinator, stampMax, q.Began
+		tx.origin, tx.stampMax, tx.began, tx.unsynced = Coordinator, stampMax, q.Began, !p.InSync
 		d := &paxosStep{PaxosRequest: q, Schema: schema, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
 		if err = d.run(&p); err != nil {
 			return err

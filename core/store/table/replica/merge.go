@@ -62,7 +62,7 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 			tx := s.newTx(w, b.PK, &after)
 			tx.origin, tx.stampMax, tx.began, tx.voteAgain = b.Origin, b.StampMax, b.Began, b.VoteAgain
 			if !inSync {
-				tx.unsyncedFloor = s.unsyncedFloor(w)
+				tx.unsynced, tx.unsyncedFloor = true, s.unsyncedFloor(w)
 			}
 			if answers[i], err = tx.mergeItem(rows, len(b.Items) == 1); err != nil {
 				return err

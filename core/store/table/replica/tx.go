@@ -57,6 +57,8 @@ type Tx struct {
 	// began is when the upload behind the rows began, and voteAgain discards earlier votes; see Batch.
 	began     hlc.Stamp
 	voteAgain bool
+	// unsynced is set for a coordinator's write at a replica that is not in sync.
+	unsynced bool
 	// unsyncedFloor is the timestamp that a coordinator's rows must exceed while this replica is not in sync;
 	// see Store.unsyncedFloor.
 	unsyncedFloor hlc.Stamp
@@ -66,6 +68,10 @@ type Tx struct {
 	// the kv transaction.
 	afterCommit *[]func()
 }
+
+// Unsynced reports whether this is a coordinator's write at a replica that is not in sync. Such a replica may
+// lack any row, including those of global tables, and its vote does not count.
+func (tx *Tx) Unsynced() bool { return tx.unsynced }
 
 // Now returns the later of this node's wall clock and the newest timestamp that the node has seen.
 func (tx *Tx) Now() hlc.Stamp { return tx.closed.now() }
