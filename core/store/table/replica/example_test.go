@@ -23,7 +23,7 @@ var kindHighScore = codec.Register(0xf9, 1, "high score")
 
 // A minimal table needs an identity, an encoding and a join. This example merges two writes into one replica;
 // package table sends such rows to a quorum of replicas.
-func ExampleDef() {
+func ExampleTableDef() {
 	var registry replica.Registry
 	scores := replica.Register(&registry, replica.TableDef[highScore]{
 		ID: 250, Name: "high score", Kind: kindHighScore, Version: 1, PKLen: 4,
