@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// StartMinIO starts a MinIO server with one drive, and waits until it serves requests. o.Binary is the path
+// of the minio binary. The cluster's key is the root user.
+func StartMinIO(ctx context.Context, o Options) (*Cluster, error) {
+	return startPeer(ctx, o, "minio", func(n *Node, key AccessKey) ([]string, error) {
+		n.env = append(n.env, "MINIO_ROOT_USER="+key.ID, "MINIO_ROOT_PASSWORD="+key.Secret, "MINIO_BROWSER=off",
+			"MINIO_UPDATE=off")
+		return []string{"server", "--quiet", "--address", n.S3, n.DataDir}, nil
+	})
+}
+
+// StartSeaweedFS starts all services of SeaweedFS in one process, and waits until it stores objects. o.Binary
+// is the path of the weed binary. The cluster's key is an administrator.
+func StartSeaweedFS(ctx context.Context, o Options) (*Cluster, error) {
+	return startPeer(ctx, o, "seaweedfs", func(n *Node, key AccessKey) ([]string, error) {
+		n.env = append(n.env, "AWS_ACCESS_KEY_ID="+key.ID, "AWS_SECRET_ACCESS_KEY="+key.Secret)
+		port := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
+		args := []string{"server", "-dir", n.DataDir, "-ip", "127.0.0.1", "-ip.bind", "127.0.0.1", "-s3",
+			"-s3.port", port(n.S3), "-s3.port.iceberg", "0", "-volume.max", "200", "-master.volumeSizeLimitMB", "64",
+			"-master.telemetry=false"}
+		flags := []string{"-master.port", "-master.port.grpc", "-volume.port", "-volume.port.grpc", "-filer.port",
+			"-filer.port.grpc", "-s3.port.grpc"}
+		addresses, err := FreeLoopbackAddrs(len(flags))
+		for i, address := range addresses {
+			args = append(args, flags[i], port(address))
+		}
+		return args, err
+	})
+}
+
+// startPeer starts another S3 store as a cluster of one node. configure sets the node's environment and
+// returns its command line.
+func startPeer(ctx context.Context, o Options, name string,
+	configure func(*Node, AccessKey) ([]string, error)) (*Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
+	defer cancel()
+	n, err := newNode(o, name, name)
+	if err != nil {
+		return nil, err
+	}
+	c := &Cluster{Nodes: []*Node{n}, Key: AccessKey{ID: randomHex(10), Secret: randomHex(20)}}
+	args, err := configure(n, c.Key)
+	if err = errors.Join(err, os.MkdirAll(n.DataDir, 0o700)); err != nil {
+		return nil, err
+	}
+	client, err := c.S3Client(0)
+	if err == nil {
+		err = n.startProcess(args...)
+	}
+	if err == nil {
+		err = n.awaitCondition(ctx, "serve", func() error { return probeWrite(ctx, client) })
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+// probeWrite stores an object in a temporary bucket, since a store may list buckets before it can write.
+func probeWrite(ctx context.Context, client *minio.Core) error {
+	const bucket, size = "probe", 4096
+	exists, err := client.BucketExists(ctx, bucket)
+	if err == nil && !exists {
+		err = client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
+	}
+	if err == nil {
+		_, err = client.Client.PutObject(ctx, bucket, "k", strings.NewReader(strings.Repeat("x", size)), size,
+			minio.PutObjectOptions{})
+	}
+	if err == nil {
+		err = client.RemoveObject(ctx, bucket, "k", minio.RemoveObjectOptions{})
+	}
+	if err != nil {
+		return err
+	}
+	return client.RemoveBucket(ctx, bucket)
+}
