@@ -40,12 +40,6 @@ type nodeState struct {
 	zone *zoneState
 }
 
-// zoneState holds a zone's uplink and downlink, which are nil if their bandwidth is unlimited.
-type zoneState struct {
-	name     string
-	up, down *sharedLink
-}
-
 // nodePair is the directed path from one node to another. Invariant: its arrival times never decrease; last
 // is the most recent one.
 type nodePair struct {
@@ -68,7 +62,8 @@ func NewModel(t Topology) (*Model, error) {
 	}
 	m.topo.Nodes = nil
 	for _, z := range t.Zones {
-		m.zones[z.Name] = &zoneState{name: z.Name, up: newSharedLink(z.Up), down: newSharedLink(z.Down)}
+		m.zones[z.Name] = &zoneState{name: z.Name}
+		m.zones[z.Name].setLinks(z)
 	}
 	for _, l := range t.Links {
 		m.links[[2]string{l.From, l.To}] = l.Path
@@ -100,7 +95,7 @@ func (m *Model) Path(from, to string) (Path, error) {
 }
 
 // Send sends a packet of size bytes at time now. It returns the time at which the whole packet has arrived,
-// or false if the packet is lost. A packet from a node to itself arrives immediately.
+// or false if the packet is lost or finds a full queue. A packet from a node to itself arrives immediately.
 //
 // Units: size is bytes on the wire, from 1 to PacketMax. A size above MTU represents several back-to-back
 // packets, each with its own jitter and chance of loss. They arrive together with the slowest one, and are
@@ -122,8 +117,8 @@ func (m *Model) Send(now time.Duration, from, to string, size int, draw RandFunc
 }
 
 // QueueDelay returns the total time that a packet of size bytes sent at now would wait for busy links. It
-// does not modify the model. Send queues without limit, so a caller that wants bounded queues calls
-// QueueDelay first and drops the packet itself. Errors: ErrUnknownName.
+// does not modify the model. Send bounds only the queues of zones, so a caller that wants to bound all
+// queues calls QueueDelay first and drops the packet itself. Errors: ErrUnknownName.
 func (m *Model) QueueDelay(now time.Duration, from, to string, size int) (time.Duration, error) {
 	p, err := m.lookupPair(from, to)
 	if err != nil {
@@ -163,15 +158,20 @@ func (m *Model) SetLink(l Link) error {
 	if m.zones[l.From] != nil {
 		m.zoneLinks[ends] = newSharedLink(l.Bandwidth)
 	}
-	for _, a := range t.Nodes {
-		for _, b := range t.Nodes {
+	m.rebuildRoutes()
+	return nil
+}
+
+// rebuildRoutes updates the pairs of nodes after the topology has changed.
+func (m *Model) rebuildRoutes() {
+	for _, a := range m.topo.Nodes {
+		for _, b := range m.topo.Nodes {
 			if p := m.pairs[[2]string{a.Name, b.Name}]; p != nil {
 				p.out, p.in = nil, nil
 				m.buildRoute(p)
 			}
 		}
 	}
-	return nil
 }
 
 func (m *Model) lookupPair(from, to string) (*nodePair, error) {
@@ -251,8 +251,16 @@ func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Durati
 	}
 	head, tail := now, now
 	for _, l := range p.out {
+		if l.isFull(head, size) {
+			p.from.zone.traffic.Dropped++
+			return 0, false
+		}
 		s := l.reserveSlot(now, head, size)
 		head, tail = s.start, max(tail, s.end)
+	}
+	crossZone := p.from.zone != p.to.zone
+	if crossZone {
+		p.from.zone.traffic.Sent += int64(size)
 	}
 	delay, lost := p.sampleDelayAndLoss(size, extra, draw)
 	if lost {
@@ -260,7 +268,14 @@ func (p *nodePair) send(now time.Duration, size int, draw RandFunc) (time.Durati
 	}
 	head, tail = head+delay, tail+delay
 	if p.in != nil {
+		if p.in.isFull(head, size) {
+			p.to.zone.traffic.Dropped++
+			return 0, false
+		}
 		tail = max(tail, p.in.reserveSlot(now, head, size).end)
+	}
+	if crossZone {
+		p.to.zone.traffic.Received += int64(size)
 	}
 	p.last = max(p.last, tail)
 	return p.last, true

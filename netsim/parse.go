@@ -27,9 +27,11 @@ type (
 		Bandwidth *string `toml:"bandwidth"`
 	}
 	fileZone struct {
-		Name string  `toml:"name"`
-		Up   *string `toml:"up"`
-		Down *string `toml:"down"`
+		Name  string  `toml:"name"`
+		Up    *string `toml:"up"`
+		Down  *string `toml:"down"`
+		Queue *string `toml:"queue"`
+		NAT   bool    `toml:"nat"`
 	}
 	fileNode struct {
 		Name    string `toml:"name"`
@@ -50,9 +52,10 @@ type (
 // ParseTopology parses a topology file.
 //
 // Format: TOML. [between] and [inside] set delay, jitter, loss and bandwidth, which default to 0 and
-// unlimited. [[zone]] has name, up and down. [[node]] has name, zone and address. [[link]] has from, to, both
-// (which also sets the reverse direction), and any path settings to override. A zone link inherits its other
-// settings from [between] or [inside], and a node link inherits them from its zones, except for bandwidth.
+// unlimited. [[zone]] has name, up, down, queue and nat. [[node]] has name, zone and address. [[link]] has
+// from, to, both (which also sets the reverse direction), and any path settings to override. A zone link
+// inherits its other settings from [between] or [inside], and a node link inherits them from its zones, except
+// for bandwidth.
 // Quantities are strings such as "50ms", "0.1%" and "200Mbit/s". The units are h, m, s, ms, us and ns; % and
 // ppm; and Gbit/s, Mbit/s, kbit/s and bit/s.
 //
@@ -93,9 +96,10 @@ func (c *topologyValidator) convertTopology(f topologyFile) Topology {
 	zoneOf := map[string]string{}
 	for _, z := range f.Zone {
 		what := fmt.Sprintf("zone %q", z.Name)
-		zone := Zone{Name: z.Name}
+		zone := Zone{Name: z.Name, NAT: z.NAT}
 		readQuantity(c, what+": up", z.Up, rateUnits, &zone.Up)
 		readQuantity(c, what+": down", z.Down, rateUnits, &zone.Down)
+		readQuantity(c, what+": queue", z.Queue, timeUnits, &zone.Queue)
 		t.Zones = append(t.Zones, zone)
 	}
 	for _, n := range f.Node {

@@ -11,12 +11,35 @@ import (
 // Invariant: busy holds disjoint, non-adjacent intervals in ascending order. No two packets therefore use the
 // link at the same time, and the bytes carried in any interval are at most rate × duration.
 type sharedLink struct {
-	rate BitRate
-	busy []busyInterval
+	rate  BitRate
+	queue time.Duration // longest wait before a packet is dropped; 0 means unlimited
+	busy  []busyInterval
 }
 
 // busyInterval is a half-open time interval [start, end) during which a link is busy.
 type busyInterval struct{ start, end time.Duration }
+
+// withLimits returns a link with p's reservations and the given rate and queue. A nil link has unlimited
+// bandwidth.
+func (p *sharedLink) withLimits(rate BitRate, queue time.Duration) *sharedLink {
+	l := newSharedLink(rate)
+	if l != nil {
+		l.queue = queue
+		if p != nil {
+			l.busy = p.busy
+		}
+	}
+	return l
+}
+
+// isFull reports whether n bytes that reach the link at the given time would wait longer than its queue.
+func (p *sharedLink) isFull(at time.Duration, n int) bool {
+	if p.queue == 0 {
+		return false
+	}
+	_, slot := p.findSlot(at, n)
+	return slot.start-at > p.queue
+}
 
 // reserveSlot reserves the first free interval at or after at that fits n bytes (n >= 1), and discards
 // intervals that ended before now. now must never decrease, and at must not be before now. at may decrease

@@ -10,7 +10,7 @@ import (
 var presetFiles embed.FS
 
 // PresetNames returns the names of the built-in topologies.
-func PresetNames() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat"} }
+func PresetNames() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-flat", "homes"} }
 
 // Preset returns a built-in topology:
 //
@@ -19,6 +19,8 @@ func PresetNames() []string { return []string{"lan", "3dc-100ms", "3dc-100ms-fla
 //     a zone.
 //   - 3dc-100ms-flat: the same without jitter or latency within a zone, so that elapsed virtual time divided
 //     by 100 ms is the number of round trips.
+//   - homes: 3 zones of 1 node with a round-trip time of 24 ms, uplinks of 20, 50 and 10 Mbit/s, and queues
+//     of 200 ms. The third zone is behind NAT.
 //
 // Errors: ErrTopology for an unknown name.
 func Preset(name string) (Topology, error) {

@@ -3,6 +3,7 @@ package netsim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -39,6 +40,12 @@ type Zone struct {
 	Name string
 	// Up and Down limit the total traffic that leaves and enters the zone. Zero means unlimited.
 	Up, Down BitRate
+	// Queue is the longest time that a packet waits for the uplink or the downlink. A packet that would wait
+	// longer is dropped. Zero means unlimited.
+	Queue time.Duration
+	// NAT is whether the zone has no open port: its nodes can dial out, but accept connections only from each
+	// other. A Model carries packets regardless; the layer that has connections enforces this.
+	NAT bool
 }
 
 // Node is a machine in a zone.
@@ -83,6 +90,32 @@ func UniformTopology(name string, zones, perZone int, between, inside Path) Topo
 		}
 	}
 	return t
+}
+
+// HomeTopology returns a topology with one zone per given uplink rate, named as by UniformTopology. The zones
+// have a round-trip time of 24 ms, uplink queues of 200 ms, unlimited downlinks and no NAT.
+func HomeTopology(perZone int, uplinks ...BitRate) Topology {
+	t := UniformTopology("homes", len(uplinks), perZone, Path{Delay: 12 * time.Millisecond}, Path{})
+	for i, up := range uplinks {
+		t.Zones[i].Up, t.Zones[i].Queue = up, 200*time.Millisecond
+	}
+	return t
+}
+
+// ZoneOf returns the zone of the named node, or the zero Zone if there is no such node.
+func (t *Topology) ZoneOf(node string) Zone {
+	if n := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.Name == node }); n >= 0 {
+		if z := slices.IndexFunc(t.Zones, func(z Zone) bool { return z.Name == t.Nodes[n].Zone }); z >= 0 {
+			return t.Zones[z]
+		}
+	}
+	return Zone{}
+}
+
+// CanDial reports whether NAT allows one node to open a connection to another.
+func (t *Topology) CanDial(from, to string) bool {
+	zone := t.ZoneOf(to)
+	return !zone.NAT || zone.Name == t.ZoneOf(from).Name
 }
 
 // ErrTopology is wrapped by all errors from Validate and ParseTopology.
@@ -134,6 +167,9 @@ func (c *topologyValidator) checkZone(z Zone) {
 	c.checkName(what, z.Name, "zone")
 	c.checkRate(what+": up", z.Up)
 	c.checkRate(what+": down", z.Down)
+	if z.Queue < 0 || z.Queue > DelayMax {
+		c.addProblem("%s: queue %v, want 0 to %v", what, z.Queue, DelayMax)
+	}
 }
 
 func (c *topologyValidator) checkNode(n Node) {
