@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"granary/netsim"
 )
 
 // Client controls a network that another process serves.
@@ -102,6 +104,24 @@ func (c *Client) Heal(a, b string) error {
 // Values have the syntax of a topology file. Other settings are unchanged.
 func (c *Client) SetPath(from, to string, settings map[string]string) error {
 	_, _, err := c.sendRequest(controlRequest{Op: "set", A: from, B: to, Settings: settings})
+	return err
+}
+
+// SetZoneRates changes the rates of a zone's uplink and downlink; see Network.SetZoneRates.
+func (c *Client) SetZoneRates(zone string, up, down netsim.BitRate) error {
+	_, _, err := c.sendRequest(controlRequest{Op: "rates", A: zone, Up: up, Down: down})
+	return err
+}
+
+// SetNATTimeout sets the idle timeout of a zone's NAT; see Network.SetNATTimeout.
+func (c *Client) SetNATTimeout(zone string, timeout time.Duration) error {
+	_, _, err := c.sendRequest(controlRequest{Op: "nat-timeout", A: zone, Timeout: timeout})
+	return err
+}
+
+// ChangePublicAddress gives a zone's NAT a new public address; see Network.ChangePublicAddress.
+func (c *Client) ChangePublicAddress(zone string) error {
+	_, _, err := c.sendRequest(controlRequest{Op: "renumber", A: zone})
 	return err
 }
 

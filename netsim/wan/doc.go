@@ -1,5 +1,6 @@
 // Package wan routes the packets of real processes through a netsim topology, in real time. It requires
-// Linux, root and /dev/net/tun, but no netem, external tools or host configuration.
+// Linux, root and /dev/net/tun, but no netem or host configuration. Only zones behind NAT need an external
+// tool, nft.
 //
 // [StartNetwork] creates a network. Each node gets its own network namespace, with a loopback interface and a TUN
 // device that has the node's address. A single router thread reads the packets that the nodes send, asks a

@@ -8,7 +8,7 @@ import (
 type queuedPacket struct {
 	due   time.Duration
 	order uint64 // sequence number, which breaks ties
-	to    int    // index of the destination node
+	to    int    // file descriptor of the destination device
 	data  []byte // virtio header and packet, in a buffer from bufferPool
 }
 

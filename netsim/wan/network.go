@@ -29,7 +29,7 @@ const BufferMax = 256 << 20
 // Options configure a network. The zero value is valid.
 type Options struct {
 	// Queue is the longest time that a packet may wait for busy links; it is dropped otherwise. The default
-	// is 100 ms.
+	// is 100 ms. It never shortens the queue that a zone of the topology declares.
 	Queue time.Duration
 	// Seed seeds the random jitter and loss. Runs with equal seeds still differ, because real processes
 	// decide when packets are sent.
@@ -46,19 +46,23 @@ var ErrPrivilege = errors.New(
 // Network is a running emulated network: one Linux network namespace per node, and a router that delays and
 // drops the packets between them. Its methods are safe for concurrent use.
 type Network struct {
-	nodes   []node
-	offload bool
-	router  *router
-	ended   chan struct{}
-	err     error // the router's error; valid once ended is closed
-	once    sync.Once
+	nodes       []node
+	gateways    []*gateway
+	publicAddrs int // number of public addresses assigned to gateways so far
+	offload     bool
+	router      *router
+	ended       chan struct{}
+	err         error // the router's error; valid once ended is closed
+	once        sync.Once
 }
 
 // node is a node of the topology and its namespace.
 type node struct {
 	netsim.Node
-	addr netip.Addr
-	ns   *namespace
+	addr    netip.Addr
+	ns      *namespace
+	queue   time.Duration // the queue that its zone declares
+	gateway *gateway      // nil unless its zone is behind NAT
 }
 
 // baseAddr is the network address. The nodes' addresses follow it consecutively.
@@ -89,13 +93,14 @@ func wrapPrivilegeError(err error) error {
 }
 
 // StartNetwork creates a network for t and starts its router. The node at index i has the address 10.86.0.0 + i + 1.
+// If its zone is behind NAT, the third byte is 2 plus the zone's index, and other zones cannot reach that address.
 //
-// Errors: ErrPrivilege, netsim.ErrTopology, or a system error. All resources are released on error.
+// Errors: ErrPrivilege, ErrNoNftables, netsim.ErrTopology, or a system error. All resources are released on error.
 func StartNetwork(t netsim.Topology, o Options) (_ *Network, err error) {
 	o.Queue = cmp.Or(o.Queue, 100*time.Millisecond)
-	if len(t.Nodes) == 0 || len(t.Nodes) > NodesMax {
-		return nil, fmt.Errorf("topology %q: %w: %d nodes, want 1 to %d", t.Name, netsim.ErrTopology,
-			len(t.Nodes), NodesMax)
+	if len(t.Nodes) == 0 || len(t.Nodes) > NodesMax || len(t.Zones) > NodesMax {
+		return nil, fmt.Errorf("topology %q: %w: %d nodes in %d zones, want 1 to %d of each", t.Name,
+			netsim.ErrTopology, len(t.Nodes), len(t.Zones), NodesMax)
 	}
 	model, err := netsim.NewModel(t)
 	if err != nil {
@@ -107,17 +112,29 @@ func StartNetwork(t netsim.Topology, o Options) (_ *Network, err error) {
 			n.closeNamespaces()
 		}
 	}()
+	for i, z := range t.Zones {
+		if z.NAT {
+			if err := n.addGateway(i, z.Name); err != nil {
+				return nil, fmt.Errorf("NAT of zone %s: %w", z.Name, err)
+			}
+		}
+	}
 	for i, one := range t.Nodes {
-		s, err := newNamespace(addrOf(i), n.offload)
+		zone, addr := t.ZoneOf(one.Name), addrOf(i)
+		if zone.NAT {
+			addr = privateAddr(slices.Index(t.Zones, zone), i+1)
+		}
+		s, err := newNamespace(addr, n.offload)
 		if err != nil {
 			return nil, fmt.Errorf("node %s: %w", one.Name, wrapPrivilegeError(err))
 		}
-		n.nodes = append(n.nodes, node{Node: one, addr: addrOf(i), ns: s})
+		g, _ := n.findGateway(zone.Name)
+		n.nodes = append(n.nodes, node{Node: one, addr: addr, ns: s, queue: zone.Queue, gateway: g})
 		if err := s.setSysctls(o.Sysctl); err != nil {
 			return nil, fmt.Errorf("node %s: %w", one.Name, err)
 		}
 	}
-	n.router, err = newRouter(model, n.nodes, o.Queue, rand.NewPCG(o.Seed, 0).Uint64)
+	n.router, err = newRouter(model, n.nodes, n.gateways, o.Queue, rand.NewPCG(o.Seed, 0).Uint64)
 	if err != nil {
 		return nil, err
 	}
@@ -149,6 +166,9 @@ func (n *Network) closeNamespaces() error {
 	var errs []error
 	for _, one := range n.nodes {
 		errs = append(errs, one.ns.close())
+	}
+	for _, g := range n.gateways {
+		errs = append(errs, g.close())
 	}
 	if n.router != nil {
 		errs = append(errs, unix.Close(n.router.wakeFD))
@@ -235,6 +255,11 @@ func (n *Network) SetLink(l netsim.Link) error {
 	return n.updateModel(func(m *netsim.Model) error { return m.SetLink(l) })
 }
 
+// SetZoneRates changes the rates of a zone's uplink and downlink; see netsim.Model.SetZoneRates.
+func (n *Network) SetZoneRates(zone string, up, down netsim.BitRate) error {
+	return n.updateModel(func(m *netsim.Model) error { return m.SetZoneRates(zone, up, down) })
+}
+
 // Path returns the directed path between two zones or two nodes. Errors: netsim.ErrUnknownName.
 func (n *Network) Path(from, to string) (netsim.Path, error) {
 	n.router.mu.Lock()
@@ -271,7 +296,15 @@ func (n *Network) Stats(reset bool) Stats {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
 	s := n.router.stats
+	s.Zones = map[string]netsim.ZoneTraffic{}
+	for _, z := range n.router.model.Topology().Zones {
+		traffic, _ := n.router.model.Traffic(z.Name)
+		s.Zones[z.Name] = traffic
+		// The router cannot tell a full queue of the model from a loss.
+		s.Lost, s.Dropped = s.Lost-traffic.Dropped, s.Dropped+traffic.Dropped
+	}
 	if reset {
+		n.router.model.ResetTraffic()
 		n.router.stats = Stats{RealTime: s.RealTime}
 	}
 	return s

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -367,7 +368,6 @@ func TestUpRejectsInvalidInput(t *testing.T) {
 
 // The router extracts the destination and the wire size from a packet.
 func TestPacketParsing(t *testing.T) {
-	r := &router{nodes: make([]node, 3)}
 	packet := func(size int, to netip.Addr, edit func(b []byte)) []byte {
 		b := make([]byte, headerBytes+size)
 		b[headerBytes] = 0x45
@@ -394,7 +394,8 @@ func TestPacketParsing(t *testing.T) {
 		"uneven":    {packet(52+2*1448+1, addrOf(0), train), 0, 2*1500 + 53},
 		"one of it": {packet(52+1448, addrOf(0), train), 0, 1500},
 	} {
-		if got := r.destinationIndex(tt.data); got != tt.to {
+		_, to := packetAddrs(tt.data)
+		if got := slices.Index([]netip.Addr{addrOf(0), addrOf(1), addrOf(2)}, to); got != tt.to {
 			t.Errorf("%s: to %d, want %d", name, got, tt.to)
 		}
 		if got := wireSize(tt.data); got != tt.size {

@@ -5,8 +5,10 @@ package wan
 import (
 	"encoding/binary"
 	"fmt"
+	"net/netip"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,10 +31,27 @@ const (
 	fifoPriority    = 20
 )
 
+// device is a TUN device that the router reads.
+type device struct {
+	fd   int
+	kind deviceKind
+	node *node // only for a nodeDevice
+}
+
+type deviceKind uint8
+
+const (
+	nodeDevice     deviceKind = iota
+	gatewayInside             // yields inbound packets, addressed to a node behind the gateway
+	gatewayOutside            // yields outbound packets, which have passed the model already
+)
+
 // router forwards packets between the nodes' devices. It runs on one thread; mu guards the fields that other
 // goroutines access.
 type router struct {
-	nodes         []node
+	devices       []device
+	byAddr        map[netip.Addr]*node
+	gateways      []*gateway
 	queueDelayMax time.Duration
 	draw          netsim.RandFunc
 	start         time.Time
@@ -51,14 +70,24 @@ type router struct {
 	stats Stats
 }
 
-func newRouter(m *netsim.Model, nodes []node, queue time.Duration, draw netsim.RandFunc) (*router, error) {
+func newRouter(m *netsim.Model, nodes []node, gateways []*gateway, queue time.Duration,
+	draw netsim.RandFunc) (*router, error) {
 	wakeFD, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)
 	}
-	r := &router{nodes: nodes, queueDelayMax: queue, draw: draw, start: time.Now(), wakeFD: wakeFD, model: m}
-	for _, n := range nodes {
-		r.polled = append(r.polled, unix.PollFd{Fd: int32(n.ns.tun), Events: unix.POLLIN})
+	r := &router{byAddr: map[netip.Addr]*node{}, gateways: gateways, queueDelayMax: queue, draw: draw,
+		start: time.Now(), wakeFD: wakeFD, model: m}
+	for i := range nodes {
+		r.byAddr[nodes[i].addr] = &nodes[i]
+		r.devices = append(r.devices, device{fd: nodes[i].ns.tun, node: &nodes[i]})
+	}
+	for _, g := range gateways {
+		r.devices = append(r.devices, device{fd: g.inside, kind: gatewayInside},
+			device{fd: g.ns.tun, kind: gatewayOutside})
+	}
+	for _, d := range r.devices {
+		r.polled = append(r.polled, unix.PollFd{Fd: int32(d.fd), Events: unix.POLLIN})
 	}
 	r.polled = append(r.polled, unix.PollFd{Fd: int32(wakeFD), Events: unix.POLLIN})
 	return r, nil
@@ -86,12 +115,12 @@ func (r *router) run() error {
 		if err := r.waitForWork(); err != nil {
 			return err
 		}
-		for i := range r.nodes {
+		for i, d := range r.devices {
 			if r.polled[i].Revents == 0 {
 				continue
 			}
-			if err := r.readDevice(i); err != nil {
-				return fmt.Errorf("device of %s: %w", r.nodes[i].Name, err)
+			if err := r.readDevice(d); err != nil {
+				return fmt.Errorf("device %d: %w", i, err)
 			}
 		}
 	}
@@ -128,9 +157,7 @@ func (r *router) deliverDue() {
 	for len(r.heap) > 0 && r.heap[0].due <= r.now() {
 		p := r.heap.pop()
 		late := r.now() - p.due
-		// The write never blocks, so a raw system call can skip the runtime's bookkeeping.
-		_, _, code := unix.RawSyscall(unix.SYS_WRITE, uintptr(r.nodes[p.to].ns.tun),
-			uintptr(unsafe.Pointer(&p.data[0])), uintptr(len(p.data)))
+		code := writePacket(p.to, p.data)
 		r.bufferedBytes -= cap(p.data)
 		r.mu.Lock()
 		if code != 0 {
@@ -145,11 +172,10 @@ func (r *router) deliverDue() {
 	}
 }
 
-// readDevice reads up to readsMax packets from a node's device and schedules them.
-func (r *router) readDevice(from int) error {
+// readDevice reads up to readsMax packets from a device and routes them.
+func (r *router) readDevice(d device) error {
 	for range readsMax {
-		n, _, code := unix.RawSyscall(unix.SYS_READ, uintptr(r.nodes[from].ns.tun),
-			uintptr(unsafe.Pointer(&r.packet)), largeBytes)
+		n, _, code := unix.RawSyscall(unix.SYS_READ, uintptr(d.fd), uintptr(unsafe.Pointer(&r.packet)), largeBytes)
 		switch code {
 		case 0:
 		case unix.EAGAIN:
@@ -159,32 +185,70 @@ func (r *router) readDevice(from int) error {
 		default:
 			return os.NewSyscallError("read", code)
 		}
-		r.schedulePacket(from, r.packet[:n])
+		r.routePacket(d, r.packet[:n])
 		r.deliverDue()
 	}
 	return nil
 }
 
-// schedulePacket queues one packet for delivery or drops it. data starts with the virtio header.
-func (r *router) schedulePacket(from int, data []byte) {
+// routePacket handles a packet that was read from d. data starts with the virtio header. A packet passes
+// through the model exactly once, while its addresses name the two nodes; see DESIGN.md, "NAT".
+func (r *router) routePacket(d device, data []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	to, size := r.destinationIndex(data), wireSize(data)
-	if to < 0 || size > netsim.PacketMax {
+	source, destination := packetAddrs(data)
+	from, to := d.node, r.byAddr[destination]
+	if d.kind == gatewayInside {
+		from = r.byAddr[source]
+	}
+	switch {
+	case to == nil:
+		i := slices.IndexFunc(r.gateways, func(g *gateway) bool { return g.public == destination })
+		if i < 0 || d.kind != nodeDevice || from.gateway != nil {
+			r.stats.Strange++
+			return
+		}
+		r.writeNow(r.gateways[i].ns.tun, data)
+	case d.kind == gatewayOutside:
+		r.writeNow(to.ns.tun, data)
+	case from == nil, d.kind == nodeDevice && to.gateway != nil && to.gateway != from.gateway:
+		r.stats.Strange++
+	case from.gateway != nil && to.gateway == nil:
+		r.schedulePacket(from, to, from.gateway.inside, data)
+	default:
+		r.schedulePacket(from, to, to.ns.tun, data)
+	}
+}
+
+// writeNow passes a packet to a device without delay.
+func (r *router) writeNow(fd int, data []byte) {
+	if writePacket(fd, data) != 0 {
+		r.stats.Overflown++
+	}
+}
+
+// writePacket writes to a device. That never blocks, so a raw system call can skip the runtime's bookkeeping.
+func writePacket(fd int, data []byte) unix.Errno {
+	_, _, code := unix.RawSyscall(unix.SYS_WRITE, uintptr(fd), uintptr(unsafe.Pointer(&data[0])), uintptr(len(data)))
+	return code
+}
+
+// schedulePacket drops a packet, or queues it to be written to the device fd when it is due.
+func (r *router) schedulePacket(from, to *node, fd int, data []byte) {
+	now, size := r.now(), wireSize(data)
+	if size > netsim.PacketMax {
 		r.stats.Strange++
 		return
 	}
-	now := r.now()
-	a, b := r.nodes[from].Name, r.nodes[to].Name
-	wait, err := r.model.QueueDelay(now, a, b, size)
+	wait, err := r.model.QueueDelay(now, from.Name, to.Name, size)
 	if err != nil {
 		panic(fmt.Sprintf("wan: the model rejected nodes of its own topology: %v", err))
 	}
-	if wait > r.queueDelayMax {
+	if wait > max(r.queueDelayMax, from.queue+to.queue) {
 		r.stats.Dropped++
 		return
 	}
-	due, ok, err := r.model.Send(now, a, b, size, r.draw)
+	due, ok, err := r.model.Send(now, from.Name, to.Name, size, r.draw)
 	switch {
 	case err != nil:
 		panic(fmt.Sprintf("wan: the model rejected nodes of its own topology: %v", err))
@@ -196,22 +260,17 @@ func (r *router) schedulePacket(from int, data []byte) {
 		b := r.pool.get(data)
 		r.bufferedBytes += cap(b)
 		r.order++
-		r.heap.push(queuedPacket{due: due, order: r.order, to: to, data: b})
+		r.heap.push(queuedPacket{due: due, order: r.order, to: fd, data: b})
 	}
 }
 
-// destinationIndex returns the index of a packet's destination node, or -1 if there is none.
-func (r *router) destinationIndex(data []byte) int {
-	const ipHeader, at = 20, headerBytes + 16
+// packetAddrs returns the addresses of a packet, which are invalid unless it is IPv4.
+func packetAddrs(data []byte) (source, destination netip.Addr) {
+	const ipHeader, at = 20, headerBytes + 12
 	if len(data) < headerBytes+ipHeader || data[headerBytes]>>4 != 4 {
-		return -1
+		return source, destination
 	}
-	prefix := baseAddr.As4()
-	index := int(binary.BigEndian.Uint16(data[at+2:])) - 1
-	if [2]byte(data[at:]) != [2]byte(prefix[:2]) || index >= len(r.nodes) {
-		return -1
-	}
-	return index
+	return netip.AddrFrom4([4]byte(data[at:])), netip.AddrFrom4([4]byte(data[at+4:]))
 }
 
 // wireSize returns the bytes that a packet would occupy on a real link. For a packet that combines several

@@ -35,6 +35,8 @@ type (
 		A, B     string            // names of nodes or zones
 		Settings map[string]string // path settings, for "set"
 		Reset    bool
+		Timeout  time.Duration  // for "nat-timeout"
+		Up, Down netsim.BitRate // for "rates"
 	}
 	controlResponse struct {
 		Error  string     `json:",omitempty"`
@@ -147,6 +149,12 @@ func (n *Network) handleRequest(q controlRequest, a *controlResponse, rights *[]
 			return err
 		}
 		return n.SetLink(netsim.Link{From: q.A, To: q.B, Path: path})
+	case "rates":
+		return n.SetZoneRates(q.A, q.Up, q.Down)
+	case "nat-timeout":
+		return n.SetNATTimeout(q.A, q.Timeout)
+	case "renumber":
+		return n.ChangePublicAddress(q.A)
 	case "stats":
 		s := n.Stats(q.Reset)
 		a.Stats = &s

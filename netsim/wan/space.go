@@ -90,7 +90,7 @@ func newNamespace(addr netip.Addr, trains bool) (*namespace, error) {
 		}
 		// IPv6 is disabled, so that no program tries it.
 		os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0)
-		s.tun, err = newDevice(addr, trains)
+		s.tun, err = newDevice(deviceName, netip.PrefixFrom(addr, prefixBits), trains)
 		return err
 	})
 	if err != nil && s.file != nil {
@@ -99,9 +99,9 @@ func newNamespace(addr netip.Addr, trains bool) (*namespace, error) {
 	return s, err
 }
 
-// newDevice creates the TUN device in the calling thread's namespace, and brings it and the loopback
+// newDevice creates a TUN device in the calling thread's namespace, and brings it and the loopback
 // interface up.
-func newDevice(addr netip.Addr, trains bool) (tun int, err error) {
+func newDevice(name string, addr netip.Prefix, trains bool) (tun int, err error) {
 	tun, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return -1, fmt.Errorf("open /dev/net/tun: %w (load the module: modprobe tun)", err)
@@ -111,7 +111,7 @@ func newDevice(addr netip.Addr, trains bool) (tun int, err error) {
 			unix.Close(tun)
 		}
 	}()
-	req, err := unix.NewIfreq(deviceName)
+	req, err := unix.NewIfreq(name)
 	if err != nil {
 		return -1, err
 	}
@@ -129,7 +129,7 @@ func newDevice(addr netip.Addr, trains bool) (tun int, err error) {
 		return -1, os.NewSyscallError("socket", err)
 	}
 	defer unix.Close(sock)
-	index, err := configureDevice(sock, addr)
+	index, err := configureDevice(sock, name, addr)
 	if err == nil {
 		err = setMaxSegments(index)
 	}
@@ -138,7 +138,7 @@ func newDevice(addr netip.Addr, trains bool) (tun int, err error) {
 
 // configureDevice sets the device's address and queue length, brings it and the loopback interface up, and
 // returns its interface index.
-func configureDevice(sock int, addr netip.Addr) (index uint32, err error) {
+func configureDevice(sock int, device string, addr netip.Prefix) (index uint32, err error) {
 	ioctl := func(what string, request uint, name string, fill func(*unix.Ifreq) error) *unix.Ifreq {
 		req, reqErr := unix.NewIfreq(name)
 		if reqErr == nil {
@@ -150,21 +150,20 @@ func configureDevice(sock int, addr netip.Addr) (index uint32, err error) {
 		err = errors.Join(err, reqErr)
 		return req
 	}
-	mask := netip.PrefixFrom(addr, prefixBits)
-	ip := addr.As4()
+	ip := addr.Addr().As4()
 	up := func(r *unix.Ifreq) error { r.SetUint16(unix.IFF_UP | unix.IFF_RUNNING); return nil }
-	ioctl("SIOCSIFADDR", unix.SIOCSIFADDR, deviceName,
+	ioctl("SIOCSIFADDR", unix.SIOCSIFADDR, device,
 		func(r *unix.Ifreq) error { return r.SetInet4Addr(ip[:]) })
-	ioctl("SIOCSIFNETMASK", unix.SIOCSIFNETMASK, deviceName, func(r *unix.Ifreq) error {
+	ioctl("SIOCSIFNETMASK", unix.SIOCSIFNETMASK, device, func(r *unix.Ifreq) error {
 		var m [4]byte
-		binary.BigEndian.PutUint32(m[:], ^uint32(0)<<(32-mask.Bits()))
+		binary.BigEndian.PutUint32(m[:], ^uint32(0)<<(32-addr.Bits()))
 		return r.SetInet4Addr(m[:])
 	})
-	ioctl("SIOCSIFTXQLEN", unix.SIOCSIFTXQLEN, deviceName,
+	ioctl("SIOCSIFTXQLEN", unix.SIOCSIFTXQLEN, device,
 		func(r *unix.Ifreq) error { r.SetUint32(queueLen); return nil })
-	ioctl("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, deviceName, up)
+	ioctl("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, device, up)
 	ioctl("SIOCSIFFLAGS", unix.SIOCSIFFLAGS, "lo", up)
-	got := ioctl("SIOCGIFINDEX", unix.SIOCGIFINDEX, deviceName, func(*unix.Ifreq) error { return nil })
+	got := ioctl("SIOCGIFINDEX", unix.SIOCGIFINDEX, device, func(*unix.Ifreq) error { return nil })
 	return got.Uint32(), err
 }
 

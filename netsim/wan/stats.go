@@ -2,7 +2,11 @@ package wan
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
+
+	"granary/netsim"
 )
 
 // Stats holds a router's counters since its start or the last reset.
@@ -12,7 +16,9 @@ type Stats struct {
 	Lost      int64 // dropped by random loss or a cut
 	Dropped   int64 // dropped because a link's queue was full
 	Overflown int64 // dropped because the router held BufferMax bytes, or a device rejected the packet
-	Strange   int64 // unroutable: not IPv4, or an unknown destination address
+	Strange   int64 // unroutable: not IPv4, or a destination that is unknown or behind another zone's NAT
+	// Zones holds the traffic on each zone's uplink and downlink, by zone name.
+	Zones map[string]netsim.ZoneTraffic
 	// RealTime reports whether the router has real-time scheduling.
 	RealTime bool
 	// Errors is the distribution of how late packets were delivered.
@@ -55,6 +61,9 @@ func (s Stats) String() string {
 	text += fmt.Sprintf("lost %d to random loss or cuts\n", s.Lost)
 	text += fmt.Sprintf("dropped %d at full link queues, %d at the router's buffer limit, ", s.Dropped, s.Overflown)
 	text += fmt.Sprintf("%d to unknown addresses\n", s.Strange)
+	for _, name := range slices.Sorted(maps.Keys(s.Zones)) {
+		text += fmt.Sprintf("zone %s sent %d bytes and received %d\n", name, s.Zones[name].Sent, s.Zones[name].Received)
+	}
 	e := &s.Errors
 	text += fmt.Sprintf("packets were late by at most %v (median), %v (99 %%), %v (99.9 %%), %v (all)",
 		e.Quantile(500), e.Quantile(990), e.Quantile(999), e.Max)

@@ -8,7 +8,9 @@
 //	wan exec NODE -- PROGRAM ARGUMENTS                   run a program on a node
 //	wan cut A B; wan heal A B                            nodes, zones or '*', in both directions
 //	wan set FROM TO delay=80ms loss=1%                   two zones or two nodes, in one direction
-//	wan stats [-reset]                                   packet counts and timing accuracy
+//	wan nat-timeout ZONE 30s                             let the zone's NAT forget idle connections
+//	wan renumber ZONE                                    change the public address of the zone's NAT
+//	wan stats [-reset]                                   packet counts, bytes per zone and timing accuracy
 //	wan down                                             stop the network
 //
 // If several networks are up, select one with -name. A network is named after its topology unless up was
@@ -39,6 +41,7 @@ import (
 
 const usage = `usage: wan up TOPOLOGY [-name NAME] [-queue 100ms] [-seed 1] [-wait]
        wan nodes | exec NODE -- PROGRAM … | cut A B | heal A B | set FROM TO delay=… | stats [-reset] | down
+       wan nat-timeout ZONE DURATION | renumber ZONE
 TOPOLOGY is a file or one of: `
 
 func main() {
@@ -169,9 +172,9 @@ func (c *subcommandArgs) startInBackground() error {
 
 // runClientCommand executes a subcommand against a running network.
 func (c *subcommandArgs) runClientCommand(verb string) error {
-	want := map[string]int{"nodes": 0, "cut": 2, "heal": 2, "stats": 0, "down": 0}
+	want := map[string]int{"nodes": 0, "cut": 2, "heal": 2, "stats": 0, "down": 0, "nat-timeout": 2, "renumber": 1}
 	if n, ok := want[verb]; ok && len(c.args) != n {
-		return fmt.Errorf("wan %s takes %d names, not %q", verb, n, c.args)
+		return fmt.Errorf("wan %s takes %d arguments, not %q", verb, n, c.args)
 	}
 	if verb == "exec" {
 		if len(c.args) > 1 && c.args[1] == "--" {
@@ -200,6 +203,14 @@ func (c *subcommandArgs) runClientCommand(verb string) error {
 		return n.Heal(c.args[0], c.args[1])
 	case "stats":
 		return printStats(n, c.reset)
+	case "nat-timeout":
+		timeout, err := time.ParseDuration(c.args[1])
+		if err != nil {
+			return err
+		}
+		return n.SetNATTimeout(c.args[0], timeout)
+	case "renumber":
+		return n.ChangePublicAddress(c.args[0])
 	case "down":
 		return n.Shutdown()
 	case "set":
