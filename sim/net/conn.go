@@ -17,6 +17,7 @@ type Conn struct {
 	peer     rt.NodeID
 	class    rpc.Class
 	remote   *Conn
+	mapping  *natMapping // shared by both ends; nil if the connection crosses no NAT
 	in, out  *flow
 	reader   rt.Waiter
 	writer   rt.Waiter
@@ -38,6 +39,8 @@ func (n *Net) newConnPair(d *dialAttempt) *Conn {
 	}
 	a, b := make(d.t, d.peer.self), make(d.peer, d.key)
 	a.remote, b.remote = b, a
+	a.mapping = n.newMapping(a)
+	b.mapping = a.mapping
 	a.out = n.newFlow(a, b, clientFinishedBytes, d.roundTrip)
 	b.out = n.newFlow(b, a, 0, d.roundTrip)
 	a.in, b.in = b.out, a.out
@@ -142,6 +145,8 @@ func (c *Conn) opError(op string, err error) error {
 func (c *Conn) acceptsPackets() bool {
 	current := c.t.net.transports[c.t.node]
 	switch {
+	case !c.passesNAT():
+		return false
 	case !current.alive():
 		if current.refuses {
 			c.sendReset()
@@ -157,8 +162,11 @@ func (c *Conn) acceptsPackets() bool {
 	return true
 }
 
-// sendReset sends a TCP reset to the remote end.
+// sendReset sends a TCP reset to the remote end, unless the connection has lost its NAT mapping.
 func (c *Conn) sendReset() {
+	if !c.mapping.valid(c.t.net.sched.Now()) {
+		return
+	}
 	c.t.net.sendPacket(c.t.node, c.remote.t.node, emptyPacketBytes, c.remote.handleReset)
 }
 

@@ -92,6 +92,9 @@ func (d *dialAttempt) sendRequest() {
 // handleRequest processes a handshake request on the accepting side.
 func (d *dialAttempt) handleRequest(round int) {
 	n := d.t.net
+	if topo := n.model.Topology(); !topo.CanDial(d.t.node, d.host) {
+		return
+	}
 	p := n.transports[d.host]
 	if p == nil || !p.alive() && !p.refuses || round > 0 && p.env.Paused() {
 		return

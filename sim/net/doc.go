@@ -14,6 +14,9 @@
 //     packets of old connections are answered with a reset.
 //  4. After Close, the remote end reads all data written so far, then io.EOF. Sending data to a closed end
 //     causes a reset.
+//  5. A node in a zone behind NAT answers no dial from another zone. A connection that it dialed breaks when
+//     its mapping is lost: after an idle time ([Net.SetNATTimeout]) or a [Net.ChangePublicAddress]. Neither end
+//     is notified. The inside end gets a reset when it next sends; the outside end only sees silence.
 //
 // Every open, send, delivery, close and reset is added to the trace hash and passed to Options.Observe.
 //

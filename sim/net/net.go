@@ -113,10 +113,11 @@ type Net struct {
 	model      *netsim.Model
 	opts       Options
 	draw       netsim.RandFunc
-	hosts      map[string]string     // node by address
-	names      map[string]uint64     // digest by node, for the trace hash
-	indexed    int                   // number of topology nodes already added to hosts
-	transports map[string]*Transport // the latest transport of each node
+	hosts      map[string]string      // node by address
+	names      map[string]uint64      // digest by node, for the trace hash
+	indexed    int                    // number of topology nodes already added to hosts
+	transports map[string]*Transport  // the latest transport of each node
+	gateways   map[string]*natGateway // by zone
 	conns      uint64
 }
 
@@ -127,8 +128,14 @@ func New(s *sched.Sched, m *netsim.Model, o Options) (*Net, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	gateways := map[string]*natGateway{}
+	for _, z := range m.Topology().Zones {
+		if z.NAT {
+			gateways[z.Name] = &natGateway{timeout: DefaultNATTimeout}
+		}
+	}
 	return &Net{
-		sched: s, model: m, opts: o, draw: s.Rand("net").Uint64,
+		gateways: gateways, sched: s, model: m, opts: o, draw: s.Rand("net").Uint64,
 		hosts: map[string]string{}, names: map[string]uint64{}, transports: map[string]*Transport{},
 	}, nil
 }
