@@ -19,6 +19,7 @@ import (
 	"granary/core/store/block/array"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
+	"granary/netsim"
 	"granary/sim/disk"
 	simnet "granary/sim/net"
 	"granary/sim/sched"
@@ -75,8 +76,13 @@ func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error { o.n.stale 
 // newTestCluster starts n nodes; the mutants are on in all of them.
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
 	t.Helper()
-	c := &testCluster{
-		Cluster: testcluster.New(t, testcluster.FlatTopology(n, roundTrip), roundTrip, o, simnet.DefaultOptions())}
+	return newClusterOn(t, testcluster.FlatTopology(n, roundTrip), o)
+}
+
+// newClusterOn starts a node on each machine of a topology.
+func newClusterOn(t testing.TB, topo netsim.Topology, o sched.Options) *testCluster {
+	t.Helper()
+	c := &testCluster{Cluster: testcluster.New(t, topo, roundTrip, o, simnet.DefaultOptions())}
 	for _, host := range c.Hosts {
 		h := &testNode{Host: host, c: c, kv: memkv.NewDiskImage(), disk: disk.NewImage()}
 		c.nodes = append(c.nodes, h)

@@ -22,9 +22,9 @@
 //     read. A replica verifies its existing copy before it skips a duplicate write.
 //  3. A replica serializes all operations on one hash. A write first makes the file durable, then commits the
 //     presence record and the reference in one transaction, and only then responds.
-//  4. A replica fetches every block that has a live local reference but is not present, starting with the
-//     blocks that have the fewest copies; [Store.CountMissing] counts them. A block without live references
-//     is removed after a delay.
+//  4. A replica fetches every block that has a live local reference but is neither present nor in transit to
+//     it, starting with the blocks that have the fewest copies; [Store.CountMissing] counts them. A block
+//     without live references is removed after a delay.
 //  5. All transfers use buffers from fixed-size pools, which bounds a node's memory use.
 //
 // DESIGN.md describes the invariants and protocols.

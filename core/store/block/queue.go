@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"time"
 
 	"granary/core/layout"
@@ -45,7 +44,8 @@ type repairRank uint8
 
 const (
 	rankUnknown          repairRank = 0    // the replicas have not been surveyed yet
-	rankMany             repairRank = 0xfb // this many copies or more
+	rankMany             repairRank = 0xfa // this many copies or more
+	rankInTransit        repairRank = 0xfb // another node is sending the block
 	rankNoSpace          repairRank = 0xfc // a replica holds the block, but this node is full
 	rankConfirmedMissing repairRank = 0xfd // every other replica has confirmed that it lacks the block
 	rankMarkedLost       repairRank = 0xfe // no reachable replica holds the block, and it is marked lost
@@ -173,25 +173,25 @@ func (s *Store) listRankRange(lo, hi []byte, limit int) (page []Hash, err error)
 const countMax = 10_000
 
 // CountMissing returns the number of blocks with hash prefixes from first to last that have live references on
-// this node but are not present. It excludes blocks that are marked lost and held by no reachable replica.
+// this node but are not present. It excludes blocks in transit to this node, and blocks that are marked lost and
+// held by no reachable replica.
 //
 // Errors: any error from the metadata store. Cost: one scan of the repair queue, in short transactions.
 func (s *Store) CountMissing(first, last layout.Prefix) (n int64, err error) {
-	return s.countQueued(first, last, rankMarkedLost)
-}
-
-// CountRecoverable is like CountMissing, but excludes blocks that every other replica has confirmed it lacks.
-// No copy of such a block will arrive; most are left by uploads that ended before a second replica had the
-// block.
-func (s *Store) CountRecoverable(first, last layout.Prefix) (n int64, err error) {
-	return s.countQueued(first, last, rankConfirmedMissing, rankMarkedLost)
-}
-
-// countQueued counts the blocks in the repair queue with hash prefixes from first to last, skipping the ranks
-// in except.
-func (s *Store) countQueued(first, last layout.Prefix, except ...repairRank) (n int64, err error) {
 	lo, hi := repairRange(first, last)
-	return s.countKeys(lo, hi, func(record []byte) bool { return !slices.Contains(except, repairRank(record[0])) })
+	return s.countKeys(lo, hi, func(key, record []byte) bool {
+		return repairRank(record[0]) != rankMarkedLost && !s.isInTransit(key, record)
+	})
+}
+
+// CountRecoverable is like CountMissing, but counts the blocks that may still arrive. It includes blocks in
+// transit, and excludes blocks that every other replica has confirmed it lacks. Most of the latter are left by
+// uploads that ended before a second replica had the block.
+func (s *Store) CountRecoverable(first, last layout.Prefix) (n int64, err error) {
+	lo, hi := repairRange(first, last)
+	return s.countKeys(lo, hi, func(_, record []byte) bool {
+		return repairRank(record[0]) != rankConfirmedMissing && repairRank(record[0]) != rankMarkedLost
+	})
 }
 
 // countRank counts the blocks in the repair queue that have the given priority.
@@ -200,15 +200,15 @@ func (s *Store) countRank(r repairRank) (int64, error) {
 	return s.countKeys(lo, kv.PrefixEnd(lo), nil)
 }
 
-// countKeys counts the records in [lo, hi) whose value satisfies counts, or all of them if counts is nil. It
+// countKeys counts the records in [lo, hi) that satisfy counts, or all of them if counts is nil. It
 // uses short transactions.
-func (s *Store) countKeys(lo, hi []byte, counts func(record []byte) bool) (n int64, err error) {
+func (s *Store) countKeys(lo, hi []byte, counts func(key, record []byte) bool) (n int64, err error) {
 	for {
 		seen := 0
 		err := s.kv.View(func(r kv.Reader) error {
 			r.Ascend(lo, hi, func(k, v []byte) bool {
 				seen++
-				if counts == nil || counts(v) {
+				if counts == nil || counts(k, v) {
 					n++
 				}
 				lo = append(append(lo[:0:0], k...), 0)

@@ -169,6 +169,9 @@ func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, j
 	default:
 		if old == nil && queueRepair(w, h, reasonNew) {
 			tx.AfterCommit(r.store.resync.countEnqueued)
+			if r.store.clock.Wall() < joined.Created.Add(recentRefAge) {
+				r.store.transit.expect(h, surveyGrace)
+			}
 		}
 		return r.updateMarkedLost(tx, at)
 	}

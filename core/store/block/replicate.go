@@ -54,8 +54,9 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 	view migration.View) ([]quorum.ReplicaFailure, error) {
 	targets := s.topology.Nearest(view.Targets())
 	if c.buf != nil {
-		for range targets {
+		for _, to := range targets {
 			c.buf.Retain()
+			s.transit.beginSend(blockCopy{c.hash, to}, putTimeout)
 		}
 	}
 	ended := make([]atomic.Bool, len(targets))
@@ -64,6 +65,7 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 			if c.buf == nil {
 				return struct{}{}, s.addReferenceOnReplica(ctx, c, to, view.Plan())
 			}
+			defer s.transit.endSend(blockCopy{c.hash, to})
 			release := func() {
 				ended[slices.Index(targets, to)].Store(true)
 				c.buf.Release()

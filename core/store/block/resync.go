@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -44,6 +42,8 @@ type resyncJob struct {
 	backoff time.Duration // current interval between retries
 	retryAt time.Duration // 0 if no retry is scheduled
 	fetched atomic.Int64  // blocks fetched since the last retry
+	// recheckAt is when the blocks in transit are surveyed again.
+	recheckAt time.Duration
 }
 
 func newResyncJob(s *Store, jobs *job.Registry) *resyncJob {
@@ -58,8 +58,22 @@ func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error)
 	if busy, err := q.surveyAndFetch(ctx); busy || err != nil {
 		return 0, err
 	}
-	n := q.len()
-	if n == 0 {
+	inTransit, err := q.s.countRank(rankInTransit)
+	if err != nil {
+		return 0, err
+	}
+	rest, err = q.retryStalled(ctx, inTransit)
+	if recheck := max(q.recheckAt-q.s.env.Now(), 1); inTransit > 0 && (rest == job.Idle || rest > recheck) {
+		rest = recheck
+	}
+	return rest, err
+}
+
+// retryStalled schedules another survey of the queued blocks that could not be fetched, and returns the time
+// until it is due. inTransit is the number of queued blocks that are not stalled.
+func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest time.Duration, err error) {
+	n := q.len() - inTransit
+	if n <= 0 {
 		q.backoff, q.retryAt = 0, 0
 		return job.Idle, nil
 	}
@@ -83,6 +97,9 @@ func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error)
 // surveyAndFetch surveys some unranked blocks and then fetches a batch of the blocks with the fewest copies.
 // It reports whether there was any work.
 func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
+	if err := q.recheckTransit(ctx); err != nil {
+		return false, err
+	}
 	for range surveyPagesPerBatch {
 		page, err := q.s.listByRank(rankUnknown, rankUnknown, presenceQueryMax)
 		if err != nil {
@@ -147,25 +164,32 @@ func (q *resyncJob) resetStalledRanks(ctx context.Context) error {
 }
 
 // surveyCopies asks the replicas which of the blocks they hold, and ranks each block by its number of copies.
+// A block that is in transit to this node is not fetched.
 func (q *resyncJob) surveyCopies(ctx context.Context, page []Hash) error {
-	copies, unanswered, err := q.s.countCopies(ctx, page)
+	results, err := q.s.surveyBlocks(ctx, page)
 	if err != nil {
 		return err
 	}
 	return q.s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range page {
-			tx := rows(h[:])
-			if copies[i] > 0 && q.s.hasSpaceFor(tx.Records(), h) {
-				setRepairRank(tx.Records(), h, min(repairRank(copies[i]), rankMany))
+			tx, copies := rows(h[:]), results[i].copies
+			if results[i].inTransit {
+				q.s.env.Sometimes("resync left a block to its sender", true)
+				q.s.transit.expect(h, transitTTL)
+				setRepairRank(tx.Records(), h, rankInTransit)
+				continue
+			}
+			if copies > 0 && q.s.hasSpaceFor(tx.Records(), h) {
+				setRepairRank(tx.Records(), h, min(repairRank(copies), rankMany))
 				continue
 			}
 			live, err := q.s.rows.hasLiveRef(&tx.Reader)
 			if err != nil {
 				return err
 			}
-			if live && copies[i] > 0 {
+			if live && copies > 0 {
 				setRepairRank(tx.Records(), h, rankNoSpace)
-			} else if live && unanswered[i] {
+			} else if live && results[i].unanswered {
 				setRepairRank(tx.Records(), h, rankUnavailable)
 			} else if live {
 				q.s.env.Sometimes("every replica lacks a block", true)
@@ -319,123 +343,4 @@ func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why repairCause)
 		return err
 	}
 	return tx.ApplyRows(found)
-}
-
-// presenceQueryMax is the maximum number of blocks in one presenceQuery.
-const presenceQueryMax = 512
-
-// presenceQuery asks a node which of the listed blocks it holds.
-type presenceQuery struct {
-	Hashes [][]byte `cbor:"1,keyasint"`
-}
-
-// presenceResponse has one byte per requested hash: 1 if the block is present, 0 otherwise.
-type presenceResponse struct {
-	Have []byte `cbor:"1,keyasint"`
-}
-
-// methodPresenceQuery is sent between the replicas of blocks to count their copies, so that resync can repair the
-// least replicated blocks first.
-var methodPresenceQuery = rpc.NewMethod[presenceQuery, presenceResponse]("block.have", rpc.Meta)
-
-const presenceQueryTimeout = 10 * time.Second
-
-func (s *Store) handlePresenceQuery(_ context.Context, _ rt.NodeID, req *presenceQuery) (*presenceResponse, error) {
-	hashes, err := parseHashes(req.Hashes, presenceQueryMax)
-	if err != nil {
-		return nil, err
-	}
-	resp := &presenceResponse{Have: make([]byte, len(hashes))}
-	return resp, s.kv.View(func(r kv.Reader) error {
-		for i, h := range hashes {
-			if r.Get(presenceKey(h)) != nil {
-				resp.Have[i] = 1
-			}
-		}
-		return nil
-	})
-}
-
-// parseHashes validates and converts the raw hashes of a request.
-func parseHashes(raw [][]byte, maxHashes int) ([]Hash, error) {
-	if len(raw) > maxHashes {
-		return nil, fmt.Errorf("%d hashes, at most %d: %w", len(raw), maxHashes, rpc.ErrMalformed)
-	}
-	hashes := make([]Hash, len(raw))
-	for i, b := range raw {
-		if len(b) != len(Hash{}) {
-			return nil, fmt.Errorf("hash of %d bytes: %w", len(b), rpc.ErrMalformed)
-		}
-		hashes[i] = Hash(b)
-	}
-	return hashes, nil
-}
-
-// countCopies returns, for each block, the number of other replicas that hold it and whether any replica
-// failed to respond.
-func (s *Store) countCopies(ctx context.Context, page []Hash) (counts []int, unanswered []bool, err error) {
-	asked, _, err := s.groupByReplica(page)
-	if err != nil {
-		return nil, nil, err
-	}
-	counts, unanswered = make([]int, len(page)), make([]bool, len(page))
-	answers := make([]*presenceResponse, len(asked))
-	ask := func(ctx context.Context, i int) error {
-		req := &presenceQuery{}
-		for _, at := range asked[i].indexes {
-			req.Hashes = append(req.Hashes, page[at][:])
-		}
-		ctx, cancel := s.env.WithTimeout(ctx, presenceQueryTimeout)
-		defer cancel()
-		if asked[i].node != s.env.Self() {
-			// A replica that does not respond counts as having no copy.
-			answers[i], _ = methodPresenceQuery.Call(ctx, s.endpoint, asked[i].node, req)
-		}
-		return nil
-	}
-	err = rt.Each(ctx, s.env, "resync survey", len(asked), len(asked), ask)
-	for i, a := range answers {
-		for n, at := range asked[i].indexes {
-			switch {
-			case asked[i].node == s.env.Self():
-			case a == nil || n >= len(a.Have):
-				unanswered[at] = true
-			case a.Have[n] == 1:
-				counts[at]++
-			}
-		}
-	}
-	return counts, unanswered, errors.Join(err, ctx.Err())
-}
-
-// replicaBatch is the subset of a batch of blocks for which one node is a replica.
-type replicaBatch struct {
-	node    rt.NodeID
-	indexes []int // positions of the blocks in the batch
-	// plan is the oldest layout plan among these blocks, so a replica refuses it if it would refuse the plan
-	// of any one block.
-	plan migration.Plan
-}
-
-// groupByReplica groups blocks by replica, sorted by node ID. views holds each block's layout view.
-func (s *Store) groupByReplica(page []Hash) (all []replicaBatch, views []migration.View, err error) {
-	at := map[rt.NodeID]int{}
-	for i, h := range page {
-		view, err := s.topology.View(layout.PrefixOf(h[:]))
-		if err != nil {
-			return nil, nil, err
-		}
-		views = append(views, view)
-		for _, n := range view.Targets() {
-			k, known := at[n]
-			if !known {
-				k = len(all)
-				at[n], all = k, append(all, replicaBatch{node: n, plan: view.Plan()})
-			}
-			all[k].indexes = append(all[k].indexes, i)
-			all[k].plan = all[k].plan.Min(view.Plan())
-		}
-	}
-	slices.SortFunc(all, func(a, b replicaBatch) int { return a.node.Compare(b.node) })
-	return all, views, nil
 }

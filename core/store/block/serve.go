@@ -10,7 +10,7 @@ import (
 )
 
 // handlePut verifies and stores a block that another node sends.
-func (s *Store) handlePut(ctx context.Context, _ rt.NodeID, req *putRequest, body io.Reader) (*putResponse,
+func (s *Store) handlePut(ctx context.Context, from rt.NodeID, req *putRequest, body io.Reader) (*putResponse,
 	rpc.Body, error) {
 	buf, err := s.inbound.acquire(ctx)
 	if err != nil {
@@ -24,6 +24,7 @@ func (s *Store) handlePut(ctx context.Context, _ rt.NodeID, req *putRequest, bod
 	if err := s.codecs.verifyStored(ctx, stored, req.Hash); err != nil {
 		return nil, rpc.Body{}, err
 	}
+	s.recordCoordinator(req.Hash, from)
 	return nil, rpc.Body{}, s.storeLocal(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
 }
 

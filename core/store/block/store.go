@@ -87,6 +87,7 @@ type Store struct {
 	resync        *resyncJob
 	removal       *removalJob
 	scrub         *scrubJob
+	transit       *transitTracker
 
 	removeDelay time.Duration
 	checkSpace  func() error
@@ -149,7 +150,7 @@ func New(c Config) *Store {
 		resyncServing: buffers("helping", resyncServingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
 		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}, waiters: map[Hash]*blockWaiters{},
-		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax)}
+		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax), transit: newTransitTracker(c.Env)}
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
 	rpc.HandleBody(c.Endpoint, methodGet, s.handleGet)
 	rpc.Handle(c.Endpoint, methodWriteStripe, s.handleWriteStripe)

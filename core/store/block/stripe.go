@@ -119,6 +119,7 @@ func (s *Store) handleWriteStripe(ctx context.Context, from rt.NodeID, req *writ
 	}
 	stored := buf.Data[:t.size]
 	if err = s.codecs.verifyStored(ctx, stored, t.hash); err == nil {
+		s.recordCoordinator(t.hash, from)
 		err = s.storeLocal(ctx, t.hash, stored, func() {}, t.ref, req.Plan)
 	}
 	t.result.Set(struct{}{}, err)

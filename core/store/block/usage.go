@@ -36,7 +36,7 @@ func (s *Store) UsedBytes() int64 { return max(0, s.used.total.Load()) }
 func (s *Store) RecountUsedBytes(ctx context.Context) error {
 	for i := range s.used.shards {
 		lo, size := append(slices.Clone(keyPresent), byte(i)), int64(0)
-		_, err := s.countKeys(lo, kv.PrefixEnd(lo), func(record []byte) bool {
+		_, err := s.countKeys(lo, kv.PrefixEnd(lo), func(_, record []byte) bool {
 			size += decodeStoredSize(record)
 			return true
 		})
@@ -68,13 +68,13 @@ func (s *Store) postponeIfFull(ctx context.Context, h Hash) (full bool, err erro
 }
 
 // HasMissing reports, for a range of hash prefixes, whether any referenced block is absent from this node,
-// and whether any such block may still be fetched from a replica. It is a cheaper form of CountMissing and
-// CountRecoverable.
+// and whether any such block may still be fetched from a replica. Blocks in transit to this node are ignored:
+// such a block is either on a write quorum or not yet acknowledged.
 func (s *Store) HasMissing(first, last layout.Prefix) (missing, recoverable bool, err error) {
 	lo, hi := repairRange(first, last)
 	err = s.kv.View(func(r kv.Reader) error {
-		r.Ascend(lo, hi, func(_, record []byte) bool {
-			if at := repairRank(record[0]); at != rankMarkedLost {
+		r.Ascend(lo, hi, func(key, record []byte) bool {
+			if at := repairRank(record[0]); at != rankMarkedLost && !s.isInTransit(key, record) {
 				missing, recoverable = true, at != rankConfirmedMissing
 			}
 			return !recoverable

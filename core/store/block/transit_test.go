@@ -1,0 +1,83 @@
+package block_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/sim/sched"
+	"granary/sim/testcluster"
+)
+
+// newSlowThirdCopyCluster returns three replicas and a gateway. The coordinator stores blocks whose
+// copies take 40 s to reach the third replica. The cluster runs until that replica has the reference to the last
+// block, which is returned.
+func newSlowThirdCopyCluster(t *testing.T, coordinator int, mutant string) (c *testCluster, data []byte) {
+	topo := testcluster.FlatTopology(4, roundTrip)
+	topo.Zones[2].Down, topo.Zones[2].Queue = 2_000_000, 200*time.Millisecond
+	c = newClusterOn(t, topo, sched.Options{Seed: 1, Mutants: []string{mutant}})
+	c.View.Live[0] = layout.MajorityQuorumSet(1, []rt.NodeID{c.nodes[0].ID, c.nodes[1].ID, c.nodes[2].ID})
+	for _, data = range some(10, 1_000_000) {
+		if err := c.nodes[coordinator].put(data, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.Run(15 * time.Second)
+	if c.nodes[2].refers(block.HashOf(data)) != 1 || c.nodes[2].known(block.HashOf(data)) {
+		t.Fatal("the reference has not overtaken its block")
+	}
+	return c, data
+}
+
+// reportsMissing reports whether the node's status would show a missing or lost block, or a stalled resync.
+func (h *testNode) reportsMissing() (missing bool) {
+	h.must(func(_ context.Context, s *block.Store) (err error) {
+		missing, _, err = s.HasMissing(0, 0xffff)
+		return err
+	})
+	return missing || h.missing() > 0 || len(h.lost()) > 0 || h.Jobs.Find(block.ResyncJob).State().Error != ""
+}
+
+// A block that its coordinator is still sending is neither fetched nor reported as missing, whether or not the
+// coordinator is a replica.
+func TestBlockInTransitIsNotRepaired(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("block: resync fetches blocks in transit") {
+		for _, coordinator := range []int{0, 3} {
+			c, data := newSlowThirdCopyCluster(t, coordinator, mutant)
+			for range 40 {
+				if c.nodes[2].reportsMissing() && mutant == "" {
+					t.Fatalf("coordinator %d: the block is reported as missing", coordinator)
+				}
+				c.Run(time.Second)
+			}
+			if n := c.Sched.Counter("block_resync_total"); (n > 0) != (mutant != "") {
+				t.Errorf("mutant %q, coordinator %d: %v blocks fetched", mutant, coordinator, n)
+			}
+			if !c.nodes[2].holds(block.HashOf(data)) {
+				t.Errorf("coordinator %d: the block did not arrive", coordinator)
+			}
+		}
+	}
+}
+
+// When its sender dies, a block in transit is fetched. If resync is paused, it is reported as missing.
+func TestTransitExpires(t *testing.T) {
+	for _, coordinator := range []int{0, 3} {
+		c, data := newSlowThirdCopyCluster(t, coordinator, "")
+		third := c.nodes[2]
+		third.Jobs.Find(block.ResyncJob).Pause()
+		c.nodes[coordinator].crash()
+		c.Run(20 * time.Second)
+		if !third.reportsMissing() {
+			t.Errorf("coordinator %d: the block is not reported as missing", coordinator)
+		}
+		third.Jobs.Find(block.ResyncJob).Resume()
+		c.Run(time.Minute)
+		if !third.holds(block.HashOf(data)) {
+			t.Errorf("coordinator %d: the block was not fetched", coordinator)
+		}
+	}
+}
