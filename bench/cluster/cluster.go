@@ -34,10 +34,11 @@ type Cluster struct {
 	Key      AccessKey
 	SourceIP net.IP // local address for new clients; nil means any
 
-	// dial connects to an address from a node's network namespace. It is nil if all nodes share this
-	// process's network.
-	dial func(node int, address string) (net.Conn, error)
+	dial dialFunc // nil if all nodes share this process's network
 }
+
+// dialFunc connects to an address from a node's network namespace.
+type dialFunc func(node int, address string) (net.Conn, error)
 
 // StartDev starts a single node with --dev, waits until it is ready, and returns the startup time.
 func StartDev(ctx context.Context, o Options) (*Cluster, time.Duration, error) {

@@ -41,13 +41,28 @@ type GarageCluster struct {
 // StartGarage starts Garage nodes, each in its own zone and with a full replica of the data, and creates an
 // access key. o.Binary is the path of the garage binary.
 func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
+	ports, err := FreeLoopbackAddrs(2 * nodes)
+	if err != nil {
+		return nil, err
+	}
+	var specs []NodeSpec
+	for i := range nodes {
+		name := fmt.Sprint("garage", i+1)
+		specs = append(specs, NodeSpec{Name: name, Zone: name, S3: ports[2*i], Peers: ports[2*i+1]})
+	}
+	return startGarageFromSpecs(ctx, o, specs, nil)
+}
+
+// startGarageFromSpecs implements StartGarage. dial is as in Cluster.
+func startGarageFromSpecs(ctx context.Context, o Options, specs []NodeSpec, dial dialFunc) (*GarageCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 	defer cancel()
 	g := &GarageCluster{Token: randomHex(32)}
 	g.Key = AccessKey{ID: "GK" + randomHex(12), Secret: randomHex(32)}
+	g.dial = dial
 	err := os.MkdirAll(o.Folder, 0o700)
-	for len(g.Nodes) < nodes && err == nil {
-		err = g.addNode(ctx, o, nodes)
+	for len(g.Nodes) < len(specs) && err == nil {
+		err = g.addNode(ctx, o, specs[len(g.Nodes)], len(specs))
 	}
 	if err == nil {
 		err = g.finishSetup(ctx)
@@ -66,15 +81,14 @@ func randomHex(bytes int) string {
 
 // addNode starts a Garage node, connects the other nodes to it, and assigns it a zone and capacity in the
 // staged layout.
-func (g *GarageCluster) addNode(ctx context.Context, o Options, replicas int) error {
-	ports, err := FreeLoopbackAddrs(3)
+func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, replicas int) error {
+	ports, err := FreeLoopbackAddrs(1)
 	if err != nil {
 		return err
 	}
-	name := fmt.Sprint("garage", len(g.Nodes)+1)
-	n := o.prepareNode(NodeSpec{Name: name, Zone: name, S3: ports[0], Peers: ports[1]})
-	g.Admin = "http://" + ports[2]
-	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[2])
+	n := o.prepareNode(spec)
+	g.Admin = "http://" + ports[0]
+	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0])
 	if err := os.WriteFile(n.DataDir+".toml", config, 0o600); err != nil {
 		return err
 	}

@@ -36,16 +36,10 @@ func StartOnWAN(ctx context.Context, o Options, wanBinary string, t netsim.Topol
 	name := fmt.Sprint("sites-", os.Getpid(), "-", networkCount.Add(1))
 	serving, stop := context.WithCancelCause(ctx)
 	go func() { stop(wan.ServeControl(serving, name, network)) }()
-	var places []NodeSpec
-	for _, p := range network.Nodes() {
-		places = append(places, NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:3900",
-			Peers:  net.JoinHostPort(p.Addr.String(), "3901"),
-			Prefix: []string{wanBinary, "exec", "-name", name, p.Name, "--"}})
-	}
 	var c *Cluster
 	err = Poll(serving, pollInterval, func() error { _, err := wan.Connect(name); return err })
 	if err == nil {
-		c, err = StartFromSpecs(ctx, o, places)
+		c, err = StartFromSpecs(ctx, o, wanSpecs(wanBinary, name, network.Nodes()))
 	}
 	if err != nil {
 		stop(nil)

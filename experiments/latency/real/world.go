@@ -8,30 +8,20 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
-	"syscall"
 	"time"
 
 	"granary/bench/cluster"
 	"granary/bench/s3lat"
 	"granary/netsim"
-	"granary/netsim/wan"
 )
 
 // testbed is a running cluster together with its emulated network.
 type testbed struct {
 	topology netsim.Topology
-	router   *exec.Cmd // nil until started
-	network  *wan.Client
+	network  *cluster.Emulator // nil until started
 	cluster  *cluster.Cluster
 	scenario scenario
 }
-
-// Ports of every node in its namespace.
-const (
-	s3Port    = "3900"
-	peersPort = "3901"
-)
 
 // startTestbed starts the network of a scenario and a cluster on it, with data directories under folder.
 func (r *experiment) startTestbed(ctx context.Context, s scenario, folder string) (_ *testbed, err error) {
@@ -44,19 +34,16 @@ func (r *experiment) startTestbed(ctx context.Context, s scenario, folder string
 	if w.topology, err = netsim.LoadTopology(s.topology, os.ReadFile); err != nil {
 		return nil, err
 	}
-	name := fmt.Sprint("latency-", os.Getpid())
-	if err := w.startRouter(r.wan, name, r.queue); err != nil {
+	flags := []string{"-queue", r.queue.String()}
+	for setting, value := range s.sysctl {
+		flags = append(flags, "-sysctl", setting+"="+value)
+	}
+	if w.network, err = cluster.StartEmulator(r.wan, s.topology, flags...); err != nil {
 		return nil, err
 	}
-	nodes, err := w.network.Nodes()
-	if err != nil {
-		return nil, err
-	}
-	var places []cluster.NodeSpec
-	for _, p := range nodes {
-		places = append(places, cluster.NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:" + s3Port,
-			Peers: net.JoinHostPort(p.Addr.String(), peersPort), Gateway: p.Name == s.gateway,
-			Prefix: []string{r.wan, "exec", "-name", name, p.Name, "--"}})
+	places := w.network.Specs()
+	for i := range places {
+		places[i].Gateway = places[i].Name == s.gateway
 	}
 	w.cluster, err = cluster.StartFromSpecs(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
 	if err != nil {
@@ -65,40 +52,12 @@ func (r *experiment) startTestbed(ctx context.Context, s scenario, folder string
 	return w, w.cluster.WaitLayoutStable(ctx)
 }
 
-// startRouter starts the network as a child process that ends with this one, and waits until it is up.
-func (w *testbed) startRouter(binary, name string, queue time.Duration) error {
-	args := []string{"up", "-wait", "-name", name, "-queue", queue.String()}
-	for setting, value := range w.scenario.sysctl {
-		args = append(args, "-sysctl", setting+"="+value)
-	}
-	w.router = exec.Command(binary, append(args, w.scenario.topology)...)
-	w.router.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	w.router.Stderr = os.Stderr
-	if err := w.router.Start(); err != nil {
-		return err
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- w.router.Wait() }()
-	for {
-		select {
-		case err := <-ended:
-			w.router = nil
-			return fmt.Errorf("wan up: %w", err)
-		case <-time.After(10 * time.Millisecond):
-		}
-		var err error
-		if w.network, err = wan.Connect(name); err == nil || !errors.Is(err, wan.ErrNotRunning) {
-			return err
-		}
-	}
-}
-
 func (w *testbed) close() error {
 	var errs []error
 	if w.cluster != nil {
 		errs = append(errs, w.cluster.Close())
 	}
-	if w.router != nil {
+	if w.network != nil {
 		errs = append(errs, w.network.Shutdown())
 	}
 	return errors.Join(errs...)
@@ -106,7 +65,7 @@ func (w *testbed) close() error {
 
 // newS3Client returns an S3 client that connects from inside the node's network namespace.
 func (w *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
-	return s3lat.NewS3Store(s3lat.Endpoint{URL: "http://127.0.0.1:" + s3Port, Region: cluster.Region,
+	return s3lat.NewS3Store(s3lat.Endpoint{URL: "http://" + w.cluster.Nodes[0].S3, Region: cluster.Region,
 		Key: w.cluster.Key.ID, Secret: w.cluster.Key.Secret, Bucket: bucket,
 		Dial: func(ctx context.Context, network, addr string) (c net.Conn, err error) {
 			err = w.network.RunInNamespace(node, func() (err error) {
