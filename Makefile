@@ -13,7 +13,8 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 
 .PHONY: help run test check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients figures latency \
-	latency-real test-failpoints race crash fuzz release reproducible package check-package check-console console-speed
+	latency-real uplink test-failpoints race crash fuzz release reproducible package check-package check-console \
+	console-speed
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -97,6 +98,12 @@ latency-real: ## Measure the latency of real processes in three zones 100 ms apa
 	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/latency-real \
 		-granary $(BIN)/granary -wan $(BIN)/wan $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/latency && exit $$status
+
+uplink: ## Measure uploads over slow uplinks; BEFORE=FILE and GARAGE=FILE add comparisons (needs root)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/uplink ./plots/cmd/plots
+	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/uplink -granary $(BIN)/granary \
+		-wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' $(FLAGS) || status=$$?; \
+		$(BIN)/plots experiments/uplink && exit $$status
 
 figures: ## Run the experiments and render their figures
 	$(GO) run ./experiments/quorum

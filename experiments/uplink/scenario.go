@@ -1,0 +1,213 @@
+//go:build linux
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/bench/cluster"
+	"granary/bench/content"
+)
+
+// homeMbit is the uplink rate for which the targets are set, and awsMbit the rate of the AWS CLI's upload.
+const homeMbit, awsMbit = 20, 10
+
+// scenario is a measurement that needs a cluster of its own.
+type scenario struct {
+	name    string
+	mbit    int
+	measure func(*testbed, context.Context) (values, error)
+}
+
+// scenarios lists the longest first, so that parallel trials end at about the same time.
+var scenarios = []scenario{
+	{"aws", awsMbit, (*testbed).measureAWS},
+	{"idle", homeMbit, (*testbed).measureIdle},
+	{"repair", homeMbit, (*testbed).measureRepair},
+	{"again", homeMbit, (*testbed).measureAgain},
+	{"upload", homeMbit, (*testbed).measureUpload},
+	{"sweep", 0, (*testbed).measureUpload},
+}
+
+func scenarioNames() (names []string) {
+	for _, s := range scenarios {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+// objectSize returns the size of the object for an uplink rate: 24 MiB at 20 Mbit/s and in proportion at other
+// rates, so that one copy takes 10 s, but from 8 to 256 MiB.
+func objectSize(mbit int) int64 { return int64(min(max(mbit*24/homeMbit, 8), 256)) << 20 }
+
+const (
+	smallSize        = 1024
+	smallPutInterval = 250 * time.Millisecond
+)
+
+// measureUpload times one large PUT, and pings and small PUTs from the same zone during it. It counts the
+// zone's bytes until every node has a copy.
+func (b *testbed) measureUpload(ctx context.Context) (values, error) {
+	smallPut := func(number uint64) error {
+		_, err := b.put(ctx, fmt.Sprint("small/", number), newContent(smallSize))
+		return err
+	}
+	if err := errors.Join(smallPut(0), sleep(ctx, time.Second)); err != nil {
+		return nil, err
+	}
+	object := newContent(objectSize(b.mbit))
+	var measured values
+	sent, err := b.countSent(zones[:1], func() (err error) {
+		measured, err = b.timeUpload(ctx, object, smallPut)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	measured[uplinkBytes] = sent / float64(object.Size)
+	return measured, nil
+}
+
+// timeUpload uploads the object while it runs the probes, and returns once the network is quiet.
+func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallPut func(uint64) error) (values, error) {
+	began := time.Now()
+	ping, err := b.startPing(ctx, 0, 1)
+	if err != nil {
+		return nil, err
+	}
+	puts := startProbe(smallPutInterval, smallPut)
+	took, err := b.put(ctx, "large", object)
+	pingMillis, pingErr := ping.finish()
+	putMillis, putErr := puts.finish()
+	if err := errors.Join(err, pingErr, putErr); err != nil {
+		return nil, err
+	}
+	if err := b.awaitCopies(ctx, object.Size); err != nil {
+		return nil, err
+	}
+	copied := time.Since(began)
+	if err := b.awaitQuiet(ctx); err != nil {
+		return nil, err
+	}
+	bound := float64(8*object.Size) / float64(b.mbit*1_000_000)
+	return values{
+		putSeconds: took.Seconds(), putTime: took.Seconds() / bound, copiesTime: copied.Seconds() / bound,
+		uploadPing: pingMillis, smallPutLatency: putMillis,
+	}, nil
+}
+
+// measureAgain counts the bytes of an upload whose content the bucket already holds.
+func (b *testbed) measureAgain(ctx context.Context) (values, error) {
+	object := newContent(objectSize(b.mbit))
+	if err := b.store(ctx, "first", object); err != nil {
+		return nil, err
+	}
+	sent, err := b.countSent(zones[:1], func() error { return b.store(ctx, "second", object) })
+	return values{againBytes: sent / float64(object.Size)}, err
+}
+
+// measureRepair deletes the last node's blocks, and pings it from both other zones from the first repaired
+// block to the last. It reports the worse of the two zones.
+func (b *testbed) measureRepair(ctx context.Context) (values, error) {
+	object := newContent(objectSize(b.mbit))
+	if err := b.store(ctx, "large", object); err != nil {
+		return nil, err
+	}
+	folder, err := b.loseBlocks(ctx, b.Nodes[2])
+	if err == nil {
+		err = awaitFiles(ctx, folder, 256<<10)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var pings []*probe
+	for from := 0; from < 2 && err == nil; from++ {
+		var p *probe
+		if p, err = b.startPing(ctx, from, 2); err == nil {
+			pings = append(pings, p)
+		}
+	}
+	began := time.Now()
+	if err == nil {
+		err = awaitFiles(ctx, folder, object.Size)
+	}
+	measured := values{repairSeconds: time.Since(began).Seconds()}
+	for _, p := range pings {
+		millis, pingErr := p.finish()
+		measured[repairPing], err = max(measured[repairPing], millis), errors.Join(err, pingErr)
+	}
+	return measured, err
+}
+
+// loseBlocks deletes a node's blocks and starts their repair. It returns the directory that receives them.
+func (b *testbed) loseBlocks(ctx context.Context, n *cluster.Node) (string, error) {
+	if b.system != garage {
+		return n.DataDir + "-new-disk", n.ReplaceDisk(ctx, n.DataDir+"-new-disk")
+	}
+	prefixes, err := filepath.Glob(filepath.Join(b.blockFolder(n), "[0-9a-f][0-9a-f]"))
+	for _, prefix := range prefixes {
+		err = errors.Join(err, os.RemoveAll(prefix))
+	}
+	if err == nil {
+		_, err = n.RunCommand(ctx, "repair", "--yes", "blocks")
+	}
+	return b.blockFolder(n), err
+}
+
+// idleSettleTime is the pause between the last request and the idle measurement.
+const idleSettleTime = 20 * time.Second
+
+// measureIdle extrapolates the mean traffic of an idle node to a day.
+func (b *testbed) measureIdle(ctx context.Context) (values, error) {
+	if err := errors.Join(b.store(ctx, "object", newContent(4<<20)), sleep(ctx, idleSettleTime)); err != nil {
+		return nil, err
+	}
+	sent, err := b.countSent(zones, func() error { return sleep(ctx, b.idle) })
+	return values{idleMegabytes: sent / 1e6 / float64(len(zones)) * 24 / b.idle.Hours()}, err
+}
+
+const awsSize = 100_000_000
+
+// measureAWS uploads a file with the AWS CLI's default settings. It stops the CLI at its first retry.
+func (b *testbed) measureAWS(ctx context.Context) (values, error) {
+	file := filepath.Join(b.folder, "file")
+	if err := os.WriteFile(file, newContent(awsSize).Bytes(), 0o600); err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, "aws", "--debug", "--endpoint-url", "http://"+b.Nodes[0].S3,
+		"s3", "cp", file, "s3://"+bucket+"/file")
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") }),
+		"AWS_ACCESS_KEY_ID="+b.Key.ID, "AWS_SECRET_ACCESS_KEY="+b.Key.Secret, "AWS_DEFAULT_REGION="+cluster.Region,
+		"AWS_CONFIG_FILE="+os.DevNull, "NO_PROXY=127.0.0.1", "no_proxy=127.0.0.1")
+	cmd.SysProcAttr = cluster.DieWithParent()
+	log, err := cmd.StderrPipe()
+	if err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	if err := b.network.RunInNamespace(b.Nodes[0].Name, cmd.Start); err != nil {
+		return nil, fmt.Errorf("%w (apt-get install awscli)", err)
+	}
+	lines, last := bufio.NewScanner(log), ""
+	lines.Buffer(nil, 1<<20)
+	for lines.Scan() {
+		if last = lines.Text(); strings.Contains(last, "Retry needed") {
+			cmd.Process.Kill()
+			cmd.Wait()
+			return values{awsRetried: 1}, nil
+		}
+	}
+	if err := errors.Join(lines.Err(), cmd.Wait()); err != nil {
+		return nil, fmt.Errorf("aws s3 cp: %w: %s", err, last)
+	}
+	return values{awsRetried: 0, awsSeconds: time.Since(began).Seconds()}, nil
+}

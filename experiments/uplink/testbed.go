@@ -1,0 +1,183 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/bench/cluster"
+	"granary/bench/content"
+	"granary/netsim"
+)
+
+const bucket = "uplink"
+
+// zones are the zones of a testbed. Each has one node, and clients use the first.
+var zones = []string{"a", "b", "c"}
+
+// testbed is a running cluster of three homes, with an empty bucket.
+type testbed struct {
+	*cluster.Cluster
+	network *cluster.Emulator
+	system  string
+	mbit    int
+	idle    time.Duration
+	folder  string
+	client  *minio.Core
+}
+
+//go:embed topology.toml
+var topology []byte
+
+func (e *experiment) startTestbed(ctx context.Context, t trial, folder string) (_ *testbed, err error) {
+	b := &testbed{system: t.system.name, mbit: t.mbit, idle: e.idle, folder: folder}
+	file := filepath.Join(folder, "topology.toml")
+	if err := os.WriteFile(file, topology, 0o600); err != nil {
+		return nil, err
+	}
+	b.network, err = cluster.StartEmulator(e.wan, file, "-sysctl", "net.ipv4.tcp_congestion_control="+e.congestion)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, b.close())
+		}
+	}()
+	for _, zone := range zones {
+		if err := b.network.SetZoneRates(zone, netsim.BitRate(t.mbit)*1_000_000, 0); err != nil {
+			return nil, err
+		}
+	}
+	o := cluster.Options{Binary: t.system.binary, Folder: folder}
+	if b.system == garage {
+		b.Cluster, err = b.network.StartGarage(ctx, o)
+	} else if b.Cluster, err = b.network.StartGranary(ctx, o); err == nil {
+		err = errors.Join(b.WaitConnected(ctx), b.WaitLayoutStable(ctx))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if b.client, err = b.S3Client(0); err != nil {
+		return nil, err
+	}
+	return b, b.client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
+}
+
+func (b *testbed) close() (err error) {
+	if b.Cluster != nil {
+		err = b.Close()
+	}
+	return errors.Join(err, b.network.Shutdown())
+}
+
+func newContent(size int64) content.Content { return content.Content{ID: rand.Uint64(), Size: size} }
+
+// put uploads an object in a single request, and returns the time that this took.
+func (b *testbed) put(ctx context.Context, key string, c content.Content) (time.Duration, error) {
+	began := time.Now()
+	_, err := b.client.PutObject(ctx, bucket, key, c.Reader(), c.Size, "", "",
+		minio.PutObjectOptions{DisableContentSha256: true})
+	return time.Since(began), err
+}
+
+// store uploads an object, and waits until all nodes have it and the network is quiet.
+func (b *testbed) store(ctx context.Context, key string, c content.Content) error {
+	if _, err := b.put(ctx, key, c); err != nil {
+		return err
+	}
+	if err := b.awaitCopies(ctx, c.Size); err != nil {
+		return err
+	}
+	return b.awaitQuiet(ctx)
+}
+
+// countSent returns the bytes that the given zones send during f, with all headers and retransmissions.
+func (b *testbed) countSent(zones []string, f func() error) (sent float64, err error) {
+	start, err := b.network.Stats(false)
+	if err != nil {
+		return 0, err
+	}
+	if err := f(); err != nil {
+		return 0, err
+	}
+	end, err := b.network.Stats(false)
+	for _, zone := range zones {
+		sent += float64(end.Zones[zone].Sent - start.Zones[zone].Sent)
+	}
+	return sent, err
+}
+
+// blockFolder returns the directory in which a node stores its blocks.
+func (b *testbed) blockFolder(n *cluster.Node) string {
+	if b.system == garage {
+		return filepath.Join(n.DataDir, "data")
+	}
+	return filepath.Join(n.DataDir, "blocks")
+}
+
+// awaitCopies waits until every node stores size bytes of blocks.
+func (b *testbed) awaitCopies(ctx context.Context, size int64) error {
+	for _, n := range b.Nodes {
+		if err := awaitFiles(ctx, b.blockFolder(n), size); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitFiles waits until the files under folder have at least size bytes in total.
+func awaitFiles(ctx context.Context, folder string, size int64) error {
+	return cluster.Poll(ctx, 250*time.Millisecond, func() error {
+		var total int64
+		err := filepath.WalkDir(folder, func(_ string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() {
+				return err
+			}
+			info, err := d.Info()
+			if err == nil {
+				total += info.Size()
+			}
+			return err
+		})
+		if err == nil && total < size {
+			err = fmt.Errorf("%s has %d of %d bytes", folder, total, size)
+		}
+		return err
+	})
+}
+
+// The network is quiet if all zones together send less than quietBytes in quietInterval.
+const (
+	quietInterval = 3 * time.Second
+	quietBytes    = 100_000
+)
+
+// awaitQuiet waits until the network is quiet, so that deferred and redundant transfers are counted.
+func (b *testbed) awaitQuiet(ctx context.Context) error {
+	for {
+		sent, err := b.countSent(zones, func() error { return sleep(ctx, quietInterval) })
+		if err != nil || sent < quietBytes {
+			return err
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
