@@ -56,6 +56,7 @@ var scenarios = []struct {
 }{
 	{"dev", runDevScenario},
 	{"expiry", runExpiryScenario},
+	{"offline", runOfflineScenario},
 	{"join", runJoinScenario},
 	{"grow", runGrowthScenario},
 	{"upgrade", runUpgradeScenario},

@@ -18,6 +18,7 @@ import (
 	"granary/core/service/verify"
 	"granary/core/store/block"
 	"granary/core/store/k2v"
+	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
@@ -111,7 +112,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, block.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-			health.CheckRecord, verify.CheckRecord} {
+			table.CheckRecord, health.CheckRecord, verify.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.AddFault("record %.160q: %w", key, err)

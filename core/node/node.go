@@ -218,7 +218,7 @@ func (n *Node) createComponents(c Config) error {
 
 	rows := registerTables()
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
-		Quorum:   n.quorum,
+		Quorum: n.quorum, UncountedStore: c.KV,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace: n.freeSpaceCheck(c.CheckFreeSpace), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
 	n.blocks = block.New(block.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables,
@@ -251,7 +251,7 @@ func (n *Node) createComponents(c Config) error {
 	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
-		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay}
+		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets}
 	n.s3 = s3.New(n.s3Config)
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
@@ -442,6 +442,7 @@ func (n *Node) K2V() http.Handler { return n.k2v }
 func (n *Node) InternalEndpoints() (objects, items http.Handler) {
 	s, k := n.s3Config, n.k2vConfig
 	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
+	s.Offline = nil // mail must never act on a stale or missing object
 	k.Rates, k.Audit = nil, nil
 	k.Quotas = nil // deleting mail writes K2V items, which must work even at a full quota
 	return s3.New(s), k2vapi.New(k)

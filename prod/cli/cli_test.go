@@ -230,7 +230,13 @@ func TestGolden(t *testing.T) {
 			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
 		"bucket-consistency": {"bucket consistency photos monotonic", map[string]string{
 			"PUT /v1/buckets/photos/consistency": bucketJSON}, ""},
-		"bucket-consistency-bad": {"bucket consistency photos strong", nil, ""},
+		"bucket-offline-reads": {"bucket offline-reads photos --max-age 3d", map[string]string{
+			"PUT /v1/buckets/photos/offline-reads": `{"name":"photos",
+"offline_reads":{"max_age_seconds":259200}}`}, ""},
+		"bucket-offline-reads-off": {"bucket offline-reads photos --off", map[string]string{
+			"PUT /v1/buckets/photos/offline-reads": bucketJSON}, ""},
+		"bucket-offline-reads-listings": {"bucket offline-reads photos --listings", nil, ""},
+		"bucket-consistency-bad":        {"bucket consistency photos strong", nil, ""},
 		"bucket-cors-set": {"bucket cors photos --set testdata/cors.json --json",
 			map[string]string{"PUT /v1/buckets/photos/cors": corsJSON}, ""},
 		"bucket-cors-bad": {"bucket cors photos --set testdata/cors-bad.json", nil, ""},

@@ -69,6 +69,8 @@ type bucketCmd struct {
 	Notify      bucketNotifyCmd      `cmd:"" help:"Show or configure event notifications."`
 	Replicate   bucketReplicateCmd   `cmd:"" aliases:"copy-to" help:"Show or set up replication to another S3 store."`
 	ReadThrough bucketReadThroughCmd `cmd:"" aliases:"source" help:"Show or disable read-through to an import source."`
+
+	OfflineReads bucketOfflineReadsCmd `cmd:"" help:"Show or set whether a node that is cut off serves reads."`
 }
 
 type objectCmd struct {

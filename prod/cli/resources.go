@@ -108,6 +108,9 @@ func (a *app) printBucket(b admin.Bucket) {
 	a.printBucketUsage(b)
 	a.printQuota(b.Quota)
 	a.printBucketObjectLock(b)
+	if b.OfflineReads.MaxAgeSeconds > 0 {
+		a.printf("offline  a cut-off node serves %s\n", formatOfflineReads(b.OfflineReads))
+	}
 	if s := b.ReadThrough; s != nil {
 		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
 	}

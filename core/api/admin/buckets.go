@@ -19,6 +19,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 		PublicAccessBlock: b.PublicAccessBlock,
 		Lifecycle:         b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
+	out.OfflineReads = offlineReadsOf(b.OfflineReads)
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
 	if b.Replication != nil {
 		to := replicationTargetOf(b.Replication)

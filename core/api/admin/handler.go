@@ -72,6 +72,7 @@ func (h *Handler) addRoutes() {
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/policy", h.setPolicy)
 	addRoute(h, ScopeRead, "POST /v1/buckets/{name}/explain", h.explainAccess)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/consistency", h.setConsistency)
+	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/offline-reads", h.setOfflineReads)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/quota", h.setQuota)
 	addRoute(h, ScopeKeys, "GET /v1/buckets/{name}/notification", h.notificationStatus)
 	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/notification", h.setNotification)

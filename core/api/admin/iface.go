@@ -96,6 +96,8 @@ type Buckets interface {
 	SetCORS(context.Context, bucket.Bucket, cors.Rules) error
 	// SetPolicy replaces a bucket's policy; nil removes it.
 	SetPolicy(context.Context, bucket.Bucket, *policy.Policy) error
+	// SetOfflineReads replaces a bucket's setting for offline reads.
+	SetOfflineReads(context.Context, bucket.Bucket, bucket.OfflineReads) error
 	// SetConsistency sets the default consistency level for requests to a bucket.
 	SetConsistency(context.Context, bucket.Bucket, table.Consistency) error
 	// SetQuota changes a bucket's quota and returns the new quota.

@@ -273,6 +273,8 @@ type Bucket struct {
 	Grants  []Grant   `json:"grants"`
 	// Consistency is the default consistency level of requests: read-after-write, monotonic or eventual.
 	Consistency string `json:"consistency"`
+	// OfflineReads is absent unless nodes that are cut off may serve the bucket.
+	OfflineReads OfflineReads `json:"offline_reads,omitzero"`
 	CORS
 	// Policy is the S3 bucket policy; empty for none.
 	Policy json.RawMessage `json:"policy,omitempty"`

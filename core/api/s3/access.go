@@ -158,6 +158,9 @@ const headerConsistency = "X-Granary-Consistency"
 // setConsistency sets the consistency level of the request. Writes are upgraded from eventual to
 // read-after-write, so that they never depend on a stale read.
 func (c *request) setConsistency() error {
+	if c.offline {
+		return c.checkOfflineOperation()
+	}
 	level := c.bucket.Consistency
 	if values := c.headers[headerConsistency]; len(values) > 0 {
 		var err error

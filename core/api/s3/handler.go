@@ -60,6 +60,8 @@ type Config struct {
 	LifecycleDay lifecycle.DayLength
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas Quotas
+	// Offline admits reads while the node is cut off. If nil, there are no offline reads.
+	Offline OfflineReads
 	// Audit, if not nil, receives an entry for each request.
 	Audit audit.Sink
 	// Outbound is the HTTP client for read-through requests to import sources. It is required if any bucket
@@ -89,6 +91,7 @@ type Handler struct {
 	rates      *limit.ClientRateLimiter
 	bucketsMax int
 	quotas     Quotas
+	offline    OfflineReads
 	audit      audit.Sink
 	outbound   outbound.Client
 
@@ -113,7 +116,7 @@ func New(c Config) *Handler {
 		unsigned:   limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
 		downloads:  limit.NewSemaphore(c.Env, importDownloadsMax).WithReserve(importDownloadsMax / 4),
 		creating:   limit.NewSemaphore(c.Env, math.MaxInt64),
-		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas,
+		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas, offline: c.Offline,
 		audit: c.Audit, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
 	}
 	if h.ready == nil {
@@ -160,6 +163,7 @@ type request struct {
 
 	encryptedAtRest bool // the response reports server-side encryption
 
+	offline          bool // the node is cut off, and serves the request from its own copy
 	running          bool // all checks have passed and the operation has started
 	status           int  // 0 until the response header is sent
 	keepAliveStarted bool // status 200 and the XML declaration were sent before the result was known
@@ -214,6 +218,7 @@ func (c *request) serve() error {
 	if err := c.parseTarget(); err != nil {
 		return err
 	}
+	c.beginOfflineRead()
 	preflight := c.http.Method == http.MethodOptions
 	if !preflight {
 		c.setCORSHeaders()

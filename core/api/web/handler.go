@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"granary/core/api/audit"
 	"granary/core/lib/limit"
@@ -15,12 +16,15 @@ import (
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // Buckets looks up the buckets of websites.
 type Buckets interface {
 	// ByNameLocal looks up a bucket in this node's local state, for an anonymous request.
 	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
+	// AdmitOfflineRead returns the context in which a cut-off node serves the bucket from its own copy, or ctx.
+	AdmitOfflineRead(ctx context.Context, name string) (_ context.Context, age time.Duration)
 }
 
 // Objects lists objects directly, bypassing S3, to find precompressed variants.
@@ -166,8 +170,13 @@ func (v *pageRequest) resolveWebsite() pageError {
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
 			Message: "This path is reserved for certificate validation."}
 	}
-	b, err := v.h.BucketForHost(v.http.Context(), v.http.Host)
 	name := v.h.bucketNameForHost(v.http.Host)
+	ctx, age := v.h.Buckets.AdmitOfflineRead(v.http.Context(), name)
+	if table.IsOffline(ctx) { // redirects and error pages are marked too
+		v.http = v.http.WithContext(ctx)
+		v.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(age / time.Second))}
+	}
+	b, err := v.h.BucketForHost(ctx, v.http.Host)
 	switch {
 	case errors.Is(err, ErrNoWebsite):
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"granary/core/api/audit"
 	"granary/core/cluster/quorum"
@@ -28,6 +29,10 @@ type shelf struct {
 	secret  map[string]bool        // keys that need a signature
 	rates   *limit.ClientRateLimiter
 	lists   int
+}
+
+func (*shelf) AdmitOfflineRead(ctx context.Context, _ string) (context.Context, time.Duration) {
+	return ctx, 0
 }
 
 func (s *shelf) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {

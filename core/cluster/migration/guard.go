@@ -137,6 +137,21 @@ func AdmitRead(env rt.Env, r kv.Reader, p Plan) error {
 	if !ok {
 		return nil
 	}
+	return g.admitRead(env, p)
+}
+
+// AdmitOfflineRead is like AdmitRead, but also admits a store that restarted without contact to its peers, and
+// so cannot rule out a rollback. The reader must accept stale data.
+func AdmitOfflineRead(env rt.Env, r kv.Reader, p Plan) error {
+	g, ok := ReadGuard(r)
+	if !ok {
+		return nil
+	}
+	g.Unverified = false
+	return g.admitRead(env, p)
+}
+
+func (g Guard) admitRead(env rt.Env, p Plan) error {
 	inSync, err := g.checkAnchor(env, p)
 	if err == nil && !inSync {
 		return fmt.Errorf("%w: with version %d", ErrSyncing, p.Anchor)

@@ -3,9 +3,9 @@
 //
 // A successful lookup is served from the local copy, under a lease that bounds the copy's staleness (see
 // table.Tables.AwaitLease). A revocation therefore takes effect on every node within the lease duration. A
-// node without a lease fails lookups and aborts its running requests. A miss is confirmed with a quorum of
-// the voters, so that a bucket or key that another node has just created is found. These confirmations are
-// rate limited for unauthenticated requests.
+// node without a lease fails lookups and aborts its running requests, except for the reads that a bucket's
+// OfflineReads setting allows. A miss is confirmed with a quorum of the voters, so that a bucket or key that
+// another node has just created is found. These confirmations are rate limited for unauthenticated requests.
 //
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
 // succeeds. The decision is then published to the bucket's row.
@@ -76,6 +76,8 @@ type Bucket struct {
 	MaxRetentionDays int
 	// Notification is the event notification configuration, or nil if notifications are disabled.
 	Notification *NotificationConfig
+	// OfflineReads allows nodes that are cut off to serve the bucket from their own copy.
+	OfflineReads OfflineReads
 	// Quota limits the bucket's size and object count.
 	Quota Quota
 	// Replication is the destination of bucket replication, or nil if replication is disabled.

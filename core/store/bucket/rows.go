@@ -66,6 +66,8 @@ type bucketRow struct {
 	Source crdt.LWW[*ImportSource] `cbor:"15,keyasint,omitzero"`
 	// MaxRetention is the bucket's maximum retention in days, or 0 if only the cluster's maximum applies.
 	MaxRetention crdt.LWW[int] `cbor:"16,keyasint,omitzero"`
+	// OfflineReads is the zero value if offline reads are disabled.
+	OfflineReads crdt.LWW[OfflineReads] `cbor:"17,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -102,8 +104,8 @@ func (b bucketRow) toBucket(name string, cache *policyCache) (Bucket, bool) {
 	out := Bucket{ID: BucketID(incarnation.ID), Name: name, Owner: incarnation.Owner,
 		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
 		Consistency: b.Consistency.Value, Policy: cache.load(name, b.Policy.Value),
-		PublicAccessBlock: b.PublicAccessBlock.Value,
-		Website:           b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
+		PublicAccessBlock: b.PublicAccessBlock.Value, OfflineReads: b.OfflineReads.Value,
+		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
 		Notification: b.Notification.Value, Replication: b.Replication.Value, Source: b.Source.Value}
 	for key, g := range b.Grants.All() {

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
+	"granary/core/store/table"
 )
 
 // revocationCheckInterval is how often running requests are checked for revoked authorization.
@@ -38,6 +39,7 @@ type runningRequests struct {
 // runningRequest is a request in progress that is subject to revocation checks.
 type runningRequest struct {
 	RequestAuthorization
+	offline  bool // the request is an offline read, which needs no lease
 	cancel   context.CancelFunc
 	abortErr error // reason for the cancellation, or nil
 	done     bool
@@ -46,12 +48,12 @@ type runningRequest struct {
 // RunRevocable calls f for a potentially long request, and cancels f's context if the request loses its authorization
 // because its key is revoked or expires, or the bucket's permissions change. That happens within
 // table.LeaseDuration. The context is also cancelled if this node is partitioned from the voters and cannot
-// verify the authorization.
+// verify the authorization. An offline read is cancelled when it reaches its bucket's maximum age instead.
 //
 // Errors: the error from f. After such a cancellation it is replaced by ErrRevoked or, on a partitioned node,
 // by quorum.ErrUnavailable, unless it indicates that a write may have taken effect.
 func (s *Store) RunRevocable(ctx context.Context, u RequestAuthorization, f func(context.Context) error) (err error) {
-	r := &runningRequest{RequestAuthorization: u}
+	r := &runningRequest{RequestAuthorization: u, offline: table.IsOffline(ctx)}
 	ctx, r.cancel = s.env.WithCancel(ctx)
 	s.running.lock.Lock()
 	at := s.running.list.PushBack(r)
@@ -90,9 +92,12 @@ func (s *Store) abortRevokedRequests(ctx context.Context) error {
 		prevLeaseErr = leaseErr
 		c := revocationCheck{s: s, secrets: map[KeyID][]string{}, buckets: map[string]*Bucket{}}
 		for _, r := range all {
-			if partitioned {
+			switch {
+			case r.offline && s.checkOfflineRead(r.Bucket.Name, revocationCheckInterval) != nil:
+				s.running.abortRequest(r, table.ErrOffline)
+			case partitioned && !r.offline:
 				s.running.abortRequest(r, leaseErr)
-			} else if c.isRevoked(r) {
+			case c.isRevoked(r):
 				s.running.abortRequest(r, ErrRevoked)
 			}
 		}

@@ -24,6 +24,7 @@ var (
 	policySetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[string] { return &r.Policy })
 	blockSetting       = restoredSetting(
 		func(r *bucketRow) *crdt.LWW[*policy.PublicAccessBlock] { return &r.PublicAccessBlock })
+	offlineReadsSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[OfflineReads] { return &r.OfflineReads })
 	websiteSetting      = restoredSetting(func(r *bucketRow) *crdt.LWW[*website.Config] { return &r.Website })
 	quotaSetting        = restoredSetting(func(r *bucketRow) *crdt.LWW[Quota] { return &r.Quota })
 	tagsSetting         = restoredSetting(func(r *bucketRow) *crdt.LWW[tagging.Set] { return &r.Tags })

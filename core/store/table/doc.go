@@ -35,7 +35,7 @@
 //  4. [ListRows] pages through the rows of a partition key that are not deleted, and can group them by common
 //     prefix as S3 does. [ScanRows] and [ReadRanges] also return tombstones.
 //  5. Global tables are read from the local copy, under a lease that bounds their staleness; see
-//     [Tables.AwaitLease].
+//     [Tables.AwaitLease]. A node without a lease can still read its own copy; see [WithOfflineReads].
 //
 // Package replica stores the rows of one node, package repair delivers writes that a replica missed, and
 // package gc purges tombstones. DESIGN.md describes the protocols.

@@ -78,10 +78,10 @@ func PruneRows[T any](f *FetchResult, t *replica.Table[T], keep func(sort []byte
 	}
 }
 
-func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
+func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
 	resp := &fetchResponse{}
 	err := t.store.View(func(r kv.Reader) (err error) {
-		if err := migration.AdmitRead(t.env, r, req.Plan); err != nil {
+		if err := t.admitRead(ctx, r, req.Plan); err != nil {
 			return err
 		}
 		at := replica.NewReader(r, req.PK)
@@ -185,6 +185,9 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 
 // FetchGlobal is like Fetch, but reads global tables from a read quorum of their voters.
 func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*FetchResult, error) {
+	if IsOffline(ctx) {
+		return nil, fmt.Errorf("%s: %w", subject, ErrOffline)
+	}
 	req := fetchRequest{Name: name, PK: replica.GlobalPK(), Args: args}
 	return t.fetch(ctx, t.topology.GlobalView, false, req, subject)
 }
@@ -216,7 +219,10 @@ func (t *Tables) withLayoutRetry(ctx context.Context, view func() (migration.Vie
 // hedge delay.
 func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants layout.QuorumSet, req *fetchRequest,
 	subject string) (*FetchResult, []quorum.ReplicaFailure, error) {
-	f := t.newFetched(view, req.PK, req.Name, subject)
+	f, offline := t.newFetched(view, req.PK, req.Name, subject), IsOffline(ctx)
+	if offline {
+		wants = t.onlySelf(wants)
+	}
 	nodes, first := t.topology.Nearest(wants.Nodes), 0
 	if wants.Zones == nil && wants.Write < view.ReadSet().Read {
 		first = wants.Write
@@ -226,6 +232,9 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 	defer cancel()
 	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
+			if offline {
+				return t.handleFetch(WithOfflineReads(ctx), to, req)
+			}
 			return t.checkReplyStamps(methodFetch.Call(ctx, t.endpoint, to, req))
 		})
 	tally := quorum.NewReadTally(wants)

@@ -51,11 +51,14 @@ type globalLease struct {
 	renewed  *rt.Future[struct{}] // completed on renewal; nil if no request is waiting
 	latest   *heartbeat           // cached local heartbeat, valid while the store's commit count equals commits
 	commits  int64
+	age      leaseAge
 }
 
 func newGlobalLease(t *Tables) *globalLease {
-	return &globalLease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
+	l := &globalLease{t: t, started: t.env.Now(), wake: t.env.NewWaiter(), lock: t.env.NewLock(),
 		syncedAt: map[rt.NodeID]time.Duration{}, differs: map[rt.NodeID]bool{}}
+	l.loadAge()
+	return l
 }
 
 // heartbeat summarizes a node's global rows and layout state. It is piggybacked on pings and their replies.
@@ -187,12 +190,16 @@ func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Du
 }
 
 // AwaitLease blocks until this node's copy of the global tables includes every write acknowledged more than
-// LeaseDuration ago. It returns immediately while the lease, which heartbeats renew, is valid.
+// LeaseDuration ago. It returns immediately while the lease, which heartbeats renew, is valid, and in
+// a context of WithOfflineReads.
 //
 // Errors: quorum.ErrUnavailable if no read quorum of voters is reachable; context errors.
 // Cost: none while the lease is valid. Up to leaseWait just after expiry or startup. After a longer lapse,
 // the node connects to the voters and waits for up to leaseRetry.
 func (t *Tables) AwaitLease(ctx context.Context) error {
+	if IsOffline(ctx) {
+		return nil
+	}
 	l := t.lease
 	for retried := false; ; retried = true {
 		renewed, left, err := l.pendingRenewal(t.env.Now(), retried)

@@ -200,6 +200,10 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.ReplicaFailure, err error) {
 	open = map[string]replica.RowQuery{}
 	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
+	offline := IsOffline(ctx)
+	if offline {
+		set = t.onlySelf(set)
+	}
 	nodes := t.topology.Nearest(set.Nodes)
 	switch ConsistencyOf(ctx) {
 	case Monotonic:
@@ -211,6 +215,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	}
 	round := quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
+			if offline {
+				return t.handleListPage(WithOfflineReads(ctx), to, &req)
+			}
 			return methodListPage.Call(ctx, t.endpoint, to, &req)
 		})
 	tally, size := quorum.NewReadTally(set), 0

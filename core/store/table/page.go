@@ -92,7 +92,7 @@ func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageReque
 	var purged hlc.Stamp
 	view := func(scan func(kv.Reader) error) error {
 		return t.store.View(func(r kv.Reader) (err error) {
-			if err = migration.AdmitRead(t.env, r, req.Plan); err != nil {
+			if err = t.admitRead(ctx, r, req.Plan); err != nil {
 				return err
 			}
 			if purged, err = replica.NewReader(r, req.PK).PurgeMark(); err != nil {

@@ -37,6 +37,9 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	Registry *replica.Registry
 	Group    *rt.Group // the node's task group
+	// UncountedStore is Store without the commit count that peers record, for periodic writes that carry no
+	// data. Nil means Store.
+	UncountedStore kv.Store
 	// Jobs is the registry in which background work is reported and controlled.
 	Jobs *job.Registry
 	// CheckSpace returns an error that wraps replica.ErrFull if the node has no free space for more data. It
@@ -54,6 +57,7 @@ type Tables struct {
 	*repair.Repairer
 	env             rt.Env
 	store           kv.Store
+	uncountedStore  kv.Store
 	clock           *hlc.Clock
 	topology        Topology
 	quorum          *quorum.RoundRunner
@@ -108,6 +112,9 @@ func New(c Config) *Tables {
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC}
+	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
+		t.uncountedStore = c.Store
+	}
 	rpc.Handle(c.Endpoint, methodWrite, t.handleWrite)
 	rpc.Handle(c.Endpoint, methodFetch, t.handleFetch)
 	rpc.Handle(c.Endpoint, methodPaxos, t.handlePaxos)
@@ -126,6 +133,7 @@ func New(c Config) *Tables {
 func (t *Tables) Start() {
 	t.StartAntiEntropy()
 	t.group.Keep("global lease", t.lease.run)
+	t.group.Keep("persist lease age", t.lease.persistAgeLoop)
 	t.StartRowRepair()
 	t.recovery.job.StartEvery(t.group, t.recovery.nextInterval, t.recovery.recoverAbandonedWrites)
 	t.collector.Start(t.group)
