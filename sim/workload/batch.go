@@ -133,21 +133,33 @@ func unescapeKey(s string) string {
 func (r *runner) multipartUpload(op *Op) {
 	id, parts, ok := r.uploadParts(op)
 	query := "uploadId=" + auth.EscapeQuery(id)
+	complete := request{method: http.MethodPost, key: op.Key, query: query}.withTextBody(parts)
 	if !ok || op.Kind == Abort {
-		if id != "" {
-			r.roundTrip(op, request{method: http.MethodDelete, key: op.Key, query: query})
+		abort := request{method: http.MethodDelete, key: op.Key, query: query}
+		if id != "" && r.roundTrip(op, abort).outcome == check.OK && ok {
+			r.roundTrip(op.onNextNode(), complete) // must have no effect, even on a node that missed the abort
 		}
 		r.endOp(r.beginOp(op, op.putHistoryOp()), check.Failed)
 		return
 	}
 	i := r.beginOp(op, op.putHistoryOp())
-	ans := r.roundTrip(op, request{method: http.MethodPost, key: op.Key, query: query}.withTextBody(parts))
+	ans := r.roundTrip(op, complete)
 	if ans.outcome == check.OK {
 		var x struct{ ETag string }
 		decodeXML(ans.xmlBody, &x)
 		ans.Header = http.Header{"Etag": {x.ETag}}
 	}
 	r.recordPut(i, ans)
+	if ans.outcome == check.OK && op.ID%2 == 0 {
+		r.roundTrip(op.onNextNode(), complete) // a repeated completion must not write the object again
+	}
+}
+
+// onNextNode returns the operation with another coordinator.
+func (op *Op) onNextNode() *Op {
+	next := *op
+	next.Node++
+	return &next
 }
 
 // uploadParts creates a multipart upload, sends its parts and returns the request body that completes it.

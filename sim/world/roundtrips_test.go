@@ -111,14 +111,24 @@ func (r *roundTripTable) measureObjects() {
 
 func (r *roundTripTable) measureMultipart() {
 	r.addSection("Multipart uploads")
-	created := r.measureS3("CreateMultipartUpload", "POST /bucket/multi?uploads", nil)
-	_, id, _ := strings.Cut(created.Body.String(), "<UploadId>")
-	id, _, _ = strings.Cut(id, "<")
-	upload := "/bucket/multi?uploadId=" + id
-	etag := r.measureS3("UploadPart", "PUT "+upload+"&partNumber=1", content(3<<20)).Header().Get("ETag")
+	target := func(key string, created *answer) string {
+		_, id, _ := strings.Cut(created.Body.String(), "<UploadId>")
+		id, _, _ = strings.Cut(id, "<")
+		return "/bucket/" + key + "?uploadId=" + id
+	}
+	complete := func(part *answer) []byte {
+		return []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + part.Header().Get("ETag") +
+			"</ETag></Part></CompleteMultipartUpload>")
+	}
+	upload := target("multi", r.measureS3("CreateMultipartUpload", "POST /bucket/multi?uploads", nil))
+	r.measureS3("UploadPart, small", "PUT "+upload+"&partNumber=1", content(1024))
+	part := r.measureS3("UploadPart, large", "PUT "+upload+"&partNumber=1", content(3<<20))
 	r.measureS3("ListParts", "GET "+upload, nil)
-	r.measureS3("CompleteMultipartUpload", "POST "+upload, []byte("<CompleteMultipartUpload><Part>"+
-		"<PartNumber>1</PartNumber><ETag>"+etag+"</ETag></Part></CompleteMultipartUpload>"))
+	r.measureS3("CompleteMultipartUpload", "POST "+upload, complete(part))
+
+	upload = target("absent", r.do("POST", "/bucket/absent?uploads", nil))
+	part = r.do("PUT", upload+"&partNumber=1", content(1024))
+	r.measureS3("CompleteMultipartUpload with `If-None-Match: *`", "POST "+upload, complete(part), "If-None-Match", "*")
 }
 
 func (r *roundTripTable) measureVersions() {

@@ -246,13 +246,13 @@ func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending f
 }
 
 // AddReference adds a reference to a block that is already stored, without sending its content. If too few replicas
-// have the block, AddReference reads it and writes it to all of them.
-func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref) error {
+// have the block, AddReference reads it and writes it to all of them. pending is as for Put.
+func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref, pending func(PendingBlock)) error {
 	row, err := s.newRefRow(ctx, ref)
 	if err != nil {
 		return err
 	}
-	err = s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row})
+	err = s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row, pending: pending})
 	if !errors.Is(err, ErrNeedBody) {
 		return err
 	}

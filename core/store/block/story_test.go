@@ -86,7 +86,7 @@ func TestStoryLastReferenceDeletedWhileCopied(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Run(block.RemoveDelay / 2)
-		b.must(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2)) })
+		b.must(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2), nil) })
 		c.Run(2 * block.RemoveDelay)
 		for _, n := range c.nodes {
 			if !n.known(h) || !n.whole(h) {
@@ -111,7 +111,7 @@ func TestStoryReferenceWithoutBody(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Run(2 * block.RemoveDelay)
-		err := b.do(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2)) })
+		err := b.do(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2), nil) })
 		if err == nil {
 			bad++
 		}

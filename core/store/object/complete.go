@@ -21,49 +21,125 @@ import (
 //
 // Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, any error from
 // o.Combine, *quorum.Error.
-// Cost: 2 round trips, or more for thousands of parts.
+// Cost: 1 round trip with a speculative read, else 2, or more for thousands of parts.
 func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
-	b, w := in.ID, s.newObjectWrite(in, k, WriteOptions{Condition: o.Condition})
 	if err := checkPartOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
-	up, attempts, err := s.readListedParts(ctx, b, k, id, o.Parts)
+	c := &completion{s: s, w: s.newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id: id, options: o,
+		versionID: completedVersionID(id, o.Parts)}
+	for c.nonce == 0 {
+		c.nonce = s.env.Rand("object/id").Uint64()
+	}
+	info, confirmed, early := c.completeSpeculatively(ctx)
+	if confirmed {
+		return info, early
+	}
+	info, err := c.completeAfterQuorumRead(ctx)
+	if errors.Is(early, quorum.ErrUnknown) {
+		s.env.Sometimes("a speculative completion had an unknown outcome", true)
+		err = quorum.WrapPartialFailure("object "+quoteKey(k), err)
+	}
+	return info, err
+}
+
+// completion is one call of CompleteUpload. Its writes share a nonce and a timestamp history, so that a
+// second write is a retry of the first, and not a second version.
+type completion struct {
+	s         *Store
+	w         objectWrite
+	id        UploadID
+	options   CompleteOptions
+	versionID VersionID
+	nonce     uint64 // see uploadRow.CompletionNonce
+	stamps    attemptStamps
+}
+
+// completeSpeculatively completes the upload in one round trip, based on the nearest replica's rows. If
+// confirmed is false, no read quorum is known to have returned these rows, and err is the outcome of the write
+// that was sent, if any.
+func (c *completion) completeSpeculatively(ctx context.Context) (info Info, confirmed bool, err error) {
+	s, k, parts := c.s, c.w.key, c.options.Parts
+	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+partsPerFetch {
+		return Info{}, false, nil
+	}
+	args, err := fetchPartsArgsFrom(k, c.id, parts[0].Number)
+	if err != nil {
+		return Info{}, false, nil
+	}
+	f, commit, ok := s.tables.FetchSpeculatively(ctx, fetchParts, pkOf(c.w.bucket), args, "upload of "+quoteKey(k))
+	if !ok {
+		return Info{}, false, nil
+	}
+	defer f.Close()
+	up, found, _ := table.DecodeRow(f, s.rows.uploads, uploadSortKey(k, c.id))
+	attempts, err := s.decodeAttempts(f)
+	if err != nil || !found || !up.isOpen() ||
+		decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
+		return Info{}, false, nil
+	}
+	v, err := c.buildVersion(up, attempts)
+	if err != nil { // the replica may lack a part, so only a quorum read can reject the request
+		return Info{}, false, nil
+	}
+	info, err = c.commit(ctx, up, attempts, v, commit)
+	s.env.Sometimes("a speculative completion was not confirmed", !commit.Ready.Done())
+	return info, commit.Ready.Done(), err
+}
+
+// completeAfterQuorumRead reads the upload and its parts at a quorum, and then completes it.
+func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) {
+	b, k := c.w.bucket, c.w.key
+	up, attempts, err := c.s.readListedParts(ctx, b, k, c.id, c.options.Parts)
 	if err != nil {
 		return Info{}, err
 	}
-	vid := completedVersionID(id, o.Parts)
-	if err := decryptPartSums(b, k, id, up, attempts, o.SSEC); err != nil {
+	if err := decryptPartSums(b, k, c.id, up, attempts, c.options.SSEC); err != nil {
 		return Info{}, err
 	}
-	if up.State >= uploadCompleted {
-		return s.repeatCompletion(ctx, b, k, id, up, vid)
+	// This call's own speculative write still needs a quorum's votes that its timestamp is the newest.
+	if up.State >= uploadCompleted && up.CompletionNonce != c.nonce {
+		return c.s.repeatCompletion(ctx, b, k, c.id, up, c.versionID)
 	}
+	v, err := c.buildVersion(up, attempts)
+	if err != nil {
+		return Info{}, err
+	}
+	return c.commit(ctx, up, attempts, v, nil)
+}
+
+// buildVersion checks the listed parts against the upload's attempts, and returns the version that they form.
+func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version, error) {
+	o, id := c.options, c.id
 	v, infos, err := assembleParts(attempts, o)
 	if err != nil {
-		return Info{}, err
+		return v, err
 	}
-	sums, err := o.Combine(id.uploadInfo(k, up), infos)
+	sums, err := o.Combine(id.uploadInfo(c.w.key, up), infos)
 	if err != nil {
-		return Info{}, err
+		return v, err
 	}
-	v.ID, v.Headers, v.ETag, v.Checksums = vid, up.Headers, newETag(sums.ETag), sums.Checksums
+	v.ID, v.Headers, v.ETag, v.Checksums = c.versionID, up.Headers, newETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
 	v.storePartSums(infos)
 	if o.SSEC != nil {
-		if v.EncryptedSums, err = encryptChecksums(o.SSEC, v.objectScope(b, k), v.extractPartSums()); err != nil {
-			return Info{}, err
-		}
+		v.EncryptedSums, err = encryptChecksums(o.SSEC, v.objectScope(c.w.bucket, c.w.key), v.extractPartSums())
 	}
-	for up.CompletionNonce == 0 {
-		up.CompletionNonce = s.env.Rand("object/id").Uint64()
-	}
-	up.Size, up.PartsCharge = 0, int64(len(attempts))*PartQuotaBytes(k)
+	v.stampHistory = &c.stamps
+	return v, err
+}
+
+// commit writes version v and the completed upload's row in one batch. speculative is nil after a quorum read.
+func (c *completion) commit(ctx context.Context, up uploadRow, attempts []partAttempt, v version,
+	speculative *table.SpeculativeCommit) (Info, error) {
+	s, k := c.s, c.w.key
+	up.CompletionNonce, up.Size, up.PartsCharge = c.nonce, 0, int64(len(attempts))*PartQuotaBytes(k)
 	for _, a := range attempts {
 		up.Size += a.Size
 	}
-	info, err := s.commitWithRows(ctx, w, v, nil, nil, func(stamped version) ([]replica.Row, error) {
-		return s.completedUploadRow(k, id, up, stamped)
+	info, err := s.commitWithRows(ctx, c.w, v, nil, speculative, func(stamped version) ([]replica.Row, error) {
+		return s.completedUploadRow(k, c.id, up, stamped)
 	})
 	var r *replica.Refusal
 	if !errors.As(err, &r) {
@@ -71,9 +147,9 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	}
 	if err = mapUploadRefusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
-		info, err = s.resolveCompletionRace(ctx, b, k, id, vid)
+		info, err = s.resolveCompletionRace(ctx, c.w.bucket, k, c.id, c.versionID)
 	}
-	if !o.Condition.IsSet() { // other replicas may have stored the object
+	if !c.w.Condition.IsSet() { // other replicas may have stored the object
 		err = quorum.WrapPartialFailure("object "+quoteKey(k), err)
 	}
 	return info, err

@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"io"
 
-	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -18,7 +19,7 @@ import (
 // is set, blocks are not copied: the new object adds references to them.
 //
 // Errors: as Get for the source and as Put for the destination, and any error from src.Check.
-// Cost: 2 round trips for inline content, 3 with blocks.
+// Cost: 2 round trips for up to copyInFlightMax blocks, and one more for each further copyInFlightMax.
 func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
 	w := s.newObjectWrite(b, k, opts)
@@ -78,15 +79,27 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	return s.copyBlocks(ctx, w, o, v)
 }
 
+// copyInFlightMax is the maximum number of references that one copy adds concurrently. It is the number of
+// pending blocks that a speculative commit may have. References hold no buffers, so it can exceed inFlightMax.
+const copyInFlightMax = 64
+
+// blockCopier adds references to the blocks of a source object under new owners.
+type blockCopier struct {
+	*uploadWriter
+	source *Object
+	lists  []replica.Row // block list segments that are stored with the final batch; at most copyInFlightMax
+}
+
 // copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
 func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
-	var err error
-	if v.Began, err = s.clock.Now(ctx); err != nil {
+	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil)
+	if err != nil {
 		return Info{}, err
 	}
-	tasks := s.newBoundedTasks(ctx)
-	defer tasks.cancelAndWait()
-	v.Parts = nil
+	defer g.cancelUnlessCommitted()
+	g.slots, o.nearestLists = rt.NewSemaphore(s.env, copyInFlightMax), true
+	c := &blockCopier{uploadWriter: g, source: o}
+	v.Parts, v.Began, v.stampHistory = nil, g.began, &attemptStamps{}
 	for i, p := range o.version.partList() {
 		owner := block.Owner(v.ID)
 		if len(o.version.Parts) > 0 {
@@ -95,15 +108,16 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v vers
 			copied.Owner = owner
 			v.Parts = append(v.Parts, copied)
 		}
-		ref := block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key)}
-		if err := s.copyPartBlocks(ctx, tasks, o, p, ref, v.Began); err != nil {
+		if err := c.copyPart(ctx, p, block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key)}); err != nil {
 			return Info{}, err
 		}
 	}
-	if err := tasks.wait(); err != nil {
-		return Info{}, err
-	}
-	return s.commitVersion(ctx, w, v, nil, nil)
+	var info Info
+	err = g.commitUpload(ctx, -1, func(_ []replica.Row, ahead *table.SpeculativeCommit) (err error) {
+		info, err = s.commitVersion(ctx, w, v, c.lists, ahead)
+		return err
+	})
+	return info, err
 }
 
 // partOwner derives the block owner of part i of a copied object from the copy's version ID.
@@ -112,34 +126,46 @@ func (v VersionID) partOwner(i int) block.Owner {
 	return block.Owner(v)
 }
 
-// copyPartBlocks starts tasks that add references to the blocks of one source part and store its block list.
-func (s *Store) copyPartBlocks(ctx context.Context, tasks boundedTasks, o *Object, p objectPart, ref block.Ref,
-	began hlc.Stamp) error {
-	size := o.version.blockSize(p)
-	blocks := int((p.Size + size - 1) / size)
+// copyPart starts to add references to the blocks of one source part, and builds the new owner's block list.
+func (c *blockCopier) copyPart(ctx context.Context, p objectPart, ref block.Ref) error {
+	blocks := blockCount(p.Size, c.source.version.blockSize(p))
 	var hashes []byte
 	for i := range blocks {
-		h, err := o.hashResolver(blockPosition{owner: p.Owner, block: i})(ctx)
+		h, err := c.source.hashResolver(blockPosition{owner: p.Owner, block: i})(ctx)
 		if err != nil {
 			return err
 		}
-		if err := tasks.acquireSlot(ctx); err != nil {
+		if err := c.acquireSlot(ctx); err != nil {
 			return err
 		}
-		tasks.spawn("refer to block", func(ctx context.Context) error {
-			defer tasks.slots.Release(1)
-			return s.blocks.AddReference(ctx, h, ref)
+		c.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {
+			defer c.slots.Release(1)
+			return c.s.blocks.AddReference(ctx, h, ref, pending)
 		})
 		if hashes = append(hashes, h[:]...); (i+1)%segmentBlocks != 0 && i < blocks-1 {
 			continue
 		}
-		segment := contentRow{Hashes: hashes, Began: began}
-		tasks.spawn("put block list", func(ctx context.Context) error {
-			return s.saveSegment(ctx, ref, i/segmentBlocks, segment)
-		})
+		if err := c.addSegment(ref, i/segmentBlocks, hashes); err != nil {
+			return err
+		}
 		hashes = nil
 	}
 	return nil
+}
+
+// addSegment adds a block list segment to the final batch or, if the segment or the batch is full, starts to
+// store it ahead.
+func (c *blockCopier) addSegment(ref block.Ref, segment int, hashes []byte) error {
+	if len(hashes) == segmentBlocks*hashLen || len(c.lists) == copyInFlightMax {
+		c.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
+			return c.s.saveSegment(ctx, ref, segment, contentRow{Hashes: hashes, Began: c.began})
+		})
+		return nil
+	}
+	row, err := c.s.rows.contents.EncodeRow(contentSortKey([]byte(ref.Key), ref.Owner, segment),
+		contentRow{Hashes: hashes})
+	c.lists = append(c.lists, row)
+	return err
 }
 
 // CopyPart uploads part n from an existing object or a byte range of it. The content streams through this

@@ -222,6 +222,9 @@ type Object struct {
 	payload  []byte
 	segments []cachedSegment
 	prefetch *prefetchedBlock
+	// nearestLists makes block lists come from the nearest replica if it has them. A copy sets it, because it
+	// has no content to transfer while it waits for the list of each part.
+	nearestLists bool
 }
 
 // Info returns the object's metadata.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/quorum"
+	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
@@ -98,7 +100,7 @@ func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
 //
 // Errors: ErrNoSuchUpload, ErrInvalidPart, ErrTooLarge; ErrEncrypted, ErrNotEncrypted or ErrUploadKey for a
 // wrong SSE-C key; any error from body; *quorum.Error.
-// Cost: at most 2 round trips after the last byte, as for Put.
+// Cost: about 1 round trip after the last byte with a speculative commit, else 2.
 func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int, size int64,
 	body Body) (PartInfo, error) {
 	if n < 1 || n > PartMax {
@@ -119,17 +121,17 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	}
 	w.scopeSize = size
 	defer w.cancelUnlessCommitted()
-	var up uploadRow
-	w.startWrite("find upload", func(ctx context.Context, _ func(block.PendingBlock)) (err error) {
-		if up, err = s.readOpenUpload(ctx, b, k, id); err == nil {
-			err = up.checkSSECKey(b, k, id, key)
-		}
-		return err
-	})
+	lookup := s.newBoundedTasks(ctx)
+	defer lookup.cancelAndWait()
+	found := s.findUploadOfPart(lookup, w)
 	if err := w.storeBody(ctx, body, nil, false); err != nil {
 		return PartInfo{}, err
 	}
 	sums, err := body.Sums()
+	if err != nil {
+		return PartInfo{}, err
+	}
+	up, err := s.uploadForPart(ctx, w.ref, key, found)
 	if err != nil {
 		return PartInfo{}, err
 	}
@@ -143,7 +145,55 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 		info, err = s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
 		return err
 	})
+	if err != nil {
+		return PartInfo{}, err
+	}
+	// A replica that lost its store may have accepted a part of an upload that has ended.
+	if _, err = found.Get(ctx); err != nil && !errors.Is(err, ErrNoSuchUpload) {
+		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", n, quoteKey(k)), err)
+	}
 	return info, err
+}
+
+// findUploadOfPart starts a quorum read of the upload that w's part belongs to, and checks the part's SSE-C key
+// against it. A failure stops w.
+func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[uploadRow] {
+	b, k, id := bucket.BucketID(w.ref.Bucket), Key(w.ref.Key), UploadID(w.ref.Upload)
+	found := rt.NewFuture[uploadRow](s.env)
+	tasks.spawn("find upload", func(ctx context.Context) error {
+		defer found.Set(uploadRow{}, errFetchAborted) // takes effect only after a panic
+		up, err := s.readOpenUpload(ctx, b, k, id)
+		if err == nil {
+			err = up.checkSSECKey(b, k, id, w.key)
+		}
+		if found.Set(up, err); err != nil {
+			w.failed.Set(struct{}{}, err)
+		}
+		return nil
+	})
+	return found
+}
+
+// uploadForPart returns the row of the open upload that a part belongs to. If the quorum read of that row,
+// found, is still in progress, it prefers the nearest replica's row, whose parameters are the same on every
+// replica. The caller must still wait for found before it acknowledges the part. If the row was stale, a
+// replica that missed the end of the upload stores an attempt that is collected with the others.
+func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
+	found *rt.Future[uploadRow]) (uploadRow, error) {
+	if found.Done() {
+		return found.Get(ctx)
+	}
+	k, id := Key(ref.Key), UploadID(ref.Upload)
+	sort := uploadSortKey(k, id)
+	if f, _, ok := s.tables.FetchSpeculatively(ctx, fetchUpload, pkOf(ref.Bucket), sort,
+		"upload of "+quoteKey(k)); ok {
+		defer f.Close()
+		up, ok, _ := table.DecodeRow(f, s.rows.uploads, sort)
+		if ok && up.isOpen() && up.checkSSECKey(ref.Bucket, k, id, key) == nil {
+			return up, nil
+		}
+	}
+	return found.Get(ctx)
 }
 
 // PartChecksums returns the checksums to store for a part of an upload created with the given checksum

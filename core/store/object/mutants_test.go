@@ -26,3 +26,17 @@ func TestCommitBeforeBlockLosesData(t *testing.T) {
 		t.Error("a row that did not wait for its block is not noticed")
 	}
 }
+
+// If the replica that served a speculative read may also confirm it, it completes an upload that was aborted.
+func TestSelfConfirmedReadRevivesAbortedUpload(t *testing.T) {
+	if replicas, _ := completeAfterMissedAbort(t, "speculative: a replica confirms its own read"); replicas == 0 {
+		t.Error("a completion that no read quorum supports is not noticed")
+	}
+}
+
+// If confirmers do not compare their rows, a completion uses a part that has been replaced.
+func TestUncomparedReadUsesReplacedPart(t *testing.T) {
+	if err := completeAfterMissedPart(t, "speculative: reads are not compared"); err == nil {
+		t.Error("a completion from stale parts is not noticed")
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -20,7 +21,8 @@ func TestRefusedCompletion(t *testing.T) {
 	c.Run(time.Second)
 	a := c.nodes[0]
 	var result error
-	a.Env.Go("complete", func() { _, result = u.complete(a.Env.Background(), a.store, refs...) })
+	ctx := table.WithConsistency(a.Env.Background(), table.Monotonic) // reads at a quorum before it writes
+	a.Env.Go("complete", func() { _, result = u.complete(ctx, a.store, refs...) })
 	c.Run(roundTrip) // the upload was read
 	for _, n := range c.nodes[1:] {
 		n.must(func(ctx context.Context, s *Store) error {

@@ -39,6 +39,12 @@ type fetchPartsArgs struct {
 	Last  int    `cbor:"3,keyasint"`
 }
 
+// fetchPartsArgsFrom encodes the arguments that fetch partsPerFetch part numbers, starting at first.
+func fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
+	return codec.Marshal(fetchPartsArgs{Sort: uploadSortKey(k, id), First: first,
+		Last: min(first+partsPerFetch-1, PartMax)})
+}
+
 // fetchParts runs at a replica. It returns an upload's row and the attempt rows for a range of part numbers.
 func (s *Store) fetchParts(r *replica.Reader, raw []byte) ([]replica.Row, error) {
 	var args fetchPartsArgs
@@ -101,8 +107,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 // at first.
 func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID, first int) (up uploadRow,
 	all []partAttempt, err error) {
-	args, err := codec.Marshal(fetchPartsArgs{Sort: uploadSortKey(k, id), First: first,
-		Last: min(first+partsPerFetch-1, PartMax)})
+	args, err := fetchPartsArgsFrom(k, id, first)
 	if err != nil {
 		return up, nil, err
 	}
@@ -111,13 +116,19 @@ func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id 
 		return up, nil, err
 	}
 	defer f.Close()
+	all, err = s.decodeAttempts(f)
+	return up, all, err
+}
+
+// decodeAttempts returns the part attempts in the result of fetchParts, ordered by part number.
+func (s *Store) decodeAttempts(f *table.FetchResult) (all []partAttempt, err error) {
 	sorts, rows, err := table.DecodeRows(f, s.rows.uploads)
 	for i, row := range rows {
 		if row.Part != nil {
 			all = append(all, newPartAttempt(sorts[i], *row.Part))
 		}
 	}
-	return up, all, err
+	return all, err
 }
 
 // ListParts returns, in order, up to max parts with numbers greater than after, and reports whether more

@@ -114,10 +114,22 @@ func (o *Object) addCacheEntry(id segmentID) *rt.Future[[]byte] {
 	return f
 }
 
-// readBlockListSegment reads a block list segment at a quorum.
+// readBlockListSegment reads a block list segment. A segment is written only once, so any replica's copy is
+// correct.
 func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentID) ([]byte, error) {
 	sort := contentSortKey([]byte(o.key), id.owner, id.number)
-	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, "block list of object "+quoteKey(o.key))
+	subject := "block list of object " + quoteKey(o.key)
+	if o.nearestLists {
+		f, err := s.tables.Fetch(table.WithConsistency(ctx, table.Eventual), fetchSegment, pkOf(o.bucket), sort,
+			subject)
+		if err == nil {
+			defer f.Close()
+			if row, ok, _ := table.DecodeRow(f, s.rows.contents, sort); ok {
+				return row.Hashes, nil
+			}
+		}
+	}
+	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, subject)
 	if err != nil {
 		return nil, err
 	}
@@ -128,8 +140,7 @@ func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentI
 			return row.Hashes, err
 		}
 		if !f.AwaitReply(ctx) {
-			return nil, &quorum.Error{Op: "read", Subject: "block list of object " + quoteKey(o.key), Need: 1,
-				Of:     f.ReplicaCount(),
+			return nil, &quorum.Error{Op: "read", Subject: subject, Need: 1, Of: f.ReplicaCount(),
 				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}
 		}
 	}

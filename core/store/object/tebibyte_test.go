@@ -92,7 +92,7 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 	return rt.Each(ctx, s.env, "part", 64, len(o.refs), func(ctx context.Context, i int) error {
 		ref := block.Ref{Owner: s.newID(), Bucket: testBucket, Key: string(o.k), Upload: o.id, Part: i + 1}
 		for _, h := range []block.Hash{first, other} {
-			if err := s.blocks.AddReference(ctx, h, ref); err != nil {
+			if err := s.blocks.AddReference(ctx, h, ref, nil); err != nil {
 				return err
 			}
 		}

@@ -14,9 +14,9 @@ import (
 )
 
 // ErrPrecondition means that a replica did not apply a speculative write and never will, because it could not
-// confirm in time that the referenced blocks are durable.
+// confirm in time that the referenced blocks are durable, or could not confirm a speculative read.
 var ErrPrecondition = rpc.RegisterError("table.unmet",
-	errors.New("the blocks referenced by the write are not durable yet"))
+	errors.New("the preconditions of a speculative write do not hold"))
 
 const (
 	// speculativeWait is how long a replica waits for the preconditions of a speculative write. It exceeds
@@ -30,23 +30,31 @@ const (
 // SpeculativeCommit lets a write be sent before the blocks that it references are durable. A replica applies the
 // write as soon as the preconditions hold, which it can learn from a nearby block replica well before the
 // coordinator does. Once the coordinator has confirmed the blocks, it resends the write without
-// preconditions.
+// preconditions. FetchSpeculatively returns a second kind, whose precondition is the result of a read.
 type SpeculativeCommit struct {
 	// Preconditions is passed to the function given to EnableSpeculativeWrites.
 	Preconditions []byte
 	// Ready completes once all blocks are durable, or with an error if a block cannot be stored.
 	Ready *rt.Future[struct{}]
+
+	// read, if not nil, replaces Preconditions. Ready then completes once a replica has confirmed the read.
+	read *readCheck
 }
+
+// isConfirmedRead reports whether the write depends on a speculative read that has been confirmed.
+func (c *SpeculativeCommit) isConfirmedRead() bool { return c.read != nil && c.Ready.Done() }
 
 // speculativeRequest is a write with its preconditions. It uses a separate RPC method so that older nodes
 // reject it; they would ignore an unknown field in writeRequest and apply the rows immediately.
 type speculativeRequest struct {
 	Write         writeRequest `cbor:"1,keyasint"`
 	Preconditions []byte       `cbor:"2,keyasint"`
+	// Read, if not nil, replaces Preconditions. A node that does not know it rejects the empty Preconditions.
+	Read *readCheck `cbor:"3,keyasint,omitempty"`
 }
 
 // methodSpeculative asks a replica to merge a batch of rows as soon as the referenced blocks are durable
-// (speculative commit).
+// (speculative commit), or if it confirms the coordinator's speculative read.
 var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.ahead", rpc.Meta)
 
 // EnableSpeculativeWrites enables speculative writes on this node. wait must block until a write's preconditions
@@ -69,7 +77,13 @@ func (t *Tables) EnableSpeculativeWrites(wait func(ctx context.Context, precondi
 	}
 	rpc.Handle(t.endpoint, methodSpeculative, func(ctx context.Context, from rt.NodeID,
 		req *speculativeRequest) (*writeResponse, error) {
-		if err := await(ctx, req.Preconditions); err != nil {
+		var err error
+		if req.Read != nil {
+			err = t.confirmRead(req.Write.PK, req.Read)
+		} else {
+			err = await(ctx, req.Preconditions)
+		}
+		if err != nil {
 			return nil, err
 		}
 		return t.handleWrite(ctx, from, &req.Write)
@@ -138,11 +152,20 @@ func (s *speculativeAttempt) sendToReplica(ctx context.Context, to rt.NodeID, re
 // sendSpeculative sends the write with its preconditions to a replica.
 func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse,
 	error) {
+	if s.read != nil {
+		return s.sendForConfirmation(ctx, to, req)
+	}
 	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{Write: *req,
 		Preconditions: s.Preconditions})
 	if err == nil || !isDefiniteFailure(err) {
 		return resp, err
 	}
+	s.countGivenUp()
+	return nil, err
+}
+
+// countGivenUp records that one more replica will not confirm the preconditions.
+func (s *speculativeAttempt) countGivenUp() {
 	s.lock.Lock()
 	s.waiting--
 	last := s.waiting == 0
@@ -150,5 +173,4 @@ func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, 
 	if last {
 		s.committable.Set(struct{}{}, ErrPrecondition)
 	}
-	return nil, err
 }

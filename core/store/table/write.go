@@ -362,7 +362,7 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 // senderFor returns the function that sends a write attempt to one replica, speculatively if requested.
 func (t *Tables) senderFor(a *writeAttempt, replicas int) func(context.Context, rt.NodeID,
 	*writeRequest) (*writeResponse, error) {
-	if a.Speculative != nil {
+	if a.Speculative != nil && !a.Speculative.isConfirmedRead() {
 		return t.startSpeculation(a.Speculative, replicas).sendToReplica
 	}
 	return func(ctx context.Context, to rt.NodeID, req *writeRequest) (*writeResponse, error) {

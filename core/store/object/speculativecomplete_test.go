@@ -1,0 +1,207 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// newSpeculatingCluster returns a cluster whose first node has measured its round-trip times, so that it reads
+// speculatively. No anti-entropy runs in it, so a replica stays stale.
+func newSpeculatingCluster(t *testing.T, mutants ...string) *testCluster {
+	t.Helper()
+	c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutants...)
+	c.open()
+	return c
+}
+
+// withoutFirstNode runs f on the second node while the first is down, and then restarts the first.
+func (c *testCluster) withoutFirstNode(f func(ctx context.Context, s *Store) error) {
+	c.T.Helper()
+	c.Run(time.Second)
+	c.nodes[0].crash()
+	c.nodes[1].must(f)
+	c.Run(time.Minute)
+	c.nodes[0].boot()
+	c.open()
+}
+
+// timeCompletion completes the upload on the first node.
+func (u *uploadTest) timeCompletion(parts ...PartRef) (info Info, took time.Duration, err error) {
+	n := u.c.nodes[0]
+	err = n.do(func(ctx context.Context, s *Store) (err error) {
+		start := n.Env.Now()
+		info, err = u.complete(ctx, s, parts...)
+		took = n.Env.Now() - start
+		return err
+	})
+	return info, took, err
+}
+
+// replicasWithObject returns the number of replicas that store an existing object under k.
+func (c *testCluster) replicasWithObject(k Key) (count int) {
+	c.Run(10 * time.Second)
+	for _, n := range c.nodes {
+		if n.rows().objects[string(k)].Winner.exists() {
+			count++
+		}
+	}
+	return count
+}
+
+func TestCompletionTakesOneRoundTrip(t *testing.T) {
+	for _, down := range []bool{false, true} {
+		c := newSpeculatingCluster(t)
+		u := c.upload("k")
+		refs := u.parts([]byte("one"))
+		if down {
+			c.isolate(c.nodes[2])
+		}
+		if _, took, err := u.timeCompletion(refs...); err != nil || took > roundTrip*3/2 {
+			t.Errorf("with a replica down: %v; the completion took %v: %v", down, took, err)
+		}
+		c.nodes[1].wants("k", []byte("one"))
+	}
+}
+
+// completeAfterMissedAbort completes an upload on a node that has missed its abort, and returns the number of
+// replicas that then store the object.
+func completeAfterMissedAbort(t *testing.T, mutants ...string) (replicas int, err error) {
+	c := newSpeculatingCluster(t, mutants...)
+	u := c.upload("k")
+	refs := u.parts([]byte("one"))
+	c.withoutFirstNode(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	_, _, err = u.timeCompletion(refs...)
+	return c.replicasWithObject("k"), err
+}
+
+// The nearest replica would accept the completion, and a completion wins over an abort when rows are merged.
+func TestCompletionAfterMissedAbortHasNoEffect(t *testing.T) {
+	replicas, err := completeAfterMissedAbort(t)
+	if replicas > 0 || !errors.Is(err, ErrNoSuchUpload) || errors.Is(err, quorum.ErrUnknown) {
+		t.Errorf("%d replicas have the object of an aborted upload, and the completion returned: %v", replicas, err)
+	}
+}
+
+func TestPartAfterMissedAbortIsRefused(t *testing.T) {
+	c := newSpeculatingCluster(t)
+	u := c.upload("k")
+	c.withoutFirstNode(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
+	err := c.nodes[0].do(func(ctx context.Context, s *Store) error {
+		_, err := u.part(ctx, s, 1, []byte("late"))
+		return err
+	})
+	if !errors.Is(err, ErrNoSuchUpload) {
+		t.Errorf("a part of an aborted upload: %v", err)
+	}
+	c.quiet()
+}
+
+// A completion that is repeated on a node that missed it returns the first result, and does not undo a later
+// write.
+func TestCompletionAfterMissedCompletion(t *testing.T) {
+	c := newSpeculatingCluster(t)
+	u := c.upload("k")
+	refs := u.parts([]byte("one"))
+	var first Info
+	c.withoutFirstNode(func(ctx context.Context, s *Store) (err error) {
+		if first, err = u.complete(ctx, s, refs...); err == nil {
+			_, err = put(ctx, s, "k", []byte("later"))
+		}
+		return err
+	})
+	if again, _, err := u.timeCompletion(refs...); err != nil || again.Stamp != first.Stamp {
+		t.Errorf("the repeated completion has timestamp %v, the first %v: %v", again.Stamp, first.Stamp, err)
+	}
+	if c.Sched.RareStateCounts()["a speculative completion was not confirmed"] == 0 {
+		t.Error("the first node did not speculate")
+	}
+	for _, n := range c.nodes {
+		n.wants("k", []byte("later"))
+	}
+}
+
+// completeAfterMissedPart replaces a part with other content under the same ETag, which the first node misses.
+// It completes the upload on that node, and returns the error of reading the newer content.
+func completeAfterMissedPart(t *testing.T, mutants ...string) error {
+	c := newSpeculatingCluster(t, mutants...)
+	u := c.upload("k")
+	putPart := func(data string) func(context.Context, *Store) error {
+		return func(ctx context.Context, s *Store) error {
+			_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, int64(len(data)), newBody([]byte(data)))
+			return err
+		}
+	}
+	c.nodes[0].must(putPart("older"))
+	c.withoutFirstNode(putPart("newer"))
+	if _, _, err := u.timeCompletion(PartRef{Number: 1, ETag: "etag"}); err != nil {
+		t.Fatal(err)
+	}
+	return c.nodes[1].reads("k", []byte("newer"))
+}
+
+func TestCompletionAfterMissedPartUsesIt(t *testing.T) {
+	if err := completeAfterMissedPart(t); err != nil {
+		t.Error(err)
+	}
+}
+
+// A confirmer merges the completion, but its reply is lost. The coordinator's second write must replace the
+// first, and not add a second version.
+func TestCompletionWithLostConfirmation(t *testing.T) {
+	c := newSpeculatingCluster(t)
+	u := c.upload("k")
+	refs := u.parts([]byte("one"))
+	c.setVersioning(bucket.Versioned)
+	c.Run(time.Second)
+	if err := errors.Join(c.Model.CutOneWay("b", "a"), c.Model.CutOneWay("c", "a")); err != nil {
+		t.Fatal(err)
+	}
+	c.Sched.After(2100*time.Millisecond, c.Model.ClearFaults)
+	var info Info
+	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
+		info, err = s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
+		return err
+	})
+	if c.Sched.RareStateCounts()["a speculative completion had an unknown outcome"] == 0 {
+		t.Error("the confirmation was not lost")
+	}
+	c.nodes[2].must(func(ctx context.Context, s *Store) error {
+		page, err := s.ListVersions(ctx, testBucket, VersionsQuery{Prefix: "k", Max: 10})
+		if err == nil && (len(page.Versions) != 1 || page.Versions[0].Version != info.VersionName) {
+			t.Errorf("versions %+v, want only %s", page.Versions, info.VersionName)
+		}
+		return err
+	})
+	c.nodes[2].wants("k", []byte("one"))
+}
+
+// A copy reads the source and commits, however many parts the source has.
+func TestCopyTakesTwoRoundTrips(t *testing.T) {
+	c := newClusterOf(t, 1, 256*kib, flat(), table.GCConfig{})
+	c.open()
+	u := c.upload("source")
+	one, two := content(1, PartSizeMin), content(2, 1000)
+	if _, _, err := u.timeCompletion(u.parts(one, two)...); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(10 * time.Second)
+	n := c.nodes[0]
+	n.must(func(ctx context.Context, s *Store) error {
+		start := n.Env.Now()
+		_, err := s.Copy(ctx, plainBucket, "copy", CopySource{Bucket: testBucket, Key: "source",
+			Check: func(Info) error { return nil }}, nil, WriteOptions{})
+		if took := n.Env.Now() - start; took > roundTrip*5/2 {
+			t.Errorf("the copy took %v", took)
+		}
+		return err
+	})
+	c.nodes[1].wants("copy", slices.Concat(one, two))
+}
