@@ -321,13 +321,14 @@ type keyCreateCmd struct {
 	ShowSecret    bool         `help:"Include the secret in --json output."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
+	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
 }
 
 // Run creates an access key.
 func (c keyCreateCmd) Run(a *app) error {
 	var k admin.Key
 	in := admin.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
-		EnableObjectLock: c.EnableObjectLock}
+		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
 	if err := a.callAdmin("POST", "/v1/keys", in, &k); err != nil {
 		return err
 	}
@@ -351,6 +352,7 @@ type keyImportCmd struct {
 	Expires       durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d (default: keep the current expiry)."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
+	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
 }
 
 // Run stores an existing access key in the cluster, reading its secret from standard input.
@@ -360,7 +362,7 @@ func (c keyImportCmd) Run(a *app) error {
 		return err
 	}
 	in := admin.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
-		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock}
+		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
 	return callAndPrint(a, "POST", "/v1/keys/import", in, func(k admin.Key) { a.printf("imported key %s\n", k.ID) })
 }
 
@@ -418,6 +420,9 @@ func (c keyInfoCmd) Run(a *app) error {
 			yesNo(k.CreateBuckets))
 		if k.EnableObjectLock {
 			a.printf("object lock     can enable\n")
+		}
+		if k.SetDates {
+			a.printf("dates           can set\n")
 		}
 		if !k.FormerSecretUntil.IsZero() {
 			a.printf("old secret      valid until %s\n", formatTime(k.FormerSecretUntil))

@@ -99,7 +99,7 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 	have, err := n.Buckets().Key(ctx, id)
 	if errors.Is(err, bucket.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {
 		_, err = n.Buckets().PutKey(ctx, bucket.Key{ID: id, Secret: c.Secret, Name: "dev",
-			CreateBuckets: true, EnableObjectLock: true})
+			CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)
 		}

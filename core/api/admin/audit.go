@@ -45,6 +45,9 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 		if in.EnableObjectLock {
 			rights = append(rights, "enable-object-lock")
 		}
+		if in.SetDates {
+			rights = append(rights, "set-dates")
+		}
 		e.Permissions = strings.Join(rights, ",")
 	case SetMaxRetentionRequest:
 		if in.Days != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 )
@@ -163,7 +164,12 @@ const (
 )
 
 // validateNewKey validates the name, ID and secret of a new access key.
-func validateNewKey(in CreateKeyRequest) error {
+func (h *Handler) validateNewKey(in CreateKeyRequest) error {
+	if in.SetDates {
+		if err := h.Cluster.RequireFeatureLevel(membership.LevelExplicitDates); err != nil {
+			return err
+		}
+	}
 	if len(in.Name) > keyNameMax {
 		return badRequest("the name is %d bytes long; the maximum is %d", len(in.Name), keyNameMax)
 	}
@@ -188,7 +194,7 @@ func isVisibleASCII(s, forbidden string) bool {
 
 func (h *Handler) keyOf(k bucket.Key) Key {
 	out := Key{ID: string(k.ID), Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created,
-		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock}
+		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock, SetDates: k.SetDates}
 	if k.PreviousSecretUntil.After(h.Env.Wall()) {
 		out.FormerSecretUntil = k.PreviousSecretUntil
 	}
@@ -218,7 +224,7 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if in.ID != "" || in.Secret != "" {
 		return Key{}, badRequest("the node generates the ID and secret of a new key; use import to supply your own")
 	}
-	if err := validateNewKey(in); err != nil {
+	if err := h.validateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	expires, err := h.expiryAfter(in.ValidSeconds)
@@ -226,7 +232,7 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 		return Key{}, err
 	}
 	k, err := h.Buckets.PutKey(r.ctx, bucket.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
-		Expires: expires, EnableObjectLock: in.EnableObjectLock})
+		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates})
 	if err != nil {
 		return Key{}, err
 	}
@@ -237,7 +243,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 	if in.ID == "" || in.Secret == "" {
 		return Key{}, badRequest("importing a key requires an ID and a secret")
 	}
-	if err := validateNewKey(in); err != nil {
+	if err := h.validateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	expires, err := h.expiryAfter(in.ValidSeconds)
@@ -255,7 +261,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 	}
 	k := old // a repeated import keeps the expiry, previous secret and quota
 	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
-	k.EnableObjectLock = in.EnableObjectLock
+	k.EnableObjectLock, k.SetDates = in.EnableObjectLock, in.SetDates
 	if !expires.IsZero() {
 		k.Expires = expires
 	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {

@@ -81,6 +81,7 @@ func (h *Handler) addRoutes() {
 	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/copy", h.setReplication)
 	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/copy", h.disableReplication)
 	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/read-through", h.setImportSource)
+	addRoute(h, ScopeAdmin, "GET /v1/buckets/{name}/read-through/unlisted", h.listUnlistedKeys)
 	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/read-through", h.clearImportSource)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/site", h.setWebsite)
 	addRoute(h, ScopeRead, "GET /v1/keys", h.listKeys)

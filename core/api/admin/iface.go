@@ -107,6 +107,8 @@ type Buckets interface {
 		change func(now *bucket.NotificationConfig) *bucket.NotificationConfig) (*bucket.NotificationConfig, error)
 	// SetImportSource sets the import source from which a bucket reads missing objects; nil disables read-through.
 	SetImportSource(context.Context, bucket.Bucket, *bucket.ImportSource) error
+	// UnlistedKeys returns the keys that read-through has found in a source whose listings omit them.
+	UnlistedKeys(context.Context, bucket.BucketID) ([]string, error)
 	// SetWebsite configures static website hosting for a bucket; nil disables it.
 	SetWebsite(context.Context, bucket.Bucket, *website.Config) error
 	// SetMaxRetention sets the maximum retention of a bucket, in days; 0 removes it.

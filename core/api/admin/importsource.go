@@ -43,3 +43,13 @@ func (h *Handler) updateImportSource(r request, s *bucket.ImportSource) error {
 	}
 	return h.Buckets.SetImportSource(r.ctx, b, s)
 }
+
+// listUnlistedKeys returns the keys that read-through has found in the source although its listings omit them.
+func (h *Handler) listUnlistedKeys(r request, _ noBody) ([]string, error) {
+	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
+	if err != nil {
+		return nil, err
+	}
+	keys, err := h.Buckets.UnlistedKeys(r.ctx, b.ID)
+	return append([]string{}, keys...), err
+}

@@ -366,6 +366,8 @@ type Key struct {
 	QuotaBytes int64 `json:"quota_bytes,omitempty"`
 	// EnableObjectLock allows the key to enable object lock on a bucket.
 	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
+	// SetDates allows the key to set the modification dates of new objects.
+	SetDates bool `json:"set_dates,omitempty"`
 }
 
 // RotateKeyRequest is a request to replace the secret of an access key.
@@ -383,6 +385,8 @@ type CreateKeyRequest struct {
 	ValidSeconds  int64  `json:"valid_seconds,omitempty"` // 0 means no expiry
 	// EnableObjectLock allows the key to enable object lock on a bucket.
 	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
+	// SetDates allows the key to set the modification dates of new objects.
+	SetDates bool `json:"set_dates,omitempty"`
 }
 
 // Params are the parameters of a layout.

@@ -34,7 +34,8 @@ type Entry struct {
 	Scope string `json:"scope,omitempty"`
 	// Grantee is the ID of the access key that gains or loses Permissions.
 	Grantee string `json:"grantee,omitempty"`
-	// Permissions is a comma-separated list of read, write, owner, create-buckets and enable-object-lock.
+	// Permissions is a comma-separated list of read, write, owner, create-buckets, enable-object-lock and
+	// set-dates.
 	Permissions string `json:"permissions,omitempty"`
 	// MaxRetentionDays is the maximum retention that the request sets; 0 means the default.
 	MaxRetentionDays int `json:"max_retention_days,omitempty"`

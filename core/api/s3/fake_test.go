@@ -193,6 +193,8 @@ func (s *fakeStore) SetPolicy(_ context.Context, b bucket.Bucket, p *policy.Poli
 	return nil
 }
 
+func (s *fakeStore) RecordUnlistedKey(context.Context, bucket.BucketID, string) error { return nil }
+
 func (s *fakeStore) SetPublicAccessBlock(_ context.Context, b bucket.Bucket, block *policy.PublicAccessBlock) error {
 	defer s.lock()()
 	b.PublicAccessBlock = block

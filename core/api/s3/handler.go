@@ -161,6 +161,8 @@ type request struct {
 
 	write object.WriteOptions // the condition and the object lock that the request specifies
 
+	modified int64 // explicit modification date in Unix seconds, or 0
+
 	encryptedAtRest bool // the response reports server-side encryption
 
 	offline          bool // the node is cut off, and serves the request from its own copy
@@ -234,6 +236,7 @@ func (c *request) serve() error {
 		(*request).applyClientRateLimit,
 		(*request).authorizeBucket,
 		(*request).readSSECKeys, (*request).checkServerSideEncryption, (*request).applyWriteCondition,
+		(*request).readModifiedDate,
 	} {
 		if err := gate(c); err != nil {
 			return err

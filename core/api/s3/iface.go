@@ -124,6 +124,8 @@ type Buckets interface {
 	SetPolicy(ctx context.Context, b bucket.Bucket, p *policy.Policy) error
 	// SetPublicAccessBlock replaces a bucket's public access block; nil removes it.
 	SetPublicAccessBlock(ctx context.Context, b bucket.Bucket, block *policy.PublicAccessBlock) error
+	// RecordUnlistedKey records that a bucket's import source has an object that its listings omit.
+	RecordUnlistedKey(ctx context.Context, b bucket.BucketID, key string) error
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error

@@ -125,7 +125,7 @@ func isNonScriptableType(contentType string) bool {
 // headers.
 func (c *request) setValidatorHeaders(info *object.Info) {
 	c.setHeader("Etag", quoteETag(info.ETag))
-	c.setHeader("Last-Modified", formatHTTPTime(info.Modified()))
+	c.setModifiedHeaders(info.Modified(), info.ExplicitDate != 0)
 	c.setVersionHeader(info.VersionName)
 	c.setLockHeaders(info)
 }

@@ -28,6 +28,7 @@ func (c *request) createUpload() error {
 	if err := c.reserveQuota("", 0, object.EstimateQuotaBytes(c.key, headers)); err != nil {
 		return err
 	}
+	headers = object.WithModified(headers, c.modified)
 	id, err := c.h.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
 		c.ssec, c.write.Lock)
 	if err != nil {

@@ -1,12 +1,15 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
@@ -85,7 +88,11 @@ func (c *request) runWithImportFallback(from *s3client.Bucket) error {
 		return err
 	case headErr != nil || size < 0:
 		return errImportSource(headErr)
-	case c.opID != opGetObject && c.opID != opHeadObject:
+	}
+	if err := c.recordIfUnlisted(from); err != nil {
+		return err
+	}
+	if c.opID != opGetObject && c.opID != opHeadObject {
 		return errNotImported()
 	}
 	info, err := c.importSourceInfo(from, h, size)
@@ -93,6 +100,29 @@ func (c *request) runWithImportFallback(from *s3client.Bucket) error {
 		return errImportSource(err)
 	}
 	return c.serveFromImportSource(from, &info)
+}
+
+// recordIfUnlisted records the request's key, which exists in the import source, if the source's listing omits
+// it. The import would otherwise leave behind an object that clients have read here. MinIO omits "docs/a" if
+// "docs" exists, but may show it under a prefix, so this lists without one.
+func (c *request) recordIfUnlisted(from *s3client.Bucket) error {
+	key := string(c.key)
+	if !strings.Contains(key, "/") {
+		return nil
+	}
+	last, size := utf8.DecodeLastRuneInString(key)
+	before := key[:len(key)-size]
+	if last > 0 && utf8.ValidRune(last-1) {
+		before += string(last-1) + string(unicode.MaxRune)
+	}
+	page, err := from.ListWithQuery(c.ctx, s3client.ListQuery{After: before, Max: 1})
+	if err != nil {
+		return errImportSource(err)
+	}
+	if len(page.Versions) > 0 && page.Versions[0].Key == key {
+		return nil
+	}
+	return c.h.buckets.RecordUnlistedKey(c.ctx, c.bucket.ID, key)
 }
 
 // importSourceInfo returns the metadata of an object in the import source. It includes the tags only if the bucket
@@ -103,7 +133,6 @@ func (c *request) importSourceInfo(from *s3client.Bucket, h http.Header, size in
 		return info, err
 	}
 	info = object.Info{Key: c.key, Size: size, ETag: unquoteETag(h.Get("Etag")), Stamp: hlc.At(modified)}
-	h.Del(object.HeaderClass) // the imported copy has no storage class either
 	if info.Headers, err = extractStoredHeaders(h); err != nil || !c.policyTags.loaded {
 		return info, err
 	}
@@ -246,7 +275,7 @@ func convertImportSourcePage(listed s3client.ListPage) object.ListPage {
 	page := object.ListPage{Prefixes: listed.Prefixes, Truncated: listed.NextKey != ""}
 	for _, v := range listed.Versions {
 		page.Entries = append(page.Entries, object.ListEntry{Key: object.Key(v.Key), Size: v.Size, ETag: v.ETag,
-			Modified: v.LastModified, Class: object.ClassStandard})
+			Modified: v.LastModified, Class: cmp.Or(v.StorageClass, object.ClassStandard)})
 		page.NextKey = v.Key
 	}
 	for _, prefix := range listed.Prefixes {

@@ -65,7 +65,7 @@ func (c *request) setDeleteMarkerHeaders(err error) {
 	c.setVersionHeader(m.Version)
 	if m.Requested {
 		c.setHeader("Allow", http.MethodDelete)
-		c.setHeader("Last-Modified", formatHTTPTime(m.Stamp.Time()))
+		c.setModifiedHeaders(m.Modified(), m.ExplicitDate != 0)
 	}
 }
 

@@ -33,7 +33,8 @@ func (c *request) putObject() error {
 	if err := c.reserveObjectQuota(headers, body.size); err != nil {
 		return err
 	}
-	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, body.size, body, c.write)
+	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, object.WithModified(headers, c.modified), body.size, body,
+		c.write)
 	if err != nil {
 		return body.preferReadError(err)
 	}
@@ -55,7 +56,7 @@ func (c *request) deleteObject() error {
 	}
 	defer release()
 	done := c.h.objects.Remove(c.ctx, &c.bucket, []object.RemoveRequest{{Key: c.key, Version: c.version,
-		Bypass: c.bypassesGovernance(c.key, c.version), Condition: c.write.Condition}})[0]
+		Bypass: c.bypassesGovernance(c.key, c.version), Condition: c.write.Condition, Modified: c.modified}})[0]
 	if done.Err != nil {
 		if f := toAPIError(done.Err, true); f.name != "NoSuchKey" || len(c.headers["If-Match"]) > 0 {
 			return done.Err

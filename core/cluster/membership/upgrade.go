@@ -24,8 +24,10 @@ type FeatureLevel uint32
 const (
 	// LevelReadThrough adds the import source to bucket rows.
 	LevelReadThrough FeatureLevel = 1
+	// LevelExplicitDates adds modification dates to object rows, and the permission to set them to access keys.
+	LevelExplicitDates FeatureLevel = 2
 	// LevelMax is the highest level that this build supports.
-	LevelMax = LevelReadThrough
+	LevelMax = LevelExplicitDates
 )
 
 // BuildInfo is the build of granary that a node runs.

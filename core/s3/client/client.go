@@ -64,12 +64,17 @@ func hasDotSegment(key string) bool {
 // HeaderReadThrough is the request header that implements Bucket.NoReadThrough, with the value "off".
 const HeaderReadThrough = "X-Granary-Read-Through"
 
+// HeaderModified is the header with which a granary endpoint accepts an explicit modification date, in HTTP
+// format. Responses have it for the objects and delete markers that were written that way.
+const HeaderModified = "X-Granary-Last-Modified"
+
 // Error is an error response from the remote endpoint.
 type Error struct {
-	Op      string `xml:"-"` // HTTP method and object key or bucket
-	Status  int    `xml:"-"`
-	Code    string `xml:"Code"` // S3 error code; empty if the response has none
-	Message string `xml:"Message"`
+	Op      string      `xml:"-"` // HTTP method and object key or bucket
+	Status  int         `xml:"-"`
+	Code    string      `xml:"Code"` // S3 error code; empty if the response has none
+	Message string      `xml:"Message"`
+	Header  http.Header `xml:"-"` // of the response; may be nil
 }
 
 // Error formats the request, the HTTP status, and the S3 error code and message, each cut to 200 characters.
@@ -161,7 +166,7 @@ func (b *Bucket) handleResponse(q request, resp *http.Response, handle func(*htt
 		}
 		return handle(resp)
 	}
-	e := &Error{Op: b.describeRequest(q), Status: resp.StatusCode}
+	e := &Error{Op: b.describeRequest(q), Status: resp.StatusCode, Header: resp.Header}
 	if err := decodeXML(resp, e); err != nil || resp.StatusCode/100 == 3 {
 		e.Message = resp.Header.Get("Location") // a redirect to another region or host is not followed
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/xml"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -20,12 +21,14 @@ type Version struct {
 	LastModified time.Time
 	ETag         string // without quotes
 	Size         int64
+	StorageClass string // may be empty
 }
 
 // IsDeleteMarker reports whether v is a delete marker.
 func (v *Version) IsDeleteMarker() bool { return v.XMLName.Local == "DeleteMarker" }
 
-// ListPage is one page of a listing, sorted by key and then from the newest version to the oldest.
+// ListPage is one page of a listing. S3 sorts it by key and then from the newest version to the oldest, but
+// some stores do not.
 type ListPage struct {
 	Versions []Version
 	Prefixes []string // common prefixes, if a delimiter was given
@@ -80,6 +83,9 @@ func (b *Bucket) ListWithQuery(ctx context.Context, by ListQuery) (ListPage, err
 	return b.listPage(ctx, q)
 }
 
+// ErrNoMarker means that a listing is truncated, but has no marker from which to continue.
+var ErrNoMarker = errors.New("the listing is truncated, but has no marker for the next page")
+
 func (b *Bucket) listPage(ctx context.Context, q url.Values) (page ListPage, err error) {
 	q.Set("encoding-type", "url")
 	var doc struct {
@@ -118,7 +124,9 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values) (page ListPage, err
 		page.NextKey = doc.NextContinuationToken
 	default:
 		page.NextVersion = doc.NextVersionIdMarker
-		page.NextKey, err = unescape(doc.NextKeyMarker)
+		if page.NextKey, err = unescape(doc.NextKeyMarker); err == nil && page.NextKey == "" {
+			err = ErrNoMarker
+		}
 	}
 	return page, err
 }
@@ -181,10 +189,15 @@ func (b *Bucket) VersioningStatus(ctx context.Context) (string, error) {
 
 // EnableVersioning enables versioning on the bucket.
 func (b *Bucket) EnableVersioning(ctx context.Context) error {
+	return b.SetVersioning(ctx, VersioningEnabled)
+}
+
+// SetVersioning sets the bucket's versioning status to "Enabled" or "Suspended".
+func (b *Bucket) SetVersioning(ctx context.Context, status string) error {
 	return b.putXML(ctx, "", url.Values{"versioning": {""}}, struct {
 		XMLName xml.Name `xml:"VersioningConfiguration"`
 		Status  string
-	}{Status: VersioningEnabled})
+	}{Status: status})
 }
 
 // ObjectLockEnabled reports whether the bucket has Object Lock enabled.

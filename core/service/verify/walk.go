@@ -146,11 +146,11 @@ func (w *verification) listNextPage(ctx context.Context) error {
 		}
 		o := &pendingObject{redundancy: Redundancy{w.Report.CopiesWanted, w.Report.CopiesWanted},
 			InspectRequest: object.InspectRequest{
-				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Modified.UnixMilli(), Latest: v.Latest}}
+				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Written.UnixMilli(), Latest: v.Latest}}
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)
 		}
-		w.page, wait = append(w.page, o), max(wait, settleTime-w.Env.Wall().Sub(v.Modified))
+		w.page, wait = append(w.page, o), max(wait, settleTime-w.Env.Wall().Sub(v.Written))
 	}
 	if page.Truncated {
 		w.next = &listMarker{page.NextKey, page.NextVersion}

@@ -36,7 +36,7 @@ func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSourc
 			return err
 		}
 	}
-	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
+	err := s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
 		if from != nil && b.Source != nil {
 			from.Since = b.Source.Since
 		} else if from != nil {
@@ -44,4 +44,8 @@ func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSourc
 		}
 		sourceSetting.assign(delta, stamp, from)
 	})
+	if err != nil || from != nil {
+		return err
+	}
+	return s.deleteUnlistedKeys(ctx, b.ID)
 }

@@ -32,6 +32,8 @@ type Key struct {
 	QuotaBytes int64
 	// EnableObjectLock is the permission to enable object lock on a bucket, which is irreversible.
 	EnableObjectLock bool
+	// SetDates is the permission to give new objects an explicit modification date.
+	SetDates bool
 }
 
 // String returns the key ID, so that logging a Key does not reveal its secret.
@@ -68,6 +70,7 @@ type keyState struct {
 	PreviousSecretUntil int64  `cbor:"8,keyasint,omitempty"`
 	QuotaBytes          int64  `cbor:"9,keyasint,omitempty"`
 	ObjectLock          bool   `cbor:"10,keyasint,omitempty"`
+	SetDates            bool   `cbor:"11,keyasint,omitempty"`
 }
 
 // keyRow is a row of the access key table. Its sort key is the key ID.
@@ -100,7 +103,7 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
 		PreviousSecret: s.PreviousSecret, PreviousSecretUntil: fromMillis(s.PreviousSecretUntil),
 		QuotaBytes:       s.QuotaBytes,
-		EnableObjectLock: s.ObjectLock}, true
+		EnableObjectLock: s.ObjectLock, SetDates: s.SetDates}, true
 }
 
 // fromMillis converts Unix milliseconds to a time, mapping 0 to the zero time.
@@ -203,7 +206,7 @@ func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hl
 		Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
 		Expires: toMillis(k.Expires), PreviousSecret: k.PreviousSecret,
 		PreviousSecretUntil: toMillis(k.PreviousSecretUntil),
-		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock}}}
+		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock, SetDates: k.SetDates}}}
 	row.Generation = generation
 	k, _ = row.toKey(k.ID)
 	return k, writeRow(ctx, s, s.rows.keys, string(k.ID), row)

@@ -142,7 +142,7 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 		}
 		tags, _ := tagging.Parse(TaggingOf(v.Headers))
 		due := evaluator.Add(lifecycle.Version{Marker: v.State == stateMarker, Size: v.Size, Tags: tags,
-			Modified: v.Stamp.Time()})
+			Modified: modifiedTime(v.Modified, v.Stamp)})
 		if due && len(w.expired) < expirePageItems && v.Lock.checkDelete(w.s.readClocks(), false) == nil {
 			w.expired = append(w.expired, expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size})
 		}
@@ -280,7 +280,7 @@ func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem
 	case e.name != "":
 		err = s.expireVersion(ctx, b, e)
 	default:
-		err = s.removeIf(ctx, b, e.key, Condition{ETag: "*", expectedHead: e.head}).Err
+		err = s.removeIf(ctx, b, e.key, Condition{ETag: "*", expectedHead: e.head}, 0).Err
 	}
 	for _, changed := range []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked,
 		bucket.ErrClosed} {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
@@ -295,7 +296,12 @@ type DeleteMarkerError struct {
 	Version   string
 	Stamp     hlc.Stamp
 	Requested bool // the request named the marker's version ID
+	// ExplicitDate is the modification date that the writer specified, in Unix seconds, or 0.
+	ExplicitDate int64
 }
+
+// Modified returns the marker's Last-Modified time in UTC.
+func (m *DeleteMarkerError) Modified() time.Time { return modifiedTime(m.ExplicitDate, m.Stamp) }
 
 // Error implements error.
 func (m *DeleteMarkerError) Error() string {
@@ -342,7 +348,8 @@ func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Ke
 func (v version) notFoundError(k Key, name string) error {
 	switch {
 	case v.isListable():
-		return &DeleteMarkerError{Key: k, Version: v.s3VersionID(), Stamp: v.Stamp, Requested: name != ""}
+		return &DeleteMarkerError{Key: k, Version: v.s3VersionID(), Stamp: v.Stamp, Requested: name != "",
+			ExplicitDate: v.Modified}
 	case name != "":
 		return fmt.Errorf("version %.80q of object %s: %w", name, quoteKey(k), ErrNoSuchVersion)
 	}

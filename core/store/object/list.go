@@ -115,8 +115,8 @@ func (q ListQuery) afterCommonPrefix() bool {
 }
 
 func (v version) listEntry(k Key) ListEntry {
-	e := ListEntry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: v.Stamp.Time(), Class: cmp.Or(v.Class,
-		ClassStandard)}
+	e := ListEntry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: modifiedTime(v.Modified, v.Stamp),
+		Class: cmp.Or(v.Class, ClassStandard)}
 	if len(v.Checksums) > 0 {
 		e.Checksum = v.Checksums[0].Algo
 	}
@@ -126,12 +126,12 @@ func (v version) listEntry(k Key) ListEntry {
 // decodeEntry is equivalent to version.listEntry on an encoded object row, but decodes only the fields that
 // a ListEntry needs.
 func decodeEntry(k Key, row []byte) (ListEntry, error) {
-	const stamp, size, tag, checksums, class = 2, 4, 5, 7, 15 // CBOR keys of the version fields
-	var f [class + 1][]byte
+	const stamp, size, tag, checksums, class, modified = 2, 4, 5, 7, 15, 26 // CBOR keys of the version fields
+	var f [modified + 1][]byte
 	err := replica.SplitFields(f[:], replica.PickAt(row, 1))
 	return ListEntry{Key: k, Size: int64(replica.PickUint(f[size])),
 		ETag:     etag(replica.PickBytes(f[tag])).String(),
-		Modified: hlc.Stamp(replica.PickUint(f[stamp])).Time(),
+		Modified: modifiedTime(int64(replica.PickUint(f[modified])), hlc.Stamp(replica.PickUint(f[stamp]))),
 		Checksum: string(replica.PickBytes(replica.PickFirstElement(f[checksums]), 1)),
 		Class:    cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
 }

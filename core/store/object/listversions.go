@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"granary/core/rt"
@@ -21,6 +22,8 @@ type VersionEntry struct {
 	Version string // client-visible version ID; see Info.VersionName
 	Latest  bool   // this is the key's current version
 	Marker  bool   // this is a delete marker, which has no size or ETag
+	// Written is the time of the write, which differs from Modified if the version has an explicit date.
+	Written time.Time
 }
 
 // VersionsQuery requests one page of a bucket's versions. The markers come from the previous page and are
@@ -114,7 +117,7 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page 
 			continue
 		}
 		page.Versions = append(page.Versions, VersionEntry{ListEntry: v.listEntry(Key(v.key)), ID: v.ID,
-			Version: v.s3VersionID(), Latest: v.key != prevKey, Marker: v.State == stateMarker})
+			Version: v.s3VersionID(), Latest: v.key != prevKey, Marker: v.State == stateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
 	}
 	if !page.Truncated {

@@ -24,6 +24,8 @@ type RemoveRequest struct {
 	Bypass bool
 	// Condition must hold for the current object. It cannot be combined with Version.
 	Condition Condition
+	// Modified is the modification date of a new delete marker, as for WithModified.
+	Modified int64
 }
 
 // RemoveResult is the outcome of one RemoveRequest.
@@ -55,7 +57,7 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 		case r.Condition.IsSet() && r.Version != "":
 			results[i].Err = fmt.Errorf("%w: a version cannot be deleted conditionally", ErrBadVersion)
 		case r.Condition.IsSet():
-			results[i] = s.removeIf(ctx, b, r.Key, r.Condition)
+			results[i] = s.removeIf(ctx, b, r.Key, r.Condition, r.Modified)
 		case r.Version == "":
 			objects = append(objects, i)
 		default:
@@ -109,11 +111,12 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	}
 }
 
-// removeIf deletes an object if it satisfies condition c.
-func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, k Key, c Condition) (r RemoveResult) {
+// removeIf deletes an object if it satisfies condition c. modified is as for WithModified.
+func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, k Key, c Condition, modified int64) (r RemoveResult) {
 	var v version
 	r.Err = retryOnVersioningChange(b.Versioning, true, func(versioning bucket.Versioning) (err error) {
-		v, err = s.writeIf(ctx, b.ID, k, c, version{ID: s.newID(), State: stateMarker, Versioning: versioning},
+		v, err = s.writeIf(ctx, b.ID, k, c,
+			version{ID: s.newID(), State: stateMarker, Versioning: versioning, Modified: modified},
 			func(v version) ([]replica.Row, error) { return s.buildRows(k, v) })
 		return err
 	})
@@ -137,7 +140,8 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 	for _, i := range indexes {
 		if k := removals[i].Key; markers[k].stampHistory == nil {
 			first[k], keys = i, append(keys, k)
-			markers[k] = version{ID: s.newID(), State: stateMarker, stampHistory: &attemptStamps{}}
+			markers[k] = version{ID: s.newID(), State: stateMarker, Modified: removals[i].Modified,
+				stampHistory: &attemptStamps{}}
 		}
 	}
 	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {

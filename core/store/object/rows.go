@@ -85,6 +85,8 @@ type version struct {
 	// Pending is set in a version row whose latest change may not be reflected in the object row yet. A
 	// reader must reconcile the two rows before revealing that change.
 	Pending bool `cbor:"25,keyasint,omitempty"`
+	// Modified is an explicit modification date in Unix seconds, or 0. It never orders writes; see WithModified.
+	Modified int64 `cbor:"26,keyasint,omitempty"`
 
 	// stampHistory records the timestamps attempted by a write in progress. It is not stored.
 	stampHistory *attemptStamps
@@ -179,7 +181,7 @@ func (v version) blockSize(p objectPart) int64 {
 // objectInfo returns the client-visible metadata of an existing version.
 func (v version) objectInfo(key Key) Info {
 	i := Info{Key: key, Version: v.ID, VersionName: v.s3VersionID(), Stamp: v.Stamp, Size: v.Size,
-		ETag: v.ETag.String(), Headers: v.Headers,
+		ETag: v.ETag.String(), Headers: v.Headers, ExplicitDate: v.Modified,
 		Checksums: v.Checksums, Encrypted: v.EncryptedSums != nil, Lock: v.Lock}
 	if v.Multipart {
 		i.Parts = len(v.Parts)
@@ -247,13 +249,13 @@ func (o objectRow) projectForListing() objectRow {
 	v := o.Winner
 	return objectRow{Winner: version{ID: v.ID, Stamp: v.Stamp, State: v.State, Size: v.Size, ETag: v.ETag,
 		Checksums: v.Checksums, Class: v.Class, Chain: v.Chain, Amended: v.Amended, Versioning: v.Versioning,
-		LockChanged: v.LockChanged, Pending: v.Pending}}
+		LockChanged: v.LockChanged, Pending: v.Pending, Modified: v.Modified}}
 }
 
 // listingFields are the CBOR keys of the fields that projectForListing keeps.
 var listingFields = []replica.FieldSelector{{Key: 1, In: []replica.FieldSelector{
 	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
-	{Key: 23}, {Key: 25},
+	{Key: 23}, {Key: 25}, {Key: 26},
 }}}
 
 // projectEncodedObject applies projectForListing to an encoded row without decoding it, and reports whether the

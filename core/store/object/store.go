@@ -151,6 +151,7 @@ func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, wit
 // version.
 func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	speculative *table.SpeculativeCommit, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
+	v.Headers, v.Modified = extractModified(v.Headers)
 	v.Class = headerValue(v.Headers, HeaderClass)
 	if v.Lock, err = s.buildVersionLock(v.Lock, w.Lock); err != nil {
 		return Info{}, err

@@ -89,10 +89,12 @@ type Info struct {
 	Encrypted bool
 	// Lock is the version's retention and legal hold.
 	Lock LockState
+	// ExplicitDate is the modification date that the writer specified, in Unix seconds, or 0.
+	ExplicitDate int64
 }
 
 // Modified returns the object's Last-Modified time in UTC. S3 responses show it in whole seconds.
-func (i Info) Modified() time.Time { return i.Stamp.Time() }
+func (i Info) Modified() time.Time { return modifiedTime(i.ExplicitDate, i.Stamp) }
 
 // ListEntry describes one object in a listing.
 type ListEntry struct {

@@ -1,0 +1,76 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+)
+
+// HeadBucket checks that the bucket is accessible with the request headers h, which may be nil, and returns
+// the response headers.
+func (b *Bucket) HeadBucket(ctx context.Context, h http.Header) (response http.Header, err error) {
+	err = b.doRequest(ctx, request{method: http.MethodHead, header: h}, func(answer *http.Response) error {
+		response = answer.Header
+		return nil
+	})
+	return response, err
+}
+
+// PutDeleteMarker deletes the current version of an object in a versioned bucket, with the request headers h.
+func (b *Bucket) PutDeleteMarker(ctx context.Context, key string, h http.Header) error {
+	return b.doRequest(ctx, request{method: http.MethodDelete, key: key, header: h}, nil)
+}
+
+// VersionLock is the Object Lock state of a version. The zero value does not protect it.
+type VersionLock struct {
+	Mode            string // GOVERNANCE, COMPLIANCE or empty
+	RetainUntilDate time.Time
+	LegalHold       bool `xml:"-"`
+}
+
+// ReadLock returns the retention and legal hold of a version. Unlike Head, which omits them if the access key
+// may not read them, it then fails. Cost: two requests.
+func (b *Bucket) ReadLock(ctx context.Context, key, id string) (lock VersionLock, err error) {
+	read := func(name string, into any) error {
+		err := b.doRequest(ctx, request{method: http.MethodGet, key: key, query: versionQuery(id, name)},
+			func(answer *http.Response) error { return decodeXML(answer, into) })
+		if e := new(Error); errors.As(err, &e) {
+			switch e.Code { // MinIO sends the first with status 400, and SeaweedFS sends the others
+			case "NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError", "NoSuchObjectLegalHold":
+				return nil
+			}
+		}
+		return err
+	}
+	var hold struct{ Status string }
+	if err = read("retention", &lock); err == nil {
+		err = read("legal-hold", &hold)
+	}
+	lock.LegalHold = hold.Status == "ON"
+	return lock, err
+}
+
+// MinIOKeyCount returns the number of keys that MinIO's background scanner last counted in the bucket, and the
+// time of its last report. The time is zero if the bucket has not been scanned yet. The count includes keys
+// that listings omit and keys whose current version is a delete marker. The access key needs the permission
+// admin:DataUsageInfo.
+func (b *Bucket) MinIOKeyCount(ctx context.Context) (keys int64, at time.Time, err error) {
+	const responseMax = 64 << 20 // about 1 KB for each bucket
+	var usage struct {
+		LastUpdate       time.Time
+		BucketsUsageInfo map[string]struct{ ObjectsCount int64 }
+	}
+	api := *b
+	api.Name = "minio"
+	err = api.doRequest(ctx, request{method: http.MethodGet, key: "admin/v3/datausageinfo"},
+		func(answer *http.Response) error {
+			return json.NewDecoder(io.LimitReader(answer.Body, responseMax)).Decode(&usage)
+		})
+	if counted, ok := usage.BucketsUsageInfo[b.Name]; ok && err == nil {
+		return counted.ObjectsCount, usage.LastUpdate, nil
+	}
+	return 0, time.Time{}, err
+}

@@ -1,0 +1,50 @@
+package bucket
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+)
+
+// unlistedPrefix returns the prefix of the replicated files that hold a bucket's unlisted keys. Each file is
+// named after the digest of its key, since a key may be as long as a whole file name.
+func unlistedPrefix(b BucketID) string { return fmt.Sprintf("unlisted/%x/", b[:]) }
+
+// RecordUnlistedKey durably records that the bucket's import source has an object that its listings omit, so
+// that the import copies it. Cost: two round trips, or none if this node already has the record.
+//
+// Errors: *quorum.Error.
+func (s *Store) RecordUnlistedKey(ctx context.Context, b BucketID, key string) error {
+	name := fmt.Sprintf("%s%x", unlistedPrefix(b), sha256.Sum256([]byte(key)))
+	if data, err := s.LocalFile(name); err != nil || data != nil {
+		return err
+	}
+	return s.WriteFile(ctx, name, []byte(key))
+}
+
+// UnlistedKeys returns the keys that RecordUnlistedKey has recorded for a bucket, in no particular order. It
+// reads this node's copy, which may lack the records of the last table.LeaseDuration.
+//
+// Errors: quorum.ErrUnavailable.
+func (s *Store) UnlistedKeys(ctx context.Context, b BucketID) (keys []string, err error) {
+	if err := s.tables.AwaitLease(ctx); err != nil {
+		return nil, err
+	}
+	names, err := s.ListFiles(unlistedPrefix(b))
+	for i := 0; i < len(names) && err == nil; i++ {
+		var key []byte
+		if key, err = s.LocalFile(names[i]); key != nil { // nil if the file was just deleted
+			keys = append(keys, string(key))
+		}
+	}
+	return keys, err
+}
+
+// deleteUnlistedKeys deletes a bucket's records. After an error, calling it again deletes the rest.
+func (s *Store) deleteUnlistedKeys(ctx context.Context, b BucketID) error {
+	names, err := s.ListFiles(unlistedPrefix(b))
+	for i := 0; i < len(names) && err == nil; i++ {
+		err = s.WriteFile(ctx, names[i], nil)
+	}
+	return err
+}

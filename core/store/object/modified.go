@@ -1,0 +1,42 @@
+package object
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"granary/core/lib/hlc"
+)
+
+// headerModified carries an explicit modification date, in Unix seconds, among the headers of a write or a
+// multipart upload. The commit moves it to version.Modified, so no object has it and no copy inherits it.
+const headerModified = "modified"
+
+// WithModified returns the headers for a write whose object has the given modification date, in Unix seconds.
+// The date is only displayed and used by lifecycle rules: it never orders writes. Zero means the time of the
+// write.
+func WithModified(headers []Header, date int64) []Header {
+	if date == 0 {
+		return headers
+	}
+	return append(slices.Clip(headers), Header{headerModified, strconv.FormatInt(date, 10)})
+}
+
+// extractModified is the inverse of WithModified.
+func extractModified(headers []Header) (rest []Header, date int64) {
+	i := slices.IndexFunc(headers, func(h Header) bool { return h.Name == headerModified })
+	if i < 0 {
+		return headers, 0
+	}
+	date, _ = strconv.ParseInt(headers[i].Value, 10, 64) // written by WithModified
+	return slices.Concat(headers[:i], headers[i+1:]), date
+}
+
+// modifiedTime returns the Last-Modified time of a version in UTC: its explicit date if it has one, and
+// otherwise the time of its write.
+func modifiedTime(explicit int64, written hlc.Stamp) time.Time {
+	if explicit != 0 {
+		return time.Unix(explicit, 0).UTC()
+	}
+	return written.Time()
+}
