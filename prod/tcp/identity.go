@@ -20,7 +20,7 @@ func NodeIDOf(id rpc.Identity) rt.NodeID {
 }
 
 // protocols maps each connection class to its ALPN name.
-var protocols = [...]string{rpc.Meta: "granary-meta/1", rpc.Bulk: "granary-bulk/1"}
+var protocols = [...]string{rpc.Meta: "granary-meta/1", rpc.Bulk: "granary-bulk/1", rpc.Tunnel: "granary-tunnel/1"}
 
 // newCertificate creates the self-signed certificate of an identity. Only its key matters; all other fields
 // are constant.

@@ -124,6 +124,19 @@ func (t *Transport) acceptLoop() {
 func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.ConnSlot) {
 	defer t.tasks.Done()
 	defer slot.Release()
+	c, err := t.handshakeAsServer(raw)
+	if err != nil {
+		return
+	}
+	select {
+	case t.accepted <- c:
+	default:
+		c.Close()
+	}
+}
+
+// handshakeAsServer authenticates and admits the client on raw. It closes raw on failure.
+func (t *Transport) handshakeAsServer(raw net.Conn) (*peerConn, error) {
 	cfg := baseTLSConfig(t.cert, func(s tls.ConnectionState) error {
 		peer, _, err := peerIdentity(s)
 		if err == nil && !t.isAdmitted(peer) {
@@ -134,17 +147,13 @@ func (t *Transport) serveIncoming(raw net.Conn, slot *inbound.ConnSlot) {
 	cfg.NextProtos = protocols[:]
 	c, err := t.handshake(t.ctx, raw, cfg, tls.Server)
 	if err != nil {
-		return
+		return nil, err
 	}
 	if _, err := c.tls.Write([]byte{admissionByte}); err != nil {
 		c.Close()
-		return
+		return nil, err
 	}
-	select {
-	case t.accepted <- c:
-	default:
-		c.Close()
-	}
+	return c, nil
 }
 
 // handshake performs the TLS handshake on raw and registers the connection. It closes raw on failure.
@@ -166,7 +175,9 @@ func (t *Transport) handshake(
 		raw.Close()
 		return nil, err
 	}
-	t.handshakes.recordMemberAddress(raw.RemoteAddr())
+	if _, carried := raw.(carrierConn); !carried {
+		t.handshakes.recordMemberAddress(raw.RemoteAddr())
+	}
 	return c, nil
 }
 
@@ -186,6 +197,11 @@ func (t *Transport) Accept(ctx context.Context) (rpc.Conn, error) {
 // rpc.ErrIdentity if either side rejects the other's key, and rpc.ErrUnreachable for network errors.
 func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 	c, err := t.dial(ctx, to)
+	return t.dialResult(ctx, c, err)
+}
+
+// dialResult converts the outcome of a dial to the results of rpc.Transport.Dial.
+func (t *Transport) dialResult(ctx context.Context, c *peerConn, err error) (rpc.Conn, error) {
 	switch {
 	case err == nil:
 		return c, nil
@@ -202,13 +218,6 @@ func (t *Transport) Dial(ctx context.Context, to rpc.Target) (rpc.Conn, error) {
 }
 
 func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) {
-	cert := t.cert
-	if to.As != nil {
-		var err error
-		if cert, err = newCertificate(*to.As); err != nil {
-			return nil, err
-		}
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
@@ -219,6 +228,19 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) 
 	raw, err := dialer.DialContext(ctx, "tcp", to.Addr)
 	if err != nil {
 		return nil, err
+	}
+	return t.handshakeAsClient(ctx, raw, to)
+}
+
+// handshakeAsClient authenticates the server on raw, and waits to be admitted. It closes raw on failure.
+func (t *Transport) handshakeAsClient(ctx context.Context, raw net.Conn, to rpc.Target) (*peerConn, error) {
+	cert := t.cert
+	if to.As != nil {
+		var err error
+		if cert, err = newCertificate(*to.As); err != nil {
+			raw.Close()
+			return nil, err
+		}
 	}
 	cfg := baseTLSConfig(cert, func(s tls.ConnectionState) error {
 		peer, class, err := peerIdentity(s)

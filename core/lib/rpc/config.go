@@ -12,7 +12,7 @@ import (
 // The range of supported protocol versions.
 const (
 	VersionLowest  = 1
-	VersionHighest = 1
+	VersionHighest = 2
 )
 
 // MessageMax is the maximum encoded size of a request or response message, in bytes. Larger data must be sent
@@ -53,6 +53,8 @@ type Hooks struct {
 	// or retain them. For a pong, asked is the time at which this node sent the ping, so the bytes are newer
 	// than that. For a peer's own ping, asked is 0.
 	OnPiggyback func(from rt.NodeID, news []byte, asked time.Duration)
+	// OnCallback, if not nil, is called when a peer asks this node to dial it; see Endpoint.RequestCallback.
+	OnCallback func(from rt.NodeID)
 }
 
 // PiggybackMax is the maximum number of bytes that upper layers may attach to a ping or pong.

@@ -38,7 +38,7 @@ type conn struct {
 	lock          rt.Locker
 	closeErr      error
 	ready         bool // hellos have been exchanged
-	retired       bool // out of stream numbers; closes after its last call
+	retired       bool // out of stream numbers, or replaced; closes after its last call
 	peerHello     helloPayload
 	streams       map[uint32]*stream
 	lastStreamID  uint32 // the highest stream number used so far
@@ -189,8 +189,9 @@ func (c *conn) removeStream(st *stream) (done bool) {
 	return c.retired && len(c.streams) == 0
 }
 
-// errRetired closes a connection that has exhausted its stream numbers, after its last call.
-var errRetired = fmt.Errorf("%w: stream numbers exhausted", ErrConnLost)
+// errRetired closes a connection after its last call, if it has exhausted its stream numbers or there is a
+// better path.
+var errRetired = fmt.Errorf("%w: replaced by a new connection", ErrConnLost)
 
 // discountStall excludes a period in which this node was stalled from the time that the peer has been silent.
 func (c *conn) discountStall(now, stall time.Duration) {

@@ -28,7 +28,8 @@
 //
 // A node sends requests only over connections that it dialled itself: per peer, one of class Meta and up to
 // Config.BulkConnsMax of class Bulk. A response uses the connection of its request. Two nodes that call each
-// other therefore have two Meta connections, and simultaneous dials need no tie-break.
+// other therefore have two Meta connections, and simultaneous dials need no tie-break. A transport may
+// satisfy a dial with a reversed or relayed connection (see [Path]), which the endpoint uses like any other.
 //
 // # Wire format
 //
@@ -54,6 +55,7 @@
 //	6     reset     n       n (1) | code (n) | text
 //	7     ping      0       token (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
 //	8     pong      0       token of the ping (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
+//	11    callback  0       none; from version 2 (see [Endpoint.RequestCallback])
 //
 // Each side first sends a hello, and sends no other frame until it has read the peer's hello. Both then use
 // the highest version that both support. A longer hello is legal, so that later versions can append fields.

@@ -193,12 +193,7 @@ func (ep *Endpoint) acceptLoop(ctx context.Context) error {
 			}
 			continue
 		}
-		if c := ep.registerConn(raw, false, false); c != nil {
-			ep.group.Go("rpc.read", func(context.Context) error {
-				c.handshakeAndRead(func() { ep.onPeerConnected(c) })
-				return nil
-			})
-		}
+		ep.Serve(raw)
 	}
 }
 

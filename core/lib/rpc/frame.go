@@ -44,6 +44,9 @@ const (
 	kindPong
 )
 
+// kindCallback asks the peer to dial this node; see Endpoint.RequestCallback.
+const kindCallback frameKind = 11
+
 // The flags of a frame.
 const (
 	flagEnd  = 1 // last frame in this direction
@@ -87,6 +90,8 @@ func (h frameHeader) validate() error {
 	low, high, flags := 0, payloadMax, uint8(0)
 	onStream := true
 	switch h.kind {
+	case kindCallback:
+		high, onStream = 0, false
 	case kindHello:
 		low, onStream = helloSize, false
 	case kindPing, kindPong:

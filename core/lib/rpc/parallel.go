@@ -33,8 +33,8 @@ const (
 var errIdleTimeout = fmt.Errorf("%w: idle timeout", ErrConnLost)
 
 // EnsureParallelConns returns the number of parallel connections to a peer that are not busy, up to want and
-// Config.ParallelMax. If the peer is connected, it opens any missing connections in the background. It does
-// not block.
+// Config.ParallelMax. If the peer is connected without a relay, it opens any missing connections in the
+// background. It does not block.
 func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) int {
 	want = min(want, ep.cfg.ParallelMax)
 	if id == ep.self || want <= 0 {
@@ -59,7 +59,7 @@ func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) int {
 // startParallelDials dials parallel connections up to the wanted number, a few at a time. The caller must hold
 // ep.lock.
 func (ep *Endpoint) startParallelDials(p *peer, now time.Duration) {
-	if ep.closed || now < p.retryAt || !p.meta.isUsable() {
+	if ep.closed || now < p.retryAt || !p.meta.isUsable() || p.meta.c.path().Kind == Relayed {
 		return
 	}
 	p.parallel = slices.DeleteFunc(p.parallel, func(c *conn) bool { return c.unusable.Load() })

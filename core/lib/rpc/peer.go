@@ -55,7 +55,8 @@ type peer struct {
 	meta         connSlot
 	bulk         []connSlot
 	parallel     []*conn
-	failures     int // consecutive failed dials
+	inbound      []*conn // accepted Meta connections, oldest first; some may be closed
+	failures     int     // consecutive failed dials
 	retryAt      time.Duration
 	lastErr      error
 	rtt          RTT
@@ -173,6 +174,7 @@ func (ep *Endpoint) onPeerConnected(c *conn) {
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	c.peer.failures, c.peer.retryAt = 0, 0
+	c.peer.recordInbound(c)
 }
 
 // getConn returns a connection of the given class to p, dialling if necessary.

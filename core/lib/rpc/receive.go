@@ -164,6 +164,8 @@ func (c *conn) dispatchFrame(r *frameReader, h frameHeader) error {
 		return err
 	}
 	switch h.kind {
+	case kindCallback:
+		return c.onCallback()
 	case kindCredit:
 		return c.onCredit(h, b)
 	case kindReset:

@@ -15,6 +15,9 @@ type Class uint8
 const (
 	Meta Class = iota // rows, pings and other small messages
 	Bulk              // block bodies
+	// Tunnel connections never reach an Endpoint as such. Package core/cluster/nat uses them to carry
+	// reversed and relayed connections.
+	Tunnel
 )
 
 // Identity is a node's Ed25519 seed, from which its key pair and NodeID are derived. The node authenticates
@@ -47,6 +50,12 @@ type Transport interface {
 	// Accept blocks until a peer that passes the admission function connects. After Close it returns
 	// ErrClosed.
 	Accept(ctx context.Context) (Conn, error)
+	// DialOver is like Dial, but performs the handshake over an existing stream instead of connecting to
+	// t.Addr. The nodes that forward the stream can neither read nor alter the new connection. It takes
+	// ownership of carrier. Closing carrier aborts the handshake, for which the caller must set a time limit.
+	DialOver(carrier Conn, t Target) (Conn, error)
+	// AcceptOver is the counterpart of DialOver. It fails unless the peer passes the admission function.
+	AcceptOver(carrier Conn) (Conn, error)
 	// Admit sets the admission function, which decides during the handshake whether a key may connect and
 	// must not block. Until Admit is called, all connections are rejected.
 	Admit(func(peer rt.NodeID) bool)

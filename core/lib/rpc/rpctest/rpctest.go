@@ -58,6 +58,7 @@ var tests = []struct {
 }{
 	{"transport: streams are whole and in order", testByteStreams, false},
 	{"transport: identities are proved and refused", testAuthentication, false},
+	{"transport: a carried connection has its own handshake", testCarriedConns, false},
 	{"transport: unreachable peer", testUnreachable, false},
 	{"transport: close unblocks waiting calls", testTransportClose, false},
 	{"call: request and response", testEcho, false},
