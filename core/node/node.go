@@ -16,6 +16,7 @@ import (
 	"granary/core/api/s3"
 	"granary/core/api/web"
 	"granary/core/cluster/membership"
+	"granary/core/cluster/nat"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
@@ -120,6 +121,7 @@ type Node struct {
 	onRollback func(error)
 	group      *rt.Group
 	clock      *hlc.Clock
+	transport  *nat.Transport
 	endpoint   *rpc.Endpoint
 	cluster    *membership.Cluster
 	quorum     *quorum.RoundRunner
@@ -199,20 +201,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 }
 
 func (n *Node) createComponents(c Config) error {
-	cfg := rpc.DefaultConfig()
-	if c.RPC != nil {
-		cfg = *c.RPC
-	}
-	cfg.Clock = rpcClock{n.clock}
-	cfg.Feature = uint32(c.Program.Level)
-	if err := cfg.Validate(); err != nil {
+	if err := n.createEndpoint(c); err != nil {
 		return err
 	}
-	n.endpoint = rpc.New(c.Env, c.Transport, cfg)
-	hooks := n.cluster.RPCHooks()
-	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
-	n.endpoint.SetHooks(hooks)
-	c.Transport.Admit(n.cluster.AllowsConnection)
 	n.quorum = quorum.New(c.Env, n.group)
 	n.jobs = job.NewRegistry(c.Env)
 
@@ -359,6 +350,7 @@ func (n *Node) persistClockCeiling(ctx context.Context, ceiling hlc.Stamp) error
 // Start connects the node to its peers and starts its background work.
 func (n *Node) Start() {
 	n.cluster.Start(n.endpoint, n.registers)
+	n.transport.Start(n.endpoint)
 	n.endpoint.Start()
 	n.tables.Start()
 	n.blocks.Start()

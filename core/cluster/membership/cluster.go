@@ -197,6 +197,7 @@ func (c *Cluster) Start(endpoint *rpc.Endpoint, agree Consensus) {
 	c.endpoint, c.agreement = endpoint, agree
 	rpc.Handle(endpoint, methodGossip, c.handleGossip)
 	rpc.Handle(endpoint, methodJoin, c.handleJoin)
+	rpc.Handle(endpoint, methodInvite, c.handleInvite)
 	rpc.Handle(endpoint, methodConsent, c.handleRemovalConsent)
 	rpc.Handle(endpoint, methodRemovalRequestLog, c.handleRemovalRequestLog)
 	c.group.Keep("cluster gossip", c.runGossip)
@@ -231,6 +232,16 @@ func (c *Cluster) routeTo(peer rt.NodeID) (rpc.Route, bool) {
 	m, ok := c.doc.Members.Get(peer)
 	return rpc.Route{Addr: m.Info.Value.Addr}, ok && (!m.Removed || c.removals.inProgress[peer])
 }
+
+// MemberAddr returns the address that a member advertises. ok is false for a removed member, a join token's
+// key and any unknown key.
+func (c *Cluster) MemberAddr(id rt.NodeID) (addr string, ok bool) {
+	m, ok := c.currentDocument().Members.Get(id)
+	return m.Info.Value.Addr, ok && !m.Removed
+}
+
+// MemberIDs returns the members that have not been removed, including this node, sorted by ID.
+func (c *Cluster) MemberIDs() []rt.NodeID { return c.currentDocument().memberIDs() }
 
 // snapshot returns the current document and the state derived from it.
 func (c *Cluster) snapshot() (document, *derivedState) {

@@ -67,10 +67,37 @@ func (c *Cluster) loadTokens(r kv.Reader) {
 
 func tokenKey(key rt.NodeID) []byte { return append(bytes.Clone(keyTokens), key[:]...) }
 
-// NewJoinToken issues a single-use join token for a new node.
+// methodInvite asks a member for a join token on behalf of a node without an open port.
+var methodInvite = rpc.NewMethod[struct{}, JoinToken]("cluster.invite", rpc.Meta)
+
+// NewJoinToken issues a single-use join token for a new node. If some member cannot dial this node, a new node
+// might not be able to either. The token is then issued by that member, which this node has dialled.
 //
-// Errors: ErrNoCluster, ErrManyTokens, store errors.
+// Errors: ErrNoCluster, ErrManyTokens, store errors, RPC errors.
 func (c *Cluster) NewJoinToken(ctx context.Context) (JoinToken, error) {
+	for _, id := range c.Nearest(c.MemberIDs()) {
+		if path, _ := c.endpoint.PathFrom(id); path.Kind == rpc.Reversed {
+			t, err := methodInvite.Call(ctx, c.endpoint, id, &struct{}{})
+			if err != nil {
+				return JoinToken{}, fmt.Errorf("this node has no open port, and %s issued no token: %w",
+					c.Describe(id), err)
+			}
+			return *t, t.validate()
+		}
+	}
+	return c.issueJoinToken(ctx)
+}
+
+func (c *Cluster) handleInvite(ctx context.Context, from rt.NodeID, _ *struct{}) (*JoinToken, error) {
+	t, err := c.issueJoinToken(ctx)
+	if err == nil {
+		c.env.Info("issued a join token for a node without an open port", "node", c.Describe(from))
+	}
+	return &t, err
+}
+
+// issueJoinToken issues a token for joining through this node.
+func (c *Cluster) issueJoinToken(ctx context.Context) (JoinToken, error) {
 	doc, _ := c.snapshot()
 	if len(doc.ID) == 0 {
 		return JoinToken{}, ErrNoCluster
@@ -226,9 +253,9 @@ func (d document) roleOnJoin(offer layout.Role) layout.Role {
 // JoinWith joins this node to the cluster that issued the token, and requests a role. If the response is
 // lost, the token may have been consumed; in that case, retry with a new token.
 //
-// Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved and RPC errors.
-// rpc.ErrIdentity means that the node at the token's address has a different key or does not recognize the
-// token.
+// Errors: ErrInCluster, ErrBadToken, ErrBadMember, ErrUnsuitable, ErrTokenRefused, ErrRemoved,
+// ErrInviterUnreachable and RPC errors. rpc.ErrIdentity means that the node at the token's address has a
+// different key or does not recognize the token.
 func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) error {
 	if err := t.validate(); err != nil {
 		return err
@@ -250,6 +277,10 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 	if errors.Is(err, rpc.ErrIdentity) {
 		return fmt.Errorf("the token was used, has expired or belongs to another cluster (join through %s: %w)",
 			t.Addr, err)
+	}
+	unanswered := errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded)
+	if errors.Is(err, rpc.ErrUnsent) && unanswered {
+		return fmt.Errorf("%w (join through %s: %w)", ErrInviterUnreachable, t.Addr, err)
 	}
 	if err != nil {
 		return fmt.Errorf("join through %s: %w", t.Addr, err)

@@ -32,9 +32,12 @@ type JoinToken struct {
 
 // Sentinel errors for use with errors.Is.
 var (
-	ErrBadToken     = errors.New("malformed join token")
-	ErrManyTokens   = errors.New("too many join tokens are outstanding")
-	ErrTokenRefused = rpc.RegisterError("cluster.token_refused",
+	ErrBadToken   = errors.New("malformed join token")
+	ErrManyTokens = errors.New("too many join tokens are outstanding")
+	// ErrInviterUnreachable indicates that no connection to the token's address could be opened. The token
+	// remains valid.
+	ErrInviterUnreachable = errors.New("the inviting node cannot be reached")
+	ErrTokenRefused       = rpc.RegisterError("cluster.token_refused",
 		errors.New("join token refused: it was used already, or has expired"))
 )
 

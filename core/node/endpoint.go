@@ -1,0 +1,27 @@
+package node
+
+import (
+	"granary/core/cluster/nat"
+	"granary/core/lib/rpc"
+)
+
+// createEndpoint creates the node's RPC endpoint, on a transport that also reaches nodes without an open port.
+func (n *Node) createEndpoint(c Config) error {
+	cfg := rpc.DefaultConfig()
+	if c.RPC != nil {
+		cfg = *c.RPC
+	}
+	cfg.Clock = rpcClock{n.clock}
+	cfg.Feature = uint32(c.Program.Level)
+	if err := cfg.Validate(); err != nil {
+		return err
+	}
+	n.transport = nat.New(nat.Config{Env: c.Env, Transport: c.Transport, Members: n.cluster, Group: n.group})
+	n.transport.Admit(n.cluster.AllowsConnection)
+	n.endpoint = rpc.New(c.Env, n.transport, cfg)
+	hooks := n.cluster.RPCHooks()
+	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
+	hooks.OnCallback = n.transport.OnCallback
+	n.endpoint.SetHooks(hooks)
+	return nil
+}
