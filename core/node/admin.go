@@ -37,6 +37,7 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.blocks, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
+	c.CheckPort = n.transport.CheckPort
 	return admin.New(c)
 }
 

@@ -313,8 +313,12 @@ func (c joinCmd) Run(a *app) error {
 		if err != nil {
 			return s, err
 		}
-		return a.awaitLayoutAndPrintMembership(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
-			formatCount(len(s.Nodes), "node")), nil
+		check := s.PortCheck
+		s = a.awaitLayoutAndPrintMembership(server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
+			formatCount(len(s.Nodes), "node"))
+		s.PortCheck = check
+		a.printPortCheck(check)
+		return s, nil
 	})
 }
 

@@ -220,6 +220,12 @@ func (a *app) printNodes(list []admin.Node) {
 		if n.RTTMillis > 0 {
 			rtt = fmt.Sprintf("%.1f ms", n.RTTMillis)
 		}
+		if n.Relay != "" {
+			rtt = strings.TrimSpace(rtt + " via " + n.Relay)
+		}
+		if n.NoOpenPort {
+			n.Address += " (no open port)"
+		}
 		t.addRow(shortID(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
 	}
 	t.flush("no nodes: this node is not in a cluster; see granary init and granary join")

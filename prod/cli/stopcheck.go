@@ -59,6 +59,9 @@ func (a *app) awaitSafeToStop(method, path string, deadline time.Time) (admin.St
 // unsafeStopReason explains why stopping the nodes is unsafe, and under which condition it becomes safe.
 func unsafeStopReason(s admin.StopCheck) string {
 	reason := fmt.Sprintf("not safe: %s would stop without %s", s.Impact, strings.Join(s.Nodes, ", "))
+	if s.Remedy != "" {
+		return reason + ", because " + s.Remedy
+	}
 	if s.Until == "" {
 		return reason + ". This layout never allows it; add replicas, or spread them over more zones"
 	}

@@ -95,6 +95,10 @@ var errorKinds = []struct {
 	{rpc.ErrIdentity, http.StatusForbidden, "refused_by_peer",
 		"a join token is valid for one use within an hour: run granary node invite on a cluster member to get a " +
 			"new one"},
+	{membership.ErrInviterUnreachable, http.StatusBadGateway, "peer_unreachable",
+		"the token was not used; the inviting node must be running and have an open port at that address (see " +
+			"peers.advertise); if it is behind NAT, forward the port, or run granary init on a machine with an " +
+			"open port and join from the others"},
 	{rpc.ErrUnreachable, http.StatusBadGateway, "peer_unreachable",
 		"the other node must listen for peers at an address that this node can reach: see peers.advertise"},
 	{membership.ErrNotReady, http.StatusServiceUnavailable, "not_ready", "see granary status"},

@@ -9,6 +9,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
+	"granary/core/cluster/nat"
 	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/rt"
@@ -242,6 +243,8 @@ type Config struct {
 	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space. If nil, the
 	// size is 0.
 	GarbageBytes func() int64
+	// CheckPort asks a member to dial this node back. If nil, a join reports no port check.
+	CheckPort func(ctx context.Context, by rt.NodeID) (nat.PortCheck, error)
 	// OnJoin, if not nil, is called after the node has created or joined a cluster.
 	OnJoin func() error
 	// Jobs is the registry of the node's background jobs. It may be nil.

@@ -19,7 +19,7 @@ import (
 const nodeIDPrefixMin = 4
 
 func (h *Handler) listNodes(r request, _ noBody) ([]Node, error) {
-	list := h.describeNodes(h.ProcessInfo(r.ctx), h.Cluster.Status())
+	list := h.describeNodes(h.ProcessInfo(r.ctx), h.statusWithMissingBlocks(r.ctx))
 	if list == nil {
 		list = []Node{}
 	}
@@ -223,5 +223,9 @@ func (h *Handler) joinCluster(r request, in JoinRequest) (Status, error) {
 		return Status{}, err
 	}
 	h.Env.Info("joined a cluster", "through", token.Addr, "zone", role.Zone)
-	return h.finishJoin(r)
+	s, err := h.finishJoin(r)
+	if err == nil {
+		s.PortCheck = h.checkOwnPort(r, token.Node)
+	}
+	return s, err
 }

@@ -93,6 +93,7 @@ func (h *Handler) describeNodes(f ProcessInfo, c membership.Status) []Node {
 			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
+			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
 			Version: versionOf(n),
 		})
 	}
@@ -145,6 +146,7 @@ func statusWarnings(f ProcessInfo, c membership.Status) []string {
 			"is permanently lost, %s", displayName(n), n.Zone, replacementRemedy(c, n))
 	}
 	if !starting {
+		list = append(list, connectionWarnings(f, c)...)
 		warnUnderReplicated(c, warn)
 		warn(c.Undecided != "", "buckets, access keys and the layout cannot be changed until nodes are back "+
 			"online: %s", c.Undecided)

@@ -87,6 +87,9 @@ func (h *Handler) checkStop(r request, c membership.Status, nodes []rt.NodeID) S
 	effect := c.Needs.FailuresWithout(stopping)
 	if out.MayStop = effect.IsZero(); !out.MayStop {
 		out.Impact, out.Until = effect.Text(len(c.Needs.Partitions)), stopPrecondition(c, stopping)
+		if c.Needs.QuorumFailuresWithout(stopping).IsZero() {
+			out.Until, out.Remedy = relayPrecondition(c, stopping)
+		}
 	}
 	return out
 }
@@ -97,7 +100,7 @@ func (s StopCheck) withPermitDecision(c membership.Status, d restart.StopDecisio
 	if s.MayStop = d.Stops.IsZero(); s.MayStop {
 		return s
 	}
-	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), "all nodes are connected to each other"
+	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), allConnected
 	others := nodeNamesWhere(c, func(n membership.NodeStatus) bool { return slices.Contains(d.Others, n.ID) })
 	if len(others) > 0 {
 		s.Until = fmt.Sprintf("the stop permit of %s has ended, which happens on restart or after %.0f minutes",

@@ -39,6 +39,8 @@ type Status struct {
 	Stored  *TotalUsage    `json:"stored,omitempty"`
 	Cluster *ClusterStatus `json:"cluster,omitempty"` // absent if this node is not in a cluster
 	Nodes   []Node         `json:"nodes,omitempty"`
+	// PortCheck is set only in the response to a join.
+	PortCheck *PortCheck `json:"port_check,omitempty"`
 	// Warnings describes settings and states that put data or its confidentiality at risk.
 	Warnings []string `json:"warnings"`
 }
@@ -71,6 +73,8 @@ type StopCheck struct {
 	// Until is the condition to wait for before stopping the nodes. It is empty if they can never stop safely
 	// with this layout.
 	Until string `json:"until,omitempty"`
+	// Remedy is set instead of Until if the obstacle is not the layout, but the lack of another open port.
+	Remedy string `json:"remedy,omitempty"`
 }
 
 // LocalNode describes the responding node.
@@ -234,6 +238,10 @@ type Node struct {
 	Connecting bool    `json:"connecting,omitempty"`
 	RTTMillis  float64 `json:"rtt_ms,omitempty"`
 	Removed    bool    `json:"removed,omitempty"`
+	// NoOpenPort is set if some member cannot dial the node, and has it call back instead.
+	NoOpenPort bool `json:"no_open_port,omitempty"`
+	// Relay names the member through which the responding node reaches the node. It is absent if there is none.
+	Relay string `json:"relay,omitempty"`
 	// Syncing is set if the node does not yet hold all the data assigned to it. Lost is set if the node is
 	// marked lost.
 	Syncing bool `json:"syncing,omitempty"`

@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/layout/outage"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
@@ -92,6 +93,10 @@ type NodeStatus struct {
 	Partitions int    // number of partitions in the newest layout
 	Connected  bool
 	RTT        time.Duration // 0 if not measured
+	// Path is the route of this node's calls to the member, if it is connected.
+	Path rpc.Path
+	// NoOpenPort is true if the member is known to be reached over a reversed connection.
+	NoOpenPort bool
 	// Unconfirmed is true if the member is a rollback witness that has not confirmed this node's store since
 	// this node started. It may be the only node that can expose a rollback.
 	Unconfirmed bool
@@ -148,6 +153,8 @@ func (c *Cluster) Status() Status {
 			Synced:               m.Progress.Synced,
 			RegistersTransferred: m.Progress.RegistersTransferred, ReadFenced: m.Progress.ReadFenced}
 		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.DiskStateOf(id), c.bootCount(id)
+		n.Path, _ = c.endpoint.PathTo(id)
+		n.NoOpenPort = n.Path.Kind == rpc.Reversed
 		if rtt, ok := c.endpoint.RTT(id); ok {
 			n.RTT = rtt.Mean
 		}

@@ -47,8 +47,10 @@ type ClusterQuorums struct {
 	// Global holds the quorums for buckets, access keys and layouts. Every request needs its read quorum.
 	Global     PartitionQuorums
 	Partitions []PartitionQuorums // indexed by partition
-	// Zones maps each storage node to its zone.
+	// Zones maps each storage node, and each node that Links mentions, to its zone.
 	Zones map[rt.NodeID]layout.ZoneName
+	// Links lists the pairs of nodes that depend on relays or are disconnected. Set it with WithLinks.
+	Links []IndirectLink
 }
 
 // FailedRequests describes the requests that fail during an outage.
@@ -92,10 +94,18 @@ func NodeZones(versions ...*layout.Version) map[rt.NodeID]layout.ZoneName {
 	return zones
 }
 
-// FailuresWithout returns the requests that would fail without the lost nodes, including requests that already fail.
+// FailuresWithout returns the requests that would fail without the lost nodes, including requests that
+// already fail. If the remaining nodes could not all communicate, it considers the worst affected one.
+//
+// Cost: that of QuorumFailuresWithout, once and for each node that cannot reach all others.
+func (c ClusterQuorums) FailuresWithout(lost func(rt.NodeID) bool) FailedRequests {
+	return c.QuorumFailuresWithout(lost).worst(c.failuresAtDisconnected(lost, nil))
+}
+
+// QuorumFailuresWithout is like FailuresWithout, but assumes that the remaining nodes are all connected.
 //
 // Cost: O(P·n + N) for P partitions of n replicas and N nodes.
-func (c ClusterQuorums) FailuresWithout(lost func(rt.NodeID) bool) FailedRequests {
+func (c ClusterQuorums) QuorumFailuresWithout(lost func(rt.NodeID) bool) FailedRequests {
 	all, changes := c.globalOutage(lost)
 	if all {
 		return c.totalOutage()

@@ -94,7 +94,7 @@ func TestSurveyMatchesExhaustiveLosses(t *testing.T) {
 		}
 		var want []LossImpact
 		for _, l := range c.candidateLosses(v.StorageNodes()) {
-			lost := c.lostBy(l)
+			lost := c.LostBy(l)
 			l.Stops = naive(v, func(id rt.NodeID) bool { return up(id) && !lost(id) })
 			if l.Stops != got.Now {
 				want = append(want, l)

@@ -14,6 +14,8 @@ type LossImpact struct {
 	Zone  layout.ZoneName
 	Node  rt.NodeID // zero for the whole zone
 	Stops FailedRequests
+	// Disconnects is set if some of the requests fail only because surviving nodes cannot communicate.
+	Disconnects bool
 }
 
 // FaultTolerance reports a cluster's current fault tolerance.
@@ -26,11 +28,12 @@ type FaultTolerance struct {
 	Losses []LossImpact
 }
 
-// FaultTolerance evaluates the loss of each single zone and node.
+// FaultTolerance evaluates the loss of each single zone and node. Nodes whose requests already fail for lack
+// of connections are left out, since every loss would otherwise be blamed for them.
 //
-// Cost: O(P·n² + N²), since a partition is evaluated once for each of its own nodes and zones.
+// Cost: O(P·n² + N²) without Links, since a partition is evaluated once for each of its own nodes and zones.
 func (c ClusterQuorums) FaultTolerance() FaultTolerance {
-	s := FaultTolerance{Partitions: len(c.Partitions), Now: c.FailuresWithout(noneLost)}
+	s := FaultTolerance{Partitions: len(c.Partitions), Now: c.QuorumFailuresWithout(noneLost)}
 	if s.Now == c.totalOutage() {
 		return s
 	}
@@ -38,18 +41,19 @@ func (c ClusterQuorums) FaultTolerance() FaultTolerance {
 	for _, p := range c.Partitions {
 		now := p.failuresWithout(noneLost)
 		for _, l := range c.candidateLosses(p.quorumNodes()) {
-			then := p.failuresWithout(c.lostBy(l))
+			then := p.failuresWithout(c.LostBy(l))
 			more[l] = more[l].plus(FailedRequests{then.Reads - now.Reads, then.Writes - now.Writes, false})
 		}
 	}
+	isolated := c.isolatedNodes(s.Now)
 	for _, l := range c.candidateLosses(slices.SortedFunc(maps.Keys(c.Zones), rt.NodeID.Compare)) {
-		all, changes := c.globalOutage(c.lostBy(l))
+		all, changes := c.globalOutage(c.LostBy(l))
 		stops := s.Now.plus(more[l]).plus(FailedRequests{Changes: changes})
 		if all {
 			stops = c.totalOutage()
 		}
-		if stops != s.Now {
-			l.Stops = stops
+		if worst := stops.worst(c.failuresAtDisconnected(c.LostBy(l), isolated)); worst != s.Now {
+			l.Stops, l.Disconnects = worst, worst != stops
 			s.Losses = append(s.Losses, l)
 		}
 	}
@@ -76,8 +80,8 @@ func (c ClusterQuorums) candidateLosses(nodes []rt.NodeID) (list []LossImpact) {
 	return slices.Compact(list)
 }
 
-// lostBy returns a predicate that reports whether l includes a node.
-func (c ClusterQuorums) lostBy(l LossImpact) func(rt.NodeID) bool {
+// LostBy returns a predicate that reports whether l includes a node.
+func (c ClusterQuorums) LostBy(l LossImpact) func(rt.NodeID) bool {
 	if l.Node.IsZero() {
 		return func(id rt.NodeID) bool { return c.Zones[id] == l.Zone }
 	}

@@ -28,9 +28,10 @@ func (s ClusterSurvey) classifyReplicas(p int, list func(nodeReport) []layout.Pr
 }
 
 // Status returns the cluster status, with each partition's read requirements adjusted for replicas that are
-// missing blocks. A block that no replica has does not prevent any node from stopping.
+// missing blocks, and with every node's view of its connections. A block that no replica has does not prevent
+// any node from stopping.
 func (s ClusterSurvey) Status() membership.Status {
-	c := s.cluster
+	c := s.withConnections(s.cluster)
 	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)
 	for p := range c.Needs.Partitions {
 		complete, partial := s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Recoverable })

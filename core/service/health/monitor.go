@@ -62,7 +62,7 @@ type Monitor struct {
 	surveyedAt time.Duration // on the Env.Now clock
 }
 
-// methodReport asks a node for its used space and the partitions in which it is missing blocks.
+// methodReport asks a node for its used space, its connections and the partitions in which it is missing blocks.
 var methodReport = rpc.NewMethod[struct{}, nodeReport]("health.report", rpc.Meta)
 
 // New returns a node's Monitor and registers its RPC handler with the endpoint.
@@ -143,6 +143,7 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
+	r.Paths = m.indirectPaths()
 	if some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0)); !some {
 		return &r, err
 	}
@@ -159,7 +160,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 }
 
 // Status returns the cluster status. Once the cluster has a layout, the status accounts for the blocks that
-// nodes are missing.
+// nodes are missing, and for the connections between them.
 func (m *Monitor) Status(ctx context.Context) membership.Status {
 	if s, err := m.Survey(ctx); err == nil {
 		return s.Status()

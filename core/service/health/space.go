@@ -80,6 +80,8 @@ type nodeReport struct {
 	Recoverable []layout.Prefix `cbor:"7,keyasint,omitempty"`
 	// DiskTotal is the total size of the disks in bytes, or 0 if the node runs an older version.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
+	// Paths lists the members to which the node has no direct connection.
+	Paths []peerPath `cbor:"20,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

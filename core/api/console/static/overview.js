@@ -98,7 +98,7 @@ function faultToleranceSummary({ loss, text, stopped, buckets }) {
   ];
 }
 
-function stopCheckSummary({ may_stop, nodes, stops, until }) {
+function stopCheckSummary({ may_stop, nodes, stops, until, remedy }) {
   if (may_stop)
     return [
       "good",
@@ -109,7 +109,7 @@ function stopCheckSummary({ may_stop, nodes, stops, until }) {
     "warn",
     until ? "Not safe now" : "Not safe",
     `${stops} would stop without ${nodes.join(", ")}`,
-    until ? "wait until " + until : "this layout never allows it",
+    until ? "wait until " + until : remedy || "this layout never allows it",
   ];
 }
 
@@ -221,6 +221,8 @@ function nodeButton(s, n) {
       badge(tone, text),
       n.disks && badge("bad", "disk " + n.disks),
       n.syncing && n.connected && badge("plain", "syncing"),
+      n.no_open_port && badge("plain", "no open port"),
+      n.relay && h("small", "via " + n.relay),
       n.self && h("small", "this node"),
     ],
     () => showNodeDetails(n),

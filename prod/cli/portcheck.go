@@ -1,0 +1,20 @@
+package cli
+
+import "granary/core/api/admin"
+
+// printPortCheck prints whether the inviting node could connect to this node after it joined.
+func (a *app) printPortCheck(c *admin.PortCheck) {
+	switch {
+	case c == nil:
+	case c.Result == "open":
+		a.printfUnlessJSON("Port check: %s connected to this node at %s.\n", c.By, c.Address)
+	case c.Result == "closed":
+		a.printfUnlessJSON("Port check: %s cannot connect to this node at %s (%s).\n"+
+			"The node works without an open port: it opens all its connections itself, and reaches other such nodes\n"+
+			"through a member that has one. If the port should be open, check --advertise, the router and the "+
+			"firewall.\n", c.By, c.Address, escapeTerminalLine(c.Reason))
+	default:
+		a.printfUnlessJSON("Port check: no result from %s (%s); see granary status.\n", c.By,
+			escapeTerminalLine(c.Reason))
+	}
+}

@@ -1,0 +1,131 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/cluster/membership"
+	"granary/core/store/table"
+	"granary/netsim"
+)
+
+// natOptions returns a cluster with one machine per zone. zones has an o for each open zone, and an n for each
+// zone behind NAT.
+func natOptions(zones string) Options {
+	topo := netsim.UniformTopology("nat", len(zones), 1, netsim.Path{Delay: 12 * time.Millisecond}, netsim.Path{})
+	for i := range topo.Zones {
+		topo.Zones[i].NAT = zones[i] == 'n'
+	}
+	return DefaultOptions(1, topo)
+}
+
+// agreedAnswer returns the part of an admin response that all machines must agree on.
+func agreedAnswer[T, Part any](c *client, path string, part func(T) Part) Part {
+	c.t.Helper()
+	first := part(answerOf[T](c.from(0), "GET", path, ""))
+	for i := 1; i < len(c.w.Machines); i++ {
+		if got := part(answerOf[T](c.from(i), "GET", path, "")); !reflect.DeepEqual(got, first) {
+			c.t.Errorf("%s: machine %d answers %+v, machine 0 %+v", path, i, got, first)
+		}
+	}
+	return first
+}
+
+// For each node in turn, all nodes predict whether it can stop, and the prediction comes true when it does.
+func TestStopCheckIsTrueBehindNAT(t *testing.T) {
+	for zones, needed := range map[string][]int{"oon": nil, "onn": {0}, "oonn": nil} {
+		w, c := withBucket(t, natOptions(zones))
+		for i, m := range w.Machines {
+			w.mustRun(t, 20*time.Second)
+			report := agreedAnswer(c, "/v1/status", func(s admin.Status) string {
+				closed := ""
+				for _, n := range s.Nodes {
+					closed += map[bool]string{true: " " + n.Name}[n.NoOpenPort]
+				}
+				return fmt.Sprint(s.FaultTolerance.Text, s.Warnings, strings.Count(closed, " "), " closed")
+			})
+			want := fmt.Sprintf("any zone[] %d closed", strings.Count(zones, "n"))
+			if needed != nil {
+				want = "nothing; without node a1, everything stops[node a1 is a single point of failure"
+			}
+			if !strings.HasPrefix(report, want) {
+				t.Errorf("%s: the status is %q, want %q", zones, report, want)
+			}
+			check := agreedAnswer(c, "/v1/stop-check?node="+m.Name,
+				func(s admin.StopCheck) admin.StopCheck { return s })
+			if check.MayStop == slices.Contains(needed, i) || check.MayStop != (check.Remedy == "") {
+				t.Errorf("%s: stopping %s: %+v", zones, m.Name, check)
+			}
+			w.Crash(m)
+			w.mustRun(t, 2*table.LeaseDuration)
+			status := map[bool]int{true: 200, false: 503}[check.MayStop]
+			for j := range w.Machines {
+				if j != i {
+					c.from(j).expect(status, "PUT", "/photos/"+m.Name, make([]byte, 100<<10))
+					c.from(j).expect(status, "GET", "/photos/"+m.Name, nil)
+				}
+			}
+			w.BootIfDown(m)
+		}
+	}
+}
+
+// A node that is connected to two others, which are cut off from each other, must not stop.
+func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
+	w, c := withBucket(t, natOptions("ooo"))
+	if err := w.Net.Model().Cut(w.Machines[1].Name, w.Machines[2].Name); err != nil {
+		t.Fatal(err)
+	}
+	w.mustRun(t, 20*time.Second)
+	if s := answerOf[admin.StopCheck](c, "GET", "/v1/stop-check", ""); s.MayStop || s.Until == "" {
+		t.Errorf("stopping the node in the middle: %+v", s)
+	}
+	if s := answerOf[admin.StopCheck](c, "GET", "/v1/stop-check?node="+w.Machines[1].Name, ""); !s.MayStop {
+		t.Errorf("stopping a node at the cut: %+v", s)
+	}
+	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); len(s.Warnings) != 1 ||
+		!strings.Contains(s.Warnings[0], "not connected to each other") {
+		t.Errorf("warnings: %q", s.Warnings)
+	}
+}
+
+// A join reports whether the new node's port is open. A node behind NAT has its invitations issued by a member
+// with an open port; if there is none, the join fails with an error that says so.
+func TestJoinBehindNAT(t *testing.T) {
+	w, err := New(natOptions("onnon"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Close)
+	w.mustRun(t, time.Second)
+	c := &client{t: t, w: w}
+	role := func(i int) string { return fmt.Sprintf(`"zone":%q,"capacity_bytes":1000000000`, w.Machines[i].Zone) }
+	invite := func(i int) string { return answerOf[admin.JoinToken](c.from(i), "POST", "/v1/nodes", "").Token }
+
+	answerOf[admin.Status](c.from(4), "POST", "/v1/init", "{"+role(4)+"}")
+	token, _ := membership.ParseToken(invite(4))
+	err = w.Do(time.Minute, func(ctx context.Context) error {
+		return w.WithCluster(ctx, w.Machines[3], func(ctx context.Context, cl *membership.Cluster) error {
+			return cl.JoinWith(ctx, token, w.initialRole(w.Machines[3]))
+		})
+	})
+	if !errors.Is(err, membership.ErrInviterUnreachable) {
+		t.Errorf("joining a founder behind NAT: %v", err)
+	}
+
+	answerOf[admin.Status](c, "POST", "/v1/init", "{"+role(0)+"}")
+	for i, want := range []string{"closed", "closed", "open"} {
+		body := fmt.Sprintf(`{"token":%q,%s}`, invite(i), role(i+1))
+		got := answerOf[admin.Status](c.from(i+1), "POST", "/v1/join", body).PortCheck
+		if got == nil || got.Result != want || got.By != w.Machines[0].Name {
+			t.Fatalf("machine %d: %+v, want %s", i+1, got, want)
+		}
+	}
+}
