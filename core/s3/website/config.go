@@ -83,11 +83,11 @@ func (s *Config) ObjectKey(key string) string {
 // again with the HTTP status if the read fails.
 func (s *Config) FindRedirect(r Request, status int) (to Redirect, ok bool) {
 	if s.All != nil {
-		return Redirect{301, s.All.redirectURL(r, r.Key)}, true
+		return Redirect{301, s.All.redirectURL(r, URLPath(r.Key))}, true
 	}
 	for i := range s.Rules {
 		if rule := &s.Rules[i]; rule.Error == status && strings.HasPrefix(r.Key, rule.Prefix) {
-			to = Redirect{rule.Status, rule.Target.redirectURL(r, rule.rewriteKey(r.Key))}
+			to = Redirect{rule.Status, rule.Target.redirectURL(r, rule.rewritePath(r.Key))}
 			to.Status = cmp.Or(to.Status, 301)
 			return to, true
 		}
@@ -95,23 +95,45 @@ func (s *Config) FindRedirect(r Request, status int) (to Redirect, ok bool) {
 	return to, false
 }
 
-// rewriteKey returns the key to which the rule redirects a request for key.
-func (r *Rule) rewriteKey(key string) string {
+// rewritePath returns the escaped path to which the rule redirects a request for key. As in S3, the rule's
+// replacement is a piece of a URL and may begin a query or a fragment. The visitor's part of the key cannot.
+func (r *Rule) rewritePath(key string) string {
 	switch {
 	case r.Key != nil:
-		return *r.Key
+		return rootedPath(escapeReplacement(*r.Key))
 	case r.NewPrefix != nil:
-		return *r.NewPrefix + key[len(r.Prefix):]
+		rest := escapeKey(key[len(r.Prefix):])
+		if strings.Contains(*r.NewPrefix, "?") {
+			rest = queryEscaper.Replace(rest)
+		}
+		return rootedPath(escapeReplacement(*r.NewPrefix) + rest)
 	}
-	return key
+	return URLPath(key)
 }
 
-// redirectURL returns the URL of key at the target. It is relative if the target sets neither host nor
-// protocol.
-func (t *RedirectTarget) redirectURL(r Request, key string) string {
+// queryEscaper escapes the characters that are literal in a path but not in a query.
+var queryEscaper = strings.NewReplacer("&", "%26", "+", "%2B")
+
+// escapeReplacement escapes only the bytes that no URL may contain, and backslashes, which browsers read as
+// slashes.
+func escapeReplacement(text string) string {
+	var b strings.Builder
+	for i := range len(text) {
+		if c := text[i]; c <= ' ' || c > '~' || strings.IndexByte(`"<>\`, c) >= 0 {
+			fmt.Fprintf(&b, "%%%02X", c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return b.String()
+}
+
+// redirectURL returns the URL of an escaped path at the target. It is relative if the target sets neither host
+// nor protocol.
+func (t *RedirectTarget) redirectURL(r Request, path string) string {
 	host, protocol := t.Host, t.Protocol
 	if host == "" && protocol == "" {
-		return URLPath(key)
+		return path
 	}
 	host = cmp.Or(host, r.Host)
 	if protocol == "" && r.TLS {
@@ -119,17 +141,22 @@ func (t *RedirectTarget) redirectURL(r Request, key string) string {
 	} else if protocol == "" {
 		protocol = "http"
 	}
-	return protocol + "://" + host + URLPath(key)
+	return protocol + "://" + host + path
 }
 
 // URLPath returns the escaped URL path of a key. The result never starts with two slashes, which a browser would
 // interpret as a host name.
-func URLPath(key string) string {
-	path := (&url.URL{Path: "/" + key}).EscapedPath()
-	if rest, ok := strings.CutPrefix(path, "//"); ok {
+func URLPath(key string) string { return rootedPath(escapeKey(key)) }
+
+// escapeKey escapes a key for use in the path of a URL.
+func escapeKey(key string) string { return (&url.URL{Path: "/" + key}).EscapedPath()[1:] }
+
+// rootedPath prefixes an escaped path with a slash, and escapes a second slash after it.
+func rootedPath(escaped string) string {
+	if rest, ok := strings.CutPrefix(escaped, "/"); ok {
 		return "/%2F" + rest
 	}
-	return path
+	return "/" + escaped
 }
 
 // Check validates the configuration and reports up to ten problems together.

@@ -32,13 +32,17 @@ func TestRedirect(t *testing.T) {
 		{docs, "gone/a", false, 404, "302 http://archive.example/gone/a"},
 		{docs, "gone/a", true, 404, "302 https://archive.example/gone/a"},
 		{docs, "secret/a", false, 0, "301 https://site.example:80/"},
-		{docs, "b", false, 404, "301 /found%3F.html"},
+		{docs, "b", false, 404, "301 /found?.html"},
 		{docs, "b", false, 403, "0 "},
 		{docs, "b", false, 503, "307 https://status.example:8443/b"},
 		{all, "", false, 0, "301 http://example.org/"},
 		{all, "a/", true, 0, "301 https://example.org/a/"},
 		{Config{Rules: []Rule{{Prefix: "x", NewPrefix: text("")}}}, "x/evil.example/", false, 0,
 			"301 /%2Fevil.example/"},
+		{Config{Rules: []Rule{{Prefix: "app/", NewPrefix: text("#!/app/")}}}, "app/a#b", false, 0, "301 /#!/app/a%23b"},
+		{Config{Rules: []Rule{{NewPrefix: text("resize?key=")}}}, "a&b=c+d?", false, 0,
+			"301 /resize?key=a%26b=c%2Bd%3F"},
+		{Config{Rules: []Rule{{Key: text(`\a b%20é`)}}}, "x", false, 0, "301 /%5Ca%20b%20%C3%A9"},
 	}
 	for _, c := range tests {
 		to, ok := c.site.FindRedirect(Request{Key: c.key, Host: "site.example:80", TLS: c.tls}, c.status)
