@@ -99,7 +99,7 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 	if verified.Secret, err = c.findSigningSecret(toSign, lookup); err != nil {
 		return Verified{}, err
 	}
-	verified.Mechanism, verified.Key, verified.At = c.mechanism, c.key, c.signedAt
+	verified.Mechanism, verified.Key, verified.At, verified.V2 = c.mechanism, c.key, c.signedAt, true
 	if c.mechanism == ByQuery {
 		verified.PresignedSignature = string(c.signature[:])
 	}
@@ -354,6 +354,7 @@ func (v *Verifier) verifyFormV2(f Form, lookup SecretLookup) (Verified, string, 
 		return Verified{}, "", err
 	}
 	secret, err := c.findSigningSecret([]byte(document), lookup)
-	form := Verified{Mechanism: ByForm, Key: c.key, Secret: secret, PresignedSignature: string(c.signature[:])}
+	form := Verified{Mechanism: ByForm, V2: true, Key: c.key, Secret: secret,
+		PresignedSignature: string(c.signature[:])}
 	return form, document, err
 }

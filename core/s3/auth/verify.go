@@ -43,6 +43,7 @@ type Verified struct {
 	Key       KeyID  // empty when Anonymous
 	Secret    Secret // the secret that produced the signature
 	Payload   Payload
+	V2        bool // the signature is of Version 2
 	// At is the signing time. It is zero for anonymous requests and for Version 2 presigned URLs, which do
 	// not include it.
 	At time.Time

@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"errors"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -56,6 +57,10 @@ func (c *condition) evaluate(r *Request) bool {
 // operator, none of them.
 func (c *condition) matchesValue(r *Request, have string) bool {
 	return c.op.negated != slices.ContainsFunc(c.values, func(want string) bool {
+		want, ok := expandVariables(want, r.Key)
+		if !ok {
+			return false
+		}
 		if c.op.compare == nil {
 			return r.matcher.match(want, have)
 		}
@@ -83,27 +88,29 @@ type conditionKey struct {
 	name        string
 	typ         valueType
 	listingOnly bool // present only in list requests, even if others send it
+	ofUpload    bool // read from Request.UploadHeaders, if present
 	value       func(*Request) (string, bool)
 	values      func(*Request) []string // used instead of value for a multivalued key
 }
 
 // tagKeys lists the prefixes of condition keys that end with a tag key.
 var tagKeys = []struct {
-	name string
-	of   func(*Request) tagging.Set
+	name     string
+	ofUpload bool
+	of       func(*Request) tagging.Set
 }{
-	{"s3:ExistingObjectTag/", func(r *Request) tagging.Set {
+	{"s3:ExistingObjectTag/", false, func(r *Request) tagging.Set {
 		if r.Tags == nil || r.Object == "" {
 			return nil
 		}
 		return r.Tags()
 	}},
-	{"s3:RequestObjectTag/", requestTags},
+	{"s3:RequestObjectTag/", true, requestTags},
 }
 
 // requestTags returns the tags in a request's x-amz-tagging header. A malformed header is rejected elsewhere.
 func requestTags(r *Request) tagging.Set {
-	tags, _ := tagging.Parse(strings.Join(r.Header["X-Amz-Tagging"], "&"))
+	tags, _ := tagging.Parse(strings.Join(r.objectHeaders()["X-Amz-Tagging"], "&"))
 	return tags
 }
 
@@ -125,48 +132,103 @@ func findConditionKey(name string) *conditionKey {
 	for _, k := range tagKeys {
 		if n := len(k.name); len(name) > n && strings.EqualFold(name[:n], k.name) {
 			of := func(r *Request) (string, bool) { return k.of(r).Get(name[n:]) }
-			return &conditionKey{name: name, value: of}
+			return &conditionKey{name: name, ofUpload: k.ofUpload, value: of}
 		}
 	}
 	return nil
 }
 
 // conditionKeys lists the condition keys with fixed names. Names are case-insensitive.
+//
+// Source: "Actions, resources, and condition keys for Amazon S3" in the AWS service authorization reference.
 var conditionKeys = []conditionKey{
-	{"aws:SourceIp", addressType, false, func(r *Request) (string, bool) {
+	{name: "aws:SourceIp", typ: addressType, value: func(r *Request) (string, bool) {
 		return r.Peer.String(), r.Peer.IsValid()
-	}, nil},
-	{"aws:SecureTransport", boolType, false, func(r *Request) (string, bool) {
+	}},
+	{name: "aws:SecureTransport", typ: boolType, value: func(r *Request) (string, bool) {
 		return strconv.FormatBool(r.TLS), true
-	}, nil},
-	{"aws:CurrentTime", dateType, false, func(r *Request) (string, bool) {
-		return strconv.FormatInt(r.Time.Unix(), 10), !r.Time.IsZero()
-	}, nil},
-	{"aws:Referer", stringType, false, headerGetter("Referer"), nil},
-	{"aws:UserAgent", stringType, false, headerGetter("User-Agent"), nil},
-	{"s3:prefix", stringType, true, paramGetter("prefix"), nil},
-	{"s3:delimiter", stringType, true, paramGetter("delimiter"), nil},
-	{"s3:max-keys", numberType, true, paramGetter("max-keys"), nil},
-	{"s3:x-amz-acl", stringType, false, headerGetter("X-Amz-Acl"), nil},
-	{"s3:x-amz-copy-source", stringType, false, copySource, nil},
-	{"s3:x-amz-metadata-directive", stringType, false, headerGetter("X-Amz-Metadata-Directive"), nil},
-	{"s3:x-amz-server-side-encryption", stringType, false, headerGetter("X-Amz-Server-Side-Encryption"), nil},
-	{"s3:x-amz-server-side-encryption-customer-algorithm", stringType, false,
-		headerGetter("X-Amz-Server-Side-Encryption-Customer-Algorithm"), nil},
-	{"s3:x-amz-storage-class", stringType, false, headerGetter("X-Amz-Storage-Class"), nil},
-	{"s3:object-lock-remaining-retention-days", numberType, false, remainingRetentionDays, nil},
-	{"s3:RequestObjectTagKeys", stringType, false, nil, requestTagKeys},
+	}},
+	{name: "s3:TlsVersion", typ: numberType, value: func(r *Request) (string, bool) {
+		return r.TLSVersion, r.TLSVersion != ""
+	}},
+	{name: "aws:CurrentTime", typ: dateType, value: currentTime},
+	{name: "aws:EpochTime", typ: dateType, value: currentTime},
+	{name: "aws:Referer", value: headerGetter("Referer")},
+	{name: "aws:UserAgent", value: headerGetter("User-Agent")},
+	{name: "aws:userid", value: accessKeyID},
+	{name: "aws:username", value: accessKeyID},
+	{name: "aws:PrincipalIsAWSService", typ: boolType, value: func(r *Request) (string, bool) {
+		return "false", r.Key != ""
+	}},
+	{name: "s3:authType", value: func(r *Request) (string, bool) {
+		return r.Signature.AuthType, r.Signature.AuthType != ""
+	}},
+	{name: "s3:signatureversion", value: func(r *Request) (string, bool) {
+		return r.Signature.Version, r.Signature.Version != ""
+	}},
+	{name: "s3:signatureAge", typ: numberType, value: func(r *Request) (string, bool) {
+		return strconv.FormatInt(r.Signature.Age.Milliseconds(), 10), r.Signature.HasAge
+	}},
+	{name: "s3:x-amz-content-sha256", value: func(r *Request) (string, bool) {
+		return r.Signature.Payload, r.Signature.Payload != ""
+	}},
+	{name: "s3:prefix", listingOnly: true, value: paramGetter("prefix")},
+	{name: "s3:delimiter", listingOnly: true, value: paramGetter("delimiter")},
+	{name: "s3:max-keys", typ: numberType, listingOnly: true, value: paramGetter("max-keys")},
+	{name: "s3:if-match", value: etagGetter("If-Match")},
+	{name: "s3:if-none-match", value: etagGetter("If-None-Match")},
+	{name: "s3:ObjectCreationOperation", typ: boolType, value: func(r *Request) (string, bool) {
+		return strconv.FormatBool(!r.PreparesUpload), r.Action == "s3:PutObject" || r.PreparesUpload
+	}},
+	{name: "s3:x-amz-copy-source", value: copySource},
+	{name: "s3:x-amz-metadata-directive", value: headerGetter("X-Amz-Metadata-Directive")},
+	objectHeaderKey("s3:x-amz-acl", "X-Amz-Acl"),
+	objectHeaderKey("s3:x-amz-server-side-encryption", "X-Amz-Server-Side-Encryption"),
+	objectHeaderKey("s3:x-amz-server-side-encryption-customer-algorithm",
+		"X-Amz-Server-Side-Encryption-Customer-Algorithm"),
+	objectHeaderKey("s3:x-amz-storage-class", "X-Amz-Storage-Class"),
+	objectHeaderKey("s3:x-amz-website-redirect-location", "X-Amz-Website-Redirect-Location"),
+	objectHeaderKey("s3:object-lock-mode", "X-Amz-Object-Lock-Mode"),
+	objectHeaderKey("s3:object-lock-legal-hold", "X-Amz-Object-Lock-Legal-Hold"),
+	{name: "s3:object-lock-retain-until-date", typ: dateType, ofUpload: true, value: retainUntilDate},
+	{name: "s3:object-lock-remaining-retention-days", typ: numberType, ofUpload: true, value: remainingRetentionDays},
+	{name: "s3:RequestObjectTagKeys", ofUpload: true, values: requestTagKeys},
+}
+
+// currentTime returns the time of a request in seconds since the Unix epoch.
+func currentTime(r *Request) (string, bool) {
+	return strconv.FormatInt(r.Time.Unix(), 10), !r.Time.IsZero()
+}
+
+// accessKeyID returns the access key ID of a signed request.
+func accessKeyID(r *Request) (string, bool) { return r.Key, r.Key != "" }
+
+// firstValue returns the first value of a header. An empty value has no effect on a request, and counts as absent.
+func firstValue(h http.Header, name string) (string, bool) {
+	if values := h[name]; len(values) > 0 {
+		return values[0], values[0] != ""
+	}
+	return "", false
 }
 
 // headerGetter returns a function that reads the named header from a request.
 func headerGetter(name string) func(*Request) (string, bool) {
+	return func(r *Request) (string, bool) { return firstValue(r.Header, name) }
+}
+
+// etagGetter is like headerGetter, but removes the quotes of an ETag.
+func etagGetter(name string) func(*Request) (string, bool) {
 	return func(r *Request) (string, bool) {
-		values := r.Header[name]
-		if len(values) == 0 {
-			return "", false
-		}
-		return values[0], true
+		value, ok := firstValue(r.Header, name)
+		return strings.Trim(value, `" `), ok
 	}
+}
+
+// objectHeaderKey returns the condition key for one of UploadHeaderNames.
+func objectHeaderKey(name, header string) conditionKey {
+	return conditionKey{name: name, ofUpload: true, value: func(r *Request) (string, bool) {
+		return firstValue(r.objectHeaders(), header)
+	}}
 }
 
 // copySource returns the source of a copy request as BUCKET/KEY, independent of the client's escaping.
@@ -212,9 +274,9 @@ var operators = slices.Concat([]operator{
 func comparisonOperators(stem string, typ valueType) []operator {
 	by := func(ok func(order int) bool) func(have, want string) bool {
 		return func(have, want string) bool {
-			a, errA := strconv.ParseInt(have, 10, 64)
-			b, errB := strconv.ParseInt(want, 10, 64)
-			return errA == nil && errB == nil && ok(cmp.Compare(a, b))
+			a, okA := parseNumber(have)
+			b, okB := parseNumber(want)
+			return okA && okB && ok(cmp.Compare(a, b))
 		}
 	}
 	return []operator{
@@ -225,6 +287,12 @@ func comparisonOperators(stem string, typ valueType) []operator {
 		{stem + "GreaterThan", typ, false, by(func(order int) bool { return order > 0 })},
 		{stem + "GreaterThanEquals", typ, false, by(func(order int) bool { return order >= 0 })},
 	}
+}
+
+// parseNumber parses an integer or a decimal fraction, without an exponent.
+func parseNumber(s string) (float64, bool) {
+	n, err := strconv.ParseFloat(s, 64)
+	return n, err == nil && strings.Trim(s, "+-.0123456789") == ""
 }
 
 // isInNetwork reports whether the address have is in the network want.
@@ -252,8 +320,8 @@ func (t valueType) parseValue(value string) (string, error) {
 	var err error
 	switch t {
 	case numberType:
-		if _, err = strconv.ParseInt(value, 10, 64); err != nil {
-			err = errors.New("want a whole number")
+		if _, ok := parseNumber(value); !ok {
+			err = errors.New("want a number")
 		}
 	case boolType:
 		if value != "true" && value != "false" {

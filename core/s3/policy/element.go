@@ -100,6 +100,7 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 		if err != nil {
 			r.addProblem("Condition %s: %.80q: %v", c.key.name, v, err)
 		}
+		r.checkVariables("Condition "+c.key.name, value)
 		c.values = append(c.values, value)
 	}
 	if len(c.values) == 0 || c.op == nil && len(c.values) != 1 {
@@ -115,7 +116,7 @@ func (r *parser) checkActionsHaveResources(s *statement) {
 		return
 	}
 	about := map[resourceKind]bool{
-		onBucket: s.resources.contains(new(wildcardMatcher), arnPrefix+r.bucket),
+		onBucket: s.resources.contains(new(wildcardMatcher), arnPrefix+r.bucket, ""),
 		onObject: slices.ContainsFunc(s.resources.patterns,
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}

@@ -23,6 +23,14 @@ type Request struct {
 	TLS    bool
 	Time   time.Time
 	Header http.Header // keyed by canonical name
+	// TLSVersion is the protocol version of the connection, such as "1.3", or empty if it is unknown.
+	TLSVersion string
+	Signature  Signature
+	// UploadHeaders is set for the parts and the completion of a multipart upload. It holds the headers named in
+	// UploadHeaderNames that the upload was created with, which then replace the request's own.
+	UploadHeaders http.Header
+	// PreparesUpload is set for the requests of a multipart upload that do not create the object yet.
+	PreparesUpload bool
 	// Param returns a query parameter and whether it was sent. If nil, the request has no parameters.
 	Param func(name string) (value string, sent bool)
 	// Tags returns the object's existing tags. It is called only if a condition refers to them, and may be
@@ -33,6 +41,16 @@ type Request struct {
 	NamedOnly bool
 
 	matcher wildcardMatcher
+}
+
+// Signature describes how a request was signed. It is zero for an anonymous request.
+type Signature struct {
+	AuthType string // REST-HEADER, REST-QUERY-STRING or POST
+	Version  string // AWS for Signature Version 2, or AWS4-HMAC-SHA256
+	Payload  string // the signed hash of the body, or a constant such as UNSIGNED-PAYLOAD; empty if there is none
+	// Age is the time from the signing of a presigned URL or form to the request. It is valid only if HasAge is set.
+	Age    time.Duration
+	HasAge bool
 }
 
 // Effect is the result of evaluating a policy for a request.
@@ -102,8 +120,8 @@ func (s *statement) displayName(i int) string {
 
 // appliesTo reports whether a request matches the statement's principals, actions, resources and conditions.
 func (s *statement) appliesTo(r *Request, action, resource string) bool {
-	if !s.principals.contains(r.Key) || !s.actions.contains(&r.matcher, action) ||
-		!s.resources.contains(&r.matcher, resource) {
+	if !s.principals.contains(r.Key) || !s.actions.contains(&r.matcher, action, "") ||
+		!s.resources.contains(&r.matcher, resource, r.Key) {
 		return false
 	}
 	for i := range s.conditions {

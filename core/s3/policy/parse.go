@@ -3,6 +3,7 @@ package policy
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -69,6 +70,8 @@ type parser struct {
 	bucket   string
 	prefix   string // prepended to problems, such as "statement 1: "
 	problems []string
+	// allowsVariables is set for the policy version in which ${…} is a variable and not text.
+	allowsVariables bool
 }
 
 // addProblem records a validation problem in the current statement.
@@ -80,6 +83,9 @@ func (r *parser) addProblem(format string, args ...any) {
 
 // parsePolicy parses the top-level object of a policy.
 func (r *parser) parsePolicy(root jsonObject) (statements []statement) {
+	r.allowsVariables = slices.ContainsFunc(root, func(m jsonMember) bool {
+		return m.name == "Version" && m.value == "2012-10-17"
+	})
 	for _, m := range root {
 		switch m.name {
 		case "Version":
@@ -207,10 +213,8 @@ func (r *parser) parseActions(m jsonMember) (patterns []string) {
 func (r *parser) parseResources(m jsonMember) (patterns []string) {
 	for _, name := range r.parseStrings(m) {
 		of, _, _ := strings.Cut(name, "/")
-		switch {
-		case strings.Contains(name, "${"):
-			r.addProblem("%s: %.80q: variables are not supported", m.name, name)
-		case !matchPattern(of, arnPrefix+r.bucket):
+		r.checkVariables(m.name, name)
+		if !matchPattern(of, arnPrefix+r.bucket) {
 			r.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects", m.name, name,
 				arnPrefix, r.bucket)
 		}

@@ -57,10 +57,10 @@ type patternSet struct {
 	patterns []string
 }
 
-// contains reports whether s is in the set.
-func (t *patternSet) contains(m *wildcardMatcher, s string) bool {
+// contains reports whether s is in the set. key is the access key ID, for the variables in the patterns.
+func (t *patternSet) contains(m *wildcardMatcher, s, key string) bool {
 	for _, p := range t.patterns {
-		if m.match(p, s) {
+		if p, ok := expandVariables(p, key); ok && m.match(p, s) {
 			return !t.negated
 		}
 	}
