@@ -81,6 +81,9 @@ func (c *request) authorizeBucket() error {
 		c.headers = maps.Clone(c.headers)
 		delete(c.headers, object.HeaderTagging)
 	}
+	if err := c.loadUploadHeaders(&b); err != nil {
+		return err
+	}
 	c.policyTags = c.lazyTagsOf(&b, c.key, normalizeVersion(&b, c.params.get("versionId")))
 	if err := c.checkBucketAccess(&b, c.policyTags); err != nil {
 		return err
@@ -106,11 +109,11 @@ func (c *request) authorizeBucket() error {
 
 // checkBucketAccess checks that the bucket's grants and policy allow the request's operation.
 func (c *request) checkBucketAccess(b *bucket.Bucket, tags *lazyTags) (err error) {
-	// The keys of DeleteObjects, the tags of PutObjectTagging and the date of PutObjectRetention are in the
-	// body. If the bucket has a policy, which may depend on them, these operations are authorized after the
-	// body is read.
+	// The keys of DeleteObjects, the tags of PutObjectTagging and the lock of PutObjectRetention and
+	// PutObjectLegalHold are in the body. If the bucket has a policy, which may depend on them, these operations
+	// are authorized after the body is read.
 	inBody := c.opID == opDeleteObjects || c.opID == opPutObjectTagging ||
-		c.opID == opPutObjectRetention && b.ObjectLock != nil && !c.isAnonymous()
+		(c.opID == opPutObjectRetention || c.opID == opPutObjectLegalHold) && b.ObjectLock != nil && !c.isAnonymous()
 	if !inBody || b.Policy == nil {
 		action := actionForVersion(c.op.action, normalizeVersion(b, c.params.get("versionId")))
 		err = c.evaluatePolicy(b, action, c.key, c.headers, tags)
@@ -247,9 +250,9 @@ func (c *request) authorizeVersionAction(action policy.Action, key object.Key, v
 // object's tags. It returns AccessDenied if the action is not allowed.
 func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
 	tags *lazyTags) error {
-	d := b.Authorize(policy.Request{Key: string(c.accessKey.ID), Action: action, Object: string(key),
-		Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
-		Param: c.params.lookup, Tags: tags.get})
+	d := b.Authorize(c.describeRequest(b, policy.Request{Key: string(c.accessKey.ID), Action: action,
+		Object: string(key), Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
+		Param: c.params.lookup, Tags: tags.get}))
 	switch {
 	case tags.err != nil:
 		return tags.err

@@ -107,9 +107,7 @@ func (d *xmlWriter) writeObjectParts(parts []object.PartInfo, after, maxParts in
 	}
 	page := parts[:min(int64(len(parts)), maxParts)]
 	d.writeBool("IsTruncated", maxParts > 0 && len(page) < len(parts))
-	if len(page) > 0 {
-		d.writeInt("NextPartNumberMarker", int64(page[len(page)-1].Number))
-	}
+	d.writeNextPartNumberMarker(page)
 	for _, p := range page {
 		d.open("Part")
 		d.writeInt("PartNumber", int64(p.Number))

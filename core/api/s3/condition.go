@@ -9,59 +9,86 @@ import (
 	"granary/core/store/object"
 )
 
+// The conditional headers. A copy prefixes them with copySourcePrefix.
+const (
+	ifMatch           = "If-Match"
+	ifNoneMatch       = "If-None-Match"
+	ifModifiedSince   = "If-Modified-Since"
+	ifUnmodifiedSince = "If-Unmodified-Since"
+	copySourcePrefix  = "X-Amz-Copy-Source-"
+)
+
 // preconditions holds the conditional headers of a read or of a copy source. Zero fields mean absent headers.
 type preconditions struct {
-	match, noneMatch  []string
-	modified          time.Time // If-Modified-Since
-	unmodified        time.Time // If-Unmodified-Since
-	any, matchPresent bool
+	match, noneMatch []string
+	modified         time.Time // If-Modified-Since
+	unmodified       time.Time // If-Unmodified-Since
 }
 
-// parsePreconditions parses the four If-* headers with the given name prefix.
-func (c *request) parsePreconditions(prefix string) (k preconditions) {
-	k.match, k.noneMatch = c.headers[prefix+"If-Match"], c.headers[prefix+"If-None-Match"]
-	k.modified = parseDateHeader(c.headers[prefix+"If-Modified-Since"])
-	k.unmodified = parseDateHeader(c.headers[prefix+"If-Unmodified-Since"])
-	k.matchPresent = len(k.match) > 0
-	k.any = k.matchPresent || len(k.noneMatch) > 0 || !k.modified.IsZero() || !k.unmodified.IsZero()
-	return k
+// parsePreconditions parses the four If-* headers with the given name prefix. A malformed date is treated as
+// absent (RFC 9110).
+func (c *request) parsePreconditions(prefix string) preconditions {
+	return preconditions{match: c.headers[prefix+ifMatch], noneMatch: c.headers[prefix+ifNoneMatch],
+		modified:   parseDateHeader(c.headers[prefix+ifModifiedSince]),
+		unmodified: parseDateHeader(c.headers[prefix+ifUnmodifiedSince])}
 }
 
-// parseDateHeader parses an HTTP date header. A malformed date is treated as absent (RFC 9110).
+// parseCopyPreconditions parses the conditions on the source of a copy. It rejects a malformed date, because
+// ignoring it would overwrite the destination.
+func (c *request) parseCopyPreconditions() (preconditions, error) {
+	for _, name := range [...]string{copySourcePrefix + ifModifiedSince, copySourcePrefix + ifUnmodifiedSince} {
+		if values := c.headers[name]; len(values) > 0 && values[0] != "" && parseDateHeader(values).IsZero() {
+			return preconditions{}, invalidArgument(strings.ToLower(name), sanitizeForMessage(values[0]),
+				"The value must be one date, such as Wed, 04 Mar 2026 05:06:07 GMT.")
+		}
+	}
+	return c.parsePreconditions(copySourcePrefix), nil
+}
+
+// dateLayouts lists the formats besides those of HTTP in which clients send the dates of conditions.
+var dateLayouts = [...]string{"Mon, 2 Jan 2006 15:04:05 GMT", "Mon, 2 Jan 2006 15:04:05 UTC",
+	"Mon, 2 Jan 2006 15:04:05 -0700", time.RFC3339}
+
+// parseDateHeader parses a header with a date. It returns the zero time if the header is absent, repeated or
+// malformed.
 func parseDateHeader(values []string) time.Time {
 	if len(values) != 1 {
 		return time.Time{}
 	}
-	t, err := http.ParseTime(values[0])
-	if err != nil {
-		return time.Time{}
+	if t, err := http.ParseTime(values[0]); err == nil {
+		return t
 	}
-	return t
+	for _, layout := range dateLayouts {
+		if t, err := time.Parse(layout, values[0]); err == nil {
+			return t.UTC()
+		}
+	}
+	return time.Time{}
 }
 
-// evaluate returns 0 if the preconditions hold for an object, and otherwise the HTTP status 412 or 304.
-// If-Match takes precedence over If-Unmodified-Since, and If-None-Match over If-Modified-Since.
+// failedHeader returns the name of the first condition that an object fails, or "" if all hold. If-Match takes
+// precedence over If-Unmodified-Since, and If-None-Match over If-Modified-Since.
 //
-// Source: RFC 9110, section 13.2.2, which S3 follows.
-func (k *preconditions) evaluate(info *object.Info) int {
-	if !k.any {
-		return 0
-	}
+// As in S3, an If-Modified-Since in the future is ignored. The object's own time is never in the future, even
+// if it was written by a node whose clock is ahead.
+//
+// Source: RFC 9110, section 13.2.2.
+func (k *preconditions) failedHeader(info *object.Info, now time.Time) string {
 	modified := info.Modified().Truncate(time.Second)
 	switch {
-	case k.matchPresent && !etagMatches(k.match, info.ETag, false):
-		return http.StatusPreconditionFailed
-	case !k.matchPresent && !k.unmodified.IsZero() && modified.After(k.unmodified):
-		return http.StatusPreconditionFailed
+	case len(k.match) > 0 && !etagMatches(k.match, info.ETag, false):
+		return ifMatch
+	case len(k.match) == 0 && !k.unmodified.IsZero() && modified.After(k.unmodified):
+		return ifUnmodifiedSince
 	case len(k.noneMatch) > 0:
 		if etagMatches(k.noneMatch, info.ETag, true) {
-			return http.StatusNotModified
+			return ifNoneMatch
 		}
-		return 0
-	case !k.modified.IsZero() && !modified.After(k.modified):
-		return http.StatusNotModified
+	case k.modified.IsZero() || k.modified.After(now) && k.modified.After(modified):
+	case !modified.After(k.modified):
+		return ifModifiedSince
 	}
-	return 0
+	return ""
 }
 
 // etagMatches reports whether any ETag in the comma-separated lists matches etag. Weak ETags match only if
@@ -84,11 +111,12 @@ func etagMatches(lists []string, etag string, weak bool) bool {
 // checkConditions returns PreconditionFailed or NotModified if the object fails the preconditions of a read.
 func (c *request) checkConditions(info *object.Info) error {
 	k := c.parsePreconditions("")
-	switch k.evaluate(info) {
-	case http.StatusPreconditionFailed:
-		return newError("PreconditionFailed", "")
-	case http.StatusNotModified:
+	switch failed := k.failedHeader(info, c.h.env.Wall()); failed {
+	case ifMatch, ifUnmodifiedSince:
+		return newError("PreconditionFailed", "").addDetail("Condition", failed)
+	case ifNoneMatch, ifModifiedSince:
 		c.setValidatorHeaders(info)
+		c.setFreshnessHeaders(info)
 		return newError("NotModified", "")
 	}
 	return nil

@@ -103,11 +103,8 @@ func bodyReadError(err error) error {
 
 // newVerifyingReader prepares to read the request body as object data. typ is the checksum type to store, or
 // empty for a part.
-//
-// The body's length and digests are taken only from real headers, because SDKs that presign a URL put the
-// checksum of an empty body into the query.
 func (c *request) newVerifyingReader(typ string) (*verifyingReader, error) {
-	r := c.authRequest()
+	r := c.bodyRequest()
 	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
 	switch {
 	case err != nil:
@@ -184,7 +181,7 @@ const (
 // readBufferedBody reads a request body of at most maxBytes into memory and verifies its digests. It then
 // reloads the request's permissions, which may have changed while the client was sending the body.
 func (c *request) readBufferedBody(maxBytes int64, mode bodyDigestMode) ([]byte, error) {
-	r := c.authRequest()
+	r := c.bodyRequest()
 	if mode == digestsOfObject {
 		r.Header = withoutChecksums(r.Header)
 	}

@@ -81,12 +81,17 @@ func (c *request) resolveCopySource() (src object.CopySource, use bucket.Request
 	if err := c.checkImported(&from, s.key); err != nil {
 		return src, use, err
 	}
-	k := c.parsePreconditions("X-Amz-Copy-Source-")
+	k, err := c.parseCopyPreconditions()
+	if err != nil {
+		return src, use, err
+	}
 	check := func(info object.Info) error {
-		if k.evaluate(&info) != 0 {
-			return newError("PreconditionFailed", "")
+		if failed := k.failedHeader(&info, c.h.env.Wall()); failed != "" {
+			return newError("PreconditionFailed", "").addDetail("Condition", "x-amz-copy-source-"+failed)
 		}
-		if id := versionIDOf(&from, info.VersionName); id != "" {
+		// As in S3, CopyObject does not name a null version as its source.
+		id := versionIDOf(&from, info.VersionName)
+		if id != "" && (id != object.NullVersion || c.opID == opUploadPartCopy) {
 			c.setHeader("X-Amz-Copy-Source-Version-Id", id)
 		}
 		return c.reauthorizeIfTagsChanged(&from, action, &info, tags)
@@ -123,9 +128,9 @@ func (c *request) copyObject() error {
 	}
 	if src.Bucket == c.bucket.ID && src.Key == c.key && src.Version == "" && replaced == nil &&
 		algo == auth.NoAlgorithm && c.headers[object.HeaderClass] == nil && !c.usesSSEC() &&
-		!c.replacesTags() {
+		!c.replacesTags() && c.headers[redirectHeader] == nil && c.headers[sseHeader] == nil {
 		return newError("InvalidRequest", "Copying an object to itself must change something: replace its "+
-			"metadata or tags, encrypt it, or specify a storage class or a checksum algorithm.")
+			"metadata or tags, encrypt it, or specify a storage class, a redirect location or a checksum algorithm.")
 	}
 	headers := c.copiedHeaders(&src, &use.Bucket, replaced)
 	c.reserveQuotaWhenSourceFound(&src, func(size int64) error { return c.reserveObjectQuota(*headers, size) })
@@ -143,7 +148,7 @@ func (c *request) copyObject() error {
 		return err
 	})
 	if err != nil {
-		return copySourceError(err, src.Key)
+		return copySourceError(err, &src)
 	}
 	c.setExpirationHeader(&info)
 	c.setVersionHeader(info.VersionName)
@@ -212,12 +217,7 @@ func (c *request) replacedHeaders() (*[]object.Header, error) {
 	}
 	switch value := c.headers.Get("X-Amz-Metadata-Directive"); value {
 	case "", "COPY":
-		if c.headers.Get(redirectHeader) != "" {
-			return nil, invalidArgument("x-amz-website-redirect-location", "",
-				"A copy keeps the source's redirect location: to set a new one, use x-amz-metadata-directive: "+
-					"REPLACE.")
-		}
-		return nil, nil
+		return nil, checkRedirectLocation(strings.Join(c.headers[redirectHeader], ","))
 	case "REPLACE":
 		headers, err := c.storedHeaders()
 		return &headers, err
@@ -248,21 +248,30 @@ func (c *request) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
 	return headers
 }
 
-// copySourceHeaders returns the source's headers with the request's storage class.
+// copySourceHeaders returns the source's headers with the request's storage class and redirect location. As in
+// S3, a copy never inherits these two.
 func (c *request) copySourceHeaders(info *object.Info) []object.Header {
 	headers := slices.DeleteFunc(slices.Clone(info.Headers),
-		func(h object.Header) bool { return h.Name == object.HeaderClass })
+		func(h object.Header) bool { return h.Name == object.HeaderClass || h.Name == redirectHeader })
 	if class := c.headers.Get(object.HeaderClass); class != "" && class != object.ClassStandard {
 		headers = append(headers, object.Header{Name: object.HeaderClass, Value: class})
+	}
+	if location := strings.Join(c.headers[redirectHeader], ","); location != "" {
+		headers = append(headers, object.Header{Name: redirectHeader, Value: location})
 	}
 	return headers
 }
 
-// copySourceError rewrites NoSuchKey and EntityTooLarge errors so that they refer to the copy source.
-func copySourceError(err error, key object.Key) error {
+// copySourceError rewrites the errors that concern the source of a copy so that they refer to it.
+func copySourceError(err error, src *object.CopySource) error {
 	switch f := toAPIError(err, true); f.name {
 	case "NoSuchKey":
-		return wrapError(f.name, "The copy source does not exist.", err).addDetail("Key", string(key))
+		return wrapError(f.name, "The copy source does not exist.", err).addDetail("Key", string(src.Key))
+	case "NoSuchVersion":
+		return wrapError(f.name, "", err).addDetail("Key", string(src.Key)).
+			addDetail("VersionId", sanitizeForMessage(src.Version))
+	case "MethodNotAllowed":
+		return wrapError("InvalidRequest", "The version ID of the copy source refers to a delete marker.", err)
 	case "EntityTooLarge":
 		return wrapError("InvalidRequest", "The copy source is larger than 5 GiB: use a multipart copy.", err)
 	}
@@ -300,13 +309,13 @@ func (c *request) uploadPartCopy() error {
 		return err
 	})
 	if err != nil {
-		return copySourceError(err, src.Key)
+		return copySourceError(err, &src)
 	}
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("CopyPartResult")
 		d.writeTime("LastModified", part.Modified)
 		d.writeETag(part.ETag)
-		d.writePartChecksums(part.Checksums)
+		d.writePartChecksums(checksumsOf(part.Checksums, up.Algo))
 		d.close("CopyPartResult")
 	})
 }
@@ -327,14 +336,17 @@ func (c *request) applyCopyRange(src *object.CopySource) error {
 	if src.End-src.Start > object.PutMax {
 		return newError("EntityTooLarge", "").addDetail("MaxSizeAllowed", itoa(object.PutMax))
 	}
-	check, end := src.Check, src.End
+	check := src.Check
 	src.Check = func(info object.Info) error {
 		if err := check(info); err != nil {
 			return err
 		}
-		if end > info.Size {
-			return newError("InvalidRange", "The range extends beyond the end of the source object.").
-				addDetail("ActualObjectSize", itoa(info.Size))
+		size := " the end of the source object, which has " + itoa(info.Size) + " bytes."
+		switch {
+		case s.first >= info.Size:
+			return newError("InvalidRequest", "The range begins after"+size)
+		case s.last >= info.Size:
+			return invalidArgument("x-amz-copy-source-range", sanitizeForMessage(value), "The range extends beyond"+size)
 		}
 		return nil
 	}

@@ -152,6 +152,7 @@ var errorKinds = []struct {
 	{object.ErrNoSuchUpload, "NoSuchUpload", false},
 	{object.ErrUploadConflict, "NoSuchUpload", true},
 	{object.ErrInvalidPart, "InvalidPart", true},
+	{object.ErrDeclaredSize, "InvalidRequest", true},
 	{object.ErrPartOrder, "InvalidPartOrder", false},
 	{object.ErrPartTooSmall, "EntityTooSmall", true},
 	{object.ErrTooLarge, "EntityTooLarge", true},

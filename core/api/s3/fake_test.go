@@ -156,14 +156,16 @@ func (f fakeBuckets) SetLifecycle(_ context.Context, b bucket.Bucket, rules life
 }
 
 // SetTags is that of objects; fakeBuckets has the one of buckets.
-func (s *fakeStore) SetTags(_ context.Context, in *bucket.Bucket, k object.Key, version, tags string) error {
+func (s *fakeStore) SetTags(_ context.Context, in *bucket.Bucket, k object.Key, version,
+	tags string) (string, error) {
 	b := in.ID
 	defer s.lock()()
 	o, err := s.find(b, k, version)
-	if err == nil {
-		o.info.Headers = object.WithTagging(o.info.Headers, tags)
+	if err != nil {
+		return "", err
 	}
-	return err
+	o.info.Headers = object.WithTagging(o.info.Headers, tags)
+	return o.info.VersionName, nil
 }
 
 func (s *fakeStore) SetVersioning(_ context.Context, b bucket.Bucket, v bucket.Versioning) error {

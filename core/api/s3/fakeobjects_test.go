@@ -236,7 +236,7 @@ func (s *fakeStore) List(_ context.Context, b bucket.BucketID, q object.ListQuer
 		e := object.ListEntry{Key: o.info.Key, Size: o.info.Size, ETag: o.info.ETag, Modified: o.info.Modified(),
 			Class: object.StorageClassOf(o.info.Headers)}
 		if len(o.info.Checksums) > 0 {
-			e.Checksum = o.info.Checksums[0].Algo
+			e.Checksum, e.ChecksumType = o.info.Checksums[0].Algo, o.info.Checksums[0].Type
 		}
 		p.Entries, p.NextKey = append(p.Entries, e), k
 	}, func(prefix string) { p.Prefixes, p.NextKey = append(p.Prefixes, prefix), prefix })

@@ -22,6 +22,7 @@ func (s *fakeStore) CreateUpload(_ context.Context, b bucket.BucketID, k object.
 	s.uploads[id] = &fakeUpload{bucket: b, headers: h, parts: map[int]*fakePart{}, key: key,
 		info: object.UploadInfo{Key: k, ID: id, Initiated: s.now(), Algo: algo, Type: typ,
 			Class: object.StorageClassOf(h), Encrypted: key != nil}}
+	s.uploads[id].headers, s.uploads[id].info.Request = object.CutUploadRequest(h)
 	return id, s.fail
 }
 
@@ -34,6 +35,16 @@ func (s *fakeStore) upload(b bucket.BucketID, k object.Key, u object.UploadID) (
 		return nil, object.ErrNoSuchUpload
 	}
 	return up, nil
+}
+
+func (s *fakeStore) HeadUpload(_ context.Context, b bucket.BucketID, k object.Key,
+	u object.UploadID) (object.UploadInfo, error) {
+	defer s.lock()()
+	up, err := s.upload(b, k, u)
+	if err != nil {
+		return object.UploadInfo{}, err
+	}
+	return up.info, nil
 }
 
 func (s *fakeStore) PutPart(_ context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
@@ -125,7 +136,7 @@ func (s *fakeStore) CompleteUpload(_ context.Context, in *bucket.Bucket, k objec
 	}
 	obj.info.Size, obj.info.ETag, obj.info.Checksums = int64(len(obj.data)), sums.ETag, sums.Checksums
 	if o.Size >= 0 && o.Size != obj.info.Size {
-		return object.Info{}, fmt.Errorf("size: %w", object.ErrInvalidPart)
+		return object.Info{}, object.ErrDeclaredSize
 	}
 	s.objects[b][k] = obj
 	delete(s.uploads, u)

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"unicode"
 
 	"granary/core/api/signer"
 	"granary/core/s3/auth"
@@ -75,6 +74,25 @@ func (f *postForm) get(name string) string {
 	return ""
 }
 
+// expandFilename replaces ${filename} in every field with the name of the uploaded file, without its folders.
+// The policy is checked against the expanded values.
+//
+// Source: "HTML form fields" in the S3 API reference.
+func (f *postForm) expandFilename() error {
+	const variable = "${filename}"
+	name := f.file.FileName()
+	name = name[strings.LastIndexAny(name, `/\`)+1:]
+	added := 0
+	for i, field := range f.fields {
+		if added += strings.Count(field.Value, variable) * len(name); added > formFieldBytesMax {
+			return newError("MaxPostPreDataLengthExceededError", "").addDetail("MaxSizeAllowed",
+				itoa(formFieldBytesMax))
+		}
+		f.fields[i].Value = strings.ReplaceAll(field.Value, variable, name)
+	}
+	return nil
+}
+
 // toHeaders converts the form fields to the equivalent PutObject headers. Of the request's own headers it
 // keeps only Referer and User-Agent, because the POST policy does not cover the others.
 func (f *postForm) toHeaders(request http.Header) (http.Header, error) {
@@ -95,10 +113,10 @@ func (f *postForm) toHeaders(request http.Header) (http.Header, error) {
 			continue
 		}
 		key := http.CanonicalHeaderKey(name)
-		if stored := strings.HasPrefix(name, "x-amz-") || slices.Contains(storedHeaderNames[:], key); stored &&
-			(key == name || strings.ContainsFunc(field.Value, unicode.IsControl)) {
-			return nil, invalidArgument(sanitizeForMessage(field.Name), sanitizeForMessage(field.Value),
-				"The field is stored as a header, but is not a valid header.")
+		if isAmzName(name) || slices.Contains(storedHeaderNames[:], key) {
+			if err := checkHeaderAlias(field.Name, field.Value); err != nil {
+				return nil, err
+			}
 		}
 		h.Add(key, field.Value)
 	}
@@ -115,7 +133,10 @@ func (c *request) verifyForm() (auth.Verified, error) {
 	if err != nil {
 		return auth.Verified{}, err
 	}
-	key := strings.ReplaceAll(f.get("key"), "${filename}", f.file.FileName())
+	if err := f.expandFilename(); err != nil {
+		return auth.Verified{}, err
+	}
+	key := f.get("key")
 	if key == "" {
 		return auth.Verified{}, invalidArgument("key", "", "The form must have a key field before the file.")
 	}
@@ -179,7 +200,7 @@ func (c *request) postObject() error {
 		return c.body.preferReadError(err)
 	}
 	c.setHeader("Etag", quoteETag(info.ETag))
-	c.setVersionHeader(info.VersionName)
+	c.setNewVersionHeader(info.VersionName)
 	c.setChecksumHeaders(info.Checksums)
 	c.setExpirationHeader(&info)
 	return c.writePostResponse(&info)
@@ -191,11 +212,11 @@ func (c *request) writePostResponse(info *object.Info) error {
 	target := cmp.Or(c.form.get("success_action_redirect"), c.form.get("redirect"))
 	u, err := url.Parse(target)
 	if err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") {
-		q := u.Query()
-		q.Set("bucket", c.bucketName)
-		q.Set("key", string(c.key))
-		q.Set("etag", quoteETag(info.ETag))
-		u.RawQuery = q.Encode()
+		if u.RawQuery != "" { // the target's own query may be signed, so it is kept as written
+			u.RawQuery += "&"
+		}
+		u.RawQuery += "bucket=" + url.QueryEscape(c.bucketName) + "&key=" + url.QueryEscape(string(c.key)) +
+			"&etag=" + url.QueryEscape(quoteETag(info.ETag))
 		c.setHeader("Location", u.String())
 		return c.sendEmpty(http.StatusSeeOther)
 	}

@@ -81,8 +81,7 @@ func TestForms(t *testing.T) {
 		{"status 200", formAsk{fields: []string{"success_action_status=200"}}, 200, ""},
 		{"status 201", formAsk{fields: []string{"success_action_status=201"}}, 201, "<Key>up/a ü.txt</Key>"},
 		{"redirect", formAsk{fields: []string{"success_action_redirect=https://a.example/done?x=1"}}, 303,
-			"https://a.example/done?bucket=bucket&etag=%22" + md5Of("hello") +
-				"%22&key=up%2Fa+%C3%BC.txt&x=1"},
+			"https://a.example/done?x=1&bucket=bucket&key=up%2Fa+%C3%BC.txt&etag=%22" + md5Of("hello") + "%22"},
 		{"no address", formAsk{fields: []string{"success_action_redirect=javascript:x"}}, 204, ""},
 		{"headers", formAsk{fields: []string{"Content-Type=text/x", "x-amz-meta-a=b", sum, "acl=private"}},
 			204, ""},

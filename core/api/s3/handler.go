@@ -141,6 +141,7 @@ type request struct {
 	query   string // raw query, without '?'
 	params  queryParams
 	headers http.Header // request headers, plus those that a presigned URL carries as parameters
+	hoisted bool        // some of headers came from the query
 
 	bucketName string
 	key        object.Key
@@ -153,7 +154,8 @@ type request struct {
 	verified        auth.Verified
 	accessKey       bucket.Key
 	bucket          bucket.Bucket
-	policyTags      *lazyTags // object tags that authorization was based on
+	policyTags      *lazyTags   // object tags that authorization was based on
+	uploadHeaders   http.Header // see policy.Request.UploadHeaders
 	requiredActions atomic.Pointer[requiredAction]
 	interrupter     signer.Interrupter
 

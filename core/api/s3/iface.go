@@ -39,8 +39,8 @@ type Objects interface {
 	// List returns one page of an object listing.
 	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 	// SetTags replaces the tags of an object, or of the given version if version is not empty. tags is
-	// encoded like object.HeaderTagging; an empty string removes all tags.
-	SetTags(ctx context.Context, b *bucket.Bucket, k object.Key, version, tags string) error
+	// encoded like object.HeaderTagging; an empty string removes all tags. It returns the ID of the version.
+	SetTags(ctx context.Context, b *bucket.Bucket, k object.Key, version, tags string) (string, error)
 	// ListVersions returns one page of a version listing.
 	ListVersions(ctx context.Context, b bucket.BucketID, q object.VersionsQuery) (object.VersionsPage, error)
 	// Copy copies the source object to the given key. If headers is not nil, it replaces the source's
@@ -52,6 +52,8 @@ type Objects interface {
 	// none. key is the SSE-C key, or nil.
 	CreateUpload(ctx context.Context, b bucket.BucketID, k object.Key, headers []object.Header,
 		algo, typ string, key *ssec.Key, lock object.LockState) (object.UploadID, error)
+	// HeadUpload returns the parameters of an upload that is in progress or was recently completed.
+	HeadUpload(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID) (object.UploadInfo, error)
 	// PutPart stores part n of an upload, replacing any earlier part with that number.
 	PutPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
 		body object.Body) (object.PartInfo, error)
@@ -67,7 +69,7 @@ type Objects interface {
 	// ListParts returns up to max parts with numbers above after, in order, and whether there are more.
 	ListParts(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID,
 		after, max int) (parts []object.PartInfo, truncated bool, up object.UploadInfo, err error)
-	// ListUploads returns one page of the multipart uploads in progress, ordered by key and then upload ID.
+	// ListUploads returns one page of the multipart uploads in progress, ordered by key and then age.
 	// The markers come from the previous page, and are empty for the first page.
 	ListUploads(ctx context.Context, b bucket.BucketID, prefix, delimiter, keyMarker, uploadMarker string,
 		max int) (object.UploadsPage, error)

@@ -36,6 +36,7 @@ func (c *request) serveListing(l *listParams, root string, markers func(*xmlWrit
 			return err
 		}
 	}
+	c.setHeader("X-Amz-Bucket-Region", c.h.region)
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.urlEncoded = l.urlEncoded
 		d.openRoot(root)
@@ -122,7 +123,9 @@ func (c *request) listObjectsV2() error {
 		l.owner.writeOwner("Owner", string(c.bucket.Owner))
 	}
 	return c.serveListing(&l, "ListBucketResult", func(d *xmlWriter, page *object.ListPage) {
-		d.writeKeyIfNotEmpty("StartAfter", l.query.After)
+		if !hasToken { // a token replaces start-after
+			d.writeKeyIfNotEmpty("StartAfter", l.query.After)
+		}
 		d.writeTextIfNotEmpty("ContinuationToken", token)
 		if page.Truncated {
 			d.writeText("NextContinuationToken", page.NextToken)
@@ -153,12 +156,13 @@ func (l *listParams) writePageInfo(d *xmlWriter, truncated bool) {
 	d.writeBool("IsTruncated", truncated)
 }
 
-// writeEntryFields appends the metadata of a listed object or version: time, ETag, checksum algorithm, size,
-// owner and storage class.
+// writeEntryFields appends the metadata of a listed object or version: time, ETag, checksum algorithm and
+// type, size, owner and storage class.
 func (d *xmlWriter) writeEntryFields(e *object.ListEntry, owner xmlWriter) {
 	d.writeTime("LastModified", e.Modified)
 	d.writeETag(e.ETag)
 	d.writeTextIfNotEmpty("ChecksumAlgorithm", e.Checksum)
+	d.writeTextIfNotEmpty("ChecksumType", e.ChecksumType)
 	d.writeInt("Size", e.Size)
 	d.b = append(d.b, owner.b...)
 	d.writeText("StorageClass", e.Class)

@@ -288,11 +288,13 @@ func (c *request) putRetention() error {
 	return c.sendEmpty(http.StatusOK)
 }
 
-// authorizeRetention authorizes PutObjectRetention as if the date in its body had been sent in the header
+// authorizeRetention authorizes PutObjectRetention as if the lock in its body had been sent in the headers
 // that policies evaluate. It also checks the date against the maximum retention.
 func (c *request) authorizeRetention(l object.LockState) error {
 	fields := maps.Clone(c.headers)
+	delete(fields, headerLockMode)
 	if delete(fields, headerLockUntil); l.Mode != bucket.NoRetention {
+		fields.Set(headerLockMode, l.Mode.String())
 		fields.Set(headerLockUntil, l.RetainUntil().Format(lockTimeFormat))
 	}
 	err := c.evaluatePolicy(&c.bucket, c.op.action, c.key, fields, c.lazyTagsOf(&c.bucket, c.key, c.version))
@@ -326,6 +328,12 @@ func (c *request) putLegalHold() error {
 	status := strings.TrimSpace(x.Status)
 	if status != "ON" && status != "OFF" {
 		return errMalformedXML(errors.New("the Status must be ON or OFF"))
+	}
+	fields := maps.Clone(c.headers)
+	fields[headerLegalHold] = []string{status}
+	err := c.evaluatePolicy(&c.bucket, c.op.action, c.key, fields, c.lazyTagsOf(&c.bucket, c.key, c.version))
+	if err != nil {
+		return err
 	}
 	if err := c.h.objects.SetLegalHold(c.ctx, c.bucket.ID, c.key, c.version, status == "ON"); err != nil {
 		return err

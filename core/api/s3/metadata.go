@@ -40,8 +40,8 @@ func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 			continue
 		}
 		if name == redirectHeader {
-			if err := website.CheckRedirectLocation(value); err != nil {
-				return nil, wrapError("InvalidRedirectLocation", toSentence(err.Error()), err)
+			if err := checkRedirectLocation(value); err != nil {
+				return nil, err
 			}
 		}
 		size += len(name) + len(value)
@@ -67,6 +67,14 @@ func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 	}
 	slices.SortFunc(out[standard:], func(a, b object.Header) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
+}
+
+// checkRedirectLocation validates the value of redirectHeader, which may be empty.
+func checkRedirectLocation(value string) error {
+	if err := website.CheckRedirectLocation(value); err != nil && value != "" {
+		return wrapError("InvalidRedirectLocation", toSentence(err.Error()), err)
+	}
+	return nil
 }
 
 // setObjectHeaders sets the response headers that describe an object in GetObject and HeadObject.
@@ -130,6 +138,22 @@ func (c *request) setValidatorHeaders(info *object.Info) {
 	c.setLockHeaders(info)
 }
 
+// setFreshnessHeaders sets the Cache-Control and Expires headers of a 304 response, with which a cache renews
+// its copy (RFC 9110, section 15.4.5).
+func (c *request) setFreshnessHeaders(info *object.Info) {
+	isFreshness := func(name string) bool { return name == "Cache-Control" || name == "Expires" }
+	for _, h := range info.Headers {
+		if isFreshness(h.Name) {
+			c.setHeader(h.Name, h.Value)
+		}
+	}
+	for _, o := range responseOverrides {
+		if value, ok := c.params.lookup(o.param); ok && isFreshness(o.header) && opsReadObject.has(c.opID) {
+			c.setHeader(o.header, value)
+		}
+	}
+}
+
 // responseOverrides lists the query parameters that override a response header.
 var responseOverrides = [...]struct{ param, header string }{
 	{"response-cache-control", "Cache-Control"},
@@ -149,7 +173,7 @@ func (c *request) checkResponseOverrides() error {
 			return newError("InvalidRequest", "The parameter "+responseOverrides[i].param+
 				" cannot be used in anonymous requests: sign the URL.")
 		}
-		if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) {
+		if hasControlCharacter(value) {
 			return invalidArgument(responseOverrides[i].param, sanitizeForMessage(value),
 				"The value contains a control character.")
 		}

@@ -3,6 +3,9 @@ package s3
 import (
 	"encoding/hex"
 	"net/http"
+	"net/url"
+	"slices"
+	"time"
 
 	"granary/core/s3/auth"
 	"granary/core/store/object"
@@ -25,6 +28,7 @@ func (c *request) createUpload() error {
 	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
+	headers = c.withUploadRequest(headers)
 	if err := c.reserveQuota("", 0, object.EstimateQuotaBytes(c.key, headers)); err != nil {
 		return err
 	}
@@ -34,6 +38,7 @@ func (c *request) createUpload() error {
 	if err != nil {
 		return err
 	}
+	c.setAbortHeaders(c.h.env.Wall())
 	if algo != auth.NoAlgorithm {
 		c.setHeader("X-Amz-Checksum-Algorithm", algo.String())
 		c.setHeader("X-Amz-Checksum-Type", typ.String())
@@ -45,6 +50,14 @@ func (c *request) createUpload() error {
 		d.writeText("UploadId", id.String())
 		d.close("InitiateMultipartUploadResult")
 	})
+}
+
+// setAbortHeaders sets x-amz-abort-date and x-amz-abort-rule-id if a lifecycle rule will abort the upload.
+func (c *request) setAbortHeaders(initiated time.Time) {
+	if at, rule, ok := c.bucket.Lifecycle.AbortTime(c.h.lifecycleDay, string(c.key), initiated); ok {
+		c.setHeader("X-Amz-Abort-Date", formatHTTPTime(at))
+		c.setHeader("X-Amz-Abort-Rule-Id", url.PathEscape(rule))
+	}
 }
 
 // parseUploadID parses the output of UploadID.String. It returns NoSuchUpload for any other text.
@@ -89,11 +102,11 @@ func (c *request) uploadPart() error {
 		return body.preferReadError(err)
 	}
 	c.setHeader("Etag", quoteETag(part.ETag))
-	for _, s := range part.Checksums {
-		if name := checksumHeader(s.Algo); name != "" {
-			c.setHeader(name, s.Value)
-		}
+	sums := part.Checksums
+	if sent := body.body.Sums().Checksum.Algorithm; sent != auth.NoAlgorithm {
+		sums = checksumsOf(sums, sent.String())
 	}
+	c.setChecksumHeaders(sums)
 	return c.sendEmpty(http.StatusOK)
 }
 
@@ -134,6 +147,7 @@ func (c *request) listParts() error {
 	if maxParts == 0 {
 		parts, truncated = nil, false
 	}
+	c.setAbortHeaders(up.Initiated)
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.urlEncoded = urlEncoded
 		d.openRoot("ListPartsResult")
@@ -144,28 +158,44 @@ func (c *request) listParts() error {
 		d.writeOwner("Owner", string(c.bucket.Owner))
 		d.writeText("StorageClass", up.Class)
 		d.writeInt("PartNumberMarker", after)
-		if len(parts) > 0 {
-			d.writeInt("NextPartNumberMarker", int64(parts[len(parts)-1].Number))
-		}
+		d.writeNextPartNumberMarker(parts)
 		d.writeInt("MaxParts", int64(maxParts))
 		d.writeBool("IsTruncated", truncated)
 		d.writeTextIfNotEmpty("ChecksumAlgorithm", up.Algo)
 		d.writeTextIfNotEmpty("ChecksumType", up.Type)
 		for i := range parts {
-			d.writePart(&parts[i])
+			d.writePart(&parts[i], up.Algo)
 		}
 		d.close("ListPartsResult")
 	})
 }
 
-// writePart appends a Part element of a ListParts response.
-func (d *xmlWriter) writePart(p *object.PartInfo) {
+// writeNextPartNumberMarker appends the number of the last part of a page. As in S3, it is 0 for an empty page.
+func (d *xmlWriter) writeNextPartNumberMarker(page []object.PartInfo) {
+	last := 0
+	if len(page) > 0 {
+		last = page[len(page)-1].Number
+	}
+	d.writeInt("NextPartNumberMarker", int64(last))
+}
+
+// checksumsOf returns the checksum with the given algorithm, if any. A part stores further checksums that its
+// upload may need, which S3 does not report.
+func checksumsOf(sums []object.Checksum, algo string) []object.Checksum {
+	if i := slices.IndexFunc(sums, func(s object.Checksum) bool { return s.Algo == algo }); i >= 0 {
+		return sums[i : i+1]
+	}
+	return nil
+}
+
+// writePart appends a Part element of a ListParts response. algo is the upload's checksum algorithm.
+func (d *xmlWriter) writePart(p *object.PartInfo, algo string) {
 	d.open("Part")
 	d.writeInt("PartNumber", int64(p.Number))
 	d.writeTime("LastModified", p.Modified)
 	d.writeETag(p.ETag)
 	d.writeInt("Size", p.Size)
-	d.writePartChecksums(p.Checksums)
+	d.writePartChecksums(checksumsOf(p.Checksums, algo))
 	d.close("Part")
 }
 
@@ -206,10 +236,13 @@ func (c *request) listUploads() error {
 		d.writeText("Bucket", c.bucket.Name)
 		d.writeKey("KeyMarker", keyMarker)
 		d.writeText("UploadIdMarker", uploadMarker)
-		if page.Truncated {
-			d.writeKey("NextKeyMarker", page.NextKey)
-			d.writeText("NextUploadIdMarker", page.NextUpload)
+		if n := len(page.Uploads); !page.Truncated && n > 0 { // S3 names the last upload even on the last page
+			page.NextKey, page.NextUpload = string(page.Uploads[n-1].Key), page.Uploads[n-1].ID.String()
+		} else if !page.Truncated {
+			page.NextKey, page.NextUpload = "", ""
 		}
+		d.writeKey("NextKeyMarker", page.NextKey)
+		d.writeText("NextUploadIdMarker", page.NextUpload)
 		d.writeKeyIfNotEmpty("Prefix", prefix)
 		d.writeKeyIfNotEmpty("Delimiter", delimiter)
 		if urlEncoded {

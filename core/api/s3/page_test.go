@@ -26,8 +26,10 @@ func compatibilityPage() string {
 	p.missing()
 	p.rules("Headers", "Header", headerRules, []string{
 		"Headers that are not in this table are ignored, because clients send telemetry, versions and hints.",
-		"Query parameters named `x-amz-*` are treated as headers, because presigned URLs carry headers that way.",
-		"Checksums among them are not verified, because SDKs set them to the checksum of an empty body.",
+		"The table also applies to form fields, and to query parameters, with which presigned URLs carry headers.",
+		"A parameter named `x-amz-*` is always a header. Others, such as `If-None-Match`, are headers in writes and",
+		"presigned reads, except with Signature Version 2. A parameter with the checksum of an empty body is",
+		"ignored, because SDKs add one when they presign a URL.",
 	})
 	p.rules("Query parameters", "Parameter", paramRules, []string{
 		"The tables above list the parameters that select an operation. If no operation matches the method and",

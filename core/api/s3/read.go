@@ -101,8 +101,11 @@ func (c *request) sendObjectResponseHeader(info *object.Info, s requestedRange, 
 	if s.part > 0 && info.Parts > 0 {
 		c.setHeader("X-Amz-Mp-Parts-Count", itoa(int64(info.Parts)))
 	}
-	if s.part == 0 && !e.partial {
-		e.sums = info.Checksums
+	// As in S3, only a composite checksum is reported by part, and any range that covers the object has its sum.
+	if s.part == 0 || len(info.Checksums) == 0 || info.Checksums[0].Type == fullObject {
+		if e.sums = nil; e.length == info.Size {
+			e.sums = info.Checksums
+		}
 	}
 	if mode := c.headers["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
 		c.setChecksumHeaders(e.sums)

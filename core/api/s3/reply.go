@@ -112,20 +112,41 @@ func (c *request) writeErrorDocument(d *xmlWriter, f *apiError) {
 	d.open("Error")
 	d.writeText("Code", f.name)
 	d.writeText("Message", f.clientMessage())
-	if len(f.details) == 0 && f.name == "NoSuchKey" {
-		d.writeText("Key", string(c.key))
-	} else if len(f.details) == 0 && f.name == "NoSuchBucket" {
-		d.writeText("BucketName", c.bucketName)
-	} else if errors.Is(f.cause, object.ErrPrecondition) {
-		d.writeText("Condition", c.failedConditionHeader())
+	details := f.details
+	if len(details) == 0 {
+		details = c.defaultDetails(f)
 	}
-	for _, e := range f.details {
+	for _, e := range details {
 		d.writeText(e.name, e.value)
 	}
 	d.writeText("Resource", c.path)
 	d.writeText("RequestId", c.id)
 	d.writeText("HostId", c.h.host)
 	d.close("Error")
+}
+
+// defaultDetails returns the elements with which S3 names the subject of an error, for errors of the store, which
+// does not know the request.
+func (c *request) defaultDetails(f *apiError) []queryParam {
+	param := func(name string) string { return sanitizeForMessage(c.params.get(name)) }
+	switch {
+	case f.name == "NoSuchKey":
+		return []queryParam{{"Key", string(c.key)}}
+	case f.name == "NoSuchVersion":
+		return []queryParam{{"Key", string(c.key)}, {"VersionId", param("versionId")}}
+	case f.name == "NoSuchBucket" || f.name == "BucketNotEmpty":
+		return []queryParam{{"BucketName", c.bucketName}}
+	case f.name == "NoSuchUpload" || f.name == "InvalidPart" || f.name == "InvalidPartOrder":
+		return []queryParam{{"UploadId", param("uploadId")}}
+	case f.name == "MethodNotAllowed" && f.cause != nil:
+		return []queryParam{{"Method", c.http.Method}, {"ResourceType", "DeleteMarker"}}
+	case errors.Is(f.cause, object.ErrBadVersion) && c.version != "":
+		return []queryParam{{"ArgumentName", "versionId"}, {"ArgumentValue", param("versionId")}}
+	case errors.Is(f.cause, object.ErrPrecondition),
+		f.name == "ConditionalRequestConflict" && c.write.Condition.IsSet():
+		return []queryParam{{"Condition", c.failedConditionHeader()}}
+	}
+	return nil
 }
 
 // logFailure writes the single log line for a failed request, at Info level for client errors and Warn level

@@ -323,7 +323,8 @@ func TestConditions(t *testing.T) {
 			}
 		}
 		k := c.parsePreconditions("")
-		if got := k.evaluate(&info); got != tt.want {
+		status := map[string]int{ifMatch: 412, ifUnmodifiedSince: 412, ifNoneMatch: 304, ifModifiedSince: 304}
+		if got := status[k.failedHeader(&info, after)]; got != tt.want {
 			t.Errorf("%v: %d, want %d", c.headers, got, tt.want)
 		}
 	}
@@ -338,7 +339,7 @@ func TestCopyConditions(t *testing.T) {
 		"X-Amz-Copy-Source-If-Match: " + etag:                                                       200,
 		"X-Amz-Copy-Source-If-None-Match: " + etag:                                                  412,
 		"X-Amz-Copy-Source-If-Match: other":                                                         412,
-		"X-Amz-Copy-Source-If-Modified-Since: " + epoch.Add(time.Hour).Format(http.TimeFormat):      412,
+		"X-Amz-Copy-Source-If-Modified-Since: " + epoch.Format(http.TimeFormat):                     412,
 		"X-Amz-Copy-Source-If-Unmodified-Since: " + epoch.Add(-2*time.Hour).Format(http.TimeFormat): 412,
 	} {
 		resp := w.do(ask{method: "PUT", target: "/bucket/dst",
@@ -390,7 +391,8 @@ func TestCopyRange(t *testing.T) {
 	if !strings.Contains(body, md5Of("3456789")) {
 		t.Error(body)
 	}
-	w.refused(416, "InvalidRange", copyRange("bytes=3-10"))
+	w.refused(400, "InvalidArgument", copyRange("bytes=3-10"))
+	w.refused(400, "InvalidRequest", copyRange("bytes=10-11"))
 	w.refused(400, "InvalidArgument", copyRange("bytes=-3"))
 	w.refused(400, "EntityTooLarge", copyRange("bytes=0-5368709120"))
 }

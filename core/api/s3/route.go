@@ -1,10 +1,8 @@
 package s3
 
 import (
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -22,43 +20,6 @@ func (c *request) parseTarget() error {
 		return err
 	}
 	return c.parseBucketAndKey()
-}
-
-// isPresignParam reports whether a query parameter is part of a presigned URL's signature.
-func isPresignParam(name string) bool {
-	switch name {
-	case "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-SignedHeaders",
-		"X-Amz-Signature",
-		"X-Amz-Content-Sha256":
-		return true
-	}
-	return false
-}
-
-// hoistHeaderParams moves the x-amz-* query parameters, which presigned URLs use in place of headers, to the
-// request headers.
-func (c *request) hoistHeaderParams() error {
-	c.headers = c.http.Header
-	kept, cloned := 0, false
-	for _, p := range c.params {
-		if isPresignParam(p.name) || len(p.name) < 6 || !strings.EqualFold(p.name[:6], "x-amz-") {
-			c.params[kept] = p
-			kept++
-			continue
-		}
-		if !cloned {
-			cloned, c.headers = true, make(http.Header, len(c.http.Header)+len(c.params))
-			maps.Copy(c.headers, c.http.Header)
-		}
-		name := http.CanonicalHeaderKey(p.name)
-		if sent, ok := c.headers[name]; ok && !slices.Equal(sent, []string{p.value}) {
-			return invalidArgument(sanitizeForMessage(p.name), sanitizeForMessage(p.value),
-				"The value must be sent only once, as a header or as a parameter.")
-		}
-		c.headers[name] = []string{p.value}
-	}
-	c.params = c.params[:kept]
-	return nil
 }
 
 // parseBucketAndKey extracts the bucket name and object key from the host and path, and validates them.

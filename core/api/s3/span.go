@@ -118,7 +118,8 @@ func (s requestedRange) resolveInObject(o Object, size int64) (byteRange, error)
 			}
 			off += p.Size
 		}
-		return byteRange{}, newError("InvalidPartNumber", "")
+		return byteRange{}, newError("InvalidPartNumber", "").addDetail("PartNumberRequested", itoa(int64(s.part))).
+			addDetail("ActualPartCount", itoa(int64(len(o.Parts()))))
 	}
 	return s.resolveForSize(size)
 }

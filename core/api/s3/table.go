@@ -39,8 +39,8 @@ const everyOther = everyOp
 
 // headerRules specifies the handling of request headers. Unlisted headers are ignored, because clients add
 // new telemetry, hint and version headers all the time. Every header that is known to affect stored data,
-// access to it or its deletion must therefore have a rule. Query parameters named x-amz-* are looked up here
-// too, since presigned URLs use them to carry headers.
+// access to it or its deletion must therefore have a rule. The rules also apply to query parameters and
+// form fields that stand for headers; see alias.go.
 var headerRules = []supportRule{
 	{"Authorization", everyOp, used, nil, "", "Signature Version 4; Version 2 if enabled in the configuration"},
 	{"Host", everyOp, used, nil, "", "names the bucket in virtual-hosted-style requests"},

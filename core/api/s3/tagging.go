@@ -151,7 +151,7 @@ func (c *request) getObjectTags() error {
 		err = c.reauthorizeIfTagsChanged(&c.bucket, actionForVersion(c.op.action, c.version), &info, c.policyTags)
 	}
 	if err != nil {
-		return err
+		return taggingError(err)
 	}
 	c.setVersionHeader(info.VersionName)
 	return c.sendXMLResult(func(d *xmlWriter) { d.writeTagging(tagsOf(&info)) })
@@ -182,13 +182,21 @@ func (c *request) setTags(tags tagging.Set, status int) error {
 	if err := c.reserveTagQuota(tags.String()); err != nil {
 		return err
 	}
-	if err := c.h.objects.SetTags(c.ctx, &c.bucket, c.key, c.version, tags.String()); err != nil {
-		return err
+	name, err := c.h.objects.SetTags(c.ctx, &c.bucket, c.key, c.version, tags.String())
+	if err != nil {
+		return taggingError(err)
 	}
-	if c.version != "" {
-		c.setVersionHeader(c.version)
-	}
+	c.setVersionHeader(name)
 	return c.sendEmpty(status)
+}
+
+// taggingError returns the error of an object tagging operation. As in S3, these operations report a delete marker
+// as MethodNotAllowed even if it is the current version.
+func taggingError(err error) error {
+	if _, ok := errors.AsType[*object.DeleteMarkerError](err); ok {
+		return wrapError("MethodNotAllowed", "", err)
+	}
+	return err
 }
 
 // getBucketTags handles the S3 GetBucketTagging operation.

@@ -45,6 +45,14 @@ func (c *request) setVersionHeader(name string) {
 	}
 }
 
+// setNewVersionHeader is like setVersionHeader for PutObject and PostObject, which as in S3 do not name the null
+// version that they write while versioning is suspended.
+func (c *request) setNewVersionHeader(name string) {
+	if name != "" && name != object.NullVersion {
+		c.setHeader("X-Amz-Version-Id", name)
+	}
+}
+
 // versionIDOf returns the client-visible ID of a version, or "" for an object in a bucket that never had
 // versioning. The version's name takes precedence over the bucket's settings, because this node's copy of the
 // settings may be a few seconds older than those under which the replicas accepted the write.

@@ -56,9 +56,6 @@ func TestBadWebsite(t *testing.T) {
 		{"too large", 400, "MaxMessageLengthExceeded", put(strings.Repeat(" ", websiteBodyMax))},
 		{"location of another kind", 400, "InvalidRedirectLocation", ask{method: "PUT", target: "/bucket/a",
 			headers: []string{"X-Amz-Website-Redirect-Location: new"}}},
-		{"location of a copy that keeps its source's", 400, "InvalidArgument", ask{method: "PUT",
-			target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a",
-				"X-Amz-Website-Redirect-Location: /new"}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) { w.refused(tt.status, tt.code, tt.ask) })
 	}

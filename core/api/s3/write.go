@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"granary/core/rt"
@@ -39,7 +40,7 @@ func (c *request) putObject() error {
 		return body.preferReadError(err)
 	}
 	c.setHeader("Etag", quoteETag(info.ETag))
-	c.setVersionHeader(info.VersionName)
+	c.setNewVersionHeader(info.VersionName)
 	c.setChecksumHeaders(info.Checksums)
 	c.setExpirationHeader(&info)
 	return c.sendEmpty(http.StatusOK)
@@ -159,7 +160,9 @@ func (c *request) deleteUnconditional(list *deleteObjectsRequest, indexes []int,
 		if r.Err == nil {
 			continue
 		}
-		if f := toAPIError(r.Err, true); f.name != "NoSuchKey" {
+		if errors.Is(r.Err, object.ErrBadVersion) {
+			results[indexes[n]].failure = wrapError("NoSuchVersion", "", r.Err)
+		} else if f := toAPIError(r.Err, true); f.name != "NoSuchKey" {
 			results[indexes[n]].failure = f
 		}
 	}

@@ -131,15 +131,24 @@ func (r Rules) isNoncurrentExpired(day DayLength, now time.Time, key string, v *
 // ShouldAbortUpload reports whether an incomplete multipart upload is due to be aborted. Matching rules count
 // days from initiated. If no rule matches, DefaultUploadDays are counted from lastPart.
 func (r Rules) ShouldAbortUpload(day DayLength, now time.Time, key string, initiated, lastPart time.Time) bool {
-	hasRule := false
+	at, _, ok := r.AbortTime(day, key, initiated)
+	if !ok {
+		at = day.deadlineAfter(lastPart, DefaultUploadDays)
+	}
+	return !now.Before(at)
+}
+
+// AbortTime returns the earliest time at which a rule aborts an incomplete multipart upload, and that rule's ID.
+// ok is false if no rule matches the key.
+func (r Rules) AbortTime(day DayLength, key string, initiated time.Time) (at time.Time, rule string, ok bool) {
 	for i := range r {
-		rule := &r[i]
-		if rule.Disabled || rule.UploadDays == 0 || !rule.matches(key, &Version{}) {
+		candidate := &r[i]
+		if candidate.Disabled || candidate.UploadDays == 0 || !candidate.matches(key, &Version{}) {
 			continue
 		}
-		if hasRule = true; !now.Before(day.deadlineAfter(initiated, rule.UploadDays)) {
-			return true
+		if when := day.deadlineAfter(initiated, candidate.UploadDays); !ok || when.Before(at) {
+			at, rule, ok = when, candidate.ID, true
 		}
 	}
-	return !hasRule && !now.Before(day.deadlineAfter(lastPart, DefaultUploadDays))
+	return at, rule, ok
 }

@@ -53,7 +53,7 @@ func TestChangeFeedDeliversInOrder(t *testing.T) {
 	b.writes("a", "333")
 	b.removes("b", "")
 	b.must(func(ctx context.Context, s *Store) error {
-		return s.SetTags(ctx, plainBucket, "a", "", "x=y")
+		return setTags(ctx, s, "a", "", "x=y")
 	})
 	want := "put a 1 put b 2 put a 3 deleted b 0 amended a 3"
 	if got := a.changes(bucket.Notifier); got != want {

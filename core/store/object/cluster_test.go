@@ -194,6 +194,11 @@ func deleteObject(ctx context.Context, s *Store, k Key) error {
 	return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k}})[0].Err
 }
 
+func setTags(ctx context.Context, s *Store, k Key, version, tags string) error {
+	_, err := s.SetTags(ctx, plainBucket, k, version, tags)
+	return err
+}
+
 // get reads all of an object.
 func get(ctx context.Context, s *Store, k Key) ([]byte, error) {
 	o, err := s.Get(ctx, testBucket, k, GetOptions{})

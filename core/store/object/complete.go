@@ -19,8 +19,8 @@ import (
 // CompleteUpload assembles the listed parts of a multipart upload into an object. It is idempotent: a retry
 // with the same parts returns the same object and never overwrites a later write.
 //
-// Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, any error from
-// o.Combine, *quorum.Error.
+// Errors: ErrNoSuchUpload, ErrUploadConflict, ErrInvalidPart, ErrPartOrder, ErrPartTooSmall, ErrDeclaredSize,
+// ErrEncrypted, any error from o.Combine, *quorum.Error.
 // Cost: 1 round trip with a speculative read, else 2, or more for thousands of parts.
 func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id UploadID, o CompleteOptions) (Info,
 	error) {
@@ -112,6 +112,10 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 // buildVersion checks the listed parts against the upload's attempts, and returns the version that they form.
 func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version, error) {
 	o, id := c.options, c.id
+	if up.EncryptedSums != nil && o.SSEC == nil &&
+		slices.ContainsFunc(o.Parts, func(p PartRef) bool { return len(p.Checksums) > 0 }) {
+		return version{}, fmt.Errorf("the checksums of the parts cannot be verified: %w", ErrEncrypted)
+	}
 	v, infos, err := assembleParts(attempts, o)
 	if err != nil {
 		return v, err
@@ -120,7 +124,8 @@ func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version
 	if err != nil {
 		return v, err
 	}
-	v.ID, v.Headers, v.ETag, v.Checksums = c.versionID, up.Headers, newETag(sums.ETag), sums.Checksums
+	v.Headers, _ = CutUploadRequest(up.Headers)
+	v.ID, v.ETag, v.Checksums = c.versionID, newETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
 	v.storePartSums(infos)
 	if o.SSEC != nil {
@@ -244,8 +249,8 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos 
 	for i, ref := range o.Parts {
 		a, ok := findAttempt(attempts, ref)
 		if !ok {
-			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: the part was not uploaded or its content "+
-				"differs", ref.Number, ref.ETag, ErrInvalidPart)
+			return v, nil, fmt.Errorf("part %d with ETag %.40q: %w: the part was not uploaded, or not with "+
+				"this ETag and these checksums", ref.Number, ref.ETag, ErrInvalidPart)
 		}
 		if a.Size < PartSizeMin && i < len(o.Parts)-1 {
 			return v, nil, fmt.Errorf("part %d has %d bytes: %w: every part except the last needs at least %d",
@@ -267,7 +272,7 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos 
 	}
 	if o.Size >= 0 && o.Size != v.Size {
 		return v, nil, fmt.Errorf("the parts total %d bytes, but the request declares %d: %w", v.Size, o.Size,
-			ErrInvalidPart)
+			ErrDeclaredSize)
 	}
 	return v, infos, nil
 }
@@ -284,14 +289,12 @@ func findAttempt(attempts []partAttempt, ref PartRef) (found partAttempt, ok boo
 	return found, ok
 }
 
-// checksumsMatch reports whether each checksum in want equals the checksum of the same algorithm in have, if
-// there is one.
+// checksumsMatch reports whether have contains each checksum in want. A checksum that cannot be compared does
+// not match, because the client would believe that it was verified.
 func checksumsMatch(have, want []Checksum) bool {
 	for _, w := range want {
-		for _, h := range have {
-			if h.Algo == w.Algo && h.Value != w.Value {
-				return false
-			}
+		if !slices.ContainsFunc(have, func(h Checksum) bool { return h.Algo == w.Algo && h.Value == w.Value }) {
+			return false
 		}
 	}
 	return true

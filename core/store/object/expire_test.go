@@ -65,7 +65,7 @@ func TestExpire(t *testing.T) {
 	a.writes("log/large", string(content(1, 50*kib)))
 	a.writes("log/tagged", "text")
 	a.must(func(ctx context.Context, s *Store) error {
-		return s.SetTags(ctx, plainBucket, "log/tagged", "", "keep=yes")
+		return setTags(ctx, s, "log/tagged", "", "keep=yes")
 	})
 	a.upload("up", content(2, 20*kib), 1)
 	c.Run(time.Second)
@@ -125,7 +125,7 @@ func TestExpireReplaced(t *testing.T) {
 		c.isolate(last)
 		a.writes("replaced", "newer")
 		a.must(func(ctx context.Context, s *Store) error {
-			return s.SetTags(ctx, plainBucket, "tagged", "", "a=1")
+			return setTags(ctx, s, "tagged", "", "a=1")
 		})
 		c.Model.ClearFaults()
 		last.must(func(ctx context.Context, s *Store) error {

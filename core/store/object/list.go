@@ -87,11 +87,11 @@ func (s *Store) writeBackKeys(ctx context.Context, b bucket.BucketID, keys [][]b
 
 func (q ListQuery) resumePoint() (table.ListPosition, error) {
 	if q.Token == "" {
-		switch {
-		case q.After == "":
+		if q.After == "" {
 			return table.ListPosition{}, nil
-		case q.afterCommonPrefix():
-			return table.AfterPrefix([]byte(q.After)), nil
+		}
+		if folder, ok := commonPrefixOf(q.After, q.Prefix, q.Delimiter); ok {
+			return table.AfterPrefix([]byte(folder)), nil
 		}
 		return table.AfterKey([]byte(q.After)), nil
 	}
@@ -106,19 +106,22 @@ func (q ListQuery) resumePoint() (table.ListPosition, error) {
 	return from, nil
 }
 
-// afterCommonPrefix reports whether After is itself a common prefix of this listing, as a ListObjects v1
-// marker can be. All keys under that prefix must then be skipped.
-func (q ListQuery) afterCommonPrefix() bool {
-	rest, ok := strings.CutPrefix(q.After, q.Prefix)
-	i := strings.Index(rest, q.Delimiter)
-	return ok && q.Delimiter != "" && i >= 0 && i+len(q.Delimiter) == len(rest)
+// commonPrefixOf returns the common prefix under which a listing reports key; ok is false if there is none. A
+// listing that resumes from such a key skips the whole prefix, because the prefix does not sort after the key.
+func commonPrefixOf(key, prefix, delimiter string) (folder string, ok bool) {
+	rest, ok := strings.CutPrefix(key, prefix)
+	i := strings.Index(rest, delimiter)
+	if !ok || delimiter == "" || i < 0 {
+		return "", false
+	}
+	return key[:len(prefix)+i+len(delimiter)], true
 }
 
 func (v version) listEntry(k Key) ListEntry {
 	e := ListEntry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: modifiedTime(v.Modified, v.Stamp),
 		Class: cmp.Or(v.Class, ClassStandard)}
 	if len(v.Checksums) > 0 {
-		e.Checksum = v.Checksums[0].Algo
+		e.Checksum, e.ChecksumType = v.Checksums[0].Algo, v.Checksums[0].Type
 	}
 	return e
 }
@@ -129,11 +132,12 @@ func decodeEntry(k Key, row []byte) (ListEntry, error) {
 	const stamp, size, tag, checksums, class, modified = 2, 4, 5, 7, 15, 26 // CBOR keys of the version fields
 	var f [modified + 1][]byte
 	err := replica.SplitFields(f[:], replica.PickAt(row, 1))
+	sum := replica.PickFirstElement(f[checksums])
 	return ListEntry{Key: k, Size: int64(replica.PickUint(f[size])),
 		ETag:     etag(replica.PickBytes(f[tag])).String(),
 		Modified: modifiedTime(int64(replica.PickUint(f[modified])), hlc.Stamp(replica.PickUint(f[stamp]))),
-		Checksum: string(replica.PickBytes(replica.PickFirstElement(f[checksums]), 1)),
-		Class:    cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
+		Checksum: string(replica.PickBytes(sum, 1)), ChecksumType: string(replica.PickBytes(sum, 3)),
+		Class: cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
 }
 
 // IsEmpty reports whether a bucket contains no objects, versions or delete markers, according to a read
@@ -149,7 +153,7 @@ func (s *Store) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, error) {
 	return true, nil
 }
 
-// ListUploads returns one page of the multipart uploads in progress, ordered by key and then upload ID. The
+// ListUploads returns one page of the multipart uploads in progress, ordered by key and then age. The
 // markers come from the previous page and are empty for the first page.
 //
 // Errors: ErrBadToken if uploadMarker is not an upload ID; *quorum.Error.
@@ -185,13 +189,14 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 }
 
 // uploadsResumePoint returns the position after the given markers. Without an upload marker, that is after
-// all uploads of keyMarker, or after all keys under it if keyMarker is a common prefix.
+// all uploads of keyMarker, and in any case after the common prefix that contains keyMarker.
 func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (table.ListPosition, error) {
+	folder, inFolder := commonPrefixOf(keyMarker, prefix, delimiter)
 	switch {
 	case keyMarker == "":
 		return table.ListPosition{}, nil
-	case uploadMarker == "" && ListQuery{After: keyMarker, Prefix: prefix, Delimiter: delimiter}.afterCommonPrefix():
-		return table.AfterPrefix(escapePrefix(keyMarker)), nil
+	case inFolder:
+		return table.AfterPrefix(escapePrefix(folder)), nil
 	case uploadMarker == "":
 		return table.AfterPrefix(escapeKey(Key(keyMarker))), nil
 	}

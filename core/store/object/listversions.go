@@ -68,7 +68,7 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if q.Max == 0 {
 		return VersionsPage{}, nil
 	}
-	from, all, err := s.versionsResumePoint(ctx, b, q)
+	start, err := s.findVersionsStart(ctx, b, q)
 	if err != nil {
 		return VersionsPage{}, err
 	}
@@ -78,14 +78,14 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	stored, last, err := s.listStoredVersions(ctx, b, q, from)
+	stored, last, err := s.listStoredVersions(ctx, b, q, start.from)
 	if err != nil {
 		return VersionsPage{}, err
 	}
 	if end == nil || last != nil && last.compare(*end) < 0 {
 		end = last
 	}
-	all = append(append(all, stored...), unversioned...)
+	all := slices.Concat(start.null, stored, unversioned)
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
 	if end != nil {
@@ -95,11 +95,12 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		}
 		all = all[:n]
 	}
-	return q.buildPage(all, end), nil
+	return q.buildPage(all, end, start.current), nil
 }
 
 // buildPage builds a page from sorted versions. The input is complete up to end, or entirely if end is nil.
-func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page VersionsPage) {
+// current is versionsStart.current.
+func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion, current string) (page VersionsPage) {
 	if end != nil {
 		page.Truncated, page.NextKey, page.NextVersion = true, end.key, end.s3VersionID()
 	}
@@ -107,17 +108,15 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page 
 		all, page.Truncated = all[:q.Max], true
 	}
 	prevKey := ""
-	if q.VersionMarker != "" {
-		prevKey = q.KeyMarker
-	}
 	for _, v := range all {
 		page.NextKey, page.NextVersion = v.key, v.s3VersionID()
 		if v.prefix {
 			page.Prefixes = append(page.Prefixes, v.key)
 			continue
 		}
+		latest := v.key != prevKey && (v.key != q.KeyMarker || v.s3VersionID() == current)
 		page.Versions = append(page.Versions, VersionEntry{ListEntry: v.listEntry(Key(v.key)), ID: v.ID,
-			Version: v.s3VersionID(), Latest: v.key != prevKey, Marker: v.State == stateMarker, Written: v.Stamp.Time()})
+			Version: v.s3VersionID(), Latest: latest, Marker: v.State == stateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
 	}
 	if !page.Truncated {
@@ -126,44 +125,64 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion) (page 
 	return page
 }
 
-// includesKey reports whether key is listed individually: it matches the prefix and is not rolled up into a
-// common prefix.
-func (q VersionsQuery) includesKey(key string) bool {
-	rest, ok := strings.CutPrefix(key, q.Prefix)
-	return ok && (q.Delimiter == "" || !strings.Contains(rest, q.Delimiter))
+// versionsStart is the beginning of a page of versions.
+type versionsStart struct {
+	from table.ListPosition
+	// null holds the null version of the marker key if it belongs on the page. It is stored first regardless of
+	// its age, so the listing skips it.
+	null []listedVersion
+	// current is the ID of the marker key's current version, if the page begins within that key. That version
+	// is on the page if all newer ones have been deleted since the previous page.
+	current string
 }
 
-// versionsResumePoint returns the table position at which a page of versions begins. The null version of the
-// marker key is stored first regardless of its age, so it is returned separately if it belongs on the page.
-func (s *Store) versionsResumePoint(ctx context.Context, b bucket.BucketID, q VersionsQuery) (from table.ListPosition,
-	null []listedVersion, err error) {
-	if q.VersionMarker == "" {
-		from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
-		return from, nil, err
-	}
+// findVersionsStart returns the beginning of the page that follows the query's markers, whether or not the
+// version that they name still exists.
+func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q VersionsQuery) (start versionsStart,
+	err error) {
 	k := Key(q.KeyMarker)
-	sort, err := versionSortKey(k, q.VersionMarker)
-	if err != nil {
-		return from, nil, err
-	}
-	v, f, err := s.readRowState(ctx, b, k, NullVersion, fetchObjectArgs{})
-	if err != nil {
-		return from, nil, err
-	}
-	f.Close()
-	if v.Pending {
-		if err := s.reconcileForRead(ctx, b, k, v); err != nil {
-			return from, nil, err
+	var sort []byte
+	if q.VersionMarker != "" {
+		if sort, err = versionSortKey(k, q.VersionMarker); err != nil {
+			return start, err
 		}
 	}
-	nullSort := v.orderKey().sortKey(k)
-	switch {
-	case q.VersionMarker == NullVersion && v.isListable():
-		sort = nullSort
-	case v.isListable() && bytes.Compare(nullSort, sort) > 0 && q.includesKey(q.KeyMarker):
-		null = append(null, listedVersion{key: q.KeyMarker, order: v.orderKey(), version: v})
+	_, inFolder := commonPrefixOf(q.KeyMarker, q.Prefix, q.Delimiter)
+	if sort == nil || inFolder || !strings.HasPrefix(q.KeyMarker, q.Prefix) {
+		start.from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
+		return start, err
 	}
-	return table.AfterKey(sort), null, nil
+	var null, current version
+	read := func(name string, into *version) func(context.Context) error {
+		return func(ctx context.Context) error {
+			v, f, err := s.readRowState(ctx, b, k, name, fetchObjectArgs{})
+			if err != nil {
+				return err
+			}
+			f.Close()
+			if *into = v; v.Pending {
+				return s.reconcileForRead(ctx, b, k, v)
+			}
+			return nil
+		}
+	}
+	if err := s.inParallel(ctx, read(NullVersion, &null), read("", &current)); err != nil {
+		return start, err
+	}
+	if null.Pending { // reconciling it may have changed the object row
+		if err := read("", &current)(ctx); err != nil {
+			return start, err
+		}
+	}
+	nullSort := null.orderKey().sortKey(k)
+	switch {
+	case q.VersionMarker == NullVersion && null.State != 0: // a deleted version keeps its position
+		sort = nullSort
+	case null.isListable() && bytes.Compare(nullSort, sort) > 0:
+		start.null = []listedVersion{{key: q.KeyMarker, order: null.orderKey(), version: null}}
+	}
+	start.from, start.current = table.AfterKey(sort), current.rowVersionID()
+	return start, nil
 }
 
 // listStoredVersions lists the versions that have their own version rows. The result is complete up to end,

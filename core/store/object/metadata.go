@@ -170,12 +170,16 @@ func WithTagging(headers []Header, tags string) []Header {
 }
 
 // SetTags replaces the tags of an object, or of the version called name if name is not empty. tags has the
-// format of HeaderTagging; an empty string removes all tags.
+// format of HeaderTagging; an empty string removes all tags. It returns the Info.VersionName of the changed
+// version.
 //
 // Errors: ErrNoSuchKey, ErrNoSuchVersion, ErrBadKey, ErrBadVersion, *DeleteMarkerError, ErrLocked,
 // ErrConflict, *quorum.Error.
 // Cost: 2 round trips for an unversioned object, 3 for a version.
-func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) error {
-	versioned := b.Versioning != bucket.Unversioned
-	return s.amendMetadata(ctx, b.ID, k, name, versioned, func(v *version) { v.Headers = WithTagging(v.Headers, tags) })
+func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) (changed string, err error) {
+	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *version) {
+		v.Headers = WithTagging(v.Headers, tags)
+		changed = v.s3VersionID()
+	})
+	return changed, err
 }

@@ -18,7 +18,7 @@ func TestSetTagsPreservesContent(t *testing.T) {
 		tag := func(n *testNode, want error, tags string) {
 			t.Helper()
 			err := n.do(func(ctx context.Context, s *Store) error {
-				return s.SetTags(ctx, plainBucket, k, "", tags)
+				return setTags(ctx, s, k, "", tags)
 			})
 			if !errors.Is(err, want) {
 				t.Fatalf("set tags: %v, want %v", err, want)

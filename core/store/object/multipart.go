@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -40,6 +41,7 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
+	binary.BigEndian.PutUint64(id[:], uint64(stamp))
 	sums, err := encryptChecksums(key, uploadScope(b, k, id), nil)
 	if err != nil {
 		return id, err
@@ -92,7 +94,35 @@ func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id
 
 func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
 	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo, Type: row.Type,
-		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock}
+		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock,
+		Request: headerValue(row.Headers, HeaderUploadRequest)}
+}
+
+// HeaderUploadRequest is a header of CreateUpload that is stored with the upload but not with its object. The
+// S3 API records in it the properties of the creating request that bucket policies can test.
+const HeaderUploadRequest = "X-Granary-Upload-Request"
+
+// CutUploadRequest splits the headers of an upload into those of its object and the value of
+// HeaderUploadRequest.
+func CutUploadRequest(headers []Header) (ofObject []Header, request string) {
+	return slices.DeleteFunc(slices.Clone(headers), func(h Header) bool { return h.Name == HeaderUploadRequest }),
+		headerValue(headers, HeaderUploadRequest)
+}
+
+// HeadUpload returns the parameters with which an upload was created. They never change, so it prefers the
+// nearest replica, and may also succeed for an upload that has ended.
+//
+// Errors: ErrNoSuchUpload, *quorum.Error.
+// Cost: no quorum read if the nearest replica has the upload, otherwise 1 round trip.
+func (s *Store) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (UploadInfo, error) {
+	row, f, err := s.readUpload(table.WithConsistency(ctx, table.Eventual), b, k, id, fetchUpload, uploadSortKey(k, id))
+	if err != nil {
+		if row, f, err = s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id)); err != nil {
+			return UploadInfo{}, err
+		}
+	}
+	f.Close()
+	return id.uploadInfo(k, row), nil
 }
 
 // PutPart stores part n of a multipart upload, replacing any earlier part n. The existence of the upload is

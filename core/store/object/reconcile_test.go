@@ -34,7 +34,7 @@ var currentChanges = []currentChange{
 		func(i Info) bool { return i.Lock.LegalHold }},
 	{"tags",
 		func(ctx context.Context, s *Store, _ string) error {
-			return s.SetTags(ctx, plainBucket, "k", "", "a=b")
+			return setTags(ctx, s, "k", "", "a=b")
 		},
 		func(i Info) bool { return TaggingOf(i.Headers) != "" }},
 }

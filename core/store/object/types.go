@@ -34,7 +34,8 @@ type VersionID [16]byte
 // String returns the id in hexadecimal.
 func (v VersionID) String() string { return hex.EncodeToString(v[:]) }
 
-// UploadID identifies a multipart upload. Clients see the result of String.
+// UploadID identifies a multipart upload. Clients see the result of String. It begins with the upload's timestamp,
+// so that the uploads of a key are listed oldest first.
 type UploadID [16]byte
 
 // String returns the id in hexadecimal.
@@ -103,7 +104,9 @@ type ListEntry struct {
 	ETag     string
 	Modified time.Time
 	Checksum string // checksum algorithm, or empty if the object has no checksum
-	Class    string // storage class
+	// ChecksumType is FULL_OBJECT or COMPOSITE, or empty if the object has no checksum.
+	ChecksumType string
+	Class        string // storage class
 }
 
 // ListQuery requests one page of an object listing. Token, if not empty, is the NextToken of the previous
@@ -111,7 +114,7 @@ type ListEntry struct {
 type ListQuery struct {
 	Prefix    string
 	Delimiter string
-	After     string // start after this key or common prefix
+	After     string // start after this key, and after the common prefix that contains it
 	Token     string
 	Max       int // maximum number of entries plus common prefixes, 1 to PageMax
 }
@@ -139,7 +142,7 @@ type GetOptions struct {
 type PartRef struct {
 	Number    int
 	ETag      string
-	Checksums []Checksum // checksums repeated by the client; each must match the stored part
+	Checksums []Checksum // checksums repeated by the client; the part must have each of them
 }
 
 // PartInfo describes an uploaded part.
@@ -161,9 +164,10 @@ type UploadInfo struct {
 	Class     string    // storage class of the resulting object
 	Encrypted bool      // the upload uses SSE-C, so every part requires the key
 	Lock      LockState // lock of the resulting object; zero for the bucket's default
+	Request   string    // the value of HeaderUploadRequest, or empty
 }
 
-// UploadsPage is a page of the uploads in progress, ordered by key, then upload id, with common prefixes in
+// UploadsPage is a page of the uploads in progress, ordered by key, then age, with common prefixes in
 // ascending order.
 type UploadsPage struct {
 	Uploads    []UploadInfo
@@ -216,6 +220,7 @@ var (
 	ErrNoSuchKey      = errors.New("no such object")
 	ErrNoSuchUpload   = errors.New("no such upload")
 	ErrInvalidPart    = errors.New("invalid part")
+	ErrDeclaredSize   = errors.New("the object does not have the declared size")
 	ErrPartOrder      = errors.New("parts are not in ascending order")
 	ErrPartTooSmall   = errors.New("part too small")
 	ErrTooLarge       = errors.New("entity too large")

@@ -63,7 +63,7 @@ func TestUsage(t *testing.T) {
 	after("a deletion", Usage{Objects: 2, Bytes: 50},
 		func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "a") })
 	after("tags", Usage{Objects: 2, Bytes: 50},
-		func(ctx context.Context, s *Store) error { return s.SetTags(ctx, plainBucket, "b", "", "x=y") })
+		func(ctx context.Context, s *Store) error { return setTags(ctx, s, "b", "", "x=y") })
 
 	const part = PartSizeMin
 	done, given := c.upload("done"), c.upload("given up")

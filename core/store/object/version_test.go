@@ -462,7 +462,7 @@ func TestTagsOfVersions(t *testing.T) {
 	two := a.writes("k", "2")
 	for _, set := range [][2]string{{"null", "n="}, {one, "a="}, {two, "b="}, {"", "c="}} {
 		b.must(func(ctx context.Context, s *Store) error {
-			return s.SetTags(ctx, plainBucket, "k", set[0], set[1])
+			return setTags(ctx, s, "k", set[0], set[1])
 		})
 	}
 	tags := func(name string) (tags string) {

@@ -1,0 +1,147 @@
+package s3
+
+import (
+	"crypto/tls"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/store/bucket"
+)
+
+// denyIf returns a statement that denies an action on all objects under a condition.
+func denyIf(action, condition string) string {
+	return `{"Effect":"Deny","Principal":"*","Action":"` + action + `","Resource":"arn:aws:s3:::bucket/*",` +
+		`"Condition":{` + condition + `}}`
+}
+
+// enableObjectLock gives the bucket object lock without a default retention.
+func (w *world) enableObjectLock() {
+	b := w.store.buckets["bucket"]
+	b.ObjectLock = &bucket.ObjectLock{}
+	w.store.buckets["bucket"] = b
+}
+
+// beginUpload creates an upload of the key k, and returns the requests for its only part and its completion.
+func (w *world) beginUpload(headers ...string) (part, complete ask) {
+	w.t.Helper()
+	_, body := w.must(200, ask{method: "POST", target: "/bucket/k?uploads", headers: headers})
+	_, id, _ := strings.Cut(body, "<UploadId>")
+	id, _, _ = strings.Cut(id, "<")
+	return ask{method: "PUT", target: "/bucket/k?partNumber=1&uploadId=" + id, body: "x"},
+		ask{method: "POST", target: "/bucket/k?uploadId=" + id, body: "<CompleteMultipartUpload><Part>" +
+			"<PartNumber>1</PartNumber><ETag>" + md5Of("x") + "</ETag></Part></CompleteMultipartUpload>"}
+}
+
+// The parts and the completion of an upload are authorized with the headers that created it.
+func TestPolicyOnPartsUsesHeadersOfUpload(t *testing.T) {
+	for header, condition := range map[string]string{
+		"X-Amz-Server-Side-Encryption: AES256": `"StringNotEquals":{"s3:x-amz-server-side-encryption":"AES256"}`,
+		"X-Amz-Acl: bucket-owner-full-control": `"StringNotEquals":{"s3:x-amz-acl":"bucket-owner-full-control"}`,
+		"X-Amz-Storage-Class: STANDARD":        `"Null":{"s3:x-amz-storage-class":"true"}`,
+		"X-Amz-Tagging: team=a":                `"StringNotEquals":{"s3:RequestObjectTag/team":"a"}`,
+		"X-Amz-Object-Lock-Legal-Hold: ON":     `"StringNotEquals":{"s3:object-lock-legal-hold":"ON"}`,
+	} {
+		t.Run(header, func(t *testing.T) {
+			w := newWorld(t)
+			w.h.encrypted = func() bool { return true }
+			w.enableObjectLock()
+			plainPart, plainComplete := w.beginUpload()
+			w.must(200, plainPart)
+			w.setPolicy(denyIf("s3:PutObject", condition))
+			w.refused(403, "AccessDenied", ask{method: "POST", target: "/bucket/k?uploads"})
+			w.refused(403, "AccessDenied", plainPart)
+			w.refused(403, "AccessDenied", plainComplete)
+			if plainComplete.headers = []string{header}; w.do(plainComplete).StatusCode == 200 {
+				t.Error("a header of the completion replaced that of the upload")
+			}
+
+			part, complete := w.beginUpload(header)
+			w.must(200, part)
+			w.must(200, complete)
+			resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/k"})
+			if resp.Header["X-Granary-Upload-Request"] != nil {
+				t.Errorf("the object has the upload's internal header: %v", resp.Header)
+			}
+		})
+	}
+}
+
+// This is the policy with which the S3 user guide enforces conditional writes.
+func TestPolicyEnforcesConditionalWrites(t *testing.T) {
+	w := newWorld(t)
+	w.setPolicy(denyIf("s3:PutObject",
+		`"Null":{"s3:if-none-match":"true"},"Bool":{"s3:ObjectCreationOperation":"true"}`))
+	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/a", body: "x"})
+	w.must(200, ask{method: "PUT", target: "/bucket/a", body: "x", headers: []string{"If-None-Match: *"}})
+	w.must(200, w.presigned("PUT", "/bucket/b", url.Values{"If-None-Match": {"*"}}, "x"))
+	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/c",
+		headers: []string{"X-Amz-Copy-Source: bucket/a"}})
+	part, complete := w.beginUpload()
+	w.must(200, part)
+	w.refused(403, "AccessDenied", complete)
+	complete.headers = []string{"If-None-Match: *"}
+	w.must(200, complete)
+}
+
+func TestPolicyOnSignatureAndConnection(t *testing.T) {
+	w := newWorld(t)
+	w.put("k", "x")
+	get, link := ask{method: "GET", target: "/bucket/k"}, w.presigned("GET", "/bucket/k", nil, "")
+	withTLS := func(version uint16) ask {
+		a := get
+		a.tamper = func(r *http.Request) { r.TLS = &tls.ConnectionState{Version: version} }
+		return a
+	}
+	w.env.wall = w.env.wall.Add(10 * time.Minute)
+	for _, tt := range []struct {
+		condition       string
+		allowed, denied ask
+	}{
+		{`"StringNotEquals":{"s3:authType":"REST-HEADER"}`, get, link},
+		{`"NumericGreaterThan":{"s3:signatureAge":599000}`, w.presigned("GET", "/bucket/k", nil, ""), link},
+		{`"StringEquals":{"s3:x-amz-content-sha256":"UNSIGNED-PAYLOAD"}`, get, link},
+		{`"StringEquals":{"s3:signatureversion":"AWS4-HMAC-SHA256","s3:authType":"REST-HEADER"}`, link, get},
+		{`"NumericLessThan":{"s3:TlsVersion":1.3}`, withTLS(tls.VersionTLS13), withTLS(tls.VersionTLS12)},
+	} {
+		w.setPolicy(denyIf("s3:GetObject", tt.condition))
+		if a, d := w.do(tt.allowed).StatusCode, w.do(tt.denied).StatusCode; a != 200 || d != 403 {
+			t.Errorf("%s: status %d and %d, want 200 and 403", tt.condition, a, d)
+		}
+	}
+}
+
+// The object lock keys refer to the lock in the body of a request, whatever its headers claim. The fake store
+// refuses every change of a lock, with a message that differs from a policy's.
+func TestPolicyOnLockInBody(t *testing.T) {
+	retention := func(mode string) ask {
+		return ask{method: "PUT", target: "/bucket/k?retention", headers: []string{"X-Amz-Object-Lock-Mode: GOVERNANCE"},
+			body: "<Retention><Mode>" + mode + "</Mode>" +
+				"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>"}
+	}
+	hold := func(status string) ask {
+		return ask{method: "PUT", target: "/bucket/k?legal-hold", headers: []string{"X-Amz-Object-Lock-Legal-Hold: ON"},
+			body: "<LegalHold><Status>" + status + "</Status></LegalHold>"}
+	}
+	for _, tt := range []struct {
+		condition string
+		ask       ask
+		denied    bool
+	}{
+		{`"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, retention("COMPLIANCE"), true},
+		{`"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, retention("GOVERNANCE"), false},
+		{`"DateGreaterThan":{"s3:object-lock-retain-until-date":"2029-01-01"}`, retention("GOVERNANCE"), true},
+		{`"DateGreaterThan":{"s3:object-lock-retain-until-date":"2031-01-01"}`, retention("GOVERNANCE"), false},
+		{`"StringNotEquals":{"s3:object-lock-legal-hold":"ON"}`, hold("OFF"), true},
+		{`"StringEquals":{"s3:object-lock-legal-hold":"ON"}`, hold("OFF"), false},
+	} {
+		w := newWorld(t)
+		w.enableObjectLock()
+		w.setPolicy(denyIf("s3:PutObject*", tt.condition))
+		if _, body := w.must(403, tt.ask); strings.Contains(body, "of the policy denies it") != tt.denied {
+			t.Errorf("%s, %s: want denied = %v: %s", tt.condition, tt.ask.body, tt.denied, body)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package s3
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/s3/auth"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/object"
+)
+
+// The tests in this file state what Amazon S3 answers where its documentation is silent or easy to misread.
+
+func TestDatesInConditions(t *testing.T) {
+	w := newWorld(t)
+	w.put("k", "x", object.Header{Name: "Cache-Control", Value: "max-age=60"})
+	w.env.wall = epoch.Add(time.Hour)
+	for _, tt := range []struct {
+		header     string
+		read, copy int
+	}{
+		{"If-Modified-Since: Wed, 04 Mar 2026 05:30:00 GMT", 304, 412},
+		{"If-Modified-Since: Thu, 05 Mar 2026 05:30:00 GMT", 200, 200}, // in the future
+		{"If-Modified-Since: Wed, 4 Mar 2026 05:30:00 UTC", 304, 412},
+		{"If-Unmodified-Since: Wed, 04 Mar 2026 06:00:00 +0100", 412, 412},
+		{"If-Unmodified-Since: 2026-03-04T05:00:00Z", 412, 412},
+		{"If-Unmodified-Since: yesterday", 200, 400},
+	} {
+		read := w.do(ask{method: "GET", target: "/bucket/k", headers: []string{tt.header}})
+		copied := w.do(ask{method: "PUT", target: "/bucket/copy",
+			headers: []string{"X-Amz-Copy-Source: bucket/k", "X-Amz-Copy-Source-" + tt.header}})
+		if read.StatusCode != tt.read || copied.StatusCode != tt.copy {
+			t.Errorf("%s: read %d and copy %d, want %d and %d", tt.header, read.StatusCode, copied.StatusCode, tt.read,
+				tt.copy)
+		}
+		name, _, _ := strings.Cut(tt.header, ":")
+		if body := text(copied); tt.copy == 412 && !strings.Contains(body, "<Condition>x-amz-copy-source-"+name+"<") {
+			t.Errorf("%s: the error does not name the condition: %s", tt.header, body)
+		}
+		if tt.read == 304 && read.Header.Get("Cache-Control") != "max-age=60" {
+			t.Errorf("%s: a 304 without Cache-Control: %v", tt.header, read.Header)
+		}
+	}
+}
+
+func TestCopyDoesNotInheritRedirect(t *testing.T) {
+	w := newWorld(t)
+	w.put("k", "x", object.Header{Name: "Content-Type", Value: "a/b"},
+		object.Header{Name: redirectHeader, Value: "/old"})
+	for _, tt := range []struct{ key, location string }{{"copy", ""}, {"copy", "/new"}, {"k", "/in-place"}} {
+		headers := []string{"X-Amz-Copy-Source: bucket/k"}
+		if tt.location != "" {
+			headers = append(headers, redirectHeader+": "+tt.location)
+		}
+		w.must(200, ask{method: "PUT", target: "/bucket/" + tt.key, headers: headers})
+		resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/" + tt.key})
+		if resp.Header.Get(redirectHeader) != tt.location || resp.Header.Get("Content-Type") != "a/b" {
+			t.Errorf("%+v: %v", tt, resp.Header)
+		}
+	}
+	w.refused(400, "InvalidRedirectLocation", ask{method: "PUT", target: "/bucket/copy",
+		headers: []string{"X-Amz-Copy-Source: bucket/k", redirectHeader + ": nowhere"}})
+}
+
+func TestAbortHeaders(t *testing.T) {
+	w := newWorld(t)
+	b := w.store.buckets["bucket"]
+	b.Lifecycle = lifecycle.Rules{{ID: "slow", UploadDays: 9}, {ID: "fast", UploadDays: 2},
+		{ID: "disabled", UploadDays: 1, Disabled: true}}
+	w.store.buckets["bucket"] = b
+	created, _ := w.must(200, ask{method: "POST", target: "/bucket/other?uploads"})
+	_, complete := w.beginUpload()
+	w.env.wall = epoch.Add(24 * time.Hour)
+	listed, _ := w.must(200, ask{method: "GET", target: complete.target})
+	for _, h := range []http.Header{created.Header, listed.Header} {
+		if h.Get("X-Amz-Abort-Date") != "Sat, 07 Mar 2026 00:00:00 GMT" || h.Get("X-Amz-Abort-Rule-Id") != "fast" {
+			t.Errorf("abort headers: %v", h)
+		}
+	}
+}
+
+// A full-object checksum comes with every response that has the whole content, and with no other.
+func TestChecksumOfRange(t *testing.T) {
+	w := newWorld(t)
+	w.must(200, ask{method: "PUT", target: "/bucket/k", body: "hello"})
+	for span, want := range map[string]string{"0-4": checksum(auth.CRC64NVME, "hello"), "0-3": ""} {
+		resp, _ := w.must(206, ask{method: "GET", target: "/bucket/k",
+			headers: []string{"Range: bytes=" + span, "X-Amz-Checksum-Mode: ENABLED"}})
+		if got := resp.Header.Get("X-Amz-Checksum-Crc64nvme"); got != want {
+			t.Errorf("bytes %s: checksum %q, want %q", span, got, want)
+		}
+	}
+}
+
+func TestChecksumTypeInListing(t *testing.T) {
+	w := newWorld(t)
+	w.must(200, ask{method: "PUT", target: "/bucket/k", body: "hello"})
+	if _, body := w.must(200, ask{method: "GET", target: "/bucket?list-type=2"}); !strings.Contains(body,
+		"<ChecksumAlgorithm>CRC64NVME</ChecksumAlgorithm><ChecksumType>FULL_OBJECT</ChecksumType>") {
+		t.Error(body)
+	}
+}
+
+func TestFilenameInEveryFormField(t *testing.T) {
+	w := newWorld(t)
+	resp := w.serve(w.form(formAsk{file: "x", conditions: `,["eq","$x-amz-meta-name","a ü.txt"]`,
+		fields: []string{"key=up/k", "x-amz-meta-name=${filename}",
+			"Content-Disposition=attachment; filename=${filename}"}}))
+	if resp.StatusCode != 204 {
+		t.Fatal(text(resp))
+	}
+	resp, _ = w.must(200, ask{method: "HEAD", target: "/bucket/up/k"})
+	if got := resp.Header.Get("Content-Disposition"); got != "attachment; filename=a ü.txt" {
+		t.Errorf("Content-Disposition: %s", got)
+	}
+}
