@@ -103,6 +103,7 @@ func allTrials() (all []trial) {
 	for i := range objectLockTrials {
 		all = append(all, &objectLockTrials[i])
 	}
+	all = append(all, &terraform)
 	for i := range mailClients {
 		all = append(all, &mailClients[i])
 	}

@@ -39,7 +39,7 @@ func (c *s3Client) runOnCluster(ctx context.Context, s *testEnv,
 		return "", err
 	}
 	w := clientSession{s3Client: c, testEnv: s, home: filepath.Join(s.runDir, c.name)}
-	nodes := cluster.Options{Binary: s.binary, Folder: filepath.Join(w.home, "nodes")}
+	nodes := cluster.Options{Binary: s.binary, Folder: filepath.Join(w.home, "nodes"), Env: s.nodeEnv}
 	store, err := cluster.StartThreeNodes(ctx, nodes)
 	if err != nil {
 		return "", err

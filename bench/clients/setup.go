@@ -23,6 +23,7 @@ type testEnv struct {
 	runDir    string // directory for this run's data, logs and files
 	fileCount int    // number of small test files
 	hashes    map[string]fileHash
+	nodeEnv   []string // added to the environment of the nodes that runOnCluster starts, as KEY=value
 }
 
 // prepareTestFiles locates the source directory, writes the files that clients upload, and records their

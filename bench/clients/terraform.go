@@ -1,0 +1,55 @@
+//go:build linux
+
+package clients
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"granary/bench/cluster"
+)
+
+// terraformTrial tests Terraform's AWS provider with the resources in terraform/main.tf.
+type terraformTrial struct{ s3Client }
+
+var terraform = terraformTrial{shellClient("terraform", "terraform", endpointEnvSetting+
+	", `s3_use_path_style`, `skip_credentials_validation`, `skip_requesting_account_id`")}
+
+// run has Terraform create, update and destroy the resources while nodes are being killed. The nodes encrypt
+// data at rest, because buckets have no encryption configuration otherwise.
+func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+	key, err := cluster.RunStandalone(ctx, cluster.Options{Binary: s.binary, Folder: s.runDir}, "config", "key")
+	if err != nil {
+		return nil, err
+	}
+	keyFile := filepath.Join(s.runDir, "encryption.key")
+	if err := os.WriteFile(keyFile, []byte(key), 0o600); err != nil {
+		return nil, err
+	}
+	encrypted := *s
+	encrypted.nodeEnv = []string{"GRANARY_ENCRYPTION_KEY_FILE=" + keyFile}
+	var resources string
+	version, err := r.runOnCluster(ctx, &encrypted, func(w *clientSession, ctx context.Context) (err error) {
+		if resources, err = w.runStep(ctx, "manage"); err != nil {
+			return err
+		}
+		return w.checkBucketsDestroyed(ctx)
+	})
+	return []string{version, r.settingsDoc, strings.TrimSpace(resources)}, err
+}
+
+// checkBucketsDestroyed checks that only the driver's own bucket is left.
+func (w *clientSession) checkBucketsDestroyed(ctx context.Context) error {
+	client, err := w.store.S3Client(0)
+	if err != nil {
+		return err
+	}
+	buckets, err := client.ListBuckets(ctx)
+	if err == nil && len(buckets) != 1 {
+		err = fmt.Errorf("buckets left after terraform destroy: %v", buckets)
+	}
+	return err
+}
