@@ -85,8 +85,18 @@ type bucketPrivateCmd struct {
 	Prefix string `placeholder:"PREFIX" help:"Revoke only the access granted for this prefix."`
 }
 
-// Run removes public access from a bucket's policy.
+// Run removes public access from a bucket's policy. Without a prefix, it also disables ACLs.
 func (c bucketPrivateCmd) Run(a *app) error {
+	if c.Prefix == "" {
+		var b admin.Bucket
+		err := a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b)
+		if err == nil && b.ACLs {
+			err = a.callAdmin("PUT", bucketAPIPath(c.Name)+"/acls", admin.SetACLsRequest{}, &b)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	return a.editPolicy(c.Name, c.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
 		if c.Prefix == "" {
 			return p.WithoutPublicAccess(c.Name)
@@ -94,6 +104,18 @@ func (c bucketPrivateCmd) Run(a *app) error {
 		return p.WithoutStatements(c.Name, policy.FolderSid(c.Prefix, "", policy.AccessRead),
 			policy.FolderSid(c.Prefix, "", policy.AccessList))
 	})
+}
+
+type bucketACLsCmd struct {
+	Name    string `arg:"" help:"Bucket name."`
+	Enable  bool   `xor:"change" required:"" help:"Let S3 clients make objects public with the ACL public-read."`
+	Disable bool   `xor:"change" required:"" help:"Reject new public ACLs, and ignore existing ones."`
+}
+
+// Run enables or disables the ACLs of a bucket and its objects.
+func (c bucketACLsCmd) Run(a *app) error {
+	return callAndPrint(a, "PUT", bucketAPIPath(c.Name)+"/acls", admin.SetACLsRequest{Enabled: c.Enable},
+		a.printBucket)
 }
 
 type bucketPolicyCmd struct {
@@ -157,7 +179,7 @@ type accessExplainCmd struct {
 }
 
 // Run reports whether an S3 request with the given access key, action and resource would be allowed, and
-// which grant or policy statement decides it.
+// which grant, policy statement or ACL decides it.
 func (c accessExplainCmd) Run(a *app) error {
 	name, object, _ := strings.Cut(c.Where, "/")
 	in := admin.AccessQuery{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}

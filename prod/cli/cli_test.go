@@ -254,6 +254,11 @@ func TestGolden(t *testing.T) {
 		"bucket-public-wildcard": {"bucket public photos --prefix web/*", nil, ""},
 		"bucket-private": {"bucket private photos", map[string]string{
 			"GET /v1/buckets/photos": policyJSON, "PUT /v1/buckets/photos/policy": bucketJSON}, ""},
+		"bucket-private-acls": {"bucket private photos", map[string]string{
+			"GET /v1/buckets/photos":      `{"name":"photos","acls":true}`,
+			"PUT /v1/buckets/photos/acls": bucketJSON, "PUT /v1/buckets/photos/policy": bucketJSON}, ""},
+		"bucket-acls": {"bucket acls photos --enable", map[string]string{
+			"PUT /v1/buckets/photos/acls": `{"name":"photos","acls":true,"public_list":true}`}, ""},
 		"bucket-policy": {"bucket policy photos",
 			map[string]string{"GET /v1/buckets/photos": policyJSON}, ""},
 		"bucket-policy-none": {"bucket policy photos",

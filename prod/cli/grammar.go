@@ -61,6 +61,7 @@ type bucketCmd struct {
 	Deny        bucketDenyCmd        `cmd:"" help:"Revoke an access key's permissions on a bucket."`
 	Public      bucketPublicCmd      `cmd:"" help:"Allow anonymous reads of a bucket or prefix."`
 	Private     bucketPrivateCmd     `cmd:"" help:"Revoke public access to a bucket or prefix."`
+	ACLs        bucketACLsCmd        `cmd:"" name:"acls" help:"Enable or disable public-read ACLs in a bucket."`
 	Policy      bucketPolicyCmd      `cmd:"" help:"Show or set the bucket policy."`
 	Consistency bucketConsistencyCmd `cmd:"" help:"Set a bucket's read consistency level."`
 	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show a bucket's lifecycle rules."`

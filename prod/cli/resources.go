@@ -131,6 +131,12 @@ func (a *app) printBucket(b admin.Bucket) {
 		}
 		a.printf("\nThe bucket policy %s; see granary bucket policy %s\n", public, b.Name)
 	}
+	if b.ACLs {
+		a.printf("\nACLs are enabled, so objects can be PUBLIC; see granary access explain\n")
+	}
+	if b.PublicList {
+		a.printf("The bucket's ACL grants PUBLIC listing\n")
+	}
 	if len(b.Rules) > 0 {
 		a.printf("\n")
 		a.printCORSRules(b)

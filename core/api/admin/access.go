@@ -1,10 +1,13 @@
 package admin
 
 import (
+	"context"
+	"errors"
 	"net/netip"
 
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/object"
 )
 
 func (h *Handler) setPolicy(r request, in SetPolicyRequest) (Bucket, error) {
@@ -23,6 +26,36 @@ func (h *Handler) setPolicy(r request, in SetPolicyRequest) (Bucket, error) {
 	}
 	b.Policy = p
 	return bucketOf(b), nil
+}
+
+// setACLs enables or disables ACLs by changing a bucket's ownership controls.
+func (h *Handler) setACLs(r request, in SetACLsRequest) (Bucket, error) {
+	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
+	if err != nil {
+		return Bucket{}, err
+	}
+	if !in.Enabled {
+		b.Ownership = bucket.OwnerEnforced
+	} else if !b.Ownership.EnablesACLs() {
+		b.Ownership = bucket.OwnerPreferred
+	}
+	if err := h.Buckets.SetOwnership(r.ctx, b, b.Ownership); err != nil {
+		return Bucket{}, err
+	}
+	return bucketOf(b), nil
+}
+
+// hasPublicReadACL reports whether the current version of an object has the ACL public-read. A missing object
+// counts as private.
+func (h *Handler) hasPublicReadACL(ctx context.Context, b *bucket.Bucket, key string) (bool, error) {
+	if h.Objects == nil {
+		return false, nil
+	}
+	info, err := h.Objects.Head(ctx, b.ID, object.Key(key), "")
+	if errors.Is(err, object.ErrNoSuchKey) || errors.Is(err, object.ErrBadKey) {
+		return false, nil
+	}
+	return object.IsPublicRead(info.Headers), err
 }
 
 // explainAccess reports whether an S3 request would be allowed, and which rule decides it.
@@ -58,12 +91,16 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	if in.Prefix != "" {
 		req.Param = func(name string) (string, bool) { return in.Prefix, name == "prefix" }
 	}
+	req.PublicRead = func() (public bool) {
+		public, err = h.hasPublicReadACL(r.ctx, &b, in.Object)
+		return public
+	}
 	d := b.Authorize(req)
 	out := AccessDecision{Allowed: d.Allowed, Rule: d.Rule}
-	if !d.Allowed {
+	if err == nil && !d.Allowed {
 		out.Warning = versionAccessWarning(&b, req)
 	}
-	return out, nil
+	return out, err
 }
 
 // versionAccessWarning returns a warning if a denied request would be allowed with a version ID. As in AWS,

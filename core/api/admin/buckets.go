@@ -21,6 +21,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 		Lifecycle:         b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
+	out.ACLs, out.PublicList = b.Ownership.EnablesACLs(), b.PublicRead && b.HonorsPublicACLs()
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
 	if b.Replication != nil {
 		to := replicationTargetOf(b.Replication)

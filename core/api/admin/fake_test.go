@@ -131,6 +131,12 @@ func (f *fakeBuckets) SetPolicy(_ context.Context, b bucket.Bucket, p *policy.Po
 	return f.err
 }
 
+func (f *fakeBuckets) SetOwnership(_ context.Context, b bucket.Bucket, o bucket.Ownership) error {
+	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
+	f.buckets[i].Ownership = o
+	return f.err
+}
+
 func (f *fakeBuckets) SetQuota(_ context.Context, b bucket.Bucket, change func(*bucket.Quota)) (bucket.Quota, error) {
 	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
 	change(&f.buckets[i].Quota)

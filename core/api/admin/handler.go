@@ -70,6 +70,7 @@ func (h *Handler) addRoutes() {
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/cors", h.setCORS)
 	addRoute(h, ScopeRead, "GET /v1/buckets/{name}/lifecycle/preview", h.previewLifecycle)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/policy", h.setPolicy)
+	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/acls", h.setACLs)
 	addRoute(h, ScopeRead, "POST /v1/buckets/{name}/explain", h.explainAccess)
 	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/consistency", h.setConsistency)
 	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/offline-reads", h.setOfflineReads)

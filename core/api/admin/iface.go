@@ -99,6 +99,8 @@ type Buckets interface {
 	SetPolicy(context.Context, bucket.Bucket, *policy.Policy) error
 	// SetOfflineReads replaces a bucket's setting for offline reads.
 	SetOfflineReads(context.Context, bucket.Bucket, bucket.OfflineReads) error
+	// SetOwnership replaces a bucket's ownership controls, which enable or disable ACLs.
+	SetOwnership(context.Context, bucket.Bucket, bucket.Ownership) error
 	// SetConsistency sets the default consistency level for requests to a bucket.
 	SetConsistency(context.Context, bucket.Bucket, table.Consistency) error
 	// SetQuota changes a bucket's quota and returns the new quota.
@@ -189,9 +191,10 @@ type TableMaintainer interface {
 	ExpediteClusterGC(context.Context) error
 }
 
-// LifecyclePreviewer counts the data that lifecycle rules would delete, without deleting it. *object.Store
-// implements it.
-type LifecyclePreviewer interface {
+// ObjectReader reads the metadata of objects. *object.Store implements it.
+type ObjectReader interface {
+	// Head returns the metadata of an object, or of the given version if version is not empty.
+	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
 	// PreviewExpiration counts the data that a bucket's lifecycle rules would delete, in one page of the
 	// bucket.
 	PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
@@ -227,8 +230,8 @@ type Config struct {
 	Rows TableMaintainer
 	// Usage reports bucket usage. If nil, responses omit usage.
 	Usage UsageSource
-	// Objects is the cluster's object store. If nil, lifecycle previews are empty.
-	Objects LifecyclePreviewer
+	// Objects is the cluster's object store. If nil, lifecycle previews are empty and objects count as private.
+	Objects ObjectReader
 	// Webhooks reports on event notification delivery. It may be nil.
 	Webhooks WebhookStatusSource
 	// Replicator configures and reports on bucket replication. It is nil if the node does not replicate

@@ -288,6 +288,10 @@ type Bucket struct {
 	Policy json.RawMessage `json:"policy,omitempty"`
 	// Public is set if the policy grants access to everybody.
 	Public bool `json:"public,omitempty"`
+	// ACLs is set if the bucket has ACLs enabled, so that objects with the ACL public-read can be public.
+	ACLs bool `json:"acls,omitempty"`
+	// PublicList is set if the bucket's own ACL is public-read, and lets everybody list it.
+	PublicList bool `json:"public_list,omitempty"`
 	// Lifecycle holds the bucket's lifecycle expiration rules.
 	Lifecycle lifecycle.Rules `json:"lifecycle,omitempty"`
 	// PublicAccessBlock is the bucket's S3 Block Public Access configuration.
@@ -314,7 +318,12 @@ type SetPolicyRequest struct {
 	Policy json.RawMessage `json:"policy,omitempty"`
 }
 
-// AccessQuery describes a hypothetical S3 request to evaluate against a bucket's grants and policy.
+// SetACLsRequest is a request to enable or disable the ACLs of a bucket and its objects.
+type SetACLsRequest struct {
+	Enabled bool `json:"enabled"`
+}
+
+// AccessQuery describes a hypothetical S3 request to evaluate against a bucket's grants, policy and ACLs.
 type AccessQuery struct {
 	Key    string `json:"key,omitempty"` // empty for an anonymous request
 	Action string `json:"action"`        // for example s3:GetObject

@@ -95,9 +95,6 @@ func (c *request) authorizeBucket() error {
 	if !cors.HasOrigin(c.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
 		b.CORS.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
 	}
-	if err := c.checkCannedACL(); err != nil {
-		return err
-	}
 	if err := c.authorizeReadThroughBypass(); err != nil {
 		return err
 	}
@@ -133,7 +130,7 @@ func (c *request) authorizeWithoutBucket() error {
 		return newError("AccessDenied", "This access key is not allowed to create buckets.")
 	}
 	c.bucket.Name = c.bucketName
-	return c.checkCannedACL()
+	return nil
 }
 
 // findBucket looks up the request's bucket. For anonymous requests it reads only local state, so that denying
@@ -235,6 +232,7 @@ func (c *request) refreshPermissions() error {
 	b, err := c.findBucket()
 	if err == nil && b.ID == c.bucket.ID {
 		c.bucket.Grants, c.bucket.Policy, c.bucket.PublicAccessBlock = b.Grants, b.Policy, b.PublicAccessBlock
+		c.bucket.Ownership, c.bucket.PublicRead = b.Ownership, b.PublicRead
 	}
 	return err
 }
@@ -246,13 +244,13 @@ func (c *request) authorizeVersionAction(action policy.Action, key object.Key, v
 		c.lazyTagsOf(&c.bucket, key, version))
 }
 
-// evaluatePolicy checks an action against a bucket's grants and policy, given the request headers and the
-// object's tags. It returns AccessDenied if the action is not allowed.
+// evaluatePolicy checks an action against a bucket's grants, policy and ACLs, given the request headers and the
+// object's tags and ACL. It returns AccessDenied if the action is not allowed.
 func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
 	tags *lazyTags) error {
 	d := b.Authorize(c.describeRequest(b, policy.Request{Key: string(c.accessKey.ID), Action: action,
 		Object: string(key), Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
-		Param: c.params.lookup, Tags: tags.get}))
+		Param: c.params.lookup, Tags: tags.get, PublicRead: tags.isPublicRead}))
 	switch {
 	case tags.err != nil:
 		return tags.err

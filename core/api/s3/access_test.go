@@ -228,8 +228,8 @@ func TestPublicAccessBlock(t *testing.T) {
 	w.must(200, get)
 }
 
-// TestACL checks that ACLs reflect the grants and policy, and are accepted only if they request existing
-// permissions.
+// TestACL checks that disabled ACLs reflect the grants and policy, and are accepted only if they request
+// existing permissions.
 func TestACL(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
@@ -237,7 +237,7 @@ func TestACL(t *testing.T) {
 	put := func(target, acl string) ask {
 		return ask{method: "PUT", target: target, headers: []string{"X-Amz-Acl: " + acl}}
 	}
-	for _, target := range []string{"/bucket?acl", "/bucket/a?acl", "/bucket/b", "/fresh"} {
+	for _, target := range []string{"/bucket?acl", "/bucket/a?acl", "/bucket/b"} {
 		w.must(200, put(target, "private"))
 		if body := w.refused(400, "AccessControlListNotSupported", put(target,
 			"public-read")); !strings.Contains(body, "granary bucket public") {

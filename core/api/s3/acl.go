@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,9 +16,11 @@ const allUsersGroup = "http://acs.amazonaws.com/groups/global/AllUsers"
 // aclGrant is an ACL entry: one permission of an access key or of allUsersGroup.
 type aclGrant struct{ grantee, permission string }
 
-// effectiveACL derives the ACL of the request's bucket or object. Entries for access keys come from the
-// bucket's grants, and entries for allUsersGroup from its policy.
-func (c *request) effectiveACL() (list []aclGrant) {
+// publicReadGrant is the entry that distinguishes the canned ACL public-read from private.
+var publicReadGrant = aclGrant{allUsersGroup, "READ"}
+
+// keyGrants derives the ACL entries of access keys for the request's bucket or object from the bucket's grants.
+func (c *request) keyGrants() (list []aclGrant) {
 	for _, g := range c.bucket.Grants {
 		if g.Read && g.Write && g.Owner {
 			list = append(list, aclGrant{string(g.Key), "FULL_CONTROL"})
@@ -33,8 +36,18 @@ func (c *request) effectiveACL() (list []aclGrant) {
 			list = append(list, aclGrant{string(g.Key), "READ_ACP"}, aclGrant{string(g.Key), "WRITE_ACP"})
 		}
 	}
+	return list
+}
+
+// policyGrants derives the ACL entries of allUsersGroup for the request's bucket or object from the bucket's
+// policy. They are reported only while ACLs are disabled. Otherwise a client that copies an ACL would turn them
+// into a stored ACL, which outlives the policy.
+func (c *request) policyGrants() (list []aclGrant) {
+	if c.bucket.Ownership.EnablesACLs() {
+		return nil
+	}
 	if c.isPublicRead() {
-		list = append(list, aclGrant{allUsersGroup, "READ"})
+		list = append(list, publicReadGrant)
 	}
 	if c.key == "" && c.isPublic("s3:PutObject", placeholderKey) {
 		list = append(list, aclGrant{allUsersGroup, "WRITE"})
@@ -59,18 +72,31 @@ func (c *request) isPublicRead() bool {
 	return c.isPublic("s3:ListBucket", "")
 }
 
-// getACL handles GetBucketAcl and GetObjectAcl.
+// readStoredACL reports whether the stored ACL of the request's bucket or object is public-read, regardless of
+// whether it is in effect.
+func (c *request) readStoredACL() (public bool, err error) {
+	if c.key == "" {
+		return c.bucket.PublicRead, nil
+	}
+	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
+	return object.IsPublicRead(info.Headers), err
+}
+
+// getACL handles GetBucketAcl and GetObjectAcl. As in S3, it reports only the entries that are in effect.
 func (c *request) getACL() error {
-	if c.key != "" {
-		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
-			return err
-		}
+	public, err := c.readStoredACL()
+	if err != nil {
+		return err
+	}
+	list := append(c.keyGrants(), c.policyGrants()...)
+	if public && c.bucket.HonorsPublicACLs() {
+		list = append(list, publicReadGrant)
 	}
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("AccessControlPolicy")
 		d.writeOwner("Owner", string(c.bucket.Owner))
 		d.open("AccessControlList")
-		for _, g := range c.effectiveACL() {
+		for _, g := range list {
 			d.open("Grant")
 			d.writeGrantee(g.grantee)
 			d.writeText("Permission", g.permission)
@@ -92,85 +118,145 @@ func (d *xmlWriter) writeGrantee(grantee string) {
 	d.close("Grantee")
 }
 
-// putACL handles PutBucketAcl and PutObjectAcl. It changes nothing, and accepts only grants that are already
-// in effect. checkCannedACL has already validated the x-amz-acl header.
+// putACL handles PutBucketAcl and PutObjectAcl, which take either a canned ACL or a document.
 func (c *request) putACL() error {
-	b, err := c.readBufferedBody(createBucketBodyMax, digestsChecked)
+	b, err := c.readBufferedBody(aclBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
-	if c.key != "" {
-		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
-			return err
-		}
+	var public bool
+	switch canned := c.headers.Get(object.HeaderACL) != ""; {
+	case canned && len(b) > 0:
+		return newError("UnexpectedContent", "A request with x-amz-acl must not have a body.")
+	case canned:
+		public, err = c.parseCannedACL()
+	case len(b) > 0:
+		public, err = c.parseACLDocument(b)
+	default:
+		return newError("MissingSecurityHeader", "The request needs either x-amz-acl or a body.").
+			addDetail("MissingHeaderName", "x-amz-acl")
 	}
-	if len(b) > 0 {
-		if err := c.checkACLDocument(b); err != nil {
-			return err
-		}
+	if err == nil && public {
+		err = c.authorizePublicRead(actionForVersion(c.op.action, c.version))
+	}
+	if err == nil {
+		err = c.storeACL(public)
+	}
+	if err != nil {
+		return err
 	}
 	return c.sendEmpty(http.StatusOK)
 }
 
-// checkACLDocument rejects an ACL document that contains grants that are not already in effect.
-func (c *request) checkACLDocument(b []byte) error {
+// storeACL sets the ACL of the request's bucket or object. It does so even while ACLs are disabled, so that an
+// object that was made private stays private when they are enabled again.
+func (c *request) storeACL(public bool) error {
+	if c.key == "" { // this node's copy of the bucket may be too old to skip the write
+		return c.h.buckets.SetPublicRead(c.ctx, c.bucket, public)
+	}
+	if stored, err := c.readStoredACL(); err != nil || stored == public {
+		return err
+	}
+	return c.h.objects.SetPublicRead(c.ctx, &c.bucket, c.key, c.version, public)
+}
+
+// authorizePublicRead authorizes the action that makes a bucket or object public. The policy sees the header
+// "x-amz-acl: public-read" even if the ACL came as a document, which would otherwise evade its conditions.
+func (c *request) authorizePublicRead(action policy.Action) error {
+	fields := maps.Clone(c.headers)
+	fields[object.HeaderACL] = []string{object.ACLPublicRead}
+	return c.authorizeExtraActionWithHeaders(action, fields)
+}
+
+// withRequestedACL returns the headers of a new object with the canned ACL of the request. As in S3, a copy
+// never keeps the ACL of its source.
+func (c *request) withRequestedACL(headers []object.Header) ([]object.Header, error) {
+	public, err := c.parseCannedACL()
+	if err == nil && public {
+		err = c.authorizePublicRead("s3:PutObjectAcl")
+	}
+	return object.WithPublicRead(headers, public), err
+}
+
+// parseACLDocument validates an ACL document, and reports whether the ACL to store is public-read. Entries for
+// access keys cannot change anything, so they must already be in effect.
+func (c *request) parseACLDocument(b []byte) (public bool, err error) {
 	var x struct {
+		Owner struct{ ID, DisplayName string }
 		Grant []struct {
-			ID         string `xml:"Grantee>ID"`
-			URI        string `xml:"Grantee>URI"`
+			Grantee    struct{ ID, URI, EmailAddress, DisplayName, Type string }
 			Permission string
 		} `xml:"AccessControlList>Grant"`
 	}
-	if err := unmarshalXML(b, "AccessControlPolicy", &x); err != nil {
-		return err
+	if err := unmarshalConfig(b, "AccessControlPolicy", &x); err != nil {
+		return false, wrapError("MalformedACLError", toAPIError(err, false).message, err)
 	}
-	effective := c.effectiveACL()
+	if id := strings.TrimSpace(x.Owner.ID); id != "" && id != string(c.bucket.Owner) {
+		return false, invalidArgument("CanonicalUser/ID", sanitizeForMessage(id), "An ACL cannot change the owner.")
+	}
+	keys := c.keyGrants()
+	var wanted []aclGrant
 	for _, g := range x.Grant {
-		grantee := strings.TrimSpace(g.ID + g.URI)
+		grantee := strings.TrimSpace(g.Grantee.ID + g.Grantee.URI + g.Grantee.EmailAddress)
 		want := aclGrant{grantee, strings.TrimSpace(g.Permission)}
-		if !slices.Contains(effective, want) && !slices.Contains(effective, aclGrant{grantee, "FULL_CONTROL"}) {
-			return c.errACLNotSupported(sanitizeForMessage(want.permission)+" for "+sanitizeForMessage(grantee),
-				grantee == allUsersGroup)
+		if !slices.Contains(keys, want) && !slices.Contains(keys, aclGrant{grantee, "FULL_CONTROL"}) {
+			wanted = append(wanted, want)
 		}
 	}
-	return nil
+	return c.checkGrants(wanted...)
 }
 
-// checkCannedACL validates the canned ACL in the x-amz-acl header. As in S3, a private ACL grants nothing and does
-// not revoke access that the policy allows.
-func (c *request) checkCannedACL() error {
-	value := strings.TrimSpace(c.headers.Get("X-Amz-Acl"))
-	if !headerIndex.isUsed("X-Amz-Acl", c.opID) {
-		return nil
-	}
-	switch value {
+// parseCannedACL validates the x-amz-acl header, and reports whether the ACL to store is public-read. As in S3,
+// a private ACL grants nothing and does not revoke access that the policy allows.
+func (c *request) parseCannedACL() (public bool, err error) {
+	// The value must be exactly the one that the conditions of a policy see, so it is not trimmed.
+	switch value := strings.Join(c.headers[object.HeaderACL], ","); value {
 	case "", "private", "bucket-owner-read", "bucket-owner-full-control":
-		return nil
-	case "public-read", "authenticated-read":
-		if c.isPublicRead() {
-			return nil
-		}
+		return false, nil
+	case object.ACLPublicRead:
+		return c.checkGrants(publicReadGrant)
 	case "public-read-write":
-		if c.isPublicRead() && (c.key != "" || c.isPublic("s3:PutObject", placeholderKey)) {
-			return nil
+		if c.key != "" { // the WRITE permission has no meaning for objects
+			return c.checkGrants(publicReadGrant)
 		}
+		return c.checkGrants(publicReadGrant, aclGrant{allUsersGroup, "WRITE"})
+	case "authenticated-read", "aws-exec-read", "log-delivery-write":
+		if value == "authenticated-read" && slices.Contains(c.policyGrants(), publicReadGrant) {
+			return false, nil
+		}
+		return false, errACLNotSupported(value)
 	default:
-		return c.errACLNotSupported(sanitizeForMessage(value), false)
+		return false, invalidArgument("x-amz-acl", sanitizeForMessage(value), "The value is not a canned ACL.")
 	}
-	return c.errACLNotSupported(value, true)
 }
 
-// errACLNotSupported returns the error for a rejected ACL, with advice on how to achieve the same effect.
-func (c *request) errACLNotSupported(acl string, public bool) error {
-	if public && c.bucket.PublicAccessBlock != nil && c.bucket.PublicAccessBlock.BlockPublicAcls {
-		return newError("AccessDenied",
-			"The bucket's public access block (BlockPublicAcls) does not allow "+acl+".")
+// checkGrants validates requested ACL entries that the bucket's grants do not cover, and reports whether the
+// ACL to store is public-read. While ACLs are disabled, it accepts only entries that the policy already allows.
+func (c *request) checkGrants(wanted ...aclGrant) (public bool, err error) {
+	for _, g := range wanted {
+		switch block := c.bucket.PublicAccessBlock; {
+		case g.grantee == allUsersGroup && block != nil && block.BlockPublicAcls:
+			return false, newError("AccessDenied",
+				"The bucket's public access block (BlockPublicAcls) does not allow public ACLs.")
+		case slices.Contains(c.policyGrants(), g):
+		case g != publicReadGrant:
+			return false, errACLNotSupported(sanitizeForMessage(g.permission) + " for " + sanitizeForMessage(g.grantee))
+		case c.bucket.Ownership.EnablesACLs():
+			public = true
+		case c.opID == opCreateBucket:
+			return false, newError("InvalidBucketAclWithObjectOwnership", "ACLs are disabled by default: to create "+
+				"a bucket with a public ACL, also send x-amz-object-ownership: ObjectWriter.")
+		default:
+			return false, newError("AccessControlListNotSupported", "The bucket has ACLs disabled. Enable them with "+
+				"PutBucketOwnershipControls or granary bucket acls "+c.bucketName+" --enable, or make a prefix "+
+				"public with granary bucket public "+c.bucketName+" --prefix FOLDER/.")
+		}
 	}
-	remedy := "use grants (granary bucket allow) or PutBucketPolicy"
-	if public {
-		remedy = "make the bucket or a prefix public first: granary bucket public " + c.bucketName +
-			" --prefix FOLDER/, or PutBucketPolicy"
-	}
-	return newError("AccessControlListNotSupported", "ACLs cannot change permissions, and "+acl+
-		" is not already in effect: "+remedy+".")
+	return public, nil
+}
+
+// errACLNotSupported returns the error for an ACL that is neither private nor public-read.
+func errACLNotSupported(acl string) error {
+	return newError("AccessControlListNotSupported", "Only the ACLs private and public-read are supported, not "+
+		acl+": use grants (granary bucket allow) or PutBucketPolicy.")
 }

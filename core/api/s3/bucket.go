@@ -1,12 +1,14 @@
 package s3
 
 import (
+	"bytes"
 	"errors"
 	"net/http"
 	"strings"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/limit"
+	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 )
 
@@ -95,19 +97,28 @@ func (c *request) checkBucketLimit(inFlight int) error {
 // clients rely on this.
 const legacyRegion = "us-east-1"
 
+// initialSettings holds the settings that a CreateBucket request specifies for the new bucket.
+type initialSettings struct {
+	tags       tagging.Set
+	ownership  bucket.Ownership
+	publicRead bool
+	objectLock bool
+}
+
+// isDefault reports whether the settings are those of any new bucket.
+func (s *initialSettings) isDefault() bool {
+	return len(s.tags) == 0 && s.ownership == bucket.OwnerEnforced && !s.publicRead && !s.objectLock
+}
+
 // createBucket handles the S3 CreateBucket operation.
 func (c *request) createBucket() error {
-	b, err := c.readBufferedBody(createBucketBodyMax, digestsChecked)
+	b, err := c.readBufferedBody(taggingBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
-	region, err := parseCreateBucket(b)
+	settings, err := c.parseInitialSettings(b)
 	if err != nil {
 		return err
-	}
-	if region != "" && region != c.h.region {
-		return newError("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
-			addDetail("LocationConstraint", sanitizeForMessage(region))
 	}
 	owner := limit.Client{Credential: string(c.accessKey.ID)}
 	c.h.creating.TryAcquire(owner)
@@ -115,34 +126,71 @@ func (c *request) createBucket() error {
 	if err := c.checkBucketLimit(int(c.h.creating.UnitsHeldBy(owner) - 1)); err != nil {
 		return err
 	}
-	value := c.headers.Get("X-Amz-Bucket-Object-Lock-Enabled")
-	lock := strings.EqualFold(value, "true")
-	if value != "" && !lock && !strings.EqualFold(value, "false") {
-		return invalidArgument("x-amz-bucket-object-lock-enabled", sanitizeForMessage(value),
-			"The value must be true or false.")
-	}
-	if lock {
+	if settings.objectLock {
 		if err := c.checkCanEnableObjectLock(); err != nil {
 			return err
 		}
 	}
 	created, err := c.h.buckets.Create(c.ctx, c.bucketName, c.accessKey.ID)
-	if err == nil && lock {
-		err = c.enableLockOnNewBucket(created)
+	if err == nil {
+		err = c.configureNewBucket(created, &settings)
 	}
-	if err != nil && (lock || c.h.region != legacyRegion || !errors.Is(err, bucket.ErrBucketOwned)) {
+	// An existing bucket may lack the requested settings, so success would be misleading.
+	if err != nil && (!settings.isDefault() || c.h.region != legacyRegion || !errors.Is(err, bucket.ErrBucketOwned)) {
 		return err
 	}
 	c.setHeader("Location", "/"+c.bucketName)
 	return c.sendEmpty(http.StatusOK)
 }
 
-// enableLockOnNewBucket enables versioning and object lock on a newly created bucket. On failure it deletes
-// the bucket, because the owner might otherwise rely on a lock that is not there.
-func (c *request) enableLockOnNewBucket(b bucket.Bucket) error {
-	err := c.h.buckets.SetVersioning(c.ctx, b, bucket.Versioned)
-	if err == nil {
-		err = c.h.buckets.SetObjectLock(c.ctx, b, bucket.ObjectLock{})
+// parseInitialSettings parses and validates the headers and the optional body of a CreateBucket request.
+func (c *request) parseInitialSettings(b []byte) (s initialSettings, err error) {
+	var x struct {
+		Region string       `xml:"LocationConstraint"`
+		Tags   []tagElement `xml:"Tags>Tag"`
+	}
+	if len(bytes.TrimSpace(b)) > 0 {
+		if err := unmarshalConfig(b, "CreateBucketConfiguration", &x); err != nil {
+			return s, err
+		}
+	}
+	if region := strings.TrimSpace(x.Region); region != "" && region != c.h.region {
+		return s, newError("InvalidLocationConstraint", "This endpoint's region is "+c.h.region+".").
+			addDetail("LocationConstraint", sanitizeForMessage(region))
+	}
+	value := c.headers.Get("X-Amz-Bucket-Object-Lock-Enabled")
+	if s.objectLock = strings.EqualFold(value, "true"); value != "" && !s.objectLock &&
+		!strings.EqualFold(value, "false") {
+		return s, invalidArgument("x-amz-bucket-object-lock-enabled", sanitizeForMessage(value),
+			"The value must be true or false.")
+	}
+	s.ownership, _ = bucket.ParseOwnership(c.headers.Get("X-Amz-Object-Ownership")) // headerRules has checked it
+	c.bucket.Ownership = s.ownership
+	if s.publicRead, err = c.parseCannedACL(); err != nil {
+		return s, err
+	}
+	if s.tags, err = toTagSet(x.Tags); err != nil {
+		return s, err
+	}
+	return s, checkTags(s.tags, tagging.BucketMax)
+}
+
+// configureNewBucket applies the initial settings to a newly created bucket. On failure it deletes the bucket,
+// because the owner might otherwise rely on a setting, such as object lock, that is not there.
+func (c *request) configureNewBucket(b bucket.Bucket, s *initialSettings) (err error) {
+	if s.objectLock {
+		if err = c.h.buckets.SetVersioning(c.ctx, b, bucket.Versioned); err == nil {
+			err = c.h.buckets.SetObjectLock(c.ctx, b, bucket.ObjectLock{})
+		}
+	}
+	if err == nil && len(s.tags) > 0 {
+		err = c.h.buckets.SetTags(c.ctx, b, s.tags)
+	}
+	if err == nil && s.ownership != bucket.OwnerEnforced {
+		err = c.h.buckets.SetOwnership(c.ctx, b, s.ownership)
+	}
+	if err == nil && s.publicRead {
+		err = c.h.buckets.SetPublicRead(c.ctx, b, true)
 	}
 	if err != nil {
 		err = errors.Join(err, quorum.WrapPartialFailure("bucket "+b.Name, c.h.buckets.Delete(c.ctx, b)))

@@ -228,7 +228,8 @@ func (c *request) replacedHeaders() (*[]object.Header, error) {
 }
 
 // copiedHeaders returns a pointer to the headers of a copy, which is filled in once the source is found. They
-// are the replacement headers, or the source's headers with the request's storage class, plus the tags.
+// are the replacement headers, or the source's headers with the request's storage class, plus the tags and
+// the ACL.
 func (c *request) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
 	replaced *[]object.Header) *[]object.Header {
 	headers, check := new([]object.Header), src.Check
@@ -242,7 +243,9 @@ func (c *request) copiedHeaders(src *object.CopySource, from *bucket.Bucket,
 			*headers = c.copySourceHeaders(&info)
 		}
 		tags, err := c.copiedTags(from, src.Version, &info)
-		*headers = object.WithTagging(*headers, tags)
+		if err == nil {
+			*headers, err = c.withRequestedACL(object.WithTagging(*headers, tags))
+		}
 		return err
 	}
 	return headers

@@ -82,33 +82,28 @@ func (c *request) deleteCORS() error {
 
 // corsRule is a CORSRule element of a CORS configuration.
 type corsRule struct {
-	ID            string               `xml:"ID"`
-	AllowedOrigin []string             `xml:"AllowedOrigin"`
-	AllowedMethod []string             `xml:"AllowedMethod"`
-	AllowedHeader []string             `xml:"AllowedHeader"`
-	ExposeHeader  []string             `xml:"ExposeHeader"`
-	MaxAgeSeconds *string              `xml:"MaxAgeSeconds"`
-	Rest          unrecognizedElements `xml:",any"`
+	ID            string   `xml:"ID"`
+	AllowedOrigin []string `xml:"AllowedOrigin"`
+	AllowedMethod []string `xml:"AllowedMethod"`
+	AllowedHeader []string `xml:"AllowedHeader"`
+	ExposeHeader  []string `xml:"ExposeHeader"`
+	MaxAgeSeconds *string  `xml:"MaxAgeSeconds"`
 }
 
 // parseCORS parses and validates the body of a PutBucketCors request.
 func parseCORS(b []byte) (cors.Rules, error) {
 	var x struct {
-		Rule []corsRule           `xml:"CORSRule"`
-		Rest unrecognizedElements `xml:",any"`
+		Rule []corsRule `xml:"CORSRule"`
 	}
-	if err := unmarshalXML(b, "CORSConfiguration", &x); err != nil {
+	if err := unmarshalConfig(b, "CORSConfiguration", &x); err != nil {
 		return nil, err
 	}
-	if err := checkUnknownElements(x.Rest, "CORSConfiguration"); err != nil {
-		return nil, err
+	if len(x.Rule) == 0 {
+		return nil, errInvalidConfig("A CORSConfiguration needs at least one CORSRule.")
 	}
 	rules := make(cors.Rules, 0, len(x.Rule))
 	for i := range x.Rule {
 		r := &x.Rule[i]
-		if err := checkUnknownElements(r.Rest, "CORSRule"); err != nil {
-			return nil, err
-		}
 		rule := cors.Rule{ID: strings.TrimSpace(r.ID), Origins: trimAll(r.AllowedOrigin),
 			Methods: trimAll(r.AllowedMethod), Headers: trimAll(r.AllowedHeader),
 			Expose: trimAll(r.ExposeHeader)}

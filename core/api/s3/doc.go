@@ -10,7 +10,7 @@
 //  2. Headers, parameters and XML elements that affect stored data, access to it or its deletion are either
 //     implemented or explicitly rejected. All others are ignored, because clients add new telemetry, version
 //     and hint headers all the time. The tables in table.go list them, and the compatibility page is
-//     generated from those tables.
+//     generated from those tables. A configuration document must not contain any unknown element.
 //  3. A read returns 200 or 206 only after its first block has been read. If a later block cannot be read,
 //     the handler panics with http.ErrAbortHandler, which resets the connection so that the client notices
 //     the truncation.

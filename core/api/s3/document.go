@@ -323,18 +323,3 @@ func (p *completedPartElement) toPartRef() (object.PartRef, error) {
 	}
 	return r, nil
 }
-
-// parseCreateBucket parses the optional body of a CreateBucket request and returns the requested region.
-func parseCreateBucket(b []byte) (region string, err error) {
-	if len(bytes.TrimSpace(b)) == 0 {
-		return "", nil
-	}
-	var x struct {
-		LocationConstraint string               `xml:"LocationConstraint"`
-		Rest               unrecognizedElements `xml:",any"`
-	}
-	if err := unmarshalXML(b, "CreateBucketConfiguration", &x); err != nil {
-		return "", err
-	}
-	return strings.TrimSpace(x.LocationConstraint), checkUnknownElements(x.Rest, "CreateBucketConfiguration")
-}

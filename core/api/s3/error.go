@@ -49,11 +49,14 @@ var errorCodes = []s3ErrorCode{
 		"the request."},
 	{"EntityTooLarge", 400, "The request body or object exceeds the maximum allowed size."},
 	{"EntityTooSmall", 400, "A part other than the last is smaller than 5 MiB."},
+	{"IllegalVersioningConfigurationException", 400, "The versioning configuration needs a Status."},
 	{"IncompleteBody", 400, "The request body is shorter than its declared length."},
 	{"InsufficientStorage", 507, "The disks of too many replicas are full: free up space or add nodes."},
 	{"InternalError", 500, "An internal error occurred. The server log has details under this request ID."},
 	{"InvalidAccessKeyId", 403, "The access key ID does not exist."},
 	{"InvalidArgument", 400, "An argument is not valid."},
+	{"InvalidBucketAclWithObjectOwnership", 400, "A bucket cannot have a public ACL while its object ownership " +
+		"is BucketOwnerEnforced."},
 	{"InvalidBucketName", 400, "The bucket name is not valid: it must consist of 3 to 63 lowercase letters, " +
 		"digits, dots and hyphens."},
 	{"InvalidBucketState", 409, "The request is not valid for the bucket's state."},
@@ -72,6 +75,7 @@ var errorCodes = []s3ErrorCode{
 	{"InvalidToken", 400, "Session tokens are not supported."},
 	{"InvalidURI", 400, "The URI could not be parsed."},
 	{"KeyTooLongError", 400, "The key is longer than 1024 bytes."},
+	{"MalformedACLError", 400, "The access control list is malformed."},
 	{"MalformedPOSTRequest", 400, "The form is malformed."},
 	{"MalformedPolicy", 400, "The policy is malformed."},
 	{"MalformedTrailerError", 400, "The trailer is malformed."},
@@ -101,6 +105,7 @@ var errorCodes = []s3ErrorCode{
 	{"ObjectLockConfigurationNotFoundError", 404, "Object Lock configuration does not exist for this bucket"},
 	{"OutcomeUnknown", 503, "The outcome of the write is unknown: it may have taken effect, or may still do so. " +
 		"It is safe to retry, and the retry counts as a new write."},
+	{"OwnershipControlsNotFoundError", 404, "The bucket ownership controls were not found"},
 	{"PreconditionFailed", 412, "At least one of the pre-conditions you specified did not hold"},
 	{"QuotaExceeded", 403, "The request would exceed a quota."},
 	{"ReplicationConfigurationNotFoundError", 404, "The replication configuration was not found"},
@@ -114,6 +119,7 @@ var errorCodes = []s3ErrorCode{
 	{"SlowDown", 503, "The request was not executed because there are too many requests: reduce the request " +
 		"rate and retry."},
 	{"TooManyBuckets", 400, "You have attempted to create more buckets than allowed"},
+	{"UnexpectedContent", 400, "This request must not have a body."},
 	{"XAmzContentSHA256Mismatch", 400, "The body does not match x-amz-content-sha256."},
 }
 

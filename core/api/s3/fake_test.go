@@ -204,6 +204,42 @@ func (s *fakeStore) SetPublicAccessBlock(_ context.Context, b bucket.Bucket, blo
 	return nil
 }
 
+// changeBucket applies change to the stored bucket.
+func (s *fakeStore) changeBucket(name string, change func(*bucket.Bucket)) error {
+	defer s.lock()()
+	b := s.buckets[name]
+	change(&b)
+	s.buckets[name] = b
+	return nil
+}
+
+func (s *fakeStore) SetOwnership(_ context.Context, b bucket.Bucket, o bucket.Ownership) error {
+	return s.changeBucket(b.Name, func(b *bucket.Bucket) { b.Ownership = o })
+}
+
+func (s *fakeStore) SetEncryption(_ context.Context, b bucket.Bucket, e bucket.Encryption) error {
+	return s.changeBucket(b.Name, func(b *bucket.Bucket) { b.Encryption = e })
+}
+
+func (s *fakeStore) SetMFADeleteDisabled(_ context.Context, b bucket.Bucket) error {
+	return s.changeBucket(b.Name, func(b *bucket.Bucket) { b.MFADeleteDisabled = true })
+}
+
+func (f fakeBuckets) SetPublicRead(_ context.Context, b bucket.Bucket, public bool) error {
+	return f.changeBucket(b.Name, func(b *bucket.Bucket) { b.PublicRead = public })
+}
+
+// SetPublicRead changes the ACL of an object; fakeBuckets has the method for buckets.
+func (s *fakeStore) SetPublicRead(_ context.Context, b *bucket.Bucket, k object.Key, version string,
+	public bool) error {
+	defer s.lock()()
+	o, err := s.find(b.ID, k, version)
+	if err == nil {
+		o.info.Headers = object.WithPublicRead(o.info.Headers, public)
+	}
+	return err
+}
+
 func (s *fakeStore) KeyWithValidSecrets(_ context.Context, id bucket.KeyID) (bucket.Key, []string, error) {
 	defer s.lock()()
 	k, ok := s.keys[id]

@@ -165,6 +165,7 @@ type request struct {
 
 	modified int64 // explicit modification date in Unix seconds, or 0
 
+	wrapsErrors     bool // errors have the ErrorResponse form of STS and S3 Control
 	encryptedAtRest bool // the response reports server-side encryption
 
 	offline          bool // the node is cut off, and serves the request from its own copy
@@ -233,26 +234,36 @@ func (c *request) serve() error {
 	if preflight {
 		return c.handlePreflight()
 	}
-	for _, gate := range [...]func(*request) error{
-		(*request).selectOperation, (*request).checkHeadersAndParams, (*request).authenticate,
-		(*request).applyClientRateLimit,
-		(*request).authorizeBucket,
-		(*request).readSSECKeys, (*request).checkServerSideEncryption, (*request).applyWriteCondition,
-		(*request).readModifiedDate,
-	} {
-		if err := gate(c); err != nil {
-			return err
-		}
+	if c.at == atService && c.http.Method == http.MethodPost {
+		return c.serveSTS()
 	}
-	if c.isAnonymous() {
+	if err := c.passChecks((*request).rejectS3Control, (*request).selectOperation, (*request).checkHeadersAndParams,
+		(*request).authenticate, (*request).applyClientRateLimit); err != nil {
+		return err
+	}
+	if c.isAnonymous() { // before authorization, which may read the object's tags or ACL
 		client := limit.ClientFrom(c.ctx)
 		if !c.h.unsigned.TryAcquireShare(client, 1) {
 			return newError("SlowDown", "Too many anonymous requests are in progress: retry the request.")
 		}
 		defer c.h.unsigned.Release(client, 1)
 	}
+	if err := c.passChecks((*request).authorizeBucket, (*request).readSSECKeys, (*request).checkServerSideEncryption,
+		(*request).applyWriteCondition, (*request).readModifiedDate); err != nil {
+		return err
+	}
 	c.running = true
 	return c.run()
+}
+
+// passChecks runs the checks in order, and returns the first error.
+func (c *request) passChecks(checks ...func(*request) error) error {
+	for _, check := range checks {
+		if err := check(c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // run executes the operation, and cancels it if the request's access is revoked.

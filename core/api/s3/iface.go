@@ -41,6 +41,9 @@ type Objects interface {
 	// SetTags replaces the tags of an object, or of the given version if version is not empty. tags is
 	// encoded like object.HeaderTagging; an empty string removes all tags. It returns the ID of the version.
 	SetTags(ctx context.Context, b *bucket.Bucket, k object.Key, version, tags string) (string, error)
+	// SetPublicRead sets the canned ACL of an object, or of the given version if version is not empty, to
+	// public-read or private.
+	SetPublicRead(ctx context.Context, b *bucket.Bucket, k object.Key, version string, public bool) error
 	// ListVersions returns one page of a version listing.
 	ListVersions(ctx context.Context, b bucket.BucketID, q object.VersionsQuery) (object.VersionsPage, error)
 	// Copy copies the source object to the given key. If headers is not nil, it replaces the source's
@@ -128,6 +131,14 @@ type Buckets interface {
 	SetPublicAccessBlock(ctx context.Context, b bucket.Bucket, block *policy.PublicAccessBlock) error
 	// RecordUnlistedKey records that a bucket's import source has an object that its listings omit.
 	RecordUnlistedKey(ctx context.Context, b bucket.BucketID, key string) error
+	// SetOwnership replaces a bucket's ownership controls, which enable or disable ACLs.
+	SetOwnership(ctx context.Context, b bucket.Bucket, o bucket.Ownership) error
+	// SetPublicRead sets a bucket's canned ACL to public-read or private.
+	SetPublicRead(ctx context.Context, b bucket.Bucket, public bool) error
+	// SetEncryption replaces a bucket's encryption configuration.
+	SetEncryption(ctx context.Context, b bucket.Bucket, e bucket.Encryption) error
+	// SetMFADeleteDisabled records that a bucket's versioning configuration explicitly disables MFA delete.
+	SetMFADeleteDisabled(ctx context.Context, b bucket.Bucket) error
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error

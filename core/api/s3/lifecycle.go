@@ -1,15 +1,15 @@
 package s3
 
 import (
-	"errors"
 	"net/http"
 	"net/url"
-	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"granary/core/s3/lifecycle"
+	"granary/core/s3/tagging"
 	"granary/core/store/object"
 )
 
@@ -25,11 +25,30 @@ func (c *request) setExpirationHeader(info *object.Info) {
 	}
 }
 
+// headerTransitionMinimum selects the size below which S3 does not transition objects, and has one of the two
+// values below. granary has no transitions, but Terraform waits until it reads the value that it wrote.
+const (
+	headerTransitionMinimum = "X-Amz-Transition-Default-Minimum-Object-Size"
+	minimum128K             = "all_storage_classes_128K"
+	minimumVariesByClass    = "varies_by_storage_class"
+)
+
+// setTransitionMinimumHeader reports the headerTransitionMinimum with which the rules were written. rules
+// must not be empty.
+func (c *request) setTransitionMinimumHeader(rules lifecycle.Rules) {
+	value := minimum128K
+	if rules[0].MinimumVariesByClass {
+		value = minimumVariesByClass
+	}
+	c.setHeader(headerTransitionMinimum, value)
+}
+
 // getLifecycle handles the S3 GetBucketLifecycleConfiguration operation.
 func (c *request) getLifecycle() error {
 	if len(c.bucket.Lifecycle) == 0 {
 		return newError("NoSuchLifecycleConfiguration", "").addDetail("BucketName", c.bucketName)
 	}
+	c.setTransitionMinimumHeader(c.bucket.Lifecycle)
 	return c.sendXMLResult(func(d *xmlWriter) { d.writeLifecycle(c.bucket.Lifecycle) })
 }
 
@@ -43,9 +62,13 @@ func (c *request) putLifecycle() error {
 	if err != nil {
 		return err
 	}
+	for i := range rules {
+		rules[i].MinimumVariesByClass = c.headers.Get(headerTransitionMinimum) == minimumVariesByClass
+	}
 	if err := c.h.buckets.SetLifecycle(c.ctx, c.bucket, rules); err != nil {
 		return err
 	}
+	c.setTransitionMinimumHeader(rules)
 	return c.sendEmpty(http.StatusOK)
 }
 
@@ -59,11 +82,17 @@ func (c *request) deleteLifecycle() error {
 
 // lifecycleFilter is the Filter element of a lifecycle rule, or the And element inside it.
 type lifecycleFilter struct {
-	Prefix  *string              `xml:"Prefix"`
-	Tag     []tagElement         `xml:"Tag"`
-	Greater *string              `xml:"ObjectSizeGreaterThan"`
-	Less    *string              `xml:"ObjectSizeLessThan"`
-	Rest    unrecognizedElements `xml:",any"`
+	Prefix  *string      `xml:"Prefix"`
+	Tag     []tagElement `xml:"Tag"`
+	Greater *string      `xml:"ObjectSizeGreaterThan"`
+	Less    *string      `xml:"ObjectSizeLessThan"`
+}
+
+// lifecycleExpiration is the Expiration element of a lifecycle rule.
+type lifecycleExpiration struct {
+	Days   *string `xml:"Days"`
+	Date   *string `xml:"Date"`
+	Marker *bool   `xml:"ExpiredObjectDeleteMarker"`
 }
 
 // lifecycleRule is a Rule element of a lifecycle configuration.
@@ -75,19 +104,14 @@ type lifecycleRule struct {
 		lifecycleFilter
 		And *lifecycleFilter `xml:"And"`
 	} `xml:"Filter"`
-	Expiration struct {
-		Days   *string `xml:"Days"`
-		Date   *string `xml:"Date"`
-		Marker string  `xml:"ExpiredObjectDeleteMarker"`
-	} `xml:"Expiration"`
-	Noncurrent struct {
+	Expiration *lifecycleExpiration `xml:"Expiration"`
+	Noncurrent *struct {
 		Days *string `xml:"NoncurrentDays"`
 		Kept *string `xml:"NewerNoncurrentVersions"`
 	} `xml:"NoncurrentVersionExpiration"`
-	Abort struct {
+	Abort *struct {
 		Days *string `xml:"DaysAfterInitiation"`
 	} `xml:"AbortIncompleteMultipartUpload"`
-	Rest unrecognizedElements `xml:",any"`
 }
 
 // parseLifecycle parses and validates the body of a PutBucketLifecycleConfiguration request.
@@ -95,14 +119,14 @@ func parseLifecycle(b []byte) (lifecycle.Rules, error) {
 	var x struct {
 		Rule []lifecycleRule `xml:"Rule"`
 	}
-	if err := unmarshalXML(b, "LifecycleConfiguration", &x); err != nil {
+	if err := unmarshalConfig(b, "LifecycleConfiguration", &x); err != nil {
 		return nil, err
+	}
+	if len(x.Rule) == 0 {
+		return nil, errInvalidConfig("A LifecycleConfiguration needs at least one Rule.")
 	}
 	rules := make(lifecycle.Rules, 0, len(x.Rule))
 	for i := range x.Rule {
-		if err := checkUnknownElements(x.Rule[i].Rest, "Rule"); err != nil {
-			return nil, err
-		}
 		rule, err := x.Rule[i].toRule()
 		if err != nil {
 			return nil, err
@@ -114,49 +138,94 @@ func parseLifecycle(b []byte) (lifecycle.Rules, error) {
 
 // toRule converts the XML element to a rule.
 func (x *lifecycleRule) toRule() (r lifecycle.Rule, err error) {
-	r.ID, r.Disabled = strings.TrimSpace(x.ID), x.Status == "Disabled"
-	if !r.Disabled && x.Status != "Enabled" {
-		return r, errMalformedXML(errors.New("the Status of a rule must be Enabled or Disabled"))
+	r.ID, r.Disabled = x.ID, x.Status == "Disabled"
+	switch {
+	case !r.Disabled && x.Status != "Enabled":
+		return r, errInvalidConfig("The Status of a rule must be Enabled or Disabled.")
+	case x.Noncurrent != nil && x.Noncurrent.Days == nil:
+		return r, errInvalidConfig("A NoncurrentVersionExpiration needs NoncurrentDays.")
+	case x.Abort != nil && x.Abort.Days == nil:
+		return r, errInvalidConfig("An AbortIncompleteMultipartUpload needs DaysAfterInitiation.")
+	case x.Expiration == nil && x.Noncurrent == nil && x.Abort == nil:
+		return r, newError("InvalidRequest", "A rule needs at least one action.")
 	}
+	r.Filter, err = x.toFilter()
+	if err == nil && x.Expiration != nil {
+		err = x.Expiration.applyTo(&r)
+	}
+	if err == nil && x.Noncurrent != nil {
+		if r.NoncurrentDays, err = parsePositiveInt("NoncurrentDays", x.Noncurrent.Days); err == nil {
+			r.NoncurrentKept, err = parsePositiveInt("NewerNoncurrentVersions", x.Noncurrent.Kept)
+		}
+	}
+	if err == nil && x.Abort != nil {
+		r.UploadDays, err = parsePositiveInt("DaysAfterInitiation", x.Abort.Days)
+	}
+	return r, err
+}
+
+// toFilter returns the filter of a rule, in any of its three forms.
+func (x *lifecycleRule) toFilter() (f lifecycle.Filter, err error) {
 	switch {
 	case (x.Filter == nil) == (x.Prefix == nil):
-		return r, errMalformedXML(errors.New("a rule needs a Filter, which may be empty"))
+		return f, errInvalidConfig("A rule needs either a Filter, which may be empty, or a Prefix.")
 	case x.Prefix != nil:
-		r.Filter = lifecycle.Filter{Prefix: *x.Prefix, LegacyPrefix: true}
-	case x.Filter.And != nil && !reflect.ValueOf(x.Filter.lifecycleFilter).IsZero():
-		return r, errMalformedXML(errors.New("a Filter with an And element must not have other criteria"))
+		return lifecycle.Filter{Prefix: *x.Prefix, LegacyPrefix: true}, nil
+	case x.Filter.countCriteria()+countTrue(x.Filter.And != nil) > 1:
+		return f, errInvalidConfig("A Filter can contain only one element: put several criteria inside And.")
 	case x.Filter.And != nil:
-		r.Filter, err = x.Filter.And.toFilter()
-	default:
-		r.Filter, err = x.Filter.toFilter()
+		f, err = x.Filter.And.toFilter()
+		f.And = true
+		return f, err
 	}
-	if err != nil {
-		return r, err
+	return x.Filter.toFilter()
+}
+
+// applyTo sets the expiration actions of a rule.
+func (x *lifecycleExpiration) applyTo(r *lifecycle.Rule) (err error) {
+	if x.Marker != nil {
+		r.Markers, r.MarkersOff = *x.Marker, !*x.Marker
 	}
-	r.Markers = strings.TrimSpace(x.Expiration.Marker) == "true"
-	if date := x.Expiration.Date; date != nil {
-		at, err := parseLifecycleDate(strings.TrimSpace(*date))
-		if err != nil {
-			return r, invalidArgument("Date", sanitizeForMessage(*date),
-				"The date must have the form 2027-01-31T00:00:00Z.")
+	if countTrue(x.Days != nil, x.Date != nil, r.Markers) > 1 || *x == (lifecycleExpiration{}) {
+		return errInvalidConfig("An Expiration needs exactly one of Days, Date and ExpiredObjectDeleteMarker.")
+	}
+	if x.Date != nil {
+		at, err := parseLifecycleDate(strings.TrimSpace(*x.Date))
+		if err != nil || at.Unix() <= 0 {
+			return invalidArgument("Date", sanitizeForMessage(*x.Date),
+				"The date must have the form 2027-01-31T00:00:00Z, and be later than 1970-01-01.")
 		}
 		r.Date = at.Unix()
 	}
-	for _, n := range []struct {
-		name string
-		text *string
-		into *int
-	}{{"Days", x.Expiration.Days, &r.Days}, {"NoncurrentDays", x.Noncurrent.Days, &r.NoncurrentDays},
-		{"NewerNoncurrentVersions", x.Noncurrent.Kept, &r.NoncurrentKept},
-		{"DaysAfterInitiation", x.Abort.Days, &r.UploadDays}} {
-		if n.text == nil {
-			continue
-		}
-		if *n.into, err = strconv.Atoi(strings.TrimSpace(*n.text)); err != nil || *n.into <= 0 {
-			return r, invalidArgument(n.name, sanitizeForMessage(*n.text), "'"+n.name+"' must be a positive integer.")
+	r.Days, err = parsePositiveInt("Days", x.Days)
+	return err
+}
+
+// parsePositiveInt parses the text of an optional element. It returns 0 if the element is absent.
+func parsePositiveInt(element string, text *string) (int, error) {
+	if text == nil {
+		return 0, nil
+	}
+	n, err := strconv.Atoi(strings.TrimSpace(*text))
+	if err != nil || n <= 0 {
+		return 0, invalidArgument(element, sanitizeForMessage(*text), "'"+element+"' must be a positive integer.")
+	}
+	return n, nil
+}
+
+// countTrue returns the number of conditions that hold.
+func countTrue(conditions ...bool) (n int) {
+	for _, holds := range conditions {
+		if holds {
+			n++
 		}
 	}
-	return r, nil
+	return n
+}
+
+// countCriteria returns the number of child elements, not counting And.
+func (x *lifecycleFilter) countCriteria() int {
+	return len(x.Tag) + countTrue(x.Prefix != nil, x.Greater != nil, x.Less != nil)
 }
 
 // parseLifecycleDate parses an ISO 8601 date, with or without a time.
@@ -169,18 +238,16 @@ func parseLifecycleDate(text string) (time.Time, error) {
 
 // toFilter converts the XML element to a lifecycle filter.
 func (x *lifecycleFilter) toFilter() (f lifecycle.Filter, err error) {
-	if len(x.Rest) > 0 { // ignoring an unknown criterion would make the rule delete too much
-		return f, errMalformedXML(errors.New("a Filter cannot contain the element " + x.Rest[0]))
-	}
 	if x.Prefix != nil {
-		f.Prefix = *x.Prefix
+		f.Prefix, f.EmptyPrefix = *x.Prefix, *x.Prefix == ""
 	}
-	for i := range x.Tag {
-		t, err := x.Tag[i].toTag()
-		if err != nil {
-			return f, err
+	if f.Tags, err = toTagSet(x.Tag); err != nil {
+		return f, err
+	}
+	for i, t := range f.Tags {
+		if slices.ContainsFunc(f.Tags[:i], func(earlier tagging.Tag) bool { return earlier.Key == t.Key }) {
+			return f, newError("InvalidRequest", "A Filter cannot contain two tags with the same key.")
 		}
-		f.Tags = append(f.Tags, t)
 	}
 	for _, n := range []struct {
 		name string
@@ -223,19 +290,15 @@ func (d *xmlWriter) writeLifecycle(rules lifecycle.Rules) {
 	d.close("LifecycleConfiguration")
 }
 
-// writeLifecycleFilter appends a Filter element. Multiple criteria are wrapped in an And element.
+// writeLifecycleFilter appends a Filter element in the form in which it was written.
 func (d *xmlWriter) writeLifecycleFilter(f *lifecycle.Filter) {
 	d.open("Filter")
-	criteria := len(f.Tags)
-	for _, is := range []bool{f.Prefix != "", f.SizeMin > 0, f.SizeMax > 0} {
-		if is {
-			criteria++
-		}
-	}
-	if criteria > 1 {
+	hasPrefix := f.Prefix != "" || f.EmptyPrefix
+	and := f.And || len(f.Tags)+countTrue(hasPrefix, f.SizeMin > 0, f.SizeMax > 0) > 1
+	if and {
 		d.open("And")
 	}
-	if f.Prefix != "" || criteria == 0 {
+	if hasPrefix {
 		d.writeText("Prefix", f.Prefix)
 	}
 	for _, t := range f.Tags {
@@ -247,7 +310,7 @@ func (d *xmlWriter) writeLifecycleFilter(f *lifecycle.Filter) {
 	if f.SizeMax > 0 {
 		d.writeInt("ObjectSizeLessThan", f.SizeMax+1)
 	}
-	if criteria > 1 {
+	if and {
 		d.close("And")
 	}
 	d.close("Filter")
@@ -255,15 +318,16 @@ func (d *xmlWriter) writeLifecycleFilter(f *lifecycle.Filter) {
 
 // writeLifecycleActions appends the expiration and abort actions of a lifecycle rule.
 func (d *xmlWriter) writeLifecycleActions(r *lifecycle.Rule) {
-	if r.Days > 0 || r.Date != 0 || r.Markers {
+	if r.Days > 0 || r.Date != 0 || r.Markers || r.MarkersOff {
 		d.open("Expiration")
-		switch {
-		case r.Days > 0:
+		if r.Days > 0 {
 			d.writeInt("Days", int64(r.Days))
-		case r.Date != 0:
+		}
+		if r.Date != 0 {
 			d.writeTime("Date", time.Unix(r.Date, 0).UTC())
-		default:
-			d.writeBool("ExpiredObjectDeleteMarker", true)
+		}
+		if r.Markers || r.MarkersOff {
+			d.writeBool("ExpiredObjectDeleteMarker", r.Markers)
 		}
 		d.close("Expiration")
 	}

@@ -61,8 +61,8 @@ func TestBadLifecycle(t *testing.T) {
 		code   string
 		body   string
 	}{
-		{"no rule", 400, "InvalidArgument", "<LifecycleConfiguration/>"},
-		{"no action", 400, "InvalidArgument", lifecycleXML("")},
+		{"no rule", 400, "MalformedXML", "<LifecycleConfiguration/>"},
+		{"no action", 400, "InvalidRequest", lifecycleXML("")},
 		{"no days", 400, "InvalidArgument", lifecycleXML("<Expiration><Days>0</Days></Expiration>")},
 		{"half a day", 400, "InvalidArgument", lifecycleXML("<Expiration><Days>0.5</Days></Expiration>")},
 		{"a date without dashes", 400, "InvalidArgument",
@@ -84,6 +84,20 @@ func TestBadLifecycle(t *testing.T) {
 			"<Filter><Prefix>log/</Prefix><And><Prefix>web/</Prefix></And></Filter>", 1)},
 		{"a size below 0", 400, "InvalidArgument", strings.Replace(lifecycleXML(days), "<Filter/>",
 			"<Filter><ObjectSizeLessThan>-1</ObjectSizeLessThan></Filter>", 1)},
+		{"two criteria without And", 400, "MalformedXML", strings.Replace(lifecycleXML(days), "<Filter/>",
+			"<Filter><Prefix/><ObjectSizeLessThan>9</ObjectSizeLessThan></Filter>", 1)},
+		{"a prefix without its element", 400, "MalformedXML",
+			strings.Replace(lifecycleXML(days), "<Filter/>", "<Filter>log/</Filter>", 1)},
+		{"a repeated tag key", 400, "InvalidRequest", strings.Replace(lifecycleXML(days), "<Filter/>",
+			"<Filter><And>"+strings.Repeat("<Tag><Key>a</Key><Value/></Tag>", 2)+"</And></Filter>", 1)},
+		{"MinIO's deletion of all versions", 501, "NotImplemented", lifecycleXML(
+			"<Expiration><Days>1</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>")},
+		{"days and delete markers", 400, "MalformedXML", lifecycleXML(
+			"<Expiration><Days>1</Days><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>")},
+		{"delete markers neither true nor false", 400, "MalformedXML", lifecycleXML(
+			"<Expiration><Days>1</Days><ExpiredObjectDeleteMarker>yes</ExpiredObjectDeleteMarker></Expiration>")},
+		{"an empty action", 400, "MalformedXML", lifecycleXML(days + "<NoncurrentVersionExpiration/>")},
+		{"the date zero", 400, "InvalidArgument", lifecycleXML("<Expiration><Date>1970-01-01</Date></Expiration>")},
 		{"too large", 400, "MaxMessageLengthExceeded", strings.Repeat(" ", lifecycleBodyMax+1)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

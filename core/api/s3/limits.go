@@ -10,15 +10,15 @@ const (
 	storedHeadersMax = 4 << 10
 	// paramsMax limits the number of query parameters.
 	paramsMax = 256
-	// createBucketBodyMax limits the body of CreateBucket, and of ACL and public access block requests.
-	createBucketBodyMax = 16 << 10
+	// aclBodyMax limits the body of ACL and public access block requests.
+	aclBodyMax = 16 << 10
 	// corsBodyMax limits the body of PutBucketCors, including markup and whitespace.
 	corsBodyMax = 4 * cors.SizeMax
-	// settingBodyMax limits the body of requests for fixed settings, versioning and object lock.
+	// settingBodyMax limits the body of requests for small settings, such as versioning and object lock.
 	settingBodyMax = 64 << 10
 	// websiteBodyMax limits the body of PutBucketWebsite.
 	websiteBodyMax = 256 << 10
-	// taggingBodyMax limits the body of PutBucketTagging and PutObjectTagging.
+	// taggingBodyMax limits the body of PutBucketTagging, PutObjectTagging and CreateBucket.
 	taggingBodyMax = 128 << 10
 	// lifecycleBodyMax limits the body of PutBucketLifecycleConfiguration. Every node stores the rules, and every
 	// request reads them.

@@ -115,7 +115,7 @@ func (c *request) setLockHeaders(info *object.Info) {
 func (c *request) getObjectLock() error {
 	l := c.bucket.ObjectLock
 	if l == nil {
-		return newError("ObjectLockConfigurationNotFoundError", "")
+		return newError("ObjectLockConfigurationNotFoundError", "").addDetail("BucketName", c.bucketName)
 	}
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("ObjectLockConfiguration")
@@ -187,7 +187,7 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 			} `xml:"DefaultRetention"`
 		} `xml:"Rule"`
 	}
-	if err := unmarshalXML(b, "ObjectLockConfiguration", &x); err != nil {
+	if err := unmarshalConfig(b, "ObjectLockConfiguration", &x); err != nil {
 		return l, err
 	}
 	if strings.TrimSpace(x.Enabled) != "Enabled" {
@@ -254,7 +254,7 @@ func (c *request) readLockDocument(root string, into any) error {
 	if err != nil {
 		return err
 	}
-	return unmarshalXML(b, root, into)
+	return unmarshalConfig(b, root, into)
 }
 
 // putRetention handles PutObjectRetention. An empty Retention element removes the retention.

@@ -86,6 +86,9 @@ func (c *request) setObjectHeaders(info *object.Info) {
 			c.setTagCountHeader(info)
 			continue
 		}
+		if info.Headers[i].Name == object.HeaderACL {
+			continue
+		}
 		// User metadata names are sent in lowercase, as S3 does, because some clients preserve the case.
 		h[info.Headers[i].Name] = []string{info.Headers[i].Value}
 	}

@@ -55,9 +55,6 @@ const (
 	opGetBucketSetting
 	opPutBucketSetting
 	opDeleteBucketSetting
-	opGetObjectSetting
-	opPutObjectSetting
-	opDeleteObjectSetting
 	opGetBucketPolicy
 	opPutBucketPolicy
 	opDeleteBucketPolicy
@@ -204,13 +201,10 @@ var operations = [opCount]operation{
 	opPutObjectLegalHold: {"PutObjectLegalHold", put, atObject, "s3:PutObjectLegalHold", true,
 		(*request).putLegalHold},
 
-	// The names and actions of these operations come from fixedSettings.
+	// The entries of settingOps are derived from these three.
 	opGetBucketSetting:    {"GetBucketSetting", get, atBucket, "", false, (*request).getFixedSetting},
 	opPutBucketSetting:    {"PutBucketSetting", put, atBucket, "", true, (*request).putFixedSetting},
 	opDeleteBucketSetting: {"DeleteBucketSetting", del, atBucket, "", true, (*request).deleteFixedSetting},
-	opGetObjectSetting:    {"GetObjectSetting", get, atObject, "", false, (*request).getFixedSetting},
-	opPutObjectSetting:    {"PutObjectSetting", put, atObject, "", true, (*request).putFixedSetting},
-	opDeleteObjectSetting: {"DeleteObjectSetting", del, atObject, "", true, (*request).deleteFixedSetting},
 }
 
 // opSet is a set of operations, as a bit mask indexed by opID.
@@ -237,7 +231,7 @@ var (
 	opsWrite        = opsOf(opCreateBucket, opDeleteBucket, opPutBucketCors, opDeleteBucketCors,
 		opPutBucketWebsite, opDeleteBucketWebsite, opPutBucketPolicy, opDeleteBucketPolicy,
 		opPutPublicAccessBlock, opDeletePublicAccessBlock, opPutBucketVersioning, opDeleteObjects, opDeleteObject,
-		opCompleteMultipartUpload, opAbortMultipartUpload, opDeleteBucketSetting, opDeleteObjectSetting) |
+		opCompleteMultipartUpload, opAbortMultipartUpload, opDeleteBucketSetting) |
 		opsStoreHeaders | opsPart | opsPutSetting | opsPutACL | opsPutTags | opsPutLock |
 		opsOf(opDeleteObjectTagging, opDeleteBucketTagging, opPutBucketLifecycle, opDeleteBucketLifecycle)
 	opsPutTags  = opsOf(opPutObjectTagging, opPutBucketTagging)
@@ -253,10 +247,9 @@ var (
 	opsUpload = opsPart | opsOf(opCompleteMultipartUpload, opAbortMultipartUpload, opListParts)
 	opsList   = opsOf(opListObjects, opListObjectsV2, opListObjectVersions, opListMultipartUploads)
 
-	opsPutSetting    = opsOf(opPutBucketSetting, opPutObjectSetting)
-	opsObjectSetting = opsOf(opGetObjectSetting, opPutObjectSetting, opDeleteObjectSetting)
-	opsSetting       = opsObjectSetting | opsPutSetting | opsOf(opGetBucketSetting, opDeleteBucketSetting)
-	opsVersion       = opsReadObject | opsObjectSetting | opsOf(opDeleteObject, opGetObjectAttributes,
+	opsPutSetting = opsOf(opPutBucketSetting)
+	opsSetting    = opsPutSetting | opsOf(opGetBucketSetting, opDeleteBucketSetting)
+	opsVersion    = opsReadObject | opsOf(opDeleteObject, opGetObjectAttributes,
 		opGetObjectAcl, opPutObjectAcl, opGetObjectTagging, opPutObjectTagging, opDeleteObjectTagging,
 		opGetObjectRetention, opPutObjectRetention, opGetObjectLegalHold, opPutObjectLegalHold)
 	opsConditional = opsReadObject | opsOf(opGetObjectAttributes)

@@ -1,11 +1,17 @@
 package s3
 
 import (
+	_ "embed"
 	"slices"
 	"strings"
 
 	"granary/core/s3/policy"
 )
+
+// knownDifferences is the handwritten section of the compatibility page.
+//
+//go:embed testdata/differences.md
+var knownDifferences string
 
 // compatibilityPage renders the tables of operations, headers and parameters as the Markdown page
 // docs/reference/s3-compatibility.md.
@@ -21,6 +27,8 @@ func compatibilityPage() string {
 	p.line("fails with an error that names the feature. granary aims never to ignore an option that changes")
 	p.line("the stored data, its visibility or its expiration; the exceptions are listed under")
 	p.line("[Known limitations](known-limitations.md#s3-compatibility). See also the [tested clients](clients.md).")
+	p.line("")
+	p.b.WriteString(knownDifferences)
 	p.operations()
 	p.settings()
 	p.missing()
@@ -39,7 +47,8 @@ func compatibilityPage() string {
 	})
 	p.rules("XML elements", "Element", elementRules, []string{
 		"All XML elements that S3 documents for the operations above are supported, except the following.",
-		"Elements that S3 does not define are ignored.",
+		"Any other element, or a repetition of one that may occur only once, makes a configuration document fail",
+		"with 400 MalformedXML. DeleteObjects and CompleteMultipartUpload ignore elements that S3 does not define.",
 	})
 	return p.b.String()
 }
@@ -75,6 +84,14 @@ func (p *page) operations() {
 		}
 		p.row(o.name, "`"+requestForm(id)+"`", needs(o.action))
 	}
+	for _, s := range storedSettings {
+		for _, name := range s.ops {
+			if o := settingOps[name]; o != nil {
+				p.row(name, "`"+o.method+" /bucket?"+s.param+"`", needs(o.action))
+			}
+		}
+	}
+	p.row("STS GetCallerIdentity", "`POST /`", "any key")
 	p.row("CORS preflight", "`OPTIONS /bucket/key`", "no signature")
 	p.line("")
 	p.line("Each operation requires an action, which either the bucket policy or a grant with the listed")
@@ -97,7 +114,8 @@ func (p *page) settings() {
 	p.line("Clients can read these settings, but cannot change them. A Put succeeds only if it sets exactly the")
 	p.line("listed value, and otherwise fails with 501 NotImplemented. A Delete succeeds, because the value is the")
 	p.line("default. They require the same actions as in Amazon S3, such as `s3:GetBucketLogging`. The tables")
-	p.line("below refer to these operations as GetBucketSetting, PutObjectSetting and so on.")
+	p.line("below refer to these operations, and to those for encryption and ownership controls, as")
+	p.line("GetBucketSetting, PutBucketSetting and DeleteBucketSetting.")
 	p.table("Operations", "Parameter", "Response", "Reason")
 	for _, s := range fixedSettings {
 		answer := "`" + s.document + "`"

@@ -73,12 +73,12 @@ func (c *request) getPublicAccessBlock() error {
 
 // putPublicAccessBlock handles the S3 PutPublicAccessBlock operation.
 func (c *request) putPublicAccessBlock() error {
-	b, err := c.readBufferedBody(createBucketBodyMax, digestsChecked)
+	b, err := c.readBufferedBody(aclBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
 	block := new(policy.PublicAccessBlock)
-	if err := unmarshalXML(b, "PublicAccessBlockConfiguration", block); err != nil {
+	if err := unmarshalConfig(b, "PublicAccessBlockConfiguration", block); err != nil {
 		return err
 	}
 	if err := c.h.buckets.SetPublicAccessBlock(c.ctx, c.bucket, block); err != nil {

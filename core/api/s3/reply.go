@@ -102,7 +102,11 @@ func (c *request) sendError(err error) error {
 		c.setHeader("Retry-After", strconv.Itoa(f.retryAfter))
 	}
 	d := xmlWriter{b: make([]byte, 0, 1024)}
-	c.writeErrorDocument(&d, f)
+	if c.wrapsErrors {
+		c.writeErrorResponse(&d, f)
+	} else {
+		c.writeErrorDocument(&d, f)
+	}
 	return c.sendXML(f.status, &d)
 }
 

@@ -102,7 +102,7 @@ func (c *request) selectOperation() error {
 		return newError("MethodNotAllowed", "").addDetail("Method", sanitizeForMessage(c.http.Method))
 	}
 	c.opID, c.op = id, &operations[id]
-	if o := fixedSettingOps[by.name]; o != nil {
+	if o := settingOps[by.name]; o != nil {
 		c.op = o
 	}
 	c.opName = c.op.name

@@ -1,6 +1,9 @@
 package s3
 
-import "net/http"
+import (
+	"net/http"
+	"slices"
+)
 
 // subresourceRoute maps a sub-resource query parameter such as ?cors, a resource level and an HTTP method to
 // an S3 operation.
@@ -14,7 +17,7 @@ type subresourceRoute struct {
 
 // subresourceRoutes lists every sub-resource parameter of S3, such as ?cors. A parameter used with an
 // unlisted resource level or method is rejected.
-var subresourceRoutes = append(fixedSettingRoutes(), []subresourceRoute{
+var subresourceRoutes = slices.Concat(settingRoutes, []subresourceRoute{
 	{"location", atBucket, get, opGetBucketLocation, ""},
 	{"object-lock", atBucket, get, opGetObjectLock, ""},
 	{"object-lock", atBucket, put, opPutObjectLock, ""},
@@ -84,7 +87,7 @@ var subresourceRoutes = append(fixedSettingRoutes(), []subresourceRoute{
 	{"versioning", atBucket, get, opGetBucketVersioning, ""},
 	{"versioning", atBucket, put, opPutBucketVersioning, ""},
 	{"versions", atBucket, get, opListObjectVersions, ""},
-}...)
+})
 
 const (
 	get  = http.MethodGet

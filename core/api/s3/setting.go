@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"granary/core/s3/policy"
@@ -13,7 +14,6 @@ import (
 // exactly that value succeeds, as does Delete, which restores the default. Any other Put is rejected.
 type fixedSetting struct {
 	param string // sub-resource parameter
-	at    resourceLevel
 	// action is the required policy action, without the s3:Get or s3:Put prefix.
 	action string
 	ops    [3]string // names of the Get, Put and Delete operations; empty if S3 has none
@@ -28,39 +28,31 @@ type fixedSetting struct {
 
 // fixedSettings lists the fixed settings, ordered by parameter.
 var fixedSettings = []fixedSetting{
-	{"accelerate", atBucket, "AccelerateConfiguration", [3]string{"GetBucketAccelerateConfiguration",
+	{"accelerate", "AccelerateConfiguration", [3]string{"GetBucketAccelerateConfiguration",
 		"PutBucketAccelerateConfiguration"}, "<AccelerateConfiguration></AccelerateConfiguration>", "",
 		"requests can be sent to any node"},
-	{"analytics", atBucket, "AnalyticsConfiguration", [3]string{"GetBucketAnalyticsConfiguration",
+	{"analytics", "AnalyticsConfiguration", [3]string{"GetBucketAnalyticsConfiguration",
 		"PutBucketAnalyticsConfiguration", "DeleteBucketAnalyticsConfiguration"}, emptyListDocument("Analytics"),
 		"", "analytics are not supported"},
-	{"encryption", atBucket, "EncryptionConfiguration", [3]string{"GetBucketEncryption",
-		"PutBucketEncryption", "DeleteBucketEncryption"}, "",
-		"ServerSideEncryptionConfigurationNotFoundError", "not all storage nodes encrypt data at rest; if all " +
-			"do, the setting is AES256"},
-	{"intelligent-tiering", atBucket, "IntelligentTieringConfiguration",
+	{"intelligent-tiering", "IntelligentTieringConfiguration",
 		[3]string{"GetBucketIntelligentTieringConfiguration", "PutBucketIntelligentTieringConfiguration",
 			"DeleteBucketIntelligentTieringConfiguration"}, emptyListDocument("IntelligentTiering"), "",
 		"all objects are stored the same way"},
-	{"inventory", atBucket, "InventoryConfiguration", [3]string{"GetBucketInventoryConfiguration",
+	{"inventory", "InventoryConfiguration", [3]string{"GetBucketInventoryConfiguration",
 		"PutBucketInventoryConfiguration", "DeleteBucketInventoryConfiguration"}, emptyListDocument("Inventory"),
 		"", "inventories are not supported: list the bucket instead"},
-	{"logging", atBucket, "BucketLogging", [3]string{"GetBucketLogging", "PutBucketLogging"},
+	{"logging", "BucketLogging", [3]string{"GetBucketLogging", "PutBucketLogging"},
 		"<BucketLoggingStatus></BucketLoggingStatus>", "", "access logs are not written to buckets"},
-	{"metrics", atBucket, "MetricsConfiguration", [3]string{"GetBucketMetricsConfiguration",
+	{"metrics", "MetricsConfiguration", [3]string{"GetBucketMetricsConfiguration",
 		"PutBucketMetricsConfiguration", "DeleteBucketMetricsConfiguration"}, emptyListDocument("Metrics"), "",
 		"nodes export Prometheus metrics instead"},
-	{"notification", atBucket, "BucketNotification", [3]string{"GetBucketNotificationConfiguration",
+	{"notification", "BucketNotification", [3]string{"GetBucketNotificationConfiguration",
 		"PutBucketNotificationConfiguration"}, "<NotificationConfiguration></NotificationConfiguration>",
 		"", "operators configure event notifications with granary bucket notify"},
-	{"ownershipControls", atBucket, "BucketOwnershipControls", [3]string{"GetBucketOwnershipControls",
-		"PutBucketOwnershipControls", "DeleteBucketOwnershipControls"},
-		"<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>" +
-			"</OwnershipControls>", "", "objects belong to the bucket's owner"},
-	{"replication", atBucket, "ReplicationConfiguration", [3]string{"GetBucketReplication",
+	{"replication", "ReplicationConfiguration", [3]string{"GetBucketReplication",
 		"PutBucketReplication", "DeleteBucketReplication"}, "", "ReplicationConfigurationNotFoundError",
 		"operators configure bucket replication with `granary bucket replicate`"},
-	{"requestPayment", atBucket, "BucketRequestPayment", [3]string{"GetBucketRequestPayment",
+	{"requestPayment", "BucketRequestPayment", [3]string{"GetBucketRequestPayment",
 		"PutBucketRequestPayment"},
 		"<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>", "",
 		"there is no billing"},
@@ -72,57 +64,52 @@ func emptyListDocument(kind string) string {
 	return "<" + root + "<IsTruncated>false</IsTruncated></" + root
 }
 
-// subresourceRoutes returns the routes for the setting's Get, Put and Delete operations.
-func (s *fixedSetting) subresourceRoutes() (all []subresourceRoute) {
-	ops := [...][3]opID{
-		atBucket: {opGetBucketSetting, opPutBucketSetting, opDeleteBucketSetting},
-		atObject: {opGetObjectSetting, opPutObjectSetting, opDeleteObjectSetting},
-	}
-	for i, name := range s.ops {
-		if name != "" {
-			all = append(all, subresourceRoute{s.param, s.at, [...]string{get, put, del}[i], ops[s.at][i], name})
-		}
-	}
-	return all
+// storedSetting is an S3 bucket setting that clients can change. Its operations share their opIDs, and thus
+// their header and parameter rules, with those of the fixed settings.
+type storedSetting struct {
+	param, action string // as in fixedSetting
+	ops           [3]string
+	handlers      [3]func(*request) error // in the order of ops
 }
 
-// fixedSettingRoutes returns the routes of all S3 settings that have a fixed value in granary.
-func fixedSettingRoutes() (all []subresourceRoute) {
-	for i := range fixedSettings {
-		all = append(all, fixedSettings[i].subresourceRoutes()...)
-	}
-	return all
+// storedSettings lists the stored settings that have no opIDs of their own, ordered by parameter.
+var storedSettings = []storedSetting{
+	{"encryption", "EncryptionConfiguration",
+		[3]string{"GetBucketEncryption", "PutBucketEncryption", "DeleteBucketEncryption"},
+		[3]func(*request) error{(*request).getEncryption, (*request).putEncryption, (*request).deleteEncryption}},
+	{"ownershipControls", "BucketOwnershipControls",
+		[3]string{"GetBucketOwnershipControls", "PutBucketOwnershipControls", "DeleteBucketOwnershipControls"},
+		[3]func(*request) error{(*request).getOwnership, (*request).putOwnership, (*request).deleteOwnership}},
 }
 
-// fixedSettingOps maps the name of each operation on a fixed setting to its description.
-var fixedSettingOps = func() map[string]*operation {
-	all := map[string]*operation{}
+// settingRoutes holds the routes of all fixed and stored settings, and settingOps their operations by name.
+var settingRoutes, settingOps = func() (routes []subresourceRoute, ops map[string]*operation) {
+	all := slices.Clone(storedSettings)
 	for _, s := range fixedSettings {
-		for _, by := range s.subresourceRoutes() {
-			o := operations[by.op]
-			o.name, o.action = by.name, policy.Action("s3:Put"+s.action)
-			if by.method == get {
-				o.action = policy.Action("s3:Get" + s.action)
+		all = append(all, storedSetting{s.param, s.action, s.ops, [3]func(*request) error{
+			(*request).getFixedSetting, (*request).putFixedSetting, (*request).deleteFixedSetting}})
+	}
+	ops = map[string]*operation{}
+	for _, s := range all {
+		for i, id := range [...]opID{opGetBucketSetting, opPutBucketSetting, opDeleteBucketSetting} {
+			if s.ops[i] == "" {
+				continue
 			}
-			all[by.name] = &o
+			o := operations[id]
+			o.name, o.run, o.action = s.ops[i], s.handlers[i], policy.Action("s3:Get"+s.action)
+			if o.writes {
+				o.action = policy.Action("s3:Put" + s.action)
+			}
+			routes, ops[o.name] = append(routes, subresourceRoute{s.param, atBucket, o.method, id, o.name}), &o
 		}
 	}
-	return all
+	return routes, ops
 }()
 
-// findFixedSetting returns the entry of fixedSettings that the request addresses. For an object setting, the
-// object must exist.
+// findFixedSetting returns the entry of fixedSettings that the request addresses.
 func (c *request) findFixedSetting() (*fixedSetting, error) {
-	if c.at == atObject {
-		if _, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
-			return nil, err
-		}
-	}
 	for i := range fixedSettings {
-		if _, ok := c.params.lookup(fixedSettings[i].param); ok && fixedSettings[i].at == c.at {
-			if fixedSettings[i].param == encryptedSetting.param && c.h.encrypted() {
-				return &encryptedSetting, nil
-			}
+		if _, ok := c.params.lookup(fixedSettings[i].param); ok {
 			return &fixedSettings[i], nil
 		}
 	}
@@ -137,7 +124,7 @@ func (c *request) getFixedSetting() error {
 		return err
 	}
 	if s.code != "" {
-		return newError(s.code, toSentence(s.note))
+		return newError(s.code, toSentence(s.note)).addDetail("BucketName", c.bucketName)
 	}
 	if _, one := c.params.lookup("id"); one {
 		return newError("NoSuchConfiguration", toSentence(s.note))
@@ -163,7 +150,7 @@ func (c *request) putFixedSetting() error {
 	if err != nil {
 		return err
 	}
-	if s.document == "" || strings.Replace(wanted, noBucketKey, "", 1) != s.document {
+	if s.document == "" || wanted != s.document {
 		message := "This setting cannot be changed: " + s.note + "."
 		if s.document != "" {
 			message += " The only accepted value is " + s.document + "."

@@ -11,13 +11,11 @@ func TestFixedSettings(t *testing.T) {
 	for _, s := range fixedSettings {
 		t.Run(s.ops[0], func(t *testing.T) {
 			w := newWorld(t)
-			w.put("a", "x")
 			target := "/bucket?" + s.param
-			if s.at == atObject {
-				target = "/bucket/a?" + s.param + "&versionId=null"
-			}
-			for _, by := range s.subresourceRoutes() {
-				checkAction(t, fixedSettingOps[by.name])
+			for _, name := range s.ops {
+				if name != "" {
+					checkAction(t, settingOps[name])
+				}
 			}
 			shows := func() {
 				t.Helper()

@@ -125,10 +125,14 @@ var headerRules = []supportRule{
 	{"x-granary-last-modified", everyOther, rejected, nil, "", "the operation cannot set a modification date"},
 	{"x-amz-request-payer", everyOp, ignored, nil, "", "there is no billing"},
 	{"x-amz-acl", opsStoreHeaders | opsOf(opCreateBucket, opPutBucketAcl, opPutObjectAcl), used, nil, "",
-		"private and bucket-owner-*; public ACLs only if the policy already allows that access"},
+		"private, bucket-owner-* and, if the bucket has ACLs enabled, public-read"},
 	{"x-amz-grant-*", opsStoreHeaders | opsOf(opCreateBucket, opPutBucketAcl, opPutObjectAcl), rejected, nil,
-		"AccessControlListNotSupported", "access is controlled by bucket grants and policies"},
-	{"x-amz-object-ownership", opsOf(opCreateBucket), fixed, []string{"BucketOwnerEnforced"}, "", ""},
+		"AccessControlListNotSupported", "use the canned ACL public-read, bucket grants or a policy"},
+	{"x-amz-object-ownership", opsOf(opCreateBucket), fixed,
+		[]string{"BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"}, "InvalidArgument",
+		"all values but the first enable ACLs"},
+	{"x-amz-transition-default-minimum-object-size", opsOf(opPutBucketLifecycle), fixed,
+		[]string{minimum128K, minimumVariesByClass}, "InvalidRequest", "stored and reported; there are no transitions"},
 	{"x-amz-bucket-object-lock-enabled", opsOf(opCreateBucket), used, nil, "",
 		"true enables object lock and versioning; the access key needs permission to enable object lock"},
 	{"x-amz-bucket-namespace", opsOf(opCreateBucket), fixed, []string{"global"}, "", ""},
@@ -219,7 +223,7 @@ var paramRules = []supportRule{
 }
 
 // elementRules specifies the handling of XML elements that the parsers do not read, named as parent/element.
-// Unlisted elements are ignored.
+// Unlisted elements are malformed in configuration documents (see unmarshalConfig), and ignored elsewhere.
 var elementRules = []supportRule{
 	{"Object/LastModifiedTime", opsOf(opDeleteObjects), rejected, nil, "",
 		"S3 supports it only for directory buckets"},
@@ -228,8 +232,8 @@ var elementRules = []supportRule{
 		"all storage classes are stored the same way"},
 	{"Rule/NoncurrentVersionTransition", opsOf(opPutBucketLifecycle), rejected, nil, "",
 		"all storage classes are stored the same way"},
-	{"CreateBucketConfiguration/Tags", opsOf(opCreateBucket), rejected, nil, "",
-		"use PutBucketTagging to set tags"},
+	{"Expiration/ExpiredObjectAllVersions", opsOf(opPutBucketLifecycle), rejected, nil, "",
+		"it is an extension of MinIO; add a NoncurrentVersionExpiration instead"},
 	{"CreateBucketConfiguration/Bucket", opsOf(opCreateBucket), rejected, nil, "",
 		"directory buckets are not supported"},
 	{"CreateBucketConfiguration/Location", opsOf(opCreateBucket), rejected, nil, "",

@@ -12,12 +12,13 @@ import (
 	"granary/core/store/object"
 )
 
-// lazyTags holds the object tags that a bucket policy is evaluated against. They are read from the store only
-// if the policy refers to a tag.
+// lazyTags holds the object tags that a bucket policy is evaluated against, and the object's ACL. They are
+// read from the store only if the policy refers to a tag, or if only the ACL can allow the request.
 type lazyTags struct {
 	read   func() (object.Info, error) // nil if the tags can no longer be read
 	loaded bool
 	set    tagging.Set
+	public bool // the object's ACL is public-read
 	err    error
 }
 
@@ -36,16 +37,29 @@ func (t *lazyTags) get() tagging.Set {
 		var marker *object.DeleteMarkerError
 		if info, t.err = t.read(); errors.Is(t.err, object.ErrNoSuchKey) || errors.As(t.err, &marker) ||
 			errors.Is(t.err, object.ErrNoSuchVersion) || errors.Is(t.err, object.ErrBadVersion) {
-			t.err = nil // treat as untagged; the client may not be allowed to learn that the object is missing
+			t.err = nil // treat as untagged and private, so as not to reveal that the object is missing
 		}
-		t.set = tagsOf(&info)
+		t.set, t.public = tagsOf(&info), object.IsPublicRead(info.Headers)
 	}
 	return t.set
 }
 
+// isPublicRead reports whether the object's ACL is public-read. Like get, it reads the object on first use.
+func (t *lazyTags) isPublicRead() bool {
+	t.get()
+	return t.public
+}
+
+// loadedTags returns the tags and the ACL of an object that has already been read.
+func loadedTags(info *object.Info) *lazyTags {
+	return &lazyTags{loaded: true, set: tagsOf(info), public: object.IsPublicRead(info.Headers)}
+}
+
 // snapshot returns a copy of the tags loaded so far. The copy never reads from the store, so another task can
 // use it.
-func (t *lazyTags) snapshot() *lazyTags { return &lazyTags{loaded: t.loaded, set: t.set} }
+func (t *lazyTags) snapshot() *lazyTags {
+	return &lazyTags{loaded: t.loaded, set: t.set, public: t.public}
+}
 
 // lazyTagsOf returns the tags of an object or version, to be read when a policy refers to them.
 func (c *request) lazyTagsOf(b *bucket.Bucket, key object.Key, version string) *lazyTags {
@@ -54,15 +68,18 @@ func (c *request) lazyTagsOf(b *bucket.Bucket, key object.Key, version string) *
 	}}
 }
 
-// reauthorizeIfTagsChanged evaluates the policy again if it depended on tags and the object that was read has different
-// tags, because it was overwritten or retagged in the meantime.
+// reauthorizeIfTagsChanged authorizes the request again if the decision depended on the object's tags or ACL,
+// and those of the object that was read differ, because it was overwritten or changed in the meantime.
 func (c *request) reauthorizeIfTagsChanged(b *bucket.Bucket, action policy.Action, info *object.Info,
 	earlier *lazyTags) error {
-	current := tagsOf(info)
-	if !earlier.loaded || earlier.set.String() == current.String() {
+	if !earlier.loaded {
 		return nil
 	}
-	return c.evaluatePolicy(b, action, info.Key, c.headers, &lazyTags{loaded: true, set: current})
+	current := loadedTags(info)
+	if earlier.set.String() == current.set.String() && earlier.public == current.public {
+		return nil
+	}
+	return c.evaluatePolicy(b, action, info.Key, c.headers, current)
 }
 
 // tagsOf returns the tags of an object.
@@ -81,9 +98,12 @@ func checkTags(tags tagging.Set, maxTags int) error {
 	return tags.Check()
 }
 
-// newObjectHeaders returns the headers to store with a new object, including its tags.
+// newObjectHeaders returns the headers to store with a new object, including its tags and ACL.
 func (c *request) newObjectHeaders() ([]object.Header, error) {
 	headers, err := c.storedHeaders()
+	if err == nil {
+		headers, err = c.withRequestedACL(headers)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +134,7 @@ func (c *request) copiedTags(from *bucket.Bucket, version string, source *object
 		return "", nil
 	}
 	if err := c.evaluatePolicy(from, actionForVersion("s3:GetObjectTagging", version), source.Key, c.headers,
-		&lazyTags{loaded: true, set: tagsOf(source)}); err != nil {
+		loadedTags(source)); err != nil {
 		return "", err
 	}
 	return tags, c.authorizeExtraActionWithHeaders("s3:PutObjectTagging", c.headersWithTags(tags))
@@ -140,8 +160,7 @@ func (c *request) setTagCountHeader(info *object.Info) {
 
 // isActionAllowed reports whether the client may perform an action on the object that the request has read.
 func (c *request) isActionAllowed(action policy.Action, info *object.Info) bool {
-	return c.evaluatePolicy(&c.bucket, actionForVersion(action, c.version), c.key, c.headers,
-		&lazyTags{loaded: true, set: tagsOf(info)}) == nil
+	return c.evaluatePolicy(&c.bucket, actionForVersion(action, c.version), c.key, c.headers, loadedTags(info)) == nil
 }
 
 // getObjectTags handles the S3 GetObjectTagging operation.
@@ -242,12 +261,15 @@ type tagElement struct {
 	Value *string `xml:"Value"`
 }
 
-// toTag converts the element to a tag. Both Key and Value are required.
-func (x *tagElement) toTag() (tagging.Tag, error) {
-	if x.Key == nil || x.Value == nil {
-		return tagging.Tag{}, errMalformedXML(errors.New("a tag needs Key and Value"))
+// toTagSet converts Tag elements to tags, without validating their text. Both Key and Value are required.
+func toTagSet(elements []tagElement) (tags tagging.Set, err error) {
+	for _, x := range elements {
+		if x.Key == nil || x.Value == nil {
+			return nil, errInvalidConfig("A Tag needs a Key and a Value.")
+		}
+		tags = append(tags, tagging.Tag{Key: *x.Key, Value: *x.Value})
 	}
-	return tagging.Tag{Key: *x.Key, Value: *x.Value}, nil
+	return tags, nil
 }
 
 // parseTagging parses and validates a Tagging document.
@@ -257,19 +279,15 @@ func parseTagging(b []byte, maxTags int) (tagging.Set, error) {
 			Tag []tagElement `xml:"Tag"`
 		} `xml:"TagSet"`
 	}
-	if err := unmarshalXML(b, "Tagging", &x); err != nil {
+	if err := unmarshalConfig(b, "Tagging", &x); err != nil {
 		return nil, err
 	}
 	if x.Set == nil {
 		return nil, errMalformedXML(errors.New("no TagSet"))
 	}
-	var tags tagging.Set
-	for i := range x.Set.Tag {
-		t, err := x.Set.Tag[i].toTag()
-		if err != nil {
-			return nil, err
-		}
-		tags = append(tags, t)
+	tags, err := toTagSet(x.Set.Tag)
+	if err != nil {
+		return nil, err
 	}
 	return tags, checkTags(tags, maxTags)
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -84,6 +85,9 @@ func (c *request) getVersioning() error {
 		if c.bucket.Versioning != bucket.Unversioned {
 			d.writeText("Status", c.bucket.Versioning.String())
 		}
+		if c.bucket.MFADeleteDisabled {
+			d.writeText("MfaDelete", "Disabled")
+		}
 		d.close("VersioningConfiguration")
 	})
 }
@@ -94,7 +98,7 @@ func (c *request) putVersioning() error {
 	if err != nil {
 		return err
 	}
-	to, err := parseVersioning(b)
+	to, mfaDisabled, err := parseVersioning(b)
 	if err != nil {
 		return err
 	}
@@ -103,31 +107,39 @@ func (c *request) putVersioning() error {
 		return wrapError("InvalidBucketState", "An Object Lock configuration is present on this bucket, "+
 			"so the versioning state cannot be changed.", err)
 	}
+	if err == nil && mfaDisabled && !c.bucket.MFADeleteDisabled {
+		err = quorum.WrapPartialFailure("bucket "+c.bucketName, c.h.buckets.SetMFADeleteDisabled(c.ctx, c.bucket))
+	}
 	if err != nil {
 		return err
 	}
 	return c.sendEmpty(http.StatusOK)
 }
 
-// parseVersioning parses the body of a PutBucketVersioning request.
-func parseVersioning(b []byte) (bucket.Versioning, error) {
+// parseVersioning parses the body of a PutBucketVersioning request. mfaDisabled reports whether it explicitly
+// disables MFA delete.
+func parseVersioning(b []byte) (to bucket.Versioning, mfaDisabled bool, err error) {
 	var x struct {
 		Status    string `xml:"Status"`
 		MfaDelete string `xml:"MfaDelete"`
 	}
-	if err := unmarshalXML(b, "VersioningConfiguration", &x); err != nil {
-		return 0, err
+	if err := unmarshalConfig(b, "VersioningConfiguration", &x); err != nil {
+		return 0, false, err
 	}
-	if mfa := strings.TrimSpace(x.MfaDelete); mfa != "" && mfa != "Disabled" {
-		return 0, newError("NotImplemented", "MfaDelete is not supported, because there are no MFA devices. "+
+	status, mfa := strings.TrimSpace(x.Status), strings.TrimSpace(x.MfaDelete)
+	if mfa != "" && mfa != "Disabled" {
+		return 0, false, newError("NotImplemented", "MfaDelete is not supported, because there are no MFA devices. "+
 			"Deny s3:DeleteObjectVersion in the bucket policy instead.").addDetail("Element", "MfaDelete")
 	}
+	if status == "" {
+		return 0, false, newError("IllegalVersioningConfigurationException", "")
+	}
 	for _, v := range []bucket.Versioning{bucket.Versioned, bucket.Suspended} {
-		if strings.TrimSpace(x.Status) == v.String() {
-			return v, nil
+		if status == v.String() {
+			return v, mfa != "", nil
 		}
 	}
-	return 0, errMalformedXML(errors.New("the Status must be Enabled or Suspended"))
+	return 0, false, errInvalidConfig("The Status must be Enabled or Suspended.")
 }
 
 // listVersions handles the S3 ListObjectVersions operation.

@@ -55,13 +55,16 @@ type websiteTarget struct {
 	Protocol string `xml:"Protocol"`
 }
 
+// websiteCondition is the Condition element of a routing rule.
+type websiteCondition struct {
+	KeyPrefixEquals             *string `xml:"KeyPrefixEquals"`
+	HttpErrorCodeReturnedEquals string  `xml:"HttpErrorCodeReturnedEquals"`
+}
+
 // websiteRule is a RoutingRule element of a website configuration.
 type websiteRule struct {
-	Condition struct {
-		KeyPrefixEquals             string `xml:"KeyPrefixEquals"`
-		HttpErrorCodeReturnedEquals string `xml:"HttpErrorCodeReturnedEquals"`
-	} `xml:"Condition"`
-	Redirect struct {
+	Condition *websiteCondition `xml:"Condition"`
+	Redirect  struct {
 		websiteTarget
 		HttpRedirectCode     string  `xml:"HttpRedirectCode"`
 		ReplaceKeyWith       *string `xml:"ReplaceKeyWith"`
@@ -72,20 +75,35 @@ type websiteRule struct {
 // parseWebsite parses and validates the body of a PutBucketWebsite request.
 func parseWebsite(b []byte) (*website.Config, error) {
 	var x struct {
-		Index string         `xml:"IndexDocument>Suffix"`
-		Error string         `xml:"ErrorDocument>Key"`
-		All   *websiteTarget `xml:"RedirectAllRequestsTo"`
-		Rules []websiteRule  `xml:"RoutingRules>RoutingRule"`
+		Index string `xml:"IndexDocument>Suffix"`
+		Error *struct {
+			Key string `xml:"Key"`
+		} `xml:"ErrorDocument"`
+		All     *websiteTarget `xml:"RedirectAllRequestsTo"`
+		Routing *struct {
+			Rules []websiteRule `xml:"RoutingRule"`
+		} `xml:"RoutingRules"`
 	}
-	if err := unmarshalXML(b, "WebsiteConfiguration", &x); err != nil {
+	if err := unmarshalConfig(b, "WebsiteConfiguration", &x); err != nil {
 		return nil, err
 	}
-	site := &website.Config{Index: x.Index, Error: x.Error}
+	site := &website.Config{Index: x.Index}
+	if x.Error != nil {
+		if site.Error = x.Error.Key; site.Error == "" {
+			return nil, invalidArgument("ErrorDocument", "", "An ErrorDocument needs a Key.")
+		}
+	}
 	if x.All != nil {
 		site.All = &website.RedirectTarget{Host: x.All.HostName, Protocol: x.All.Protocol}
 	}
-	for i := range x.Rules {
-		rule, err := x.Rules[i].toRule()
+	if x.Routing == nil {
+		return site, site.Check()
+	}
+	if len(x.Routing.Rules) == 0 {
+		return nil, errInvalidConfig("RoutingRules needs at least one RoutingRule.")
+	}
+	for i := range x.Routing.Rules {
+		rule, err := x.Routing.Rules[i].toRule()
 		if err != nil {
 			return nil, err
 		}
@@ -96,11 +114,21 @@ func parseWebsite(b []byte) (*website.Config, error) {
 
 // toRule converts the XML element to a rule.
 func (x *websiteRule) toRule() (r website.Rule, err error) {
-	to, when := &x.Redirect, &x.Condition
-	r = website.Rule{Prefix: when.KeyPrefixEquals, Key: to.ReplaceKeyWith, NewPrefix: to.ReplaceKeyPrefixWith,
+	to, when := &x.Redirect, x.Condition
+	r = website.Rule{Key: to.ReplaceKeyWith, NewPrefix: to.ReplaceKeyPrefixWith,
 		Target: website.RedirectTarget{Host: to.HostName, Protocol: to.Protocol}}
-	if r.Status, err = parseWebsiteStatus("HttpRedirectCode", to.HttpRedirectCode); err == nil {
-		r.Error, err = parseWebsiteStatus("HttpErrorCodeReturnedEquals", when.HttpErrorCodeReturnedEquals)
+	if r.Key != nil && r.NewPrefix != nil {
+		return r, newError("InvalidRequest", "A Redirect cannot have both ReplaceKeyWith and ReplaceKeyPrefixWith.")
+	}
+	if r.Status, err = parseWebsiteStatus("HttpRedirectCode", to.HttpRedirectCode); err != nil || when == nil {
+		return r, err
+	}
+	if prefix := when.KeyPrefixEquals; prefix != nil {
+		r.Prefix, r.EmptyPrefix = *prefix, *prefix == ""
+	}
+	r.Error, err = parseWebsiteStatus("HttpErrorCodeReturnedEquals", when.HttpErrorCodeReturnedEquals)
+	if err == nil && r.Error == 0 && when.KeyPrefixEquals == nil {
+		err = newError("InvalidRequest", "A Condition cannot be empty: to redirect all requests, omit it.")
 	}
 	return r, err
 }
@@ -154,9 +182,11 @@ func (d *xmlWriter) writeWebsiteTarget(t website.RedirectTarget) {
 
 func (d *xmlWriter) writeWebsiteRule(r *website.Rule) {
 	d.open("RoutingRule")
-	if r.Prefix != "" || r.Error != 0 {
+	if hasPrefix := r.Prefix != "" || r.EmptyPrefix; hasPrefix || r.Error != 0 {
 		d.open("Condition")
-		d.writeTextIfNotEmpty("KeyPrefixEquals", r.Prefix)
+		if hasPrefix {
+			d.writeText("KeyPrefixEquals", r.Prefix)
+		}
 		if r.Error != 0 {
 			d.writeInt("HttpErrorCodeReturnedEquals", int64(r.Error))
 		}

@@ -27,6 +27,9 @@ type Request struct {
 	// TransferEncoding is the Transfer-Encoding header, which HTTP servers remove from the map. It is usually
 	// nil.
 	TransferEncoding []string
+	// PayloadHash, if not empty, is the hexadecimal SHA-256 of the body as received. [Verifier.Verify] then uses
+	// it in place of x-amz-content-sha256, which clients send only to S3.
+	PayloadHash string
 }
 
 // firstHeader returns the first value of a header and the number of its values. name must be in canonical

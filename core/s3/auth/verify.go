@@ -22,11 +22,14 @@ type Locker interface {
 
 // Verifier authenticates requests for one region and service.
 //
-// Region and Service are required. If Lock is nil, derived keys are not cached and each request costs four
-// more HMACs. After first use, a Verifier must not be modified or copied.
+// Service is required, and so is Region unless AnyRegion is set.
+// If Lock is nil, derived keys are not cached and each request costs four more HMACs. After first use, a
+// Verifier must not be modified or copied.
 type Verifier struct {
 	Region  string
 	Service string // "s3", "k2v"
+	// AnyRegion accepts signatures for every region, including the empty one. It disables the cache.
+	AnyRegion bool
 	// PathTwice escapes the path a second time before signing, as every AWS service except S3 does.
 	PathTwice bool
 	// V2 selects the requests for which Signature Version 2 is accepted.
@@ -201,7 +204,7 @@ func (v *Verifier) validateClaim(r *Request, c *authClaim, now time.Time) (Paylo
 
 // checkScope compares the credential's region and service with the verifier's.
 func (v *Verifier) checkScope(c *authClaim) error {
-	if c.scope.region != v.Region {
+	if c.scope.region != v.Region && !v.AnyRegion {
 		e := c.malformedError("Credential", "the region is wrong; expecting '"+v.Region+"'")
 		e.Region = v.Region
 		return e
@@ -312,6 +315,10 @@ func compareLower(lower, name string) int {
 
 // parsePayloadMode reads the payload mode from the header, or from the query of a presigned URL.
 func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
+	if r.PayloadHash != "" {
+		c.payloadHash = r.PayloadHash
+		return parsePayload(r.PayloadHash)
+	}
 	value, err := r.singleHeader("X-Amz-Content-Sha256")
 	if err != nil {
 		return Payload{}, err
@@ -339,7 +346,7 @@ func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 
 // cachedSigningKey returns the signing key for a secret and scope, deriving and caching it on a miss.
 func (v *Verifier) cachedSigningKey(id KeyID, secret Secret, s credentialScope) signingKey {
-	if v.Lock == nil {
+	if v.Lock == nil || v.AnyRegion {
 		return deriveKey(secret, s)
 	}
 	v.Lock.Lock()

@@ -47,6 +47,15 @@ type Rule struct {
 	NoncurrentKept int `cbor:"14,keyasint,omitempty" json:"noncurrent_kept,omitempty"`
 	// UploadDays is the number of days after initiation at which an incomplete multipart upload is aborted.
 	UploadDays int `cbor:"15,keyasint,omitempty" json:"upload_days,omitempty"`
+
+	// The remaining fields have no effect. They record how the rule was written, because clients such as
+	// Terraform compare the configuration that they read with the one that they wrote.
+
+	// MarkersOff records an ExpiredObjectDeleteMarker element with the value false.
+	MarkersOff bool `cbor:"16,keyasint,omitempty" json:"-"`
+	// MinimumVariesByClass records that the default minimum object size for transitions was
+	// varies_by_storage_class. It is the same in all rules of a bucket.
+	MinimumVariesByClass bool `cbor:"17,keyasint,omitempty" json:"-"`
 }
 
 // Filter selects the objects to which a rule applies. The zero Filter matches all objects.
@@ -60,6 +69,9 @@ type Filter struct {
 	// LegacyPrefix records that the rule had its Prefix outside a Filter element, as before 2016, so that it
 	// is returned in the same form.
 	LegacyPrefix bool `cbor:"7,keyasint,omitempty" json:"-"`
+	// EmptyPrefix and And likewise record that the Filter element had an empty Prefix or an And element.
+	EmptyPrefix bool `cbor:"8,keyasint,omitempty" json:"-"`
+	And         bool `cbor:"9,keyasint,omitempty" json:"-"`
 }
 
 // isPrefixOnly reports whether the filter has no conditions on tags or size.
@@ -116,7 +128,7 @@ func (r *Rule) validate() error {
 	switch {
 	case len(r.ID) > IDMax:
 		return fmt.Errorf("the ID has %d bytes, at most %d", len(r.ID), IDMax)
-	case r.Days == 0 && r.Date == 0 && !r.Markers && r.NoncurrentDays == 0 && r.UploadDays == 0:
+	case r.Days == 0 && r.Date == 0 && !r.Markers && !r.MarkersOff && r.NoncurrentDays == 0 && r.UploadDays == 0:
 		return errors.New("the rule has no action")
 	case r.Date%CalendarDay.seconds() != 0:
 		return errors.New("the Date must be at midnight UTC")

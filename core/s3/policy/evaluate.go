@@ -36,6 +36,9 @@ type Request struct {
 	// Tags returns the object's existing tags. It is called only if a condition refers to them, and may be
 	// nil if they are unknown.
 	Tags func() tagging.Set
+	// PublicRead reports whether the object exists and has the canned ACL public-read. Policies do not use it.
+	// Package bucket calls it only if the result decides the request, and treats nil as false.
+	PublicRead func() bool
 	// NamedOnly ignores Allow statements that do not name Key explicitly, such as statements for the
 	// principal "*".
 	NamedOnly bool
@@ -170,7 +173,7 @@ func (p *Policy) AccessKeys() (keys []string) {
 type PublicAccessBlock struct {
 	// BlockPublicAcls rejects requests that set a public ACL.
 	BlockPublicAcls bool `cbor:"1,keyasint,omitempty"`
-	// IgnorePublicAcls has no effect, because ACLs never grant access in granary.
+	// IgnorePublicAcls keeps existing public ACLs from granting access.
 	IgnorePublicAcls bool `cbor:"2,keyasint,omitempty"`
 	// BlockPublicPolicy rejects requests that set a public bucket policy.
 	BlockPublicPolicy bool `cbor:"3,keyasint,omitempty"`

@@ -41,6 +41,9 @@ type RedirectTarget struct {
 type Rule struct {
 	// Prefix restricts the rule to keys with this prefix. If empty, all keys match.
 	Prefix string `cbor:"1,keyasint,omitempty"`
+	// EmptyPrefix records that the rule was written with an empty KeyPrefixEquals element, so that it is
+	// returned in the same form.
+	EmptyPrefix bool `cbor:"7,keyasint,omitempty"`
 	// Error restricts the rule to requests that fail with this HTTP status. If 0, the rule applies before the
 	// object is read.
 	Error int `cbor:"2,keyasint,omitempty"`

@@ -85,8 +85,8 @@ func sourceVersionID(name string, id object.VersionID) string {
 func replicatedHeaders(info *object.Info) http.Header {
 	h := http.Header{}
 	for _, header := range info.Headers {
-		// storage classes have other meanings at the destination
-		if header.Name != object.HeaderTagging && header.Name != object.HeaderClass {
+		// storage classes have other meanings at the destination, and a replica must not become public
+		if header.Name != object.HeaderTagging && header.Name != object.HeaderClass && header.Name != object.HeaderACL {
 			h.Set(header.Name, header.Value)
 		}
 	}

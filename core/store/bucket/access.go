@@ -9,10 +9,10 @@ type AccessDecision struct {
 	Rule string
 }
 
-// Authorize authorizes a request against the bucket's grants and policy. It overrides r.Bucket with the bucket's
-// name. All bucket access is decided here, except for K2V, which uses only grants.
+// Authorize authorizes a request against the bucket's grants, policy and ACLs. It overrides r.Bucket with the
+// bucket's name. All bucket access is decided here, except for K2V, which uses only grants.
 //
-// A request is allowed if a grant or the policy allows it and the policy does not deny it, with three
+// A request is allowed if a grant, the policy or an ACL allows it and the policy does not deny it, with three
 // exceptions. A key with the owner permission may always read, replace and delete the policy. A statement
 // with a wildcard principal never allows an action that requires the owner permission. Under
 // RestrictPublicBuckets, a public policy allows requests only from the keys that it names.
@@ -33,7 +33,7 @@ func (b *Bucket) Authorize(r policy.Request) AccessDecision {
 	case has != 0:
 		return AccessDecision{true, "the " + has.String() + " permission of key " + r.Key}
 	case effect != policy.Allow:
-		return AccessDecision{false, "no grant and no statement of the policy allows it"}
+		return b.authorizeByACL(&r, AccessDecision{false, "no grant and no statement of the policy allows it"})
 	}
 	var restriction string
 	switch {
@@ -45,7 +45,7 @@ func (b *Bucket) Authorize(r policy.Request) AccessDecision {
 	if restriction != "" {
 		r.NamedOnly = true
 		if effect, by = b.Policy.Evaluate(&r); effect != policy.Allow {
-			return AccessDecision{false, restriction}
+			return b.authorizeByACL(&r, AccessDecision{false, restriction})
 		}
 	}
 	return AccessDecision{true, by + " of the policy"}

@@ -45,6 +45,8 @@ func TestBackup(t *testing.T) {
 			s.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Governance, Days: 3}),
 			s.SetPolicy(ctx, b, p), s.SetConsistency(ctx, b, table.Eventual), s.SetMaxRetention(ctx, b, 30),
 			s.SetTags(ctx, b, tagging.Set{{Key: "a", Value: "b"}}),
+			s.SetOwnership(ctx, b, bucket.ObjectWriter), s.SetPublicRead(ctx, b, true),
+			s.SetEncryption(ctx, b, bucket.Encryption{Blocked: bucket.BlockedSSEC}), s.SetMFADeleteDisabled(ctx, b),
 			s.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "old", Days: 9}}),
 			s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://far", Bucket: "c", Key: "k",
 				Secret: "s"}))

@@ -61,6 +61,12 @@ type Bucket struct {
 	Policy *policy.Policy
 	// PublicAccessBlock is the S3 Block Public Access configuration, or nil.
 	PublicAccessBlock *policy.PublicAccessBlock
+	// Ownership determines whether ACLs are enabled.
+	Ownership Ownership
+	// PublicRead is set if the bucket's canned ACL is public-read, which lets everyone list it.
+	PublicRead bool
+	// Encryption holds the options of the bucket's encryption configuration.
+	Encryption Encryption
 	// Website is the static website hosting configuration, or nil if hosting is disabled.
 	Website *website.Config
 	// Tags holds the bucket's tags. They do not affect the behavior of this package.
@@ -69,6 +75,9 @@ type Bucket struct {
 	Lifecycle lifecycle.Rules
 	// Versioning is the bucket's versioning state.
 	Versioning Versioning
+	// MFADeleteDisabled records that a versioning configuration explicitly disabled MFA delete, which S3 reports
+	// from then on. MFA delete is never enabled.
+	MFADeleteDisabled bool
 	// ObjectLock is the object lock configuration, or nil if object lock is not enabled.
 	ObjectLock *ObjectLock
 	// MaxRetentionDays limits the length of new retention periods. Zero means that only the cluster's maximum

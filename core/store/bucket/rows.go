@@ -68,6 +68,11 @@ type bucketRow struct {
 	MaxRetention crdt.LWW[int] `cbor:"16,keyasint,omitzero"`
 	// OfflineReads is the zero value if offline reads are disabled.
 	OfflineReads crdt.LWW[OfflineReads] `cbor:"17,keyasint,omitzero"`
+
+	Ownership         crdt.LWW[Ownership]  `cbor:"20,keyasint,omitzero"`
+	PublicRead        crdt.LWW[bool]       `cbor:"21,keyasint,omitzero"`
+	Encryption        crdt.LWW[Encryption] `cbor:"22,keyasint,omitzero"`
+	MFADeleteDisabled crdt.LWW[bool]       `cbor:"23,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -108,6 +113,8 @@ func (b bucketRow) toBucket(name string, cache *policyCache) (Bucket, bool) {
 		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
 		Notification: b.Notification.Value, Replication: b.Replication.Value, Source: b.Source.Value}
+	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
+	out.Encryption, out.MFADeleteDisabled = b.Encryption.Value, b.MFADeleteDisabled.Value
 	for key, g := range b.Grants.All() {
 		if g.Value == 0 {
 			continue

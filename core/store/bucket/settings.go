@@ -31,6 +31,11 @@ var (
 	lifecycleSetting    = restoredSetting(func(r *bucketRow) *crdt.LWW[lifecycle.Rules] { return &r.Lifecycle })
 	maxRetentionSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[int] { return &r.MaxRetention })
 
+	ownershipSetting  = restoredSetting(func(r *bucketRow) *crdt.LWW[Ownership] { return &r.Ownership })
+	publicReadSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[bool] { return &r.PublicRead })
+	encryptionSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[Encryption] { return &r.Encryption })
+	mfaDeleteSetting  = restoredSetting(func(r *bucketRow) *crdt.LWW[bool] { return &r.MFADeleteDisabled })
+
 	// Object lock and notifications also change the settings that replicas check on every write, so
 	// RestoreEntry calls their setters. Replication and read-through are never restored.
 	objectLockSetting   = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })

@@ -73,3 +73,10 @@ func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) e
 	}
 	return quorum.WrapPartialFailure(subject, err)
 }
+
+// SetMFADeleteDisabled sets Bucket.MFADeleteDisabled. Cost: two round trips.
+//
+// Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
+func (s *Store) SetMFADeleteDisabled(ctx context.Context, b Bucket) error {
+	return mfaDeleteSetting.set(ctx, s, b, true)
+}

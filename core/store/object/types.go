@@ -68,7 +68,7 @@ type Body interface {
 }
 
 // Header is a header stored with an object: a standard header under its canonical name (Content-Type,
-// Cache-Control, …), user metadata as lowercase "x-amz-meta-name", HeaderClass or HeaderTagging.
+// Cache-Control, …), user metadata as lowercase "x-amz-meta-name", HeaderClass, HeaderTagging or HeaderACL.
 type Header struct {
 	Name  string `cbor:"1,keyasint"`
 	Value string `cbor:"2,keyasint"`

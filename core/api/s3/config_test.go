@@ -1,0 +1,196 @@
+package s3
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// configurations lists documents that must be returned exactly as they were written, by sub-resource. missing
+// is the error code after a Delete, if the sub-resource can be absent.
+var configurations = []struct{ param, missing, document string }{
+	{"lifecycle", "NoSuchLifecycleConfiguration", wholeLifecycle},
+	{"lifecycle", "NoSuchLifecycleConfiguration", filteredLifecycle("")},
+	{"lifecycle", "NoSuchLifecycleConfiguration", filteredLifecycle("<And><Prefix>a</Prefix></And>")},
+	{"lifecycle", "NoSuchLifecycleConfiguration", filteredLifecycle("<And><Prefix></Prefix><Tag><Key>a</Key>" +
+		"<Value></Value></Tag><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></And>")},
+	{"lifecycle", "NoSuchLifecycleConfiguration", strings.Replace(filteredLifecycle(""), "<Days>1</Days>",
+		"<ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>", 1)},
+	{"cors", "NoSuchCORSConfiguration", "<CORSConfiguration><CORSRule><ID>a</ID><AllowedOrigin>*</AllowedOrigin>" +
+		"<AllowedMethod>PUT</AllowedMethod><AllowedMethod>GET</AllowedMethod><AllowedHeader>x-AMZ-*</AllowedHeader>" +
+		"<MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>"},
+	{"website", "NoSuchWebsiteConfiguration", "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix>" +
+		"</IndexDocument><ErrorDocument><Key>e</Key></ErrorDocument><RoutingRules><RoutingRule><Condition>" +
+		"<KeyPrefixEquals></KeyPrefixEquals></Condition><Redirect><HostName>h</HostName><ReplaceKeyPrefixWith>" +
+		"</ReplaceKeyPrefixWith></Redirect></RoutingRule></RoutingRules></WebsiteConfiguration>"},
+	{"tagging", "NoSuchTagSet", "<Tagging><TagSet><Tag><Key>a</Key><Value></Value></Tag></TagSet></Tagging>"},
+	{"ownershipControls", "OwnershipControlsNotFoundError", ownershipXML("BucketOwnerEnforced")},
+	{"ownershipControls", "OwnershipControlsNotFoundError", ownershipXML("ObjectWriter")},
+	{"publicAccessBlock", "NoSuchPublicAccessBlockConfiguration", "<PublicAccessBlockConfiguration>" +
+		"<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>false</IgnorePublicAcls><BlockPublicPolicy>true" +
+		"</BlockPublicPolicy><RestrictPublicBuckets>false</RestrictPublicBuckets></PublicAccessBlockConfiguration>"},
+	{"versioning", "", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"},
+	{"versioning", "", "<VersioningConfiguration><Status>Suspended</Status><MfaDelete>Disabled</MfaDelete>" +
+		"</VersioningConfiguration>"},
+	{"object-lock", "", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
+		"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"},
+	{"encryption", "", encryptionXML("<BucketKeyEnabled>true</BucketKeyEnabled>")},
+	{"encryption", "", encryptionXML("<BucketKeyEnabled>false</BucketKeyEnabled>" + blockedSSECXML)},
+}
+
+const blockedSSECXML = "<BlockedEncryptionTypes><EncryptionType>SSE-C</EncryptionType></BlockedEncryptionTypes>"
+
+func filteredLifecycle(filter string) string {
+	return strings.Replace(lifecycleXML("<Expiration><Days>1</Days></Expiration>"), "<Filter/>",
+		"<Filter>"+filter+"</Filter>", 1)
+}
+
+func ownershipXML(value string) string {
+	return "<OwnershipControls><Rule><ObjectOwnership>" + value + "</ObjectOwnership></Rule></OwnershipControls>"
+}
+
+func encryptionXML(options string) string {
+	return "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256" +
+		"</SSEAlgorithm></ApplyServerSideEncryptionByDefault>" + options + "</Rule></ServerSideEncryptionConfiguration>"
+}
+
+// checkConfiguration checks that a Get of target returns the document.
+func (w *world) checkConfiguration(target, document string) {
+	w.t.Helper()
+	_, body := w.must(200, ask{method: "GET", target: target})
+	got, err := canonicalXML([]byte(body))
+	if want, _ := canonicalXML([]byte(document)); got != want || err != nil {
+		w.t.Errorf("GET %s: %v\n got %s\nwant %s", target, err, got, want)
+	}
+}
+
+// TestConfigurations checks that every configuration is returned as it was written, that an unknown element
+// anywhere in it is rejected without changing it, and that it is gone after a Delete.
+func TestConfigurations(t *testing.T) {
+	for _, c := range configurations {
+		t.Run(c.param, func(t *testing.T) {
+			w := newWorld(t)
+			w.h.encrypted = func() bool { return true }
+			target := "/bucket?" + c.param
+			w.must(200+4*countTrue(c.param == "tagging"), ask{method: "PUT", target: target, body: c.document})
+			for _, at := range regexp.MustCompile("</").FindAllStringIndex(c.document, -1) {
+				body := c.document[:at[0]] + "<Unknown/>" + c.document[at[0]:]
+				answer := w.refused(400, "MalformedXML", ask{method: "PUT", target: target, body: body})
+				if !strings.Contains(answer, "cannot contain Unknown") {
+					t.Errorf("the error does not name the element: %s", answer)
+				}
+			}
+			w.checkConfiguration(target, c.document)
+			if c.missing == "" {
+				return
+			}
+			for range 2 {
+				w.must(204, ask{method: "DELETE", target: target})
+				w.refused(404, c.missing, ask{method: "GET", target: target})
+			}
+		})
+	}
+}
+
+// TestInvalidConfigurations checks the error codes that Amazon S3 returns for invalid configurations.
+func TestInvalidConfigurations(t *testing.T) {
+	site := func(rest string) string {
+		return "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix></IndexDocument>" + rest +
+			"</WebsiteConfiguration>"
+	}
+	w := newWorld(t)
+	w.h.encrypted = func() bool { return true }
+	for _, c := range []struct{ param, code, document string }{
+		{"lifecycle", "MalformedXML", filteredLifecycle("<Prefix>a</Prefix><Prefix></Prefix>")},
+		{"ownershipControls", "MalformedXML", ownershipXML("Somebody")},
+		{"ownershipControls", "MalformedXML", "<OwnershipControls/>"},
+		{"ownershipControls", "MalformedXML",
+			strings.Replace(ownershipXML("ObjectWriter"), "<Rule>", "<Rule/><Rule>", 1)},
+		{"encryption", "MalformedXML", "<ServerSideEncryptionConfiguration/>"},
+		{"encryption", "MalformedXML", encryptionXML("</Rule><Rule>")},
+		{"encryption", "InvalidArgument", strings.Replace(encryptionXML(""), "<SSEA", "<KMSMasterKeyID>k"+
+			"</KMSMasterKeyID><SSEA", 1)},
+		{"versioning", "IllegalVersioningConfigurationException", "<VersioningConfiguration/>"},
+		{"cors", "MalformedXML", "<CORSConfiguration/>"},
+		{"website", "MalformedXML", site("<RoutingRules/>")},
+		{"website", "InvalidRequest", site("<RoutingRules><RoutingRule><Condition/><Redirect><HostName>h" +
+			"</HostName></Redirect></RoutingRule></RoutingRules>")},
+	} {
+		w.refused(400, c.code, ask{method: "PUT", target: "/bucket?" + c.param, body: c.document})
+	}
+}
+
+// TestTransitionMinimumHeader checks that the default minimum object size is returned as it was written.
+func TestTransitionMinimumHeader(t *testing.T) {
+	w := newWorld(t)
+	put := ask{method: "PUT", target: "/bucket?lifecycle", body: wholeLifecycle}
+	for _, c := range []struct{ sent, want string }{
+		{"varies_by_storage_class", "varies_by_storage_class"},
+		{"", "all_storage_classes_128K"},
+		{"all_storage_classes_128K", "all_storage_classes_128K"},
+	} {
+		if put.headers = nil; c.sent != "" {
+			put.headers = []string{headerTransitionMinimum + ": " + c.sent}
+		}
+		for _, a := range []ask{put, {method: "GET", target: put.target}} {
+			if resp, _ := w.must(200, a); resp.Header.Get(headerTransitionMinimum) != c.want {
+				t.Errorf("%s after sending %q: %v, want %s", a.method, c.sent, resp.Header, c.want)
+			}
+		}
+	}
+	put.headers = []string{headerTransitionMinimum + ": small"}
+	w.refused(400, "InvalidRequest", put)
+}
+
+// TestBlockedSSEC checks that a bucket can block new SSE-C uploads, and that existing objects stay readable.
+func TestBlockedSSEC(t *testing.T) {
+	w := newWorld(t)
+	w.h.encrypted = func() bool { return true }
+	with := func(method, target string) ask {
+		return ask{method: method, target: target, headers: customer(ssecPrefix, alice), tamper: byTLS}
+	}
+	w.must(200, with("PUT", "/bucket/a"))
+	w.must(200, ask{method: "PUT", target: "/bucket?encryption", body: encryptionXML(blockedSSECXML)})
+	w.refused(403, "AccessDenied", with("PUT", "/bucket/b"))
+	w.refused(403, "AccessDenied", with("POST", "/bucket/b?uploads"))
+	w.must(200, with("GET", "/bucket/a"))
+	w.must(204, ask{method: "DELETE", target: "/bucket?encryption"})
+	w.checkConfiguration("/bucket?encryption", encryptionXML("<BucketKeyEnabled>false</BucketKeyEnabled>"))
+	w.must(200, with("PUT", "/bucket/b"))
+}
+
+// TestCreateBucketWithTags checks that a bucket gets the tags of CreateBucket, and that invalid tags create no
+// bucket.
+func TestCreateBucketWithTags(t *testing.T) {
+	const tag = "<Tag><Key>team</Key><Value>ops</Value></Tag>"
+	create := func(tags string) ask {
+		return ask{method: "PUT", target: "/tagged",
+			body: "<CreateBucketConfiguration><Tags>" + tags + "</Tags></CreateBucketConfiguration>"}
+	}
+	w := newWorld(t)
+	w.refused(400, "InvalidTag", create(tag+tag))
+	w.refused(400, "MalformedXML", create(tag+"<Unknown/>"))
+	w.must(404, ask{method: "HEAD", target: "/tagged"})
+	w.must(200, create(tag))
+	w.checkConfiguration("/tagged?tagging", "<Tagging><TagSet>"+tag+"</TagSet></Tagging>")
+	w.h.region = legacyRegion // where repeating a plain CreateBucket succeeds
+	w.must(200, ask{method: "PUT", target: "/tagged"})
+	w.refused(409, "BucketAlreadyOwnedByYou", create(tag))
+}
+
+// FuzzSettingXML checks that no document for a small setting causes an internal error.
+//
+//fuzz:others
+func FuzzSettingXML(f *testing.F) {
+	f.Add(encryptionXML(blockedSSECXML))
+	f.Add(ownershipXML("ObjectWriter"))
+	f.Add(publicACLXML)
+	f.Fuzz(func(t *testing.T, body string) {
+		w := newWorld(t)
+		for _, param := range []string{"encryption", "ownershipControls", "acl", "versioning"} {
+			if resp := w.do(ask{method: "PUT", target: "/bucket?" + param, body: body}); resp.StatusCode == 500 {
+				t.Fatalf("%s: %s", param, text(resp))
+			}
+		}
+	})
+}
