@@ -12,6 +12,7 @@ func (n *Node) createEndpoint(c Config) error {
 		cfg = *c.RPC
 	}
 	cfg.Clock = rpcClock{n.clock}
+	cfg.UploadLimit, cfg.DownloadLimit = c.UploadLimit, c.DownloadLimit
 	cfg.Feature = uint32(c.Program.Level)
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -22,6 +23,7 @@ func (n *Node) createEndpoint(c Config) error {
 	hooks := n.cluster.RPCHooks()
 	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
 	hooks.OnCallback = n.transport.OnCallback
+	hooks.Zone = func(id rt.NodeID) string { return string(n.cluster.Zone(id)) }
 	n.endpoint.SetHooks(hooks)
 	return nil
 }

@@ -24,6 +24,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/limit"
+	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
@@ -94,6 +95,8 @@ type Config struct {
 	// Encrypted is set if KV and Disk encrypt data at rest.
 	Encrypted bool
 	Rates     *limit.ClientRateLimiter // per-client rate limits; nil means no limit
+	// UploadLimit and DownloadLimit limit the traffic to and from other zones; see rpc.Config.
+	UploadLimit, DownloadLimit pace.Timetable
 	// Outbound is the HTTP client for webhooks, bucket replication and import sources.
 	Outbound outbound.Client
 	// BucketsMax is the maximum number of buckets per access key; see s3.Config.

@@ -82,7 +82,7 @@ func (ep *Endpoint) sampleBandwidth(now time.Duration, conns []*conn) (queued in
 		if now-b.checkedAt > ep.cfg.PingEvery { // the peer's connections were idle
 			b.busyChecks = 0
 		}
-		b.sampleIfSaturated(now, b.queued)
+		b.sampleIfSaturated(now, b.queued+int(c.peer.link.waiting.Load()))
 		b.queued = 0
 	}
 	return queued

@@ -74,6 +74,9 @@ func (c *conn) roundTrip(ctx context.Context, out outgoingCall) (st *stream, kin
 	if broken := (*bodyReadError)(nil); err == nil || !errors.As(err, &broken) {
 		err = st.awaitResponse(ctx) // the response may arrive before the request is fully sent
 	}
+	if err == nil {
+		err = c.awaitDownlinkForMessage(ctx, len(st.msg))
+	}
 	if err != nil {
 		return nil, c.cancelCall(st), err
 	}
@@ -93,6 +96,9 @@ const streamMax = math.MaxUint32
 func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (rest []byte, err error) {
 	name := out.info.name
 	size := headerSize + min(1+len(name)+requestFixedSize+len(out.msg), payloadMax)
+	if err := c.awaitUplinkForHead(ctx, size); err != nil {
+		return nil, err
+	}
 	if err := c.reserveQueueSpace(ctx, st, size); err != nil {
 		return nil, err
 	}
@@ -100,7 +106,11 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 	if left, ok := c.env.Remaining(ctx); ok {
 		head.timeout = max(left, 1)
 	}
-	frame, rest := encodeRequestFrame(0, out.body.firstFrameFlags(), head, out.msg)
+	flags := out.body.firstFrameFlags()
+	if c.class == Bulk && c.supportsPacing() && PriorityOf(ctx) == Background {
+		flags |= flagBackground
+	}
+	frame, rest := encodeRequestFrame(0, flags, head, out.msg)
 	c.lock.Lock()
 	if err := c.checkCanOpenStream(st); err != nil {
 		c.releaseQueueSpace(size)

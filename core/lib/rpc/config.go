@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/lib/hlc"
+	"granary/core/lib/pace"
 	"granary/core/rt"
 )
 
@@ -42,6 +43,9 @@ type Hooks struct {
 	// Permit reports whether a peer may call a method with a request that reserves the given number of bytes.
 	// If nil, every admitted peer may call every method.
 	Permit func(peer rt.NodeID, method string, bytes int64) bool
+	// Zone returns the zone of a node, or "" if it is unknown. Bulk traffic with other zones is paced and
+	// limited. If Zone is nil, no traffic is.
+	Zone func(node rt.NodeID) string
 	// Layout returns the layout version to include in every message. If nil, the version is 0.
 	Layout func() uint64
 	// OnLayout, if not nil, is called when a received message has a layout version other than Layout's.
@@ -109,6 +113,9 @@ type Config struct {
 	// immediately. The backoff doubles with every failure, and is reset when the peer connects to this node.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
+
+	// UploadLimit and DownloadLimit limit the Bulk traffic to and from all other zones together.
+	UploadLimit, DownloadLimit pace.Timetable
 
 	// EncodeSelf makes calls to the local node encode and decode their messages like remote calls.
 	EncodeSelf bool

@@ -52,6 +52,7 @@ type conn struct {
 	pingAt        time.Duration
 	usedAt        time.Duration // when the connection last stopped being idle
 	pingToken     uint64        // token of the outstanding ping, or 0
+	path          pathState
 }
 
 // controlMaxBytes limits the control frames queued for a peer that has stopped reading.
@@ -277,6 +278,7 @@ func (c *conn) onPong(p pingPayload) {
 	c.lock.Unlock()
 	if measures && c.class == Meta {
 		c.ep.recordRTT(c.peer, now-time.Duration(p.token))
+		c.recordPong(now, now-time.Duration(p.token))
 		c.onPiggyback(p, time.Duration(p.token))
 	}
 }

@@ -23,6 +23,8 @@
 //  5. Every message carries the sender's clock timestamp and layout version. The timestamp is merged into the
 //     receiver's clock before the message is processed.
 //  6. [Config] limits all memory use. At a limit, senders wait and receivers respond with ErrOverloaded.
+//  7. Bulk calls between zones are paced so that they do not fill the queue of this node's uplink, and are
+//     subject to the configured bandwidth limits. See [Priority] and [Endpoint.Uplink].
 //
 // # Connections
 //
@@ -42,7 +44,8 @@
 //
 // length is the size of the payload, at most 65,536 bytes. The transport (TLS) ensures integrity. The
 // dialling side numbers streams upwards from 1; stream 0 is the connection itself. The flags are 1, end (the
-// last frame in this direction of the stream), and 2, body (a body follows the message).
+// last frame in this direction of the stream), 2, body (a body follows the message), and 4, background (a
+// request with that [Priority]). Flag 4, probes and reports require version 2.
 //
 //	type  name      stream  payload
 //	1     hello     0       "granary" (7) | lowest (2) | highest (2) | feature (4) | window (4)
@@ -55,6 +58,9 @@
 //	6     reset     n       n (1) | code (n) | text
 //	7     ping      0       token (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
 //	8     pong      0       token of the ping (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
+//	9     probe     0       send time in ns (8) | sender's uplink rate in bytes/s, 0 for unknown (8)
+//	10    report    0       time of the probe (8) | arrival time in ns (8) | queueing delay in ns (8)
+//	                        | total bytes received from the peer on Bulk connections (8)
 //	11    callback  0       none; from version 2 (see [Endpoint.RequestCallback])
 //
 // Each side first sends a hello, and sends no other frame until it has read the peer's hello. Both then use

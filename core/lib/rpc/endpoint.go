@@ -26,6 +26,7 @@ type Endpoint struct {
 	group    *rt.Group
 	bufs     bufferPool
 	counters endpointCounters
+	uplink   *uplink
 
 	lock         rt.Locker
 	peers        map[rt.NodeID]*peer
@@ -44,7 +45,7 @@ func New(env rt.Env, tr Transport, cfg Config) *Endpoint {
 	ep := &Endpoint{
 		env: env, self: tr.Self(), tr: tr, cfg: cfg, handlers: map[string]*handler{},
 		lock: env.NewLock(), peers: map[rt.NodeID]*peer{},
-		bufs: bufferPool{env.NewPool()},
+		bufs: bufferPool{env.NewPool()}, uplink: newUplink(env),
 	}
 	ep.ctx, ep.cancel = env.WithCancel(env.Background())
 	ep.group = rt.NewGroup(env, ep.ctx)
@@ -83,6 +84,10 @@ func (ep *Endpoint) Start() {
 	ep.started = true
 	ep.group.Keep("rpc.accept", ep.acceptLoop)
 	ep.group.Keep("rpc.keep", ep.keepaliveLoop)
+	if ep.hooks.Zone != nil {
+		ep.applyLimits()
+		ep.group.Keep("rpc.probe", ep.probeLoop)
+	}
 }
 
 // Close closes the transport and all connections, cancels all handlers and waits for them to return. Calls in
@@ -295,6 +300,7 @@ func (ep *Endpoint) checkConns(stall time.Duration, includeIdle bool) {
 			c.closeWithError(err)
 		}
 	}
+	ep.maintainUplink(conns)
 	ep.publishMetrics(ep.sampleBandwidth(now, conns))
 }
 

@@ -42,6 +42,8 @@ const (
 	kindReset
 	kindPing
 	kindPong
+	kindProbe
+	kindReport
 )
 
 // kindCallback asks the peer to dial this node; see Endpoint.RequestCallback.
@@ -51,6 +53,8 @@ const kindCallback frameKind = 11
 const (
 	flagEnd  = 1 // last frame in this direction
 	flagBody = 2 // a body follows the message
+	// flagBackground marks a request with Background priority.
+	flagBackground = 4
 )
 
 // frameHeader is the fixed-size header of a frame.
@@ -96,8 +100,12 @@ func (h frameHeader) validate() error {
 		low, onStream = helloSize, false
 	case kindPing, kindPong:
 		low, high, onStream = pingSize, pingSize+PiggybackMax, false
+	case kindProbe:
+		low, high, onStream = probeSize, probeSize, false
+	case kindReport:
+		low, high, onStream = reportSize, reportSize, false
 	case kindRequest:
-		low, flags = 1+1+requestFixedSize, flagEnd|flagBody
+		low, flags = 1+1+requestFixedSize, flagEnd|flagBody|flagBackground
 	case kindResponse:
 		low, flags = responseFixedSize, flagEnd|flagBody
 	case kindData:

@@ -83,15 +83,16 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		ep.lock.Unlock()
 	}()
 	dialled := func(c *conn) {
-		now := ep.env.Now()
+		now, rate := ep.env.Now(), lowerRate(ep.OutboundRate(p.id), ep.InboundRate(p.id))
 		ep.lock.Lock()
 		defer ep.lock.Unlock()
 		p.parallelDials--
-		if c == nil {
-			p.parallelWanted = 0 // stop dialling until the next EnsureParallelConns
-			return
+		if c != nil {
+			p.parallel = append(p.parallel, c)
 		}
-		p.parallel = append(p.parallel, c)
+		if c == nil || !ParallelConnsHelp(p.rtt.Least, rate) {
+			p.parallelWanted = 0 // stop dialling until the next EnsureParallelConns
+		}
 		ep.startParallelDials(p, now)
 	}
 	raw, err := ep.dialRaw(p, Bulk, true)

@@ -66,6 +66,7 @@ type peer struct {
 	parallelWanted, parallelDials int
 
 	bandwidth bandwidthEstimator // not guarded by the endpoint's lock
+	link      peerLink
 }
 
 // connSlot holds one dialled connection, or the dial in progress for it.

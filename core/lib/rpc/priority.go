@@ -18,7 +18,7 @@ const (
 type priorityKey struct{}
 
 // WithPriority returns a context whose calls have priority p. The priority applies to the request, the
-// response and both bodies, and the handler's context inherits it.
+// response and both bodies of a Bulk call, and its handler's context inherits it.
 func WithPriority(ctx context.Context, p Priority) context.Context {
 	if PriorityOf(ctx) == p {
 		return ctx

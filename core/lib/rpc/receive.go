@@ -113,6 +113,9 @@ func (f *frameReader) read(p []byte) (int, error) {
 	if n > 0 {
 		f.c.lastRead.Store(int64(f.c.env.Now()))
 		f.c.ep.counters.receivedBytes.Add(int64(n))
+		if f.c.class == Bulk {
+			f.c.peer.link.received.Add(int64(n))
+		}
 	}
 	return n, err
 }
@@ -172,6 +175,10 @@ func (c *conn) dispatchFrame(r *frameReader, h frameHeader) error {
 		return c.onReset(h, b)
 	case kindPing, kindPong:
 		return c.onPing(h, b)
+	case kindProbe:
+		return c.onProbe(b)
+	case kindReport:
+		return c.onReport(b)
 	}
 	return fmt.Errorf("%w: type %d in mid-connection", errFrame, h.kind)
 }
@@ -186,6 +193,7 @@ func (c *conn) onPing(h frameHeader, b []byte) error {
 		c.onPong(p)
 		return nil
 	}
+	c.recordPing(p.token)
 	c.onPiggyback(p, 0)
 	answer := pingPayload{token: p.token, envelope: c.ep.currentEnvelope(),
 		piggyback: c.piggybackData(true)}.encodeFrame(kindPong)

@@ -307,8 +307,8 @@ func (e *bodyReadError) Error() string { return "reading the body: " + e.err.Err
 func (e *bodyReadError) Unwrap() error { return e.err }
 
 // waitCredit blocks until the receiver has granted flow-control credit, and returns the number of bytes the
-// stream may send, at most want and dataMax. The credit stays available, because only the stream's single
-// sending task consumes it.
+// stream may send, at most want and one frame's payload. The credit stays available, because only the
+// stream's single sending task consumes it.
 func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 	c := st.c
 	c.lock.Lock()
@@ -318,7 +318,7 @@ func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 			return 0, err
 		}
 		if want == 0 || st.credit.available > 0 {
-			return int(min(int64(want), dataMax, st.credit.available)), nil
+			return int(min(int64(want), int64(c.sendQuantum()), st.credit.available)), nil
 		}
 		if err := st.waitForSendEvent(ctx); err != nil {
 			return 0, err
@@ -329,7 +329,11 @@ func (st *stream) waitCredit(ctx context.Context, want int) (int, error) {
 // sendDataFrame queues a data frame. buf holds space for the header, followed by the payload.
 func (st *stream) sendDataFrame(ctx context.Context, buf []byte, last bool) error {
 	c := st.c
-	if err := c.reserveQueueSpace(ctx, st, len(buf)); err != nil {
+	err := c.awaitUplink(ctx, len(buf))
+	if err == nil {
+		err = c.reserveQueueSpace(ctx, st, len(buf))
+	}
+	if err != nil {
 		c.ep.bufs.put(buf)
 		return err
 	}

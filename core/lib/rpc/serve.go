@@ -61,6 +61,9 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 		return err
 	}
 	st.ctx, st.cancel = c.ep.handlerContext(m.timeout)
+	if h.flags&flagBackground != 0 {
+		st.ctx = WithPriority(st.ctx, Background)
+	}
 	st.started = complete
 	c.streams[st.id] = st
 	c.resetSilenceIfIdle()
@@ -99,6 +102,9 @@ func (c *conn) serveRequest(st *stream) {
 	}
 	var out encodedResponse
 	err := rt.Guard(c.env, st.handler.task, func() (err error) {
+		if err := c.awaitDownlinkForMessage(st.ctx, len(st.msg)); err != nil {
+			return err
+		}
 		out, err = st.handler.run(st.ctx, c.peer.id, st.msg, r)
 		return err
 	})
@@ -158,6 +164,9 @@ func handlerWireError(err error) wireError {
 
 // sendHead queues the first frame of a response.
 func (c *conn) sendHead(ctx context.Context, st *stream, frame []byte) error {
+	if err := c.awaitUplinkForHead(ctx, len(frame)); err != nil {
+		return err
+	}
 	if err := c.reserveQueueSpace(ctx, st, len(frame)); err != nil {
 		return err
 	}

@@ -180,6 +180,9 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 		if err := b.nextChunk(); err != nil {
 			return 0, err
 		}
+		if err := b.st.c.awaitDownlink(b.ctx, len(b.cur)); err != nil {
+			return 0, err
+		}
 	}
 	n := copy(p, b.cur)
 	b.cur = b.cur[n:]

@@ -1,22 +1,332 @@
 package rpc
 
-// UplinkStatus describes the link that carries this node's traffic to all other zones.
+import (
+	"context"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"granary/core/lib/pace"
+	"granary/core/rt"
+)
+
+// Bulk traffic between zones passes through gates: one for each configured limit, and one whose rate follows
+// the queueing delay on the uplink. A task waits at the gates before it queues a frame, so control frames and
+// Meta calls are never delayed. See core/lib/pace/DESIGN.md.
+
+const (
+	// pacedRTTMin is the round-trip time below which a peer is on the local network, even if it is in another
+	// zone. Its traffic does not cross the uplink, and its delays are mostly those of busy processors.
+	pacedRTTMin = 2 * time.Millisecond
+	// ungatedBytesMax is the size up to which the first frame of a message bypasses the gates.
+	ungatedBytesMax = 2 << 10
+	// parallelBytesMin is the bandwidth-delay product from which parallel connections are worthwhile. Below
+	// it, a single connection fills the link within three round trips.
+	parallelBytesMin = 128 << 10
+	// peerRateMemory is how long the rate that a peer announced is assumed to hold.
+	peerRateMemory = 10 * time.Minute
+)
+
+// uplink is an endpoint's state for pacing and bandwidth limits.
+type uplink struct {
+	paced, upload, download *pace.Gate
+
+	wake    rt.Waiter    // wakes probeLoop
+	probing atomic.Bool  // probeLoop is running
+	recent  atomic.Int64 // paced bytes since the last keepalive round
+	// foreground is set when paced foreground data is sent, and cleared by probeLoop.
+	foreground atomic.Bool
+	// external is the total number of bytes read through PaceReader, most recently at externalAt.
+	external, externalAt atomic.Int64
+
+	lock       rt.Locker
+	controller pace.Controller
+	sample     pace.Sample // the latest
+}
+
+func newUplink(env rt.Env) *uplink {
+	return &uplink{paced: pace.NewGate(env), upload: pace.NewGate(env), download: pace.NewGate(env),
+		wake: env.NewWaiter(), lock: env.NewLock()}
+}
+
+// peerLink describes the Bulk traffic with one peer. It needs no lock.
+type peerLink struct {
+	remote   atomic.Bool  // the peer is in another zone, so the limits apply
+	paced    atomic.Bool  // it is also beyond the local network
+	admitted atomic.Int64 // total bytes that have passed the gates
+	waiting  atomic.Int64 // bytes waiting at the gates
+	received atomic.Int64 // total bytes from the peer
+	// rate is the peer's own sending rate, or 0 if it has none, according to its probe at probedAt.
+	rate, probedAt atomic.Int64
+}
+
+// classifyLink decides which gates apply to a peer.
+func (ep *Endpoint) classifyLink(p *peer) {
+	if ep.hooks.Zone == nil {
+		return
+	}
+	zone := ep.hooks.Zone(p.id)
+	remote := zone == "" || zone != ep.hooks.Zone(ep.self)
+	rtt, _ := ep.RTT(p.id)
+	p.link.remote.Store(remote)
+	p.link.paced.Store(remote && rtt.Least >= pacedRTTMin)
+}
+
+// sendQuantum returns the maximum payload of the next data frame.
+func (c *conn) sendQuantum() int {
+	n := dataMax
+	if c.class == Bulk && c.peer.link.remote.Load() {
+		n = c.ep.uplink.upload.Quantum(n)
+		if c.peer.link.paced.Load() {
+			n = c.ep.uplink.paced.Quantum(n)
+		}
+	}
+	return n
+}
+
+// awaitUplink blocks until n bytes may be sent on the connection.
+func (c *conn) awaitUplink(ctx context.Context, n int) error {
+	link, u := &c.peer.link, c.ep.uplink
+	if c.class != Bulk || !link.remote.Load() {
+		return nil
+	}
+	background := PriorityOf(ctx) == Background
+	link.waiting.Add(int64(n))
+	defer link.waiting.Add(-int64(n))
+	if err := u.upload.Wait(ctx, n, background); err != nil || !link.paced.Load() {
+		return err
+	}
+	link.admitted.Add(int64(n))
+	return u.awaitPacing(ctx, n, background)
+}
+
+// awaitUplinkForHead is like awaitUplink, for the first frame of a message.
+func (c *conn) awaitUplinkForHead(ctx context.Context, n int) error {
+	if n <= ungatedBytesMax {
+		return nil
+	}
+	return c.awaitUplink(ctx, n)
+}
+
+// awaitPacing waits at the paced gate, and starts the probes if enough data is being sent.
+func (u *uplink) awaitPacing(ctx context.Context, n int, background bool) error {
+	if !background {
+		u.foreground.Store(true)
+	}
+	if u.recent.Add(int64(n)) >= probeBytesMin && !u.probing.Load() {
+		u.wake.Unpark()
+	}
+	return u.paced.Wait(ctx, n, background)
+}
+
+// awaitDownlink blocks until the download limit allows n received bytes to be consumed. Flow control and the
+// callers' bounded concurrency then slow the sender.
+func (c *conn) awaitDownlink(ctx context.Context, n int) error {
+	gate := c.ep.uplink.download
+	if c.class != Bulk || gate.Rate() == 0 || !c.peer.link.remote.Load() {
+		return nil
+	}
+	return gate.Wait(ctx, n, PriorityOf(ctx) == Background)
+}
+
+// awaitDownlinkForMessage is like awaitDownlink, for a whole message.
+func (c *conn) awaitDownlinkForMessage(ctx context.Context, n int) error {
+	if n <= ungatedBytesMax {
+		return nil
+	}
+	return c.awaitDownlink(ctx, n)
+}
+
+// ThrottleRelayed blocks until the bandwidth limits allow this node to forward n bytes from one peer to
+// another. Small amounts, which may be pings, count against the limits but overtake other traffic. If ctx is
+// done first, it returns the context's error.
+func (ep *Endpoint) ThrottleRelayed(ctx context.Context, from, to rt.NodeID, n int) error {
+	throttle := func(gate *pace.Gate, peer rt.NodeID) error {
+		if gate.Rate() == 0 || !ep.isRemote(peer) || n <= ungatedBytesMax && gate.Overdraw(n) {
+			return nil
+		}
+		return gate.Wait(ctx, n, false)
+	}
+	if err := throttle(ep.uplink.download, from); err != nil {
+		return err
+	}
+	return throttle(ep.uplink.upload, to)
+}
+
+func (ep *Endpoint) isRemote(id rt.NodeID) bool {
+	p := ep.findPeer(id)
+	return p != nil && p.link.remote.Load()
+}
+
+// findPeer returns the state of a peer, or nil if there is none.
+func (ep *Endpoint) findPeer(id rt.NodeID) *peer {
+	ep.lock.Lock()
+	defer ep.lock.Unlock()
+	return ep.peers[id]
+}
+
+// PaceReader returns a reader of r for data that is sent to a server outside the cluster. It paces the data
+// together with the traffic to other zones, with the priority of ctx. The bandwidth limits do not apply.
+func (ep *Endpoint) PaceReader(ctx context.Context, r io.Reader) io.Reader {
+	return &pacedReader{ctx: ctx, env: ep.env, uplink: ep.uplink, r: r}
+}
+
+type pacedReader struct {
+	ctx    context.Context
+	env    rt.Env
+	uplink *uplink
+	r      io.Reader
+}
+
+// Read implements io.Reader.
+func (p *pacedReader) Read(b []byte) (int, error) {
+	n, err := p.r.Read(b[:p.uplink.paced.Quantum(len(b))])
+	if n > 0 {
+		p.uplink.externalAt.Store(int64(p.env.Now()))
+		if err := p.uplink.awaitPacing(p.ctx, n, PriorityOf(p.ctx) == Background); err != nil {
+			return 0, err
+		}
+		p.uplink.external.Add(int64(n))
+	}
+	return n, err
+}
+
+// applyLimits sets the gates to the limits that the timetables specify for the current time.
+func (ep *Endpoint) applyLimits() {
+	wall := ep.env.Wall()
+	ep.uplink.upload.SetRate(ep.cfg.UploadLimit.At(wall))
+	ep.uplink.download.SetRate(ep.cfg.DownloadLimit.At(wall))
+}
+
+// maintainUplink is the uplink's part of a keepalive round.
+func (ep *Endpoint) maintainUplink(conns []*conn) {
+	if ep.hooks.Zone == nil {
+		return
+	}
+	ep.applyLimits()
+	ep.uplink.recent.Store(0)
+	for _, c := range conns {
+		if c.class != Meta {
+			continue
+		}
+		if ep.classifyLink(c.peer); c.peer.link.paced.Load() {
+			link, name := ep.Link(c.peer.id), c.peer.id.Short()
+			ep.env.Gauge("rpc_link_rate_bytes_per_second", float64(link.Rate), "peer", name)
+			ep.env.Gauge("rpc_link_queue_delay_seconds", link.QueueDelay.Seconds(), "peer", name)
+		} else if c.peer.link.waiting.Load() > 0 && c == ep.probeConn(c.peer.id) {
+			c.sendProbe(ep.uplink.upload.Rate()) // the peer needs the rate for ExtendTimeout
+		}
+	}
+	s := ep.Uplink()
+	ep.env.Gauge("rpc_uplink_capacity_bytes_per_second", float64(s.Capacity))
+	ep.env.Gauge("rpc_uplink_queue_delay_seconds", s.QueueDelay.Seconds())
+	ep.env.Gauge("rpc_bandwidth_limit_bytes_per_second", float64(s.UploadLimit), "direction", "upload")
+	ep.env.Gauge("rpc_bandwidth_limit_bytes_per_second", float64(s.DownloadLimit), "direction", "download")
+}
+
+// UplinkStatus describes the link that carries this node's traffic to all other zones. Rates are in bytes per
+// second.
 type UplinkStatus struct {
-	// Rate is the measured capacity in bytes per second, or the upload limit if that is lower. It is 0 unless
-	// Bottleneck is set.
+	// Rate is the lower of Capacity and UploadLimit. It is 0 unless Bottleneck is set.
 	Rate int64
-	// Bottleneck is true if the uplink or the upload limit has recently restricted Bulk traffic. It stays set
-	// between transfers.
+	// Bottleneck is true if there is an upload limit, or the uplink was saturated in the last ten minutes.
 	Bottleneck bool
+	// Capacity is the rate that this node achieved on the saturated uplink, or 0 if it was not saturated.
+	Capacity int64
+	// QueueDelay is the current delay in the uplink's queue. It is measured only during transfers.
+	QueueDelay time.Duration
+	// UploadLimit and DownloadLimit are the limits now in force, or 0.
+	UploadLimit, DownloadLimit int64
+	// UploadTimetable and DownloadTimetable are the configured limits if they vary with the time, or empty.
+	UploadTimetable, DownloadTimetable string
 }
 
 // Uplink returns the state of this node's uplink. It does not block.
 func (ep *Endpoint) Uplink() UplinkStatus {
-	ep.lock.Lock()
-	defer ep.lock.Unlock()
-	var rate int64
-	for _, c := range ep.conns {
-		rate = max(rate, c.peer.bandwidth.mean.Load())
+	u, now := ep.uplink, ep.env.Now()
+	s := UplinkStatus{UploadLimit: u.upload.Rate(), DownloadLimit: u.download.Rate()}
+	u.lock.Lock()
+	s.Capacity = u.controller.Capacity(now)
+	if now-u.sample.Now < time.Second {
+		s.QueueDelay = u.sample.Delay
 	}
-	return UplinkStatus{Rate: rate, Bottleneck: rate > 0}
+	u.lock.Unlock()
+	s.Rate = lowerRate(s.Capacity, s.UploadLimit)
+	s.Bottleneck = s.Rate != 0
+	if ep.cfg.UploadLimit.Varies() {
+		s.UploadTimetable = ep.cfg.UploadLimit.String()
+	}
+	if ep.cfg.DownloadLimit.Varies() {
+		s.DownloadTimetable = ep.cfg.DownloadLimit.String()
+	}
+	return s
+}
+
+// lowerRate returns the lower of two rates, of which 0 means unlimited.
+func lowerRate(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// LinkStatus describes the current Bulk traffic from this node to a peer. It is zero between transfers, and
+// for peers on the local network.
+type LinkStatus struct {
+	Rate       int64         // bytes per second that the peer is receiving
+	QueueDelay time.Duration // one-way delay in excess of the idle path's
+}
+
+// Link returns the state of the link to a peer.
+func (ep *Endpoint) Link(id rt.NodeID) LinkStatus {
+	c, now := ep.probeConn(id), ep.env.Now()
+	if c == nil {
+		return LinkStatus{}
+	}
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if now-c.path.reportedAt > time.Second {
+		return LinkStatus{}
+	}
+	return LinkStatus{Rate: c.path.delivered.Rate(), QueueDelay: c.path.queueDelay()}
+}
+
+// InboundRate returns the rate to which the peer's uplink or a bandwidth limit restricts Bulk data from a
+// peer, in bytes per second. It returns 0 if no restriction is known.
+func (ep *Endpoint) InboundRate(id rt.NodeID) int64 {
+	p := ep.findPeer(id)
+	if p == nil || !p.link.remote.Load() {
+		return 0
+	}
+	rate := p.link.rate.Load()
+	if ep.env.Now()-time.Duration(p.link.probedAt.Load()) > peerRateMemory {
+		rate = 0
+	}
+	return lowerRate(rate, ep.uplink.download.Rate())
+}
+
+// OutboundRate is like InboundRate, for data to the peer.
+func (ep *Endpoint) OutboundRate(id rt.NodeID) int64 {
+	if !ep.isRemote(id) {
+		return 0
+	}
+	return ep.Uplink().Rate
+}
+
+// ExtendTimeout returns the timeout for a Bulk call that transfers up to the given number of bytes to or from a
+// peer. It adds to base the time that the bytes take at the small share of a slow or limited link that one of
+// several Background calls may get. The result is at most ten times base.
+func (ep *Endpoint) ExtendTimeout(id rt.NodeID, base time.Duration, bytes int64) time.Duration {
+	const share = 40
+	rate := lowerRate(ep.InboundRate(id), ep.OutboundRate(id))
+	if rate == 0 {
+		return base
+	}
+	return base + min(time.Duration(bytes*share/rate)*time.Second, 9*base)
+}
+
+// ParallelConnsHelp reports whether parallel connections speed up a transfer on a path with the given
+// round-trip time and rate. A rate of 0 means that no bottleneck is known.
+func ParallelConnsHelp(rtt time.Duration, rate int64) bool {
+	return rate == 0 || rate/1000*rtt.Milliseconds() >= parallelBytesMin
 }

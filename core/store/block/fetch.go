@@ -94,11 +94,12 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 
 // isProgressing reports whether a fetch is still within the replica's usual transfer time and bytes have
 // arrived from the replica since the last check. The bytes may belong to this block or to an earlier one.
+// On a paced or limited link the transfer time depends on the other traffic, so any progress is enough.
 func (s *Store) isProgressing(from rt.NodeID, c *fetchCall) bool {
 	arrived, usual := s.transferStats(from)
 	progressed := arrived > c.bytesSeen
 	c.bytesSeen = arrived
-	return progressed && (usual == 0 || s.env.Now()-c.started < usual)
+	return progressed && (usual == 0 || s.env.Now()-c.started < usual || s.endpoint.InboundRate(from) != 0)
 }
 
 // closeFetchRound cancels the remaining fetches of a block from its replicas, and releases the buffers of
@@ -147,7 +148,8 @@ func (s *Store) fetchInto(ctx context.Context, h Hash, from rt.NodeID, size int6
 // distant and enough parallel connections are free, and otherwise a single call.
 func (s *Store) receiveStored(ctx context.Context, h Hash, from rt.NodeID, size int64, buf *Buffer,
 	arrived *atomic.Int64) ([]byte, error) {
-	if maxLen := int(min(size, SizeMax)) + trailerLen; s.useStripes(from, stripeCount(maxLen)) {
+	maxLen := int(min(size, SizeMax)) + trailerLen
+	if s.useStripes(from, stripeCount(maxLen), s.endpoint.InboundRate) {
 		stored, err := s.receiveStripes(ctx, h, from, maxLen, buf, arrived)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) || errors.Is(err, ErrCorrupt) {
 			return stored, err

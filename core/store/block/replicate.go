@@ -131,7 +131,7 @@ func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, h Hash, raw []byte,
 			s.markResponsive(target)
 		}
 	}()
-	if target.window.InUse() <= outboundMax && s.useStripes(to, stripeCount(len(raw))) {
+	if target.window.InUse() <= outboundMax && s.useStripes(to, stripeCount(len(raw)), s.endpoint.OutboundRate) {
 		err := s.sendStripes(ctx, to, h, raw, ref, p)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) {
 			return err

@@ -45,9 +45,15 @@ var methodWriteStripe = rpc.NewMethod[writeStripeRequest, putResponse]("block.pi
 func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
 
 // useStripes reports whether a block should be transferred to or from peer in n stripes. It opens missing
-// connections in the background.
-func (s *Store) useStripes(peer rt.NodeID, n int) bool {
-	return n > 1 && s.isFar(peer) && s.endpoint.EnsureParallelConns(peer, n) >= n
+// connections in the background. rate returns the known bottleneck in the transfer's direction, or 0: a single
+// connection soon fills a slow link.
+func (s *Store) useStripes(peer rt.NodeID, n int, rate func(rt.NodeID) int64) bool {
+	if n <= 1 {
+		return false
+	}
+	rtt, ok := s.endpoint.RTT(peer)
+	return ok && rtt.Least >= farRTT && rpc.ParallelConnsHelp(rtt.Least, rate(peer)) &&
+		s.endpoint.EnsureParallelConns(peer, n) >= n
 }
 
 func (s *Store) isFar(peer rt.NodeID) bool {
