@@ -6,9 +6,11 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
+	"io"
 	"net/http"
 	"slices"
 
+	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
 	"granary/core/store/object"
@@ -102,11 +104,17 @@ func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, 
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
 	}
-	body, err := o.Open(ctx, 0, info.Size)
+	body, err := o.Open(rpc.WithPriority(ctx, rpc.Background), 0, info.Size)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	_, err = dest.Put(ctx, dest.target.Prefix+string(info.Key), h, transfer.Throttle(ctx, c.w.job, body), info.Size)
+	_, err = dest.Put(ctx, dest.target.Prefix+string(info.Key), h, c.w.paceBody(ctx, body), info.Size)
 	return err
+}
+
+// paceBody returns a reader that keeps an upload within the job's bandwidth limit, and makes it yield to other
+// traffic on the uplink.
+func (w *Worker) paceBody(ctx context.Context, body io.Reader) io.Reader {
+	return w.Endpoint.PaceReader(rpc.WithPriority(ctx, rpc.Background), transfer.Throttle(ctx, w.job, body))
 }

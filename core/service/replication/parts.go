@@ -11,6 +11,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
 	"granary/core/store/bucket"
@@ -72,6 +73,7 @@ func (c *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinatio
 // uploadPart uploads part n, the size bytes at offset off, to the destination.
 func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o *object.Object, id string, n int,
 	off, size int64) (part s3client.Part, err error) {
+	ctx = rpc.WithPriority(ctx, rpc.Background)
 	h := http.Header{}
 	if dest.requiresMD5 { // computing the MD5 up front means reading the part twice
 		sum := md5.New()
@@ -91,7 +93,7 @@ func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o 
 	}
 	defer body.Close()
 	key := dest.target.Prefix + string(o.Info().Key)
-	return dest.PutPart(ctx, key, id, n, h, transfer.Throttle(ctx, c.w.job, body), size)
+	return dest.PutPart(ctx, key, id, n, h, c.w.paceBody(ctx, body), size)
 }
 
 // resumeUpload returns the interrupted upload of an object version, or nil if there is none. It aborts an upload

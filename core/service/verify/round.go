@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/layout"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/object"
@@ -181,7 +182,7 @@ func (a replicaResults) popNextPerNode(nodes []rt.NodeID) []copyResult {
 // inspectReplicas sends each node its request concurrently. The copies of a node that fails count as
 // unanswered.
 func (w *verification) inspectReplicas(ctx context.Context, requests map[rt.NodeID]*inspectRequest) replicaResults {
-	ctx, cancel := w.Env.WithTimeout(ctx, inspectTimeout)
+	ctx, cancel := w.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
 	defer cancel()
 	nodes := slices.SortedFunc(maps.Keys(requests), rt.NodeID.Compare)
 	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !w.Cluster.Reaches(node) })

@@ -12,6 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
@@ -26,7 +27,7 @@ const (
 	answerBytesMax = 1 << 20
 	// flushRows is the number of differing rows that a session accumulates before transferring them.
 	flushRows = 256
-	// syncTimeout is the timeout of each RPC in a sync session.
+	// syncTimeout is the timeout of each RPC in a sync session, on a link that is neither paced nor limited.
 	syncTimeout = 30 * time.Second
 	// listPageMax is the maximum number of rows listed per key range at a time.
 	listPageMax = 512
@@ -98,7 +99,7 @@ func (x *syncSession) compareNextRanges(ctx context.Context) error {
 	n := max(0, len(x.stack)-queriesMax)
 	asks := slices.Clone(x.stack[n:])
 	x.stack = x.stack[:n]
-	cctx, cancel := x.r.env.WithTimeout(ctx, syncTimeout)
+	cctx, cancel := x.r.syncContext(ctx, x.peer)
 	defer cancel()
 	resp, err := methodCompare.Call(cctx, x.r.endpoint, x.peer, &compareRequest{asks, x.source})
 	if err != nil {
@@ -233,4 +234,10 @@ func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 			theirs = theirs[1:]
 		}
 	}
+}
+
+// syncContext returns the context for one Bulk call of a sync session, which yields to clients' traffic.
+func (r *Repairer) syncContext(ctx context.Context, peer rt.NodeID) (context.Context, context.CancelFunc) {
+	timeout := r.endpoint.ExtendTimeout(peer, syncTimeout, answerBytesMax)
+	return r.env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), timeout)
 }

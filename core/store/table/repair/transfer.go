@@ -98,7 +98,7 @@ func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
 		closings := x.r.rows.CloseCount()
-		cctx, cancel := x.r.env.WithTimeout(ctx, syncTimeout)
+		cctx, cancel := x.r.syncContext(ctx, x.peer)
 		got, err := methodPull.Call(cctx, x.r.endpoint, x.peer, &pullRequest{keys, skip, x.source})
 		cancel()
 		if err != nil {
@@ -160,7 +160,7 @@ func (x *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 }
 
 func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerRequest) (*offerResponse, error) {
-	ctx, cancel := r.env.WithTimeout(ctx, syncTimeout)
+	ctx, cancel := r.syncContext(ctx, to)
 	defer cancel()
 	got, err := methodOffer.Call(ctx, r.endpoint, to, req)
 	if err == nil && (got.Whole < 0 || got.Whole > len(req.Keys) || got.Whole == 0 && got.Next <= req.Skip) {
