@@ -57,6 +57,7 @@ var scenarios = []struct {
 	{"dev", runDevScenario},
 	{"expiry", runExpiryScenario},
 	{"offline", runOfflineScenario},
+	{"limit", runLimitScenario},
 	{"join", runJoinScenario},
 	{"grow", runGrowthScenario},
 	{"upgrade", runUpgradeScenario},

@@ -139,6 +139,7 @@ func (a *app) printStatus(s admin.Status) {
 	for _, d := range s.Storage.Disks {
 		a.printDisk(d)
 	}
+	a.printLinks(s)
 	if s.Stored != nil {
 		a.printf("buckets  %d\n", s.Stored.Buckets)
 		a.printSpaceUsage(s.Stored.Usage, s.Stored.Error)

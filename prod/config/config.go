@@ -50,10 +50,13 @@ type Encryption struct {
 	KeyFile string // empty: encryption is disabled
 }
 
-// Peers configures the addresses for traffic between nodes.
+// Peers configures the addresses and limits for traffic between nodes.
 type Peers struct {
 	Listen    string // listen address; if empty, PeerListenAddr derives one
 	Advertise string // address at which other nodes reach this one; defaults to the listen address
+	// UploadLimit and DownloadLimit limit the traffic with other zones; see BandwidthLimits. Empty: no limit.
+	UploadLimit   string
+	DownloadLimit string
 }
 
 // S3 configures the S3 endpoint and its client limits.

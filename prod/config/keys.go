@@ -86,6 +86,12 @@ func (c *Config) keySpecs() []keySpec {
 				"port on all interfaces."},
 		{"peers.advertise", &c.Peers.Advertise,
 			"Address (host:port) at which other nodes reach this one. Empty: the listen address."},
+		{"peers.upload_limit", &c.Peers.UploadLimit,
+			"Limit on the bulk data that this node sends to all other zones: \"8Mbit/s\", \"1MB/s\",\nor a " +
+				"timetable in local time, such as \"08:00,5Mbit/s 23:00,off\"\n(see " +
+				"docs/how-to/limit-bandwidth.md). Empty: no limit."},
+		{"peers.download_limit", &c.Peers.DownloadLimit,
+			"Limit on the bulk data that this node receives from all other zones, in the same\nformat."},
 
 		{"s3.listen", &c.S3.Listen,
 			"Listen address for S3 clients."},

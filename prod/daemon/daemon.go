@@ -170,13 +170,17 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("s3.signature_v2: %w", err)
 	}
+	uploadLimit, downloadLimit, err := c.Peers.BandwidthLimits()
+	if err != nil {
+		return fmt.Errorf("bandwidth limits: %w", err)
+	}
 	gc := table.GCForRequestMax(c.Reclaim.RequestMax)
 	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk.Array,
 		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(),
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
 		CheckFreeSpace: d.space.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
-		Audit: d.recordAudit, Encrypted: d.dir.key != nil,
+		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.BucketsMax, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
 		Restart:      d.restartFunc(),

@@ -30,6 +30,7 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 	s.Warnings = append(s.Warnings, DuplicateNameWarnings(s.Nodes)...)
 	s.Warnings = append(s.Warnings, h.delayedRequestWarnings()...)
 	s.Warnings = append(s.Warnings, h.corruptionWarnings(f, c)...)
+	s.Uplink = describeUplink(c.Uplink)
 	var err error
 	if s.FaultTolerance, err = h.faultTolerance(f, c); err != nil {
 		return s, err
@@ -94,7 +95,7 @@ func (h *Handler) describeNodes(f ProcessInfo, c membership.Status) []Node {
 			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
 			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
 			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
-			Version: versionOf(n),
+			Version: versionOf(n), Link: describeLink(n),
 		})
 	}
 	return list

@@ -35,6 +35,7 @@ type Status struct {
 	Mail           map[string]string `json:"mail,omitempty"` // listen addresses, as in MailConfig.Listen
 	Console        ConsoleOrigins    `json:"console,omitzero"`
 	Storage        DiskUsage         `json:"storage"`
+	Uplink         Uplink            `json:"uplink,omitzero"`
 	// Stored is the total usage of all buckets. It is absent while S3 is not served, and with ?brief.
 	Stored  *TotalUsage    `json:"stored,omitempty"`
 	Cluster *ClusterStatus `json:"cluster,omitempty"` // absent if this node is not in a cluster
@@ -242,6 +243,8 @@ type Node struct {
 	NoOpenPort bool `json:"no_open_port,omitempty"`
 	// Relay names the member through which the responding node reaches the node. It is absent if there is none.
 	Relay string `json:"relay,omitempty"`
+	// Link is the measured traffic from the responding node.
+	Link Link `json:"link,omitzero"`
 	// Syncing is set if the node does not yet hold all the data assigned to it. Lost is set if the node is
 	// marked lost.
 	Syncing bool `json:"syncing,omitempty"`

@@ -81,6 +81,7 @@ type Status struct {
 	ClockOffset time.Duration
 	Level       FeatureLevel
 	Growth      *AutoGrowthStatus // nil unless the layout has a single storage node
+	Uplink      rpc.UplinkStatus
 }
 
 // NodeStatus is the status of one member from this node's point of view.
@@ -116,6 +117,8 @@ type NodeStatus struct {
 	Disks DiskState
 	// Bandwidth is the measured throughput from this node to the member in bytes per second, or 0 if unknown.
 	Bandwidth uint64
+	// Link is the current traffic from this node to the member.
+	Link rpc.LinkStatus
 	// Program is the build that the member last reported, or nil if unknown.
 	Program *BuildInfo
 }
@@ -125,7 +128,7 @@ func (c *Cluster) Status() Status {
 	doc, cache := c.snapshot()
 	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.NotReadyReason(),
 		ClockOffset: c.ClockOffset(), Removed: doc.isRemoved(c.env.Self())}
-	s.Level, s.Growth = doc.Level, doc.growthStatus()
+	s.Level, s.Growth, s.Uplink = doc.Level, doc.growthStatus(), c.endpoint.Uplink()
 	if doc.Migrating() {
 		s.Before = doc.Before
 	}
@@ -158,7 +161,7 @@ func (c *Cluster) Status() Status {
 		if rtt, ok := c.endpoint.RTT(id); ok {
 			n.RTT = rtt.Mean
 		}
-		n.Bandwidth = uint64(c.endpoint.Bandwidth(id))
+		n.Bandwidth, n.Link = uint64(c.endpoint.Bandwidth(id)), c.endpoint.Link(id)
 		n.Program, n.Unconfirmed = c.buildInfoOf(id), slices.Contains(unconfirmed, id)
 		s.Nodes = append(s.Nodes, n)
 	}

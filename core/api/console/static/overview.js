@@ -18,6 +18,7 @@ import {
   pageHeader,
   pluralize,
   section,
+  table,
 } from "./ui.js";
 
 export const live = true;
@@ -71,7 +72,54 @@ export default async function () {
       ),
       h("small", "Each status assumes a single failure: one zone or one node."),
     ),
+    linksSection(s),
   ];
+}
+
+const formatBitRate = bytesPerSecond => `${((bytesPerSecond * 8) / 1e6).toFixed(1)} Mbit/s`;
+const formatDelay = (ms = 0) => `${ms.toFixed(0)} ms`;
+
+// linksSection shows this node's uplink, its bandwidth limits and its links, once any of them is known.
+function linksSection({ uplink, nodes }) {
+  const measured = nodes.filter(n => n.link && !n.removed);
+  if (!uplink && !measured.length) return null;
+  const capacity = uplink?.capacity_bytes_per_second;
+  const limit = direction => {
+    const rate = uplink?.[direction + "_limit_bytes_per_second"];
+    const timetable = uplink?.[direction + "_timetable"];
+    const now = `the ${direction} limit is ${rate ? formatBitRate(rate) : "off"}`;
+    return timetable ? `${now} now, by the timetable ${timetable}` : rate && now;
+  };
+  const summary = [
+    capacity &&
+      `the uplink carries ${formatBitRate(capacity)}, ` +
+        `with a queueing delay of ${formatDelay(uplink.queue_delay_ms)}`,
+    limit("upload"),
+    limit("download"),
+  ];
+  const row = n => {
+    const { rate_bytes_per_second: rate, saturated_bytes_per_second: saturated, queue_delay_ms } = n.link;
+    return [
+      displayName(n),
+      rate ? formatBitRate(rate) : "idle",
+      saturated ? formatBitRate(saturated) : "not measured",
+      formatDelay(n.rtt_ms),
+      rate ? formatDelay(queue_delay_ms) : "not measured",
+    ];
+  };
+  return section(
+    "Links from this node",
+    command`granary status`,
+    h(
+      "div.card",
+      summary.filter(Boolean).map(asParagraph),
+      table(
+        ["To", "Rate", "Rate when saturated", "Round trip", "Queueing delay"],
+        measured.map(row),
+        "No link has been measured yet.",
+      ),
+    ),
+  );
 }
 
 const summaryCard = (heading, [tone, headline, ...details], ...footer) =>
