@@ -3,6 +3,7 @@ package node
 import (
 	"granary/core/cluster/nat"
 	"granary/core/lib/rpc"
+	"granary/core/rt"
 )
 
 // createEndpoint creates the node's RPC endpoint, on a transport that also reaches nodes without an open port.

@@ -52,7 +52,7 @@ type conn struct {
 	pingAt        time.Duration
 	usedAt        time.Duration // when the connection last stopped being idle
 	pingToken     uint64        // token of the outstanding ping, or 0
-	path          pathState
+	measured      pathMeasurements
 }
 
 // controlMaxBytes limits the control frames queued for a peer that has stopped reading.

@@ -33,9 +33,9 @@ const (
 	reportSize = 8 + 8 + 8 + 8
 )
 
-// pathState holds the delay measurements of one Meta connection, which are valid only for one pair of clocks.
+// pathMeasurements holds the delay measurements of one Meta connection, which are valid only for one pair of clocks.
 // It is guarded by the connection's lock.
-type pathState struct {
+type pathMeasurements struct {
 	inbound    pace.MinFilter // one-way delay from the peer, plus the offset between the clocks
 	rtt        pace.MinFilter
 	jitter     pace.Jitter
@@ -48,7 +48,7 @@ type pathState struct {
 }
 
 // queueDelay returns the current queueing delay to the peer, ignoring a single late probe.
-func (p *pathState) queueDelay() time.Duration { return min(p.delays[0], p.delays[1]) }
+func (p *pathMeasurements) queueDelay() time.Duration { return min(p.delays[0], p.delays[1]) }
 
 // encodeWordsFrame encodes a probe or a report.
 func encodeWordsFrame(kind frameKind, words ...int64) []byte {
@@ -78,7 +78,7 @@ func (c *conn) recordPing(token uint64) {
 	now := c.env.Now()
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.path.inbound.Add(now, now-time.Duration(token))
+	c.measured.inbound.Add(now, now-time.Duration(token))
 }
 
 // recordPong updates the base round-trip time and, unless either node is sending data, the jitter.
@@ -88,9 +88,9 @@ func (c *conn) recordPong(now, rtt time.Duration) {
 	idle := !c.ep.uplink.probing.Load() && (probedAt == 0 || now-probedAt > time.Second)
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.path.rtt.Add(now, rtt)
+	c.measured.rtt.Add(now, rtt)
 	if idle {
-		c.path.jitter.Add(rtt)
+		c.measured.jitter.Add(rtt)
 	}
 }
 
@@ -116,7 +116,7 @@ func (c *conn) onProbe(b []byte) error {
 	link.probedAt.Store(int64(now))
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	delay := max(c.path.inbound.Add(now, now-time.Duration(sentAt)), 0)
+	delay := max(c.measured.inbound.Add(now, now-time.Duration(sentAt)), 0)
 	return c.enqueueControlFrame(encodeWordsFrame(kindReport, sentAt, int64(now), int64(delay), link.received.Load()))
 }
 
@@ -133,7 +133,7 @@ func (c *conn) onReport(b []byte) error {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	p := &c.path
+	p := &c.measured
 	// A queue in one direction lengthens the round trip by as much. Any further one-way delay is the result of
 	// a clock that drifts or jumps.
 	p.delays = [2]time.Duration{min(delay, p.rtt.Add(now, rtt)), p.delays[0]}
@@ -187,7 +187,7 @@ type prober struct {
 	ep           *Endpoint
 	turn         int // index of the next peer to probe
 	foregroundAt time.Duration
-	external     pace.RateMeter // traffic through PaceReader
+	external     pace.RateMeter // traffic through paceExternal
 }
 
 // interval returns the time until the next round. It is longer on slow links, to limit the overhead.
@@ -241,8 +241,8 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 	var blocked []*peer
 	for _, c := range conns {
 		c.lock.Lock()
-		if admitted := c.peer.link.admitted.Load(); admitted != c.path.admitted || c.peer.link.waiting.Load() > 0 {
-			c.path.admitted, c.path.activeAt = admitted, now
+		if admitted := c.peer.link.admitted.Load(); admitted != c.measured.admitted || c.peer.link.waiting.Load() > 0 {
+			c.measured.admitted, c.measured.activeAt = admitted, now
 		}
 		switch {
 		case c.class == Bulk:
@@ -250,7 +250,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 				blocked = append(blocked, c.peer)
 			}
 		case !c.supportsPacing():
-		case c.path.activeAt != 0 && now-c.path.activeAt < probeLinger+c.path.rtt.Min()+c.path.queueDelay():
+		case c.measured.activeAt != 0 && now-c.measured.activeAt < probeLinger+c.measured.rtt.Min()+c.measured.queueDelay():
 			active = append(active, c)
 		default:
 			idle = append(idle, c)
@@ -286,7 +286,7 @@ func combineReports(conns []*conn, now, maxAge time.Duration) (s pace.Sample, ok
 	s.Now = now
 	for _, c := range conns {
 		c.lock.Lock()
-		if p := &c.path; p.reportedAt != 0 && now-p.reportedAt <= maxAge {
+		if p := &c.measured; p.reportedAt != 0 && now-p.reportedAt <= maxAge {
 			if delay, jitter := p.queueDelay(), p.jitter.Allowance(); !ok || delay-jitter < s.Delay-s.Jitter {
 				s.Delay, s.Jitter = delay, jitter
 			}

@@ -36,7 +36,7 @@ type uplink struct {
 	recent  atomic.Int64 // paced bytes since the last keepalive round
 	// foreground is set when paced foreground data is sent, and cleared by probeLoop.
 	foreground atomic.Bool
-	// external is the total number of bytes read through PaceReader, most recently at externalAt.
+	// external is the total number of bytes that passed paceExternal, most recently at externalAt.
 	external, externalAt atomic.Int64
 
 	lock       rt.Locker
@@ -137,9 +137,9 @@ func (c *conn) awaitDownlinkForMessage(ctx context.Context, n int) error {
 	return c.awaitDownlink(ctx, n)
 }
 
-// ThrottleRelayed blocks until the bandwidth limits allow this node to forward n bytes from one peer to
-// another. Small amounts, which may be pings, count against the limits but overtake other traffic. If ctx is
-// done first, it returns the context's error.
+// ThrottleRelayed blocks until pacing and the bandwidth limits allow this node to forward n bytes from one
+// peer to another. Small amounts, which may be pings, count against the limits but overtake other traffic. If
+// ctx is done first, it returns the context's error.
 func (ep *Endpoint) ThrottleRelayed(ctx context.Context, from, to rt.NodeID, n int) error {
 	throttle := func(gate *pace.Gate, peer rt.NodeID) error {
 		if gate.Rate() == 0 || !ep.isRemote(peer) || n <= ungatedBytesMax && gate.Overdraw(n) {
@@ -150,7 +150,13 @@ func (ep *Endpoint) ThrottleRelayed(ctx context.Context, from, to rt.NodeID, n i
 	if err := throttle(ep.uplink.download, from); err != nil {
 		return err
 	}
-	return throttle(ep.uplink.upload, to)
+	if err := throttle(ep.uplink.upload, to); err != nil || n <= ungatedBytesMax {
+		return err
+	}
+	if p := ep.findPeer(to); p != nil && p.link.paced.Load() {
+		return ep.paceExternal(ctx, n)
+	}
+	return nil
 }
 
 func (ep *Endpoint) isRemote(id rt.NodeID) bool {
@@ -168,27 +174,36 @@ func (ep *Endpoint) findPeer(id rt.NodeID) *peer {
 // PaceReader returns a reader of r for data that is sent to a server outside the cluster. It paces the data
 // together with the traffic to other zones, with the priority of ctx. The bandwidth limits do not apply.
 func (ep *Endpoint) PaceReader(ctx context.Context, r io.Reader) io.Reader {
-	return &pacedReader{ctx: ctx, env: ep.env, uplink: ep.uplink, r: r}
+	return &pacedReader{ctx: ctx, ep: ep, r: r}
 }
 
 type pacedReader struct {
-	ctx    context.Context
-	env    rt.Env
-	uplink *uplink
-	r      io.Reader
+	ctx context.Context
+	ep  *Endpoint
+	r   io.Reader
 }
 
 // Read implements io.Reader.
 func (p *pacedReader) Read(b []byte) (int, error) {
-	n, err := p.r.Read(b[:p.uplink.paced.Quantum(len(b))])
+	n, err := p.r.Read(b[:p.ep.uplink.paced.Quantum(len(b))])
 	if n > 0 {
-		p.uplink.externalAt.Store(int64(p.env.Now()))
-		if err := p.uplink.awaitPacing(p.ctx, n, PriorityOf(p.ctx) == Background); err != nil {
+		if err := p.ep.paceExternal(p.ctx, n); err != nil {
 			return 0, err
 		}
-		p.uplink.external.Add(int64(n))
 	}
 	return n, err
+}
+
+// paceExternal waits at the paced gate for n bytes whose arrival no peer reports. They count as delivered
+// once they have passed.
+func (ep *Endpoint) paceExternal(ctx context.Context, n int) error {
+	u := ep.uplink
+	u.externalAt.Store(int64(ep.env.Now()))
+	if err := u.awaitPacing(ctx, n, PriorityOf(ctx) == Background); err != nil {
+		return err
+	}
+	u.external.Add(int64(n))
+	return nil
 }
 
 // applyLimits sets the gates to the limits that the timetables specify for the current time.
@@ -285,10 +300,10 @@ func (ep *Endpoint) Link(id rt.NodeID) LinkStatus {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if now-c.path.reportedAt > time.Second {
+	if now-c.measured.reportedAt > time.Second {
 		return LinkStatus{}
 	}
-	return LinkStatus{Rate: c.path.delivered.Rate(), QueueDelay: c.path.queueDelay()}
+	return LinkStatus{Rate: c.measured.delivered.Rate(), QueueDelay: c.measured.queueDelay()}
 }
 
 // InboundRate returns the rate to which the peer's uplink or a bandwidth limit restricts Bulk data from a
