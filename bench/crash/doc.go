@@ -6,6 +6,7 @@
 // two durable steps; see [Failpoints]. Before a node restarts, granary check reads all of its data and must
 // report no errors.
 //
-// Other tests freeze a node, fill a disk and drop packets ([NetworkFaults]). Killing a process does not
-// discard unsynced writes as a power failure does; the simulator covers that case.
+// Other tests freeze a node, fill a disk, drop packets ([NetworkFaults]) and put nodes behind NAT
+// ([NATFaults]). Killing a process does not discard unsynced writes as a power failure does; the simulator
+// covers that case.
 package crash

@@ -17,6 +17,8 @@ type KillPlan struct {
 	AtStart bool
 	// DownFor is how long the node stays down. UpFor is how long Load.KillAndRestart waits after the restart.
 	DownFor, UpFor time.Duration
+	// AfterRestart, if not nil, is called once the node is ready. The outage lasts until it returns.
+	AfterRestart func(context.Context) error
 }
 
 // KillResult describes a completed kill and restart.
@@ -70,7 +72,10 @@ func (l *Load) KillAndRestart(ctx context.Context, k KillPlan) (KillResult, erro
 	}
 	d.Check = time.Since(began)
 	var err error
-	if d.Ready, err = n.Restart(ctx); err != nil {
+	if d.Ready, err = n.Restart(ctx); err == nil && k.AfterRestart != nil {
+		err = k.AfterRestart(ctx)
+	}
+	if err != nil {
 		return d, fmt.Errorf("after %s: %w", d.Cause, err)
 	}
 	l.outages.markUp()

@@ -12,3 +12,8 @@ import (
 func NetworkFaults(context.Context, Options) error {
 	return fmt.Errorf("%w: network faults need Linux", errors.ErrUnsupported)
 }
+
+// NATFaults needs the network namespaces of Linux.
+func NATFaults(context.Context, Options) error {
+	return fmt.Errorf("%w: NAT needs Linux", errors.ErrUnsupported)
+}

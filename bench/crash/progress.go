@@ -61,6 +61,8 @@ type outageLog struct {
 	mu      sync.Mutex
 	all     []int
 	current int // -1 if all nodes are up
+	// essential lists the nodes whose outage affects all others. It must be set before the load starts.
+	essential []int
 }
 
 func (d *outageLog) markDown(node int) {
@@ -92,9 +94,12 @@ func (d *outageLog) completedCount() int {
 	return len(d.all)
 }
 
-// stayedUp reports whether a node has been up continuously since completedCount returned before.
+// stayedUp reports whether a node and the essential nodes have been up continuously since completedCount
+// returned before.
 func (d *outageLog) stayedUp(node, before int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !slices.Contains(d.all[before:], node)
+	return !slices.ContainsFunc(d.all[before:], func(down int) bool {
+		return down == node || slices.Contains(d.essential, down)
+	})
 }

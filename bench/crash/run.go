@@ -19,7 +19,7 @@ type Options struct {
 	Kills     int
 	TimeLimit time.Duration // no new cluster is started after this duration; 0 means no limit
 	Seed      uint64
-	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults
+	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults and NATFaults
 	Window    time.Duration                    // how long NetworkFaults measures under each fault
 	Logf      func(format string, args ...any) // prints a progress line
 }
