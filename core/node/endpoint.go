@@ -21,6 +21,7 @@ func (n *Node) createEndpoint(c Config) error {
 	n.transport = nat.New(nat.Config{Env: c.Env, Transport: c.Transport, Members: n.cluster, Group: n.group})
 	n.transport.Admit(n.cluster.AllowsConnection)
 	n.endpoint = rpc.New(c.Env, n.transport, cfg)
+	n.transport.Attach(n.endpoint)
 	hooks := n.cluster.RPCHooks()
 	hooks.Piggyback, hooks.OnPiggyback = n.encodePiggyback, n.onPiggyback
 	hooks.OnCallback = n.transport.OnCallback

@@ -353,7 +353,7 @@ func (n *Node) persistClockCeiling(ctx context.Context, ceiling hlc.Stamp) error
 // Start connects the node to its peers and starts its background work.
 func (n *Node) Start() {
 	n.cluster.Start(n.endpoint, n.registers)
-	n.transport.Start(n.endpoint)
+	n.transport.Start()
 	n.endpoint.Start()
 	n.tables.Start()
 	n.blocks.Start()

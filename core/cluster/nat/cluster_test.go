@@ -128,7 +128,8 @@ func (h *host) boot() {
 				data, err := io.ReadAll(body)
 				return &from, rpc.BytesBody(data), err
 			})
-		h.nat.Start(h.endpoint)
+		h.nat.Attach(h.endpoint)
+		h.nat.Start()
 		h.endpoint.Start()
 		group.Go("connect", func(ctx context.Context) error {
 			for {

@@ -32,7 +32,7 @@ type Config struct {
 }
 
 // Transport is an rpc.Transport that also reaches members without an open port. Create the endpoint on it,
-// install OnCallback as a hook, and call Start. It is safe for concurrent use.
+// install OnCallback as a hook, and call Attach and Start. It is safe for concurrent use.
 type Transport struct {
 	rpc.Transport
 	env      rt.Env
@@ -67,13 +67,16 @@ func New(c Config) *Transport {
 	return t
 }
 
-// Start registers the RPC handlers and starts the background task. It must be called before endpoint.Start.
-func (t *Transport) Start(endpoint *rpc.Endpoint) {
+// Attach connects the Transport to the endpoint that was created on it, and registers its RPC handlers. It
+// must be called before any task can use the endpoint, since a call may dial even before endpoint.Start.
+func (t *Transport) Attach(endpoint *rpc.Endpoint) {
 	t.endpoint = endpoint
 	rpc.Handle(endpoint, methodCanRelay, t.handleCanRelay)
 	rpc.Handle(endpoint, methodDialBack, t.handleDialBack)
-	t.group.Keep("nat.sweep", t.runSweeper)
 }
+
+// Start starts the background task.
+func (t *Transport) Start() { t.group.Keep("nat.sweep", t.runSweeper) }
 
 // Accept returns the next direct connection. It serves tunnels in the background, and passes the connections
 // that they carry to the endpoint itself.
