@@ -207,7 +207,10 @@ func (t *Transport) forward(ctx context.Context, from, to *tunnel) {
 			deadline := t.env.Now() + streamIdleTimeout
 			from.update(func() { from.deadline, to.deadline = deadline, deadline })
 			t.env.Count("relayed_bytes_total", float64(n))
-			_, failed := to.Write(buf[:n])
+			failed := t.endpoint.ThrottleRelayed(ctx, from.Peer(), to.Peer(), n)
+			if failed == nil {
+				_, failed = to.Write(buf[:n])
+			}
 			err = errors.Join(err, failed)
 		}
 		if err != nil || ctx.Err() != nil {

@@ -50,6 +50,11 @@ type pathMeasurements struct {
 // queueDelay returns the current queueing delay to the peer, ignoring a single late probe.
 func (p *pathMeasurements) queueDelay() time.Duration { return min(p.delays[0], p.delays[1]) }
 
+// isActive reports whether data may still be on its way to the peer.
+func (p *pathMeasurements) isActive(now time.Duration) bool {
+	return p.activeAt != 0 && now-p.activeAt < probeLinger+p.rtt.Min()+p.queueDelay()
+}
+
 // encodeWordsFrame encodes a probe or a report.
 func encodeWordsFrame(kind frameKind, words ...int64) []byte {
 	b := newFrame(8 * len(words))
@@ -250,7 +255,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 				blocked = append(blocked, c.peer)
 			}
 		case !c.supportsPacing():
-		case c.measured.activeAt != 0 && now-c.measured.activeAt < probeLinger+c.measured.rtt.Min()+c.measured.queueDelay():
+		case c.measured.isActive(now):
 			active = append(active, c)
 		default:
 			idle = append(idle, c)
