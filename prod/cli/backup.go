@@ -48,15 +48,19 @@ func (c backupCmd) Run(a *app) error {
 
 // backupCounts counts the entries of a backup. It is the --json output of granary backup.
 type backupCounts struct {
-	Keys    int `json:"keys"`
-	Buckets int `json:"buckets"`
+	Keys     int `json:"keys"`
+	Buckets  int `json:"buckets"`
+	Webhooks int `json:"webhooks,omitempty"`
 }
 
 func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 	for _, entry := range all {
-		if entry.Key != "" {
+		switch {
+		case entry.Key != "":
 			n.Keys++
-		} else {
+		case entry.Webhook != "":
+			n.Webhooks++
+		default:
 			n.Buckets++
 		}
 	}
@@ -65,7 +69,11 @@ func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 
 // String formats the counts as text, such as "2 access keys and 1 bucket".
 func (s backupCounts) String() string {
-	return formatCount(s.Keys, "access key") + " and " + formatCount(s.Buckets, "bucket")
+	text := formatCount(s.Keys, "access key")
+	if s.Webhooks > 0 {
+		text += ", " + formatCount(s.Webhooks, "webhook")
+	}
+	return text + " and " + formatCount(s.Buckets, "bucket")
 }
 
 // passphraseEnv is the environment variable that supplies the backup passphrase to scripts.
@@ -156,7 +164,7 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 			err = server.call(a.ctx, "POST", "/v1/backup", entry, &done)
 		}
 		if err != nil {
-			fmt.Fprintf(a.Err, "not restored: %s%s: %v\n", entry.Key, entry.Bucket, err)
+			fmt.Fprintf(a.Err, "not restored: %s: %v\n", entry.Key+entry.Webhook+entry.Bucket, err)
 			continue
 		}
 		restored = append(restored, entry)

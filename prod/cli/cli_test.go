@@ -199,15 +199,25 @@ func TestGolden(t *testing.T) {
 			map[string]string{"DELETE /v1/buckets/photos/copy": "{}"}, ""},
 		"bucket-quota-bad": {"bucket quota photos --size much", nil, ""},
 		"bucket-notify": {"bucket notify photos", map[string]string{
-			"GET /v1/buckets/photos/notification": `{"url":"https://example.org/hook","events":["Object*"],` +
-				`"suffix":".jpg","state":{"waiting":3,"oldest":"2026-03-04T05:06:07Z","dropped":2,` +
-				`"error":"it answers 503 Service Unavailable"}}`}, ""},
+			"GET /v1/buckets/photos/notification": `{"destinations":[{"url":"https://example.org/hook",` +
+				`"rules":[{"events":["Object*"],"suffix":".jpg"}],"state":{"waiting":3,` +
+				`"oldest":"2026-03-04T05:06:07Z","dropped":2,"error":"it answers 503 Service Unavailable"}},` +
+				`{"webhook":"index","rules":[{"id":"new","events":["ObjectCreated:*"]}],"state":{}}]}`}, ""},
+		"bucket-notify-remove": {"bucket notify photos index --off",
+			map[string]string{"POST /v1/buckets/photos/notification/remove": `{}`}, ""},
+		"webhook-set": {"webhook set index https://example.org/hook --buckets app-*", map[string]string{
+			"PUT /v1/webhooks/index": `{"arn":"arn:aws:sqs:::index","url":"https://example.org/hook",` +
+				`"buckets":["app-*"],"secret":"s3cr3t"}`}, ""},
+		"webhook-list": {"webhook list", map[string]string{"GET /v1/webhooks": `[{"name":"index",` +
+			`"arn":"arn:aws:sqs:::index","url":"https://example.org/hook","used_by":["photos"]}]`}, ""},
+		"webhook-delete": {"webhook delete index",
+			map[string]string{"DELETE /v1/webhooks/index": `{"used_by":["photos"]}`}, ""},
 		"bucket-notify-none": {"bucket notify photos", map[string]string{
 			"GET /v1/buckets/photos/notification": `{}`}, ""},
 		"bucket-notify-set": {"bucket notify photos https://example.org/hook --events " +
 			"ObjectCreated:*,ObjectTagging:*", map[string]string{
 			"PUT /v1/buckets/photos/notification": `{"url":"https://example.org/hook",` +
-				`"events":["ObjectCreated:*","ObjectTagging:*"],"secret":"s3cr3t"}`}, ""},
+				`"rules":[{"events":["ObjectCreated:*","ObjectTagging:*"]}],"secret":"s3cr3t"}`}, ""},
 		"bucket-notify-off": {"bucket notify photos --off",
 			map[string]string{"DELETE /v1/buckets/photos/notification": `{}`}, ""},
 		"key-quota": {"key quota GKA 1.5T", map[string]string{"PUT /v1/keys/GKA/quota": `{"id":"GKA",

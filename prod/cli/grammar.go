@@ -19,6 +19,7 @@ type commandGrammar struct {
 	Object     objectCmd     `cmd:"" help:"List and restore object versions."`
 	ObjectLock objectLockCmd `cmd:"" help:"Manage object lock limits and delayed admin requests."`
 	Website    websiteCmd    `cmd:"" aliases:"site" help:"Host static websites."`
+	Webhook    webhookCmd    `cmd:"" help:"Manage the webhooks that S3 clients can send events to."`
 	Import     importCmd     `cmd:"" help:"Import buckets from another S3 store or a directory."`
 	K2V        k2vCmd        `cmd:"" name:"k2v" help:"Read and write items in the K2V key-value store."`
 	Mail       mailCmd       `cmd:"" help:"Manage mail users and their mailboxes."`
@@ -77,6 +78,12 @@ type bucketCmd struct {
 type objectCmd struct {
 	History objectHistoryCmd `cmd:"" help:"List the versions of an object."`
 	Restore objectRestoreCmd `cmd:"" help:"Restore objects to their state at a point in time."`
+}
+
+type webhookCmd struct {
+	List   webhookListCmd   `cmd:"" help:"List the shared webhooks and their ARNs."`
+	Set    webhookSetCmd    `cmd:"" help:"Create or change a shared webhook, and print its ARN and secret."`
+	Delete webhookDeleteCmd `cmd:"" help:"Delete a shared webhook."`
 }
 
 type websiteCmd struct {

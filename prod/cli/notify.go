@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
+	"net/url"
 	"strings"
 
 	"granary/core/api/admin"
@@ -8,43 +11,66 @@ import (
 
 type bucketNotifyCmd struct {
 	Name      string   `arg:"" help:"Bucket name."`
-	URL       string   `arg:"" name:"url" optional:"" help:"Webhook URL. Omit it to show the delivery status."`
-	Events    []string `placeholder:"EVENT" help:"Event types (default: ObjectCreated:*,ObjectRemoved:*)."`
+	URL       string   `arg:"" name:"url" optional:"" help:"Webhook to add or change. Omit it to show all webhooks."`
+	Events    []string `placeholder:"EVENT" help:"Event types (default: all that create, remove or expire objects)."`
 	Prefix    string   `placeholder:"PREFIX" help:"Notify only for keys with this prefix."`
 	Suffix    string   `placeholder:"SUFFIX" help:"Notify only for keys with this suffix."`
 	NewSecret bool     `help:"Generate a new secret for signing notifications."`
-	Off       bool     `help:"Disable notifications."`
+	Off       bool     `help:"Remove the webhook with this URL or name, or all webhooks of the bucket."`
 }
 
-// Run configures or disables a bucket's event notifications, or shows their delivery status.
+// Run adds, changes or removes a webhook of a bucket, or shows the delivery status of all its webhooks.
 func (c bucketNotifyCmd) Run(a *app) error {
 	path := bucketAPIPath(c.Name) + "/notification"
-	if c.Off {
+	switch {
+	case (c.Off || c.URL == "") && (len(c.Events) > 0 || c.Prefix+c.Suffix != "" || c.NewSecret):
+		return usageError{errors.New("these flags configure a webhook: specify its URL, and omit --off")}
+	case c.Off && c.URL == "":
 		return a.callAndPrintSuccess("DELETE", path, nil, "disabled event notifications for bucket %s\n", c.Name)
-	}
-	if c.URL == "" {
-		return callAndPrint(a, "GET", path, nil, func(n admin.Notification) { a.printNotificationStatus(c.Name, n) })
+	case c.Off:
+		return a.callAndPrintSuccess("POST", path+"/remove", admin.RemoveNotificationRequest{Destination: c.URL},
+			"removed webhook %s from bucket %s\n", c.URL, c.Name)
+	case c.URL == "":
+		return callAndPrint(a, "GET", path, nil, func(n admin.Notifications) { a.printNotifications(c.Name, n) })
 	}
 	in := admin.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
-	return callAndPrint(a, "PUT", path, in, func(n admin.Notification) {
-		a.printNotificationStatus(c.Name, n)
-		a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n",
-			n.Secret)
+	return callAndPrint(a, "PUT", path, in, func(to admin.NotificationDestination) {
+		a.printNotificationDestination(to)
+		a.printWebhookSecret(to.Secret)
+		a.printf("Other webhooks of the bucket are unchanged. To list them: granary bucket notify %s\n", c.Name)
 	})
 }
 
-// printNotificationStatus prints a bucket's notification settings and delivery status.
-func (a *app) printNotificationStatus(bucket string, n admin.Notification) {
-	if n.URL == "" {
+func (a *app) printWebhookSecret(secret string) {
+	a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n", secret)
+}
+
+func (a *app) printNotifications(bucket string, n admin.Notifications) {
+	if len(n.Destinations) == 0 {
 		a.printf("event notifications are disabled; to enable them: granary bucket notify %s URL\n", bucket)
-		return
 	}
-	a.printf("webhook  %s\nevents   %s\n", n.URL, strings.Join(n.Events, ", "))
-	if n.Prefix != "" || n.Suffix != "" {
-		a.printf("keys     %s*%s\n", escapeTerminalLine(n.Prefix), escapeTerminalLine(n.Suffix))
+	for i, to := range n.Destinations {
+		if i > 0 {
+			a.printf("\n")
+		}
+		a.printNotificationDestination(to)
 	}
-	s := n.State
+}
+
+// printNotificationDestination prints the rules and the delivery status of one webhook of a bucket.
+func (a *app) printNotificationDestination(to admin.NotificationDestination) {
+	a.printf("webhook  %s\n", cmp.Or(to.URL, to.Webhook+" (shared)"))
+	for _, n := range to.Rules {
+		if n.ID != "" {
+			a.printf("rule     %s\n", escapeTerminalLine(n.ID))
+		}
+		a.printf("events   %s\n", strings.Join(n.Events, ", "))
+		if n.Prefix != "" || n.Suffix != "" {
+			a.printf("keys     %s*%s\n", escapeTerminalLine(n.Prefix), escapeTerminalLine(n.Suffix))
+		}
+	}
+	s := to.State
 	if s == nil {
 		return
 	}
@@ -59,4 +85,54 @@ func (a *app) printNotificationStatus(bucket string, n admin.Notification) {
 	if s.Error != "" {
 		a.printf("error    %s\n", s.Error)
 	}
+}
+
+func webhookAPIPath(name string) string { return "/v1/webhooks/" + url.PathEscape(name) }
+
+// formatAllowedBuckets describes the buckets that may use a shared webhook.
+func formatAllowedBuckets(w admin.Webhook) string { return cmp.Or(strings.Join(w.Buckets, ","), "*") }
+
+type webhookListCmd struct{}
+
+// Run lists the shared webhooks.
+func (webhookListCmd) Run(a *app) error {
+	return callAndPrint(a, "GET", "/v1/webhooks", nil, func(all []admin.Webhook) {
+		t := a.newTable("NAME", "ARN", "URL", "BUCKETS", "USED BY")
+		for _, w := range all {
+			t.addRow(w.Name, w.ARN, w.URL, formatAllowedBuckets(w), cmp.Or(strings.Join(w.UsedBy, ","), "-"))
+		}
+		t.flush("no shared webhooks; to create one: granary webhook set NAME URL")
+	})
+}
+
+type webhookSetCmd struct {
+	Name      string   `arg:"" help:"Webhook name, the last part of its ARN."`
+	URL       string   `arg:"" name:"url" help:"URL to post events to."`
+	Buckets   []string `placeholder:"BUCKET" help:"Buckets that may use it, such as app-* (default: all)."`
+	NewSecret bool     `help:"Generate a new secret for signing notifications."`
+}
+
+// Run creates or changes a shared webhook.
+func (c webhookSetCmd) Run(a *app) error {
+	in := admin.SetWebhookRequest{URL: c.URL, Buckets: c.Buckets, NewSecret: c.NewSecret}
+	return callAndPrint(a, "PUT", webhookAPIPath(c.Name), in, func(w admin.Webhook) {
+		a.printf("ARN      %s\nURL      %s\nbuckets  %s\n", w.ARN, w.URL, formatAllowedBuckets(w))
+		a.printWebhookSecret(w.Secret)
+		a.printf("S3 clients select the webhook by its ARN in a bucket's notification configuration.\n")
+	})
+}
+
+type webhookDeleteCmd struct {
+	Name string `arg:"" help:"Webhook name."`
+}
+
+// Run deletes a shared webhook, and lists the buckets whose events now have no receiver.
+func (c webhookDeleteCmd) Run(a *app) error {
+	return callAndPrint(a, "DELETE", webhookAPIPath(c.Name), nil, func(w admin.Webhook) {
+		a.printf("deleted webhook %s\n", c.Name)
+		for _, name := range w.UsedBy {
+			a.printf("bucket %s still queues events for it; to stop that: granary bucket notify %[1]s %s --off\n",
+				name, c.Name)
+		}
+	})
 }

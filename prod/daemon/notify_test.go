@@ -47,7 +47,7 @@ func TestWebhook(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer answer.Body.Close()
-	var n admin.Notification
+	var n admin.NotificationDestination
 	if err := json.NewDecoder(answer.Body).Decode(&n); err != nil || n.Secret == "" {
 		t.Fatal(answer.Status, n, err)
 	}

@@ -50,30 +50,14 @@ func (p *Plan) drawTimingAndBackgroundWork(r *rand.Rand, o Options) {
 	}
 }
 
-// configureBackgroundWork creates the bucket with lifecycle rules and the webhook, if the plan has them.
+// configureBackgroundWork creates the bucket with lifecycle rules and the webhooks, if the plan has them.
 func (r *simulation) configureBackgroundWork() error {
 	if len(r.plan.Expiring) > 0 {
 		if err := r.createExpiringBucket(); err != nil {
 			return err
 		}
 	}
-	r.webhook = flakyWebhook{random: r.w.Sched.Rand("webhook"), events: check.EventLog{}}
-	if !r.plan.Config.Webhook {
-		return nil
-	}
-	r.w.Outside[webhookHost] = &r.webhook
-	for _, c := range r.bucketClientConfigs() {
-		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-			_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-				return &bucket.NotificationConfig{URL: "http://" + webhookHost + "/"}
-			})
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.configureWebhooks()
 }
 
 func (r *simulation) createExpiringBucket() (err error) {
@@ -167,19 +151,20 @@ func (r *simulation) awaitUsageAndEvents() error {
 			if err != nil {
 				return nil, err
 			}
-			all = slices.Concat(all, check.UsageMatchesListings(contents, usage), r.checkEvents(contents))
+			all = slices.Concat(all, check.UsageMatchesListings(contents, usage),
+				r.checkEvents(&r.webhook, contents))
 		}
 		return all, nil
 	})
 }
 
-// checkEvents compares the event notifications that the webhook received for a bucket with the bucket's
+// checkEvents compares the event notifications that a webhook received for a bucket with the bucket's
 // contents and its clients' history. It returns a violation for each missing or wrong event.
-func (r *simulation) checkEvents(c *check.BucketContents) []check.Violation {
+func (r *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []check.Violation {
 	if !r.plan.Config.Webhook {
 		return nil
 	}
-	events := r.webhook.events[c.Bucket]
+	events := h.events[c.Bucket]
 	r.w.Env.Sometimes("a webhook mirrored a bucket with versions",
 		c.Bucket == versionsBucket && len(events) > 0)
 	var missing []check.Violation

@@ -76,7 +76,7 @@ type Config struct {
 	ClockStart time.Duration `json:"clockstart,omitempty"`
 	// StartTime bounds the random startup delay of a node.
 	StartTime time.Duration `json:"starttime,omitempty"`
-	// Webhook sends the event notifications of all buckets to a webhook.
+	// Webhook sends the event notifications of all buckets to two webhooks.
 	Webhook bool `json:"webhook,omitempty"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`

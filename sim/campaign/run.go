@@ -158,6 +158,7 @@ type simulation struct {
 	expiringKey bucket.Key // access key of the bucket with lifecycle rules
 	expiring    check.VersionHistory
 	webhook     flakyWebhook
+	lateWebhook flakyWebhook
 }
 
 func (r *simulation) runPhases() error {
@@ -393,7 +394,8 @@ func (r *simulation) verifyAfterHealing() error {
 	if err != nil {
 		return err
 	}
-	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.checkRetentionsExpire}
+	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitLateWebhook,
+		r.checkRetentionsExpire}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err

@@ -1,21 +1,76 @@
 package campaign
 
 import (
+	"context"
 	"math/rand/v2"
 	"net/http"
 
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/sim/check"
 )
 
-// webhookHost is the host name of the webhook of all buckets.
-const webhookHost = "webhook"
+// Host names of the private webhook of all buckets, and of the shared webhook that they all select.
+const (
+	privateWebhookHost = "webhook"
+	sharedWebhookHost  = "shared"
+)
+
+// configureWebhooks gives every bucket two webhooks, if the plan has them. The shared one rejects everything until
+// the private one has received all events, which shows that a dead webhook delays no other. Its events are split
+// between two rules.
+func (r *simulation) configureWebhooks() error {
+	r.webhook = flakyWebhook{random: r.w.Sched.Rand("webhook"), events: check.EventLog{}}
+	r.lateWebhook = flakyWebhook{random: r.w.Sched.Rand("late webhook"), events: check.EventLog{}, down: true}
+	if !r.plan.Config.Webhook {
+		return nil
+	}
+	r.w.Outside[privateWebhookHost], r.w.Outside[sharedWebhookHost] = &r.webhook, &r.lateWebhook
+	private := bucket.NotificationRule{URL: "http://" + privateWebhookHost + "/"}
+	shared := bucket.Webhook{Name: sharedWebhookHost, URL: "http://" + sharedWebhookHost + "/"}
+	rules := []bucket.NotificationRule{{Webhook: shared.Name, Events: []string{"ObjectCreated:*"}},
+		{Webhook: shared.Name, Events: []string{"ObjectRemoved:*", "LifecycleExpiration:*"}}}
+	for _, c := range r.bucketClientConfigs() {
+		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+			if _, err := s.SetPrivateWebhook(ctx, b, private, false); err != nil {
+				return err
+			}
+			if _, err := s.SetWebhook(ctx, shared, false); err != nil {
+				return err
+			}
+			return s.SetNotificationRules(ctx, b, rules)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitLateWebhook brings the shared webhook up, and checks that it receives all the events that it has missed.
+func (r *simulation) awaitLateWebhook() error {
+	if !r.plan.Config.Webhook {
+		return nil
+	}
+	r.lateWebhook.down, r.lateWebhook.healed = false, true
+	return r.pollUntilClean(func() (all []check.Violation, _ error) {
+		for _, c := range r.bucketClientConfigs() {
+			contents, err := r.listContents(c)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, r.checkEvents(&r.lateWebhook, contents)...)
+		}
+		return all, nil
+	})
+}
 
 // flakyWebhook records the event notifications of all buckets. Until it is healed, it rejects some deliveries and
 // drops the connection after accepting others.
 type flakyWebhook struct {
 	random *rand.Rand
 	healed bool
+	down   bool           // every delivery is rejected
 	events check.EventLog // by bucket, in the order of arrival
 }
 
@@ -24,7 +79,7 @@ type flakyWebhook struct {
 func (h *flakyWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const refuse, disconnect, outcomes = 0, 1, 8
 	outcome := h.random.IntN(outcomes)
-	if !h.healed && outcome == refuse {
+	if h.down || !h.healed && outcome == refuse {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}

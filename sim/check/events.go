@@ -36,6 +36,16 @@ type NotificationEvent struct {
 
 func (e NotificationEvent) createsObject() bool { return strings.HasPrefix(e.Name, "ObjectCreated:") }
 
+// removesVersion reports whether a client or a lifecycle rule has permanently deleted an object or version.
+func (e NotificationEvent) removesVersion() bool {
+	return e.Name == bucket.EventDeleted || e.Name == bucket.EventExpired
+}
+
+// createsMarker reports whether a client or a lifecycle rule has created a delete marker.
+func (e NotificationEvent) createsMarker() bool {
+	return e.Name == bucket.EventMarker || e.Name == bucket.EventExpiredMarker
+}
+
 // EventsDelivered checks that there is an event for each acknowledged write of a history.
 func EventsDelivered(c *BucketContents, events []NotificationEvent, h *History) (all []Violation) {
 	for i, op := range h.Ops {
@@ -66,7 +76,9 @@ func VersionEventsDelivered(c *BucketContents, events []NotificationEvent, h *Ve
 			name = bucket.EventMarker
 		}
 		announces := func(e NotificationEvent) bool {
-			return e.Name == name && e.Key == op.Key && e.Version == op.Version
+			// A client's deletion succeeds without an event if the version has just expired.
+			named := e.Name == name || name == bucket.EventPut && e.createsObject() || op.ByID && e.removesVersion()
+			return named && e.Key == op.Key && e.Version == op.Version
 		}
 		if !slices.ContainsFunc(events, announces) {
 			all = append(all, c.NewViolation(Undelivered, op.Key, "no %s of version %q for #%d", name, op.Version, i))
@@ -97,7 +109,7 @@ func EventsReproduceBucket(c *BucketContents, events []NotificationEvent) (all [
 		switch {
 		case !ok:
 			all = append(all, c.NewViolation(MirrorDiffers, v.Key, "lists %+v, for which there is no event", v))
-		case v.Marker && e.Name != bucket.EventMarker, !v.Marker && (!e.createsObject() || e.ETag != v.ETag):
+		case v.Marker && !e.createsMarker(), !v.Marker && (!e.createsObject() || e.ETag != v.ETag):
 			all = append(all, c.NewViolation(MirrorDiffers, v.Key, "lists %+v, and the last event is %+v", v, e))
 		case !v.Latest && current.Key == v.Key && e.Sequencer >= current.Sequencer:
 			all = append(all, c.NewViolation(MirrorDiffers, v.Key, "%+v is not before the current version's %+v",
@@ -105,7 +117,7 @@ func EventsReproduceBucket(c *BucketContents, events []NotificationEvent) (all [
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(mirror)) {
-		if e := mirror[name]; e.Name != bucket.EventDeleted {
+		if e := mirror[name]; !e.removesVersion() {
 			all = append(all, c.NewViolation(MirrorDiffers, e.Key, "does not list %s, and the last event is %+v",
 				cmp.Or(e.Version, "the object"), e))
 		}

@@ -78,9 +78,7 @@ func TestNotifications(t *testing.T) {
 			hook := &told{states: map[string]map[string]string{}}
 			w.Outside["hook"] = hook
 			c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-				_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-					return &bucket.NotificationConfig{URL: "http://hook/"}
-				})
+				_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
 				return err
 			}))
 			acked := map[string][]string{}

@@ -86,6 +86,9 @@ func (c *client) ask(ctx context.Context, rec *answer, method string, u *url.URL
 	if err != nil {
 		return err
 	}
+	if c.key.ID == "" { // an anonymous client
+		h.Del("Authorization")
+	}
 	rctx, cancel := env.WithCancel(env.Background())
 	if c.hangUp > 0 {
 		c.w.Sched.After(c.hangUp, cancel)

@@ -51,9 +51,7 @@ func TestSequencersWithDelayedWrite(t *testing.T) {
 	w.Outside["hook"] = log
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-		_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-			return &bucket.NotificationConfig{URL: "http://hook/"}
-		})
+		_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
 		return err
 	}))
 	w.mustRun(t, 15*time.Second)

@@ -8,6 +8,9 @@
 //	GET    /v1/buckets/{name}          DELETE deletes the bucket; POST …/allow and …/deny change grants
 //	PUT    /v1/buckets/{name}/policy   sets the bucket policy; POST …/explain evaluates a request
 //	GET    /v1/buckets/{name}/lifecycle/preview  data that would expire now; ?from=NEXT continues
+//	GET    /v1/buckets/{name}/notification  delivery status; PUT adds a private webhook, POST …/remove removes
+//	                                   one webhook, DELETE all
+//	GET    /v1/webhooks                lists shared webhooks; PUT …/{name} sets one, DELETE …/{name} deletes it
 //	GET    /v1/buckets/{name}/copy     replication status; PUT sets the target, DELETE disables it
 //	PUT    /v1/buckets/{name}/read-through  sets the source of an import; DELETE clears it
 //	PUT    /v1/buckets/{name}/site     enables static website hosting

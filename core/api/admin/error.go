@@ -73,6 +73,8 @@ var errorKinds = []struct {
 		"shorten the default retention of the bucket, or choose a higher maximum"},
 	{bucket.ErrInvalidQuota, http.StatusBadRequest, "invalid_quota", ""},
 	{bucket.ErrInvalidNotification, http.StatusBadRequest, "invalid_notification", ""},
+	{bucket.ErrNoSuchWebhook, http.StatusNotFound, "no_such_webhook",
+		"see granary webhook list and granary bucket notify BUCKET"},
 	{bucket.ErrInvalidReplication, http.StatusBadRequest, "invalid_copy", ""},
 	{membership.ErrNotMember, http.StatusNotFound, "no_such_node", "see granary status"},
 	{membership.ErrNoMajority, http.StatusServiceUnavailable, "no_majority",

@@ -80,7 +80,6 @@ type fakeBuckets struct {
 	buckets []bucket.Bucket
 	keys    []bucket.Key
 	tokens  []bucket.AdminToken
-	secrets int   // that were drawn for notifications
 	stale   error // returned by AwaitLease
 	err     error // returned by all other methods
 }
@@ -141,18 +140,6 @@ func (f *fakeBuckets) SetQuota(_ context.Context, b bucket.Bucket, change func(*
 	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
 	change(&f.buckets[i].Quota)
 	return f.buckets[i].Quota, f.err
-}
-
-func (f *fakeBuckets) SetNotification(_ context.Context, b bucket.Bucket,
-	change func(*bucket.NotificationConfig) *bucket.NotificationConfig) (*bucket.NotificationConfig, error) {
-	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
-	n := change(f.buckets[i].Notification)
-	if n != nil && n.Secret == "" {
-		f.secrets++
-		n.Secret = fmt.Sprint("secret ", f.secrets)
-	}
-	f.buckets[i].Notification = n
-	return n, f.err
 }
 
 func (f *fakeBuckets) SetKeyQuota(_ context.Context, id bucket.KeyID, bytes int64) (bucket.Key, error) {

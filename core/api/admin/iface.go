@@ -16,6 +16,7 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/s3/policy"
 	"granary/core/s3/website"
+	"granary/core/service/assignment"
 	"granary/core/service/health"
 	"granary/core/service/notification"
 	"granary/core/service/quota"
@@ -105,9 +106,15 @@ type Buckets interface {
 	SetConsistency(context.Context, bucket.Bucket, table.Consistency) error
 	// SetQuota changes a bucket's quota and returns the new quota.
 	SetQuota(context.Context, bucket.Bucket, func(*bucket.Quota)) (bucket.Quota, error)
-	// SetNotification changes a bucket's event notification configuration and returns the new configuration.
-	SetNotification(ctx context.Context, b bucket.Bucket,
-		change func(now *bucket.NotificationConfig) *bucket.NotificationConfig) (*bucket.NotificationConfig, error)
+	// SetPrivateWebhook adds or changes a private webhook of a bucket, and returns it with its secret.
+	SetPrivateWebhook(ctx context.Context, b bucket.Bucket, n bucket.NotificationRule, newSecret bool) (
+		bucket.NotificationRule, error)
+	// RemoveNotifications removes one webhook from a bucket, or all if destination is empty.
+	RemoveNotifications(ctx context.Context, b bucket.Bucket, destination string) error
+	// Webhooks lists the shared webhooks, SetWebhook creates or changes one, and DeleteWebhook deletes one.
+	Webhooks() ([]bucket.Webhook, error)
+	SetWebhook(ctx context.Context, w bucket.Webhook, newSecret bool) (bucket.Webhook, error)
+	DeleteWebhook(ctx context.Context, name string) error
 	// SetImportSource sets the import source from which a bucket reads missing objects; nil disables read-through.
 	SetImportSource(context.Context, bucket.Bucket, *bucket.ImportSource) error
 	// UnlistedKeys returns the keys that read-through has found in a source whose listings omit them.
@@ -202,8 +209,10 @@ type ObjectReader interface {
 
 // WebhookStatusSource reports on the delivery of event notifications. *notification.Worker implements it.
 type WebhookStatusSource interface {
-	// Status returns the backlog and last error of a bucket's webhook.
-	Status(context.Context, bucket.BucketID) (notification.DeliveryStatus, error)
+	// Status returns the backlog and last error of the webhook that consumes a feed of a bucket.
+	Status(context.Context, bucket.BucketID, bucket.ChangeConsumers) (notification.DeliveryStatus, error)
+	// Lags returns the webhooks of the buckets whose deliveries are behind.
+	Lags(context.Context, []bucket.Bucket) []assignment.Lag
 }
 
 // Replicator replicates buckets to other S3 stores. *replication.Worker implements it.

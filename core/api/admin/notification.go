@@ -1,52 +1,120 @@
 package admin
 
-import "granary/core/store/bucket"
+import (
+	"time"
 
-func notificationOf(n *bucket.NotificationConfig) Notification {
-	return Notification{URL: n.URL, Events: n.Events, Prefix: n.Prefix, Suffix: n.Suffix}
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
+)
+
+// Notifications lists the webhooks that receive a bucket's events.
+type Notifications struct {
+	Destinations []NotificationDestination `json:"destinations"`
 }
 
-// notificationStatus returns a bucket's event notification configuration and delivery status. The response is
-// empty if notifications are disabled.
-func (h *Handler) notificationStatus(r request, _ noBody) (Notification, error) {
+// NotificationDestination is a webhook of a bucket: either a private webhook with its URL, or the name of a shared
+// webhook that the bucket's S3 notification configuration selects.
+type NotificationDestination struct {
+	URL     string             `json:"url,omitempty"`
+	Webhook string             `json:"webhook,omitempty"`
+	Rules   []NotificationRule `json:"rules"`
+	Secret  string             `json:"secret,omitempty"` // set only in the response to PUT
+	// State is the delivery status. It is set only in the response to GET.
+	State *NotificationStatus `json:"state,omitempty"`
+}
+
+// NotificationRule selects the events that a webhook receives.
+type NotificationRule struct {
+	ID     string   `json:"id,omitempty"`
+	Events []string `json:"events"` // event names, or name prefixes followed by *
+	Prefix string   `json:"prefix,omitempty"`
+	Suffix string   `json:"suffix,omitempty"`
+}
+
+// NotificationStatus reports a webhook's backlog and last error.
+type NotificationStatus struct {
+	Waiting int64     `json:"waiting"` // number of changes in the backlog
+	Oldest  time.Time `json:"oldest,omitzero"`
+	// Dropped counts the events that were discarded after waiting too long.
+	Dropped int64  `json:"dropped"`
+	Error   string `json:"error,omitempty"` // error of the last delivery
+}
+
+// SetNotificationRequest is a request to add a private webhook to a bucket, or to change the one with the same URL.
+type SetNotificationRequest struct {
+	URL    string   `json:"url"`
+	Events []string `json:"events,omitempty"` // if empty, all events that create or remove objects
+	Prefix string   `json:"prefix,omitempty"`
+	Suffix string   `json:"suffix,omitempty"`
+	// NewSecret generates a new signing secret for an existing webhook.
+	NewSecret bool `json:"new_secret,omitempty"`
+}
+
+// describeDestination converts the rules of one destination, without its secret.
+func describeDestination(rules ...bucket.NotificationRule) NotificationDestination {
+	out := NotificationDestination{URL: rules[0].URL, Webhook: rules[0].Webhook}
+	for _, n := range rules {
+		out.Rules = append(out.Rules, NotificationRule{ID: n.ID, Events: n.Events, Prefix: n.Prefix, Suffix: n.Suffix})
+	}
+	return out
+}
+
+// notificationStatus returns the rules and the delivery status of each webhook of a bucket.
+func (h *Handler) notificationStatus(r request, _ noBody) (Notifications, error) {
+	out := Notifications{Destinations: []NotificationDestination{}}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
-	if err != nil || b.Notification == nil || h.Webhooks == nil {
-		return Notification{}, err
+	if err != nil || h.Webhooks == nil {
+		return out, err
 	}
-	s, err := h.Webhooks.Status(r.ctx, b.ID)
-	n := notificationOf(b.Notification)
-	n.State = &NotificationStatus{s.Backlog, s.Oldest, s.Dropped, s.Error}
-	return n, err
-}
-
-// setNotification enables event notifications for a bucket. The response includes the secret that signs them.
-func (h *Handler) setNotification(r request, in SetNotificationRequest) (Notification, error) {
-	n, err := h.changeNotification(r, func(current *bucket.NotificationConfig) *bucket.NotificationConfig {
-		next := &bucket.NotificationConfig{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix}
-		// a different receiver must not learn the old secret
-		if current != nil && current.URL == in.URL && !in.NewSecret {
-			next.Secret = current.Secret
+	for _, feed := range b.NotificationFeeds().Split() {
+		s, err := h.Webhooks.Status(r.ctx, b.ID, feed)
+		if err != nil {
+			return out, err
 		}
-		return next
-	})
-	if err != nil {
-		return Notification{}, err
+		to := describeDestination(b.RulesOfFeed(feed)...)
+		to.State = &NotificationStatus{s.Backlog, s.Oldest, s.Dropped, s.Error}
+		out.Destinations = append(out.Destinations, to)
 	}
-	out := notificationOf(n)
-	out.Secret = n.Secret
 	return out, nil
 }
 
-func (h *Handler) deleteNotification(r request, _ noBody) (EmptyResponse, error) {
-	_, err := h.changeNotification(r, func(*bucket.NotificationConfig) *bucket.NotificationConfig { return nil })
-	return EmptyResponse{}, err
+// setNotification adds or changes a private webhook. The response includes the secret that signs its events.
+func (h *Handler) setNotification(r request, in SetNotificationRequest) (NotificationDestination, error) {
+	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
+	if err == nil {
+		err = h.Cluster.RequireFeatureLevel(membership.LevelSeveralWebhooks)
+	}
+	if err != nil {
+		return NotificationDestination{}, err
+	}
+	n, err := h.Buckets.SetPrivateWebhook(r.ctx, b,
+		bucket.NotificationRule{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix}, in.NewSecret)
+	out := describeDestination(n)
+	out.Secret = n.Secret
+	return out, err
 }
 
-func (h *Handler) changeNotification(r request, change func(*bucket.NotificationConfig) *bucket.NotificationConfig) (
-	*bucket.NotificationConfig, error) {
+// RemoveNotificationRequest is a request to remove one webhook from a bucket. The destination is not part of the
+// request's URL, which is logged, because it may contain a token.
+type RemoveNotificationRequest struct {
+	Destination string `json:"destination"` // the URL of a private webhook, or the name of a shared one
+}
+
+func (h *Handler) removeNotification(r request, in RemoveNotificationRequest) (EmptyResponse, error) {
+	if in.Destination == "" {
+		return EmptyResponse{}, badRequest("specify the destination: a URL or the name of a shared webhook")
+	}
+	return EmptyResponse{}, h.removeNotifications(r, in.Destination)
+}
+
+func (h *Handler) deleteAllNotifications(r request, _ noBody) (EmptyResponse, error) {
+	return EmptyResponse{}, h.removeNotifications(r, "")
+}
+
+func (h *Handler) removeNotifications(r request, destination string) error {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return h.Buckets.SetNotification(r.ctx, b, change)
+	return h.Buckets.RemoveNotifications(r.ctx, b, destination)
 }

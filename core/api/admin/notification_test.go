@@ -3,58 +3,56 @@ package admin
 import (
 	"context"
 	"errors"
-	"reflect"
 	"strings"
 	"testing"
+	"time"
 
+	"granary/core/service/assignment"
 	"granary/core/service/notification"
 	"granary/core/store/bucket"
 )
 
-// fakeWebhooks has the same state for every bucket.
+// fakeWebhooks reports a backlog that equals the number of the feed.
 type fakeWebhooks struct{ err error }
 
-func (f *fakeWebhooks) Status(context.Context, bucket.BucketID) (notification.DeliveryStatus, error) {
-	return notification.DeliveryStatus{Backlog: 2, Oldest: epoch, Dropped: 1, Error: "it is away"}, f.err
+func (f *fakeWebhooks) Status(_ context.Context, _ bucket.BucketID, feed bucket.ChangeConsumers) (
+	notification.DeliveryStatus, error) {
+	return notification.DeliveryStatus{Backlog: int64(feed)}, f.err
 }
 
-// TestNotification checks that only the response to PUT contains the webhook secret, and that the secret is
-// kept unless the URL changes or a new secret is requested.
-func TestNotification(t *testing.T) {
+func (f *fakeWebhooks) Lags(context.Context, []bucket.Bucket) []assignment.Lag {
+	return []assignment.Lag{{Bucket: "photos", Consumer: "webhook x", Age: time.Hour}}
+}
+
+func (f *fakeBuckets) Webhooks() ([]bucket.Webhook, error) {
+	return []bucket.Webhook{{Name: "x", URL: "https://x/", Secret: "hush"}}, f.err
+}
+
+// TestNotificationStatus checks that each webhook has its own status, that no GET reveals a secret, and that
+// responses for the read scope have no URL, which may contain a token.
+func TestNotificationStatus(t *testing.T) {
 	w, hooks := newWorld(), &fakeWebhooks{}
 	w.api.Webhooks = hooks
+	b := &w.buckets.buckets[0]
+	b.PrivateWebhooks = []bucket.NotificationRule{{URL: "https://a/", Secret: "hush", Feed: 1}}
+	b.NotificationRules = []bucket.NotificationRule{{ID: "1", Webhook: "x", Feed: 4}, {ID: "2", Webhook: "x", Feed: 4}}
 	const path = "/v1/buckets/photos/notification"
-	for _, c := range []struct{ in, secret string }{
-		{`{"url":"https://a/"}`, "secret 1"},
-		{`{"url":"https://a/","prefix":"x"}`, "secret 1"},
-		{`{"url":"https://a/","new_secret":true}`, "secret 2"},
-		{`{"url":"https://b/","events":["ObjectCreated:*"],"suffix":"x"}`, "secret 3"},
-	} {
-		var n Notification
-		if w.must(t, "PUT", path, c.in, &n); n.Secret != c.secret || n.State != nil {
-			t.Errorf("%s: %+v", c.in, n)
-		}
-	}
-	var n Notification
+	var n Notifications
 	text := w.must(t, "GET", path, "", &n)
-	want := Notification{URL: "https://b/", Events: []string{"ObjectCreated:*"}, Suffix: "x",
-		State: &NotificationStatus{2, epoch, 1, "it is away"}}
-	if !reflect.DeepEqual(n, want) {
-		t.Errorf("%+v, want %+v", n, want)
+	if d := n.Destinations; len(d) != 2 || d[0].URL != "https://a/" || d[0].State.Waiting != 1 ||
+		d[1].Webhook != "x" || len(d[1].Rules) != 2 || d[1].State.Waiting != 4 {
+		t.Errorf("got %s", text)
 	}
-	if strings.Contains(text, "secret 3") {
-		t.Errorf("the secret is told again: %s", text)
+	text += w.must(t, "GET", "/v1/webhooks", "", nil)
+	if strings.Contains(text, "hush") || !strings.Contains(text, `"used_by":["photos"]`) {
+		t.Errorf("got %s", text)
 	}
-	if text := w.must(t, "GET", "/v1/buckets/photos", "", nil); strings.Contains(text, "https://b/") {
-		t.Errorf("every reader sees the address, which may have a token: %s", text)
+	text = w.must(t, "GET", "/v1/buckets/photos", "", nil) + w.must(t, "GET", "/v1/status", "", nil)
+	if strings.Contains(text, "https://a/") || !strings.Contains(text, "webhook x of bucket photos is 1h0m0s behind") {
+		t.Errorf("got %s", text)
 	}
 	hooks.err = errors.New("no quorum")
 	if code, _ := w.do(t, "GET", path, "", nil); code != 500 {
-		t.Errorf("a state that is not known: %d", code)
-	}
-	w.must(t, "DELETE", path, "", nil)
-	n = Notification{}
-	if w.must(t, "GET", path, "", &n); n.URL != "" || n.State != nil {
-		t.Errorf("%+v", n)
+		t.Errorf("status %d although the backlog is unknown", code)
 	}
 }

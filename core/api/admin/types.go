@@ -136,36 +136,6 @@ type Quota struct {
 	Objects int64 `json:"quota_objects,omitempty"`
 }
 
-// Notification is the event notification configuration of a bucket.
-type Notification struct {
-	URL    string   `json:"url,omitempty"`    // webhook URL; empty if notifications are disabled
-	Events []string `json:"events,omitempty"` // event names, or name prefixes followed by *
-	Prefix string   `json:"prefix,omitempty"`
-	Suffix string   `json:"suffix,omitempty"`
-	Secret string   `json:"secret,omitempty"` // set only in the response to PUT
-	// State is the delivery status. It is set only in the response to GET.
-	State *NotificationStatus `json:"state,omitempty"`
-}
-
-// NotificationStatus reports a webhook's backlog and last error.
-type NotificationStatus struct {
-	Waiting int64     `json:"waiting"` // number of changes in the backlog
-	Oldest  time.Time `json:"oldest,omitzero"`
-	// Dropped counts the events that were discarded after waiting too long.
-	Dropped int64  `json:"dropped"`
-	Error   string `json:"error,omitempty"` // error of the last delivery
-}
-
-// SetNotificationRequest is a request to send a bucket's event notifications to a webhook.
-type SetNotificationRequest struct {
-	URL    string   `json:"url"`
-	Events []string `json:"events,omitempty"` // if empty, all events that create or delete objects
-	Prefix string   `json:"prefix,omitempty"`
-	Suffix string   `json:"suffix,omitempty"`
-	// NewSecret generates a new signing secret. Otherwise the secret is kept unless the URL changes.
-	NewSecret bool `json:"new_secret,omitempty"`
-}
-
 // SetQuotaRequest is a request to change a bucket's quota. Absent limits stay unchanged, and 0 removes a limit.
 type SetQuotaRequest struct {
 	Bytes   *int64 `json:"quota_bytes,omitempty"`

@@ -185,6 +185,7 @@ var errorKinds = []struct {
 	{cors.ErrInvalid, "InvalidRequest", true},
 	{tagging.ErrInvalid, "InvalidTag", true},
 	{lifecycle.ErrInvalid, "InvalidArgument", true},
+	{bucket.ErrInvalidNotification, "InvalidArgument", true},
 	{website.ErrInvalid, "InvalidArgument", true},
 }
 

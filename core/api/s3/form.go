@@ -195,6 +195,7 @@ func (c *request) postObject() error {
 	if err := c.reserveObjectQuota(headers, maxSize); err != nil {
 		return err
 	}
+	c.write.Cause = object.CauseForm
 	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
 	if err != nil {
 		return c.body.preferReadError(err)

@@ -119,6 +119,10 @@ type Buckets interface {
 	SetTags(ctx context.Context, b bucket.Bucket, tags tagging.Set) error
 	// SetLifecycle replaces a bucket's lifecycle rules; an empty list removes them.
 	SetLifecycle(ctx context.Context, b bucket.Bucket, rules lifecycle.Rules) error
+	// SetNotificationRules replaces a bucket's notification configuration; an empty list removes it.
+	SetNotificationRules(ctx context.Context, b bucket.Bucket, rules []bucket.NotificationRule) error
+	// WebhookFor looks up a shared webhook on behalf of a bucket.
+	WebhookFor(ctx context.Context, bucket, name string) (bucket.Webhook, error)
 	// SetVersioning enables or suspends versioning for a bucket.
 	SetVersioning(ctx context.Context, b bucket.Bucket, v bucket.Versioning) error
 	// SetObjectLock enables object lock for a bucket and replaces its default retention.

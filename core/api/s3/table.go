@@ -123,6 +123,8 @@ var headerRules = []supportRule{
 	{"x-granary-last-modified", opsModified, used, nil, "",
 		"modification date of the new object or delete marker; the access key needs permission to set dates"},
 	{"x-granary-last-modified", everyOther, rejected, nil, "", "the operation cannot set a modification date"},
+	{"x-amz-skip-destination-validation", opsOf(opPutBucketSetting), ignored, nil, "",
+		"webhooks get no test event, and must exist in any case"},
 	{"x-amz-request-payer", everyOp, ignored, nil, "", "there is no billing"},
 	{"x-amz-acl", opsStoreHeaders | opsOf(opCreateBucket, opPutBucketAcl, opPutObjectAcl), used, nil, "",
 		"private, bucket-owner-* and, if the bucket has ACLs enabled, public-read"},

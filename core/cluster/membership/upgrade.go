@@ -26,6 +26,8 @@ const (
 	LevelReadThrough FeatureLevel = 1
 	// LevelExplicitDates adds modification dates to object rows, and the permission to set them to access keys.
 	LevelExplicitDates FeatureLevel = 2
+	// LevelSeveralWebhooks adds shared webhooks, and lists of notification rules to bucket rows.
+	LevelSeveralWebhooks FeatureLevel = 2
 	// LevelMax is the highest level that this build supports.
 	LevelMax = LevelExplicitDates
 )

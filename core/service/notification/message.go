@@ -1,6 +1,7 @@
 package notification
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -23,8 +24,8 @@ func signBody(secret string, body []byte) string {
 	return "sha256=" + hex.EncodeToString(mac.Sum(nil))
 }
 
-// messageSizeMax is the size in bytes at which no more events are added to a webhook request body. The last
-// event may exceed it.
+// messageSizeMax is the size in bytes at which no more events are added to a webhook request body. The events
+// of the last change may exceed it.
 const messageSizeMax = 64 << 10
 
 // eventRecord is one event in the S3 notification format. Some receivers require fields that granary leaves
@@ -66,15 +67,42 @@ type s3Entity struct {
 	} `json:"object"`
 }
 
-// eventNames maps each object.ChangeKind to its S3 event name.
-var eventNames = [...]string{object.Created: bucket.EventPut, object.CreatedMultipart: bucket.EventCompleted,
-	object.Deleted: bucket.EventDeleted, object.MarkerCreated: bucket.EventMarker,
-	object.VersionDeleted: bucket.EventDeleted, object.MetadataChanged: bucket.EventTagging}
+// eventName returns the S3 event type of a change, or "" if S3 has none, as for a change of an object lock.
+func eventName(c *object.Change) string {
+	switch {
+	case c.Cause == object.CauseForm:
+		return bucket.EventPost
+	case c.Cause == object.CauseCopy:
+		return bucket.EventCopy
+	case c.Cause == object.CauseExpiration && c.Kind == object.MarkerCreated:
+		return bucket.EventExpiredMarker
+	case c.Cause == object.CauseExpiration:
+		return bucket.EventExpired
+	case c.Cause == object.CauseTagging:
+		return bucket.EventTagging
+	case c.Cause == object.CauseUntagging:
+		return bucket.EventTagsDeleted
+	case c.Cause == object.CauseACL:
+		return bucket.EventACL
+	}
+	return eventNames[c.Kind]
+}
 
-func newEventRecord(region, bucketName string, c *object.Change) (r eventRecord) {
-	r = eventRecord{Version: "2.1", Source: "aws:s3", Region: region, Name: eventNames[c.Kind],
+// eventNames maps the kinds of changes without a cause to their S3 event types.
+var eventNames = map[object.ChangeKind]string{object.Created: bucket.EventPut,
+	object.CreatedMultipart: bucket.EventCompleted, object.Deleted: bucket.EventDeleted,
+	object.MarkerCreated: bucket.EventMarker, object.VersionDeleted: bucket.EventDeleted}
+
+func newEventRecord(region, bucketName, ruleID string, c *object.Change) (r eventRecord) {
+	r = eventRecord{Version: "2.1", Source: "aws:s3", Region: region, Name: eventName(c),
 		Time: c.At.UTC().Format("2006-01-02T15:04:05.000Z")}
-	r.S3.Version, r.S3.Configuration = "1.0", "granary"
+	if c.Kind == object.MetadataChanged || c.Cause == object.CauseExpiration {
+		r.Version = "2.3" // as in S3
+	}
+	if c.Cause == object.CauseExpiration {
+		r.User.Principal = "s3.amazonaws.com"
+	}
+	r.S3.Version, r.S3.Configuration = "1.0", cmp.Or(ruleID, "granary")
 	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
 	o := &r.S3.Object
 	o.Key = strings.ReplaceAll(url.QueryEscape(string(c.Key)), "%2F", "/")
@@ -85,25 +113,27 @@ func newEventRecord(region, bucketName string, c *object.Change) (r eventRecord)
 	return r
 }
 
-// buildMessage encodes the first n changes of page as one webhook request body. The body is nil if the
-// bucket's notification filter matches none of them.
-func buildMessage(region string, b *bucket.Bucket, page []object.Change) (body []byte, n int, err error) {
-	for n < len(page) && len(body) < messageSizeMax {
+// buildMessage encodes the first n changes of page as one webhook request body, with a record for each rule that
+// matches a change. The body is nil if there are no such records.
+func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []object.Change) (body []byte,
+	n int, err error) {
+	for ; n < len(page) && len(body) < messageSizeMax; n++ {
 		c := &page[n]
-		n++
-		if !b.Notification.Matches(eventNames[c.Kind], string(c.Key)) {
-			continue
+		for _, rule := range rules {
+			if name := eventName(c); name == "" || !rule.Matches(name, string(c.Key)) {
+				continue
+			}
+			encoded, err := json.Marshal(newEventRecord(region, bucketName, rule.ID, c))
+			if err != nil {
+				return nil, 0, err
+			}
+			if body == nil {
+				body = []byte(`{"Records":[`)
+			} else {
+				body = append(body, ',')
+			}
+			body = append(body, encoded...)
 		}
-		encoded, err := json.Marshal(newEventRecord(region, b.Name, c))
-		if err != nil {
-			return nil, 0, err
-		}
-		if body == nil {
-			body = []byte(`{"Records":[`)
-		} else {
-			body = append(body, ',')
-		}
-		body = append(body, encoded...)
 	}
 	if body != nil {
 		body = append(body, "]}"...)

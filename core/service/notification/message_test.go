@@ -15,8 +15,8 @@ import (
 // TestMessage pins the message format. The expected signature was computed with openssl dgst -sha256 -hmac.
 func TestMessage(t *testing.T) {
 	at := time.Date(2026, 3, 4, 5, 6, 7, 890e6, time.UTC)
-	b := &bucket.Bucket{Name: "photos", Notification: &bucket.NotificationConfig{Events: []string{"*"}}}
-	body, n, err := buildMessage("north", b, []object.Change{
+	rules := []bucket.NotificationRule{{Events: []string{"*"}}}
+	body, n, err := buildMessage("north", "photos", rules, []object.Change{
 		{Key: "a b/ü", Kind: object.Created, Version: "v1", ETag: "0123", At: at,
 			Sequence: bytes.Repeat([]byte{10}, 32)},
 		{Key: "a b/ü", Kind: object.MarkerCreated, Version: "v2", At: at,
@@ -39,16 +39,36 @@ func TestMessage(t *testing.T) {
 // TestLongMessageIsSplit: a message is closed soon after it reaches messageSizeMax, and the next message continues
 // from there.
 func TestLongMessageIsSplit(t *testing.T) {
-	b := &bucket.Bucket{Name: "photos", Notification: &bucket.NotificationConfig{Events: []string{"*"}}}
+	rules := []bucket.NotificationRule{{Events: []string{"*"}}}
 	page := make([]object.Change, 1000)
 	for i := range page {
 		page[i] = object.Change{Key: object.Key(strings.Repeat("ü", 512)), Kind: object.Created}
 	}
 	for told := 0; told < len(page); {
-		body, n, err := buildMessage("north", b, page[told:])
+		body, n, err := buildMessage("north", "photos", rules, page[told:])
 		if err != nil || n == 0 || len(body) > messageSizeMax+8<<10 || !json.Valid(body) {
 			t.Fatalf("%d bytes about %d changes: %v", len(body), n, err)
 		}
 		told += n
+	}
+}
+
+// TestRecordPerRule: a change yields one record for each rule that it matches, with the rule's ID. A change for
+// which S3 has no event yields none.
+func TestRecordPerRule(t *testing.T) {
+	rules := []bucket.NotificationRule{{ID: "all", Events: []string{"*"}},
+		{ID: "jpg", Events: []string{"*"}, Suffix: ".jpg"}}
+	body, _, err := buildMessage("north", "photos", rules, []object.Change{{Key: "a.txt", Kind: object.Created},
+		{Key: "b.jpg", Kind: object.Deleted, Cause: object.CauseExpiration}, {Key: "c", Kind: object.MetadataChanged}})
+	var m struct{ Records []eventRecord }
+	if err != nil || json.Unmarshal(body, &m) != nil {
+		t.Fatalf("%s: %v", body, err)
+	}
+	got := ""
+	for _, r := range m.Records {
+		got += r.S3.Configuration + " " + r.S3.Object.Key + " " + r.Version + ", "
+	}
+	if want := "all a.txt 2.1, all b.jpg 2.3, jpg b.jpg 2.3, "; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"granary/core/store/bucket"
 )
 
-// DeliveryStatus reports the backlog and last error of a bucket's webhook.
+// DeliveryStatus reports the backlog and last error of one webhook of a bucket.
 type DeliveryStatus struct {
 	Backlog int64     // number of undelivered changes
 	Oldest  time.Time // time of the oldest change that the webhook has not accepted; zero if there is none
@@ -22,7 +22,8 @@ type DeliveryStatus struct {
 }
 
 type statusRequest struct {
-	Bucket bucket.BucketID `cbor:"1,keyasint"`
+	Bucket bucket.BucketID        `cbor:"1,keyasint"`
+	Feed   bucket.ChangeConsumers `cbor:"2,keyasint,omitempty"`
 }
 
 type statusResponse struct {
@@ -38,7 +39,7 @@ func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	for _, h := range w.hooks {
-		if h.id == req.Bucket {
+		if h.id == req.Bucket && h.feed == req.Feed {
 			resp := &statusResponse{Dropped: h.dropped}
 			if !h.oldest.IsZero() {
 				resp.Oldest = h.oldest.UnixMilli()
@@ -52,18 +53,20 @@ func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest
 	return nil, nil
 }
 
-// Status returns the delivery status of a bucket's webhook. It may be called on any node.
+// Status returns the delivery status of the webhook that consumes a feed of a bucket. It may
+// be called on any node.
 //
 // Errors: *quorum.Error; an RPC error from the node that delivers the notifications.
-func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (s DeliveryStatus, err error) {
-	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, b, bucket.Notifier); err != nil {
+func (w *Worker) Status(ctx context.Context, b bucket.BucketID, feed bucket.ChangeConsumers) (s DeliveryStatus,
+	err error) {
+	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, b, feed); err != nil {
 		return s, err
 	}
 	node, err := assignment.NodeForBucket(w.Topology, b)
 	if err != nil {
 		return s, err
 	}
-	resp, err := methodStatus.Call(ctx, w.Endpoint, node, &statusRequest{b})
+	resp, err := methodStatus.Call(ctx, w.Endpoint, node, &statusRequest{b, feed})
 	if err != nil {
 		return s, err
 	}
@@ -72,4 +75,30 @@ func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (s DeliveryStatu
 		s.Oldest = time.UnixMilli(resp.Oldest).UTC()
 	}
 	return s, nil
+}
+
+// methodLags asks a node for the webhooks to which its deliveries are behind.
+var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("notify.lags", rpc.Meta)
+
+func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	report := &assignment.LagReport{}
+	for _, h := range w.hooks {
+		if age := w.Env.Wall().Sub(h.oldest); !h.oldest.IsZero() && age >= assignment.LagThreshold {
+			report.Lags = append(report.Lags, assignment.Lag{Bucket: h.name, Consumer: h.label, Age: age})
+		}
+	}
+	return report, nil
+}
+
+// Lags returns the webhooks of the buckets whose deliveries are behind. It may be called on any node.
+//
+// Cost: one call to each node that delivers events of these buckets.
+func (w *Worker) Lags(ctx context.Context, buckets []bucket.Bucket) []assignment.Lag {
+	return assignment.CollectLags(ctx, w.Env, w.Topology, buckets,
+		func(b *bucket.Bucket) bool { return b.NotificationFeeds() != 0 },
+		func(ctx context.Context, node rt.NodeID) (*assignment.LagReport, error) {
+			return methodLags.Call(ctx, w.Endpoint, node, &assignment.LagRequest{})
+		})
 }

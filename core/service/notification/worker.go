@@ -2,10 +2,12 @@
 // the same key are delivered in order.
 //
 // Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
-// reads the bucket's change feed, posts the changes in the S3 event format, and acknowledges them once the
-// webhook responds with a 2xx status. If the node stops before that, its successor posts them again. While
-// nodes disagree about which of them are up, two may post the same changes. Receivers can detect duplicates
-// by each event's sequencer.
+// reads the change feed of each webhook, posts the changes in the S3 event format, and acknowledges them once
+// the webhook responds with a 2xx status. If the node stops before that, its successor posts them again.
+// While nodes disagree about which of them are up, two may post the same changes. Receivers can detect
+// duplicates by each event's sequencer.
+//
+// Webhooks share no feed, task or concurrency limit, so one that fails or hangs does not delay another.
 package notification
 
 import (
@@ -38,7 +40,7 @@ const (
 	discoverInterval = 5 * time.Second
 	// postTimeout is the timeout of one request to a webhook.
 	postTimeout = 10 * time.Second
-	// deliveriesMax is the number of webhooks that a node posts to concurrently.
+	// deliveriesMax is the number of buckets whose events a node posts to one webhook concurrently.
 	deliveriesMax = 32
 	// pagesPerPoll is the maximum number of pages of changes delivered per poll.
 	pagesPerPoll = 16
@@ -56,8 +58,8 @@ const (
 // deliveryBackoff is the mean delay after consecutive failed deliveries to a webhook.
 var deliveryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
 
-// BacklogAgeMax and BacklogMax limit the age and number of a bucket's undelivered changes. The oldest changes
-// beyond either limit are dropped.
+// BacklogAgeMax and BacklogMax limit the age and number of a bucket's undelivered changes for one webhook. The
+// oldest changes beyond either limit are dropped.
 const (
 	BacklogAgeMax = 7 * 24 * time.Hour
 	BacklogMax    = 1_000_000
@@ -83,6 +85,12 @@ type Buckets interface {
 	LocalBuckets() ([]bucket.Bucket, error)
 	// ByName looks up a bucket by its name. Its settings are at most a few seconds old.
 	ByName(context.Context, string) (bucket.Bucket, error)
+	// WebhookFor looks up a shared webhook on behalf of a bucket.
+	WebhookFor(ctx context.Context, bucket, name string) (bucket.Webhook, error)
+	// ConsumersOf returns the enabled change feeds of a bucket, according to this node's copy.
+	ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, error)
+	// SyncNotificationFeeds makes a bucket's enabled change feeds match its notification rules.
+	SyncNotificationFeeds(context.Context, bucket.Bucket) error
 }
 
 // Config holds the dependencies of a Worker. All fields are required.
@@ -102,21 +110,27 @@ type Worker struct {
 	Config
 	job        *job.Job
 	group      *rt.Group
-	tasks      *rt.Semaphore
 	discoverAt time.Duration // when to scan for webhooks again
+	// unsynced holds the buckets whose enabled feeds have differed from their rules since the given time.
+	unsynced map[bucket.BucketID]time.Duration
 
 	lock  rt.Locker
 	hooks []*webhookState // webhooks assigned to this node
 }
 
-// webhookState is the delivery state of one bucket's webhook.
+// webhookState is the delivery state of one webhook of one bucket.
 type webhookState struct {
-	id      bucket.BucketID
-	name    string // bucket name
-	busy    bool
-	pollAt  time.Duration // earliest time of the next poll
-	backoff time.Duration // delay after the last failure; 0 after a success
-	err     error
+	id   bucket.BucketID
+	name string // bucket name
+	feed bucket.ChangeConsumers
+	// label identifies the webhook without its URL, which may contain a token.
+	label       string
+	slots       *rt.Semaphore // limits concurrent deliveries; shared by all buckets with the same destination
+	destination string
+	busy        bool
+	pollAt      time.Duration // earliest time of the next poll
+	backoff     time.Duration // delay after the last failure; 0 after a success
+	err         error
 	deliveryProgress
 }
 
@@ -130,9 +144,9 @@ type deliveryProgress struct {
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
-	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "changes"), tasks: rt.NewSemaphore(c.Env, deliveriesMax),
-		lock: c.Env.NewLock()}
+	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "changes"), lock: c.Env.NewLock()}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
+	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
 	return w
 }
 
@@ -156,7 +170,7 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 	var failed error
 	for _, h := range w.hooks {
 		if h.err != nil {
-			failed = fmt.Errorf("webhook of bucket %q: %w", h.name, h.err)
+			failed = fmt.Errorf("%s of bucket %q: %w", h.label, h.name, h.err)
 		}
 		if !h.busy && w.Env.Now() >= h.pollAt {
 			h.busy = true
@@ -164,32 +178,6 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 		}
 	}
 	return pollInterval, failed
-}
-
-// discoverWebhooks refreshes the list of webhooks assigned to this node.
-func (w *Worker) discoverWebhooks() error {
-	all, err := w.Buckets.LocalBuckets()
-	if err != nil {
-		return err
-	}
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	former := map[bucket.BucketID]*webhookState{}
-	for _, h := range w.hooks {
-		former[h.id] = h
-	}
-	w.hooks = nil
-	for _, b := range all {
-		if b.Notification == nil || !assignment.IsAssignedHere(w.Env, w.Topology, b.ID) {
-			continue
-		}
-		h := former[b.ID]
-		if h == nil {
-			h = &webhookState{id: b.ID, name: b.Name}
-		}
-		w.hooks = append(w.hooks, h)
-	}
-	return nil
 }
 
 // runDelivery delivers a webhook's backlog, and then records the outcome and schedules the next attempt.
@@ -210,19 +198,15 @@ func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
 // deliverBacklog delivers up to pagesPerPoll pages of changes to a webhook, dropping changes that exceed the
 // backlog limits.
 func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliveryProgress) error {
-	backlog, err := w.Objects.ChangeBacklog(ctx, h.id, bucket.Notifier)
+	backlog, err := w.Objects.ChangeBacklog(ctx, h.id, h.feed)
 	if err != nil || backlog == 0 {
 		p.oldest = time.Time{}
-		return err
-	}
-	b, err := w.Buckets.ByName(ctx, h.name) // the bucket's settings may have changed
-	if err != nil || b.ID != h.id || b.Notification == nil {
 		return err
 	}
 	delivered, more := 0, true
 	for more && delivered < pagesPerPoll {
 		var page []object.Change
-		if page, more, err = w.readStableChanges(ctx, b.ID, p.cursor); err != nil {
+		if page, more, err = w.readStableChanges(ctx, h, p.cursor); err != nil {
 			return err
 		}
 		if len(page) == 0 {
@@ -230,12 +214,15 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 		}
 		p.oldest = page[0].At
 		expired := w.countChangesToDrop(page, backlog)
-		if err := w.dropChanges(ctx, &b, page[:expired], p); err != nil {
+		if err := w.dropChanges(ctx, h, page[:expired], p); err != nil {
 			return err
 		}
 		if expired < len(page) {
 			delivered++
-			if err := w.deliverPage(ctx, &b, page[expired:]); err != nil {
+			if err := w.deliverPage(ctx, h, page[expired:]); errors.Is(err, errRulesRemoved) {
+				p.oldest = time.Time{}
+				return nil
+			} else if err != nil {
 				return err
 			}
 		}
@@ -251,13 +238,13 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 // provisional: a retry of its write would give the version another ID. If the page contains such changes, it
 // is reread after retryHoldback and cut before the first provisional change that has appeared since. The
 // webhook therefore does not normally see the version ID of an attempt that is being retried.
-func (w *Worker) readStableChanges(ctx context.Context, b bucket.BucketID, from []byte) (page []object.Change,
+func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []byte) (page []object.Change,
 	more bool, err error) {
 	settled, old := map[string]bool{}, w.Env.Wall().Add(-retryWindow)
 	unsettled := func(c object.Change) bool {
 		return c.Provisional && c.At.After(old) && !settled[string(c.Position)]
 	}
-	page, next, err := w.Objects.ListChanges(ctx, b, bucket.Notifier, from)
+	page, next, err := w.Objects.ListChanges(ctx, h.id, h.feed, from)
 	if err != nil || !slices.ContainsFunc(page, unsettled) {
 		return page, next != nil, err
 	}
@@ -267,7 +254,7 @@ func (w *Worker) readStableChanges(ctx context.Context, b bucket.BucketID, from 
 	if err := w.Env.Sleep(ctx, retryHoldback); err != nil {
 		return nil, false, err
 	}
-	page, next, err = w.Objects.ListChanges(ctx, b, bucket.Notifier, from)
+	page, next, err = w.Objects.ListChanges(ctx, h.id, h.feed, from)
 	if i := slices.IndexFunc(page, unsettled); i >= 0 {
 		return page[:i], true, err
 	}
@@ -275,17 +262,17 @@ func (w *Worker) readStableChanges(ctx context.Context, b bucket.BucketID, from 
 }
 
 // dropChanges acknowledges changes without delivering them.
-func (w *Worker) dropChanges(ctx context.Context, b *bucket.Bucket, page []object.Change, p *deliveryProgress) error {
+func (w *Worker) dropChanges(ctx context.Context, h *webhookState, page []object.Change, p *deliveryProgress) error {
 	if len(page) == 0 {
 		return nil
 	}
-	if err := w.ackChanges(ctx, b, page); err != nil {
+	if err := w.ackChanges(ctx, h, page); err != nil {
 		return err
 	}
 	p.dropped += int64(len(page))
 	w.Env.Count("notifications_dropped_total", float64(len(page)))
-	w.Env.Warn("dropped event notifications that the bucket's webhook did not accept in time", "bucket", b.Name,
-		"changes", len(page), "until", page[len(page)-1].At)
+	w.Env.Warn("dropped event notifications that a webhook did not accept in time", "bucket", h.name,
+		"webhook", h.label, "changes", len(page), "until", page[len(page)-1].At)
 	return nil
 }
 
@@ -301,24 +288,29 @@ func (w *Worker) countChangesToDrop(page []object.Change, backlog int64) int {
 
 // deliverPage posts a page of changes to the webhook in one or more messages, acknowledging each message's
 // changes once it is accepted.
-func (w *Worker) deliverPage(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
-	if err := w.tasks.Acquire(ctx, 1); err != nil {
+func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []object.Change) error {
+	if err := h.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer w.tasks.Release(1)
-	if err := w.Objects.MarkPublished(ctx, b.ID, bucket.Notifier, page); err != nil {
+	defer h.slots.Release(1)
+	// The rules are read after the page, so that no change is filtered by rules that it postdates.
+	rules, to, err := w.readRules(ctx, h)
+	if err != nil {
+		return err
+	}
+	if err := w.Objects.MarkPublished(ctx, h.id, h.feed, page); err != nil {
 		return err
 	}
 	for len(page) > 0 {
 		if err := w.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
-		body, n, err := buildMessage(w.Region, b, page)
+		body, n, err := buildMessage(w.Region, h.name, rules, page)
 		if err == nil && body != nil {
-			err = w.postMessage(ctx, b.Notification, body)
+			err = w.postMessage(ctx, to, body)
 		}
 		if err == nil {
-			err = w.ackChanges(ctx, b, page[:n])
+			err = w.ackChanges(ctx, h, page[:n])
 		}
 		if err != nil {
 			return err
@@ -328,8 +320,30 @@ func (w *Worker) deliverPage(ctx context.Context, b *bucket.Bucket, page []objec
 	return nil
 }
 
-func (w *Worker) ackChanges(ctx context.Context, b *bucket.Bucket, page []object.Change) error {
-	err := w.Objects.AckChanges(ctx, b.ID, bucket.Notifier, page)
+// errRulesRemoved means that a feed no longer belongs to the webhook that it was discovered for.
+var errRulesRemoved = errors.New("the webhook has been removed")
+
+// readRules returns the current rules of a webhook, and its URL and secret.
+//
+// Errors: errRulesRemoved; bucket.ErrNoSuchWebhook.
+func (w *Worker) readRules(ctx context.Context, h *webhookState) (rules []bucket.NotificationRule, to bucket.Webhook,
+	err error) {
+	b, err := w.Buckets.ByName(ctx, h.name)
+	if err != nil {
+		return nil, to, err
+	}
+	if rules = b.RulesOfFeed(h.feed); b.ID != h.id || len(rules) == 0 || rules[0].Destination() != h.destination {
+		return nil, to, errRulesRemoved
+	}
+	if rules[0].Webhook == "" {
+		return rules, bucket.Webhook{URL: rules[0].URL, Secret: rules[0].Secret}, nil
+	}
+	to, err = w.Buckets.WebhookFor(ctx, h.name, rules[0].Webhook)
+	return rules, to, err
+}
+
+func (w *Worker) ackChanges(ctx context.Context, h *webhookState, page []object.Change) error {
+	err := w.Objects.AckChanges(ctx, h.id, h.feed, page)
 	if err == nil {
 		w.job.AddDone(int64(len(page)))
 	}
@@ -337,16 +351,16 @@ func (w *Worker) ackChanges(ctx context.Context, b *bucket.Bucket, page []object
 }
 
 // postMessage sends one signed message to a webhook. Any status other than 2xx is an error.
-func (w *Worker) postMessage(ctx context.Context, n *bucket.NotificationConfig, body []byte) error {
+func (w *Worker) postMessage(ctx context.Context, to bucket.Webhook, body []byte) error {
 	ctx, cancel := w.Env.WithTimeout(ctx, postTimeout)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, n.URL, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, to.URL, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", "granary")
-	r.Header.Set(SignatureHeader, signBody(n.Secret, body))
+	r.Header.Set(SignatureHeader, signBody(to.Secret, body))
 	resp, err := w.Outbound.Do(r)
 	if e := (*url.Error)(nil); errors.As(err, &e) {
 		err = e.Err // omit the URL, which may contain a token

@@ -114,13 +114,23 @@ func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 }
 
 func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
-	hook := func(name string) *bucket.NotificationConfig {
-		return &bucket.NotificationConfig{URL: "http://" + name + "/hook", Secret: "secret",
-			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}
+	hook := func(name string) []bucket.NotificationRule {
+		return []bucket.NotificationRule{{Feed: bucket.Notifier, URL: "http://" + name + "/hook", Secret: "secret",
+			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}}
 	}
-	return []bucket.Bucket{{ID: docs, Name: "docs", Notification: hook("docs")}, {Name: "empty"},
-		{ID: photos, Name: "photos", Notification: hook("photos")}}, nil
+	return []bucket.Bucket{{ID: docs, Name: "docs", PrivateWebhooks: hook("docs")}, {Name: "empty"},
+		{ID: photos, Name: "photos", PrivateWebhooks: hook("photos")}}, nil
 }
+
+func (w *town) WebhookFor(context.Context, string, string) (bucket.Webhook, error) {
+	return bucket.Webhook{}, bucket.ErrNoSuchWebhook
+}
+
+func (w *town) ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, error) {
+	return bucket.Notifier, nil
+}
+
+func (w *town) SyncNotificationFeeds(context.Context, bucket.Bucket) error { return nil }
 
 // change appends a change to the feed of a bucket.
 func (w *town) change(b bucket.BucketID, kind object.ChangeKind, key string) {
@@ -288,7 +298,7 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 		done := false
 		w.nodes[1].Go("ask", func() {
 			var err error
-			if s, err = w.workers[1].Status(w.nodes[1].Background(), photos); err != nil {
+			if s, err = w.workers[1].Status(w.nodes[1].Background(), photos, bucket.Notifier); err != nil {
 				t.Error(err)
 			}
 			done = true
@@ -311,7 +321,7 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 	if got := state(); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	if e := w.workers[0].job.State().Error; e != `webhook of bucket "photos": `+want.Error {
+	if e := w.workers[0].job.State().Error; e != `a private webhook of bucket "photos": `+want.Error {
 		t.Errorf("the job says %q", e)
 	}
 	w.run(time.Hour)

@@ -11,18 +11,20 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// BackupEntry is an entry of a configuration backup: an access key with its secrets, or a bucket with its
-// settings and grants. Exactly one of Key and Bucket is set.
+// BackupEntry is an entry of a configuration backup: an access key or a shared webhook with its secrets, or a
+// bucket with its settings and grants. Exactly one of Key, Webhook and Bucket is set.
 type BackupEntry struct {
-	Key    KeyID
-	Bucket string
-	Row    []byte // the encoded table row
+	Key     KeyID
+	Webhook string
+	Bucket  string
+	Row     []byte // the encoded table row
 }
 
 // ErrKeyExists means that an access key with the same ID but a different secret already exists.
 var ErrKeyExists = errors.New("access key exists with another secret")
 
-// BackupConfig returns all access keys, followed by all buckets, from this node's copy of the global tables.
+// BackupConfig returns all access keys, shared webhooks and buckets, in this order, from this node's copy of the
+// global tables.
 func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
@@ -38,6 +40,11 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 			return !row.State.Value.Live || add(BackupEntry{Key: KeyID(id)}, kindKey, row)
 		})
 		if err == nil && failed == nil {
+			err = s.rows.webhooks.Scan(r, nil, nil, func(name []byte, row webhookRow) bool {
+				return row.State.Value.URL == "" || add(BackupEntry{Webhook: string(name)}, kindWebhook, row)
+			})
+		}
+		if err == nil && failed == nil {
 			err = s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
 				return !row.Incarnation.Value.Live || add(BackupEntry{Bucket: string(name)}, kindBucket, row)
 			})
@@ -47,7 +54,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	return all, err
 }
 
-// RestoreEntry recreates an access key or a bucket from a backup, without the bucket's objects. If the bucket
+// RestoreEntry recreates an access key, a shared webhook or a bucket (without objects) from a backup. If the bucket
 // already exists with the same owner, its settings are updated. Bucket replication is not restored, because
 // an empty bucket could delete objects at the destination; the saved target, if any, is returned instead.
 // RestoreEntry is idempotent.
@@ -55,6 +62,13 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 // Errors: ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
 func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
+	if entry.Webhook != "" {
+		row, err := codec.Load[webhookRow](entry.Row, kindWebhook)
+		if err == nil {
+			_, err = s.SetWebhook(ctx, row.State.Value, false)
+		}
+		return nil, err
+	}
 	if entry.Bucket == "" {
 		return nil, s.restoreKey(ctx, entry)
 	}
@@ -79,12 +93,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	if err := s.changeSettings(ctx, b, row.restoreInto); err != nil {
 		return nil, err
 	}
-	if n := row.Notification.Value; n != nil {
-		if _, err := s.SetNotification(ctx, b, func(*NotificationConfig) *NotificationConfig { return n }); err != nil {
-			return nil, err
-		}
-	}
-	return row.Replication.Value, nil
+	return row.Replication.Value, s.SyncNotificationFeeds(ctx, b)
 }
 
 // restoreInto copies the grants and the settings in plainSettings from a backed-up row into delta, with a new

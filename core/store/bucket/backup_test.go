@@ -38,10 +38,11 @@ func TestBackup(t *testing.T) {
 		}
 		_, grant := s.ChangeGrant(ctx, "photos", "GKother", func(g *bucket.Grant) { g.Read = true })
 		_, quota := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 7 })
-		_, hook := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-			return &bucket.NotificationConfig{URL: "http://hook/"}
-		})
-		err = errors.Join(grant, quota, hook, s.SetVersioning(ctx, b, bucket.Versioned),
+		_, hook := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)
+		_, shared := s.SetWebhook(ctx, bucket.Webhook{Name: "x", URL: "http://x/", Secret: "hush"}, false)
+		err = errors.Join(grant, quota, hook, shared,
+			s.SetNotificationRules(ctx, b, []bucket.NotificationRule{{Webhook: "x", Events: []string{"*"}}}),
+			s.SetVersioning(ctx, b, bucket.Versioned),
 			s.SetObjectLock(ctx, b, bucket.ObjectLock{Mode: bucket.Governance, Days: 3}),
 			s.SetPolicy(ctx, b, p), s.SetConsistency(ctx, b, table.Eventual), s.SetMaxRetention(ctx, b, 30),
 			s.SetTags(ctx, b, tagging.Set{{Key: "a", Value: "b"}}),
@@ -85,6 +86,12 @@ func TestBackup(t *testing.T) {
 		if diff := cmp.Diff(want, got, cmpopts.IgnoreFields(bucket.Bucket{}, "ID", "Created", "Policy"),
 			cmpopts.EquateEmpty()); diff != "" || got.Policy.Document() != want.Policy.Document() {
 			t.Errorf("(-want +got)\n%s%s", diff, got.Policy.Document())
+		}
+		if x, err := s.WebhookFor(ctx, "photos", "x"); x.URL != "http://x/" || x.Secret != "hush" {
+			t.Errorf("shared webhook with URL %q: %v", x.URL, err)
+		}
+		if enabled, err := s.ConsumersOf(got.ID); enabled != want.NotificationFeeds() {
+			t.Errorf("enabled feeds %b, want %b: %v", enabled, want.NotificationFeeds(), err)
 		}
 		k, failed := s.Key(ctx, key.ID)
 		if k != key {

@@ -83,8 +83,10 @@ type Bucket struct {
 	// MaxRetentionDays limits the length of new retention periods. Zero means that only the cluster's maximum
 	// applies.
 	MaxRetentionDays int
-	// Notification is the event notification configuration, or nil if notifications are disabled.
-	Notification *NotificationConfig
+	// PrivateWebhooks holds the notification rules that operators have set, one for each URL.
+	PrivateWebhooks []NotificationRule
+	// NotificationRules is the S3 notification configuration, whose rules name shared webhooks.
+	NotificationRules []NotificationRule
 	// OfflineReads allows nodes that are cut off to serve the bucket from their own copy.
 	OfflineReads OfflineReads
 	// Quota limits the bucket's size and object count.

@@ -6,17 +6,38 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ChangeConsumers is a bit set of the background services that consume a bucket's object changes; see
-// object.Store.ListChanges.
-type ChangeConsumers uint8
+// ChangeConsumers is a bit set of the consumers of a bucket's object changes, each of which has its own change
+// feed; see object.Store.ListChanges.
+type ChangeConsumers uint64
 
-// The consumers of object changes.
+// The consumers of object changes. Every bit other than Replicator is the feed of a notification destination; see
+// NotificationRule.Feed.
 const (
-	// Notifier delivers event notifications to a webhook.
+	// Notifier is the feed of a bucket's first private webhook.
 	Notifier ChangeConsumers = 1 << iota
 	// Replicator performs bucket replication to another object store.
 	Replicator
+
+	// Private and shared webhooks are configured independently, so they take their feeds from separate pools.
+	privateFeeds = (1<<32 - 1) &^ Replicator
+	sharedFeeds  = ^ChangeConsumers(1<<32 - 1)
 )
+
+// Split returns each consumer in the set, in ascending order.
+func (c ChangeConsumers) Split() (all []ChangeConsumers) {
+	for ; c != 0; c &= c - 1 {
+		all = append(all, c&-c)
+	}
+	return all
+}
+
+// firstAfter returns the lowest consumer in the set that is above last, or else the lowest one.
+func (c ChangeConsumers) firstAfter(last ChangeConsumers) ChangeConsumers {
+	if above := c &^ (last<<1 - 1); above != 0 {
+		return above & -above
+	}
+	return c & -c
+}
 
 // SetConsumers changes the set of services that consume a bucket's object changes. Every write that starts
 // after it returns is recorded for them. Changes that a removed consumer has not acknowledged are deleted

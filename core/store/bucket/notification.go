@@ -2,134 +2,138 @@ package bucket
 
 import (
 	"context"
-	"errors"
+	"encoding/hex"
 	"fmt"
 	"slices"
-	"strings"
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt/outbound"
 )
 
-// Event types for notifications, with their S3 names.
-const (
-	EventPut       = "ObjectCreated:Put"
-	EventCompleted = "ObjectCreated:CompleteMultipartUpload"
-	EventDeleted   = "ObjectRemoved:Delete"
-	EventMarker    = "ObjectRemoved:DeleteMarkerCreated"
-	EventTagging   = "ObjectTagging:Put"
-)
-
-// events lists all event types. defaultEvents is used for a Notification that specifies none.
-var (
-	events        = []string{EventPut, EventCompleted, EventDeleted, EventMarker, EventTagging}
-	defaultEvents = []string{"ObjectCreated:*", "ObjectRemoved:*"}
-)
-
-// ErrInvalidNotification means that a notification configuration is invalid.
-var ErrInvalidNotification = errors.New("invalid notification")
-
-// NotificationConfig is a bucket's event notification configuration: a webhook and the events to send to it.
-type NotificationConfig struct {
-	URL string `cbor:"1,keyasint"`
-	// Events lists the event types to send. A trailing * matches any suffix.
-	Events []string `cbor:"2,keyasint"`
-	// Prefix and Suffix restrict notifications to matching object keys.
-	Prefix string `cbor:"3,keyasint,omitempty"`
-	Suffix string `cbor:"4,keyasint,omitempty"`
-	// Secret is the key with which deliveries are signed.
-	Secret string `cbor:"5,keyasint"`
-}
-
-// String returns the webhook's URL, so that logging a Notification does not reveal its secret.
-func (n NotificationConfig) String() string { return n.URL }
-
-// GoString returns the same as String, to keep the secret out of logs.
-func (n NotificationConfig) GoString() string { return n.URL }
-
-// Matches reports whether an event on an object key passes the notification's filters.
-func (n *NotificationConfig) Matches(event, key string) bool {
-	return strings.HasPrefix(key, n.Prefix) && strings.HasSuffix(key, n.Suffix) &&
-		slices.ContainsFunc(n.Events, func(pattern string) bool { return matchesEvent(pattern, event) })
-}
-
-func matchesEvent(pattern, event string) bool {
-	start, open := strings.CutSuffix(pattern, "*")
-	return event == pattern || open && strings.HasPrefix(event, start)
-}
-
-// keyMax limits the length of the prefix and suffix filters in bytes. It equals the maximum length of an
-// object key.
-const keyMax = 1024
-
-// normalize fills in the default events and validates the configuration.
-func (n *NotificationConfig) normalize() error {
-	if len(n.Events) == 0 {
-		n.Events = defaultEvents
-	}
-	if _, err := outbound.ParseURL(n.URL); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalidNotification, err)
-	}
-	if len(n.Events) > len(events) || len(n.Prefix) > keyMax || len(n.Suffix) > keyMax {
-		return fmt.Errorf("%w: at most %d events are allowed, and a prefix or suffix of at most %d bytes",
-			ErrInvalidNotification, len(events), keyMax)
-	}
-	for _, pattern := range n.Events {
-		if !slices.ContainsFunc(events, func(event string) bool { return matchesEvent(pattern, event) }) {
-			return fmt.Errorf("%w: unknown event %.80q: use one of %s, or a prefix followed by *",
-				ErrInvalidNotification, pattern, strings.Join(events, ", "))
-		}
-	}
-	return nil
-}
-
-// SetNotification applies change to a bucket's event notification configuration, as read from a quorum, and
-// returns the result. A nil result disables notifications. A configuration without a secret is given a random
-// one. Every write that starts after SetNotification returns produces its events. Concurrent updates are
-// resolved by last writer wins.
+// SetPrivateWebhook adds a private webhook to a bucket, or changes the events and filters of the one with the same
+// URL, and returns it with its secret. An existing webhook keeps its secret unless newSecret is set. Without
+// events, it receives those that create or remove objects. S3 clients can neither see nor remove it.
+//
+// Every write that starts after SetPrivateWebhook returns produces its events. Concurrent updates of a bucket's
+// private webhooks are resolved by last writer wins.
 //
 // Errors: ErrInvalidNotification; ErrNoSuchBucket, including when the bucket was recreated;
 // quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error. After either of the last two, the
 // change may be partially applied and the call should be repeated.
-func (s *Store) SetNotification(ctx context.Context, b Bucket,
-	change func(now *NotificationConfig) *NotificationConfig) (*NotificationConfig, error) {
-	row, stamp, err := s.readSameBucketForChange(ctx, b)
-	if err != nil {
-		return nil, err
+func (s *Store) SetPrivateWebhook(ctx context.Context, b Bucket, n NotificationRule, newSecret bool) (
+	NotificationRule, error) {
+	if len(n.Events) == 0 {
+		n.Events = defaultEvents
 	}
-	n := change(row.Notification.Value)
-	if n != nil {
-		if err := n.normalize(); err != nil {
-			return nil, err
+	if _, err := outbound.ParseURL(n.URL); err != nil {
+		return n, fmt.Errorf("%w: %w", ErrInvalidNotification, err)
+	}
+	if err := n.validate(); err != nil {
+		return n, err
+	}
+	n.Secret = s.newSecret()
+	err := s.changeRules(ctx, b, privateWebhooksSetting, privateFeeds, func(all []NotificationRule) []NotificationRule {
+		i := slices.IndexFunc(all, func(o NotificationRule) bool { return o.URL == n.URL })
+		if i < 0 {
+			return append(all, n)
 		}
-		if n.Secret == "" {
-			n.Secret = s.newSecret()
+		if !newSecret {
+			n.Secret = all[i].Secret
 		}
-	}
-	if err := writeRow(ctx, s, s.rows.buckets, b.Name, notificationSetting.delta(row, stamp, n)); err != nil {
-		return nil, err
-	}
-	err = s.setNotifierConsumer(ctx, b, n != nil)
-	return n, quorum.WrapPartialFailure(fmt.Sprintf("notification of bucket %q", b.Name), err)
+		all[i] = n
+		return all
+	})
+	return n, err
 }
 
-// setNotifierConsumer adds or removes Notifier as a consumer of the bucket's changes. It then rereads the bucket's
-// row and repeats if necessary, so that the consumer set matches the winner of concurrent updates.
-func (s *Store) setNotifierConsumer(ctx context.Context, b Bucket, on bool) error {
-	for {
-		err := s.SetConsumers(ctx, b, func(c ChangeConsumers) ChangeConsumers {
-			if on {
-				return c | Notifier
-			}
-			return c &^ Notifier
-		})
-		if err != nil {
-			return err
-		}
-		row, _, err := s.readSameBucketForChange(ctx, b)
-		if err != nil || on == (row.Notification.Value != nil) {
-			return err
-		}
-		on = !on
+// SetNotificationRules replaces a bucket's S3 notification configuration; no rules remove it. A rule without an ID
+// gets a random one. The caller checks the rules' shared webhooks with WebhookFor.
+//
+// Guarantees and errors are those of SetPrivateWebhook.
+func (s *Store) SetNotificationRules(ctx context.Context, b Bucket, rules []NotificationRule) error {
+	if len(rules) > notificationRulesMax {
+		return fmt.Errorf("%w: at most %d rules are allowed", ErrInvalidNotification, notificationRulesMax)
 	}
+	rules = slices.Clone(rules)
+	for i, n := range rules {
+		if err := n.validate(); err != nil {
+			return err
+		}
+		if n.ID == "" {
+			rules[i].ID = hex.EncodeToString(s.env.Secret(16))
+		} else if slices.ContainsFunc(rules[:i], func(o NotificationRule) bool { return o.ID == n.ID }) {
+			return fmt.Errorf("%w: several rules have the ID %q", ErrInvalidNotification, n.ID)
+		}
+	}
+	return s.changeRules(ctx, b, notificationRulesSetting, sharedFeeds,
+		func([]NotificationRule) []NotificationRule { return rules })
+}
+
+// RemoveNotifications removes the rules of a bucket that send events to a destination, which is the URL of a
+// private webhook or the name of a shared one, and discards its backlog. An empty destination selects all rules.
+//
+// Errors: ErrNoSuchWebhook if no rule has the destination; otherwise as SetPrivateWebhook.
+func (s *Store) RemoveNotifications(ctx context.Context, b Bucket, destination string) error {
+	found := destination == ""
+	remove := func(all []NotificationRule) []NotificationRule {
+		return slices.DeleteFunc(all, func(n NotificationRule) bool {
+			selected := destination == "" || n.Destination() == destination
+			found = found || selected
+			return selected
+		})
+	}
+	if err := s.changeRules(ctx, b, privateWebhooksSetting, privateFeeds, remove); err != nil {
+		return err
+	}
+	if err := s.changeRules(ctx, b, notificationRulesSetting, sharedFeeds, remove); err != nil {
+		return quorum.WrapPartialFailure(fmt.Sprintf("notifications of bucket %q", b.Name), err)
+	}
+	if !found {
+		return fmt.Errorf("bucket %q: %w: %.200q", b.Name, ErrNoSuchWebhook, destination)
+	}
+	return nil
+}
+
+// changeRules applies change to a copy of one of a bucket's rule lists, as read from a quorum, stores the result
+// and updates the bucket's change feeds.
+func (s *Store) changeRules(ctx context.Context, b Bucket, list setting[ruleList], pool ChangeConsumers,
+	change func([]NotificationRule) []NotificationRule) error {
+	row, stamp, err := s.readSameBucketForChange(ctx, b)
+	if err != nil {
+		return err
+	}
+	now := list(&row).Value
+	next, err := now.replace(change(slices.Clone(now.all())), pool)
+	if err != nil || len(now.all())+len(next.Rules) == 0 {
+		return err
+	}
+	if err := writeRow(ctx, s, s.rows.buckets, b.Name, list.delta(row, stamp, next)); err != nil {
+		return err
+	}
+	return quorum.WrapPartialFailure(fmt.Sprintf("notifications of bucket %q", b.Name), s.SyncNotificationFeeds(ctx, b))
+}
+
+// SyncNotificationFeeds enables the change feeds of a bucket's notification destinations, and disables the feeds
+// of removed destinations. It completes an interrupted change of the rules.
+//
+// A feed is enabled only after its rule is stored. If a feed was enabled before the rules are read and they do not
+// use it, its rule has therefore been removed, and a concurrent change cannot lose its new feed. A concurrent
+// change can leave an unused feed enabled until the next call.
+//
+// Errors: as SetConsumers.
+func (s *Store) SyncNotificationFeeds(ctx context.Context, b Bucket) error {
+	enabled, err := s.ConsumersOf(b.ID)
+	if err != nil {
+		return err
+	}
+	row, _, err := s.readSameBucketForChange(ctx, b)
+	if err != nil {
+		return err
+	}
+	enabled &^= Replicator
+	used := feedsOf(row.PrivateWebhooks.Value.all()) | feedsOf(row.NotificationRules.Value.all())
+	if enabled|used == 0 {
+		return nil
+	}
+	return s.SetConsumers(ctx, b, func(c ChangeConsumers) ChangeConsumers { return c&^enabled | used })
 }

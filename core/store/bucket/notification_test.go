@@ -11,70 +11,154 @@ import (
 	"granary/core/store/bucket"
 )
 
-// Every node sees a bucket's notification configuration, including the signing secret, which is never
-// printed.
-func TestNotification(t *testing.T) {
-	w := newTown(t, 17)
+// notified is a cluster with a bucket whose notifications are being configured.
+type notified struct {
+	*town
+	t      *testing.T
+	photos bucket.Bucket
+}
+
+func newNotified(t *testing.T, seed uint64) notified {
+	w := newTown(t, seed)
 	photos, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := func(next *bucket.NotificationConfig) (got *bucket.NotificationConfig, err error) {
-		err = w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-			got, err = s.SetNotification(ctx, photos, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-				return next
-			})
-			return err
-		})
-		return got, err
+	return notified{w, t, photos}
+}
+
+func (w notified) setPrivate(n bucket.NotificationRule, newSecret bool) (got bucket.NotificationRule, err error) {
+	err = w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		got, err = s.SetPrivateWebhook(ctx, w.photos, n, newSecret)
+		return err
+	})
+	return got, err
+}
+
+func (w notified) setRules(webhooks ...string) error {
+	var rules []bucket.NotificationRule
+	for _, name := range webhooks {
+		rules = append(rules, bucket.NotificationRule{Webhook: name, Events: []string{"*"}})
 	}
-	for _, bad := range []bucket.NotificationConfig{{}, {URL: "ftp://a/"},
+	return w.on(0, func(ctx context.Context, s *bucket.Store) error {
+		return s.SetNotificationRules(ctx, w.photos, rules)
+	})
+}
+
+func (w notified) remove(destination string) error {
+	return w.on(0, func(ctx context.Context, s *bucket.Store) error {
+		return s.RemoveNotifications(ctx, w.photos, destination)
+	})
+}
+
+// expect checks the destinations that another node sees, and that exactly their feeds are enabled.
+func (w notified) expect(err error, want string) bucket.Bucket {
+	w.t.Helper()
+	w.run(time.Second)
+	b, findErr := w.find(1, "photos")
+	enabled, feedErr := w.Machines[1].Node.Buckets().ConsumersOf(b.ID)
+	if err = errors.Join(err, findErr, feedErr); err != nil {
+		w.t.Fatal(err)
+	}
+	if got := fmt.Sprint(b.PrivateWebhooks, b.NotificationRules); got != want || enabled != b.NotificationFeeds() {
+		w.t.Errorf("destinations %s, want %s; enabled feeds %b, want %b", got, want, enabled, b.NotificationFeeds())
+	}
+	return b
+}
+
+// TestSeveralWebhooks checks that private webhooks and the S3 configuration never replace each other, and that each
+// destination has a feed of its own.
+func TestSeveralWebhooks(t *testing.T) {
+	w := newNotified(t, 17)
+	a, err := w.setPrivate(bucket.NotificationRule{URL: "https://a/"}, false)
+	w.expect(err, "[https://a/] []")
+	if len(a.Secret) < 20 || strings.Contains(fmt.Sprintf("%+v %#v", a, a), a.Secret) ||
+		!a.Matches(bucket.EventExpired, "k") || a.Matches(bucket.EventTagging, "k") {
+		t.Errorf("a secret of %d bytes, events %q", len(a.Secret), a.Events)
+	}
+	b, err := w.setPrivate(bucket.NotificationRule{URL: "https://b/"}, false)
+	before := w.expect(errors.Join(err, w.setRules("x", "y", "x")), "[https://a/ https://b/] [x y x]")
+	if n := len(before.NotificationFeeds().Split()); n != 4 || b.Secret == a.Secret {
+		t.Errorf("%d feeds for 4 destinations; equal secrets: %v", n, b.Secret == a.Secret)
+	}
+	for _, newSecret := range []bool{false, true} {
+		got, err := w.setPrivate(bucket.NotificationRule{URL: "https://a/", Prefix: "p"}, newSecret)
+		if err != nil || (got.Secret != a.Secret) != newSecret {
+			t.Errorf("new secret requested: %v, got: %v; %v", newSecret, got.Secret != a.Secret, err)
+		}
+	}
+	w.expect(w.setRules("y"), "[https://a/ https://b/] [y]")
+	after := w.expect(w.setRules("z", "y"), "[https://a/ https://b/] [z y]")
+	if z, y := after.NotificationRules[0], after.NotificationRules[1]; z.Feed&before.NotificationFeeds() != 0 ||
+		y.Feed != before.NotificationRules[1].Feed || z.ID == "" || z.ID == y.ID {
+		t.Errorf("a new destination has feed %b and ID %q, an old one %b and %q", z.Feed, z.ID, y.Feed, y.ID)
+	}
+	w.expect(errors.Join(w.remove("https://a/"), w.remove("y")), "[https://b/] [z]")
+	if err := w.remove("y"); !errors.Is(err, bucket.ErrNoSuchWebhook) {
+		t.Errorf("removing a missing webhook: %v", err)
+	}
+	w.expect(w.remove(""), "[] []")
+}
+
+func TestInvalidNotifications(t *testing.T) {
+	w := newNotified(t, 17)
+	for _, bad := range []bucket.NotificationRule{{}, {URL: "ftp://a/"},
 		{URL: "http://a/", Events: []string{"x"}}, {URL: "http://a/", Events: []string{"ObjectCreated"}},
-		{URL: "http://a/", Prefix: strings.Repeat("a", 1025)},
-		{URL: "http://a/", Events: make([]string, 9)}} {
-		if _, err := set(&bad); !errors.Is(err, bucket.ErrInvalidNotification) {
-			t.Errorf("%+v: %v", bad, err)
+		{URL: "http://a/", Prefix: strings.Repeat("a", 1025)}} {
+		if _, err := w.setPrivate(bad, false); !errors.Is(err, bucket.ErrInvalidNotification) {
+			t.Errorf("%v with %q: %v", bad, bad.Events, err)
 		}
 	}
-	n, err := set(&bucket.NotificationConfig{URL: "https://a/"})
-	if err != nil || len(n.Secret) < 20 || strings.Contains(fmt.Sprintf("%+v %#v", n, *n), n.Secret) {
-		t.Fatalf("%+v: %v", n, err)
+	if err := w.setRules(strings.Split("abcdefghi", "")...); !errors.Is(err, bucket.ErrInvalidNotification) {
+		t.Errorf("nine destinations: %v", err)
 	}
-	if !n.Matches(bucket.EventPut, "a") || !n.Matches(bucket.EventMarker, "") ||
-		n.Matches(bucket.EventTagging, "a") {
-		t.Errorf("it is about %q", n.Events)
-	}
-	known := func(want string) {
-		t.Helper()
-		w.run(time.Second)
-		err := w.on(1, func(ctx context.Context, s *bucket.Store) error {
-			b, err := s.ByName(ctx, "photos")
-			if got := fmt.Sprint(b.Notification); err == nil && got != want {
-				t.Errorf("another node knows %s, want %s", got, want)
+	w.expect(nil, "[] []")
+}
+
+// TestSharedWebhook checks who may use a shared webhook, and that another URL gets another secret.
+func TestSharedWebhook(t *testing.T) {
+	w := newTown(t, 19)
+	err := w.on(0, func(ctx context.Context, s *bucket.Store) error {
+		for _, bad := range []bucket.Webhook{{Name: "a:b", URL: "http://a/"}, {Name: "a"},
+			{Name: "a", URL: "http://a/", Buckets: []string{"["}}} {
+			if _, err := s.SetWebhook(ctx, bad, false); !errors.Is(err, bucket.ErrInvalidNotification) {
+				t.Errorf("%v: %v", bad, err)
 			}
-			return err
-		})
-		if err != nil {
-			t.Error(err)
 		}
-	}
-	known("https://a/")
-	if _, err := set(nil); err != nil {
+		first, err1 := s.SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://a/"}, false)
+		same, err2 := s.SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://a/"}, false)
+		moved, err3 := s.SetWebhook(ctx, bucket.Webhook{Name: "a", URL: "http://b/", Buckets: []string{"app-*"}}, false)
+		if first.Secret == "" || same.Secret != first.Secret || moved.Secret == first.Secret {
+			t.Error("the secret must change with the URL, and only then")
+		}
+		return errors.Join(err1, err2, err3)
+	})
+	err = errors.Join(err, w.on(1, func(ctx context.Context, s *bucket.Store) error {
+		if _, err := s.WebhookFor(ctx, "photos", "a"); !errors.Is(err, bucket.ErrNoSuchWebhook) {
+			t.Errorf("a bucket that may not use the webhook: %v", err)
+		}
+		_, allowed := s.WebhookFor(ctx, "app-1", "a")
+		deleted := s.DeleteWebhook(ctx, "a")
+		if _, err := s.WebhookFor(ctx, "app-1", "a"); !errors.Is(err, bucket.ErrNoSuchWebhook) {
+			t.Errorf("a deleted webhook: %v", err)
+		}
+		return errors.Join(allowed, deleted)
+	}))
+	if err != nil {
 		t.Error(err)
 	}
-	known("<nil>")
 }
 
 func TestNotificationMatches(t *testing.T) {
-	n := bucket.NotificationConfig{Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"}, Prefix: "in/",
-		Suffix: ".jpg"}
+	n := bucket.NotificationRule{Webhook: "a", Events: []string{"ObjectCreated:*", "ObjectRemoved:Delete"},
+		Prefix: "in+1%3D/", Suffix: ".jpg"}
 	for _, c := range []struct {
 		event, key string
 		want       bool
 	}{
-		{bucket.EventPut, "in/a.jpg", true}, {bucket.EventDeleted, "in/a.jpg", true},
-		{bucket.EventMarker, "in/a.jpg", false}, {bucket.EventPut, "a.jpg", false},
-		{bucket.EventPut, "in/a.png", false},
+		{bucket.EventPut, "in 1=/a.jpg", true}, {bucket.EventDeleted, "in+1%3D/a.jpg", true},
+		{bucket.EventMarker, "in 1=/a.jpg", false}, {bucket.EventExpired, "in 1=/a.jpg", false},
+		{bucket.EventPut, "a.jpg", false}, {bucket.EventPut, "in 1=/a.png", false},
 	} {
 		if n.Matches(c.event, c.key) != c.want {
 			t.Errorf("%s of %s: %v", c.event, c.key, !c.want)
@@ -82,27 +166,20 @@ func TestNotificationMatches(t *testing.T) {
 	}
 }
 
-// One node enables notifications while another disables them. Afterwards, changes are recorded for the
-// notifier if and only if a webhook is configured.
+// TestNotificationRace lets one node add a webhook while another removes all. Afterwards, the feed of a configured
+// webhook is enabled.
 func TestNotificationRace(t *testing.T) {
-	w := newTown(t, 18)
-	photos, err := w.create(0, "photos", "me")
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := map[bool]int{}
+	w := newNotified(t, 18)
+	seen := map[int]int{}
 	for i := range 40 {
 		errs := w.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
-			var next *bucket.NotificationConfig
 			if m := w.Machines[i%2]; s == m.Node.Buckets() {
-				next = &bucket.NotificationConfig{URL: "https://a/"}
-				if err := m.Env.Sleep(ctx, time.Duration(i)*10*time.Millisecond); err != nil {
+				if err := m.Env.Sleep(ctx, time.Duration(i)*15*time.Millisecond); err != nil {
 					return err
 				}
+				return s.RemoveNotifications(ctx, w.photos, "")
 			}
-			_, err := s.SetNotification(ctx, photos, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-				return next
-			})
+			_, err := s.SetPrivateWebhook(ctx, w.photos, bucket.NotificationRule{URL: "https://a/"}, false)
 			return err
 		})
 		if errors.Join(errs...) != nil { // the register of the name may refuse one of two changes
@@ -110,22 +187,13 @@ func TestNotificationRace(t *testing.T) {
 		}
 		w.run(time.Second)
 		b, err := w.find(0, "photos")
-		if err == nil {
-			err = w.on(0, func(ctx context.Context, s *bucket.Store) error {
-				return s.SetConsumers(ctx, photos, func(now bucket.ChangeConsumers) bucket.ChangeConsumers {
-					if (now&bucket.Notifier != 0) != (b.Notification != nil) {
-						t.Errorf("round %d: webhook %v, consumers %b", i, b.Notification, now)
-					}
-					return now
-				})
-			})
+		enabled, feedErr := w.Machines[0].Node.Buckets().ConsumersOf(b.ID)
+		if err != nil || feedErr != nil || b.NotificationFeeds()&^enabled != 0 {
+			t.Fatalf("round %d: feeds %b, enabled %b: %v, %v", i, b.NotificationFeeds(), enabled, err, feedErr)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		seen[b.Notification != nil]++
+		seen[len(b.PrivateWebhooks)]++
 	}
 	if len(seen) < 2 {
-		t.Errorf("always the same one wins: %v", seen)
+		t.Errorf("the same change always wins: %v", seen)
 	}
 }

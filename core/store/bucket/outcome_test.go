@@ -29,14 +29,12 @@ func TestInterruptedChanges(t *testing.T) {
 			}},
 		"webhook": {
 			func(ctx context.Context, s store, b bucket.Bucket) error {
-				_, err := s.SetNotification(ctx, b, func(*bucket.NotificationConfig) *bucket.NotificationConfig {
-					return &bucket.NotificationConfig{URL: "https://example.com/"}
-				})
+				_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "https://example.com/"}, false)
 				return err
 			},
 			func(ctx context.Context, s store, b bucket.Bucket) bool {
 				now, _ := s.ByName(ctx, b.Name)
-				return now.Notification != nil
+				return len(now.PrivateWebhooks) > 0
 			}},
 	} {
 		interrupted := 0

@@ -58,8 +58,9 @@ type bucketRow struct {
 	Versioning crdt.LWW[Versioning] `cbor:"9,keyasint,omitzero"`
 	// ObjectLock is the object lock configuration, or nil if object lock is not enabled.
 	ObjectLock crdt.LWW[*ObjectLock] `cbor:"12,keyasint,omitzero"`
-	// Notification is nil if event notifications are disabled.
-	Notification crdt.LWW[*NotificationConfig] `cbor:"13,keyasint,omitzero"`
+	// PrivateWebhooks holds the notification rules of operators, and NotificationRules those of S3 clients.
+	PrivateWebhooks   crdt.LWW[ruleList] `cbor:"13,keyasint,omitzero"`
+	NotificationRules crdt.LWW[ruleList] `cbor:"30,keyasint,omitzero"`
 	// Replication is nil if bucket replication is disabled.
 	Replication crdt.LWW[*ReplicationTarget] `cbor:"14,keyasint,omitzero"`
 	// Source is nil if read-through is disabled.
@@ -112,7 +113,8 @@ func (b bucketRow) toBucket(name string, cache *policyCache) (Bucket, bool) {
 		PublicAccessBlock: b.PublicAccessBlock.Value, OfflineReads: b.OfflineReads.Value,
 		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
-		Notification: b.Notification.Value, Replication: b.Replication.Value, Source: b.Source.Value}
+		PrivateWebhooks: b.PrivateWebhooks.Value.all(), NotificationRules: b.NotificationRules.Value.all(),
+		Replication: b.Replication.Value, Source: b.Source.Value}
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
 	out.Encryption, out.MFADeleteDisabled = b.Encryption.Value, b.MFADeleteDisabled.Value
 	for key, g := range b.Grants.All() {
@@ -139,13 +141,15 @@ func (g Grant) permissionBits() (b uint8) {
 	return b
 }
 
-// Tables holds the replicated tables of buckets, access keys, write locks, files and admin tokens.
+// Tables holds the replicated tables of buckets, access keys, write locks, files, admin tokens and shared
+// webhooks.
 type Tables struct {
 	buckets    *replica.Table[bucketRow]
 	keys       *replica.Table[keyRow]
 	writeLocks *replica.Table[writeLockRow]
 	files      *replica.Table[fileRow]
 	tokens     *replica.Table[tokenRow]
+	webhooks   *replica.Table[webhookRow]
 }
 
 // RegisterTables adds this package's tables to a node's registry.
@@ -164,6 +168,8 @@ func RegisterTables(r *replica.Registry) *Tables {
 		tokens: replica.Register(r, replica.TableDef[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
 			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
 			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
+		webhooks: replica.Register(r, replica.TableDef[webhookRow]{ID: replica.Webhook, Name: "webhook",
+			Kind: kindWebhook, Version: 1, PKLen: 1, Global: true, Join: webhookRow.Join, Stamp: webhookRow.maxStamp}),
 	}
 }
 

@@ -70,9 +70,9 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 		row.MaxRetention = crdt.LWW[int]{Stamp: drawStamp(t), Value: rapid.IntRange(0, 2).Draw(t, "days")}
 	}
 	if rapid.Bool().Draw(t, "notification") {
-		row.Notification = crdt.LWW[*NotificationConfig]{Stamp: drawStamp(t)}
+		row.PrivateWebhooks = crdt.LWW[ruleList]{Stamp: drawStamp(t)}
 		if url := rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "url"); url != "" {
-			row.Notification.Value = &NotificationConfig{URL: url}
+			row.PrivateWebhooks.Value.Rules = []NotificationRule{{URL: url}}
 		}
 	}
 	return row

@@ -36,11 +36,12 @@ var (
 	encryptionSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[Encryption] { return &r.Encryption })
 	mfaDeleteSetting  = restoredSetting(func(r *bucketRow) *crdt.LWW[bool] { return &r.MFADeleteDisabled })
 
-	// Object lock and notifications also change the settings that replicas check on every write, so
-	// RestoreEntry calls their setters. Replication and read-through are never restored.
-	objectLockSetting   = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
-	notificationSetting = nonRestoredSetting(
-		func(r *bucketRow) *crdt.LWW[*NotificationConfig] { return &r.Notification })
+	privateWebhooksSetting   = restoredSetting(func(r *bucketRow) *crdt.LWW[ruleList] { return &r.PrivateWebhooks })
+	notificationRulesSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[ruleList] { return &r.NotificationRules })
+
+	// Object lock also changes the settings that replicas check on every write, so RestoreEntry calls its
+	// setter. Replication and read-through are never restored.
+	objectLockSetting  = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
 	replicationSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
 	sourceSetting      = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })
 )

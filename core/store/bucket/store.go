@@ -79,6 +79,9 @@ func New(c Config) *Store {
 	tables.RegisterFetch("key", func(r *replica.Reader, id []byte) ([]replica.Row, error) {
 		return singleRow(rows.keys.GetRow(r, id))
 	})
+	tables.RegisterFetch("webhook", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
+		return singleRow(rows.webhooks.GetRow(r, name))
+	})
 	tables.RegisterFetch("file", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return singleRow(rows.files.GetRow(r, name))
 	})

@@ -35,6 +35,6 @@ func WithPublicRead(headers []Header, public bool) []Header {
 // public-read or private. Errors and cost are as for SetTags.
 func (s *Store) SetPublicRead(ctx context.Context, b *bucket.Bucket, k Key, name string, public bool) error {
 	return s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *version) {
-		v.Headers = WithPublicRead(v.Headers, public)
+		v.Headers, v.Cause = WithPublicRead(v.Headers, public), CauseACL
 	})
 }

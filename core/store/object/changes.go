@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -29,10 +30,25 @@ const (
 	MetadataChanged  ChangeKind = 6 // the tags or the object lock changed
 )
 
+// Cause identifies the request that produced a state of an object, where the state itself does not reveal it. Event
+// notifications are named after it.
+type Cause uint8
+
+// Causes of changes. The zero value stands for all other requests.
+const (
+	CauseForm       Cause = 1 // PostObject
+	CauseCopy       Cause = 2 // CopyObject
+	CauseExpiration Cause = 3 // a lifecycle rule
+	CauseTagging    Cause = 4 // PutObjectTagging with at least one tag
+	CauseUntagging  Cause = 5 // the removal of all tags
+	CauseACL        Cause = 6 // PutObjectAcl
+)
+
 // Change is an entry of a bucket's change feed: one change to an object or a version.
 type Change struct {
 	Key      Key
 	Kind     ChangeKind
+	Cause    Cause
 	Version  string // client-visible version ID; see Info.VersionName
 	Size     int64  // in bytes; after a deletion Size is 0 and ETag is empty
 	ETag     string
@@ -50,7 +66,7 @@ type Change struct {
 
 // changeRow is a stored entry of one consumer's change feed. Its sort key is
 //
-//	consumer (1) | timestamp (8) | id (16)
+//	feedPrefix (1) | timestamp (8) | id (16)
 //
 // Each replica writes the row while merging the client's write, so the feed costs no extra message. The row
 // is then replicated like any other, and is collected once it is acknowledged or its consumer is removed.
@@ -71,6 +87,7 @@ type changeRow struct {
 	Published hlc.Stamp `cbor:"10,keyasint,omitempty"`
 	// Retracted is the timestamp of the retry that gave the version a new ID, or 0 if there was no retry.
 	Retracted hlc.Stamp `cbor:"11,keyasint,omitempty"`
+	Cause     Cause     `cbor:"12,keyasint,omitempty"`
 }
 
 var kindChange = codec.Register(0x35, 1, "change row")
@@ -80,7 +97,7 @@ var kindChange = codec.Register(0x35, 1, "change row")
 func (c changeRow) Join(o changeRow) changeRow {
 	j := c
 	if cmp.Or(cmp.Compare(c.Kind, o.Kind), bytes.Compare(c.Key, o.Key),
-		bytes.Compare(c.Sequence, o.Sequence)) < 0 {
+		bytes.Compare(c.Sequence, o.Sequence), cmp.Compare(c.Cause, o.Cause)) < 0 {
 		j = o
 	}
 	j.Acked, j.Published = max(c.Acked, o.Acked), max(c.Published, o.Published)
@@ -112,7 +129,7 @@ func (r *Tables) registerChanges(to *replica.Registry) {
 			Tombstone: func(changeRow) bool { return true },
 			Retain: func(reader *replica.Reader, at replica.Address, c changeRow) (bool, error) {
 				all, err := r.writeLocks.Consumers(reader, bucketOf(at.PK))
-				return c.Acked == 0 && all&bucket.ChangeConsumers(at.Sort[0]) != 0, err
+				return c.Acked == 0 && all&consumerOfSortKey(at.Sort) != 0, err
 			},
 		},
 		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.reportRetractedVersion},
@@ -135,7 +152,7 @@ func (r *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	if err != nil || consumers == 0 {
 		return err
 	}
-	c := changeRow{Key: key, Kind: now.changeKind(), Version: now.s3VersionID(), Stamp: head.Stamp,
+	c := changeRow{Key: key, Kind: now.changeKind(), Cause: now.Cause, Version: now.s3VersionID(), Stamp: head.Stamp,
 		Sequence: now.changeSequence(), Provisional: now.Versioning == bucket.Versioned && !head.IsConditional()}
 	switch {
 	case now.State == stateMoved:
@@ -148,10 +165,7 @@ func (r *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	if now.exists() {
 		c.Size, c.ETag = now.Size, now.ETag
 	}
-	for consumer := bucket.Notifier; consumer <= bucket.Replicator; consumer <<= 1 {
-		if consumers&consumer == 0 {
-			continue
-		}
+	for _, consumer := range consumers.Split() {
 		if err := r.changes.Merge(tx, changeSortKey(consumer, c.Stamp, head.ID), c); err != nil {
 			return err
 		}
@@ -200,7 +214,7 @@ func (r *Tables) reportRetractedVersion(tx *replica.Tx, at replica.Address, old 
 	binary.BigEndian.PutUint64(id[:], uint64(c.Stamp))
 	sequence := bytes.Clone(c.Sequence)
 	sequence[len(sequence)-1]++ // cannot overflow: the second half is zero for an unconditional write
-	return r.changes.Merge(tx, changeSortKey(bucket.ChangeConsumers(at.Sort[0]), c.Retracted, id),
+	return r.changes.Merge(tx, changeSortKey(consumerOfSortKey(at.Sort), c.Retracted, id),
 		changeRow{Key: c.Key, Kind: VersionDeleted, Version: c.Version, Stamp: c.Retracted,
 			Sequence: sequence})
 }
@@ -222,8 +236,15 @@ func (v version) changeKind() ChangeKind {
 	return Created
 }
 
+// feedPrefix returns the first byte of the sort keys in the feed of a single consumer: the number of its bit,
+// counted from 1.
+func feedPrefix(c bucket.ChangeConsumers) byte { return byte(bits.Len64(uint64(c))) }
+
+// consumerOfSortKey is the inverse of feedPrefix.
+func consumerOfSortKey(sort []byte) bucket.ChangeConsumers { return 1 << (sort[0] - 1) }
+
 func changeSortKey(c bucket.ChangeConsumers, at hlc.Stamp, id VersionID) []byte {
-	return append(binary.BigEndian.AppendUint64([]byte{byte(c)}, uint64(at)), id[:]...)
+	return append(binary.BigEndian.AppendUint64([]byte{feedPrefix(c)}, uint64(at)), id[:]...)
 }
 
 // changesPageMax is the maximum number of changes in one page of the feed.
@@ -240,7 +261,7 @@ const changesPageMax = 1000
 // Cost: 1 round trip, or more if thousands of acknowledged changes follow from.
 func (s *Store) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []Change, next []byte, err error) {
-	q := table.ListRequest{Subject: "changes", PK: pkOf(b), Prefix: []byte{byte(c)}, Max: changesPageMax}
+	q := table.ListRequest{Subject: "changes", PK: pkOf(b), Prefix: []byte{feedPrefix(c)}, Max: changesPageMax}
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}
@@ -250,7 +271,7 @@ func (s *Store) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Cha
 	}
 	for _, item := range res.Items {
 		row := item.Value
-		change := Change{Key: Key(row.Key), Kind: row.Kind, Version: row.Version, Size: row.Size,
+		change := Change{Key: Key(row.Key), Kind: row.Kind, Cause: row.Cause, Version: row.Version, Size: row.Size,
 			At: row.Stamp.Time(), Position: item.Sort[1:], Sequence: row.Sequence, Provisional: row.Provisional,
 			row: row}
 		if row.ETag != nil {
@@ -299,7 +320,7 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Cha
 	}
 	rows := make([]replica.Row, len(page))
 	for i, change := range page {
-		rows[i], err = s.rows.changes.EncodeRow(append([]byte{byte(c)}, change.Position...), mark(change, now))
+		rows[i], err = s.rows.changes.EncodeRow(append([]byte{feedPrefix(c)}, change.Position...), mark(change, now))
 		if err != nil {
 			return err
 		}
@@ -314,7 +335,7 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Cha
 // Errors: *quorum.Error. Cost: 1 round trip, regardless of the size of the backlog.
 func (s *Store) ChangeBacklog(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (int64, error) {
 	all, err := s.tables.Usage(ctx, pkOf(b), "changes of bucket "+b.String(),
-		table.UsageSpan{Table: replica.Change, Start: []byte{byte(c)}, End: []byte{byte(c) + 1}})
+		table.UsageSpan{Table: replica.Change, Start: []byte{feedPrefix(c)}, End: []byte{feedPrefix(c) + 1}})
 	if err != nil {
 		return 0, err
 	}

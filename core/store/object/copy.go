@@ -22,6 +22,7 @@ import (
 // Cost: 2 round trips for up to copyInFlightMax blocks, and one more for each further copyInFlightMax.
 func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
+	opts.Cause = CauseCopy
 	w := s.newObjectWrite(b, k, opts)
 	if err := CheckKey(k); err != nil {
 		return Info{}, err

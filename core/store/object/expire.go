@@ -280,7 +280,8 @@ func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem
 	case e.name != "":
 		err = s.expireVersion(ctx, b, e)
 	default:
-		err = s.removeIf(ctx, b, e.key, Condition{ETag: "*", expectedHead: e.head}, 0).Err
+		err = s.removeIf(ctx, b, RemoveRequest{Key: e.key, Condition: Condition{ETag: "*", expectedHead: e.head},
+			cause: CauseExpiration}).Err
 	}
 	for _, changed := range []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked,
 		bucket.ErrClosed} {
@@ -310,7 +311,7 @@ func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiredI
 		e.loneMarker && len(keyVersions) > 1 {
 		return errStateChanged
 	}
-	return s.Remove(ctx, b, []RemoveRequest{{Key: e.key, Version: e.name}})[0].Err
+	return s.Remove(ctx, b, []RemoveRequest{{Key: e.key, Version: e.name, cause: CauseExpiration}})[0].Err
 }
 
 type previewRequest struct {

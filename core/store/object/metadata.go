@@ -104,6 +104,7 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 				return err
 			}
 			next = found
+			next.Cause = 0
 			if changeErr = change(&next.version); !next.exists() {
 				next.content = nil
 			}
@@ -177,8 +178,12 @@ func WithTagging(headers []Header, tags string) []Header {
 // ErrConflict, *quorum.Error.
 // Cost: 2 round trips for an unversioned object, 3 for a version.
 func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) (changed string, err error) {
+	cause := CauseTagging
+	if tags == "" {
+		cause = CauseUntagging
+	}
 	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *version) {
-		v.Headers = WithTagging(v.Headers, tags)
+		v.Headers, v.Cause = WithTagging(v.Headers, tags), cause
 		changed = v.s3VersionID()
 	})
 	return changed, err

@@ -10,6 +10,8 @@ type WriteOptions struct {
 	// Lock is the retention and legal hold of the new version; its ComplianceEnd is ignored. If it has no
 	// retention mode, the bucket's default retention applies.
 	Lock LockState
+	// Cause is reported in the change feed. Copy sets it itself.
+	Cause Cause
 }
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.

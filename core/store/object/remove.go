@@ -26,6 +26,8 @@ type RemoveRequest struct {
 	Condition Condition
 	// Modified is the modification date of a new delete marker, as for WithModified.
 	Modified int64
+
+	cause Cause // reported for a conditional deletion or the deletion of a version
 }
 
 // RemoveResult is the outcome of one RemoveRequest.
@@ -57,7 +59,7 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 		case r.Condition.IsSet() && r.Version != "":
 			results[i].Err = fmt.Errorf("%w: a version cannot be deleted conditionally", ErrBadVersion)
 		case r.Condition.IsSet():
-			results[i] = s.removeIf(ctx, b, r.Key, r.Condition, r.Modified)
+			results[i] = s.removeIf(ctx, b, r)
 		case r.Version == "":
 			objects = append(objects, i)
 		default:
@@ -111,13 +113,13 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	}
 }
 
-// removeIf deletes an object if it satisfies condition c. modified is as for WithModified.
-func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, k Key, c Condition, modified int64) (r RemoveResult) {
+// removeIf deletes an object if it satisfies the request's condition.
+func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest) (r RemoveResult) {
 	var v version
 	r.Err = retryOnVersioningChange(b.Versioning, true, func(versioning bucket.Versioning) (err error) {
-		v, err = s.writeIf(ctx, b.ID, k, c,
-			version{ID: s.newID(), State: stateMarker, Versioning: versioning, Modified: modified},
-			func(v version) ([]replica.Row, error) { return s.buildRows(k, v) })
+		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
+			version{ID: s.newID(), State: stateMarker, Versioning: versioning, Modified: q.Modified, Cause: q.cause},
+			func(v version) ([]replica.Row, error) { return s.buildRows(q.Key, v) })
 		return err
 	})
 	return v.removeResult(r.Err)
@@ -188,6 +190,7 @@ func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r RemoveRe
 	err := s.decideVersionEdit(ctx, e, func(v *version) error {
 		isMarker = v.State == stateMarker
 		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = stateRemoved, nil, nil, LockState{}, r.Bypass
+		v.Cause = r.cause
 		return nil
 	})
 	switch {

@@ -87,6 +87,8 @@ type version struct {
 	Pending bool `cbor:"25,keyasint,omitempty"`
 	// Modified is an explicit modification date in Unix seconds, or 0. It never orders writes; see WithModified.
 	Modified int64 `cbor:"26,keyasint,omitempty"`
+	// Cause is the request that produced this state. Every write and amendment replaces it.
+	Cause Cause `cbor:"40,keyasint,omitempty"`
 
 	// stampHistory records the timestamps attempted by a write in progress. It is not stored.
 	stampHistory *attemptStamps
@@ -208,6 +210,9 @@ func (o objectRow) Join(p objectRow) objectRow {
 	j := objectRow{Winner: o.Winner}
 	if order := o.Winner.head().Compare(p.Winner.head()); order < 0 || order == 0 && o.Winner.Pending {
 		j.Winner = p.Winner
+	}
+	if o.Winner.head() == p.Winner.head() { // a node that runs an older version drops the cause
+		j.Winner.Cause = max(o.Winner.Cause, p.Winner.Cause)
 	}
 	j.Decided, j.Lasted = o.Decided.Max(p.Decided), o.Lasted.Max(p.Lasted)
 	j.Applied = max(o.Applied, p.Applied)

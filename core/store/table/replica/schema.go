@@ -35,6 +35,7 @@ const (
 	File      TableID = 15
 	Token     TableID = 16
 	Change    TableID = 17
+	Webhook   TableID = 20
 )
 
 // Address identifies a row within its table by partition key and sort key.

@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"granary/core/service/assignment"
+)
+
+// lagWarningsMax limits the status warnings about webhooks, and those about bucket replication.
+const lagWarningsMax = 5
+
+// lagWarnings returns a status warning for each webhook that is behind.
+func (h *Handler) lagWarnings(ctx context.Context) (warnings []string, err error) {
+	all, err := h.Buckets.LocalBuckets()
+	if h.Webhooks != nil {
+		warnings = describeLags(h.Webhooks.Lags(ctx, all), "notify")
+	}
+	return warnings, err
+}
+
+// describeLags turns lags into warnings that refer to a subcommand of granary bucket.
+func describeLags(lags []assignment.Lag, command string) (warnings []string) {
+	for i, l := range lags {
+		if i == lagWarningsMax {
+			return append(warnings, fmt.Sprintf("%d more are behind: see granary bucket %s", len(lags)-i, command))
+		}
+		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))
+		if l.Stopped {
+			state = "has stopped"
+		}
+		warnings = append(warnings, fmt.Sprintf("%s of bucket %s %s: see granary bucket %s %[2]s", l.Consumer,
+			l.Bucket, state, command))
+	}
+	return warnings
+}

@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"slices"
+
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
+)
+
+// Webhook is a shared webhook, which S3 clients select by its ARN in a bucket's notification configuration.
+type Webhook struct {
+	Name string `json:"name"`
+	ARN  string `json:"arn,omitempty"`
+	URL  string `json:"url,omitempty"`
+	// Buckets holds the names or patterns of the buckets that may use the webhook. If it is empty, all may.
+	Buckets []string `json:"buckets,omitempty"`
+	UsedBy  []string `json:"used_by"`          // the buckets whose rules name the webhook
+	Secret  string   `json:"secret,omitempty"` // set only in the response to PUT
+}
+
+// SetWebhookRequest is a request to create or change a shared webhook.
+type SetWebhookRequest struct {
+	URL     string   `json:"url"`
+	Buckets []string `json:"buckets,omitempty"`
+	// NewSecret generates a new signing secret. Otherwise the secret is kept unless the URL changes.
+	NewSecret bool `json:"new_secret,omitempty"`
+}
+
+// describeWebhook converts a shared webhook, without its secret.
+func describeWebhook(w bucket.Webhook, all []bucket.Bucket) Webhook {
+	out := Webhook{Name: w.Name, ARN: w.ARN(), URL: w.URL, Buckets: w.Buckets, UsedBy: []string{}}
+	names := func(n bucket.NotificationRule) bool { return n.Webhook == w.Name }
+	for _, b := range all {
+		if slices.ContainsFunc(b.NotificationRules, names) {
+			out.UsedBy = append(out.UsedBy, b.Name)
+		}
+	}
+	return out
+}
+
+func (h *Handler) listWebhooks(request, noBody) ([]Webhook, error) {
+	buckets, err := h.Buckets.LocalBuckets()
+	if err != nil {
+		return nil, err
+	}
+	all, err := h.Buckets.Webhooks()
+	out := []Webhook{}
+	for _, w := range all {
+		out = append(out, describeWebhook(w, buckets))
+	}
+	return out, err
+}
+
+// setWebhook creates or changes a shared webhook. The response includes the secret that signs its events.
+func (h *Handler) setWebhook(r request, in SetWebhookRequest) (Webhook, error) {
+	if err := h.Cluster.RequireFeatureLevel(membership.LevelSeveralWebhooks); err != nil {
+		return Webhook{}, err
+	}
+	buckets, err := h.Buckets.LocalBuckets()
+	if err != nil {
+		return Webhook{}, err
+	}
+	w, err := h.Buckets.SetWebhook(r.ctx,
+		bucket.Webhook{Name: r.http.PathValue("name"), URL: in.URL, Buckets: in.Buckets}, in.NewSecret)
+	out := describeWebhook(w, buckets)
+	out.Secret = w.Secret
+	return out, err
+}
+
+// deleteWebhook deletes a shared webhook. The response lists the buckets whose rules still name it.
+func (h *Handler) deleteWebhook(r request, _ noBody) (Webhook, error) {
+	buckets, err := h.Buckets.LocalBuckets()
+	if err != nil {
+		return Webhook{}, err
+	}
+	name := r.http.PathValue("name")
+	return describeWebhook(bucket.Webhook{Name: name}, buckets), h.Buckets.DeleteWebhook(r.ctx, name)
+}
