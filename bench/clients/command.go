@@ -104,6 +104,9 @@ func allTrials() (all []trial) {
 		all = append(all, &objectLockTrials[i])
 	}
 	all = append(all, &terraform)
+	for i := range replicationTrials {
+		all = append(all, &replicationTrials[i])
+	}
 	for i := range mailClients {
 		all = append(all, &mailClients[i])
 	}

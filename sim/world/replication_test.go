@@ -17,7 +17,6 @@ import (
 
 	"granary/core/node"
 	"granary/core/rt"
-	"granary/core/s3/auth"
 	"granary/core/s3/ssec"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
@@ -31,6 +30,10 @@ type elsewhere struct {
 	fails func(*http.Request) (status int, lost bool)
 	log   []string
 	key   bucket.Key // of the bucket there
+	// rewrite and respond, if set, make the store behave like another: they change each request with its body, and
+	// each response.
+	rewrite func(r *http.Request, body []byte)
+	respond func(*httptest.ResponseRecorder)
 }
 
 // ServeHTTP implements http.Handler. It runs in the task of the node that sends the request.
@@ -45,6 +48,9 @@ func (e *elsewhere) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
+	if e.rewrite != nil {
+		e.rewrite(r, body)
+	}
 	up := slices.IndexFunc(e.w.Machines, func(m *Machine) bool { return !m.Down() })
 	env, handler, _ := e.w.ServeS3(up)
 	done, rec := rt.NewFuture[struct{}](e.w.Env), httptest.NewRecorder()
@@ -56,6 +62,9 @@ func (e *elsewhere) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	})
 	if _, err := done.Get(r.Context()); err != nil || lost {
 		panic(http.ErrAbortHandler)
+	}
+	if e.respond != nil {
+		e.respond(rec)
 	}
 	maps.Copy(w.Header(), rec.Header())
 	w.WriteHeader(rec.Code)
@@ -358,78 +367,5 @@ func (c *client) lock(target, doc string, header ...string) {
 	header = append(header, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
 	if a := c.do("PUT", target, []byte(doc), header...); a.Code != 200 {
 		c.t.Fatal(a.Code, a.Body)
-	}
-}
-
-// change makes random changes in the bucket, while nodes crash and the other store fails.
-func (e *elsewhere) change(c *client, steps int) {
-	r := e.w.Sched.Rand("copy test")
-	trouble := 0
-	e.fails = func(q *http.Request) (int, bool) {
-		switch n := r.IntN(100); {
-		case n < trouble:
-			return 503, false
-		case n < 2*trouble:
-			return 0, true
-		}
-		return 0, false
-	}
-	for range steps {
-		key := fmt.Sprintf("/photos/%d%%20+", r.IntN(6))
-		switch n := r.IntN(20); {
-		case n < 10:
-			c.do("PUT", key, content(r.IntN(2)*100_000+r.IntN(9)), "X-Amz-Meta-N", fmt.Sprint(n))
-		case n < 13:
-			c.do("DELETE", key, nil)
-		case n < 14:
-			c.do("PUT", key+"?tagging", []byte("<Tagging><TagSet><Tag><Key>n</Key><Value>1</Value></Tag>"+
-				"</TagSet></Tagging>"))
-		case n < 15:
-			if all := e.w.versions(c.t, "photos"); len(all) > 0 && all[0].Version != "" {
-				v := all[r.IntN(len(all))]
-				c.do("DELETE", "/photos/"+auth.EscapePath(string(v.Key))+"?versionId="+v.Version, nil)
-			}
-		case n < 16:
-			trouble = []int{0, 20, 50}[r.IntN(3)]
-		case n < 18:
-			for _, m := range e.w.Machines {
-				e.w.BootIfDown(m)
-			}
-			e.w.mustRun(c.t, 20*time.Second)
-			down := r.IntN(3)
-			e.w.Crash(e.w.Machines[down])
-			c.at = (down + 1) % 3
-		}
-		e.w.mustRun(c.t, time.Duration(r.IntN(4000))*time.Millisecond)
-	}
-	trouble = 0
-	for _, m := range e.w.Machines {
-		e.w.BootIfDown(m)
-	}
-	e.w.mustRun(c.t, 20*time.Second)
-}
-
-// TestReplicationUnderFaults checks that source and destination converge, including their versions, despite
-// faults.
-func TestReplicationUnderFaults(t *testing.T) {
-	versioned := func(w *World) {
-		for _, name := range []string{"photos", "there"} {
-			if err := w.SetVersioning(name, bucket.Versioned); err != nil {
-				t.Fatal(err)
-			}
-		}
-		w.mustRun(t, 5*time.Second)
-	}
-	for seed := range uint64(8) {
-		setup := func(*World) {}
-		if seed%2 == 1 {
-			setup = versioned
-		}
-		w, c, e := copied(t, seed, true, setup)
-		e.change(c, 60)
-		e.settle(t)
-		if got, want := w.holds(t, "there"), w.holds(t, "photos"); !slices.Equal(got, want) {
-			t.Errorf("seed %d: there are %q, want %q\n%s", seed, got, want, strings.Join(e.log, "\n"))
-		}
 	}
 }

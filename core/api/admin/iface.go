@@ -221,6 +221,8 @@ type Replicator interface {
 	SetDestination(context.Context, bucket.Bucket, *bucket.ReplicationTarget) error
 	// Status returns a bucket's replication backlog and errors.
 	Status(context.Context, bucket.BucketID) (replication.Status, error)
+	// Lags returns the buckets whose replication is behind or has stopped.
+	Lags(context.Context, []bucket.Bucket) []assignment.Lag
 }
 
 // Config holds the dependencies of a Handler. Env, Cluster, Buckets and ProcessInfo are required.

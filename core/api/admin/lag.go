@@ -11,11 +11,14 @@ import (
 // lagWarningsMax limits the status warnings about webhooks, and those about bucket replication.
 const lagWarningsMax = 5
 
-// lagWarnings returns a status warning for each webhook that is behind.
+// lagWarnings returns a status warning for each webhook and each replication destination that is behind.
 func (h *Handler) lagWarnings(ctx context.Context) (warnings []string, err error) {
 	all, err := h.Buckets.LocalBuckets()
 	if h.Webhooks != nil {
 		warnings = describeLags(h.Webhooks.Lags(ctx, all), "notify")
+	}
+	if h.Replicator != nil {
+		warnings = append(warnings, describeLags(h.Replicator.Lags(ctx, all), "replicate")...)
 	}
 	return warnings, err
 }

@@ -33,7 +33,7 @@ type ReplicationStatus struct {
 	Listed      int64    `json:"listed,omitempty"`
 	Failed      int      `json:"failed,omitempty"`   // keys that failed and will be retried
 	Error       string   `json:"error,omitempty"`    // error that blocks all replication
-	Unsupported []string `json:"not_kept,omitempty"` // features the target does not keep: versions, locks, tags
+	Unsupported []string `json:"not_kept,omitempty"` // features the target or headers that the target does not keep
 }
 
 // PendingKey is an object key that is out of date in the replication target.

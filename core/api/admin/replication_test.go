@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/service/assignment"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
 )
@@ -27,6 +28,8 @@ func (f fakeCopies) Status(context.Context, bucket.BucketID) (replication.Status
 	return replication.Status{Backlog: 2, Since: epoch.UnixMilli() - 9000, Failed: 1, Unsupported: []string{"tags"},
 		Pending: []replication.PendingKey{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
 }
+
+func (fakeCopies) Lags(context.Context, []bucket.Bucket) []assignment.Lag { return nil }
 
 // TestReplicationHidesSecret checks that no response contains the secret of the replication target.
 func TestReplicationHidesSecret(t *testing.T) {

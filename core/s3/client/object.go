@@ -26,10 +26,13 @@ var ErrUnconfirmed = errors.New("the response matches neither the MD5 nor the CR
 type PutResult struct {
 	ETag    string // without quotes
 	Version string // version ID; empty if the bucket is unversioned
+	// OpaqueETag is set if the ETag is known not to be an MD5; see HasOpaqueETag.
+	OpaqueETag bool
 }
 
 func parsePutResult(h http.Header) PutResult {
-	return PutResult{ETag: strings.Trim(h.Get("Etag"), `"`), Version: h.Get("X-Amz-Version-Id")}
+	return PutResult{ETag: strings.Trim(h.Get("Etag"), `"`), Version: h.Get("X-Amz-Version-Id"),
+		OpaqueETag: HasOpaqueETag(h)}
 }
 
 // versionQuery returns a query with the versionId parameter, unless id is empty, and the named sub-resources.
@@ -44,14 +47,16 @@ func versionQuery(id string, others ...string) url.Values {
 	return v
 }
 
-// putVerified uploads the request's body and verifies its digest against the response.
+// putVerified uploads the request's body and verifies its digest against the response. If the response has an
+// opaque ETag, it relies on the endpoint's check of the request's Content-MD5 header.
 func (b *Bucket) putVerified(ctx context.Context, q request) (stored PutResult, err error) {
 	sums := auth.NewHasher(auth.HasherOptions{Algorithm: auth.CRC64NVME})
 	q.method, q.body = http.MethodPut, io.TeeReader(q.body, sums)
 	err = b.doRequest(ctx, q, func(answer *http.Response) error {
 		stored = parsePutResult(answer.Header)
 		sent := sums.Sums()
-		if stored.ETag != hex.EncodeToString(sent.MD5[:]) &&
+		checked := stored.OpaqueETag && q.header.Get("Content-Md5") == base64.StdEncoding.EncodeToString(sent.MD5[:])
+		if !checked && stored.ETag != hex.EncodeToString(sent.MD5[:]) &&
 			answer.Header.Get(auth.CRC64NVME.HeaderName()) != sent.Checksum.String() {
 			return ErrUnconfirmed
 		}

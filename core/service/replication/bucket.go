@@ -34,6 +34,8 @@ type bucketReplicator struct {
 	id    bucket.BucketID
 	name  string
 	slots *rt.Semaphore
+	// mustProbe makes the next probeDestination ignore its cached result. Only the bucket's own task uses it.
+	mustProbe bool
 
 	lock          rt.Locker
 	b             bucket.Bucket // the bucket with its latest settings
@@ -41,9 +43,10 @@ type bucketReplicator struct {
 	busy          map[object.Key]bool
 	done          []object.Change // replicated but not yet acknowledged
 	failed        map[object.Key]*keyFailure
-	failureStreak int   // failures since the last success
-	lastErr       error // most recent failure of any key
-	err           error // error that blocks the whole bucket
+	failureStreak int       // failures since the last success
+	lastErr       error     // most recent failure of any key
+	err           error     // error that blocks the whole bucket
+	oldest        time.Time // time of the oldest pending change; zero if there is none
 	// backfilling is set while existing keys are still being added to the change feed, and backfilled counts
 	// the keys added so far.
 	backfilling bool
@@ -66,6 +69,7 @@ func (c *bucketReplicator) run(ctx context.Context) {
 		c.cleanUp(ctx)
 	}()
 	if hasFeed, _ := c.w.isChangeFeedEnabled(c.id); hasFeed {
+		c.refreshLag(ctx)
 		_ = c.w.Env.Sleep(ctx, takeoverDelay)
 	}
 	var from []byte
@@ -86,6 +90,7 @@ func (c *bucketReplicator) run(ctx context.Context) {
 			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
 		}
 		if err != nil {
+			c.refreshLag(ctx)
 			_ = c.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), rescanInterval))
 			tries++
 		} else if tries = 0; idle && from == nil {
@@ -171,6 +176,10 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 	if len(page) > 0 {
 		// The page may hold changes made since the settings were read, for example just after versioning was
 		// enabled. They must not be replicated and acknowledged under the older settings.
+		// A new backfill means that the operator has set the destination again, perhaps after changing it.
+		c.mustProbe = c.mustProbe || slices.ContainsFunc(page, func(change object.Change) bool {
+			return change.Kind == object.BackfillCursor && change.Key == ""
+		})
 		if b, err := c.refreshSettings(ctx); b == nil || err != nil {
 			return from, false, err
 		}
@@ -303,7 +312,9 @@ func (c *bucketReplicator) recordResult(it keyChanges, err error) {
 		return
 	}
 	delete(c.busy, it.key)
-	c.failureStreak, c.lastErr = c.failureStreak+1, err
+	if !isUnsendable(err) {
+		c.failureStreak, c.lastErr = c.failureStreak+1, err
+	}
 	f := c.failed[it.key]
 	if f == nil {
 		f = &keyFailure{}

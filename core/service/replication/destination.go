@@ -2,20 +2,23 @@ package replication
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
 )
 
-// destination is the remote bucket that objects are replicated to, with a record of whether it supports
-// versions, object lock and tags.
+// destination is the remote bucket that objects are replicated to, with the result of probing it.
 type destination struct {
 	s3client.Bucket
+	*observations
 	target   bucket.ReplicationTarget
 	probedAt time.Duration  // when its capabilities were probed
 	source   sourceFeatures // the source bucket's features at that time
@@ -23,34 +26,68 @@ type destination struct {
 	// replicated too. requiresMD5 is set if the destination has Object Lock enabled, and therefore requires a
 	// Content-MD5 header.
 	versions, locks, requiresMD5 bool
+	// plain is set if the destination identifies itself as MinIO, which has crashed while it was a destination.
+	// As a precaution it receives only the most ordinary requests: an interrupted upload is never inspected or
+	// resumed, and no request has a version ID that it did not issue or a key with an empty segment.
+	plain bool
 	// noTags is set once the destination has rejected tags as unsupported.
 	noTags atomic.Bool
+}
+
+// observations holds the properties of a destination that only show when objects are written. They outlast a
+// probe, and are safe for concurrent use.
+type observations struct {
+	// opaqueETags is set once an ETag of the destination has differed from that of the source.
+	opaqueETags atomic.Bool
+
+	lock    rt.Locker
+	omitted []string // the features and headers that the destination has failed to store, sorted
+
+	keyProbes *rt.Semaphore   // allows one probe of key names at a time, and guards literal
+	literal   map[string]bool // the probe keys that the destination has stored literally
+}
+
+// noteOmitted records that the destination did not store a feature or header of an object.
+func (o *observations) noteOmitted(what string) {
+	o.lock.Lock()
+	defer o.lock.Unlock()
+	if i, found := slices.BinarySearch(o.omitted, what); !found {
+		o.omitted = slices.Insert(o.omitted, i, what)
+	}
+}
+
+// listOmitted returns everything that noteOmitted has recorded.
+func (o *observations) listOmitted() []string {
+	o.lock.Lock()
+	defer o.lock.Unlock()
+	return slices.Clone(o.omitted)
 }
 
 // sourceFeatures records whether the source bucket has versioning and object lock. The destination is probed
 // again when either changes.
 type sourceFeatures struct{ versions, locks bool }
 
-// probeInterval is how often the destination's capabilities are probed again.
-const probeInterval = time.Hour
+func featuresOf(b *bucket.Bucket) sourceFeatures {
+	return sourceFeatures{versions: b.Versioning != bucket.Unversioned, locks: b.ObjectLock != nil}
+}
 
-// probeDestination determines whether the destination supports versioning and object lock, unless a recent
-// result for the same target and source features is cached.
-func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucket) (err error) {
-	c.lock.Lock()
-	dest := c.dest
-	c.b = *b
-	c.lock.Unlock()
-	now := c.w.Env.Now()
-	source := sourceFeatures{versions: b.Versioning != bucket.Unversioned, locks: b.ObjectLock != nil}
-	if dest != nil && dest.target == *b.Replication && dest.source == source && now-dest.probedAt < probeInterval {
-		return nil
-	}
-	to := *b.Replication
-	dest = &destination{target: to, source: source, probedAt: now, Bucket: s3client.Bucket{
-		Env: c.w.Env, HTTP: c.w.HTTP, Endpoint: to.Endpoint, Name: to.Bucket, Region: to.Region,
-		Key: to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments}}
-	if source.versions {
+const (
+	// probeInterval is how often the destination's capabilities are probed again.
+	probeInterval = time.Hour
+	// checkTimeout bounds the check of a new destination, for which an operator is waiting.
+	checkTimeout = 20 * time.Second
+)
+
+// probe checks that a destination bucket exists, and determines whether it supports versioning and object lock.
+func (w *Worker) probe(ctx context.Context, to bucket.ReplicationTarget, source sourceFeatures) (*destination, error) {
+	dest := &destination{target: to, source: source, probedAt: w.Env.Now(),
+		Bucket: s3client.Bucket{Env: w.Env, HTTP: w.HTTP, Endpoint: to.Endpoint, Name: to.Bucket, Region: to.Region,
+			Key: to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments},
+		observations: &observations{lock: w.Env.NewLock(), keyProbes: rt.NewSemaphore(w.Env, 1),
+			literal: map[string]bool{}}}
+	server, err := dest.Probe(ctx, to.Prefix)
+	dest.plain = strings.Contains(strings.ToLower(server), "minio")
+	if err == nil && source.versions {
 		var versioning string
 		versioning, err = dest.VersioningStatus(ctx)
 		dest.versions = versioning == s3client.VersioningEnabled
@@ -59,56 +96,65 @@ func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucke
 		dest.requiresMD5, err = dest.ObjectLockEnabled(ctx)
 		dest.locks = dest.requiresMD5 && dest.versions && source.locks
 	}
+	return dest, err
+}
+
+// probeDestination probes the bucket's destination, unless a recent result for the same target and source features
+// is cached.
+func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucket) error {
+	c.lock.Lock()
+	old := c.dest
+	c.b = *b
+	c.lock.Unlock()
+	sameTarget := old != nil && old.target == *b.Replication
+	if sameTarget && old.source == featuresOf(b) && c.w.Env.Now()-old.probedAt < probeInterval && !c.mustProbe {
+		return nil
+	}
+	dest, err := c.w.probe(ctx, *b.Replication, featuresOf(b))
 	if err != nil {
 		return err
 	}
+	if sameTarget && !c.mustProbe {
+		dest.observations = old.observations
+	}
 	c.lock.Lock()
-	c.dest = dest
+	c.dest, c.mustProbe = dest, false
 	c.lock.Unlock()
 	return nil
 }
 
-// headerSourceVersion is the user metadata header in which a replicated version records its source version.
-const headerSourceVersion = "X-Amz-Meta-Granary-Version"
+var errSameBucket = errors.New("it is the source bucket itself")
 
-// sourceVersionID returns the string that identifies a source version in the metadata of its replica.
-// Successive null versions share one version ID, so their internal ID is appended.
-func sourceVersionID(name string, id object.VersionID) string {
-	if name == object.NullVersion {
-		return name + "." + id.String()
+// checkDestination checks that a bucket can be replicated to a destination: it exists, the access key may read and
+// write it, and it is not the source. The write is a multipart upload that is aborted, so no object is created.
+func (w *Worker) checkDestination(ctx context.Context, b *bucket.Bucket, to bucket.ReplicationTarget) error {
+	ctx, cancel := w.Env.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	dest, err := w.probe(ctx, to, featuresOf(b))
+	if err != nil {
+		return err
 	}
-	return name
-}
-
-// replicatedHeaders returns the headers that an object should have at the destination, excluding its tags and
-// lock.
-func replicatedHeaders(info *object.Info) http.Header {
-	h := http.Header{}
-	for _, header := range info.Headers {
-		// storage classes have other meanings at the destination, and a replica must not become public
-		if header.Name != object.HeaderTagging && header.Name != object.HeaderClass && header.Name != object.HeaderACL {
-			h.Set(header.Name, header.Value)
+	key := to.Prefix + probeName(b.ID)
+	id, err := dest.CreateUpload(ctx, key, http.Header{})
+	if s3client.IsUnsupported(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	local, err := w.Objects.ListUploads(ctx, b.ID, key, "", "", "", 1000)
+	if abortErr := dest.AbortUpload(ctx, key, id); abortErr != nil {
+		w.Env.Warn("failed to abort the test upload at the replication destination", "bucket", b.Name, "err", abortErr)
+	}
+	if err != nil {
+		return fmt.Errorf("list the uploads of the source bucket: %w", err)
+	}
+	for _, up := range local.Uploads {
+		if up.ID.String() == id {
+			return errSameBucket
 		}
 	}
-	h.Del(headerSourceVersion)
-	return h
+	return nil
 }
 
-// matchesSource reports whether a destination object with headers h and the given size has the same content
-// and metadata as the source object.
-func matchesSource(info *object.Info, h http.Header, size int64) bool {
-	equal, metadata := true, 0
-	count := func(name string, n int) {
-		if strings.HasPrefix(name, "X-Amz-Meta-") && name != headerSourceVersion {
-			metadata += n
-		}
-	}
-	for name, want := range replicatedHeaders(info) { //det:ok each is compared
-		equal = equal && h.Get(name) == want[0]
-		count(name, 1)
-	}
-	for name := range h { //det:ok counts
-		count(name, -1)
-	}
-	return equal && metadata == 0 && size == info.Size && strings.Trim(h.Get("Etag"), `"`) == info.ETag
-}
+// probeName returns a key segment for test writes to the destination that no object of the bucket has.
+func probeName(b bucket.BucketID) string { return "granary-probe-" + b.String() }

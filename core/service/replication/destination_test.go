@@ -17,7 +17,8 @@ type lockedDestination struct{ requests int }
 
 func (d *lockedDestination) Do(*http.Request) (*http.Response, error) {
 	d.requests++
-	const body = "<Configuration><Status>Enabled</Status><ObjectLockEnabled>Enabled</ObjectLockEnabled></Configuration>"
+	const body = "<ListBucketResult><Status>Enabled</Status><ObjectLockEnabled>Enabled</ObjectLockEnabled>" +
+		"</ListBucketResult>"
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, nil
 }
 

@@ -2,8 +2,9 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"net/http"
-	"strconv"
+	"slices"
 	"time"
 
 	s3client "granary/core/s3/client"
@@ -32,44 +33,66 @@ func setLockHeaders(h http.Header, l object.LockState, now time.Time) {
 	}
 }
 
-// syncMetadata updates the tags and lock of a destination object to match the source. h holds the destination
-// object's headers, and changed is set if the source's tags may have changed.
+// syncMetadata updates the tags and lock of a destination object to match the source. id is its version ID at the
+// destination, or empty, and h holds its headers.
 func (c *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
-	h http.Header, changed bool) error {
-	key := dest.target.Prefix + string(info.Key)
-	tags, err := tagging.Parse(object.TaggingOf(info.Headers))
-	if err != nil {
-		return err
-	}
-	count, _ := strconv.Atoi(h.Get("X-Amz-Tagging-Count"))
-	if !dest.noTags.Load() && (changed || count != len(tags)) {
-		if err := dest.SetTags(ctx, key, id, tags); s3client.IsUnsupported(err) {
-			dest.noTags.Store(true)
-		} else if err != nil {
-			return err
+	h http.Header) error {
+	return errors.Join(dest.syncTags(ctx, info, id), c.syncLock(ctx, dest, info, id, h))
+}
+
+// syncTags replaces the tags of a destination object if they differ from the source's.
+func (d *destination) syncTags(ctx context.Context, info *object.Info, id string) error {
+	key := d.target.Prefix + string(info.Key)
+	want, err := tagging.Parse(object.TaggingOf(info.Headers))
+	if err == nil && !d.noTags.Load() {
+		var got tagging.Set
+		got, err = d.Tags(ctx, key, id)
+		differs := func(t tagging.Tag) bool { return !slices.Contains(got, t) }
+		if err == nil && (len(got) != len(want) || slices.ContainsFunc(want, differs)) {
+			err = d.SetTags(ctx, key, id, want)
 		}
 	}
+	if s3client.IsUnsupported(err) {
+		d.noTags.Store(true)
+		err = nil
+	}
+	if d.noTags.Load() && len(want) > 0 {
+		d.noteOmitted("tags")
+	}
+	return err
+}
+
+// syncLock updates the object lock at the destination to match the source. It removes a legal hold only if
+// deletions are replicated.
+func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, info *object.Info, id string,
+	h http.Header) error {
 	if !dest.locks {
 		return nil
 	}
-	return c.syncLock(ctx, dest, key, id, info.Lock, h)
+	key, l := dest.target.Prefix+string(info.Key), info.Lock
+	var err error
+	if held := h.Get(headerHold) == "ON"; l.LegalHold != held && (l.LegalHold || dest.target.Deletions) {
+		err = dest.SetLegalHold(ctx, key, id, l.LegalHold)
+	}
+	return errors.Join(err, dest.syncRetention(ctx, key, id, l, h, c.w.Env.Wall()))
 }
 
-// syncLock updates the object lock at the destination to match the source. It never shortens a retention,
-// since the destination may apply its own, and it removes a legal hold only if deletions are replicated.
-func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, key, id string, l object.LockState,
-	h http.Header) error {
+// syncRetention makes the retention of a destination version at least as long and as strict as the source's. It
+// never shortens or weakens one: the destination may apply its own, and must not depend on the source's keys.
+func (d *destination) syncRetention(ctx context.Context, key, id string, l object.LockState, h http.Header,
+	now time.Time) error {
 	until, _ := time.Parse(time.RFC3339, h.Get(headerUntil))
-	if l.Mode != bucket.NoRetention && l.RetainUntil().After(until) && l.RetainUntil().After(c.w.Env.Wall()) {
-		if err := dest.SetRetention(ctx, key, id, l.Mode.String(), l.RetainUntil().Format(lockTimeLayout)); err != nil {
-			return err
-		}
+	stricter := l.Mode == bucket.Compliance && h.Get(headerMode) == bucket.Governance.String() && until.After(now)
+	if l.Mode == bucket.NoRetention || !l.RetainUntil().After(now) || !stricter && !l.RetainUntil().After(until) {
+		return nil
 	}
-	switch held := h.Get(headerHold) == "ON"; {
-	case l.LegalHold && !held:
-		return dest.SetLegalHold(ctx, key, id, true)
-	case !l.LegalHold && held && dest.target.Deletions:
-		return dest.SetLegalHold(ctx, key, id, false)
+	if l.RetainUntil().After(until) {
+		until = l.RetainUntil()
 	}
-	return nil
+	date := until.UTC().Format(lockTimeLayout)
+	err := d.SetRetention(ctx, key, id, l.Mode.String(), date)
+	if stricter && s3client.IsPermanentError(err) { // S3 treats every change of the mode as a bypass
+		err = d.OverrideRetention(ctx, key, id, l.Mode.String(), date)
+	}
+	return err
 }

@@ -8,74 +8,108 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"slices"
+	"strings"
 
 	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
+	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
 
-// syncKey brings the destination to the current state of one key. A resumed multipart upload completes with the
-// tags and lock that it started with, so a metadata change that accompanies a write needs a second pass.
+// syncKey brings the destination to the current state of one key: it copies what the destination lacks, and
+// updates or deletes what it already has.
 func (c *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
-	if err := c.syncKeyOnce(ctx, it); err != nil || len(it.changes) == 1 || !it.metadataChanged() {
-		return err
-	}
-	return c.syncKeyOnce(ctx, it)
-}
-
-// syncKeyOnce copies what the destination lacks for one key, and updates or deletes what it already has.
-func (c *bucketReplicator) syncKeyOnce(ctx context.Context, it keyChanges) error {
 	c.lock.Lock()
 	dest := c.dest
 	c.lock.Unlock()
-	if dest.versions {
+	err := c.checkKeyName(ctx, dest, dest.target.Prefix+string(it.key))
+	switch {
+	case err != nil:
+		return c.unlessDeleted(ctx, dest, it.key, err)
+	case dest.versions:
 		return c.syncVersions(ctx, dest, it)
 	}
-	key := dest.target.Prefix + string(it.key)
+	if err = c.syncCurrent(ctx, dest, it.key); errors.Is(err, s3client.ErrDotSegment) {
+		return c.unlessDeleted(ctx, dest, it.key, err)
+	}
+	return err
+}
+
+// unlessDeleted returns the reason for which a key could not be sent, unless that reason is permanent and the key
+// has no content left to replicate. Deleting such a key at the source therefore clears it from the backlog.
+func (c *bucketReplicator) unlessDeleted(ctx context.Context, dest *destination, k object.Key, reason error) error {
+	if !isUnsendable(reason) && !s3client.IsPermanentError(reason) {
+		return reason
+	}
+	source := &sourceVersionList{c: c, key: k}
+	if err := source.readAll(ctx); err != nil {
+		return err
+	}
+	for i, v := range source.versions {
+		if !v.Marker && (i == 0 || dest.versions) {
+			return reason
+		}
+	}
+	return nil
+}
+
+// syncCurrent replicates only the current state of a key. If the key changes meanwhile, another node may have
+// replicated and acknowledged the newer state just before this node overwrote it, so the key is queued again.
+func (c *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, k object.Key) error {
+	copied, wrote, err := c.copyCurrent(ctx, dest, k)
+	if !wrote {
+		return err
+	}
+	// A write that has failed may still have been stored.
+	now, headErr := c.w.Objects.Head(ctx, c.id, k, "")
+	if (headErr == nil || errors.Is(headErr, object.ErrNoSuchKey)) && now.Version == copied {
+		return err
+	}
+	return errors.Join(err, c.w.Objects.QueueKey(ctx, c.id, bucket.Replicator, k))
+}
+
+// copyCurrent makes one attempt to replicate the current state of a key. If it tried to write or delete the
+// destination object, it returns the source version, which is zero for a deletion.
+func (c *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k object.Key) (copied object.VersionID,
+	wrote bool, err error) {
+	key := dest.target.Prefix + string(k)
 	h, size, err := dest.Head(ctx, key, "")
 	found := err == nil
-	// A key that cannot be sent counts as absent at the destination, so that deleting it at the source clears
-	// it from the backlog.
-	if err != nil && !s3client.IsNotFound(err) && !errors.Is(err, s3client.ErrDotSegment) {
-		return err
+	if err != nil && !s3client.IsNotFound(err) {
+		return copied, false, err
 	}
-	info, err := c.w.Objects.Head(ctx, c.id, it.key, "")
+	info, err := c.w.Objects.Head(ctx, c.id, k, "")
 	switch {
 	case errors.Is(err, object.ErrNoSuchKey) && (!found || !dest.target.Deletions):
-		return nil
+		return copied, false, nil
 	case errors.Is(err, object.ErrNoSuchKey):
-		return dest.Delete(ctx, key, "")
+		return copied, true, dest.Delete(ctx, key, "")
 	case err != nil:
-		return err
+		return copied, false, err
 	case found && matchesSource(&info, h, size):
-		return c.syncMetadata(ctx, dest, &info, "", h, it.metadataChanged())
+		return copied, false, c.syncMetadata(ctx, dest, &info, "", h)
+	case found && s3client.HasOpaqueETag(h):
+		dest.opaqueETags.Store(true)
 	}
-	o, err := c.w.Objects.Get(ctx, c.id, it.key, object.GetOptions{})
+	o, err := c.w.Objects.Get(ctx, c.id, k, object.GetOptions{})
 	if errors.Is(err, object.ErrNoSuchKey) {
-		return nil // a later change reports the deletion
+		return copied, false, nil // a later change reports the deletion
 	} else if err != nil {
-		return err
+		return copied, false, err
 	}
 	defer o.Close()
-	return c.putObject(ctx, dest, o, "")
+	return o.Info().Version, true, c.putObject(ctx, dest, o)
 }
 
-// metadataChanged reports whether any of the changes modified tags or the object lock.
-func (it keyChanges) metadataChanged() bool {
-	return slices.ContainsFunc(it.changes, func(c object.Change) bool { return c.Kind == object.MetadataChanged })
-}
-
-// putObject writes an object to the destination with its headers, tags and lock. sourceID is the value of
-// headerSourceVersion for a version, and empty otherwise.
-func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object, sourceID string) error {
+// putObject writes an object to the destination with its headers, tags and lock.
+func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object) error {
 	info := o.Info()
 	h := replicatedHeaders(&info)
-	if sourceID != "" {
-		h.Set(headerSourceVersion, sourceID)
-	}
 	tags := object.TaggingOf(info.Headers)
+	// Only content and a type: the response to the upload confirms the whole object.
+	simple := len(h) == 1 && tags == "" && info.Parts == 0 && info.Lock == object.LockState{}
+	dest.recordSourceVersion(h, &info)
 	if tags != "" && !dest.noTags.Load() {
 		h.Set(object.HeaderTagging, tags)
 	}
@@ -88,10 +122,48 @@ func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *
 		h.Del(object.HeaderTagging)
 		err = c.uploadObject(ctx, dest, o, h)
 	}
-	if err == nil {
-		c.w.job.AddDone(1)
+	if err != nil {
+		return err
 	}
-	return err
+	if c.w.job.AddDone(1); simple {
+		return nil
+	}
+	return c.confirmObject(ctx, dest, &info)
+}
+
+var errNotStored = errors.New("the destination returns other content than was just written")
+
+// confirmObject reads back the metadata of an object that has just been written. Some stores ignore headers or
+// tags without an error, and a resumed multipart upload has the tags and lock with which it started.
+func (c *bucketReplicator) confirmObject(ctx context.Context, dest *destination, info *object.Info) error {
+	h, size, err := dest.Head(ctx, dest.target.Prefix+string(info.Key), "")
+	if err != nil {
+		return err
+	}
+	if !hasSameContent(info, h, size) {
+		// Stores also differ in how they derive the ETag of a multipart upload from those of its parts.
+		if size != info.Size || h.Get(headerSourceVersion) != "" || info.Parts == 0 && !s3client.HasOpaqueETag(h) {
+			return errNotStored
+		}
+		dest.opaqueETags.Store(true)
+	}
+	for name, values := range replicatedHeaders(info) { //det:ok noteOmitted sorts
+		if h.Get(name) != "" || values[0] == "" {
+			continue
+		}
+		if strings.HasPrefix(name, metadataPrefix) {
+			name = "user metadata"
+		}
+		dest.noteOmitted(name)
+	}
+	var id string
+	if dest.versions {
+		id = h.Get("X-Amz-Version-Id")
+	}
+	if info.Parts == 0 && object.TaggingOf(info.Headers) == "" {
+		return c.syncLock(ctx, dest, info, id, h)
+	}
+	return c.syncMetadata(ctx, dest, info, id, h)
 }
 
 // uploadObject sends an object's content in a single request, or as a multipart upload if the source has
@@ -109,7 +181,11 @@ func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, 
 		return err
 	}
 	defer body.Close()
-	_, err = dest.Put(ctx, dest.target.Prefix+string(info.Key), h, c.w.paceBody(ctx, body), info.Size)
+	key := dest.target.Prefix + string(info.Key)
+	stored, err := dest.Put(ctx, key, h, c.w.paceBody(ctx, body), info.Size)
+	if err == nil && stored.ETag != info.ETag {
+		dest.opaqueETags.Store(true)
+	}
 	return err
 }
 

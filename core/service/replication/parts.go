@@ -24,6 +24,9 @@ type uploadRecord struct {
 	ID      string           `cbor:"1,keyasint"`
 	Version object.VersionID `cbor:"2,keyasint"` // source version being uploaded
 	To      string           `cbor:"3,keyasint"` // the destination, in its String form
+	// WithMD5 is set if every part is sent with a Content-MD5 header, so that the destination stores only intact
+	// parts. Otherwise the parts of a resumed upload must be verified by their ETags.
+	WithMD5 bool `cbor:"4,keyasint,omitempty"`
 }
 
 var (
@@ -40,42 +43,60 @@ func uploadRecordKey(b bucket.BucketID, k object.Key) []byte {
 func (c *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
 	h http.Header) error {
 	info := o.Info()
-	key := dest.target.Prefix + string(info.Key)
-	up, err := c.resumeUpload(ctx, dest, &info)
+	record, up, err := c.resumeUpload(ctx, dest, &info)
 	if err == nil && up == nil {
-		up = &transfer.Upload{}
-		if up.ID, err = dest.CreateUpload(ctx, key, h); err == nil {
-			err = c.saveUploadRecord(ctx, info.Key, &uploadRecord{ID: up.ID, Version: info.Version,
-				To: dest.target.String()})
+		record = &uploadRecord{Version: info.Version, To: dest.target.String(),
+			WithMD5: dest.requiresMD5 || dest.opaqueETags.Load()}
+		if record.ID, err = dest.CreateUpload(ctx, dest.target.Prefix+string(info.Key), h); err == nil {
+			up, err = &transfer.Upload{ID: record.ID}, c.saveUploadRecord(ctx, info.Key, record)
 		}
 	}
 	if err != nil {
 		return err
 	}
+	err = c.finishUpload(ctx, dest, o, record, up)
+	if record.WithMD5 || !errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts) {
+		return err
+	}
+	// The parts' ETags do not confirm them, so start again and let the destination check each part.
+	dest.opaqueETags.Store(true)
+	dest.recordSourceVersion(h, &info)
+	if err := c.abortUpload(ctx, dest, info.Key, record); err != nil {
+		return err
+	}
+	return c.uploadMultipart(ctx, dest, o, h)
+}
+
+// finishUpload sends the parts that an upload lacks, and completes it.
+func (c *bucketReplicator) finishUpload(ctx context.Context, dest *destination, o *object.Object, record *uploadRecord,
+	up *transfer.Upload) error {
+	info := o.Info()
 	var off int64
 	for _, p := range o.Parts() {
 		if err := up.AddPart(p.Number, p.Size, func() (s3client.Part, error) {
-			return c.uploadPart(ctx, dest, o, up.ID, p.Number, off, p.Size)
+			return c.uploadPart(ctx, dest, o, record, p.Number, off, p.Size)
 		}); err != nil {
 			return err
 		}
 		off += p.Size
 	}
-	if err := up.VerifyResumedParts(func() (string, error) { return info.ETag, nil }); err != nil {
-		return errors.Join(err, c.abortUpload(ctx, dest, info.Key, &uploadRecord{ID: up.ID, To: dest.target.String()}))
+	if !record.WithMD5 {
+		if err := up.VerifyResumedParts(func() (string, error) { return info.ETag, nil }); err != nil {
+			return err
+		}
 	}
-	if err := dest.CompleteUpload(ctx, key, up.ID, nil, up.Parts); err != nil {
+	if err := dest.CompleteUpload(ctx, dest.target.Prefix+string(info.Key), up.ID, nil, up.Parts); err != nil {
 		return err
 	}
 	return c.saveUploadRecord(ctx, info.Key, nil)
 }
 
 // uploadPart uploads part n, the size bytes at offset off, to the destination.
-func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o *object.Object, id string, n int,
-	off, size int64) (part s3client.Part, err error) {
+func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o *object.Object, up *uploadRecord,
+	n int, off, size int64) (part s3client.Part, err error) {
 	ctx = rpc.WithPriority(ctx, rpc.Background)
 	h := http.Header{}
-	if dest.requiresMD5 { // computing the MD5 up front means reading the part twice
+	if up.WithMD5 || dest.requiresMD5 { // computing the MD5 up front means reading the part twice
 		sum := md5.New()
 		body, err := o.Open(ctx, off, size)
 		if err == nil {
@@ -93,15 +114,14 @@ func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o 
 	}
 	defer body.Close()
 	key := dest.target.Prefix + string(o.Info().Key)
-	return dest.PutPart(ctx, key, id, n, h, c.w.paceBody(ctx, body), size)
+	return dest.PutPart(ctx, key, up.ID, n, h, c.w.paceBody(ctx, body), size)
 }
 
 // resumeUpload returns the interrupted upload of an object version, or nil if there is none. It aborts an upload
-// that was started for another version or destination.
+// that was started for another version or destination, or at a destination that gets only plain requests.
 func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
-	info *object.Info) (*transfer.Upload, error) {
-	var up *uploadRecord
-	err := c.w.KV.View(func(r kv.Reader) error {
+	info *object.Info) (up *uploadRecord, resumed *transfer.Upload, err error) {
+	err = c.w.KV.View(func(r kv.Reader) error {
 		raw := r.Get(uploadRecordKey(c.id, info.Key))
 		if raw == nil {
 			return nil
@@ -111,16 +131,16 @@ func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 		return err
 	})
 	if err != nil || up == nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if up.Version != info.Version || up.To != dest.target.String() {
-		return nil, c.abortUpload(ctx, dest, info.Key, up)
+	if up.Version != info.Version || up.To != dest.target.String() || dest.plain {
+		return nil, nil, c.abortUpload(ctx, dest, info.Key, up)
 	}
-	resumed, err := transfer.ResumeUpload(ctx, &dest.Bucket, dest.target.Prefix+string(info.Key), up.ID)
+	resumed, err = transfer.ResumeUpload(ctx, &dest.Bucket, dest.target.Prefix+string(info.Key), up.ID)
 	if err == nil && resumed == nil {
 		err = c.saveUploadRecord(ctx, info.Key, nil)
 	}
-	return resumed, err
+	return up, resumed, err
 }
 
 // abortUpload aborts a multipart upload at the destination and deletes its record. The destination may

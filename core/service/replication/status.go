@@ -26,7 +26,8 @@ type Status struct {
 	Backfilled  int64  `cbor:"5,keyasint,omitempty"`
 	Failed      int    `cbor:"6,keyasint,omitempty"` // keys that failed to replicate and will be retried
 	Error       string `cbor:"7,keyasint,omitempty"` // error that blocks the whole bucket
-	// Unsupported lists the features that the destination does not preserve: "versions", "locks" or "tags".
+	// Unsupported lists the features that the destination does not preserve: "versions", "locks", "tags",
+	// "user metadata" or the name of a standard header.
 	Unsupported []string `cbor:"8,keyasint,omitempty"`
 }
 
@@ -107,11 +108,12 @@ func (c *bucketReplicator) localStatus() *Status {
 			what string
 			is   bool
 		}{{"versions", c.b.Versioning != bucket.Unversioned && !c.dest.versions},
-			{"locks", c.b.ObjectLock != nil && !c.dest.locks}, {"tags", c.dest.noTags.Load()}} {
+			{"locks", c.b.ObjectLock != nil && !c.dest.locks}} {
 			if lost.is {
 				s.Unsupported = append(s.Unsupported, lost.what)
 			}
 		}
+		s.Unsupported = append(s.Unsupported, c.dest.listOmitted()...)
 	}
 	return s
 }
@@ -129,9 +131,13 @@ func (c *bucketReplicator) keyError(k object.Key) string {
 // updateLagMetrics exports the backlog and lag metrics. page must be the first page of the change feed.
 func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.Change, more bool) error {
 	waiting, lag := int64(len(page)), time.Duration(0)
+	var oldest time.Time
 	if len(page) > 0 {
-		lag = max(0, c.w.Env.Wall().Sub(page[0].At))
+		oldest, lag = page[0].At, max(0, c.w.Env.Wall().Sub(page[0].At))
 	}
+	c.lock.Lock()
+	c.oldest = oldest
+	c.lock.Unlock()
 	if more {
 		var err error
 		if waiting, err = c.w.Objects.ChangeBacklog(ctx, c.id, bucket.Replicator); err != nil {
@@ -140,6 +146,49 @@ func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.C
 	}
 	c.setGauges(waiting, lag)
 	return nil
+}
+
+// refreshLag updates the lag while no changes are being processed. If the feed cannot be read, the last known lag
+// keeps growing.
+func (c *bucketReplicator) refreshLag(ctx context.Context) {
+	if page, next, err := c.w.Objects.ListChanges(ctx, c.id, bucket.Replicator, nil); err == nil {
+		_ = c.updateLagMetrics(ctx, page, next != nil)
+	}
+}
+
+// methodLags asks a node for the buckets whose replication is behind or has stopped.
+var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("copier.lags", rpc.Meta)
+
+func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
+	all, err := w.Buckets.LocalBuckets()
+	report := &assignment.LagReport{}
+	for i := range all {
+		c := w.replicatorFor(all[i].ID)
+		if c == nil {
+			continue
+		}
+		c.lock.Lock()
+		lag := assignment.Lag{Bucket: c.name, Consumer: "replication", Stopped: c.err != nil}
+		if !c.oldest.IsZero() {
+			lag.Age = w.Env.Wall().Sub(c.oldest)
+		}
+		c.lock.Unlock()
+		if lag.Stopped || lag.Age >= assignment.LagThreshold {
+			report.Lags = append(report.Lags, lag)
+		}
+	}
+	return report, err
+}
+
+// Lags returns the buckets whose replication is behind or has stopped. It may be called on any node.
+//
+// Cost: one call to each node that replicates any of the buckets.
+func (w *Worker) Lags(ctx context.Context, buckets []bucket.Bucket) []assignment.Lag {
+	return assignment.CollectLags(ctx, w.Env, w.Topology, buckets,
+		func(b *bucket.Bucket) bool { return b.Replication != nil },
+		func(ctx context.Context, node rt.NodeID) (*assignment.LagReport, error) {
+			return methodLags.Call(ctx, w.Endpoint, node, &assignment.LagRequest{})
+		})
 }
 
 func (c *bucketReplicator) setGauges(waiting int64, lag time.Duration) {

@@ -9,11 +9,15 @@
 //
 // If both buckets are versioned, every version is replicated, oldest first. Each replicated version records
 // its source version ID in its user metadata, so that it can be matched later.
+//
+// The comparison covers the whole state of an object: content, headers, tags and lock. Anything that the
+// destination cannot store is reported, either as a failed key or in Status.Unsupported.
 package replication
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"granary/core/lib/job"
@@ -68,6 +72,7 @@ func New(c Config) *Worker {
 		keysPerNodeMax),
 		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{}}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
+	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
 	return w
 }
 
@@ -81,8 +86,17 @@ func (w *Worker) Start(g *rt.Group) {
 // SetDestination sets a bucket's replication destination, or disables replication if to is nil. All existing
 // objects are then compared with the destination.
 //
-// Errors: any error from storing the bucket's setting or starting the backfill.
+// Errors: bucket.ErrInvalidReplication, including when the destination fails a test; any error from storing the
+// bucket's setting or starting the backfill.
 func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket.ReplicationTarget) error {
+	if to != nil {
+		if err := to.Validate(b.Name); err != nil {
+			return err
+		}
+		if err := w.checkDestination(ctx, &b, *to); err != nil {
+			return fmt.Errorf("%w: %s cannot be used: %v", bucket.ErrInvalidReplication, to, err)
+		}
+	}
 	if err := w.Buckets.SetReplication(ctx, b, to); err != nil {
 		return err
 	}

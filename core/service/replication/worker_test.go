@@ -25,7 +25,7 @@ func TestMatchesSource(t *testing.T) {
 		t.Error("an equal object counts as another one")
 	}
 	for name, value := range map[string]string{"Etag": "01", "Content-Type": "text/html",
-		"X-Amz-Meta-Color": "blue", "X-Amz-Meta-Size": "1"} {
+		"X-Amz-Meta-Color": "blue", "X-Amz-Meta-Size": "1", "Cache-Control": "no-store"} {
 		h := there.Clone()
 		if h.Set(name, value); matchesSource(&info, h, 3) {
 			t.Errorf("%s %s makes no difference", name, value)

@@ -32,7 +32,7 @@ func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSourc
 	if from != nil {
 		other := ReplicationTarget{Endpoint: from.Endpoint, Bucket: from.Bucket, Region: from.Region, Key: from.Key,
 			Secret: from.Secret}
-		if err := other.validate(b.Name); err != nil {
+		if err := other.Validate(b.Name); err != nil {
 			return err
 		}
 	}

@@ -28,8 +28,10 @@ func (c ReplicationTarget) String() string { return c.Endpoint + "/" + c.Bucket 
 // GoString returns the same as String, to keep the secret out of logs.
 func (c ReplicationTarget) GoString() string { return c.String() }
 
-// validate checks c as the replication target of the named bucket. A nil target is valid.
-func (c *ReplicationTarget) validate(bucket string) error {
+// Validate checks c as the replication target of the named bucket, without contacting it. A nil target is valid.
+//
+// Errors: ErrInvalidReplication.
+func (c *ReplicationTarget) Validate(bucket string) error {
 	if c == nil {
 		return nil
 	}
@@ -58,7 +60,7 @@ func (c *ReplicationTarget) validate(bucket string) error {
 //
 // Errors: ErrInvalidReplication; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetReplication(ctx context.Context, b Bucket, to *ReplicationTarget) error {
-	if err := to.validate(b.Name); err != nil {
+	if err := to.Validate(b.Name); err != nil {
 		return err
 	}
 	return replicationSetting.set(ctx, s, b, to)

@@ -59,6 +59,17 @@ func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucke
 	return n, page.Truncated, s.appendChanges(ctx, b, c, rows)
 }
 
+// QueueKey appends a BackfillKey change to a consumer's feed, so that the consumer examines the key again.
+//
+// Errors: *quorum.Error. Cost: 1 round trip.
+func (s *Store) QueueKey(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, k Key) error {
+	now, err := s.clock.Now(ctx)
+	if err != nil {
+		return err
+	}
+	return s.appendChanges(ctx, b, c, []changeRow{{Key: []byte(k), Kind: BackfillKey, Stamp: now}})
+}
+
 // appendChanges writes change rows to a consumer's feed.
 func (s *Store) appendChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, all []changeRow) error {
 	rows := make([]replica.Row, len(all))

@@ -1,0 +1,108 @@
+package replication
+
+import (
+	"mime"
+	"net/http"
+	"slices"
+	"strings"
+
+	"granary/core/store/object"
+)
+
+const (
+	metadataPrefix = "X-Amz-Meta-"
+	// headerSourceVersion is the user metadata header in which a replica records its source version.
+	headerSourceVersion = metadataPrefix + "Granary-Version"
+	// sourceVersionIDMax is the maximum length of a sourceVersionID.
+	sourceVersionIDMax = 43
+	// defaultContentType is the type with which S3 serves an object that was stored without one.
+	defaultContentType = "binary/octet-stream"
+)
+
+// standardHeaders lists the headers other than user metadata that are replicated. Storage classes and ACLs are
+// not, because they have other meanings at the destination.
+var standardHeaders = []string{"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language",
+	"Content-Type", "Expires", "X-Amz-Website-Redirect-Location"}
+
+// isReplicatedHeader reports whether a header, given by its canonical name, must be equal on both sides.
+func isReplicatedHeader(name string) bool {
+	return strings.HasPrefix(name, metadataPrefix) && name != headerSourceVersion ||
+		slices.Contains(standardHeaders, name)
+}
+
+// sourceVersionID returns the string that identifies a source version in the metadata of its replica.
+// Successive null versions share one version ID, so their internal ID is appended.
+func sourceVersionID(name string, id object.VersionID) string {
+	if name == object.NullVersion || name == "" {
+		return object.NullVersion + "." + id.String()
+	}
+	return name
+}
+
+// replicatedHeaders returns the headers that an object should have at the destination, excluding its tags and
+// lock. It always has a Content-Type, so that the destination does not guess one.
+func replicatedHeaders(info *object.Info) http.Header {
+	h := http.Header{"Content-Type": {defaultContentType}}
+	for _, header := range info.Headers {
+		if isReplicatedHeader(http.CanonicalHeaderKey(header.Name)) {
+			h.Set(header.Name, header.Value)
+		}
+	}
+	return h
+}
+
+// hasRoomForSourceVersion reports whether headerSourceVersion can be added to the user metadata in h without
+// exceeding S3's limit. The names count with their prefix, as in the strictest stores.
+func hasRoomForSourceVersion(h http.Header) bool {
+	size := len(headerSourceVersion) + sourceVersionIDMax
+	for name := range h { //det:ok sums
+		if strings.HasPrefix(name, metadataPrefix) && name != headerSourceVersion {
+			size += len(name) + len(h.Get(name))
+		}
+	}
+	return size <= object.MetaMax
+}
+
+// recordSourceVersion adds headerSourceVersion to the headers of a new replica, if the replica could not be
+// recognized by its ETag alone and its metadata has room.
+func (d *destination) recordSourceVersion(h http.Header, info *object.Info) {
+	if (d.versions || d.opaqueETags.Load()) && hasRoomForSourceVersion(h) {
+		h.Set(headerSourceVersion, sourceVersionID(info.VersionName, info.Version))
+	}
+}
+
+// hasSameContent reports whether a destination object with headers h and the given size is known to have the
+// content of the source object, by its ETag or by the source version that it records.
+func hasSameContent(info *object.Info, h http.Header, size int64) bool {
+	return size == info.Size && (strings.Trim(h.Get("Etag"), `"`) == info.ETag ||
+		h.Get(headerSourceVersion) == sourceVersionID(info.VersionName, info.Version))
+}
+
+// hasSameHeaders reports whether a destination object with headers h has the replicated headers of the source
+// object, and no others.
+func hasSameHeaders(info *object.Info, h http.Header) bool {
+	want := replicatedHeaders(info)
+	for name := range want { //det:ok each is compared
+		if !isSameValue(h.Get(name), want.Get(name)) {
+			return false
+		}
+	}
+	for name := range h { //det:ok each is compared
+		if isReplicatedHeader(name) && want[name] == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// isSameValue compares header values. S3 returns metadata that is not ASCII in the encoding of RFC 2047.
+func isSameValue(got, want string) bool {
+	decoded, err := new(mime.WordDecoder).DecodeHeader(got)
+	return got == want || err == nil && decoded == want
+}
+
+// matchesSource reports whether a destination object with headers h and the given size has the same content
+// and headers as the source object.
+func matchesSource(info *object.Info, h http.Header, size int64) bool {
+	return hasSameContent(info, h, size) && hasSameHeaders(info, h)
+}

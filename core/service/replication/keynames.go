@@ -1,0 +1,82 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+
+	s3client "granary/core/s3/client"
+	"granary/core/store/object"
+)
+
+// errMergedKey means that a key was not sent, because the destination would store it under another name, where it
+// could overwrite or delete another object.
+var errMergedKey = errors.New("the destination does not keep leading or repeated slashes in keys, and would confuse " +
+	"this key with another: rename or delete the object")
+
+// isUnsendable reports whether err means that a key was not sent because of its name or its encryption. Such an
+// error is no sign of trouble at the destination.
+func isUnsendable(err error) bool {
+	return errors.Is(err, errMergedKey) || errors.Is(err, s3client.ErrDotSegment) || errors.Is(err, object.ErrEncrypted)
+}
+
+// checkKeyName returns errMergedKey if a destination key has an empty segment, as in "/a" or "a//b", and the
+// destination does not store such keys literally.
+func (c *bucketReplicator) checkKeyName(ctx context.Context, dest *destination, key string) error {
+	name := probeName(c.id)
+	var probes []string
+	if strings.HasPrefix(key, "/") && dest.target.Prefix == "" {
+		probes = append(probes, "/"+name)
+	}
+	if strings.Contains(key, "//") || strings.HasPrefix(dest.target.Prefix, "/") {
+		probes = append(probes, dest.target.Prefix+name+"//key")
+	}
+	for _, probe := range probes {
+		if dest.plain {
+			return errMergedKey
+		}
+		if literal, err := dest.storesLiterally(ctx, probe); err != nil {
+			return err
+		} else if !literal {
+			return errMergedKey
+		}
+	}
+	return nil
+}
+
+// storesLiterally reports whether the destination stores a probe key under exactly that name. It finds out once,
+// with a temporary object. Trying a real key instead could destroy the object that it is merged with.
+func (d *destination) storesLiterally(ctx context.Context, key string) (literal bool, err error) {
+	if err := d.keyProbes.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer d.keyProbes.Release(1)
+	literal, known := d.literal[key]
+	if known {
+		return literal, nil
+	}
+	const emptyMD5 = "1B2M2Y8AsgTpgAmY7PhCfg=="
+	stored, err := d.Put(ctx, key, http.Header{"Content-Md5": {emptyMD5}}, http.NoBody, 0)
+	if err != nil {
+		return false, err
+	}
+	page, err := d.List(ctx, key, "")
+	literal = slices.ContainsFunc(page.Versions, func(v s3client.Version) bool { return v.Key == key })
+	if err == nil && literal { // some stores repeat the requested prefix in their listings
+		_, _, err = d.Head(ctx, strings.TrimPrefix(path.Clean(key), "/"), "")
+		// A key that is restricted to the prefix is denied the other name, which it then cannot have written.
+		if literal = s3client.IsPermanentError(err); literal {
+			err = nil
+		}
+	}
+	if deleteErr := d.Delete(ctx, key, stored.Version); !s3client.IsPermanentError(deleteErr) {
+		err = errors.Join(err, deleteErr) // a destination that forbids deletions keeps the empty object
+	}
+	if err == nil {
+		d.literal[key] = literal
+	}
+	return literal, err
+}

@@ -1,0 +1,223 @@
+package world
+
+import (
+	"context"
+	"crypto/md5"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"granary/core/node"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+)
+
+// state describes every version of a bucket as a client can see it: content, headers, tags and lock. It shares no
+// code with the comparison that replication makes.
+func (w *World) state(t *testing.T, name string) (all []string) {
+	t.Helper()
+	b, versions := w.bucketOf(t, name), w.versions(t, name)
+	all = make([]string, len(versions))
+	for i, v := range versions {
+		all[i] = string(v.Key) + " delete marker"
+		if v.Marker {
+			continue
+		}
+		w.within(t, func(ctx context.Context) error {
+			return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) (err error) {
+				all[i], err = describeVersion(ctx, n.Objects(), b.ID, v)
+				return err
+			})
+		})
+	}
+	return all
+}
+
+func describeVersion(ctx context.Context, s *object.Store, b bucket.BucketID, v object.VersionEntry) (string, error) {
+	o, err := s.Get(ctx, b, v.Key, object.GetOptions{Version: v.Version})
+	if err != nil {
+		return "", err
+	}
+	defer o.Close()
+	info := o.Info()
+	r, err := o.Open(ctx, 0, info.Size)
+	if err != nil {
+		return "", err
+	}
+	defer r.Close()
+	data, err := io.ReadAll(r)
+	var headers []string
+	for _, h := range info.Headers {
+		if h.Name != "x-amz-meta-granary-version" && h.Value != "binary/octet-stream" {
+			headers = append(headers, fmt.Sprintf("%s=%.30s(%d)", h.Name, h.Value, len(h.Value)))
+		}
+	}
+	slices.Sort(headers)
+	return fmt.Sprintf("%s %x %s %v retention=%d until %d hold=%v", v.Key, md5.Sum(data), info.ETag, headers,
+		info.Lock.Mode, info.Lock.Until, info.Lock.LegalHold), err
+}
+
+// expectEqual waits for an empty backlog, and then compares the whole state of both buckets.
+func (e *elsewhere) expectEqual(t *testing.T) {
+	t.Helper()
+	e.settle(t)
+	if diff := cmp.Diff(e.w.state(t, "photos"), e.w.state(t, "there")); diff != "" {
+		t.Errorf("(-source +destination)\n%s", diff)
+	}
+}
+
+// withVersions returns a setup that enables versioning, and optionally object lock, on both buckets.
+func withVersions(t *testing.T, locks bool) func(*World) {
+	return func(w *World) {
+		for _, name := range []string{"photos", "there"} {
+			err := w.SetVersioning(name, bucket.Versioned)
+			if err == nil && locks {
+				err = w.EnableObjectLock(name)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.mustRun(t, 5*time.Second)
+	}
+}
+
+// putInParts writes an object as a multipart upload of one part. Failures are ignored.
+func (c *client) putInParts(path string, data []byte, header ...string) {
+	c.t.Helper()
+	id := between(c.do("POST", path+"?uploads", nil, header...).Body.String(), "<UploadId>", "<")
+	etag := c.do("PUT", path+"?partNumber=1&uploadId="+id, data).Header().Get("ETag")
+	c.do("POST", path+"?uploadId="+id, []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"+etag+
+		"</ETag></Part></CompleteMultipartUpload>"))
+}
+
+// randomChanges makes random changes in the bucket photos. It draws from few keys, contents and values, so that
+// successive states often differ in only one respect.
+type randomChanges struct {
+	*client
+	r     *rand.Rand
+	locks bool
+}
+
+func (m randomChanges) pick(values ...string) string { return values[m.r.IntN(len(values))] }
+
+func (m randomChanges) write(path string) {
+	var header []string
+	for _, h := range [][2]string{{"Content-Type", "text/plain"}, {"Cache-Control", "no-store"},
+		{"Content-Disposition", "inline"}, {"X-Amz-Tagging", m.pick("n=1", "n=2", "n=1&m=2")},
+		{"X-Amz-Meta-N", m.pick("1", "2", strings.Repeat("x", object.MetaMax-1))}} {
+		if m.r.IntN(2) == 0 {
+			header = append(header, h[0], h[1])
+		}
+	}
+	if data := []byte(m.pick("", "a", "a", "b")); m.r.IntN(5) == 0 {
+		m.putInParts(path, data, header...)
+	} else {
+		m.do("PUT", path, data, header...)
+	}
+}
+
+// changeVersion deletes or amends a random version. Retentions only grow, since replication never weakens one.
+func (m randomChanges) changeVersion() {
+	all := m.w.versions(m.t, "photos")
+	if len(all) == 0 {
+		return
+	}
+	v := all[m.r.IntN(len(all))]
+	path, query := "/photos/"+auth.EscapePath(string(v.Key)), ""
+	if v.Version != "" {
+		query = "versionId=" + v.Version
+	}
+	put := func(resource, doc string) {
+		m.do("PUT", path+"?"+resource+"&"+query, []byte(doc), "Content-Md5", contentMD5(doc),
+			"X-Amz-Bypass-Governance-Retention", "true")
+	}
+	switch n := m.r.IntN(10); {
+	case n < 3:
+		m.do("DELETE", path+"?"+query, nil)
+	case n < 4:
+		m.do("DELETE", path+"?tagging&"+query, nil)
+	case n < 6 || !m.locks:
+		put("tagging", "<Tagging><TagSet><Tag><Key>n</Key><Value>"+m.pick("1", "2")+"</Value></Tag></TagSet></Tagging>")
+	case n < 7:
+		put("legal-hold", "<LegalHold><Status>"+m.pick("ON", "OFF")+"</Status></LegalHold>")
+	default:
+		put("retention", m.retention(m.pick("GOVERNANCE", "COMPLIANCE")))
+	}
+}
+
+// retention returns a retention document whose date is the same throughout a day.
+func (c *client) retention(mode string) string {
+	until := c.w.Env.Wall().Truncate(24 * time.Hour).Add(1000 * time.Hour).UTC().Format(time.RFC3339)
+	return "<Retention><Mode>" + mode + "</Mode><RetainUntilDate>" + until + "</RetainUntilDate></Retention>"
+}
+
+// run makes changes while nodes crash and the other store fails, and then heals everything.
+func (m randomChanges) run(e *elsewhere, steps int) {
+	trouble := 0
+	e.fails = func(*http.Request) (int, bool) {
+		if n := m.r.IntN(100); n < trouble {
+			return 503, false
+		} else {
+			return 0, n < 2*trouble
+		}
+	}
+	bootAll := func() {
+		for _, machine := range m.w.Machines {
+			m.w.BootIfDown(machine)
+		}
+		m.w.mustRun(m.t, 20*time.Second)
+	}
+	for range steps {
+		path := fmt.Sprintf("/photos/%d%%20+", m.r.IntN(3))
+		switch n := m.r.IntN(40); {
+		case n < 17:
+			m.write(path)
+		case n < 21:
+			m.do("DELETE", path, nil)
+		case n < 37:
+			m.changeVersion()
+		case n < 39:
+			trouble = []int{0, 0, 20}[m.r.IntN(3)]
+		default:
+			bootAll()
+			down := m.r.IntN(3)
+			m.w.Crash(m.w.Machines[down])
+			m.at = (down + 1) % 3
+		}
+		m.w.mustRun(m.t, time.Duration(m.r.IntN(6000))*time.Millisecond)
+	}
+	trouble = 0
+	bootAll()
+}
+
+// TestReplicationModel applies random changes under faults, and checks that an empty backlog means that both buckets
+// have the same state.
+func TestReplicationModel(t *testing.T) {
+	for seed := range uint64(8) {
+		mode := []string{"unversioned", "versioned", "suspended", "locked"}[seed%4]
+		t.Run(fmt.Sprint(mode, seed), func(t *testing.T) {
+			setup := func(*World) {}
+			if mode != "unversioned" {
+				setup = withVersions(t, mode == "locked")
+			}
+			w, c, e := copied(t, seed, true, setup)
+			m := randomChanges{c, w.Sched.Rand("replication model"), mode == "locked"}
+			for round := range 2 {
+				if round == 1 && mode == "suspended" {
+					c.ok(w.SetVersioning("photos", bucket.Suspended))
+				}
+				m.run(e, 30)
+				e.expectEqual(t)
+			}
+		})
+	}
+}
