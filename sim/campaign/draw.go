@@ -93,7 +93,7 @@ func (o *Options) commandFlags() (s string) {
 		text string
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
-		{o.Background, " -background"}} {
+		{o.Background, " -background"}, {o.Replication, " -replication"}} {
 		if f.on {
 			s += f.text
 		}

@@ -44,18 +44,23 @@ func (p *Plan) drawTimingAndBackgroundWork(r *rand.Rand, o Options) {
 	if o.Items || o.Mail {
 		return
 	}
+	c.Replication = o.Replication
 	c.Webhook = r.IntN(3) == 0 || o.Background
 	if r.IntN(4) == 0 || o.Background {
 		p.Expiring = workload.DrawExpiringOps(r, len(c.Nodes), o.workloadSpan(), firstExpiringOpID)
 	}
 }
 
-// configureBackgroundWork creates the bucket with lifecycle rules and the webhooks, if the plan has them.
+// configureBackgroundWork creates the bucket with lifecycle rules, the replication destination and the webhooks,
+// if the plan has them.
 func (r *simulation) configureBackgroundWork() error {
 	if len(r.plan.Expiring) > 0 {
 		if err := r.createExpiringBucket(); err != nil {
 			return err
 		}
+	}
+	if err := r.configureReplication(); err != nil {
+		return err
 	}
 	return r.configureWebhooks()
 }
@@ -169,23 +174,17 @@ func (r *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []che
 		c.Bucket == versionsBucket && len(events) > 0)
 	var missing []check.Violation
 	wrong := check.EventsReproduceBucket(c, events)
-	var uncertain map[string]bool
 	switch c.Bucket {
 	case versionsBucket:
-		missing, uncertain = check.VersionEventsDelivered(c, events, r.Versions), r.Versions.UncertainKeys()
+		missing = check.VersionEventsDelivered(c, events, r.Versions)
 		wrong = append(wrong, check.PhantomVersions(c, events, r.Versions)...)
 	case expiringBucket: // lifecycle rules also delete versions that no client has seen
-		missing, uncertain = check.VersionEventsDelivered(c, events, &r.expiring), r.expiring.UncertainKeys()
+		missing = check.VersionEventsDelivered(c, events, &r.expiring)
 	default:
-		missing, uncertain = check.EventsDelivered(c, events, r.History), r.History.UncertainKeys()
+		missing = check.EventsDelivered(c, events, r.History)
 		wrong = append(wrong, check.PhantomVersions(c, events, &check.VersionHistory{})...)
 	}
-	// A write that was not acknowledged may be on one replica only. If that replica loses rows, the write
-	// can survive without its event, or the event without the write.
-	if slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool { return destroysRows[e.Kind] }) {
-		wrong = slices.DeleteFunc(wrong, func(v check.Violation) bool { return uncertain[v.Key] })
-	}
-	return append(missing, wrong...)
+	return append(missing, r.exemptLostWrites(c.Bucket, wrong)...)
 }
 
 // destroysRows is the set of fault kinds that make a replica lose stored rows.

@@ -55,6 +55,8 @@ var mutants = []mutant{
 		[]check.ViolationKind{check.NotExpired}, ""},
 	{"notify: a refused message counts as delivered", 4, Options{Background: true},
 		[]check.ViolationKind{check.Undelivered}, ""},
+	{"replication: a failed key is acknowledged", 4, Options{Replication: true},
+		[]check.ViolationKind{check.ReplicaDiffers}, ""},
 	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
 	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},

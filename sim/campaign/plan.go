@@ -78,6 +78,8 @@ type Config struct {
 	StartTime time.Duration `json:"starttime,omitempty"`
 	// Webhook sends the event notifications of all buckets to two webhooks.
 	Webhook bool `json:"webhook,omitempty"`
+	// Replication replicates all buckets to an external store.
+	Replication bool `json:"replication,omitempty"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late

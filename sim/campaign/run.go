@@ -76,9 +76,11 @@ type Options struct {
 	Mail     bool // only mail servers and their clients
 	// Background adds a webhook and a bucket with lifecycle rules; by default only some seeds have them.
 	Background bool
-	Log        func(sched.LogLine)
-	Observe    func(net.Event) // receives every network event
-	Window     [2]uint64       // events to record; see sched.Options
+	// Replication replicates every bucket to an external store. No seed does so by default.
+	Replication bool
+	Log         func(sched.LogLine)
+	Observe     func(net.Event) // receives every network event
+	Window      [2]uint64       // events to record; see sched.Options
 }
 
 // Result is the outcome of a simulation.
@@ -159,6 +161,7 @@ type simulation struct {
 	expiring    check.VersionHistory
 	webhook     flakyWebhook
 	lateWebhook flakyWebhook
+	destination flakyDestination
 }
 
 func (r *simulation) runPhases() error {
@@ -189,7 +192,7 @@ func (r *simulation) runPhases() error {
 		return fmt.Errorf("workload: %w", err)
 	}
 	r.faults.HealTemporary()
-	r.webhook.healed = true
+	r.webhook.healed, r.destination.healed = true, true
 	if err := r.checkWhileVictimsDown(); err != nil {
 		return fmt.Errorf("without %v: %w", r.plan.Config.Victims, err)
 	}
@@ -395,7 +398,7 @@ func (r *simulation) verifyAfterHealing() error {
 		return err
 	}
 	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitLateWebhook,
-		r.checkRetentionsExpire}
+		r.awaitReplication, r.checkRetentionsExpire}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err

@@ -134,6 +134,7 @@ func (s *shrinker) simplifyConfig() {
 		func(c *Config) { c.Level = "" }, func(c *Config) { c.PauseAntiEntropy = false },
 		func(c *Config) { c.GCAge = 0 }, func(c *Config) { c.MailFaults = 0 },
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
+		func(c *Config) { c.Replication = false },
 	} {
 		q := s.best.clone()
 		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.stillFails(q) {

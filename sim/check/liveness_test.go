@@ -102,3 +102,12 @@ func TestDelivered(t *testing.T) {
 		expectFaults(t, "without "+e.Name, VersionEventsDelivered(c, rest, versions), Undelivered)
 	}
 }
+
+func TestReplicaEqualsBucket(t *testing.T) {
+	c := &BucketContents{Versions: []ListedVersion{{Key: "a", ETag: "1", Latest: true}, {Key: "a", ETag: "0"},
+		{Key: "b", Marker: true, Latest: true}, {Key: "b", ETag: "2"}}}
+	expectFaults(t, "equal", ReplicaEqualsBucket(c, map[string]string{"a": "1"}))
+	expectFaults(t, "missing", ReplicaEqualsBucket(c, nil), ReplicaDiffers)
+	expectFaults(t, "outdated", ReplicaEqualsBucket(c, map[string]string{"a": "0"}), ReplicaDiffers)
+	expectFaults(t, "not deleted", ReplicaEqualsBucket(c, map[string]string{"a": "1", "b": "2"}), ReplicaDiffers)
+}

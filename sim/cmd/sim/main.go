@@ -55,6 +55,7 @@ type flags struct {
 	locks, mail bool
 	collect     bool
 	background  bool
+	replication bool
 	always      string
 }
 
@@ -80,6 +81,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
 	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
+	flag.BoolVar(&f.replication, "replication", false, "replicate every bucket to an external store")
 	flag.BoolVar(&f.mail, "mail", false, "run only mail servers and their clients")
 	flag.BoolVar(&f.resting, "resting", false, "pause anti-entropy until all faults are healed")
 	flag.BoolVar(&f.collect, "collect", false, "collect tombstones early in every seed")
@@ -90,7 +92,7 @@ func parseFlags() (f flags) {
 
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
-		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background}
+		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}

@@ -1,0 +1,93 @@
+package campaign
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+
+	"granary/core/store/bucket"
+	"granary/sim/check"
+	"granary/sim/fault"
+	"granary/sim/outside"
+)
+
+// destinationHost is the host name of the store to which all buckets are replicated.
+const destinationHost = "destination"
+
+// flakyDestination is the destination of bucket replication.
+type flakyDestination struct {
+	outside.Store
+	random *rand.Rand
+	healed bool
+}
+
+// ServeHTTP passes a request to the store. Until the destination is healed, it rejects one request in sixteen with
+// status 503, and drops the connection after serving another one in sixteen.
+func (d *flakyDestination) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	const refuse, disconnect, outcomes = 0, 1, 16
+	outcome := d.random.IntN(outcomes)
+	if !d.healed && outcome == refuse {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	if d.Store.ServeHTTP(w, r); !d.healed && outcome == disconnect {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// configureReplication replicates every bucket, with its deletions, if the plan says so.
+func (r *simulation) configureReplication() error {
+	if !r.plan.Config.Replication {
+		return nil
+	}
+	r.destination.random = r.w.Sched.Rand("destination")
+	r.w.Outside[destinationHost] = &r.destination
+	for _, c := range r.bucketClientConfigs() {
+		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+			return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://" + destinationHost,
+				Bucket: b.Name, Key: "key", Secret: "secret", Deletions: true, AllowDotSegments: true})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitReplication checks that the destination comes to hold the current objects of every bucket.
+func (r *simulation) awaitReplication() error {
+	if !r.plan.Config.Replication {
+		return nil
+	}
+	return r.pollUntilClean(func() (all []check.Violation, _ error) {
+		for _, c := range r.bucketClientConfigs() {
+			contents, err := r.listContents(c)
+			if err != nil {
+				return nil, err
+			}
+			wrong := check.ReplicaEqualsBucket(contents, r.destination.ETags(c.Bucket))
+			all = append(all, r.exemptLostWrites(c.Bucket, wrong)...)
+		}
+		return all, nil
+	})
+}
+
+// exemptLostWrites removes the violations of a change consumer that a fault may excuse. A write that was not
+// acknowledged may be on one replica only. If that replica loses rows, the write can survive without its change, or
+// the change without the write.
+func (r *simulation) exemptLostWrites(bucket string, wrong []check.Violation) []check.Violation {
+	if !slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool { return destroysRows[e.Kind] }) {
+		return wrong
+	}
+	var uncertain map[string]bool
+	switch bucket {
+	case versionsBucket:
+		uncertain = r.Versions.UncertainKeys()
+	case expiringBucket:
+		uncertain = r.expiring.UncertainKeys()
+	default:
+		uncertain = r.History.UncertainKeys()
+	}
+	return slices.DeleteFunc(wrong, func(v check.Violation) bool { return uncertain[v.Key] })
+}
