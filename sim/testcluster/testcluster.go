@@ -184,6 +184,9 @@ func (t Topology) DataHolders() []rt.NodeID { return t.cluster.hostIDs() }
 // SameZone reports whether id is this host; each host is a zone.
 func (t Topology) SameZone(id rt.NodeID) bool { return id == t.ID }
 
+// Zone returns the abbreviated node ID, since each host is a zone.
+func (t Topology) Zone(id rt.NodeID) layout.ZoneName { return layout.ZoneName(id.Short()) }
+
 // Describe returns the abbreviated node ID, for messages.
 func (t Topology) Describe(id rt.NodeID) string { return id.Short() }
 

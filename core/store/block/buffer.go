@@ -30,6 +30,9 @@ const (
 	checkingMax = 4
 	// bufferTimeout is how long a request waits for a buffer before it fails as overloaded.
 	bufferTimeout = 20 * time.Second
+	// servingTimeout replaces bufferTimeout for blocks that other nodes fetch. An uplink of 5 Mbit/s needs
+	// 20 s to drain that pool once.
+	servingTimeout = 45 * time.Second
 	// stragglerGrace is how long writes to the remaining replicas may continue after a block reached its
 	// quorum, while another request is waiting for a buffer. stragglerCheckInterval is the interval between
 	// checks of such writes.
@@ -97,6 +100,7 @@ func (b *Buffer) markStraggler(cancel func(), unresponsive func() bool) {
 type bufferPool struct {
 	env        rt.Env
 	name       string
+	timeout    time.Duration // longest wait for a buffer
 	lock       rt.Locker
 	limit      *limit.Semaphore
 	free       rt.Pool // free list of *blockMemory, shared by all pools
@@ -106,7 +110,8 @@ type bufferPool struct {
 }
 
 func newBufferPool(env rt.Env, free rt.Pool, name string, size int64) *bufferPool {
-	return &bufferPool{env: env, name: name, lock: env.NewLock(), limit: limit.NewSemaphore(env, size), free: free}
+	return &bufferPool{env: env, name: name, timeout: bufferTimeout, lock: env.NewLock(),
+		limit: limit.NewSemaphore(env, size), free: free}
 }
 
 // tryAcquire returns a buffer if one is free, else nil.
@@ -118,7 +123,7 @@ func (p *bufferPool) tryAcquire(ctx context.Context) *Buffer {
 	return p.newBuffer(c)
 }
 
-// acquire waits up to bufferTimeout for a buffer, and then fails with rpc.ErrOverloaded. While it waits, slow
+// acquire waits up to p.timeout for a buffer, and then fails with rpc.ErrOverloaded. While it waits, slow
 // background writes that hold buffers are cancelled.
 func (p *bufferPool) acquire(ctx context.Context) (*Buffer, error) {
 	if b := p.tryAcquire(ctx); b != nil {
@@ -129,7 +134,7 @@ func (p *bufferPool) acquire(ctx context.Context) (*Buffer, error) {
 	p.env.Count("block_buffer_waits_total", 1, "pool", p.name)
 	p.addWaiting(1)
 	defer p.addWaiting(-1)
-	wait, cancel := p.env.WithTimeout(ctx, bufferTimeout)
+	wait, cancel := p.env.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	switch err := p.limit.Acquire(wait, c); {
 	case err == nil:
@@ -137,7 +142,7 @@ func (p *bufferPool) acquire(ctx context.Context) (*Buffer, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	return nil, fmt.Errorf("no block buffer became available in the %s pool within %v: %w", p.name, bufferTimeout,
+	return nil, fmt.Errorf("no block buffer became available in the %s pool within %v: %w", p.name, p.timeout,
 		rpc.ErrOverloaded)
 }
 

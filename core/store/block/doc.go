@@ -11,9 +11,10 @@
 // block is its plain or compressed content followed by one byte that identifies the encoding.
 //
 // [Store] is the entry point. A node calls [RegisterTables], [New], [Store.LoadJobState] and [Store.Start].
-// Writers use [Store.BufferUpload] and [Store.Put], readers use [Store.Get] and [Store.NewDownloadReader],
-// and [Store.DeleteReferences] deletes references. Three background jobs maintain the local [Disk]: resync
-// fetches missing blocks, removal deletes unreferenced blocks, and scrub detects corruption.
+// Writers use [Store.BufferUpload] and an [Upload], which spares a slow uplink. Readers use [Store.Get] and
+// [Store.NewDownloadReader], and [Store.DeleteReferences] deletes references. Three background jobs maintain
+// the local [Disk]: resync fetches missing blocks, removal deletes unreferenced blocks, and scrub detects
+// corruption.
 //
 // # Guarantees
 //

@@ -77,3 +77,9 @@ func (s *Store) QueueRepair(ctx context.Context, h Hash) error {
 		return nil
 	})
 }
+
+// ForwardMax is the bound of the forwarding backlog, in blocks.
+const ForwardMax = forwardMax
+
+// ResetZoneRotation makes the next upload choose the same zone as the first one.
+func (s *Store) ResetZoneRotation() { s.uploadTurn.Store(0) }

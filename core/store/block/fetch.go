@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// getTimeout is the timeout for fetching one block from one replica.
+	// getTimeout is the timeout for fetching one block from one replica over a fast link.
 	getTimeout = 60 * time.Second
 	// hedgeSlack is added to a replica's usual round-trip time to give the hedge delay. A fetch that makes no
 	// progress within that delay is hedged.
@@ -52,8 +52,10 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 		return nil, err
 	}
 	s.markFetchStart(&calls[0], nodes[0])
-	round := quorum.StartRound(s.quorum, nodes, 1, getTimeout,
+	priority := rpc.PriorityOf(ctx)
+	round := quorum.StartRound(s.quorum, nodes, 1, s.transferTimeout(nodes, getTimeout, min(size, SizeMax)),
 		func(ctx context.Context, from rt.NodeID) (*Buffer, error) {
+			ctx = rpc.WithPriority(ctx, priority)
 			return s.fetchInto(ctx, h, from, size, calls[slices.Index(nodes, from)].buf)
 		})
 	defer s.closeFetchRound(round)
@@ -90,6 +92,17 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 		asked++
 		round.CallNext()
 	}
+}
+
+// transferTimeout extends a timeout by the time that size bytes may take on the slowest link to one of the nodes.
+func (s *Store) transferTimeout(nodes []rt.NodeID, base time.Duration, size int64) time.Duration {
+	timeout := base
+	for _, id := range nodes {
+		if size > smallBlockMax && id != s.env.Self() {
+			timeout = max(timeout, s.endpoint.ExtendTimeout(id, base, size))
+		}
+	}
+	return timeout
 }
 
 // isProgressing reports whether a fetch is still within the replica's usual transfer time and bytes have

@@ -184,6 +184,7 @@ func (s *Store) isIntact(ctx context.Context, h Hash) (bool, error) {
 	case errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk):
 		s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
 		s.env.Count("block_damaged_total", 1)
+		s.reportCorruption(h) // in case the write carries only a reference
 		s.env.Sometimes("stored block found damaged before a write", true)
 		return false, nil
 	}

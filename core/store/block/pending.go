@@ -52,12 +52,12 @@ var methodAwaitDurable = rpc.NewMethod[awaitDurableRequest, awaitDurableResponse
 // asPendingBlock returns the PendingBlock for a block write that is exactly one copy short of its quorum, if
 // all outstanding replicas are distant. A speculative write gains no time with a nearby replica, which can
 // respond to the coordinator as quickly as to any other node.
-func (s *Store) asPendingBlock(h Hash, owner Owner, view migration.View, tally *quorum.Tally) (p PendingBlock,
-	ok bool) {
+func (s *Store) asPendingBlock(h Hash, owner Owner, view migration.View, called []rt.NodeID,
+	tally *quorum.Tally) (p PendingBlock, ok bool) {
 	if len(view.Live) != 1 || tally.StoredCount() == 0 || tally.StoredCount() != view.Live[0].Write-1 {
 		return p, false
 	}
-	left := slices.DeleteFunc(slices.Clone(view.Targets()), tally.Answered)
+	left := slices.DeleteFunc(slices.Clone(called), tally.Answered)
 	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.isFar(n) })
 	return PendingBlock{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
 }

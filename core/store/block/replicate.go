@@ -16,8 +16,14 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// putTimeout is the timeout for sending one block to one replica.
-const putTimeout = 60 * time.Second
+const (
+	// putTimeout is the timeout for sending one block to one replica over a fast link.
+	putTimeout = 60 * time.Second
+	// hedgeCheckInterval is how often a write that has left out replicas checks whether it needs them.
+	hedgeCheckInterval = 500 * time.Millisecond
+	// fallbackDelay is how long a write with a fallback waits for further replies after a replica has failed.
+	fallbackDelay = 2 * time.Second
+)
 
 // replicatedWrite is the write of a reference, with or without its block, to every replica of the block in
 // all live replica sets.
@@ -31,6 +37,12 @@ type replicatedWrite struct {
 	buf *Buffer
 	// pending is the callback described at Store.Put, or nil.
 	pending func(PendingBlock)
+	// hasFallback is set if the caller sends the block when the reference alone does not reach a quorum.
+	hasFallback bool
+	// slot is the block's share of the uplink's window, or nil.
+	slot *windowSlot
+	// upload chooses the replicas that receive the block directly. If nil, all of them do.
+	upload *Upload
 }
 
 // payloadSize returns the number of bytes sent to each replica.
@@ -50,46 +62,169 @@ func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
 	})
 }
 
+// writeAttempt is one attempt of a replicatedWrite under one layout view.
+type writeAttempt struct {
+	*replicatedWrite
+	s     *Store
+	view  migration.View
+	tally *quorum.Tally
+	round *quorum.Round[putResponse]
+	// targets holds the replicas in the order in which they are called. The first direct of them are called
+	// immediately, and the replica at index forwarder, unless that is -1, is asked to forward to the rest.
+	targets           []rt.NodeID
+	direct, forwarder int
+	ended             []atomic.Bool // whether the call to each target has released the buffer
+
+	called    int  // number of targets called so far
+	forwarded bool // the forwarder has accepted the remaining copies
+}
+
 func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 	view migration.View) ([]quorum.ReplicaFailure, error) {
-	targets := s.topology.Nearest(view.Targets())
+	a := &writeAttempt{replicatedWrite: c, s: s, view: view, tally: quorum.NewTally(view, false),
+		targets: s.topology.Nearest(view.Targets()), forwarder: -1}
+	if a.direct = len(a.targets); c.upload != nil {
+		a.targets, a.direct, a.forwarder = c.upload.route(view, a.targets)
+	}
+	timeout := s.transferTimeout(a.targets, putTimeout, c.payloadSize())
 	if c.buf != nil {
-		for _, to := range targets {
+		for _, to := range a.targets {
 			c.buf.Retain()
-			s.transit.beginSend(blockCopy{c.hash, to}, putTimeout)
+			s.transit.beginSend(blockCopy{c.hash, to}, timeout)
 		}
 	}
-	ended := make([]atomic.Bool, len(targets))
-	round := quorum.StartRound(s.quorum, targets, 0, putTimeout,
-		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
-			if c.buf == nil {
-				return struct{}{}, s.addReferenceOnReplica(ctx, c, to, view.Plan())
-			}
-			defer s.transit.endSend(blockCopy{c.hash, to})
-			release := func() {
-				ended[slices.Index(targets, to)].Store(true)
-				c.buf.Release()
-			}
-			if err := s.delayExtraCopy(ctx, view, targets, to); err != nil {
-				release()
-				return struct{}{}, err
-			}
-			return struct{}{}, s.storeOnReplica(ctx, c, to, view.Plan(), release)
+	a.ended, a.called = make([]atomic.Bool, len(a.targets)), a.direct
+	a.round = quorum.StartRound(s.quorum, a.targets, a.direct, timeout, a.callReplica)
+	defer a.releaseUncalled()
+	err := a.gather(ctx)
+	if a.tally.Verdict(false) != quorum.Acked {
+		a.round.Close()
+		if c.hasFallback {
+			return a.tally.Failures(), a.tally.QuorumError(c.hash.String(), s.topology.Describe, false)
+		}
+		return a.tally.Failures(), s.quorumError(c.hash, a.tally, err)
+	}
+	for !a.forwarded && a.callNext() {
+		s.env.Sometimes("a coordinator sent a copy that was not forwarded", true)
+	}
+	a.round.FinishInBackground(c.payloadSize())
+	if c.buf != nil {
+		c.buf.markStraggler(a.round.Close, func() bool { return s.allUnresponsive(a.targets, a.ended) })
+	}
+	return nil, nil
+}
+
+// callReplica sends the write to one replica. It runs concurrently with the other methods.
+func (a *writeAttempt) callReplica(ctx context.Context, to rt.NodeID) (putResponse, error) {
+	s, i := a.s, slices.Index(a.targets, to)
+	if a.buf == nil {
+		return putResponse{}, s.addReferenceOnReplica(ctx, a.replicatedWrite, to, a.view.Plan())
+	}
+	defer s.transit.endSend(blockCopy{a.hash, to})
+	if to == s.env.Self() {
+		return putResponse{}, s.storeLocal(ctx, a.hash, a.raw, func() { a.releaseBuffer(i) }, a.row, a.view.Plan())
+	}
+	defer a.releaseBuffer(i)
+	req := &putRequest{Hash: a.hash, Ref: a.row, Plan: a.view.Plan()}
+	if i == a.forwarder {
+		req.Forward = a.targets[a.direct:]
+	} else if err := s.delayExtraCopy(ctx, a.view, a.targets, to); err != nil {
+		return putResponse{}, err
+	}
+	return s.sendBlock(ctx, to, req, a.raw)
+}
+
+func (a *writeAttempt) releaseBuffer(target int) {
+	a.ended[target].Store(true)
+	a.buf.Release()
+}
+
+// callNext calls the next replica that was left out, and reports whether there was one.
+func (a *writeAttempt) callNext() bool {
+	if !a.round.CallNext() {
+		return false
+	}
+	a.called++
+	return true
+}
+
+// releaseUncalled ends the coordinator's responsibility for the replicas that it did not call.
+func (a *writeAttempt) releaseUncalled() {
+	s := a.s
+	for i := a.called; i < len(a.targets); i++ {
+		a.releaseBuffer(i)
+		s.group.Go("hand over a copy", func(ctx context.Context) error {
+			_ = s.env.Sleep(ctx, handoverGrace)
+			s.transit.endSend(blockCopy{a.hash, a.targets[i]})
+			return nil
 		})
-	tally := quorum.NewTally(view, false)
-	for reply := range round.Gather(ctx, 0, tally) {
-		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
-		s.notifyPending(c, view, tally)
 	}
-	if tally.Verdict(false) == quorum.Acked {
-		round.FinishInBackground(c.payloadSize())
-		if c.buf != nil {
-			c.buf.markStraggler(round.Close, func() bool { return s.allUnresponsive(targets, ended) })
+}
+
+// gather counts replies until the tally has a verdict. It calls a replica that was left out whenever another
+// one fails, is unresponsive or is overdue. It returns an error if it stopped waiting before a verdict.
+func (a *writeAttempt) gather(ctx context.Context) error {
+	hedgedAt, wasSilent, failed := a.s.env.Now(), false, false
+	for a.tally.Verdict(false) == quorum.Waiting {
+		if a.round.Outstanding() == 0 && !a.callNext() {
+			return nil
 		}
-		return nil, nil
+		var wait time.Duration
+		if a.called < len(a.targets) {
+			wait = hedgeCheckInterval
+		} else if failed && a.hasFallback {
+			wait = fallbackDelay
+		}
+		reply, err := a.round.Next(ctx, wait)
+		switch {
+		case errors.Is(err, rt.ErrTimeout) && !a.hasFallback:
+			// A single late probe proves little, because it may have been lost in the uplink's queue.
+			silent, now := a.isAnyUnresponsive(), a.s.env.Now()
+			if silent && wasSilent || now-hedgedAt > a.s.uplink.hedgeDelay() {
+				a.s.env.Sometimes("block write hedged", true)
+				a.s.env.Count("block_write_hedges_total", 1)
+				hedgedAt, silent = now, false
+				a.callNext()
+			}
+			wasSilent = silent
+		case err != nil:
+			return err
+		default:
+			failed = failed || reply.Err != nil
+			a.addReply(reply)
+		}
 	}
-	round.Close()
-	return tally.Failures(), s.quorumError(c.hash, tally, round.Err())
+	return nil
+}
+
+// addReply counts the reply of a replica, and updates the uplink's measurements if it completes the quorum.
+func (a *writeAttempt) addReply(reply quorum.Reply[putResponse]) {
+	a.tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
+	a.forwarded = a.forwarded || reply.Err == nil && reply.Value.Forwarding
+	if reply.Err != nil && a.tally.Verdict(false) == quorum.Waiting {
+		a.callNext()
+	}
+	a.notifyPending()
+	if a.slot == nil || a.tally.Verdict(false) != quorum.Acked {
+		return
+	}
+	if a.called == a.direct && a.s.isRemote(reply.Node) {
+		a.s.uplink.recordQuorum(a.slot, reply.Node)
+	}
+	if a.forwarder < 0 {
+		return
+	}
+	first := a.targets[a.forwarder]
+	if !a.tally.Answered(first) ||
+		slices.ContainsFunc(a.tally.Failures(), func(f quorum.ReplicaFailure) bool { return f.Node == first }) {
+		a.s.uplink.recordFailure(first)
+	}
+}
+
+// isAnyUnresponsive reports whether an outstanding call is to an unresponsive node.
+func (a *writeAttempt) isAnyUnresponsive() bool {
+	return slices.ContainsFunc(a.targets[:a.called],
+		func(id rt.NodeID) bool { return !a.tally.Answered(id) && a.s.isUnresponsive(id) })
 }
 
 // allUnresponsive reports whether some calls are outstanding and all of them are to unresponsive nodes.
@@ -105,26 +240,15 @@ func (s *Store) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	return open > 0 && silent == open
 }
 
-// storeOnReplica stores the block and its reference on one replica. It calls release as soon as c.raw is no longer
-// needed.
-func (s *Store) storeOnReplica(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan,
-	release func()) error {
-	if to == s.env.Self() {
-		return s.storeLocal(ctx, c.hash, c.raw, release, c.row, p)
-	}
-	defer release()
-	return s.sendBlock(ctx, to, c.hash, c.raw, c.row, p)
-}
-
 // sendBlock sends a block's stored form to another node. It uses a striped transfer if the node is distant,
 // enough parallel connections are free and little other data is in flight to it, and otherwise a single call.
-func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
-	p migration.Plan) (err error) {
+func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (resp putResponse,
+	err error) {
 	target, size := s.sendTargetFor(to), int64(len(raw))
 	if s.isFar(to) {
 		target.window.Overdraw(size)
 	} else if err := target.window.Acquire(ctx, size); err != nil {
-		return err
+		return resp, err
 	}
 	defer func() {
 		if target.window.Release(size); err == nil {
@@ -132,18 +256,18 @@ func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, h Hash, raw []byte,
 		}
 	}()
 	if target.window.InUse() <= outboundMax && s.useStripes(to, stripeCount(len(raw)), s.endpoint.OutboundRate) {
-		err := s.sendStripes(ctx, to, h, raw, ref, p)
+		resp, err := s.sendStripes(ctx, to, req, raw)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) {
-			return err
+			return resp, err
 		}
 		s.env.Sometimes("a block's lanes failed it", true)
 	}
-	_, body, err := methodPut.CallBody(ctx, s.endpoint, to, &putRequest{Hash: h, Ref: ref, Plan: p},
-		rpc.BytesBody(raw))
-	if err == nil {
-		body.Close()
+	reply, body, err := methodPut.CallBody(ctx, s.endpoint, to, req, rpc.BytesBody(raw))
+	if err != nil {
+		return resp, err
 	}
-	return err
+	body.Close()
+	return *reply, nil
 }
 
 // addReferenceOnReplica stores only the reference on one replica, which must already have the block.
@@ -155,14 +279,15 @@ func (s *Store) addReferenceOnReplica(ctx context.Context, c *replicatedWrite, t
 	return err
 }
 
-// notifyPending calls c.pending if the block is now one copy short of its quorum and all outstanding replicas
-// are distant.
-func (s *Store) notifyPending(c *replicatedWrite, view migration.View, tally *quorum.Tally) {
-	if c.pending == nil {
+// notifyPending calls the pending callback if the block is now one copy short of its quorum and all outstanding
+// replicas are distant. Only the replicas that this node has called count, never those that receive a forwarded
+// copy.
+func (a *writeAttempt) notifyPending() {
+	if a.pending == nil {
 		return
 	}
-	if p, ok := s.asPendingBlock(c.hash, c.owner, view, tally); ok {
-		c.pending(p)
+	if p, ok := a.s.asPendingBlock(a.hash, a.owner, a.view, a.targets[:a.called], a.tally); ok {
+		a.pending(p)
 	}
 }
 

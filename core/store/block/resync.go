@@ -28,6 +28,11 @@ const (
 	// is the number of pages of unranked blocks surveyed before each batch.
 	resyncBatch         = 64
 	surveyPagesPerBatch = 4
+	// resyncBatchTime is the time after which the rest of a batch is skipped, so that a slow link does not delay
+	// the survey of more urgent blocks.
+	resyncBatchTime = 10 * time.Second
+	// overloadedDelay is the pause of a resync task after a replica was too busy to send a block.
+	overloadedDelay = time.Second
 )
 
 // resyncBackoff is the delay before blocks that could not be fetched are retried. It is reset whenever a block
@@ -118,9 +123,9 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 		return false, err
 	}
 	// Set by a local error such as a full disk, after which the rest of the batch is skipped.
-	failed := rt.NewFuture[struct{}](q.s.env)
+	failed, began := rt.NewFuture[struct{}](q.s.env), q.s.env.Now()
 	err = rt.Each(ctx, q.s.env, ResyncJob, resyncTasks, len(batch), func(ctx context.Context, i int) error {
-		if failed.Done() {
+		if failed.Done() || q.s.env.Now()-began > resyncBatchTime {
 			return nil
 		}
 		err := q.resyncBlock(ctx, batch[i])
@@ -221,6 +226,7 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 		return err
 	}
 	defer buf.Release()
+	ctx, overloaded := rpc.WithPriority(ctx, s.repairPriority(h)), false
 	for _, from := range s.orderForRead(view.Targets()) {
 		if from == s.env.Self() {
 			continue
@@ -239,25 +245,52 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if !errors.Is(err, ErrNotFound) {
+		if overloaded = overloaded || errors.Is(err, rpc.ErrOverloaded); !errors.Is(err, ErrNotFound) {
 			s.env.Debug("failed to fetch a missing block from a replica", "block", h,
 				"node", s.topology.Describe(from), "err", err)
 		}
 	}
+	if overloaded { // a busy replica is not a lost copy, so retry after the other blocks
+		return cmp.Or(s.env.Sleep(ctx, overloadedDelay), s.storeRepairRank(ctx, h, rankMany))
+	}
 	s.env.Sometimes("resync found a block nowhere", true)
-	return s.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, rankUnavailable); return nil })
+	return s.storeRepairRank(ctx, h, rankUnavailable)
 }
 
-// fetchStored fetches the stored form of a block from a node, and verifies it.
+func (s *Store) storeRepairRank(ctx context.Context, h Hash, rank repairRank) error {
+	return s.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, rank); return nil })
+}
+
+// repairPriority returns the traffic priority for fetching a queued block. A block with one copy left keeps a
+// fair share of the links, and all others yield to clients.
+func (s *Store) repairPriority(h Hash) rpc.Priority {
+	lastCopy := false
+	err := s.kv.View(func(r kv.Reader) error { lastCopy = r.Get(repairRankKey(1, h)) != nil; return nil })
+	if err != nil || lastCopy {
+		return rpc.Foreground
+	}
+	return rpc.Background
+}
+
+// fetchStored fetches the stored form of a block from a node, and verifies it. It has no deadline, since
+// background traffic may be very slow, but fails if no byte arrives during one getTimeout.
 func (s *Store) fetchStored(ctx context.Context, h Hash, from rt.NodeID, buf *Buffer) ([]byte, error) {
-	ctx, cancel := s.env.WithTimeout(ctx, getTimeout)
+	ctx, cancel := s.env.WithCancel(ctx)
 	defer cancel()
+	var received atomic.Int64
+	s.group.Go("watch a fetch", func(context.Context) error {
+		for seen := int64(0); s.env.Sleep(ctx, getTimeout) == nil && received.Load() > seen; {
+			seen = received.Load()
+		}
+		cancel()
+		return nil
+	})
 	_, body, err := methodGet.CallBody(ctx, s.endpoint, from, &getRequest{Hash: h, Resync: true}, rpc.Body{})
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	stored, err := readAllBounded(buf.mem[:0], body)
+	stored, err := readAllBounded(buf.mem[:0], byteCountingReader{body, &received})
 	if err != nil {
 		return nil, err
 	}

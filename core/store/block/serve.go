@@ -21,11 +21,22 @@ func (s *Store) handlePut(ctx context.Context, from rt.NodeID, req *putRequest, 
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
+	resp, err := s.receiveBlock(ctx, from, req, stored)
+	return resp, rpc.Body{}, err
+}
+
+// receiveBlock verifies and stores a block that has arrived from another node, and queues the copies that this
+// node is asked to forward.
+func (s *Store) receiveBlock(ctx context.Context, from rt.NodeID, req *putRequest, stored []byte) (*putResponse,
+	error) {
 	if err := s.codecs.verifyStored(ctx, stored, req.Hash); err != nil {
-		return nil, rpc.Body{}, err
+		return nil, err
 	}
 	s.recordCoordinator(req.Hash, from)
-	return nil, rpc.Body{}, s.storeLocal(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
+	if err := s.storeLocal(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan); err != nil {
+		return nil, err
+	}
+	return &putResponse{Forwarding: s.forwarder.accept(from, req, len(stored))}, nil
 }
 
 func (s *Store) handleRefer(ctx context.Context, _ rt.NodeID, req *putRequest) (*putResponse, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -28,6 +29,7 @@ type Topology interface {
 	Nearest([]rt.NodeID) []rt.NodeID
 	HedgeDelay([]rt.NodeID) time.Duration
 	SameZone(rt.NodeID) bool
+	Zone(rt.NodeID) layout.ZoneName
 	Describe(rt.NodeID) string
 	// DataHolders returns the members that may hold blocks under any layout: every member that is not marked
 	// lost.
@@ -84,10 +86,14 @@ type Store struct {
 	checking      *bufferPool // stored blocks being verified
 	resyncing     *bufferPool // blocks that resync fetches
 	resyncServing *bufferPool // blocks being sent for other nodes' resync
+	forwarding    *bufferPool // blocks being forwarded to other replicas
 	resync        *resyncJob
 	removal       *removalJob
 	scrub         *scrubJob
 	transit       *transitTracker
+	forwarder     *forwarder
+	uplink        *uplinkWindow
+	uploadTurn    atomic.Uint64 // rotates the zone that receives an upload
 
 	removeDelay time.Duration
 	checkSpace  func() error
@@ -114,9 +120,14 @@ type putRequest struct {
 	Hash Hash           `cbor:"1,keyasint"`
 	Ref  replica.Row    `cbor:"2,keyasint"`
 	Plan migration.Plan `cbor:"3,keyasint,omitzero"`
+	// Forward lists the replicas to which the receiver is asked to forward the block.
+	Forward []rt.NodeID `cbor:"4,keyasint,omitempty"`
 }
 
-type putResponse struct{}
+type putResponse struct {
+	// Forwarding is set if the receiver has undertaken to forward the block.
+	Forwarding bool `cbor:"1,keyasint,omitempty"`
+}
 
 type getRequest struct {
 	Hash Hash `cbor:"1,keyasint"`
@@ -150,13 +161,17 @@ func New(c Config) *Store {
 		resyncServing: buffers("helping", resyncServingMax), lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{},
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}, group: c.Group,
 		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}, waiters: map[Hash]*blockWaiters{},
-		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax), transit: newTransitTracker(c.Env)}
+		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax), transit: newTransitTracker(c.Env),
+		forwarding: buffers("forwarding", forwardTasks), uplink: newUplinkWindow(c.Env, c.Endpoint)}
+	s.forwarder = &forwarder{s: s, lock: c.Env.NewLock()}
+	s.serving.timeout = servingTimeout
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
 	rpc.HandleBody(c.Endpoint, methodGet, s.handleGet)
 	rpc.Handle(c.Endpoint, methodWriteStripe, s.handleWriteStripe)
 	rpc.Handle(c.Endpoint, methodReadStripe, s.handleReadStripe)
 	rpc.Handle(c.Endpoint, methodRefer, s.handleRefer)
 	rpc.Handle(c.Endpoint, methodPresenceQuery, s.handlePresenceQuery)
+	rpc.Handle(c.Endpoint, methodBucketQuery, s.handleBucketQuery)
 	rpc.Handle(c.Endpoint, methodRelease, s.handleRelease)
 	rpc.Handle(c.Endpoint, methodAwaitDurable, s.handleAwaitDurable)
 	c.Tables.EnableSpeculativeWrites(s.awaitPending)
@@ -233,16 +248,11 @@ func (s *Store) ReleaseReadAhead() { s.readAhead.Release(1) }
 // Errors: *quorum.Error, wrapping replica errors such as ErrDiskFull and ErrReferenceDeleted. Its outcome is
 // never unknown, because no object uses the block yet.
 func (s *Store) Put(ctx context.Context, h Hash, buf *Buffer, ref Ref, pending func(PendingBlock)) error {
-	raw, err := s.codecs.encodeStored(ctx, buf)
+	b, err := s.NewUpload(UploadOptions{SingleBlock: true}).Admit(ctx, h, buf, ref)
 	if err != nil {
 		return err
 	}
-	row, err := s.newRefRow(ctx, ref)
-	if err != nil {
-		return err
-	}
-	return s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row, raw: raw, buf: buf,
-		pending: pending})
+	return b.Put(ctx, pending)
 }
 
 // AddReference adds a reference to a block that is already stored, without sending its content. If too few replicas
@@ -283,7 +293,8 @@ func (s *Store) InLocalZone(h Hash) bool {
 // BuffersUsed returns the number of buffers, across all pools, that are in use or reserved for read-ahead.
 func (s *Store) BuffersUsed() int64 {
 	n := s.readBuffersUsed()
-	for _, p := range []*bufferPool{s.writing, s.inbound, s.serving, s.checking, s.resyncing, s.resyncServing} {
+	for _, p := range []*bufferPool{s.writing, s.inbound, s.serving, s.checking, s.resyncing, s.resyncServing,
+		s.forwarding} {
 		n += p.limit.UnitsInUse()
 	}
 	return n

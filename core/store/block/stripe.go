@@ -36,6 +36,7 @@ type writeStripeRequest struct {
 	Data     []byte         `cbor:"5,keyasint"`
 	Ref      *replica.Row   `cbor:"6,keyasint,omitempty"` // set only in the first stripe
 	Plan     migration.Plan `cbor:"7,keyasint,omitzero"`
+	Forward  []rt.NodeID    `cbor:"8,keyasint,omitempty"` // see putRequest; set only in the first stripe
 }
 
 // methodWriteStripe sends one stripe of a block from a coordinator to a distant replica.
@@ -61,20 +62,21 @@ func (s *Store) isFar(peer rt.NodeID) bool {
 	return ok && rtt.Least >= farRTT
 }
 
-func (s *Store) sendStripes(ctx context.Context, to rt.NodeID, h Hash, raw []byte, ref replica.Row,
-	p migration.Plan) error {
+func (s *Store) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (resp putResponse,
+	err error) {
 	transfer := s.env.Rand("block/transfer").Uint64()
 	var reqs []*writeStripeRequest
 	for off := 0; off < len(raw); off += stripeBytes {
-		reqs = append(reqs, &writeStripeRequest{Hash: h, Transfer: transfer, Size: len(raw), Offset: off, Plan: p,
-			Data: raw[off:min(off+stripeBytes, len(raw))]})
+		reqs = append(reqs, &writeStripeRequest{Hash: req.Hash, Transfer: transfer, Size: len(raw), Offset: off,
+			Plan: req.Plan, Data: raw[off:min(off+stripeBytes, len(raw))]})
 	}
-	reqs[0].Ref = &ref
+	reqs[0].Ref, reqs[0].Forward = &req.Ref, req.Forward
 	s.env.Count("block_pieces_total", float64(len(reqs)))
 	s.env.Sometimes("block sent in pieces", true)
 	// The receiver responds once, for the whole block.
-	return methodWriteStripe.CallParallel(ctx, s.endpoint, to, reqs,
-		func(int, *putResponse) (enough bool, err error) { return true, nil })
+	err = methodWriteStripe.CallParallel(ctx, s.endpoint, to, reqs,
+		func(_ int, r *putResponse) (enough bool, err error) { resp = *r; return true, nil })
+	return resp, err
 }
 
 // transferID identifies a striped transfer at the node that serves its calls.
@@ -93,6 +95,7 @@ type stripedWrite struct {
 	seen      []bool
 	remaining int // bytes not yet received
 	ref       replica.Row
+	forward   []rt.NodeID
 
 	buf    *rt.Future[*Buffer]
 	result *rt.Future[struct{}]
@@ -123,13 +126,10 @@ func (s *Store) handleWriteStripe(ctx context.Context, from rt.NodeID, req *writ
 		}
 		return nil, err
 	}
-	stored := buf.Data[:t.size]
-	if err = s.codecs.verifyStored(ctx, stored, t.hash); err == nil {
-		s.recordCoordinator(t.hash, from)
-		err = s.storeLocal(ctx, t.hash, stored, func() {}, t.ref, req.Plan)
-	}
+	resp, err := s.receiveBlock(ctx, from, &putRequest{Hash: t.hash, Ref: t.ref, Plan: req.Plan, Forward: t.forward},
+		buf.Data[:t.size])
 	t.result.Set(struct{}{}, err)
-	return nil, err
+	return resp, err
 }
 
 // validate rejects a stripe with an invalid size, offset or length, and requires the reference to be in
@@ -177,7 +177,7 @@ func (s *Store) addStripe(t *stripedWrite, buf *Buffer, req *writeStripeRequest)
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if t.remaining -= len(req.Data); req.Ref != nil {
-		t.ref = *req.Ref
+		t.ref, t.forward = *req.Ref, req.Forward
 	}
 	return t.remaining == 0, nil
 }

@@ -93,7 +93,7 @@ type blockCopier struct {
 
 // copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
 func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
-	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil)
+	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1)
 	if err != nil {
 		return Info{}, err
 	}

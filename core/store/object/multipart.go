@@ -145,7 +145,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
 	}
-	w, err := s.newUploadWriter(ctx, b, ref, key)
+	w, err := s.newUploadWriter(ctx, b, ref, key, size)
 	if err != nil {
 		return PartInfo{}, err
 	}

@@ -1,6 +1,21 @@
 package object
 
-import "granary/core/store/bucket"
+import (
+	"context"
+
+	"granary/core/store/bucket"
+)
+
+type deduplicationKey struct{}
+
+// WithDeduplication returns a context under which Put and PutPart do not send blocks that the bucket already
+// holds. The time that this saves reveals whether the bucket holds some content, so use it only for callers who
+// may read the whole bucket.
+func WithDeduplication(ctx context.Context) context.Context {
+	return context.WithValue(ctx, deduplicationKey{}, true)
+}
+
+func allowsDeduplication(ctx context.Context) bool { return ctx.Value(deduplicationKey{}) != nil }
 
 // WriteOptions are the per-request parameters of a write. The zero value writes unconditionally, with the
 // bucket's default retention and no legal hold.

@@ -101,7 +101,11 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 	// not free the other's blocks.
 	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(k)}
 	key := body.SSEC()
-	g, err := s.newUploadWriter(ctx, b, ref, key)
+	expected := size
+	if eof {
+		expected = int64(len(first.Data))
+	}
+	g, err := s.newUploadWriter(ctx, b, ref, key, expected)
 	if err != nil {
 		first.Release()
 		return Info{}, err

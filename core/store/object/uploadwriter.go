@@ -103,6 +103,7 @@ func asDefiniteFailure(err error) error {
 type uploadWriter struct {
 	boundedTasks
 	s             *Store
+	upload        *block.Upload
 	ref           block.Ref
 	key           *ssec.Key // SSE-C key for the blocks; nil for no encryption
 	scopeSize     int64     // content size in the blocks' cipherScope
@@ -165,15 +166,19 @@ func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.P
 	return blocks, nil
 }
 
-// newUploadWriter returns a writer that stores blocks for the owner in ref.
-func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref block.Ref,
-	key *ssec.Key) (*uploadWriter, error) {
+// newUploadWriter returns a writer that stores blocks for the owner in ref. size is the content length, or -1
+// if unknown.
+func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref block.Ref, key *ssec.Key,
+	size int64) (*uploadWriter, error) {
 	began, err := s.clock.Now(ctx)
 	if err != nil {
 		return nil, err
 	}
 	ref.Bucket = b
-	return &uploadWriter{boundedTasks: s.newBoundedTasks(s.env.Background()), s: s, ref: ref, key: key,
+	// SSE-C encrypts with a random salt, so such blocks are never duplicates.
+	upload := s.blocks.NewUpload(block.UploadOptions{SingleBlock: size >= 0 && size <= s.blockCapacity(key),
+		Deduplicate: key == nil && allowsDeduplication(ctx)})
+	return &uploadWriter{boundedTasks: s.newBoundedTasks(s.env.Background()), s: s, upload: upload, ref: ref, key: key,
 		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
 }
 
@@ -196,7 +201,7 @@ func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *blo
 	}
 }
 
-// storeBlock starts to store one block and takes ownership of buf.
+// storeBlock waits until the uplink admits one block, and starts to store it. It takes ownership of buf.
 func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error {
 	err := g.acquireSlot(ctx)
 	if err == nil && g.size+int64(len(buf.Data)) > PutMax {
@@ -210,10 +215,16 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 	buf.Data = g.s.encryptMessage(g.key, cipherScope{g.ref, g.scopeSize}, g.blocks, buf.Data)
 	h := block.HashOf(buf.Data)
 	g.s.env.Charge(rt.BLAKE3, len(buf.Data))
+	admitted, err := g.upload.Admit(ctx, h, buf, g.ref)
+	if err != nil {
+		g.slots.Release(1)
+		buf.Release()
+		return err
+	}
 	g.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
 		defer g.slots.Release(1)
 		defer buf.Release()
-		return g.s.blocks.Put(ctx, h, buf, g.ref, pending)
+		return admitted.Put(ctx, pending)
 	})
 	return g.appendHash(h)
 }
