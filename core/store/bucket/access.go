@@ -51,6 +51,14 @@ func (b *Bucket) Authorize(r policy.Request) AccessDecision {
 	return AccessDecision{true, by + " of the policy"}
 }
 
+// AllowsReadingEverything reports whether the sender of r has the read permission, and the policy cannot deny it
+// any object or version. Only r.Key, r.Peer and r.TLS are used. Access through Allow statements is not
+// considered.
+func (b *Bucket) AllowsReadingEverything(r policy.Request) bool {
+	g, _ := b.Grant(KeyID(r.Key))
+	return policy.Permission(g.permissionBits())&policy.Read != 0 && !b.Policy.MayDenyReads(&r)
+}
+
 // isPolicyAction reports whether an action reads or changes the bucket policy.
 func isPolicyAction(a policy.Action) bool {
 	return a == policy.GetBucketPolicy || a == policy.PutBucketPolicy || a == policy.DeleteBucketPolicy
