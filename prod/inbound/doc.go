@@ -9,6 +9,9 @@
 // A connection is idle until the header of its first request is complete, and between requests. An address is
 // an IPv4 address or an IPv6 /64 network. All clients of a Unix socket count as one address.
 //
+// The kernel's buffers for a connection are kept small while either side is slow, so that backpressure reaches
+// the other side.
+//
 // [RunHTTPServer] runs an HTTP server on a limited [Listener].
 //
 // [TrustedProxies] are trusted to report the client's address, in forwarding headers or with the PROXY protocol.

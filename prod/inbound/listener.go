@@ -3,6 +3,7 @@ package inbound
 import (
 	"errors"
 	"net"
+	"time"
 
 	"github.com/pires/go-proxyproto"
 
@@ -33,7 +34,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 			continue
 		}
 		limitUnsentBytes(raw)
-		c := &slotConn{Conn: socket.WithRawSyscalls(raw), slot: slot}
+		c := &slotConn{Conn: socket.WithRawSyscalls(raw), slot: slot, unread: newUnreadLimiter(raw)}
 		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
 			return c, nil
 		}
@@ -50,7 +51,16 @@ func (l *Listener) Accept() (net.Conn, error) {
 // slotConn is a connection that holds a ConnSlot until it is closed.
 type slotConn struct {
 	net.Conn
-	slot *ConnSlot
+	slot   *ConnSlot
+	unread unreadLimiter
+}
+
+// Read reads from the connection, and adapts its receive buffer. It must not be called concurrently.
+func (c *slotConn) Read(p []byte) (int, error) {
+	c.unread.beforeRead(time.Now)
+	n, err := c.Conn.Read(p)
+	c.unread.afterRead(n, time.Now)
+	return n, err
 }
 
 // Close closes the connection and frees its slot in the ConnLimiter.

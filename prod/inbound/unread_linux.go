@@ -1,0 +1,53 @@
+//go:build !386
+
+package inbound
+
+import (
+	"net"
+	"syscall"
+	"time"
+	"unsafe"
+)
+
+const (
+	// unreadMax is the limited size of a receive buffer, in bytes. It is the default of net.core.rmem_max, and
+	// the kernel doubles it to allow for its own overhead.
+	unreadMax = 208 << 10
+	// nearRTT is the round-trip time up to which unreadMax still allows about 1 Gbit/s.
+	nearRTT = 2 * time.Millisecond
+	// optionBufferLock is SO_BUF_LOCK, which package syscall lacks. Clearing it restores automatic buffer
+	// sizing. It requires Linux 5.14.
+	optionBufferLock = 72
+)
+
+// limitUnreadBytes limits the receive buffer of a TCP connection to unreadMax, or lets it grow again. It
+// reports false, and sets no limit, if the client is distant or the limit could not be lifted later.
+func limitUnreadBytes(c net.Conn, on bool) (ok bool) {
+	tcp, isTCP := c.(*net.TCPConn)
+	if !isTCP {
+		return false
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return false
+	}
+	_ = raw.Control(func(fd uintptr) { // ok stays false if the connection is closed
+		ok = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, optionBufferLock, 0) == nil
+		if ok && on {
+			ok = isNear(fd) && syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, unreadMax) == nil
+		}
+	})
+	return ok
+}
+
+// isNear reports whether the lowest round-trip time of a TCP socket is at most nearRTT.
+func isNear(fd uintptr) bool {
+	var info struct { // struct tcp_info, up to tcpi_min_rtt
+		_            [148]byte
+		minRTTMicros uint32
+	}
+	size := uint32(unsafe.Sizeof(info))
+	_, _, errno := syscall.Syscall6(syscall.SYS_GETSOCKOPT, fd, syscall.IPPROTO_TCP, syscall.TCP_INFO,
+		uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	return errno == 0 && time.Duration(info.minRTTMicros)*time.Microsecond <= nearRTT
+}

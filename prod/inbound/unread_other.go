@@ -1,0 +1,8 @@
+//go:build !linux || 386
+
+package inbound
+
+import "net"
+
+// limitUnreadBytes reports false, because the limit could not be lifted again on this platform.
+func limitUnreadBytes(net.Conn, bool) bool { return false }
