@@ -106,6 +106,7 @@ const maxBucketsShown = 10
 func (a *app) printStatus(s admin.Status) {
 	a.printFaultTolerance(s.FaultTolerance)
 	a.printIntegritySummary(s.Integrity)
+	a.printCopyBacklog(s.Backlog)
 	a.printFreeSpace(s.Space)
 	ready := "ready"
 	if !s.Ready {

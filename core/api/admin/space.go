@@ -70,6 +70,10 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 		return err
 	}
 	to.Space, to.Integrity = s.Space(), h.describeIntegrity(s)
+	if b := s.ForwardBacklog(); b.Blocks > 0 {
+		to.Backlog = &CopyBacklog{Blocks: b.Blocks, Bytes: b.Bytes,
+			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second)}
+	}
 	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
 		to.Integrity.Text = "not known yet"
 	}

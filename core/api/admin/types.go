@@ -25,6 +25,9 @@ type Status struct {
 	// first layout.
 	Integrity *Integrity           `json:"integrity,omitempty"`
 	Space     *health.ClusterSpace `json:"space,omitempty"`
+	// Backlog reports the block copies that are still being forwarded between zones. It is absent if there are
+	// none.
+	Backlog *CopyBacklog `json:"copy_backlog,omitempty"`
 	// Ready is set if S3 requests are being served. Otherwise NotReadyReason explains why not.
 	Ready          bool              `json:"ready"`
 	NotReadyReason string            `json:"missing,omitempty"`
@@ -44,6 +47,14 @@ type Status struct {
 	PortCheck *PortCheck `json:"port_check,omitempty"`
 	// Warnings describes settings and states that put data or its confidentiality at risk.
 	Warnings []string `json:"warnings"`
+}
+
+// CopyBacklog describes the copies beyond the write quorum that are still being forwarded between zones.
+type CopyBacklog struct {
+	Blocks int64 `json:"blocks"`
+	Bytes  int64 `json:"bytes"`
+	// SecondsLeft is the estimated time until all copies have arrived, rounded up. It is absent if unknown.
+	SecondsLeft int64 `json:"seconds_left,omitempty"`
 }
 
 // FaultTolerance describes the failures that the cluster can currently survive while still serving reads,

@@ -6,6 +6,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/store/block"
 )
 
 // classifyReplicas divides a partition's reachable, in-sync replicas into complete ones and partial ones,
@@ -60,6 +61,17 @@ func (s ClusterSurvey) ReplicaCountHistogram() []int {
 // replication factor.
 func (s ClusterSurvey) DegradedPartitions() int {
 	return len(s.cluster.Needs.Partitions) - s.ReplicaCountHistogram()[s.cluster.Layout.Params.Replicas]
+}
+
+// ForwardBacklog returns the total of the copies that the connected nodes have yet to forward. Its time left is
+// that of the node that finishes last.
+func (s ClusterSurvey) ForwardBacklog() (total block.ForwardBacklog) {
+	for _, n := range s.cluster.Nodes {
+		b := s.reports[n.ID].Forwarding
+		total.Blocks, total.Bytes = total.Blocks+b.Blocks, total.Bytes+b.Bytes
+		total.TimeLeft = max(total.TimeLeft, b.TimeLeft)
+	}
+	return total
 }
 
 // HasMissingBlocks reports whether node n reported any missing blocks.

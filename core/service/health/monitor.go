@@ -144,6 +144,7 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
 	r.Paths = m.indirectPaths()
+	r.Forwarding = m.Blocks.ForwardBacklog()
 	if some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0)); !some {
 		return &r, err
 	}

@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/core/store/block"
 )
 
 // WarnPercent is the percentage of a node's space in use at which operators are warned.
@@ -82,6 +83,8 @@ type nodeReport struct {
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
 	// Paths lists the members to which the node has no direct connection.
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
+	// Forwarding is the backlog of block copies that the node has undertaken to forward.
+	Forwarding block.ForwardBacklog `cbor:"12,keyasint,omitzero"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

@@ -11,6 +11,7 @@ import {
   dialog,
   displayName,
   formDialog,
+  formatDuration,
   formatSize,
   groupByZone,
   h,
@@ -161,7 +162,7 @@ function stopCheckSummary({ may_stop, nodes, stops, until, remedy }) {
   ];
 }
 
-function integritySummary({ integrity: i, survival }) {
+function integritySummary({ integrity: i, survival, copy_backlog: backlog }) {
   if (!i) return noLayout;
   if (!survival.loss) return ["plain", "Unknown", "the node is still connecting"];
   const found = verdict => [i.last, i.last_complete].some(report => report?.verdict === verdict);
@@ -178,6 +179,9 @@ function integritySummary({ integrity: i, survival }) {
   return [
     ...headline,
     i.text,
+    backlog &&
+      `${pluralize(backlog.blocks, "block")} (${formatSize(backlog.bytes)}) on the way to the remaining replicas` +
+        (backlog.seconds_left ? `; about ${formatDuration(backlog.seconds_left)} left` : ""),
     (i.last ? "verified " : "verified: ") + i.verified.replace(/^never.*/, "never"),
     found("degraded") && !i.degraded_partitions && !running && "verify again to confirm the repair",
     running && `a verification is running and has read ${pluralize(running.objects, "object")}`,
