@@ -16,14 +16,19 @@ import (
 	"granary/netsim"
 )
 
-// natOptions returns a cluster with one machine per zone. zones has an o for each open zone, and an n for each
-// zone behind NAT.
+// natOptions returns a cluster with one machine per zone. zones has an o for each open zone, an n for each zone
+// behind NAT, and a g for an open zone whose machine is a gateway.
 func natOptions(zones string) Options {
 	topo := netsim.UniformTopology("nat", len(zones), 1, netsim.Path{Delay: 12 * time.Millisecond}, netsim.Path{})
+	var gateways []string
 	for i := range topo.Zones {
-		topo.Zones[i].NAT = zones[i] == 'n'
+		if topo.Zones[i].NAT = zones[i] == 'n'; zones[i] == 'g' {
+			gateways = append(gateways, topo.Nodes[i].Name)
+		}
 	}
-	return DefaultOptions(1, topo)
+	o := DefaultOptions(1, topo)
+	o.Gateways = gateways
+	return o
 }
 
 // agreedAnswer returns the part of an admin response that all machines must agree on.
@@ -40,7 +45,7 @@ func agreedAnswer[T, Part any](c *client, path string, part func(T) Part) Part {
 
 // For each node in turn, all nodes predict whether it can stop, and the prediction comes true when it does.
 func TestStopCheckIsTrueBehindNAT(t *testing.T) {
-	for zones, needed := range map[string][]int{"oon": nil, "onn": {0}, "oonn": nil} {
+	for zones, needed := range map[string][]int{"oon": nil, "onn": {0}, "ognn": nil, "gnnn": {0}} {
 		w, c := withBucket(t, natOptions(zones))
 		for i, m := range w.Machines {
 			w.mustRun(t, 20*time.Second)

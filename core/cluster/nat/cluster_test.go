@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"granary/core/lib/hlc"
+	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/netsim"
@@ -36,6 +37,7 @@ type host struct {
 	strangers []rt.NodeID // hosts that it does not count as members
 	guests    []rt.NodeID // strangers that it admits nevertheless, like the keys of join tokens
 	onChange  func()
+	upload    pace.Timetable // its bandwidth limit from the next boot
 
 	env      *sched.Env
 	direct   *simnet.Transport
@@ -115,6 +117,7 @@ func (h *host) boot() {
 	h.c.must(err)
 	h.do(func(ctx context.Context) {
 		group, cfg := rt.NewGroup(h.env, ctx), rpc.DefaultConfig()
+		cfg.UploadLimit = h.upload
 		cfg.Clock = hlc.New(h.env, 0, func(context.Context, hlc.Stamp) error { return nil })
 		h.nat = New(Config{Env: h.env, Transport: h.direct, Members: h, Group: group})
 		h.nat.Admit(func(id rt.NodeID) bool { return h.nat.isMember(id) || slices.Contains(h.guests, id) })
@@ -122,7 +125,7 @@ func (h *host) boot() {
 		h.endpoint.SetHooks(rpc.Hooks{OnCallback: h.nat.OnCallback, Route: func(id rt.NodeID) (rpc.Route, bool) {
 			addr, ok := h.MemberAddr(id)
 			return rpc.Route{Addr: addr}, ok
-		}})
+		}, Zone: func(id rt.NodeID) string { return h.c.hostOf(id).zone }})
 		rpc.HandleBody(h.endpoint, methodEcho,
 			func(_ context.Context, from rt.NodeID, _ *struct{}, body io.Reader) (*rt.NodeID, rpc.Body, error) {
 				data, err := io.ReadAll(body)

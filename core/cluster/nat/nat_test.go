@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
 )
 
@@ -136,6 +137,24 @@ func TestPathsImproveWhenAPortOpens(t *testing.T) {
 	late.wantPath(closed, "reversed")
 	if n := relay.forwarded(closed) + relay.forwarded(late); n > 0 {
 		t.Errorf("%d streams are still relayed", n)
+	}
+}
+
+// Invariant 4: relayed data counts against the relay's limit, which does not time out the relayed pings.
+func TestRelayedDataIsLimited(t *testing.T) {
+	const rate, size = 125_000, 500_000
+	c := newCluster(t, 1, "onn", 1)
+	relay := c.hosts[0]
+	relay.crash()
+	var err error
+	relay.upload, err = pace.ParseTimetable("limit", time.UTC, func(string) (int64, error) { return rate, nil })
+	c.must(err)
+	relay.boot()
+	c.run(15 * time.Second)
+	began := c.sched.Now()
+	c.must(c.hosts[1].echo(c.hosts[2], size))
+	if took, want := c.sched.Now()-began, 2*size/rate*time.Second; took < want*9/10 || took > want*13/10 {
+		t.Errorf("the echo took %v, want about %v", took, want)
 	}
 }
 
