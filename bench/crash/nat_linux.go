@@ -38,7 +38,7 @@ type natTest struct {
 	open    int // number of nodes with an open port; they come first
 }
 
-// NATFaults runs three nodes in network namespaces, first with one and then with two of them behind nftables
+// NATFaults runs three nodes in network namespaces, first with two and then with one of them behind nftables
 // masquerading. Under load, mappings expire, public addresses change and nodes are killed. Requests through the
 // unaffected nodes must succeed unless the only open node is down, and no acknowledged write may be lost. After
 // each fault, status and stop-check must give the expected answer at every node.
@@ -48,7 +48,7 @@ func NATFaults(ctx context.Context, o Options) error {
 	if err := wan.CheckPrivileges(); err != nil {
 		return fmt.Errorf("%w: NAT needs root and /dev/net/tun: %w", errors.ErrUnsupported, err)
 	}
-	for _, open := range []int{2, 1} {
+	for _, open := range []int{1, 2} {
 		o.Logf("%d of 3 zones behind NAT:", 3-open)
 		if err := (&natTest{Options: o, open: open}).run(ctx); err != nil {
 			return fmt.Errorf("%d zones behind NAT: %w", 3-open, err)
