@@ -26,6 +26,9 @@ type garbageRow struct {
 	// Unreferenced is set if no local row was known to reference the owners. A version or another garbage row
 	// may reference them by the time this row is collected.
 	Unreferenced bool `cbor:"4,keyasint,omitempty"`
+	// OfUpload is set if the ID in the sort key is that of an upload. Concurrent completions may have created
+	// several versions from it, which share the owners.
+	OfUpload bool `cbor:"5,keyasint,omitempty"`
 }
 
 // ownerLen is the length of a block owner ID in bytes.
@@ -34,7 +37,7 @@ const ownerLen = len(block.Owner{})
 // Join merges two garbage rows: it takes the union of the owners, the later timestamp and the larger size.
 func (g garbageRow) Join(o garbageRow) garbageRow {
 	return garbageRow{max(g.At, o.At), unionOwners(g.Owners, o.Owners), max(g.Size, o.Size),
-		g.Unreferenced || o.Unreferenced}
+		g.Unreferenced || o.Unreferenced, g.OfUpload || o.OfUpload}
 }
 
 func unionOwners(a, b []byte) []byte {
@@ -100,8 +103,8 @@ func (r *Tables) discardContent(tx *replica.Tx, key []byte, loser version, at hl
 	case !loser.hasBlocks():
 		return nil
 	}
-	id := [16]byte(loser.ID)
-	if len(loser.Upload) == len(id) { // all completions of an upload share its parts, so they share one garbage row
+	id, ofUpload := [16]byte(loser.ID), len(loser.Upload) == len(UploadID{})
+	if ofUpload { // all completions of an upload share its parts, so they share one garbage row
 		id = [16]byte(loser.Upload)
 	}
 	var owners [][]byte
@@ -109,7 +112,7 @@ func (r *Tables) discardContent(tx *replica.Tx, key []byte, loser version, at hl
 		owners = append(owners, p.Owner[:])
 	}
 	return r.garbage.Merge(tx, garbageSortKey(key, id), garbageRow{Owners: packOwners(owners), Size: loser.Size,
-		At: max(loser.head().Stamp, at), Unreferenced: unreferenced})
+		At: max(loser.head().Stamp, at), Unreferenced: unreferenced, OfUpload: ofUpload})
 }
 
 // markUnreferenced records as garbage an owner that no row references. at is the earliest time at which its
@@ -169,6 +172,11 @@ func (r *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) e
 	if err != nil {
 		return err
 	}
+	if _, id, ok := parseGarbageSortKey(at.Sort); ok && g.OfUpload {
+		if err := r.addOwnersOfCompletions(&tx.Reader, key, id, needed); err != nil {
+			return err
+		}
+	}
 	n := min(len(g.Owners), freeOwnersMax*ownerLen)
 	for raw := range slices.Chunk(g.Owners[:n], ownerLen) {
 		owner := block.Owner(raw)
@@ -204,6 +212,27 @@ func (r *Tables) referencedOwners(reader *replica.Reader, key []byte) (map[block
 		all[owner] = true
 	}
 	return all, err
+}
+
+// addOwnersOfCompletions adds to owners those of every existing version that was completed from an upload.
+//
+// Cost: a scan of all versions of the key.
+func (r *Tables) addOwnersOfCompletions(reader *replica.Reader, key []byte, id UploadID,
+	owners map[block.Owner]bool) (err error) {
+	prefix := escapeKey(Key(key))
+	failed := r.versions.ScanRows(reader, prefix, prefixEnd(prefix), func(row replica.Row) bool {
+		if !bytes.Contains(row.Value, id[:]) {
+			return true
+		}
+		var o objectRow
+		if o, err = r.versions.Decode(row.Value); err == nil && o.Winner.exists() {
+			for _, owner := range o.Winner.blockOwners() {
+				owners[owner] = true
+			}
+		}
+		return err == nil
+	})
+	return errors.Join(failed, err)
 }
 
 // partAttempts yields the owner and sort key of every part attempt in all multipart uploads of a key.
@@ -292,10 +321,12 @@ func (r *Tables) onAttemptCollect(tx *replica.Tx, at replica.Address, old upload
 	if err != nil {
 		return err
 	}
+	// A replica copy may have removed the upload row first, and that row names only one of several concurrent
+	// completions, so a version may still reference the owner.
+	unsure := !known || replica.PickUint(up.Value, 7, 20) != 0 // uploadRow.Completion.Versioning
 	// The upload ended before the purge mark, so its content need not wait for another GC round.
 	return r.garbage.Merge(tx, garbageSortKey([]byte(k), owner), garbageRow{At: cmp.Or(gc.Purged, tx.Now()),
-		// a replica copy may have removed the upload row first
-		Owners: owner[:], Size: old.Part.Size, Unreferenced: !known})
+		Owners: owner[:], Size: old.Part.Size, Unreferenced: unsure})
 }
 
 // completionUsesOwner reports whether the version created by upload row up still has a version row that

@@ -40,3 +40,11 @@ func TestUncomparedReadUsesReplacedPart(t *testing.T) {
 		t.Error("a completion from stale parts is not noticed")
 	}
 }
+
+// If only the object row protects the parts of an upload, deleting one of its versions destroys the other.
+func TestForgottenCompletionLosesContent(t *testing.T) {
+	c := reclaimCluster(t, 1, "reclaim: parts go with one of two completions")
+	if kept := c.deleteOneOfTwoCompletions(0); c.nodes[0].version("k", kept) == "one" {
+		t.Error("the loss of a version's parts is not noticed")
+	}
+}

@@ -205,3 +205,45 @@ func TestCopyTakesTwoRoundTrips(t *testing.T) {
 	})
 	c.nodes[1].wants("copy", slices.Concat(one, two))
 }
+
+// deleteOneOfTwoCompletions lets two concurrent completions of an upload of "one" create two versions of the key
+// k. It deletes the older (0) or the newer (1), waits for garbage collection, and returns the other's ID.
+func (c *testCluster) deleteOneOfTwoCompletions(removed int) (kept string) {
+	c.T.Helper()
+	c.setVersioning(bucket.Versioned)
+	u, n := c.upload("k"), c.nodes[0]
+	refs := u.parts([]byte("one"))
+	var names [2]string
+	n.must(func(ctx context.Context, s *Store) error {
+		ctx = table.WithConsistency(ctx, table.Monotonic) // reads at a quorum before it writes
+		slow, err := s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
+				fast, err := u.complete(ctx, s, refs...)
+				names[0] = fast.VersionName
+				return BodyDigests{ETag: fast.ETag}, err
+			}})
+		names[1] = slow.VersionName
+		return err
+	})
+	if names[0] == names[1] {
+		c.T.Fatalf("the completions did not overlap: both created %s", names[0])
+	}
+	n.writes("k", "later")
+	n.removes("k", names[removed])
+	c.Run(8 * time.Minute)
+	return names[1-removed]
+}
+
+// The versions of concurrent completions share their parts, which are freed with the last of them.
+func TestConcurrentCompletionsShareParts(t *testing.T) {
+	for _, removed := range []int{0, 1} {
+		c := reclaimCluster(t, 1)
+		kept := c.deleteOneOfTwoCompletions(removed)
+		if got := c.nodes[0].version("k", kept); got != "one" {
+			t.Errorf("after deleting version %d, the other has: %s", removed, got)
+		}
+		c.nodes[0].removes("k", kept)
+		c.Run(8 * time.Minute)
+		c.clean()
+	}
+}
