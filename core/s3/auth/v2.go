@@ -76,7 +76,12 @@ func isV2(r *Request, params []queryParam) bool {
 // presigned URL, if the verifier's SigV2Mode allows that form.
 func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, lookup SecretLookup) (Verified, error) {
 	if _, n := r.firstHeader("Authorization"); v.V2 == SigV2None || v.V2 == SigV2Links && n > 0 {
-		return Verified{}, verifyError(ErrUnsupportedMechanism, "SigV2", useV4Hint)
+		mode := "links"
+		if n > 0 {
+			mode = "all"
+		}
+		return Verified{}, verifyError(ErrUnsupportedMechanism, "SigV2",
+			useV4Hint+`; if the client cannot, the operator can set s3.signature_v2 = "`+mode+`"`)
 	}
 	c, err := parseV2(r, params)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,7 +76,8 @@ func TestDocumentedV2Examples(t *testing.T) {
 			if err != nil || v.Key != docKey || v.Mechanism != ByHeader || !v.At.Equal(at) {
 				t.Fatalf("%+v, %v", v, err)
 			}
-			if _, err := v2Verifier(SigV2Links).Verify(&c.r, at, docLookup); !errors.Is(err, ErrUnsupportedMechanism) {
+			if _, err := v2Verifier(SigV2Links).Verify(&c.r, at, docLookup); !errors.Is(err, ErrUnsupportedMechanism) ||
+				!strings.Contains(err.Error(), `s3.signature_v2 = "all"`) {
 				t.Errorf("a header with only links allowed: %v", err)
 			}
 		})
