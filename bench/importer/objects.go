@@ -61,7 +61,7 @@ func (m *importRun) createBucket(ctx context.Context) error {
 		{"key", "create", "unused"},
 		{"key", "import", "--yes", "-n", "reader", readOnlyKey.ID, readOnlyKey.Secret},
 		{"bucket", "allow", bucket, "--read", "--key", readOnlyKey.ID},
-		{"bucket", "allow", bucket, "--read", "--write", "--key", m.sourceCluster.Key.ID},
+		{"bucket", "allow", bucket, "--read", "--write", "--owner", "--key", m.sourceCluster.Key.ID},
 	} {
 		if _, err := m.sourceCluster.Nodes[0].RunCommand(ctx, args...); err != nil {
 			return err

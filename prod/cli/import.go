@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +24,12 @@ type importCmd struct {
 	Region  string   `placeholder:"REGION" help:"Source region (default: us-east-1)."`
 	Rate    string   `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
 	Latest  bool     `help:"Import only the latest version of each object."`
-	Replace bool     `help:"Overwrite objects that are newer here than in the source."`
+	Replace bool     `help:"Overwrite objects that are newer here than in the source, and settings that differ."`
+
+	ApplyRules bool     `help:"Apply lifecycle rules, public policies and website settings once all objects match."`
+	SyncTags   bool     `help:"Also compare and update the tags of objects that were imported earlier."`
+	Keys       string   `placeholder:"FILE" help:"Also import these keys, one per line, which the source may not list."`
+	Skip       []string `placeholder:"WHAT" help:"Do not import these properties, such as dates, locks or settings."`
 
 	ReadThrough bool   `help:"Serve objects from the source until they are imported."`
 	GarageAdmin string `placeholder:"URL" help:"Import keys and grants from Garage (set GARAGE_ADMIN_TOKEN)."`
@@ -30,10 +37,17 @@ type importCmd struct {
 	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
 }
 
-// Run imports buckets and prints a comparison with the source. It fails if any key differs.
+// Run imports buckets and prints a comparison with the source. It fails if any key differs, or if any
+// property was neither imported nor skipped.
 func (c importCmd) Run(a *app) error {
 	if c.AllowDotSegments && !c.ReadThrough {
 		return usageError{errors.New("--allow-dot-segments requires --read-through")}
+	}
+	for _, name := range c.Skip {
+		if !slices.Contains(importer.Properties(), name) {
+			return usageError{fmt.Errorf("--skip %s: must be one of %s", name,
+				strings.Join(importer.Properties(), ", "))}
+		}
 	}
 	rate := config.Size(0)
 	if c.Rate != "" {
@@ -49,11 +63,15 @@ func (c importCmd) Run(a *app) error {
 	}
 	to.NoReadThrough = true
 	moves, err := c.buildImportTasks(a, to)
+	if err == nil {
+		err = c.addExtraKeys(a, moves)
+	}
 	if err != nil {
 		return err
 	}
 	i := importer.New(to.Env, int64(rate))
 	i.Latest, i.Replace, i.Shared = c.Latest, c.Replace, c.ReadThrough
+	i.ApplyRules, i.SyncTags, i.Skip = c.ApplyRules, c.SyncTags, c.Skip
 	i.Prepared = func() error {
 		if err := c.importGarageKeys(a, moves); err != nil {
 			return err
@@ -66,24 +84,63 @@ func (c importCmd) Run(a *app) error {
 	if errors.Is(err, importer.ErrVersionedSource) {
 		return usageError{fmt.Errorf("%w: add --latest or omit --read-through", err)}
 	}
-	if err != nil && !s3client.IsPermanentError(err) {
+	if err != nil && !importer.IsPermanentError(err) {
 		return fmt.Errorf("%w\nRun the same command again to resume the import", err)
 	} else if err != nil {
 		return err
 	}
-	different := int64(0)
+	return errors.Join(a.printResult(receipts, func() { c.printImportReports(a, receipts) }),
+		c.disableCompletedReadThrough(a, moves, receipts), c.checkReceipts(receipts))
+}
+
+// checkReceipts returns an error that summarizes the incomplete buckets, or nil if there are none.
+func (c importCmd) checkReceipts(receipts []importer.Report) error {
+	var different int64
+	var omitted, problems []string
 	for _, r := range receipts {
-		different += r.Different
-		if c.ReadThrough { // with read-through, client writes during the import are expected
+		if different += r.Different; c.ReadThrough { // client writes during the import are expected
 			different -= r.Newer
 		}
+		for _, o := range r.NotImported {
+			omitted = append(omitted, o.Property)
+		}
 	}
-	err = errors.Join(a.printResult(receipts, func() { c.printImportReports(a, receipts) }),
-		c.disableCompletedReadThrough(a, moves, receipts))
-	if err == nil && different > 0 {
-		err = fmt.Errorf("mismatch with the source in %s", formatCount(int(different), "key"))
+	if different > 0 {
+		problems = append(problems, "mismatch with the source in "+formatCount(int(different), "key"))
 	}
-	return err
+	if slices.Sort(omitted); len(omitted) > 0 {
+		problems = append(problems, "the import is incomplete: resolve what the receipt lists as not imported, or "+
+			"accept it with --skip "+strings.Join(slices.Compact(omitted), ","))
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "\n"))
+}
+
+// addExtraKeys tells the tasks about the keys that their sources may not list: those in the --keys file, and
+// those that read-through has found.
+func (c importCmd) addExtraKeys(a *app, moves []importer.BucketTask) error {
+	var named []string
+	if c.Keys != "" {
+		if len(moves) != 1 {
+			return usageError{errors.New("--keys requires exactly one bucket")}
+		}
+		text, err := os.ReadFile(c.Keys)
+		if err != nil {
+			return err
+		}
+		named = strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+	}
+	for n := range moves {
+		moves[n].ExtraKeys = func() (found []string, err error) {
+			if c.ReadThrough {
+				err = a.callAdmin("GET", readThroughAPIPath(moves[n].To.Name)+"/unlisted", nil, &found)
+			}
+			return append(found, named...), err
+		}
+	}
+	return nil
 }
 
 // buildImportTasks returns the source and destination of each bucket to import.
@@ -93,8 +150,9 @@ func (c importCmd) buildImportTasks(a *app, to *s3client.Bucket) ([]importer.Buc
 		return &importer.Bucket{Bucket: of}
 	}
 	if !strings.HasPrefix(c.Source, "http://") && !strings.HasPrefix(c.Source, "https://") {
-		if c.ReadThrough || c.GarageAdmin != "" {
-			return nil, usageError{errors.New("--read-through and --garage-admin require an S3 endpoint as the source")}
+		if c.ReadThrough || c.GarageAdmin != "" || c.Keys != "" {
+			return nil, usageError{errors.New("--read-through, --garage-admin and --keys require an S3 endpoint as " +
+				"the source")}
 		}
 		if len(c.Buckets) != 1 {
 			return nil, usageError{fmt.Errorf("specify exactly one destination bucket for the files in %s", c.Source)}
@@ -131,7 +189,7 @@ func (c importCmd) buildImportTasks(a *app, to *s3client.Bucket) ([]importer.Buc
 func (c importCmd) printImportReports(a *app, all []importer.Report) {
 	t := a.newTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
-		equal := "all, by checksum"
+		equal := "all found, by checksum"
 		if r.Different > 0 {
 			equal = fmt.Sprintf("all but %s", formatCount(int(r.Different), "key"))
 		}
@@ -139,18 +197,38 @@ func (c importCmd) printImportReports(a *app, all []importer.Report) {
 	}
 	t.flush("the access key cannot list any buckets in the source")
 	for _, r := range all {
-		if r.NoTags {
-			a.printf("%s: the source does not return object tags\n", r.Bucket)
-		}
-		for _, d := range r.Listed {
-			a.printf("%s/%s: %s\n", r.Bucket, escapeTerminalLine(string(d.Key)), escapeTerminalLine(d.Reason))
-		}
+		a.printReceiptDetails(r)
 	}
 	if len(all) > 0 && c.GarageAdmin == "" {
 		a.printf("\nPermissions are not imported. Grant them to each additional key with:\n")
 		for _, r := range all {
 			a.printf("  granary bucket allow %s --key KEY --read --write\n", r.Bucket)
 		}
+	}
+}
+
+// printReceiptDetails prints everything in a receipt but its totals.
+func (a *app) printReceiptDetails(r importer.Report) {
+	line := func(format string, args ...any) {
+		a.printf("%s: %s\n", r.Bucket, escapeTerminalLine(fmt.Sprintf(format, args...)))
+	}
+	for _, d := range r.Listed {
+		a.printf("%s/%s: %s\n", r.Bucket, escapeTerminalLine(d.Key), escapeTerminalLine(d.Reason))
+	}
+	if r.ExtraVersions > 0 {
+		line("kept %s that the source does not have", formatCount(int(r.ExtraVersions), "version"))
+	}
+	if len(r.Settings) > 0 {
+		line("imported settings: %s", strings.Join(r.Settings, ", "))
+	}
+	if len(r.Skipped) > 0 {
+		line("skipped on request: %s", strings.Join(r.Skipped, ", "))
+	}
+	for _, o := range r.NotImported {
+		line("not imported: %s: %s", o.Property, o.Reason)
+	}
+	for _, text := range r.Unverified {
+		line("not verified: %s", text)
 	}
 }
 

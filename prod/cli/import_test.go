@@ -108,7 +108,7 @@ func TestImport(t *testing.T) {
 		t.Errorf("unfinished uploads %v, %v; want one", begun, err)
 	}
 
-	all := `(?m)^photos +44 +11\.2 MB +all, by checksum +0$`
+	all := `(?m)^photos +44 +11\.2 MB +all found, by checksum +0$`
 	if code, text := start(proxy, "photos").awaitExit(); code != 0 || !regexp.MustCompile(all).MatchString(text) {
 		t.Fatalf("exit %d: %s", code, text)
 	}
@@ -190,7 +190,7 @@ func TestImportRestartsChangedObject(t *testing.T) {
 	}
 }
 
-// listVersionsText lists a bucket's object versions as text, omitting version IDs and times.
+// listVersionsText lists a bucket's object versions as text, omitting version IDs.
 func listVersionsText(t *testing.T, b *s3client.Bucket) string {
 	t.Helper()
 	text := ""
@@ -200,7 +200,7 @@ func listVersionsText(t *testing.T, b *s3client.Bucket) string {
 			t.Fatal(err)
 		}
 		for _, v := range page.Versions {
-			text += fmt.Sprintln(v.XMLName.Local, v.Key, v.Size, v.ETag)
+			text += fmt.Sprintln(v.XMLName.Local, v.Key, v.Size, v.ETag, v.LastModified)
 		}
 		if key, id = page.NextKey, page.NextVersion; key == "" {
 			return text
@@ -221,9 +221,9 @@ func TestImportDirectory(t *testing.T) {
 			t.Fatalf("%q: exit %d: %s; want %d, %s", args, got, text, code, want)
 		}
 	}
-	granary(0, `files +4 +9 B +all, by checksum +0`, "import", "f", "files")
+	granary(0, `files +4 +9 B +all found, by checksum +0`, "import", "f", "files")
 	writeFiles(t, dir, map[string]string{"f/a.txt": "changed", "f/b": ""})
-	granary(0, `files +5 +14 B +all, by checksum +0`, "import", "f", "files")
+	granary(0, `files +5 +14 B +all found, by checksum +0`, "import", "f", "files")
 	if h, size, err := b.Head(t.Context(), "a/x.html", ""); err != nil || size != 3 ||
 		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {
 		t.Errorf("%v, %d bytes, %v", h, size, err)

@@ -29,6 +29,10 @@ func (c importCmd) enableReadThrough(a *app, moves []importer.BucketTask) error 
 		} else if b.ReadThrough == nil {
 			return fmt.Errorf("read-through for %s was disabled concurrently", m.To.Name)
 		}
+		if m.ListsOutOfOrder() {
+			fmt.Fprintf(a.Err, "%s: the source does not list keys in byte order, so listings of more than one page "+
+				"can omit or repeat objects until the import is complete\n", m.To.Name)
+		}
 		moves[n].SharedSince = time.Unix(b.ReadThrough.Since, 0)
 	}
 	fmt.Fprintln(a.Err, "read-through is enabled: clients can now use this store")
@@ -41,7 +45,7 @@ func (c importCmd) disableCompletedReadThrough(a *app, moves []importer.BucketTa
 		return nil
 	}
 	for n, r := range receipts {
-		if r.Different > r.Newer {
+		if !r.Complete {
 			fmt.Fprintf(a.Err, "%s: read-through remains enabled: run the import again for bucket %s:%[1]s only, or "+
 				"run granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue

@@ -1,124 +1,234 @@
 package importer
 
 import (
-	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
 
 	s3client "granary/core/s3/client"
 )
 
-// missingVersions returns the source versions of a key that need to be copied, oldest first.
-func (i *Importer) missingVersions(ctx context.Context, m *BucketTask, p keyVersions) ([]s3client.Version, error) {
-	if len(p.from) == 0 || len(p.to) == 0 {
-		return p.from, nil
-	}
-	newer := m.mayBeClientWrite(p) || !i.Replace && p.destinationIsNewer()
-	if newer && len(p.from) == 1 {
-		return nil, nil
-	}
-	n, err := countCommonVersions(ctx, m, p)
-	if err != nil || n == 0 && newer {
-		return nil, err
-	}
-	return p.from[n:], nil
+// keptDate returns the modification date that the copy of a version gets: whole seconds, after the start of
+// 1970.
+func keptDate(v *s3client.Version) time.Time {
+	return time.Unix(max(v.LastModified.Unix(), 1), 0).UTC()
 }
 
-// destinationIsNewer reports whether the key's latest version was written no earlier in the destination than
-// in the source. This is also true of every copy made by the importer.
-func (p *keyVersions) destinationIsNewer() bool {
-	return !p.to[len(p.to)-1].LastModified.Before(p.from[len(p.from)-1].LastModified)
+// keyPlan is the result of aligning the source's versions of a key with the destination's.
+type keyPlan struct {
+	// copies holds, for each source version, the index of its copy in the destination, or -1.
+	copies []int
+	// missing lists the versions to append to the destination, oldest first.
+	missing []s3client.Version
+	// gaps counts the source versions that have no copy although a later one has. S3 cannot insert them.
+	gaps int
+	// newer is set if nothing is copied because a client has written the key in the destination.
+	newer bool
 }
 
-// mayBeClientWrite reports whether a client may have written the key's latest version in the destination.
-func (m *BucketTask) mayBeClientWrite(p keyVersions) bool {
-	return !m.SharedSince.IsZero() && !p.to[len(p.to)-1].LastModified.Before(m.SharedSince)
+// keyMatcher compares the versions of one key, and caches the requests that this needs.
+type keyMatcher struct {
+	keyVersions
+	m        *BucketTask
+	replace  bool
+	imported map[int]bool // by index in the destination
+	sums     map[*s3client.Version]string
 }
 
-// countCommonVersions returns the largest n such that the n oldest source versions equal the n newest destination
-// versions. The destination may have older versions that the source has since deleted.
-func countCommonVersions(ctx context.Context, m *BucketTask, p keyVersions) (int, error) {
-	for _, same := range []func(context.Context, *BucketTask, *s3client.Version, *s3client.Version) (bool, error){
-		sameETag, sameContent} {
-		for n := min(len(p.from), len(p.to)); n > 0; n-- {
-			equal := 0
-			for ; equal < n; equal++ {
-				ok, err := same(ctx, m, &p.from[equal], &p.to[len(p.to)-n+equal])
-				if err != nil {
-					return 0, err
-				}
-				if !ok {
-					break
-				}
-			}
-			if equal == n {
-				return n, nil
+// planKey finds the source's history as a subsequence of the destination's, which may also have versions that
+// the source has deleted since. replace is as in Importer.
+func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (plan keyPlan, err error) {
+	plan.copies = slices.Repeat([]int{-1}, len(p.from))
+	if p.err != nil {
+		return plan, p.err
+	} else if len(p.from) == 0 || len(p.to) == 0 {
+		plan.missing = p.from
+		return plan, nil
+	}
+	k := keyMatcher{p, m, replace, map[int]bool{}, map[*s3client.Version]string{}}
+	sourceEnd, destinationEnd := 0, 0 // just after the last pair
+	for s := range p.from {
+		for d := destinationEnd; d < len(p.to) && plan.copies[s] < 0; d++ {
+			if same, err := k.isCopy(ctx, s, d); err != nil {
+				return plan, err
+			} else if same {
+				plan.gaps += s - sourceEnd
+				plan.copies[s], sourceEnd, destinationEnd = d, s+1, d+1
 			}
 		}
 	}
-	return 0, nil
+	plan.missing = p.from[sourceEnd:]
+	if plan.gaps > 0 && replace {
+		plan.missing = p.from[slices.Index(plan.copies, -1):]
+	}
+	if destinationEnd == len(p.to) {
+		return plan, nil
+	}
+	last, current := len(p.from)-1, len(p.to)-1
+	if same, err := k.isCopy(ctx, last, current); err != nil || same {
+		plan.copies[last] = current
+		return plan, err
+	}
+	if plan.newer, err = k.keepsCurrent(ctx); plan.newer {
+		plan.missing = nil
+	} else if len(plan.missing) == 0 { // the source has deleted its current version, and so restored an older one
+		plan.missing = p.from[last:]
+	}
+	return plan, err
 }
 
-// sameETag compares two versions by size and ETag.
-func sameETag(ctx context.Context, m *BucketTask, from, to *s3client.Version) (bool, error) {
+// keepsCurrent reports whether the destination's current version must stay current because a client may have
+// written it.
+func (k *keyMatcher) keepsCurrent(ctx context.Context) (bool, error) {
+	current := &k.to[len(k.to)-1]
+	imported, err := k.isImported(ctx, len(k.to)-1)
+	newer := !current.LastModified.Before(keptDate(&k.from[len(k.from)-1]))
+	return !imported && (k.m.mayBeClientWrite(current) || newer && !k.replace), err
+}
+
+// mayBeClientWrite reports whether a destination version that has no kept date was written after clients
+// started to use the destination.
+func (m *BucketTask) mayBeClientWrite(v *s3client.Version) bool {
+	return !m.SharedSince.IsZero() && !v.LastModified.Before(m.SharedSince)
+}
+
+// isImported reports whether an import is known to have written destination version d.
+func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
+	v := &k.to[d]
+	if k.ownETag != "" && k.ownETag == v.ETag {
+		return true, nil
+	}
+	if imported, ok := k.imported[d]; ok {
+		return imported, nil
+	}
+	h, _, err := k.m.To.Head(ctx, v.Key, v.VersionId)
+	if e := new(s3client.Error); errors.As(err, &e) && IsPermanentError(err) && e.Status != http.StatusForbidden {
+		h, err = e.Header, nil // a delete marker, an SSE-C object, or a version that was just deleted
+	}
+	k.imported[d] = h.Get(s3client.HeaderModified) != ""
+	return k.imported[d], err
+}
+
+// isCopy reports whether destination version d is a copy of source version s.
+func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
+	from, to := &k.from[s], &k.to[d]
 	if from.Size != to.Size || from.IsDeleteMarker() != to.IsDeleteMarker() {
 		return false, nil
 	}
-	etag, err := m.From.ETag(ctx, from)
-	return etag == to.ETag, err
-}
-
-// sameContent compares two versions by reading them if their ETags differ. Equal content has different ETags
-// if it was encrypted or uploaded with different part sizes.
-func sameContent(ctx context.Context, m *BucketTask, from, to *s3client.Version) (bool, error) {
-	if ok, err := sameETag(ctx, m, from, to); ok || err != nil || from.Size != to.Size || from.IsDeleteMarker() ||
-		to.IsDeleteMarker() {
-		return ok, err
+	if k.m.dates && !keptDate(from).Equal(keptDate(to)) {
+		// A kept date identifies the source version. Without one, equal content must suffice.
+		imported, err := k.isImported(ctx, d)
+		if err != nil || imported || k.replace && !k.m.versions && !k.m.mayBeClientWrite(to) {
+			return false, err
+		}
 	}
-	sourceSum, err := md5Range(ctx, m.job, m.From, from, 0, from.Size)
+	if from.IsDeleteMarker() {
+		return true, nil
+	}
+	if etag, err := k.m.From.ETag(ctx, from); err != nil || etag == to.ETag {
+		return err == nil, err
+	}
+	// Equal content has different ETags if it was encrypted or uploaded with different part sizes.
+	sourceSum, err := k.hashContent(ctx, k.m.From, from)
 	if err != nil {
 		return false, err
 	}
-	destinationSum, err := md5Range(ctx, m.job, m.To, to, 0, to.Size)
-	return destinationSum == sourceSum, err
+	destinationSum, err := k.hashContent(ctx, k.m.To, to)
+	return err == nil && destinationSum == sourceSum, err
 }
 
-// compareKey compares a key's versions in the source and the destination, and adds the result to r.
-func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions, r *Report) error {
-	n := 0
+func (k *keyMatcher) hashContent(ctx context.Context, in Source, v *s3client.Version) (sum string, err error) {
+	if sum = k.sums[v]; sum == "" {
+		if sum, err = md5Range(ctx, k.m.job, in, v, 0, v.Size); err == nil {
+			k.sums[v] = sum
+		}
+	}
+	return sum, err
+}
+
+// compareKey compares a key's versions in the source and the destination, and adds the result to the report.
+func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions) error {
+	var plan keyPlan
+	var reason string
 	err := retry(ctx, i.env, func() (err error) {
-		n, err = countCommonVersions(ctx, m, p)
+		if plan, err = planKey(ctx, m, p, false); err == nil {
+			reason, err = i.syncAttributes(ctx, m, p, plan, false)
+		}
 		return err
 	})
-	if err != nil && !isPermanentError(err) {
+	if err != nil && !IsPermanentError(err) {
 		return err
 	}
 	i.job.AddDone(int64(len(p.from)))
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	for _, v := range p.from {
-		r.Objects++
-		r.Bytes += v.Size
-	}
-	var reason string
+	i.tallyKey(m, p, plan)
+	r := &m.report
 	switch {
-	case len(p.from) == 0:
-		r.OnlyInDestination++
-		return nil
 	case err != nil:
 		reason = err.Error()
-	case n == len(p.from):
-		return nil
+	case len(p.from) == 0:
+		r.OnlyInDestination++
 	case len(p.to) == 0:
 		reason = "missing in the destination"
-	case m.mayBeClientWrite(p) || p.destinationIsNewer():
+	case plan.newer:
 		reason = "newer in the destination"
 		r.Newer++
-	default:
+	case len(plan.missing) > 0:
 		reason = "changed in the source"
+	case plan.gaps > 0:
+		reason = fmt.Sprintf("old versions missing in the destination: %d. --replace appends the history again "+
+			"from the first of them", plan.gaps)
 	}
-	r.Different++
-	if len(r.Listed) < listedMax {
-		r.Listed = append(r.Listed, Difference{p.key, cmp.Or(i.errorsByKey[m.To.Name+"/"+p.key], reason)})
+	if reason == "" {
+		return nil
+	}
+	if cause := i.errorsByKey[m.To.Name+"/"+p.key]; cause != "" && cause != reason && !plan.newer {
+		reason += ": " + cause
+	}
+	if r.Different++; len(r.Listed) < listedMax {
+		r.Listed = append(r.Listed, Difference{p.key, reason})
 	}
 	return nil
+}
+
+// tallyKey counts a key's versions and the properties that their copies lack. The caller holds i.mu.
+func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
+	if _, named := m.extraKeys[p.key]; named {
+		m.compared[p.key] = true
+	}
+	if len(p.from) == 0 {
+		return
+	}
+	r, t := &m.report, &m.tally
+	if t.keys++; p.unlisted {
+		t.unlistedKeys++
+	}
+	if m.versions {
+		r.ExtraVersions += int64(len(p.to))
+	}
+	for s := range p.from {
+		from := &p.from[s]
+		r.Objects, r.Bytes = r.Objects+1, r.Bytes+from.Size
+		if !from.IsDeleteMarker() {
+			t.stored++
+		}
+		if plan.copies[s] < 0 {
+			continue
+		}
+		if m.versions {
+			r.ExtraVersions--
+		}
+		to := &p.to[plan.copies[s]]
+		if m.dates && !keptDate(from).Equal(keptDate(to)) && !m.mayBeClientWrite(to) {
+			t.otherDates++
+		}
+		if class := from.StorageClass; class != "" && class != classStandard && class != to.StorageClass &&
+			!from.IsDeleteMarker() && !i.skips(propertyClass) {
+			t.addLostClass(class)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/sha256"
@@ -16,37 +17,64 @@ import (
 	"granary/core/s3/transfer"
 )
 
-// copyMissingVersions copies the missing versions of a key, with retries.
-func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p keyVersions) error {
+// followMax is the number of times that a key is copied again because it changed in the source meanwhile.
+const followMax = 3
+
+// syncKey copies the missing versions of a key, and updates the attributes of its existing copies.
+func (i *Importer) syncKey(ctx context.Context, m *BucketTask, p keyVersions) error {
 	defer i.uploads.Delete(m.To.Name + "/" + p.key)
-	retrying := false
-	err := retry(ctx, i.env, func() error {
-		if retrying { // list again, because a failed request may have taken effect
-			p.to = nil
-			for group, err := range groupByKey(m.To.list(ctx, p.key, m.versions)) {
-				if err != nil {
-					return err
-				}
-				if group[0].Key == p.key {
-					p.to = group
-				}
-				break // an exact match sorts first
-			}
+	var err error
+	for follows := 0; ; follows++ {
+		var attempted bool
+		attempted, err = i.copyMissingVersions(ctx, m, &p, follows > 0)
+		if !attempted || m.versions || follows == followMax || err != nil && !isSourceChange(err) {
+			break
 		}
-		retrying = true
-		missing, err := i.missingVersions(ctx, m, p)
-		for n := 0; n < len(missing) && err == nil; n++ {
-			err = i.copyVersion(ctx, m, &missing[n], i.preconditions(p))
+		// If the object was overwritten during its copy, the stale copy was written later than the new object.
+		// Without a kept date, another run would take it for a client's write.
+		now, lookupErr := m.lookUpSource(ctx, p.key)
+		if lookupErr != nil || len(now) == 0 || isSameObject(&now[0], &p.from[0]) {
+			break // the comparison decides
 		}
-		return err
-	})
-	if isPreconditionFailed(err) {
-		return nil // the final comparison reports which side changed
+		p.from = now
 	}
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 	return i.recordFailure(m, p.key, err)
+}
+
+// isSourceChange reports whether a copy may have failed because the source object was replaced or deleted.
+func isSourceChange(err error) bool { return isPreconditionFailed(err) || s3client.IsNotFound(err) }
+
+// isSameObject compares two states of a key in the source. Directories list no ETags, and the dates of a
+// bucket's listing can be more precise than those of its objects.
+func isSameObject(a, b *s3client.Version) bool {
+	return a.Size == b.Size && a.ETag == b.ETag && (a.ETag != "" || a.LastModified.Equal(b.LastModified))
+}
+
+// copyMissingVersions makes one pass of syncKey, with retries. attempted reports whether anything was missing.
+// If stale is set, it first lists the key in the destination again.
+func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *keyVersions, stale bool) (attempted bool,
+	err error) {
+	err = retry(ctx, i.env, func() (err error) {
+		if stale {
+			if p.to, err = m.lookUpDestination(ctx, p.key); err != nil {
+				return err
+			}
+		}
+		stale = true // a failed request may have taken effect
+		plan, err := planKey(ctx, m, *p, i.Replace)
+		for n := 0; n < len(plan.missing) && err == nil; n++ {
+			attempted = true
+			err = i.copyVersion(ctx, m, p, &plan.missing[n])
+		}
+		if err == nil {
+			_, err = i.syncAttributes(ctx, m, *p, plan, true)
+		}
+		return err
+	})
+	return attempted, err
 }
 
 // preconditions returns the conditional headers that make a copy replace only the destination version that
@@ -68,34 +96,53 @@ func isPreconditionFailed(err error) bool {
 	return errors.As(err, &e) && e.Status == http.StatusPreconditionFailed
 }
 
-// copyVersion copies an object version or a delete marker.
-func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, v *s3client.Version, condition http.Header) error {
+// copyVersion copies an object version or a delete marker, and records the copy's ETag in p.
+func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersions, v *s3client.Version) error {
 	if v.IsDeleteMarker() {
 		i.job.AddDone(objectOverhead)
-		return m.To.Delete(ctx, v.Key, "")
+		return m.To.PutDeleteMarker(ctx, v.Key, m.addDate(http.Header{}, v))
 	}
 	h, part, err := m.From.CopyParams(ctx, v)
+	if err == nil {
+		err = i.addAttributes(ctx, m, v, h)
+	}
 	if err != nil {
 		return err
 	}
+	var etag string
 	if part > 0 {
-		return i.copyParts(ctx, m, v, h, condition, part)
+		etag, err = i.copyParts(ctx, m, v, h, i.preconditions(*p), part)
+	} else {
+		maps.Copy(h, i.preconditions(*p))
+		etag, err = i.copyWhole(ctx, m, v, h)
 	}
-	maps.Copy(h, condition)
-	err = m.From.GetRange(ctx, v, 0, v.Size, func(body io.Reader) error {
-		_, err := m.To.Put(ctx, v.Key, h, transfer.Throttle(ctx, i.job, body), v.Size)
+	if err != nil {
+		return err
+	}
+	if m.versions || p.ownETag == "" { // otherwise the copy replaces one that was counted
+		i.updateTally(m, func(t *tally) { t.copied++ })
+	}
+	p.ownETag = etag
+	return nil
+}
+
+// copyWhole copies an object in one request, and returns the copy's ETag.
+func (i *Importer) copyWhole(ctx context.Context, m *BucketTask, v *s3client.Version, h http.Header) (string, error) {
+	var stored s3client.PutResult
+	err := m.From.GetRange(ctx, v, 0, v.Size, func(body io.Reader) (err error) {
+		stored, err = m.To.Put(ctx, v.Key, h, transfer.Throttle(ctx, i.job, body), v.Size)
 		return err
 	})
 	if err == nil {
 		i.job.AddDone(v.Size + objectOverhead)
 	}
-	return err
+	return stored.ETag, err
 }
 
-// copyParts copies an object as a multipart upload with the given part size. It resumes an interrupted upload
-// if possible.
+// copyParts copies an object as a multipart upload with the given part size, and returns the copy's ETag. It
+// resumes an interrupted upload if possible.
 func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Version, h, condition http.Header,
-	size int64) error {
+	size int64) (string, error) {
 	label := uploadLabel(v, h, size)
 	up, err := i.findResumableUpload(ctx, m, v.Key, label)
 	if err == nil && up == nil {
@@ -106,7 +153,7 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 		}
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
 	stored := false
 	for n, off := 1, int64(0); off < v.Size || off == 0; n, off = n+1, off+size {
@@ -120,23 +167,23 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 			return part, err
 		})
 		if err != nil && stored {
-			return partialProgressError{err}
+			return "", partialProgressError{err}
 		} else if err != nil {
-			return err
+			return "", err
 		}
 		i.job.AddDone(want)
 	}
 	i.job.AddDone(objectOverhead)
 	err = up.VerifyResumedParts(func() (string, error) { return m.From.ETag(ctx, v) })
 	if errors.Is(err, transfer.ErrStaleParts) {
-		return errors.Join(err, m.To.AbortUpload(ctx, v.Key, up.ID))
+		return "", errors.Join(err, m.To.AbortUpload(ctx, v.Key, up.ID))
 	} else if err != nil {
-		return err
+		return "", err
 	}
 	if err = m.To.CompleteUpload(ctx, v.Key, up.ID, condition, up.Parts); isPreconditionFailed(err) {
-		return m.To.AbortUpload(ctx, v.Key, up.ID)
+		err = cmp.Or(m.To.AbortUpload(ctx, v.Key, up.ID), err)
 	}
-	return err
+	return s3client.MultipartETag(up.Parts), err
 }
 
 // uploadLabel returns a digest of everything that determines a multipart copy. S3 does not reveal the headers of

@@ -2,8 +2,10 @@ package importer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"iter"
 	"net/http"
 	"os"
@@ -22,8 +24,16 @@ type DirectorySource struct {
 	Headers func(key string, head []byte) http.Header
 }
 
-// KeepsVersions implements Source.
-func (f *DirectorySource) KeepsVersions(context.Context) (bool, error) { return false, nil }
+// Current implements Source.
+func (f *DirectorySource) Current(_ context.Context, key string) (*s3client.Version, error) {
+	info, err := os.Stat(f.filePath(key))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return &s3client.Version{Key: key, Size: info.Size(), LastModified: info.ModTime()}, nil
+}
 
 // ListObjects implements Source. It follows symbolic links to files, and fails on anything that is neither a regular
 // file nor a directory.
@@ -95,9 +105,6 @@ func (f *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string
 	}
 	return s3client.MultipartETag(parts), nil
 }
-
-// TagsUnavailable implements Source. It is false because files are known to have no tags.
-func (f *DirectorySource) TagsUnavailable() bool { return false }
 
 // CopyParams implements Source.
 func (f *DirectorySource) CopyParams(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {

@@ -1,13 +1,13 @@
 // Package importer copies buckets from other S3 stores, and local directories, to an S3 endpoint.
 //
-// An [Importer] keeps no persistent state. It lists the source and the destination in key order and copies
-// the missing objects with their headers, metadata and tags, including all versions if the source is
+// An [Importer] keeps no persistent state. It lists the source and the destination and copies the missing
+// objects with their dates, headers, metadata, tags and locks, including all versions if the source is
 // versioned. It can therefore be killed at any point: the next run continues the import, and resumes the
-// interrupted multipart uploads of large objects. Finally, it compares both sides again and lists the
-// differences in a [Report].
+// interrupted multipart uploads of large objects. Finally, it compares both sides again, imports the bucket's
+// settings, and states in a [Report] what differs, what was omitted and what it could not verify.
 //
-// An object that is newer in the destination is left unchanged, since a client wrote it there in the
-// meantime.
+// An object that a client has written to the destination in the meantime is left unchanged. DESIGN.md lists the
+// invariants.
 package importer
 
 import (
@@ -49,64 +49,35 @@ type BucketTask struct {
 	// SharedSince, if set, is the time at which clients started writing to To, by the destination's clock.
 	// Objects written since then are never replaced, regardless of the source's timestamps.
 	SharedSince time.Time
+	// ExtraKeys, if not nil, returns keys that the source may have without listing them. It is called before
+	// the first copy, and again after the comparison.
+	ExtraKeys func() ([]string, error)
 
-	versions bool // copy all versions, not only the latest
-	job      *job.Job
-}
+	remote     *Bucket // From, or nil if that is a directory
+	server     string  // the source's Server header
+	versioning string  // the source's versioning status
+	versions   bool    // copy all versions, not only the latest
+	dates      bool    // keep modification dates
+	locks      bool    // keep retentions and legal holds
+	extraKeys  map[string]struct{}
+	job        *job.Job
 
-// ErrVersionedSource means that a source's old versions cannot be imported while clients use the destination
-// (Importer.Shared), because they would read those versions.
-var ErrVersionedSource = errors.New("clients would read old versions while they are copied")
-
-// prepareBucket creates the destination bucket if it is missing, and enables versioning if the source is
-// versioned.
-func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) (err error) {
-	if !i.Latest {
-		m.versions, err = m.From.KeepsVersions(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	if m.versions && i.Shared {
-		return fmt.Errorf("bucket %s: %w", m.To.Name, ErrVersionedSource)
-	}
-	kept, err := m.To.VersioningStatus(ctx)
-	if s3client.IsNotFound(err) {
-		err = m.To.CreateBucket(ctx)
-	}
-	if err == nil && m.versions && kept != s3client.VersioningEnabled {
-		err = m.To.EnableVersioning(ctx)
-	}
-	return err
-}
-
-// Report is the result of comparing an imported bucket with its source.
-type Report struct {
-	Bucket string `json:"bucket"`
-	// Objects and Bytes are the totals of the source. Every version and delete marker counts as an object.
-	Objects int64 `json:"objects"`
-	Bytes   int64 `json:"bytes"`
-	// Different counts the keys that differ from the source. Listed has up to listedMax of them.
-	Different int64        `json:"different"`
-	Listed    []Difference `json:"listed,omitempty"`
-	// Newer counts the differing keys that are newer in the destination.
-	Newer int64 `json:"newer,omitempty"`
-	// OnlyInDestination counts the keys that the source does not have.
-	OnlyInDestination int64 `json:"only_here"`
-	// NoTags is set if the source's object tags could not be read.
-	NoTags bool `json:"no_tags,omitempty"`
-}
-
-// Difference describes a key that differs between the source and the destination.
-type Difference struct {
-	Key    string `json:"key"`
-	Reason string `json:"why"`
+	// Importer.mu guards these fields during a pass over the keys.
+	compared map[string]bool // the extra keys that have been compared
+	tally    tally
+	report   Report
 }
 
 // Importer copies buckets and verifies the result. Create it with New.
 type Importer struct {
 	Latest  bool // copy only the latest version of each object
-	Replace bool // also replace objects that are newer in the destination
+	Replace bool // also replace objects that are newer in the destination, and settings that differ
+	// SyncTags also compares and updates the tags of existing copies, which costs requests for each object.
+	SyncTags bool
+	// ApplyRules confirms that lifecycle rules, public policies and website configurations may take effect.
+	ApplyRules bool
+	// Skip lists the Properties that are not imported, and whose absence is no failure.
+	Skip []string
 	// Shared indicates that clients write to the destination during the import. Every copy is then a
 	// conditional write, so that it never replaces a client's object. Old versions cannot be copied, because
 	// clients would read them, and only this run's multipart uploads are resumed, because others may belong
@@ -137,9 +108,10 @@ func New(env rt.Env, rate int64) *Importer {
 // the import.
 func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error) {
 	for n := range tasks {
-		tasks[n].job = i.job
-		if err := i.prepareBucket(ctx, &tasks[n]); err != nil {
-			return nil, err
+		m := &tasks[n]
+		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
+		if err := i.prepareBucket(ctx, m); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
 		}
 	}
 	if i.Prepared != nil {
@@ -149,9 +121,9 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	}
 	var objects, cost atomic.Int64
 	i.beginPhase("scanning for missing objects", 0)
-	err := forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
-		missing, _ := i.missingVersions(ctx, m, p) // an error recurs when the key is copied or compared
-		for _, v := range missing {
+	err := i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
+		plan, _ := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
+		for _, v := range plan.missing {
 			cost.Add(v.Size + objectOverhead)
 		}
 		objects.Add(int64(len(p.from)))
@@ -162,20 +134,19 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		return nil, err
 	}
 	i.beginPhase("copying", cost.Load())
-	if err := forEachKey(ctx, tasks, i.copyMissingVersions); err != nil {
+	if err := i.forEachKey(ctx, tasks, i.syncKey); err != nil {
 		return nil, err
 	}
 	i.beginPhase("comparing", objects.Load())
+	if err := i.forEachKey(ctx, tasks, i.compareKey); err != nil {
+		return nil, err
+	}
 	receipts := make([]Report, len(tasks))
 	for n := range tasks {
-		r := &receipts[n]
-		r.Bucket = tasks[n].To.Name
-		if err := forEachKey(ctx, tasks[n:n+1], func(ctx context.Context, m *BucketTask, p keyVersions) error {
-			return i.compareKey(ctx, m, p, r)
-		}); err != nil {
-			return nil, err
+		if err := i.finishBucket(ctx, &tasks[n]); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
 		}
-		r.NoTags = tasks[n].From.TagsUnavailable()
+		receipts[n] = tasks[n].report
 	}
 	return receipts, nil
 }
@@ -215,7 +186,7 @@ func (i *Importer) recordFailure(m *BucketTask, key string, cause error) error {
 	if len(i.errorsByKey) < listedMax {
 		i.errorsByKey[m.To.Name+"/"+key] = cause.Error()
 	}
-	if isPermanentError(cause) {
+	if IsPermanentError(cause) {
 		return nil
 	}
 	if i.failures++; i.failures > failuresMax {
@@ -224,9 +195,15 @@ func (i *Importer) recordFailure(m *BucketTask, key string, cause error) error {
 	return nil
 }
 
-// isPermanentError reports whether retrying would produce the same error.
-func isPermanentError(err error) bool {
-	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.As(err, new(*fs.PathError))
+// permanentError marks an error that a retry would not resolve.
+type permanentError struct{ error }
+
+func (p permanentError) Unwrap() error { return p.error }
+
+// IsPermanentError reports whether repeating an import, or one of its requests, would produce the same error.
+func IsPermanentError(err error) bool {
+	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrNoMarker) ||
+		errors.As(err, new(*fs.PathError)) || errors.As(err, new(permanentError))
 }
 
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.
@@ -242,7 +219,7 @@ func retry(ctx context.Context, env rt.Env, f func() error) error {
 		if errors.As(err, new(partialProgressError)) {
 			delay = retryBackoff.Min
 		}
-		if err == nil || isPermanentError(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
+		if err == nil || IsPermanentError(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
 			return err
 		}
 	}

@@ -9,58 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/prod/sched"
 )
 
-// versions makes one version of a key of each letter, the oldest first. Each is newer than the last, and
-// other letters have other sizes.
-func versions(letters string, since int) (all []s3client.Version) {
-	for i, c := range letters {
-		all = append(all, s3client.Version{Key: "k", ETag: string(c), Size: int64(c),
-			LastModified: time.Unix(int64(since+i), 0)})
-	}
-	return all
-}
-
-// TestMissing checks that the versions to copy continue the destination's history, and that newer objects in
-// the destination are kept unless Replace is set.
-func TestMissing(t *testing.T) {
-	for _, tt := range []struct {
-		from, to      string
-		since         int // the oldest one here; the oldest one there is of 10
-		want, replace string
-	}{
-		{"abc", "", 0, "abc", "abc"},
-		{"abc", "ab", 100, "c", "c"},
-		{"abc", "abc", 100, "", ""},
-		{"aaa", "aa", 100, "a", "a"},
-		{"bcd", "ab", 100, "cd", "cd"}, // the source has deleted its oldest one
-		{"ab", "x", 100, "", "ab"},
-		{"ab", "x", 0, "ab", "ab"},
-		{"a", "x", 100, "", "a"},
-		{"a", "x", 0, "a", "a"},
-		{"", "x", 0, "", ""},
-	} {
-		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
-			missing, err := (&Importer{Replace: replace}).missingVersions(t.Context(), &BucketTask{From: new(Bucket)},
-				keyVersions{"k", versions(tt.from, 10), versions(tt.to, tt.since)})
-			got := ""
-			for _, v := range missing {
-				got += v.ETag
-			}
-			if got != want || err != nil {
-				t.Errorf("%+v, replace %v: %q, %v", tt, replace, got, err)
-			}
-		}
-	}
-}
-
-// listing lists keys, some of them several times.
-func listing(keys string) iter.Seq2[s3client.Version, error] {
+// listKeys lists keys, some of them several times.
+func listKeys(keys string) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
 		for key := range strings.FieldsSeq(keys) {
 			if !yield(s3client.Version{Key: key}, nil) {
@@ -70,8 +26,8 @@ func listing(keys string) iter.Seq2[s3client.Version, error] {
 	}
 }
 
-// TestMerge checks that each key of either side is yielded once with its versions, and that an unordered
-// source is rejected.
+// TestMerge checks that each key of either side is yielded once with its versions, and that an unsorted
+// listing is rejected.
 func TestMerge(t *testing.T) {
 	for _, tt := range [][3]string{
 		{"a b b d", "b c d d e", "a1-0 b2-1 c0-1 d1-2 e0-1"},
@@ -81,7 +37,7 @@ func TestMerge(t *testing.T) {
 		{"b a", "c", `"a" is listed after "b": the store does not list keys in order`},
 	} {
 		var got []string
-		for p, err := range mergeListings(groupByKey(listing(tt[0])), groupByKey(listing(tt[1]))) {
+		for p, err := range mergeListings(groupByKey(listKeys(tt[0])), groupByKey(listKeys(tt[1]))) {
 			if err != nil {
 				got = []string{err.Error()}
 				break
@@ -123,18 +79,6 @@ func TestFolder(t *testing.T) {
 	}
 	if _, err := list(); err == nil || !strings.Contains(err.Error(), "link is neither") {
 		t.Errorf("a link to a folder: %v", err)
-	}
-}
-
-// TestSourceClockAhead checks that a possible client write is kept even if its timestamp is older than the
-// source's, while an earlier copy is replaced.
-func TestSourceClockAhead(t *testing.T) {
-	m := &BucketTask{From: new(Bucket), SharedSince: time.Unix(50, 0)}
-	for written, want := range map[int]int{49: 1, 50: 0} {
-		p := keyVersions{"k", versions("a", 100), versions("x", written)}
-		if missing, err := new(Importer).missingVersions(t.Context(), m, p); len(missing) != want || err != nil {
-			t.Errorf("written at %d: %v, %v", written, missing, err)
-		}
 	}
 }
 
@@ -193,8 +137,32 @@ func TestCopyParamsReportsReason(t *testing.T) {
 	})
 	for _, etag := range []string{"e", "e-2"} {
 		_, _, err := b.CopyParams(t.Context(), &s3client.Version{Key: "k", ETag: etag, Size: 1})
-		if !isPermanentError(err) || !strings.Contains(err.Error(), "stored with SSE-C") {
+		if !IsPermanentError(err) || !strings.Contains(err.Error(), "stored with SSE-C") {
 			t.Errorf("ETag %s: %v", etag, err)
 		}
+	}
+}
+
+// TestCopyParamsWhenHeadIgnoresParts checks that the part size, and so the ETag, is kept with a store like
+// SeaweedFS, which honors a part number only in a GET.
+func TestCopyParamsWhenHeadIgnoresParts(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "11000000")
+		if r.Method == http.MethodGet && r.URL.Query().Get("partNumber") == "1" {
+			w.Header().Set("Content-Length", "5242880")
+		}
+	})
+	_, part, err := b.CopyParams(t.Context(), &s3client.Version{Key: "k", ETag: "e-3", Size: 11_000_000})
+	if err != nil || part != 5<<20 {
+		t.Errorf("part size %d, error %v", part, err)
+	}
+}
+
+// TestOverwrittenNullVersion checks that new content is never read as the listed null version.
+func TestOverwrittenNullVersion(t *testing.T) {
+	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Etag", `"new"`) })
+	_, err := md5Range(t.Context(), nil, b, &s3client.Version{Key: "k", VersionId: nullVersion, ETag: "old"}, 0, 0)
+	if !isPreconditionFailed(err) {
+		t.Errorf("got %v, want status 412", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/md5"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"net/http"
@@ -27,31 +28,23 @@ const (
 
 // Source is the origin of an import: a remote bucket or a local directory.
 type Source interface {
-	// KeepsVersions reports whether the source may have noncurrent versions.
-	KeepsVersions(context.Context) (bool, error)
-	// ListObjects lists the objects in key order. If versions is set, it lists all versions of each key, newest
-	// first.
+	// ListObjects lists the objects, or all their versions, in any order of keys. The versions of a key should
+	// be listed newest first.
 	ListObjects(ctx context.Context, versions bool) iter.Seq2[s3client.Version, error]
+	// Current returns the current version of a key without listing it, or nil if there is none.
+	Current(ctx context.Context, key string) (*s3client.Version, error)
 	// ETag returns the ETag that an identical copy of the version would have.
 	ETag(context.Context, *s3client.Version) (string, error)
 	// CopyParams returns the headers for a copy of the version, and its part size, which is 0 for a single PUT.
 	CopyParams(context.Context, *s3client.Version) (h http.Header, part int64, err error)
 	// GetRange calls use with a reader of n bytes of the version, starting at off.
 	GetRange(ctx context.Context, v *s3client.Version, off, n int64, use func(io.Reader) error) error
-	// TagsUnavailable reports whether the source's object tags could not be read.
-	TagsUnavailable() bool
 }
 
 // Bucket is a bucket in an S3 store, used as a source or destination.
 type Bucket struct {
 	s3client.Bucket
-	noTags atomic.Bool
-}
-
-// KeepsVersions implements Source.
-func (b *Bucket) KeepsVersions(ctx context.Context) (bool, error) {
-	kept, err := b.VersioningStatus(ctx)
-	return kept != "", err
+	lacksTags atomic.Bool // the store does not implement object tags
 }
 
 // ListObjects implements Source.
@@ -69,6 +62,9 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 					page, err = b.ListVersions(ctx, prefix, key, id)
 				} else {
 					page, err = b.List(ctx, prefix, key)
+				}
+				if err == nil && key != "" && page.NextKey == key && page.NextVersion == id {
+					return permanentError{errors.New("the listing repeats a page without advancing")}
 				}
 				return err
 			}); err != nil {
@@ -90,12 +86,25 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 // ETag implements Source.
 func (b *Bucket) ETag(_ context.Context, v *s3client.Version) (string, error) { return v.ETag, nil }
 
-// TagsUnavailable implements Source.
-func (b *Bucket) TagsUnavailable() bool { return b.noTags.Load() }
+// Current implements Source. The result has no version ID if the store reports none.
+func (b *Bucket) Current(ctx context.Context, key string) (*s3client.Version, error) {
+	h, size, err := b.Head(ctx, key, "")
+	if s3client.IsNotFound(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	modified, err := http.ParseTime(h.Get("Last-Modified"))
+	if err != nil || size < 0 {
+		return nil, permanentError{fmt.Errorf("HEAD %q: the response lacks a valid date or length", key)}
+	}
+	return &s3client.Version{Key: key, VersionId: h.Get("X-Amz-Version-Id"), IsLatest: true, LastModified: modified,
+		ETag: strings.Trim(h.Get("Etag"), `"`), Size: size, StorageClass: h.Get(headerClass)}, nil
+}
 
 // copiedHeaders lists the headers that are copied in addition to user metadata.
 var copiedHeaders = []string{"Content-Type", "Cache-Control", "Content-Disposition", "Content-Encoding",
-	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location"}
+	"Content-Language", "Expires", "X-Amz-Website-Redirect-Location", headerClass}
 
 // CopyParams implements Source. A multipart object keeps its part size, so that the copy has the same ETag,
 // unless its parts differ in size or it has no part 1.
@@ -105,6 +114,11 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 	all, size, err := b.headForCopy(ctx, v, parts > 0)
 	if err != nil {
 		return nil, 0, err
+	}
+	if parts > 1 && size == v.Size {
+		if size, err = b.FirstPartSize(ctx, v.Key, v.VersionId); err != nil && !IsPermanentError(err) {
+			return nil, 0, err
+		}
 	}
 	h := http.Header{}
 	for _, name := range copiedHeaders {
@@ -123,7 +137,7 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 	case parts == 0 || size < partMin && parts > 1 || size <= 0 || (v.Size+size-1)/size != parts:
 		size = partSizeFor(v.Size)
 	}
-	return h, size, b.addTags(ctx, v, h)
+	return h, size, nil
 }
 
 // headForCopy returns the headers of a version, and the size of its part 1 or, if it has none, its total size.
@@ -139,24 +153,6 @@ func (b *Bucket) headForCopy(ctx context.Context, v *s3client.Version, multipart
 		err = cmp.Or(b.GetRange(ctx, v, 0, min(v.Size, 1), func(io.Reader) error { return nil }), err)
 	}
 	return h, size, err
-}
-
-// addTags adds a version's tags to the headers of its copy. It always requests them, because many stores omit
-// the tag count from their responses.
-func (b *Bucket) addTags(ctx context.Context, v *s3client.Version, h http.Header) error {
-	if b.noTags.Load() {
-		return nil
-	}
-	tags, err := b.Tags(ctx, v.Key, v.VersionId)
-	var refused *s3client.Error
-	switch {
-	case s3client.IsUnsupported(err) || errors.As(err, &refused) && refused.Status == http.StatusForbidden:
-		b.noTags.Store(true)
-		return nil
-	case err == nil && len(tags) > 0:
-		h.Set("X-Amz-Tagging", tags.String())
-	}
-	return err
 }
 
 // partSizeFor returns the part size for an object of the given size.

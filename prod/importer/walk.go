@@ -17,49 +17,71 @@ const versionsMax = 100_000
 type keyVersions struct {
 	key      string
 	from, to []s3client.Version
+	unlisted bool   // the source has the key, but does not list it
+	err      error  // the reason why the state in the source is unknown, or nil
+	ownETag  string // of the copy that this run has written, if any
 }
 
-// forEachKey calls visit concurrently for every key in the tasks' sources and destinations. It stops at the
-// first error.
-func forEachKey(ctx context.Context, tasks []BucketTask, visit func(context.Context, *BucketTask,
-	keyVersions) error) error {
+// keyWork is a key of a task.
+type keyWork struct {
+	m *BucketTask
+	keyVersions
+}
+
+// keyVisitor processes one key. It is called concurrently.
+type keyVisitor func(context.Context, *BucketTask, keyVersions) error
+
+// forEachKey calls visit for every key that the tasks' sources or destinations list. It stops at the first
+// error.
+func (i *Importer) forEachKey(ctx context.Context, tasks []BucketTask, visit keyVisitor) error {
+	return i.visitKeys(ctx, func(yield func(keyWork, error) bool) {
+		for n := range tasks {
+			m := &tasks[n]
+			for p, err := range mergeListings(groupByKey(sortListing(m.From.ListObjects(ctx, m.versions), sortRunMax)),
+				groupByKey(m.To.ListObjects(ctx, m.versions))) {
+				if !yield(keyWork{m, p}, err) {
+					return
+				}
+			}
+		}
+	}, visit)
+}
+
+// visitKeys resolves and visits keys concurrently. It stops at the first error.
+func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error], visit keyVisitor) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	type work struct {
-		m *BucketTask
-		keyVersions
-	}
-	next := make(chan work)
+	next := make(chan keyWork)
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
 			for w := range next {
-				if err := visit(ctx, w.m, w.keyVersions); err != nil {
+				err := i.resolveKey(ctx, w.m, &w.keyVersions)
+				if err == nil {
+					err = visit(ctx, w.m, w.keyVersions)
+				}
+				if err != nil {
 					cancel(fmt.Errorf("%s/%s: %w", w.m.To.Name, w.key, err))
 				}
 			}
 		})
 	}
-	for n := range tasks {
-		m := &tasks[n]
-		for p, err := range mergeListings(groupByKey(m.From.ListObjects(ctx, m.versions)),
-			groupByKey(m.To.ListObjects(ctx, m.versions))) {
-			if err != nil {
-				cancel(err)
-			}
-			if ctx.Err() != nil {
-				break
-			}
-			next <- work{m, p}
+	for w, err := range keys {
+		if err != nil {
+			cancel(err)
 		}
+		if ctx.Err() != nil {
+			break
+		}
+		next <- w
 	}
 	close(next)
 	wg.Wait()
 	return context.Cause(ctx)
 }
 
-// groupByKey groups a listing by key, with each key's oldest version first.
-func groupByKey(all iter.Seq2[s3client.Version, error]) iter.Seq2[[]s3client.Version, error] {
+// groupByKey groups a sorted listing by key, and reverses each group.
+func groupByKey(all listing) iter.Seq2[[]s3client.Version, error] {
 	return func(yield func([]s3client.Version, error) bool) {
 		var group []s3client.Version
 		for v, err := range all {

@@ -96,7 +96,8 @@ func (b *Bucket) headObject(ctx context.Context, key string, query url.Values) (
 var ErrLength = errors.New("unexpected response length")
 
 // GetRange passes a reader of n bytes of v, starting at off, to use. If v has no version ID, it reads the current
-// object, conditional on v.ETag if that is set. The reader is valid until use returns.
+// object. That and the null version can be overwritten, so reading them fails with status 412 unless they match
+// v.ETag, if that is set. The reader is valid until use returns.
 func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use func(io.Reader) error) error {
 	h := http.Header{}
 	if v.VersionId == "" && v.ETag != "" {
@@ -107,6 +108,11 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 	}
 	return b.doRequest(ctx, request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h,
 		responseSize: n}, func(answer *http.Response) error {
+		// SeaweedFS would evaluate If-Match against the current version, and not against the requested one.
+		if v.VersionId == "null" && v.ETag != "" && parsePutResult(answer.Header).ETag != v.ETag {
+			return &Error{Op: fmt.Sprintf("GET %q", v.Key), Status: http.StatusPreconditionFailed,
+				Message: "the null version was overwritten"}
+		}
 		if answer.ContentLength != n {
 			return fmt.Errorf("%w: %d bytes, not %d", ErrLength, answer.ContentLength, n)
 		}

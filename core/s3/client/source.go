@@ -24,6 +24,18 @@ func (b *Bucket) PutDeleteMarker(ctx context.Context, key string, h http.Header)
 	return b.doRequest(ctx, request{method: http.MethodDelete, key: key, header: h}, nil)
 }
 
+// FirstPartSize returns the size of part 1 of an object, or of one version if id is not empty. It starts a GET
+// and discards the content, for stores such as SeaweedFS that ignore the part number in HeadFirstPart.
+func (b *Bucket) FirstPartSize(ctx context.Context, key, id string) (size int64, err error) {
+	query := versionQuery(id)
+	query.Set("partNumber", "1")
+	err = b.doRequest(ctx, request{method: http.MethodGet, key: key, query: query}, func(answer *http.Response) error {
+		size = answer.ContentLength
+		return nil
+	})
+	return size, err
+}
+
 // VersionLock is the Object Lock state of a version. The zero value does not protect it.
 type VersionLock struct {
 	Mode            string // GOVERNANCE, COMPLIANCE or empty

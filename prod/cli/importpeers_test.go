@@ -1,0 +1,305 @@
+package cli
+
+import (
+	"crypto/md5"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	s3client "granary/core/s3/client"
+)
+
+// fakeVersion is an entry in the listing of a fakeSource.
+type fakeVersion struct {
+	key, id, content string
+	day              int  // of January 2001
+	latest, unlisted bool // unlisted versions can only be read
+	class, tags      string
+	retention, hold  string // content of the Retention and LegalHold documents
+}
+
+func (v fakeVersion) date() time.Time { return time.Date(2001, 1, v.day, 0, 0, 0, 0, time.UTC) }
+
+// fakeSource is a store with one bucket of any name, which lists its versions in the given order. It reproduces
+// the behavior of other stores that "make clients" observes.
+type fakeSource struct {
+	mu       sync.Mutex
+	server   string
+	versions []fakeVersion
+	settings map[string]string // by sub-resource
+	counted  int               // reported by MinIO's admin API; 0 denies the request
+	afterGet func()            // called once, after content was read
+}
+
+func (f *fakeSource) update(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change()
+}
+
+func (f *fakeSource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w.Header().Set("Server", f.server)
+	_, key, _ := strings.Cut(r.URL.Path[1:], "/")
+	q, name := r.URL.Query(), strings.TrimSuffix(r.URL.RawQuery, "=")
+	switch {
+	case key == "admin/v3/datausageinfo" && f.counted == 0:
+		w.WriteHeader(http.StatusForbidden)
+	case key == "admin/v3/datausageinfo":
+		fmt.Fprintf(w, `{"lastUpdate":"2002-01-01T00:00:00Z","bucketsUsageInfo":{"old":{"objectsCount":%d}}}`,
+			f.counted)
+	case key != "":
+		f.serveObject(w, r, key)
+	case q.Has("versions") || q.Has("list-type"):
+		io.WriteString(w, "<ListBucketResult>")
+		for _, v := range f.versions {
+			if !v.unlisted && (v.latest || q.Has("versions")) && v.key > q.Get("start-after") {
+				fmt.Fprintf(w, "<Version><Key>%s</Key><VersionId>%s</VersionId><IsLatest>%v</IsLatest><Size>%d</Size>"+
+					"<ETag>%x</ETag><LastModified>%s</LastModified><StorageClass>%s</StorageClass></Version>",
+					v.key, v.id, v.latest, len(v.content), md5.Sum([]byte(v.content)),
+					v.date().Format(time.RFC3339), v.class)
+			}
+		}
+		io.WriteString(w, "</ListBucketResult>")
+	case f.settings[name] == "denied":
+		w.WriteHeader(http.StatusForbidden)
+	case f.settings[name] != "":
+		io.WriteString(w, f.settings[name])
+	default: // like SeaweedFS
+		io.WriteString(w, "<ListBucketResult></ListBucketResult>")
+	}
+}
+
+func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key string) {
+	q := r.URL.Query()
+	n := slices.IndexFunc(f.versions, func(v fakeVersion) bool {
+		return v.key == key && (q.Has("versionId") && v.id == q.Get("versionId") || !q.Has("versionId") && v.latest)
+	})
+	if n < 0 {
+		w.WriteHeader(http.StatusNotFound)
+		return
+	}
+	switch v := f.versions[n]; {
+	case q.Has("tagging") && v.tags == "denied":
+		w.WriteHeader(http.StatusForbidden)
+	case q.Has("tagging"):
+		io.WriteString(w, "<Tagging><TagSet>"+v.tags+"</TagSet></Tagging>")
+	case q.Has("retention") && v.retention == "" || q.Has("legal-hold") && v.hold == "":
+		w.WriteHeader(http.StatusBadRequest) // like MinIO
+		io.WriteString(w, "<Error><Code>NoSuchObjectLockConfiguration</Code></Error>")
+	case q.Has("retention") || q.Has("legal-hold"):
+		io.WriteString(w, "<Lock>"+v.retention+v.hold+"</Lock>")
+	case !v.latest && r.Header.Get("If-Match") != "": // SeaweedFS compares with the current version
+		w.WriteHeader(http.StatusPreconditionFailed)
+	default:
+		w.Header().Set("Etag", fmt.Sprintf(`"%x"`, md5.Sum([]byte(v.content))))
+		w.Header().Set("X-Amz-Version-Id", v.id)
+		w.Header().Set("X-Amz-Storage-Class", v.class)
+		http.ServeContent(w, r, "", v.date(), strings.NewReader(v.content))
+		if after := f.afterGet; after != nil && r.Method == http.MethodGet {
+			f.afterGet = nil
+			after()
+		}
+	}
+}
+
+// importCase is the import of a fakeSource's bucket "old" into a bucket of a real store.
+type importCase struct {
+	*testing.T
+	dir, url string
+	to       s3client.Bucket
+}
+
+func (c importCase) start(args ...string) *process {
+	return startGranaryWithInput(c.T, c.dir, "secret\n",
+		append([]string{"import", c.url, "old:" + c.to.Name, "--key", "key"}, args...)...)
+}
+
+// expectImport runs the import, and checks its exit code and that its output matches a pattern.
+func (c importCase) expectImport(code int, pattern string, args ...string) {
+	c.Helper()
+	if got, text := c.start(args...).awaitExit(); got != code || !regexp.MustCompile("(?s)"+pattern).MatchString(text) {
+		c.Fatalf("%q: exit %d: %s\nwant %d: %s", args, got, text, code, pattern)
+	}
+}
+
+// expectVersions checks the destination's versions, as key:size@day from the newest to the oldest.
+func (c importCase) expectVersions(want string) {
+	c.Helper()
+	page, err := c.to.ListVersions(c.Context(), "", "", "")
+	var got []string
+	for _, v := range page.Versions {
+		if got = append(got, fmt.Sprintf("%s:%d", v.Key, v.Size)); v.LastModified.Year() == 2001 {
+			got[len(got)-1] += fmt.Sprint("@", v.LastModified.Day())
+		}
+	}
+	if text := strings.Join(got, " "); text != want || err != nil {
+		c.Errorf("versions %q, %v; want %q", text, err, want)
+	}
+}
+
+// expectSetting checks that a setting of the destination contains a text or, if that is empty, is absent.
+func (c importCase) expectSetting(name, want string) {
+	c.Helper()
+	doc, _, err := c.to.GetSubresource(c.Context(), name)
+	if !strings.Contains(string(doc), want) || s3client.IsNotFound(err) != (want == "") {
+		c.Errorf("%s: %s, %v; want %q", name, doc, err, want)
+	}
+}
+
+// TestImportFromOtherStores imports from sources that behave like MinIO and SeaweedFS, or that change.
+func TestImportFromOtherStores(t *testing.T) {
+	dir := t.TempDir()
+	to, _ := startDevStore(t, dir, "")
+	for name, test := range map[string]func(importCase, *fakeSource){
+		"seaweedfs": testImportDisorder, "minio": testImportUnlisted, "served": testImportServedUnlisted,
+		"overwritten": testImportOverwritten, "settings": testImportSettings, "locks": testImportLocks,
+		"lost": testImportLostProperties,
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := &fakeSource{}
+			s := httptest.NewServer(f)
+			defer s.Close()
+			c := importCase{t, dir, s.URL, *to}
+			c.to.Name = name
+			test(c, f)
+		})
+	}
+}
+
+func testImportDisorder(c importCase, f *fakeSource) {
+	f.settings = map[string]string{"versioning": "<V><Status>Suspended</Status></V>"}
+	f.versions = []fakeVersion{{key: "p/a", id: "1", content: "22", day: 1, latest: true},
+		{key: "p/a", id: "null", content: "1", day: 1},
+		{key: "p.zip", id: "3", content: "333", day: 3}, {key: "p.zip", id: "2", content: "22", day: 2},
+		{key: "p.zip", id: "1", content: "1", day: 1},
+		{key: "p.zip", id: "null", content: "4444", day: 3, latest: true}}
+	c.expectImport(0, "all found.*imported settings: versioning")
+	c.expectSetting("versioning", "Suspended")
+	f.update(func() { f.versions = slices.Delete(f.versions, 3, 4) })
+	c.expectImport(0, "kept 1 version that the source does not have")
+	c.expectVersions("p.zip:4@3 p.zip:3@3 p.zip:2@2 p.zip:1@1 p/a:2@1 p/a:1@1")
+}
+
+var hiddenObjects = []fakeVersion{{key: "docs", content: "1", day: 1, latest: true},
+	{key: "docs/a", content: "22", day: 2, latest: true, unlisted: true}}
+
+func testImportUnlisted(c importCase, f *fakeSource) {
+	f.server, f.versions = "MinIO", hiddenObjects
+	c.expectImport(0, "not verified: whether the source has objects that it does not list.*admin:DataUsageInfo")
+	f.update(func() { f.counted = 2 })
+	c.expectImport(1, "MinIO counted 2 keys .* only 1 were found.*--skip count")
+	writeFiles(c.T, c.dir, map[string]string{"keys": "docs\ndocs/a\nnone\n"})
+	c.expectImport(0, "no current object in the source: 1.*counted 2 keys .* 2 were found", "--keys", "keys")
+	c.expectImport(0, `minio +2 +3 B +all found, by checksum +0`)
+	c.expectVersions("docs:1@1 docs/a:2@2")
+}
+
+func testImportServedUnlisted(c importCase, f *fakeSource) {
+	f.server, f.versions, f.counted = "MinIO", hiddenObjects, 2
+	c.expectImport(1, "read-through remains enabled", "--read-through")
+	if _, _, err := c.to.Head(c.Context(), "docs/a", ""); err != nil {
+		c.Fatal(err)
+	}
+	c.expectImport(0, "read-through is disabled", "--read-through")
+	c.expectVersions("docs:1@1 docs/a:2@2")
+}
+
+func testImportOverwritten(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "k", content: "1", day: 1, latest: true}}
+	f.afterGet = func() { f.versions[0].content = "22" }
+	c.expectImport(0, "all found")
+	f.update(func() { f.versions[0].content = "333" }) // within the same second
+	c.expectImport(0, "all found")
+	c.expectVersions("k:3@1")
+	f.update(func() {
+		f.versions = append(f.versions, fakeVersion{key: "new", content: "1", day: 1, latest: true})
+		f.afterGet = func() { f.versions[1].content = "22" }
+	})
+	c.expectImport(0, "skipped on request: dates", "--skip", "dates")
+	c.expectVersions("k:3@1 new:2")
+	c.expectImport(1, "not imported: dates")
+	c.expectImport(0, "all found", "--replace")
+	c.expectVersions("k:3@1 new:2@1")
+}
+
+func testImportSettings(c importCase, f *fakeSource) {
+	const rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>tmp/</Prefix></Filter>" +
+		"<Expiration><Days>%d</Days></Expiration></Rule></LifecycleConfiguration>"
+	f.versions = []fakeVersion{{key: "k", content: "1", day: 1, latest: true}}
+	f.settings = map[string]string{"lifecycle": fmt.Sprintf(rules, 30), "website": "denied",
+		"notification": "<N><QueueConfiguration><Queue>q</Queue></QueueConfiguration></N>",
+		"cors": "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>" +
+			"<MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>",
+		"policy": `{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",
+			"Resource":"arn:aws:s3:::old/*"}]}`}
+	c.expectImport(1, "imported settings: cors\n.*--apply-rules.*--skip lifecycle,notification,policy,website")
+	put := func(text string) {
+		if _, err := c.to.Put(c.Context(), "k", nil, strings.NewReader(text), int64(len(text))); err != nil {
+			c.Fatal(err)
+		}
+	}
+	put("differs")
+	confirm := []string{"--apply-rules", "--skip", "notification,website"}
+	c.expectImport(1, "lifecycle: it is applied only when all objects match", confirm...)
+	c.expectSetting("lifecycle", "")
+	c.expectSetting("policy", "")
+	c.expectImport(0, "imported settings: cors, lifecycle, policy", append(confirm, "--replace")...)
+	c.expectSetting("lifecycle", "<Days>30<")
+	c.expectSetting("policy", ":::settings/*")
+	c.expectImport(0, "imported settings: cors, lifecycle, policy", confirm[1:]...)
+	f.update(func() { f.settings["lifecycle"] = fmt.Sprintf(rules, 60) })
+	c.expectImport(1, "its lifecycle rules would expire objects")
+	c.expectImport(2, "must be one of dates", "--skip", "date")
+}
+
+func testImportLocks(c importCase, f *fakeSource) {
+	until := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
+	retention := func(mode string, until time.Time) string {
+		return "<Mode>" + mode + "</Mode><RetainUntilDate>" + until.Format(time.RFC3339) + "</RetainUntilDate>"
+	}
+	expectLock := func(key string, want s3client.VersionLock) {
+		c.Helper()
+		if got, err := c.to.ReadLock(c.Context(), key, ""); got != want || err != nil {
+			c.Errorf("%s: %+v, %v; want %+v", key, got, err, want)
+		}
+	}
+	f.settings = map[string]string{"versioning": "<V><Status>Enabled</Status></V>",
+		"object-lock": "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
+			"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"}
+	f.versions = []fakeVersion{{key: "a", id: "1", day: 1, latest: true, retention: retention("GOVERNANCE", until)},
+		{key: "expired", id: "1", day: 1, latest: true, retention: retention("COMPLIANCE", time.Unix(1, 0).UTC())}}
+	c.expectImport(0, "imported settings: versioning, default-retention")
+	expectLock("a", s3client.VersionLock{Mode: "GOVERNANCE", RetainUntilDate: until})
+	expectLock("expired", s3client.VersionLock{})
+	until = until.Add(time.Hour)
+	f.update(func() {
+		f.versions[0].retention, f.versions[0].hold = retention("COMPLIANCE", until), "<Status>ON</Status>"
+	})
+	c.expectImport(0, "all found")
+	expectLock("a", s3client.VersionLock{Mode: "COMPLIANCE", RetainUntilDate: until, LegalHold: true})
+	c.expectVersions("a:0@1 expired:0@1")
+}
+
+func testImportLostProperties(c importCase, f *fakeSource) {
+	f.versions = []fakeVersion{{key: "a", day: 1, latest: true, class: "GLACIER_IR", tags: "denied"},
+		{key: "b", day: 1, latest: true, class: "WARM", tags: "denied"}}
+	for range 2 { // the second run copies nothing, and must not forget
+		c.expectImport(1, `storage-class: objects of the classes \["WARM"\].*--skip storage-class,tags`)
+	}
+	f.update(func() { f.versions[0].tags, f.versions[1].tags = "<Tag><Key>k</Key><Value>v</Value></Tag>", "" })
+	c.expectImport(0, "not verified: the headers, metadata and tags", "--skip", "storage-class")
+	c.expectImport(0, "all found", "--skip", "storage-class", "--sync-tags")
+	h, _, err := c.to.Head(c.Context(), "a", "")
+	if err != nil || h.Get("X-Amz-Storage-Class") != "GLACIER_IR" || h.Get("X-Amz-Tagging-Count") != "1" {
+		c.Errorf("%v, %v", h, err)
+	}
+}

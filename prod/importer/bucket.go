@@ -1,0 +1,147 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	s3client "granary/core/s3/client"
+)
+
+// ErrVersionedSource means that a source's old versions cannot be imported while clients use the destination
+// (Importer.Shared), because they would read those versions.
+var ErrVersionedSource = errors.New("clients would read old versions while they are copied")
+
+// inspectSource reads the source's software, versioning state and object lock state.
+func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
+	if m.remote, _ = m.From.(*Bucket); m.remote == nil {
+		return nil
+	}
+	h, err := m.remote.HeadBucket(ctx, nil)
+	if e := new(s3client.Error); errors.As(err, &e) && IsPermanentError(err) {
+		h = e.Header // the following requests report the reason, which a response to HEAD lacks
+	} else if err != nil {
+		return err
+	}
+	m.server = h.Get("Server")
+	m.versioning, err = m.remote.VersioningStatus(ctx)
+	switch {
+	case err == nil && m.versioning == "":
+		return nil
+	case err != nil && (!i.Latest || !IsPermanentError(err) || s3client.IsNotFound(err)):
+		return err
+	case err != nil && !i.skipsSetting(propertyVersioning):
+		m.report.addOmission(propertyVersioning, "could not be read: %v", err)
+	}
+	if m.versions = !i.Latest; m.versions && i.Shared {
+		return ErrVersionedSource
+	}
+	if i.skips(propertyLocks) {
+		return nil
+	}
+	if m.locks, err = m.remote.ObjectLockEnabled(ctx); IsPermanentError(err) {
+		m.report.addOmission(propertyLocks, "the object lock configuration could not be read: %v", err)
+		return nil
+	}
+	return err
+}
+
+// prepareBucket creates the destination bucket if it is missing, and configures it for the copies.
+func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
+	if err := i.inspectSource(ctx, m); err != nil {
+		return err
+	}
+	current, err := m.To.VersioningStatus(ctx)
+	if s3client.IsNotFound(err) {
+		err = m.To.CreateBucket(ctx)
+	}
+	if m.dates = !i.skips(propertyDates); err == nil && m.dates {
+		err = i.checkDatesCanBeKept(ctx, m)
+	}
+	if err == nil && (m.versions || m.locks) && current != s3client.VersioningEnabled {
+		err = m.To.EnableVersioning(ctx)
+	}
+	if err == nil && m.locks {
+		err = enableObjectLock(ctx, m.To)
+	}
+	if err == nil && !m.versions {
+		err = i.importVersioning(ctx, m)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.loadExtraKeys(), i.importSettings(ctx, m, beforeCopy))
+}
+
+// checkDatesCanBeKept checks that the destination accepts modification dates, and has no lifecycle rules of
+// its own that would expire the objects as they arrive.
+func (i *Importer) checkDatesCanBeKept(ctx context.Context, m *BucketTask) error {
+	_, err := m.To.HeadBucket(ctx, m.addDate(http.Header{}, &s3client.Version{}))
+	if IsPermanentError(err) {
+		return fmt.Errorf("the access key may not set modification dates: use one that was created with "+
+			"--set-dates, or add --skip dates (%w)", err)
+	} else if err != nil || i.ApplyRules {
+		return err
+	}
+	here, err := readSetting(ctx, m.To, &lifecycleSetting)
+	if err != nil {
+		return fmt.Errorf("check for lifecycle rules, which would act on the imported dates (--apply-rules "+
+			"omits this check): %w", err)
+	}
+	if !strings.Contains(here.canonical, "Expiration") {
+		return nil
+	}
+	if m.remote != nil { // equal rules were confirmed by an earlier run
+		there, err := readSetting(ctx, m.remote, &lifecycleSetting)
+		if err == nil && there.canonical == here.canonical {
+			return nil
+		}
+	}
+	return permanentError{errors.New("its lifecycle rules would expire objects by their imported dates while " +
+		"they arrive: remove the rules, accept that with --apply-rules, or add --skip dates")}
+}
+
+func enableObjectLock(ctx context.Context, b *Bucket) error {
+	enabled, err := b.ObjectLockEnabled(ctx)
+	if err == nil && !enabled {
+		_, err = b.PutSubresource(ctx, "object-lock",
+			[]byte("<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"))
+	}
+	if err != nil {
+		return fmt.Errorf("enable object lock, which the source has (--skip locks imports without it): %w", err)
+	}
+	return nil
+}
+
+// importVersioning gives the destination the source's versioning state. If old versions are imported, it must
+// run afterwards, since a suspended bucket would keep only the last.
+func (i *Importer) importVersioning(ctx context.Context, m *BucketTask) error {
+	if m.versioning == "" || i.skipsSetting(propertyVersioning) {
+		return nil
+	}
+	current, err := m.To.VersioningStatus(ctx)
+	if err == nil && current != m.versioning {
+		err = m.To.SetVersioning(ctx, m.versioning)
+	}
+	return m.report.recordSetting(propertyVersioning, err)
+}
+
+// finishBucket completes the report of a bucket whose objects have been compared, and imports the settings that
+// depend on the result.
+func (i *Importer) finishBucket(ctx context.Context, m *BucketTask) error {
+	if err := i.importExtraKeys(ctx, m); err != nil {
+		return err
+	}
+	i.summarizeTally(m)
+	err := i.checkKeyCount(ctx, m)
+	if err == nil && m.versions {
+		err = i.importVersioning(ctx, m)
+	}
+	if err == nil {
+		err = i.importSettings(ctx, m, afterComparison, afterConfirmation, never)
+	}
+	m.report.Complete = i.objectsMatch(&m.report) && len(m.report.NotImported) == 0
+	return err
+}

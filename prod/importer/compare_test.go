@@ -1,0 +1,244 @@
+package importer
+
+import (
+	"context"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	s3client "granary/core/s3/client"
+)
+
+// parseHistory returns the versions of a key from words such as "a10": a letter for the content, which also
+// determines the size, and a date. A trailing * marks a version that a client wrote, and "-" is a delete marker.
+func parseHistory(words string) (all []s3client.Version) {
+	for word := range strings.FieldsSeq(words) {
+		var date int64
+		fmt.Sscan(strings.TrimSuffix(word[1:], "*"), &date)
+		v := s3client.Version{Key: "k", VersionId: word, ETag: word[:1], Size: int64(word[0]),
+			LastModified: time.Unix(date, 0)}
+		if word[0] == '-' {
+			v.XMLName.Local, v.ETag, v.Size = "DeleteMarker", "", 0
+		}
+		all = append(all, v)
+	}
+	return all
+}
+
+func formatHistory(all []s3client.Version) string {
+	var words []string
+	for _, v := range all {
+		words = append(words, v.VersionId)
+	}
+	return strings.Join(words, " ")
+}
+
+// newHistoryDestination returns a destination that reports a kept date for versions whose ID has no *.
+func newHistoryDestination(t *testing.T) *Bucket {
+	return newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
+		id := r.URL.Query().Get("versionId")
+		if !strings.HasSuffix(id, "*") {
+			w.Header().Set(s3client.HeaderModified, "kept")
+		}
+		if id[0] == '-' {
+			w.WriteHeader(http.StatusMethodNotAllowed)
+		}
+	})
+}
+
+// TestPlanKey checks that an import continues the destination's history without repeating it, replaces its own
+// stale copies, and keeps the writes of clients.
+func TestPlanKey(t *testing.T) {
+	to := newHistoryDestination(t)
+	for _, tt := range []struct {
+		name, from, to string
+		sharedSince    int64
+		want, replace  string
+	}{
+		{"first run", "a1 b2", "", 0, "a1 b2", "a1 b2"},
+		{"interrupted", "a1 b2 c3", "a1 b2", 0, "c3", "c3"},
+		{"complete", "a1 -2 c3", "a1 -2 c3", 0, "", ""},
+		{"equal content", "a1 a1 a2", "a1 a1", 0, "a2", "a2"},
+		{"oldest deleted", "b2 c3", "a1 b2", 0, "c3", "c3"},
+		{"middle deleted", "a1 c3", "a1 b2 c3", 0, "", ""},
+		{"current deleted", "a1 b2", "a1 b2 c3", 0, "b2", "b2"},
+		{"marker deleted", "a1", "a1 -2", 0, "a1", "a1"},
+		{"restored earlier", "a1 b2", "a1 b2 c3 b2", 0, "", ""},
+		{"latest imported earlier", "a1 b2", "b2", 0, "gaps", "a1 b2"},
+		{"overwritten in the same second", "b5", "a5", 0, "b5", "b5"},
+		{"overwritten with new metadata", "a6", "a5", 0, "a6", "a6"},
+		{"source clock ahead", "b90", "a80", 50, "b90", "b90"},
+		{"newer client write", "a1 b2", "a1 x9*", 0, "newer", "b2"},
+		{"client deletion", "a1", "a1 -9*", 0, "newer", "a1"},
+		{"older client write", "a5", "x1*", 0, "a5", "a5"},
+		{"client write during read-through", "a90", "x50*", 50, "newer", "newer"},
+		{"copied without dates", "a1 b2", "a8* b9*", 0, "", ""},
+	} {
+		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
+			m := &BucketTask{From: new(Bucket), To: to, dates: true, versions: true}
+			if tt.sharedSince > 0 {
+				m.SharedSince = time.Unix(tt.sharedSince, 0)
+			}
+			p := keyVersions{from: parseHistory(tt.from), to: parseHistory(tt.to)}
+			plan, err := planKey(t.Context(), m, p, replace)
+			got := formatHistory(plan.missing)
+			if plan.newer {
+				got += "newer"
+			} else if plan.gaps > 0 && got == "" {
+				got = "gaps"
+			}
+			if got != want || err != nil {
+				t.Errorf("%s, replace %v: %q, %v; want %q", tt.name, replace, got, err, want)
+			}
+		}
+	}
+}
+
+// TestPlanConverges applies random writes and deletions of versions to a source, and imports after each few.
+// Afterwards the current versions are equal, and a further run copies nothing.
+func TestPlanConverges(t *testing.T) {
+	m := &BucketTask{From: new(Bucket), To: newHistoryDestination(t), dates: true, versions: true}
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 20 {
+		var p keyVersions
+		for date := 1; date < 15; date++ {
+			if len(p.from) > 1 && random.IntN(3) == 0 {
+				n := random.IntN(len(p.from))
+				p.from = slices.Delete(p.from, n, n+1)
+			} else {
+				p.from = append(p.from, parseHistory(fmt.Sprintf("%c%d", "ab-"[random.IntN(3)], date))...)
+			}
+			if random.IntN(2) == 0 {
+				continue
+			}
+			before := formatHistory(p.to)
+			plan, err := planKey(t.Context(), m, p, false)
+			repeated := slices.DeleteFunc(slices.Clone(plan.missing),
+				func(v s3client.Version) bool { return !slices.Contains(p.to, v) })
+			p.to = append(p.to, plan.missing...)
+			again, _ := planKey(t.Context(), m, p, false)
+			if err != nil || len(again.missing)+again.gaps > 0 || p.to[len(p.to)-1] != p.from[len(p.from)-1] ||
+				len(repeated) > 0 && len(plan.missing) > 1 {
+				t.Fatalf("source %q changes %q to %q; then %+v, %v", formatHistory(p.from), before,
+					formatHistory(p.to), again, err)
+			}
+		}
+	}
+}
+
+// headSource is a Source whose current version is fixed.
+type headSource struct {
+	Source
+	id string // empty if the key has no current object
+}
+
+func (s headSource) Current(context.Context, string) (*s3client.Version, error) {
+	if s.id == "" {
+		return nil, nil
+	}
+	return &s3client.Version{VersionId: s.id}, nil
+}
+
+// TestOrderHistory checks the listings that SeaweedFS 4.18 returns. A trailing ! marks IsLatest.
+func TestOrderHistory(t *testing.T) {
+	for _, tt := range []struct{ name, listed, head, want string }{
+		{"as in S3", "c1! b2 a3", "", "a3 b2 c1"},
+		{"suspended", "b1 a1 null1!", "", "a1 b1 null1"},
+		{"written before versioning", "b1! a1 null1!", "b1", "null1 a1 b1"},
+		{"enabled again", "c4! b2 a1 null3!", "c4", "a1 b2 null3 c4"},
+		{"deleted", "-2! null1!", "", "null1 -2"},
+		{"repeated at a page boundary", "b2! b2! a1", "", "a1 b2"},
+		{"current version not listed", "b2! a1!", "c3", "error"},
+	} {
+		var listed []s3client.Version
+		for word := range strings.FieldsSeq(tt.listed) {
+			v := parseHistory(strings.NewReplacer("!", "", "null", "n").Replace(word))[0]
+			if v.IsLatest = strings.HasSuffix(word, "!"); word[0] == 'n' {
+				v.VersionId = nullVersion
+			}
+			listed = slices.Insert(listed, 0, v)
+		}
+		ordered, err := orderHistory(t.Context(), headSource{id: tt.head}, listed)
+		for n, v := range ordered {
+			if v.VersionId == nullVersion {
+				ordered[n].VersionId += fmt.Sprint(v.LastModified.Unix())
+			}
+		}
+		got := formatHistory(ordered)
+		if IsPermanentError(err) != (tt.want == "error") || err == nil && got != tt.want {
+			t.Errorf("%s: %q, %v; want %q", tt.name, got, err, tt.want)
+		}
+	}
+}
+
+// TestSortListing compares the external sort with a stable sort in memory.
+func TestSortListing(t *testing.T) {
+	random := rand.New(rand.NewPCG(3, 4))
+	for size := range 40 {
+		var all, got []s3client.Version
+		for n := range size {
+			all = append(all, s3client.Version{XMLName: xml.Name{Local: "Version"}, Size: int64(n), IsLatest: n%2 == 0,
+				Key: fmt.Sprint(random.IntN(12)), LastModified: time.Unix(int64(n), 5).UTC()})
+		}
+		for v, err := range sortListing(func(yield func(s3client.Version, error) bool) {
+			for _, v := range all {
+				yield(v, nil)
+			}
+		}, 1+size%7) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, v)
+		}
+		if sortRun(all); !slices.Equal(got, all) {
+			t.Errorf("got %v, want %v", got, all)
+		}
+	}
+}
+
+// TestListingThatCannotContinue checks that an incomplete listing is an error, and not a shorter bucket.
+func TestListingThatCannotContinue(t *testing.T) {
+	for _, marker := range []string{"", "<NextContinuationToken>same</NextContinuationToken>"} {
+		b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, "<R><IsTruncated>true</IsTruncated>"+marker+"<Contents><Key>k</Key></Contents></R>")
+		})
+		for v, err := range sortListing(b.ListObjects(t.Context(), false), sortRunMax) {
+			if !IsPermanentError(err) {
+				t.Errorf("marker %q: %v, %v", marker, v, err)
+			}
+		}
+	}
+}
+
+// TestParseSetting checks which documents are equal, and which mean that a bucket lacks the setting.
+func TestParseSetting(t *testing.T) {
+	const grant = "<Grant><Grantee><ID>a</ID></Grantee></Grant>"
+	for _, tt := range []struct {
+		subresource, a, b string // an empty b stands for no setting
+		equal             bool
+	}{
+		{"website", "<ListBucketResult><Name>b</Name></ListBucketResult>", "", true},
+		{"ownershipControls", "<O><Rule><ObjectOwnership></ObjectOwnership></Rule></O>", "", true},
+		{"object-lock", "<O><ObjectLockEnabled>Enabled</ObjectLockEnabled></O>", "", true},
+		{"acl", "<P><AccessControlList>" + grant + "</AccessControlList></P>", "", true},
+		{"acl", "<P><AccessControlList>" + grant + "<Grant><Grantee><URI>all</URI></Grantee></Grant>" +
+			"</AccessControlList></P>", "", false},
+		{"lifecycle", "<L><Rule><ID>x</ID><Filter><Prefix/></Filter><Days>1</Days></Rule></L>",
+			"<L xmlns='n'> <Rule><Days>1</Days><Filter/></Rule></L>", true},
+		{"lifecycle", "<L><Rule><Days>1</Days></Rule></L>", "<L><Rule><Days>10</Days></Rule></L>", false},
+		{"lifecycle", "<L><Prefix>false</Prefix><Days>1</Days></L>", "<L><Days>1</Days></L>", false},
+	} {
+		s := &bucketSetting{subresource: tt.subresource}
+		a, err := parseSetting(s, []byte(tt.a))
+		b, _ := parseSetting(s, []byte(tt.b))
+		if err != nil || (a.canonical == b.canonical) != tt.equal {
+			t.Errorf("%s and %s: %q and %q, %v", tt.a, tt.b, a.canonical, b.canonical, err)
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package importer
+
+import (
+	"fmt"
+	"slices"
+)
+
+// The properties of objects that an import can be told to skip. The names of bucket settings are also valid.
+const (
+	propertyDates = "dates"
+	propertyLocks = "locks"
+	propertyClass = "storage-class"
+	propertyTags  = "tags"
+	// propertyCount is the comparison with the source's own count of keys.
+	propertyCount = "count"
+	// propertySettings stands for versioning and all other bucket settings.
+	propertySettings   = "settings"
+	propertyVersioning = "versioning"
+)
+
+// Properties returns the valid elements of Importer.Skip.
+func Properties() []string {
+	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertySettings,
+		propertyVersioning}
+	for _, s := range settings {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+func (i *Importer) skips(property string) bool { return slices.Contains(i.Skip, property) }
+
+func (i *Importer) skipsSetting(name string) bool { return i.skips(name) || i.skips(propertySettings) }
+
+// Report is the receipt of one bucket: the result of comparing it with its source.
+type Report struct {
+	Bucket string `json:"bucket"`
+	// Complete is set if no key differs and nothing was omitted. If clients use the destination
+	// (Importer.Shared), the keys that they have overwritten do not count.
+	Complete bool `json:"complete"`
+	// Objects and Bytes are the totals that were found in the source. Every version and delete marker counts
+	// as an object.
+	Objects int64 `json:"objects"`
+	Bytes   int64 `json:"bytes"`
+	// Different counts the keys that differ from the source. Listed has up to listedMax of them.
+	Different int64        `json:"different"`
+	Listed    []Difference `json:"listed,omitempty"`
+	// Newer counts the differing keys that are newer in the destination.
+	Newer int64 `json:"newer,omitempty"`
+	// OnlyInDestination counts the keys that the source does not have.
+	OnlyInDestination int64 `json:"only_here"`
+	// ExtraVersions counts the versions of the source's keys that only the destination has.
+	ExtraVersions int64 `json:"extra_versions,omitempty"`
+	// Settings names the bucket settings of the source that the destination has too.
+	Settings []string `json:"settings,omitempty"`
+	// NotImported lists the properties that were not carried over, except those in Skipped.
+	NotImported []Omission `json:"not_imported,omitempty"`
+	// Skipped names the properties that the caller excluded.
+	Skipped []string `json:"skipped,omitempty"`
+	// Unverified describes what the comparison could not establish.
+	Unverified []string `json:"unverified,omitempty"`
+}
+
+// Difference describes a key that differs between the source and the destination.
+type Difference struct {
+	Key    string `json:"key"`
+	Reason string `json:"why"`
+}
+
+// Omission describes a property of the source that the destination lacks.
+type Omission struct {
+	Property string `json:"what"` // one of Properties
+	Reason   string `json:"why"`
+}
+
+func (r *Report) addOmission(property, format string, args ...any) {
+	r.NotImported = append(r.NotImported, Omission{property, fmt.Sprintf(format, args...)})
+}
+
+func (r *Report) addUnverified(format string, args ...any) {
+	r.Unverified = append(r.Unverified, fmt.Sprintf(format, args...))
+}
+
+// objectsMatch reports whether all objects and their properties were found in the destination.
+func (i *Importer) objectsMatch(r *Report) bool {
+	if r.Different > r.Newer || r.Newer > 0 && !i.Shared {
+		return false
+	}
+	return !slices.ContainsFunc(r.NotImported, func(o Omission) bool {
+		return slices.Contains([]string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount},
+			o.Property)
+	})
+}
+
+// tally holds the observations about a bucket that are summarized in its Report.
+type tally struct {
+	keys         int64 // found in the source
+	unlistedKeys int64 // found in the source, but not in its listing
+	absentKeys   int64 // returned by BucketTask.ExtraKeys, but not found in the source
+	stored       int64 // versions in the source, without delete markers
+	copied       int64 // versions copied by this run, without delete markers
+	otherDates   int64 // versions that have another date in the destination
+	lostClasses  []string
+	tagsProbed   bool
+	tagsDenied   bool
+}
+
+func (t *tally) addLostClass(class string) {
+	if !slices.Contains(t.lostClasses, class) && len(t.lostClasses) < listedMax {
+		t.lostClasses = append(t.lostClasses, class)
+	}
+}
+
+// summarizeTally adds the observations about a bucket's objects to its report.
+func (i *Importer) summarizeTally(m *BucketTask) {
+	r, t := &m.report, &m.tally
+	r.Skipped = i.Skip
+	if i.Latest && m.versioning != "" {
+		r.Skipped = append(slices.Clip(r.Skipped), "old versions")
+	}
+	if t.otherDates > 0 {
+		r.addOmission(propertyDates, "objects that have another modification date here: %d. --replace copies them "+
+			"again, unless old versions are imported", t.otherDates)
+	}
+	if slices.Sort(t.lostClasses); len(t.lostClasses) > 0 {
+		r.addOmission(propertyClass, "objects of the classes %q have another class here", t.lostClasses)
+	}
+	if t.tagsDenied {
+		r.addOmission(propertyTags, "the source denies reading object tags. Allow it, and add --sync-tags")
+	}
+	if earlier := t.stored - t.copied; earlier > 0 && m.remote != nil {
+		what := "headers and metadata"
+		if !i.SyncTags && !i.skips(propertyTags) {
+			what = "headers, metadata and tags (see --sync-tags)"
+		}
+		r.addUnverified("the %s of objects that this run did not copy: %d", what, earlier)
+	}
+	if m.remote != nil {
+		r.addUnverified("object ACLs, and settings outside the S3 API such as quotas, which are never imported")
+	}
+	if t.unlistedKeys > 0 && m.versions {
+		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)
+	}
+	if t.absentKeys > 0 {
+		r.addUnverified("keys that were named, but have no current object in the source: %d", t.absentKeys)
+	}
+}

@@ -1,0 +1,225 @@
+package importer
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	s3client "granary/core/s3/client"
+	"granary/core/s3/policy"
+)
+
+// settingStage is the point of an import at which a bucket setting is applied.
+type settingStage int
+
+const (
+	beforeCopy        settingStage = iota
+	afterComparison                // once all objects match, because the setting would affect the copies
+	afterConfirmation              // also needs Importer.ApplyRules, because the setting deletes or publishes objects
+	never                          // only reported, because it refers to resources of the source
+)
+
+// bucketSetting is a sub-resource of a bucket.
+type bucketSetting struct {
+	name        string // in reports and in Importer.Skip
+	subresource string
+	stage       settingStage
+}
+
+var lifecycleSetting = bucketSetting{"lifecycle", "lifecycle", afterConfirmation}
+
+const (
+	settingRetention = "default-retention"
+	settingPolicy    = "policy"
+)
+
+// settings lists the bucket settings that an import looks for, in the order of application.
+var settings = []bucketSetting{
+	{"cors", "cors", beforeCopy},
+	{"bucket-tags", "tagging", beforeCopy},
+	{"public-access-block", "publicAccessBlock", beforeCopy},
+	{"ownership", "ownershipControls", beforeCopy},
+	{"encryption", "encryption", beforeCopy},
+	{settingRetention, "object-lock", afterComparison},
+	{"website", "website", afterConfirmation},
+	lifecycleSetting,
+	{"acl", "acl", never},
+	{"notification", "notification", never},
+	{"replication", "replication", never},
+	{"logging", "logging", never},
+	// The policy is last, because it may deny the other changes. A public one also needs confirmation.
+	{settingPolicy, "policy", afterComparison},
+}
+
+// importSettings applies the source's settings of the given stages, and records the results in the report. It
+// returns only transient errors.
+func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...settingStage) error {
+	for _, s := range settings {
+		if m.remote == nil || !slices.Contains(stages, s.stage) || i.skipsSetting(s.name) ||
+			s.name == settingRetention && !m.locks {
+			continue
+		}
+		var want settingDocument
+		err := retry(ctx, i.env, func() (err error) {
+			if want, err = readSetting(ctx, m.remote, &s); err != nil {
+				return fmt.Errorf("could not be read: %w", err)
+			} else if want.canonical == "" {
+				return nil
+			}
+			return i.applySetting(ctx, m, s, want)
+		})
+		if err == nil && want.canonical == "" {
+			continue
+		}
+		if err := m.report.recordSetting(s.name, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordSetting records the result of importing a setting, or returns the error if it is transient.
+func (r *Report) recordSetting(name string, err error) error {
+	switch {
+	case err == nil:
+		r.Settings = append(r.Settings, name)
+	case IsPermanentError(err):
+		r.addOmission(name, "%v", err)
+	default:
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
+}
+
+// applySetting gives the destination a setting of the source, or returns a permanent error with the reason
+// why it must not.
+func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSetting, want settingDocument) error {
+	refuse := func(reason string) error { return permanentError{errors.New(reason)} }
+	if s.stage == never {
+		return refuse("it refers to accounts or services of the source: configure it here by hand")
+	}
+	if s.name == settingPolicy {
+		raw := renamePolicyBucket(want.raw, m.remote.Name, m.To.Name)
+		p, err := policy.Parse(m.To.Name, string(raw))
+		if err != nil {
+			return permanentError{err}
+		}
+		if p.IsPublic() {
+			s.stage = afterConfirmation
+		}
+		if want, err = parseSetting(&s, raw); err != nil {
+			return err
+		}
+	}
+	have, err := readSetting(ctx, m.To, &s)
+	switch {
+	case err != nil || have.canonical == want.canonical:
+		return err
+	case have.canonical != "" && !i.Replace:
+		return refuse("the destination has a different one, which --replace overwrites")
+	case s.stage != beforeCopy && !i.objectsMatch(&m.report):
+		return refuse("it is applied only when all objects match")
+	case s.stage == afterConfirmation && !i.ApplyRules:
+		return refuse("it deletes or publishes objects: review it in the source, and confirm with --apply-rules")
+	}
+	_, err = m.To.PutSubresource(ctx, s.subresource, want.raw)
+	return err
+}
+
+// renamePolicyBucket replaces a bucket's name in the resources of a policy.
+func renamePolicyBucket(document []byte, from, to string) []byte {
+	const arn = `"arn:aws:s3:::`
+	return []byte(strings.NewReplacer(arn+from+`"`, arn+to+`"`, arn+from+"/", arn+to+"/").Replace(string(document)))
+}
+
+// settingDocument is the value of a bucket setting.
+type settingDocument struct {
+	raw []byte
+	// canonical is equal for documents that differ only in formatting, order and defaults. It is empty if the
+	// bucket does not have the setting.
+	canonical string
+}
+
+func readSetting(ctx context.Context, b *Bucket, s *bucketSetting) (settingDocument, error) {
+	raw, _, err := b.GetSubresource(ctx, s.subresource)
+	switch {
+	case s3client.IsNotFound(err) || s3client.IsUnsupported(err) || err == nil && len(bytes.TrimSpace(raw)) == 0:
+		return settingDocument{}, nil
+	case err != nil:
+		return settingDocument{}, err
+	}
+	return parseSetting(s, raw)
+}
+
+// xmlElement is an element of any XML document.
+type xmlElement struct {
+	XMLName  xml.Name
+	Text     string       `xml:",chardata"`
+	Children []xmlElement `xml:",any"`
+}
+
+// parseSetting computes the canonical form of a document. Its errors are permanent.
+func parseSetting(s *bucketSetting, raw []byte) (settingDocument, error) {
+	var root xmlElement
+	err := xml.Unmarshal(raw, &root)
+	switch {
+	case err == nil && root.XMLName.Local == "ListBucketResult":
+		return settingDocument{}, nil // SeaweedFS ignores a sub-resource that it lacks, and lists the bucket
+	case s.name == settingPolicy:
+		var value any
+		if err = json.Unmarshal(raw, &value); err == nil {
+			canonical, err := json.Marshal(value)
+			return settingDocument{raw, string(canonical)}, err
+		}
+	case err == nil && s.subresource == "acl" && isPrivateACL(raw):
+		return settingDocument{}, nil
+	case err == nil:
+		return settingDocument{raw, strings.Join(root.canonicalChildren(), "")}, nil
+	}
+	return settingDocument{}, permanentError{fmt.Errorf("malformed document: %w", err)}
+}
+
+// isPrivateACL reports whether an ACL grants access to at most one account.
+func isPrivateACL(raw []byte) bool {
+	var acl struct {
+		Grantees []struct{ ID, URI string } `xml:"AccessControlList>Grant>Grantee"`
+	}
+	if xml.Unmarshal(raw, &acl) != nil {
+		return false
+	}
+	for _, g := range acl.Grantees {
+		if g.URI != "" || g.ID != acl.Grantees[0].ID {
+			return false
+		}
+	}
+	return true
+}
+
+// canonicalChildren returns the sorted canonical forms of an element's children, without those that are empty,
+// state a default or only name a rule.
+func (e *xmlElement) canonicalChildren() (all []string) {
+	for _, c := range e.Children {
+		name, content := c.XMLName.Local, c.Text
+		if len(c.Children) > 0 {
+			content = strings.Join(c.canonicalChildren(), "")
+		} else if name == "Date" {
+			content, _, _ = strings.Cut(content, "T") // lifecycle dates are at midnight
+		}
+		isDefault := content == "false" && name != "Key" && name != "Value" && name != "Prefix" ||
+			content == "0" && name == "MaxAgeSeconds" || strings.TrimSpace(content) == ""
+		switch {
+		case isDefault || name == "ObjectLockEnabled" || name == "ID" && strings.HasSuffix(e.XMLName.Local, "Rule"):
+		case name == "And":
+			all = append(all, c.canonicalChildren()...)
+		default:
+			all = append(all, fmt.Sprintf("%s %d(%s)", name, len(content), content))
+		}
+	}
+	slices.Sort(all)
+	return all
+}

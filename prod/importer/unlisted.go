@@ -1,0 +1,122 @@
+package importer
+
+import (
+	"context"
+	"strings"
+	"time"
+)
+
+// isMinIO reports whether the source identifies itself as MinIO, whose listings omit "docs/a" if an object
+// named "docs" exists.
+func (m *BucketTask) isMinIO() bool { return strings.HasPrefix(m.server, "MinIO") }
+
+// ListsOutOfOrder reports whether the source is known not to list keys in byte order. It is valid once
+// Importer.Prepared is called.
+func (m *BucketTask) ListsOutOfOrder() bool { return strings.HasPrefix(m.server, "SeaweedFS") }
+
+// mayBeUnlisted reports whether the source may have a key although its listing does not.
+func (m *BucketTask) mayBeUnlisted(key string) bool {
+	_, named := m.extraKeys[key]
+	return named || m.isMinIO() && strings.Contains(key, "/")
+}
+
+// loadExtraKeys replaces m.extraKeys. It must not run concurrently with a pass over the keys.
+func (m *BucketTask) loadExtraKeys() error {
+	if m.ExtraKeys == nil {
+		return nil
+	}
+	keys, err := m.ExtraKeys()
+	m.extraKeys = map[string]struct{}{}
+	for _, key := range keys {
+		m.extraKeys[key] = struct{}{}
+	}
+	return err
+}
+
+// importExtraKeys copies and compares the extra keys that the comparison has found in neither listing. It runs
+// last, to include the keys that read-through has recorded in the meantime.
+func (i *Importer) importExtraKeys(ctx context.Context, m *BucketTask) error {
+	if err := m.loadExtraKeys(); err != nil {
+		return err
+	}
+	var pending []keyWork
+	for key := range m.extraKeys {
+		if !m.compared[key] {
+			pending = append(pending, keyWork{m, keyVersions{key: key}})
+		}
+	}
+	return i.visitKeys(ctx, func(yield func(keyWork, error) bool) {
+		for _, w := range pending {
+			if !yield(w, nil) {
+				return
+			}
+		}
+	}, i.importExtraKey)
+}
+
+func (i *Importer) importExtraKey(ctx context.Context, m *BucketTask, p keyVersions) (err error) {
+	if len(p.from) == 0 && p.err == nil {
+		i.updateTally(m, func(t *tally) { t.absentKeys++ })
+		return nil
+	}
+	// A key that was recorded after the start may be in the destination, and then has been compared.
+	if p.to, err = m.lookUpDestination(ctx, p.key); err != nil || len(p.to) > 0 {
+		return err
+	}
+	if err := i.syncKey(ctx, m, p); err != nil {
+		return err
+	}
+	if p.to, err = m.lookUpDestination(ctx, p.key); err != nil {
+		return err
+	}
+	return i.compareKey(ctx, m, p)
+}
+
+// checkKeyCount compares the number of keys found in a MinIO source with MinIO's own count, which includes the
+// keys that its listings omit. That count lags behind writes, so agreement is evidence but not proof.
+func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
+	if !m.isMinIO() {
+		return nil
+	}
+	const hidden = "whether the source has objects that it does not list: MinIO omits docs/a if docs exists, and "
+	r := &m.report
+	counted, at, err := m.remote.MinIOKeyCount(ctx)
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err != nil:
+		r.addUnverified(hidden+"its own count, which needs the permission admin:DataUsageInfo, is unavailable: %v", err)
+		return nil
+	case at.IsZero():
+		r.addUnverified(hidden + "it has not counted this bucket yet")
+		return nil
+	}
+	found, err := m.countSourceKeys(ctx)
+	if when := at.UTC().Format(time.RFC3339); counted > found && !i.skips(propertyCount) {
+		r.addOmission(propertyCount, "MinIO counted %d keys at %s, but only %d were found. Unless keys were deleted "+
+			"since, it has objects that it does not list, such as docs/a beside docs: name them with --keys",
+			counted, when, found)
+	} else {
+		r.addUnverified(hidden+"its own count lags behind writes. It counted %d keys at %s, and %d were found",
+			counted, when, found)
+	}
+	return err
+}
+
+// countSourceKeys returns the number of keys found in the source, including those whose current version is a
+// delete marker.
+func (m *BucketTask) countSourceKeys(ctx context.Context) (int64, error) {
+	if m.versions || m.versioning == "" {
+		return m.tally.keys, nil
+	}
+	keys := m.tally.unlistedKeys
+	for _, err := range groupByKey(sortListing(m.From.ListObjects(ctx, true), sortRunMax)) {
+		if IsPermanentError(err) { // the access key may not list versions
+			return m.tally.keys, nil
+		} else if err != nil {
+			return 0, err
+		}
+		keys++
+	}
+	return keys, nil
+}
