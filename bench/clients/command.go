@@ -107,6 +107,12 @@ func allTrials() (all []trial) {
 	for i := range replicationTrials {
 		all = append(all, &replicationTrials[i])
 	}
+	for i := range applications {
+		all = append(all, &applications[i])
+	}
+	for i := range importTrials {
+		all = append(all, &importTrials[i])
+	}
 	for i := range mailClients {
 		all = append(all, &mailClients[i])
 	}
