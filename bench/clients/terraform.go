@@ -33,6 +33,10 @@ func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, e
 	encrypted.nodeEnv = []string{"GRANARY_ENCRYPTION_KEY_FILE=" + keyFile}
 	var resources string
 	version, err := r.runOnCluster(ctx, &encrypted, func(w *clientSession, ctx context.Context) (err error) {
+		// No object matches the filters of the notifications, so nothing is sent to this URL.
+		if _, err := w.store.Nodes[0].RunCommand(ctx, "webhook", "set", "events", "http://127.0.0.1:9/"); err != nil {
+			return err
+		}
 		if resources, err = w.runStep(ctx, "manage"); err != nil {
 			return err
 		}

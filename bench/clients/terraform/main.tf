@@ -98,6 +98,22 @@ resource "aws_s3_bucket_request_payment_configuration" "site" {
   payer  = "BucketOwner"
 }
 
+resource "aws_s3_bucket_notification" "site" {
+  bucket = aws_s3_bucket.site.id
+  queue {
+    queue_arn     = "arn:aws:sqs:us-east-1:000000000000:events"
+    events        = ["s3:ObjectCreated:*"]
+    filter_prefix = "uploads/"
+    filter_suffix = var.revised ? ".png" : ".jpg"
+  }
+  topic {
+    id            = "deletions"
+    topic_arn     = "arn:aws:sns:us-east-1:000000000000:events"
+    events        = ["s3:ObjectRemoved:Delete", "s3:ObjectRemoved:DeleteMarkerCreated"]
+    filter_prefix = "uploads/"
+  }
+}
+
 resource "aws_s3_object" "page" {
   bucket        = aws_s3_bucket_ownership_controls.site.bucket
   key           = "index.html"
@@ -110,9 +126,11 @@ resource "aws_s3_object" "page" {
 }
 
 resource "aws_s3_object_copy" "page" {
-  bucket = aws_s3_bucket.site.id
-  key    = "copy.html"
-  source = "${aws_s3_object.page.bucket}/${aws_s3_object.page.key}"
+  bucket            = aws_s3_bucket.site.id
+  key               = "copy.html"
+  source            = "${aws_s3_object.page.bucket}/${aws_s3_object.page.key}"
+  tagging_directive = "REPLACE"
+  tags              = { kind = "copy" }
 }
 
 resource "aws_s3_bucket" "vault" {
