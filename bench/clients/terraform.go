@@ -37,8 +37,10 @@ func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, e
 		if _, err := w.store.Nodes[0].RunCommand(ctx, "webhook", "set", "events", "http://127.0.0.1:9/"); err != nil {
 			return err
 		}
-		if resources, err = w.runStep(ctx, "manage"); err != nil {
-			return err
+		for _, step := range []string{"account", "create", "update", "destroy"} {
+			if resources, err = w.runStep(ctx, step); err != nil {
+				return fmt.Errorf("%s: %w", step, err)
+			}
 		}
 		return w.checkBucketsDestroyed(ctx)
 	})

@@ -19,16 +19,31 @@ converge() {
 	terraform plan -detailed-exitcode "$@" >&2
 }
 
-manage() {
+create() {
 	cp "$SOURCE/terraform/main.tf" .
 	terraform init -plugin-dir "$CACHE/provider-aws/plugins" >&2
 	converge
 	expect 200 terraform-site
 	expect 200 terraform-site/index.html
 	expect 403 terraform-site/copy.html
-	converge -var revised=true -var "proxy=$AWS_ENDPOINT_URL"
+}
+
+update() {
+	converge -var revised=true
 	expect 403 terraform-site
 	expect 403 terraform-site/index.html
-	terraform state list | grep -c '^aws_s3_'
-	terraform destroy -auto-approve -var revised=true >&2
+}
+
+# destroy prints the number of resources.
+destroy() {
+	terraform destroy -auto-approve -var revised=true | grep -c 'Destruction complete'
+}
+
+account() {
+	cp -r "$SOURCE/terraform/account" . && cd account
+	export TF_VAR_proxy=$AWS_ENDPOINT_URL
+	terraform init -plugin-dir "$CACHE/provider-aws/plugins" >&2
+	terraform apply -auto-approve -var team=ops >&2
+	converge -var team=web
+	terraform destroy -auto-approve -var team=web >&2
 }

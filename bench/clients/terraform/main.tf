@@ -8,18 +8,10 @@ terraform {
 
 variable "revised" { default = false }
 
-# With a proxy, the provider looks up the account with STS, and sends requests for bucket tags to S3 Control at
-# ACCOUNT.HOST. The proxy is the node itself, which stands in for a wildcard DNS record.
-variable "proxy" {
-  type    = string
-  default = null
-}
-
 provider "aws" {
   s3_use_path_style           = true
-  skip_credentials_validation = var.proxy == null
-  skip_requesting_account_id  = var.proxy == null
-  http_proxy                  = var.proxy
+  skip_credentials_validation = true
+  skip_requesting_account_id  = true
 }
 
 data "aws_caller_identity" "me" {}
