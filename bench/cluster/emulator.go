@@ -18,7 +18,7 @@ import (
 // that: the router of a WANCluster is delayed by whatever else its process does.
 type Emulator struct {
 	*wan.Client
-	// Places lists the nodes, in topology order.
+	// Places lists the nodes, in topology order. A caller may truncate it to keep the last nodes out of a cluster.
 	Places []wan.NodeInfo
 
 	binary, name string

@@ -83,7 +83,8 @@ func parseFlags() (e *experiment, err error) {
 		"; their results are only printed")
 	rates := flag.String("rates", "5,50,100,300,1000", "uplink rates of the sweep, in `Mbit/s`")
 	flag.IntVar(&e.runs, "runs", 3, "repetitions of the upload scenario")
-	flag.IntVar(&e.parallel, "parallel", 2*runtime.NumCPU(), "clusters that run at the same time, on uplinks of up to 20 Mbit/s")
+	flag.IntVar(&e.parallel, "parallel", 2*runtime.NumCPU(),
+		"clusters that run at the same time, on uplinks of up to 20 Mbit/s")
 	flag.DurationVar(&e.idle, "idle", 90*time.Second, "duration of the idle scenario")
 	flag.StringVar(&e.congestion, "congestion", "reno",
 		"`name` of the nodes' TCP congestion control, from net.ipv4.tcp_allowed_congestion_control")

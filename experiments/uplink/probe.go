@@ -63,10 +63,10 @@ const (
 	pingTimeout = time.Second
 )
 
-// startPing pings one node from another until ctx is done. A ping is a UDP packet, which the emulated network
-// treats like ICMP.
-func (b *testbed) startPing(ctx context.Context, from, to int) (*probe, error) {
-	target := b.network.Places[to]
+// startPing pings a host outside the homes from a node, so that only that node's uplink delays the ping. A ping
+// is a UDP packet, which the emulated network treats like ICMP. The host answers until ctx is done.
+func (b *testbed) startPing(ctx context.Context, from int) (*probe, error) {
+	target := b.internet
 	var echo *net.UDPConn
 	err := b.network.RunInNamespace(target.Name, func() (err error) {
 		echo, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(target.Addr, 0)))

@@ -80,7 +80,7 @@ func (b *testbed) measureUpload(ctx context.Context) (values, error) {
 // timeUpload uploads the object while it runs the probes, and returns once the network is quiet.
 func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallPut func(uint64) error) (values, error) {
 	began := time.Now()
-	ping, err := b.startPing(ctx, 0, 1)
+	ping, err := b.startPing(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (b *testbed) measureAgain(ctx context.Context) (values, error) {
 	return values{againBytes: sent / float64(object.Size)}, err
 }
 
-// measureRepair deletes the last node's blocks, and pings it from both other zones from the first repaired
+// measureRepair deletes the last node's blocks, and pings from both other zones from the first repaired
 // block to the last. It reports the worse of the two zones.
 func (b *testbed) measureRepair(ctx context.Context) (values, error) {
 	object := newContent(objectSize(b.mbit))
@@ -132,7 +132,7 @@ func (b *testbed) measureRepair(ctx context.Context) (values, error) {
 	var pings []*probe
 	for from := 0; from < 2 && err == nil; from++ {
 		var p *probe
-		if p, err = b.startPing(ctx, from, 2); err == nil {
+		if p, err = b.startPing(ctx, from); err == nil {
 			pings = append(pings, p)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/content"
 	"granary/netsim"
+	"granary/netsim/wan"
 )
 
 const bucket = "uplink"
@@ -28,12 +29,13 @@ var zones = []string{"a", "b", "c"}
 // testbed is a running cluster of three homes, with an empty bucket.
 type testbed struct {
 	*cluster.Cluster
-	network *cluster.Emulator
-	system  string
-	mbit    int
-	idle    time.Duration
-	folder  string
-	client  *minio.Core
+	network  *cluster.Emulator
+	internet wan.NodeInfo // the host that answers pings
+	system   string
+	mbit     int
+	idle     time.Duration
+	folder   string
+	client   *minio.Core
 }
 
 //go:embed topology.toml
@@ -54,6 +56,7 @@ func (e *experiment) startTestbed(ctx context.Context, t trial, folder string) (
 			err = errors.Join(err, b.close())
 		}
 	}()
+	b.network.Places, b.internet = b.network.Places[:len(zones)], b.network.Places[len(zones)]
 	for _, zone := range zones {
 		if err := b.network.SetZoneRates(zone, netsim.BitRate(t.mbit)*1_000_000, 0); err != nil {
 			return nil, err
