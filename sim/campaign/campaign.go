@@ -20,6 +20,8 @@ type Summary struct {
 	Hashes    map[uint64]bool
 	Unknown   int
 	Mail      bool // the campaign runs mail plans
+	// Homes counts the seeds on home connections, NAT those with a zone behind NAT, and Calm those without faults.
+	Homes, NAT, Calm int
 
 	reachedBy map[uint64][]string // rare states and fault kinds reached, by seed
 }
@@ -34,6 +36,15 @@ func NewSummary() *Summary {
 func (t *Summary) Add(r *Result) {
 	t.Seeds++
 	t.Mail = r.Plan.Config.Mail
+	if len(r.Plan.Config.Homes) > 0 {
+		t.Homes++
+	}
+	if r.Plan.Config.hasNAT() {
+		t.NAT++
+	}
+	if r.Plan.isCalm() {
+		t.Calm++
+	}
 	t.Ops += r.Ops
 	t.Virtual += r.Virtual
 	t.Unknown += r.Unknown
@@ -58,8 +69,8 @@ func (t *Summary) String() string {
 			faults = append(faults, fmt.Sprintf("%d %s", n, f.Kind))
 		}
 	}
-	return fmt.Sprintf("%d seeds, %d operations, %.1f virtual hours, faults: %s; %d distinct hashes, "+
-		"%d keys left unknown by porcupine, %d failed",
-		t.Seeds, t.Ops, t.Virtual.Hours(), strings.Join(faults, ", "),
+	return fmt.Sprintf("%d seeds (%d on home connections, %d with NAT, %d without faults), %d operations, "+
+		"%.1f virtual hours, faults: %s; %d distinct hashes, %d keys left unknown by porcupine, %d failed",
+		t.Seeds, t.Homes, t.NAT, t.Calm, t.Ops, t.Virtual.Hours(), strings.Join(faults, ", "),
 		len(t.Hashes), t.Unknown, len(t.Failed))
 }

@@ -140,7 +140,7 @@ func TestPlanRoundTrips(t *testing.T) {
 // TestPlanPartsAreIndependent checks that each part of a plan is drawn independently of the others.
 func TestPlanPartsAreIndependent(t *testing.T) {
 	calm, full := small(), small()
-	calm.NoFaults = true
+	calm.NoFaults, calm.NoHomes, full.NoHomes = true, true, true
 	a, b := DrawPlan(7, calm), DrawPlan(7, full)
 	if len(a.Faults) > 0 || len(b.Faults) == 0 {
 		t.Fatalf("%d and %d faults", len(a.Faults), len(b.Faults))

@@ -28,7 +28,8 @@ const firstVersionsOpID = 1 << 22
 
 // DrawPlan generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
 // operations. Half of the seeds check safety only. In the other half, the victims have permanent faults and
-// the remaining nodes must serve requests without them; see [Run].
+// the remaining nodes must serve requests without them; see [Run]. In a third of the seeds the zones are homes,
+// and a sixth of those have no faults.
 func DrawPlan(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
@@ -37,8 +38,16 @@ func DrawPlan(seed uint64, o Options) *Plan {
 		p.drawTimingAndBackgroundWork(stream(livenessStream), o)
 		return p
 	}
-	p.Config.drawNodes(stream(1))
+	homes := stream(homesStream)
+	atHome := homes.IntN(3) == 0 && !o.NoHomes || o.Homes
+	calm := atHome && homes.IntN(6) == 0 && len(o.Always) == 0 || o.NoFaults
+	p.Config.drawNodes(stream(1), atHome)
 	p.Config.drawSimulatorSettings(stream(2))
+	if atHome {
+		p.Config.drawHomes(homes)
+		p.Config.Buggify = p.Config.Buggify && !calm
+		p.Config.PauseAntiEntropy = p.Config.PauseAntiEntropy && !calm
+	}
 	p.Config.PauseAntiEntropy = p.Config.PauseAntiEntropy || o.PauseAntiEntropy
 	p.Config.NoSync = p.Config.NoSync && !slices.ContainsFunc(o.Always, fault.Kind.CutsPower)
 	p.Config.drawGCAge(stream(7), o.FastGC)
@@ -47,7 +56,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 		panic(err) // unreachable: the values are drawn within bounds
 	}
 	span := o.workloadSpan()
-	if !o.NoFaults {
+	if !calm {
 		r := stream(3)
 		scope := fault.Constraints{Topology: t, Length: span, NoSync: p.Config.NoSync,
 			Permanent: r.IntN(2) == 0, Always: o.Always}
@@ -61,6 +70,9 @@ func DrawPlan(seed uint64, o Options) *Plan {
 	ops := o.Ops
 	if ops == 0 {
 		ops = 300 + r.IntN(151)
+		if atHome {
+			ops = ops * 2 / 3 // offsets the cost of the large upload and of relays
+		}
 	}
 	if !o.Items {
 		p.Ops = workload.DrawPlan(r.Uint64(), workload.Options{Ops: ops, Nodes: len(p.Config.Nodes), Span: span,
@@ -73,6 +85,9 @@ func DrawPlan(seed uint64, o Options) *Plan {
 		}
 		p.Ops = append(p.Ops, workload.DrawConditionalOps(stream(8), len(p.Config.Nodes), span, clients,
 			firstConditionalOpID)...)
+		if atHome {
+			p.drawLargeUpload(homes, span, calm)
+		}
 	}
 	if r := stream(9); !o.Items && (r.IntN(3) == 0 || o.Versions || o.Locks) {
 		p.Versions = workload.DrawVersionOps(r, len(p.Config.Nodes), span, firstVersionsOpID, r.IntN(2) == 0 || o.Locks)
@@ -93,7 +108,7 @@ func (o *Options) commandFlags() (s string) {
 		text string
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
-		{o.Background, " -background"}, {o.Replication, " -replication"}} {
+		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"}} {
 		if f.on {
 			s += f.text
 		}
@@ -131,10 +146,10 @@ func (c *Config) drawGCAge(r *rand.Rand, always bool) {
 }
 
 // drawNodes draws 3 to 7 nodes in at most as many zones as there are replicas, and the latencies between
-// them.
-func (c *Config) drawNodes(r *rand.Rand) {
+// them. Homes always have three zones.
+func (c *Config) drawNodes(r *rand.Rand, homes bool) {
 	c.Zones = 3
-	if r.IntN(5) == 0 {
+	if r.IntN(5) == 0 && !homes {
 		c.Zones = 1 + r.IntN(2)
 	}
 	c.Delay = time.Duration(1+r.IntN(80)) * time.Millisecond

@@ -20,7 +20,7 @@ const (
 // drawMail draws a plan with three zones, a mail server on every node, and mail clients.
 func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	c, span := &p.Config, cmp.Or(o.Span, mailSpan)
-	c.drawNodes(stream(1))
+	c.drawNodes(stream(1), false)
 	c.drawSimulatorSettings(stream(2))
 	c.drawGCAge(stream(7), o.FastGC)
 	r := stream(10)

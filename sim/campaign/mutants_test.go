@@ -36,6 +36,7 @@ var mutants = []mutant{
 	{"reclaim: references keyed by upload", 5, Options{}, nil, ""},
 	{"block: reference does not fetch its block", 5, Options{}, nil, ""},
 	{"block: blocks without references stay", 5, Options{}, nil, ""},
+	{"block: resync fetches blocks in transit", 8, calmHomes(), []check.ViolationKind{check.DuplicateBlock}, ""},
 	{"gc: tombstones stay", 2, Options{FastGC: true}, []check.ViolationKind{check.Leaked}, ""},
 	{name: "kv: acknowledged before the sync", by: []check.ViolationKind{check.Lost},
 		ends: "this node's copy may be out of date"},
@@ -70,6 +71,7 @@ var mutants = []mutant{
 // quick returns the options of a mutant's campaign.
 func (m mutant) quick() Options {
 	o := m.o
+	o.NoHomes = true // slow links and calm runs leave fewer chances to notice a mutant
 	if o.Mutants = []string{m.name}; !o.Mail {
 		o.Ops, o.Span = 120, max(o.Span, small().Span)
 	}

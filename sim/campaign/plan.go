@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -54,6 +55,11 @@ type Config struct {
 	Delay          time.Duration `json:"delay"` // one-way latency between zones
 	Jitter         time.Duration `json:"jitter"`
 	IntraZoneDelay time.Duration `json:"inside"` // one-way latency within a zone
+	// Homes has one entry per zone, or none if all zones have unlimited bandwidth and open ports.
+	Homes []Home `json:"homes,omitempty"`
+	// UploadMbit and DownloadMbit are the bandwidth limits of every node, in Mbit/s; 0 means none.
+	UploadMbit   int `json:"uploadlimit,omitempty"`
+	DownloadMbit int `json:"downloadlimit,omitempty"`
 
 	Shuffle          bool          `json:"shuffle,omitempty"`
 	Yield            int           `json:"yield,omitempty"` // see sched.Options.YieldPerMille
@@ -100,6 +106,9 @@ func (c *Config) buildTopology() (netsim.Topology, error) {
 		}
 		t.Nodes = append(t.Nodes, netsim.Node{Name: name, Zone: name[:1]})
 	}
+	if err := c.applyHomes(&t); err != nil {
+		return t, err
+	}
 	return t, t.Validate()
 }
 
@@ -123,7 +132,10 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	if c.SSD {
 		w.Disk = disk.SSDTiming()
 	}
-	return w, err
+	var upErr, downErr error
+	w.UploadLimit, upErr = constantLimit(c.UploadMbit)
+	w.DownloadLimit, downErr = constantLimit(c.DownloadMbit)
+	return w, errors.Join(err, upErr, downErr)
 }
 
 // nonVictimIndexes returns the indexes of the nodes that are not victims.
@@ -283,5 +295,6 @@ func (p *Plan) clone() *Plan {
 	q.Versions, q.Expiring, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Expiring), slices.Clone(p.Mail)
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
+	q.Config.Homes = slices.Clone(p.Config.Homes)
 	return &q
 }

@@ -18,6 +18,7 @@ var RareStates = []string{
 	"a layout was closed in parts",
 	"a layout was closed without a node",
 	"a lost store synced while a layout changed",
+	"a reference overtook its block without faults",
 	"a replica answered superseded",
 	"a replica answered too old",
 	"a replaced version was reclaimed",

@@ -62,7 +62,7 @@ const (
 // Options control which plan is generated from a seed, and which logs and events a run records. Regular
 // campaigns use the zero value.
 type Options struct {
-	Ops              int           // operations on objects; 0: 300 to 450
+	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
 	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute
 	Mutants          []string      // mutants (deliberate protocol bugs) to enable
 	NoFaults         bool          // inject no faults
@@ -78,9 +78,11 @@ type Options struct {
 	Background bool
 	// Replication replicates every bucket to an external store. No seed does so by default.
 	Replication bool
-	Log         func(sched.LogLine)
-	Observe     func(net.Event) // receives every network event
-	Window      [2]uint64       // events to record; see sched.Options
+	// Homes makes the zones homes in every seed, and NoHomes in none. Neither applies to Mail.
+	Homes, NoHomes bool
+	Log            func(sched.LogLine)
+	Observe        func(net.Event) // receives every network event
+	Window         [2]uint64       // events to record; see sched.Options
 }
 
 // Result is the outcome of a simulation.
@@ -186,6 +188,7 @@ func (r *simulation) runPhases() error {
 	}
 	r.startedAt = r.w.Sched.Now()
 	r.faults = fault.Start(r.w, r.plan.Faults)
+	stopWatching := r.watchMissingCopies()
 	err = r.w.Do(phaseTimeout, r.runWorkload)
 	r.Faults = r.faults.Counts()
 	if err != nil {
@@ -202,9 +205,11 @@ func (r *simulation) runPhases() error {
 	if err := scrubAndSettle(r.w, r.settleDuration()); err != nil {
 		return err
 	}
+	stopWatching()
 	if err := r.verifyAfterHealing(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
+	r.checkNoDuplicates()
 	return r.checkHistory()
 }
 
@@ -325,6 +330,10 @@ func (r *simulation) checkWhileVictimsDown() error {
 	}
 	if err := r.w.Sched.Run(reconnectTime); err != nil {
 		return err
+	}
+	if !r.survivorsCanConnect() {
+		r.w.Env.Sometimes("every open port is among the victims", true)
+		return nil
 	}
 	if r.migrationNeedsVictims() {
 		r.w.Env.Sometimes("a change of the layout waits for those who are gone", true)

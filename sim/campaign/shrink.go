@@ -135,6 +135,7 @@ func (s *shrinker) simplifyConfig() {
 		func(c *Config) { c.GCAge = 0 }, func(c *Config) { c.MailFaults = 0 },
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
 		func(c *Config) { c.Replication = false },
+		func(c *Config) { c.Homes = nil }, func(c *Config) { c.UploadMbit, c.DownloadMbit = 0, 0 },
 	} {
 		q := s.best.clone()
 		if f(&q.Config); !q.Config.equal(&s.best.Config) && s.stillFails(q) {

@@ -48,6 +48,10 @@ const (
 	Inconsistent ViolationKind = "unsound store"
 	// Leaked means that garbage remains, or needed data is missing, at the end of the run.
 	Leaked ViolationKind = "leak"
+	// DuplicateBlock means that a replica received a block twice in a run without faults.
+	DuplicateBlock ViolationKind = "block received twice"
+	// FalseAlarm means that a node reported a missing block in a run without faults.
+	FalseAlarm ViolationKind = "false alarm"
 )
 
 // Violation is a breach of one of the store's guarantees.

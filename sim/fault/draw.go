@@ -39,6 +39,9 @@ func (s Constraints) DrawVictims(r *rand.Rand) (names []string) {
 func DrawPlan(r *rand.Rand, s Constraints, victims []string) []Event {
 	var allowed []KindInfo
 	for _, f := range kinds {
+		if f.target == natZone && len(s.natZones()) == 0 {
+			continue
+		}
 		drawn := r.IntN(3) == 0
 		if slices.Contains(s.Always, f.Kind) {
 			allowed = append(allowed, f, f)
@@ -112,6 +115,9 @@ func (s Constraints) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []st
 		e.On = "*"
 	case f.target == zone:
 		e.On = t.Zones[a].Name
+	case f.target == natZone:
+		zones := s.natZones()
+		e.On = zones[r.IntN(len(zones))]
 	case f.target == zonePair:
 		e.On, e.To = t.Zones[a].Name, t.Zones[(a+b)%len(t.Zones)].Name
 	case f.Destructive:
@@ -175,11 +181,13 @@ func (s Constraints) drawPermanentFaults(r *rand.Rand, victims []string) (plan [
 	return plan
 }
 
-func (s Constraints) zoneOf(node string) string {
-	for _, n := range s.Topology.Nodes {
-		if n.Name == node {
-			return n.Zone
+func (s Constraints) zoneOf(node string) string { return s.Topology.ZoneOf(node).Name }
+
+func (s Constraints) natZones() (names []string) {
+	for _, z := range s.Topology.Zones {
+		if z.NAT {
+			names = append(names, z.Name)
 		}
 	}
-	return ""
+	return names
 }

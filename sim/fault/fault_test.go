@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/netsim"
+	"granary/sim/net"
 	"granary/sim/world"
 )
 
@@ -123,6 +124,39 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 	}
 }
 
+// TestNATFaultsResetConnections checks that both faults of a NAT break the connections of its zone, and that no
+// more break after they have ended.
+func TestNATFaultsResetConnections(t *testing.T) {
+	for _, e := range []Event{{Kind: Renumber}, {Kind: NATTimeout, Amount: int64(50 * time.Millisecond)}} {
+		t.Run(string(e.Kind), func(t *testing.T) {
+			t.Parallel()
+			o, resets := world.DefaultOptions(1, netsim.HomeTopology(1, 0, 0, 0)), 0
+			o.Topology.Zones[2].NAT = true
+			o.Net.Observe = func(e net.Event) {
+				if e.Kind == net.Reset && e.From == "c1" {
+					resets++
+				}
+			}
+			w, err := world.New(o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer w.Close()
+			if err := w.FormCluster(); err != nil {
+				t.Fatal(err)
+			}
+			run(t, w, time.Minute)
+			e.On, e.For, resets = "c", 5*time.Second, 0
+			Start(w, []Event{e})
+			run(t, w, time.Minute)
+			during := resets
+			if run(t, w, time.Minute); during == 0 || resets != during {
+				t.Errorf("%d resets in the first minute, and %d in the second", during, resets-during)
+			}
+		})
+	}
+}
+
 // TestFaultsOverlap checks that the end of one fault does not cancel another fault on the same machine or
 // path.
 func TestFaultsOverlap(t *testing.T) {
@@ -192,6 +226,7 @@ func TestDrawnWithinBounds(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := Constraints{Topology: netsim.UniformTopology("some", 1+int(seed%3), 3, netsim.Path{}, netsim.Path{}),
 			Length: time.Minute, NoSync: seed%4 == 0, Permanent: seed%2 == 0}
+		s.Topology.Zones[len(s.Topology.Zones)-1].NAT = seed%5 == 0
 		victims := s.DrawVictims(r)
 		if want := 1; len(victims) != want && s.zoneOf(victims[0]) != s.zoneOf(victims[len(victims)-1]) {
 			t.Fatalf("victims %v", victims)

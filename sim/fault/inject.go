@@ -11,6 +11,7 @@ import (
 	"granary/core/layout"
 	"granary/netsim"
 	"granary/sim/disk"
+	"granary/sim/net"
 	"granary/sim/world"
 )
 
@@ -82,7 +83,14 @@ func (in *Injector) targetsExist(e Event) bool {
 		return name == "*" || name == "" || slices.ContainsFunc(in.w.Machines,
 			func(m *world.Machine) bool { return m.Name == name || m.Zone == name })
 	}
+	if f, _ := e.Kind.lookupInfo(); f.target == natZone {
+		return slices.Contains(in.natZones(), e.On)
+	}
 	return known(e.On) && known(e.To)
+}
+
+func (in *Injector) natZones() []string {
+	return Constraints{Topology: in.w.Net.Model().Topology()}.natZones()
 }
 
 // rollbackPollInterval is the interval between checks of whether a machine may be rolled back.
@@ -196,6 +204,8 @@ func (in *Injector) machineByName(name string) *world.Machine {
 func (in *Injector) applyOnset(a *activeFault) {
 	m := in.machineByName(a.On)
 	switch a.Kind {
+	case Renumber:
+		in.failOnError(a, in.w.Net.ChangePublicAddress(a.On))
 	case TornWrite:
 		m.Disk.Interrupt = func() { in.w.Crash(m) }
 	case SyncFailure:
@@ -240,8 +250,12 @@ func (in *Injector) applyOnset(a *activeFault) {
 
 // canLoseStore reports whether m may lose its store now. This requires that the machine that last lost or
 // rolled back its store has caught up, and that all other storage nodes are in sync with the layout version
-// used for reads. Otherwise two of three replicas could lack an acknowledged write.
+// used for reads. Otherwise two of three replicas could lack an acknowledged write. To rejoin, m also needs
+// another machine that it can dial.
 func (in *Injector) canLoseStore(m *world.Machine) bool {
+	if len(in.w.Inviters(m)) == 0 {
+		return false
+	}
 	if in.recovering != nil && in.recovering != m && !(in.recovering.RollbackChecked() && in.recovering.InSync()) {
 		return false
 	}
@@ -362,6 +376,17 @@ func (in *Injector) applyNetworkFaults() {
 			in.failOnError(a, model.CutOneWay(a.On, a.To))
 		case a.Kind == Latency || a.Kind == PacketLoss:
 			in.failOnError(a, model.Degrade(a.On, a.To, in.pathDegradation(a.On, a.To)))
+		}
+	}
+	for _, zone := range in.natZones() {
+		timeout := net.DefaultNATTimeout
+		for _, a := range in.active {
+			if a.Kind == NATTimeout && a.On == zone {
+				timeout = min(timeout, time.Duration(a.Amount))
+			}
+		}
+		if err := in.w.Net.SetNATTimeout(zone, timeout); err != nil {
+			in.w.Sched.Fail(err)
 		}
 	}
 }

@@ -22,6 +22,8 @@ const (
 	Flap       Kind = "flap"
 	Latency    Kind = "latency"
 	PacketLoss Kind = "loss"
+	NATTimeout Kind = "nat-timeout"
+	Renumber   Kind = "renumber"
 
 	ClockSkew  Kind = "clock"
 	ClockJumps Kind = "clock-jumps"
@@ -46,6 +48,7 @@ type targetKind uint8
 const (
 	node targetKind = iota
 	zone
+	natZone      // a zone behind NAT
 	zonePair     // a directed path between two zones
 	wholeCluster // On is "*"
 )
@@ -97,6 +100,10 @@ var kinds = []KindInfo{
 		amountMax: 500e6},
 	{Kind: PacketLoss, Description: "{} in a million packets from one zone to another are lost", target: zonePair,
 		amount: number, amountMax: 50_000},
+	{Kind: NATTimeout, Description: "a zone's NAT forgets connections that are idle for {}", target: natZone,
+		amount: duration, amountMax: 3e9},
+	{Kind: Renumber, Description: "a zone's NAT gets a new public address, which breaks its connections",
+		target: natZone},
 
 	{Kind: ClockSkew, Description: "a wall clock jumps by {}, and jumps back when the fault ends", amount: duration,
 		amountMax: 60e9},

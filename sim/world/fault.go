@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -200,14 +201,14 @@ func (w *World) superviseRestart(m *Machine, env *sched.Env) {
 	})
 }
 
-// Rejoin joins a machine that lost its store to the cluster again, through any other running machine. It
-// retries until it succeeds or ctx is done.
+// Rejoin joins a machine that lost its store to the cluster again, through any running machine of
+// Inviters. It retries until it succeeds or ctx is done.
 func (w *World) Rejoin(ctx context.Context, m *Machine) error {
 	for {
 		if err := w.Env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
-		via := w.anyOtherRunning(m)
+		via := w.runningInviter(m)
 		if m.Down() || via == nil {
 			continue
 		}
@@ -221,9 +222,16 @@ func (w *World) Rejoin(ctx context.Context, m *Machine) error {
 	}
 }
 
-func (w *World) anyOtherRunning(m *Machine) *Machine {
-	for _, o := range w.Machines {
-		if o != m && !o.Down() {
+// Inviters returns the machines through which m can join the cluster: all others that it can dial.
+func (w *World) Inviters(m *Machine) []*Machine {
+	return slices.DeleteFunc(slices.Clone(w.Machines), func(o *Machine) bool {
+		return o == m || !w.opts.Topology.CanDial(m.Name, o.Name)
+	})
+}
+
+func (w *World) runningInviter(m *Machine) *Machine {
+	for _, o := range w.Inviters(m) {
+		if !o.Down() {
 			return o
 		}
 	}

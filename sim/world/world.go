@@ -16,6 +16,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
+	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
 	"granary/core/node"
 	"granary/core/rt"
@@ -55,6 +56,8 @@ type Options struct {
 	StartTimeMax time.Duration
 	// LifecycleDay is the length of a day for lifecycle rules; zero means a calendar day.
 	LifecycleDay lifecycle.DayLength
+	// UploadLimit and DownloadLimit are the bandwidth limits of every node; see node.Config.
+	UploadLimit, DownloadLimit pace.Timetable
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
@@ -194,8 +197,8 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Spool:    m.Disk.Spool,
 		Identity: m.identity, Program: m.Program, Encrypted: m.Encrypted,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
-		LifecycleDay: w.opts.LifecycleDay,
-		GC:           w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
+		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
+		GC: w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
 		OnRollback: func(error) { w.superviseRestart(m, env) }, Restart: func() { w.superviseRestart(m, env) }})
 }
 

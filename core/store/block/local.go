@@ -86,6 +86,7 @@ func (s *Store) storeLocal(ctx context.Context, h Hash, stored []byte, release f
 		if have {
 			s.env.Sometimes("second copy of a block skipped", true)
 			once.Do(release)
+			s.env.Count("block_duplicates_total", 1)
 			return s.commitReference(ctx, h, -1, ref, p)
 		}
 		if err := s.checkSpace(); err != nil {

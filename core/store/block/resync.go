@@ -326,6 +326,9 @@ func (s *Store) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 func (s *Store) restoreBlock(ctx context.Context, h Hash, stored []byte) error {
 	return s.withHashLock(ctx, h, func() error {
 		if needed, err := s.needsRepair(h); err != nil || !needed {
+			if here, _ := s.isPresent(h); here {
+				s.env.Count("block_duplicates_total", 1)
+			}
 			return errors.Join(err, s.unqueueIfUnneeded(ctx, h))
 		}
 		if full, err := s.postponeIfFull(ctx, h); full || err != nil {

@@ -8,6 +8,7 @@
 //	sim -shard 2/8 …         run the second of eight shards of a campaign
 //	sim -items …             run only K2V clients
 //	sim -mail …              run mail servers and their clients
+//	sim -homes …             put every seed on home connections, not just a third
 //	sim -always KIND,…       enable these fault kinds in every seed
 //
 // -shrink minimizes a failing seed or plan. -out DIR writes a full report: a summary, the plan, the nodes'
@@ -56,6 +57,7 @@ type flags struct {
 	collect     bool
 	background  bool
 	replication bool
+	homes       bool
 	always      string
 }
 
@@ -82,6 +84,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
 	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
 	flag.BoolVar(&f.replication, "replication", false, "replicate every bucket to an external store")
+	flag.BoolVar(&f.homes, "homes", false, "give the zones of every seed slow uplinks, and some of them NAT")
 	flag.BoolVar(&f.mail, "mail", false, "run only mail servers and their clients")
 	flag.BoolVar(&f.resting, "resting", false, "pause anti-entropy until all faults are healed")
 	flag.BoolVar(&f.collect, "collect", false, "collect tombstones early in every seed")
@@ -92,7 +95,8 @@ func parseFlags() (f flags) {
 
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
-		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication}
+		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
+		Homes: f.homes}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}
