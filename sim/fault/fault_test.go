@@ -148,10 +148,10 @@ func TestNATFaultsResetConnections(t *testing.T) {
 			run(t, w, time.Minute)
 			e.On, e.For, resets = "c", 5*time.Second, 0
 			Start(w, []Event{e})
-			run(t, w, time.Minute)
+			run(t, w, 3*time.Minute) // an idle connection learns of the loss only when it next sends
 			during := resets
 			if run(t, w, time.Minute); during == 0 || resets != during {
-				t.Errorf("%d resets in the first minute, and %d in the second", during, resets-during)
+				t.Errorf("%d resets in three minutes, and %d in the fourth", during, resets-during)
 			}
 		})
 	}
