@@ -29,6 +29,16 @@ See [Consistency](consistency.md) for the guarantees of these requests, and
 processes.
 `
 
+// largeContent returns 3 MiB whose blocks differ from each other and from those of other seeds, so that none is
+// deduplicated.
+func largeContent(seed byte) []byte {
+	data := content(3 << 20)
+	for i := range 3 {
+		copy(data[i<<20:], []byte{seed, byte(i), 0xff})
+	}
+	return data
+}
+
 // roundTripTable measures requests and formats the results as Markdown tables.
 type roundTripTable struct {
 	*client
@@ -95,7 +105,7 @@ func (r *roundTripTable) measureObjects() {
 	r.measureS3("ListBuckets", "GET /", nil)
 	r.measureS3("HeadBucket", "HEAD /bucket", nil)
 	r.measureS3("PutObject, small", "PUT /bucket/small", content(1024))
-	r.measureS3("PutObject, large", "PUT /bucket/large", content(3<<20))
+	r.measureS3("PutObject, large", "PUT /bucket/large", largeContent(1))
 	r.measureS3("GetObject, small", "GET /bucket/small", nil)
 	r.measureS3("GetObject, large", "GET /bucket/large", nil)
 	for _, level := range []string{"monotonic", "eventual"} {
@@ -122,7 +132,7 @@ func (r *roundTripTable) measureMultipart() {
 	}
 	upload := target("multi", r.measureS3("CreateMultipartUpload", "POST /bucket/multi?uploads", nil))
 	r.measureS3("UploadPart, small", "PUT "+upload+"&partNumber=1", content(1024))
-	part := r.measureS3("UploadPart, large", "PUT "+upload+"&partNumber=1", content(3<<20))
+	part := r.measureS3("UploadPart, large", "PUT "+upload+"&partNumber=1", largeContent(2))
 	r.measureS3("ListParts", "GET "+upload, nil)
 	r.measureS3("CompleteMultipartUpload", "POST "+upload, complete(part))
 
@@ -184,7 +194,7 @@ func (r *roundTripTable) measureConditionalWrites() {
 	r.addSection("Conditional writes")
 	etag := r.measureS3("PutObject with `If-None-Match: *`, small", "PUT /bucket/lock", content(1024),
 		"If-None-Match", "*").Header().Get("ETag")
-	r.measureS3("PutObject with `If-None-Match: *`, large", "PUT /bucket/new", content(3<<20), "If-None-Match", "*")
+	r.measureS3("PutObject with `If-None-Match: *`, large", "PUT /bucket/new", largeContent(3), "If-None-Match", "*")
 	etag = r.measureS3("PutObject with `If-Match`, small", "PUT /bucket/lock", content(1000),
 		"If-Match", etag).Header().Get("ETag")
 	r.measureS3("DeleteObject with `If-Match`", "DELETE /bucket/lock", nil, "If-Match", etag)

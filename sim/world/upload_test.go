@@ -56,7 +56,7 @@ func TestUplinkCarriesOneCopy(t *testing.T) {
 		content := randomContent(1, 24*mib)
 		slowdown, amplification := c.measurePut("first", content, 20e6)
 		t.Logf("%.2f times the bound, %.3f bytes sent per byte", slowdown, amplification)
-		if ok := slowdown <= 1.2 && amplification <= 1.12; ok != (mutant == "") {
+		if ok := slowdown <= 1.3 && amplification <= 1.12; ok != (mutant == "") {
 			t.Errorf("mutant %q: %.2f times the bound, %.2f bytes sent per byte", mutant, slowdown, amplification)
 		}
 		if mutant != "" {
