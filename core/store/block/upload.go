@@ -150,7 +150,8 @@ func (u *Upload) route(view migration.View, replicas []rt.NodeID) (ordered []rt.
 			near = append(near, id)
 		}
 	}
-	if len(view.Live) > 1 || len(remote) < 2 {
+	isNear := func(id rt.NodeID) bool { return slices.Contains(near, id) }
+	if len(view.Live) > 1 || len(remote) < 2 || view.Live[0].HasWriteQuorum(isNear) {
 		return replicas, len(replicas), -1
 	}
 	first := u.chooseForwarder(remote)
