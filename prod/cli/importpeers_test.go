@@ -274,7 +274,8 @@ func testImportLocks(c importCase, f *fakeSource) {
 	}
 	f.settings = map[string]string{"versioning": "<V><Status>Enabled</Status></V>",
 		"object-lock": "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
-			"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"}
+			"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>" +
+			"</ObjectLockConfiguration>"}
 	f.versions = []fakeVersion{{key: "a", id: "1", day: 1, latest: true, retention: retention("GOVERNANCE", until)},
 		{key: "expired", id: "1", day: 1, latest: true, retention: retention("COMPLIANCE", time.Unix(1, 0).UTC())}}
 	c.expectImport(0, "imported settings: versioning, default-retention")
