@@ -180,7 +180,7 @@ func TestAssemble(t *testing.T) {
 	}{
 		{CompleteOptions{Parts: refs("ab"), Size: -1}, nil},
 		{CompleteOptions{Parts: refs("ab"), Size: PartSizeMin + 5}, nil},
-		{CompleteOptions{Parts: refs("ab"), Size: 1}, ErrInvalidPart},
+		{CompleteOptions{Parts: refs("ab"), Size: 1}, ErrDeclaredSize},
 		{CompleteOptions{Parts: refs("d"), Size: -1}, ErrInvalidPart},
 		{CompleteOptions{Parts: bad, Size: -1}, ErrInvalidPart},
 		{CompleteOptions{Parts: refs("bc"), Size: -1}, ErrPartTooSmall},
