@@ -10,7 +10,7 @@ import (
 
 // knownDifferences is the handwritten section of the compatibility page.
 //
-//go:embed testdata/differences.md
+//go:embed testdata/differences.txt
 var knownDifferences string
 
 // compatibilityPage renders the tables of operations, headers and parameters as the Markdown page
