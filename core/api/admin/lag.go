@@ -12,15 +12,18 @@ import (
 const lagWarningsMax = 5
 
 // lagWarnings returns a status warning for each webhook and each replication destination that is behind.
-func (h *Handler) lagWarnings(ctx context.Context) (warnings []string, err error) {
+func (h *Handler) lagWarnings(ctx context.Context) (warnings []string) {
 	all, err := h.Buckets.LocalBuckets()
+	if err != nil { // the status must work on a damaged node, whose corruption has its own warning
+		return nil
+	}
 	if h.Webhooks != nil {
 		warnings = describeLags(h.Webhooks.Lags(ctx, all), "notify")
 	}
 	if h.Replicator != nil {
 		warnings = append(warnings, describeLags(h.Replicator.Lags(ctx, all), "replicate")...)
 	}
-	return warnings, err
+	return warnings
 }
 
 // describeLags turns lags into warnings that refer to a subcommand of granary bucket.

@@ -38,11 +38,7 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 	if err := h.addHealthToStatus(r.ctx, &s); err != nil {
 		return s, err
 	}
-	lags, err := h.lagWarnings(r.ctx)
-	if err != nil {
-		return s, err
-	}
-	s.Warnings = append(s.Warnings, lags...)
+	s.Warnings = append(s.Warnings, h.lagWarnings(r.ctx)...)
 	if h.Blocks != nil {
 		lost, err := h.Blocks.CountUnavailable()
 		if err != nil {
