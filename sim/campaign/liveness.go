@@ -59,10 +59,11 @@ func (r *simulation) configureBackgroundWork() error {
 			return err
 		}
 	}
-	if err := r.configureReplication(); err != nil {
+	if err := r.configureWebhooks(); err != nil {
 		return err
 	}
-	return r.configureWebhooks()
+	// Last, because the replicator enables its feed in the background, which can make another change fail.
+	return r.configureReplication()
 }
 
 func (r *simulation) createExpiringBucket() (err error) {
