@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"granary/core/s3/policy"
+	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
 
@@ -139,6 +140,9 @@ func (c *request) putACL() error {
 	if err == nil && public {
 		err = c.authorizePublicRead(actionForVersion(c.op.action, c.version))
 	}
+	if err == nil && public && c.key != "" {
+		err = c.authorizeReadWithoutACL()
+	}
 	if err == nil {
 		err = c.storeACL(public)
 	}
@@ -166,6 +170,16 @@ func (c *request) authorizePublicRead(action policy.Action) error {
 	fields := maps.Clone(c.headers)
 	fields[object.HeaderACL] = []string{object.ACLPublicRead}
 	return c.authorizeExtraActionWithHeaders(action, fields)
+}
+
+// authorizeReadWithoutACL checks that a grant or the policy lets the client read the request's object. Without
+// this check, a key that may only write could read any object by making it public. The current ACL does not
+// count, because a private object may replace a public one before the new ACL is stored.
+func (c *request) authorizeReadWithoutACL() error {
+	b := c.bucket
+	b.Ownership = bucket.OwnerEnforced
+	return c.evaluatePolicy(&b, actionForVersion("s3:GetObject", c.version), c.key, c.headers,
+		c.lazyTagsOf(&b, c.key, c.version))
 }
 
 // withRequestedACL returns the headers of a new object with the canned ACL of the request. As in S3, a copy

@@ -113,6 +113,22 @@ func TestPublicReadAllowsOnlyReads(t *testing.T) {
 		headers: []string{"X-Amz-Copy-Source: bucket/private", publicRead}})
 }
 
+// TestPublishingRequiresReadAccess checks that a key cannot gain access to an object by changing its ACL.
+func TestPublishingRequiresReadAccess(t *testing.T) {
+	w := newACLWorld(t)
+	canned := ask{method: "PUT", target: "/bucket/private?acl", key: guestKey, headers: []string{publicRead}}
+	w.grant(bucket.Grant{Write: true})
+	w.refused(403, "AccessDenied", canned)
+	w.refused(403, "AccessDenied", ask{method: "PUT", target: canned.target, key: guestKey, body: publicACLXML})
+	w.checkPublic("/bucket/private", false)
+	w.must(200, ask{method: "PUT", target: "/bucket/own", key: guestKey, headers: []string{publicRead}})
+	w.must(200, ask{method: "PUT", target: "/bucket/own?acl", key: guestKey, headers: []string{"X-Amz-Acl: private"}})
+
+	w.grant(bucket.Grant{Read: true, Write: true})
+	w.must(200, canned)
+	w.checkPublic("/bucket/private", true)
+}
+
 // TestPrivateObjectsLookMissing checks that a denied read does not reveal whether the object exists.
 func TestPrivateObjectsLookMissing(t *testing.T) {
 	w := newACLWorld(t)
