@@ -226,7 +226,7 @@ func TestPreventPublicACLs(t *testing.T) {
 			} {
 				w.refused(403, "AccessDenied", a)
 			}
-			w.refused(400, "InvalidArgument", putWith("/bucket/private?x-amz-acl=+public-read"))
+			w.refused(403, "AccessDenied", putWith("/bucket/private?x-amz-acl=+public-read"))
 			w.refused(400, "InvalidArgument", putWith("/bucket/private", "X-Amz-Acl: private", publicRead))
 			w.checkPublic("/bucket/private", false)
 			w.checkPublic("/bucket/public", true)

@@ -71,6 +71,7 @@ func (c *request) hoistHeaderParams() error {
 		if err := checkHeaderAlias(p.name, p.value); err != nil {
 			return err
 		}
+		p.value = trimHeaderValue(p.value)
 		if sent, ok := c.headers[name]; ok {
 			onlyStored := !isAmzName(name) && slices.Contains(storedHeaderNames[:], name)
 			if onlyStored || slices.Equal(sent, []string{p.value}) {
@@ -100,6 +101,10 @@ func checkHeaderAlias(name, value string) error {
 	}
 	return nil
 }
+
+// trimHeaderValue removes the whitespace that HTTP removes around the value of a real header. A stored value
+// loses it when it is returned, so a policy must not see it either.
+func trimHeaderValue(value string) string { return strings.Trim(value, " \t") }
 
 // hasControlCharacter reports whether a value contains a character that HTTP does not allow in a header.
 func hasControlCharacter(value string) bool {

@@ -84,3 +84,28 @@ func TestHeadersInQueryOfRead(t *testing.T) {
 	w.must(412, w.presigned("GET", "/bucket/k", url.Values{"If-Match": {"other"}}, ""))
 	w.must(206, ask{method: "GET", target: "/bucket/k?range=all", headers: []string{"Range: bytes=1-2"}})
 }
+
+// Whitespace around a value does not hide it from the conditions of a policy.
+func TestPaddedValueMeetsPolicy(t *testing.T) {
+	w := newWorld(t)
+	w.must(204, ask{method: "PUT", target: "/bucket?policy", body: `{"Version":"2012-10-17","Statement":[` +
+		denyIf("s3:PutObject", `"StringEquals":{"s3:x-amz-storage-class":"GLACIER"}`) + `]}`})
+	for value, status := range map[string]int{" GLACIER": 403, "GLACIER\t": 403, "GLACIER\u00a0": 400} {
+		w.must(status, w.presigned("PUT", "/bucket/k", url.Values{"x-amz-storage-class": {value}}, "x"))
+		resp := w.serve(w.form(formAsk{fields: []string{"key=up/a", "x-amz-storage-class=" + value}}))
+		if resp.StatusCode != status {
+			t.Errorf("form with %q: status %d, want %d: %s", value, resp.StatusCode, status, text(resp))
+		}
+	}
+	w.must(200, w.presigned("PUT", "/bucket/k", url.Values{"x-amz-storage-class": {" STANDARD_IA"}}, "x"))
+}
+
+// The holder of a presigned URL cannot drop its condition by imitating Signature Version 2.
+func TestPresignedConditionCannotBeDropped(t *testing.T) {
+	w := newWorld(t)
+	w.put("k", "old")
+	w.do(w.presigned("PUT", "/bucket/k", url.Values{"If-None-Match": {"*"}}, "new", "Authorization: AWS a:b"))
+	if _, stored := w.must(200, ask{method: "GET", target: "/bucket/k"}); stored != "old" {
+		t.Errorf("the object is %q", stored)
+	}
+}

@@ -71,7 +71,7 @@ func (r *supportRule) rejectsValues(values []string) bool {
 		return true
 	case fixed:
 		for _, v := range values {
-			if !slices.Contains(r.values, strings.TrimSpace(v)) {
+			if !slices.Contains(r.values, v) {
 				return true
 			}
 		}

@@ -118,7 +118,7 @@ func (f *postForm) toHeaders(request http.Header) (http.Header, error) {
 				return nil, err
 			}
 		}
-		h.Add(key, field.Value)
+		h.Add(key, trimHeaderValue(field.Value))
 	}
 	for _, name := range [...]string{"Referer", "User-Agent"} {
 		h[name] = request[name]
