@@ -107,6 +107,7 @@ func (g *Gate) Overdraw(n int) bool {
 		return false
 	}
 	g.charge(int64(n), false)
+	g.wakeNext() // the charge may have passed the turn to a background waiter
 	return true
 }
 

@@ -110,3 +110,27 @@ func TestGateSurvivesCancelledWaiterAndRateChange(t *testing.T) {
 			admittedAt)
 	}
 }
+
+// An overdraft that passes the turn to a background waiter does not leave all waiters asleep.
+func TestOverdrawKeepsGateMoving(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	defer s.Stop()
+	env, admitted := s.NewEnv(rt.NodeID{1}, "node"), 0
+	env.Go("main", func() {
+		g := pace.NewGate(env)
+		g.SetRate(1000)
+		_ = g.Wait(env.Background(), 500, false)
+		for _, background := range []bool{false, true} {
+			env.Go("waiter", func() {
+				if g.Wait(env.Background(), 1, background) == nil {
+					admitted++
+				}
+			})
+		}
+		_ = env.Sleep(env.Background(), 100*ms)
+		g.Overdraw(10)
+	})
+	if err := s.Run(time.Minute); err != nil || admitted != 2 {
+		t.Errorf("%d waiters were admitted, want 2; error %v", admitted, err)
+	}
+}
