@@ -5,13 +5,17 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"slices"
 	"testing"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/block"
 	"granary/netsim"
 	"granary/sim/sched"
 )
@@ -75,6 +79,66 @@ func TestUplinkCarriesOneCopy(t *testing.T) {
 	}
 }
 
+// A block is not forwarded through a relay in the coordinator's zone, where it would cross the uplink again.
+func TestNoForwardingThroughOwnZone(t *testing.T) {
+	for zones, want := range map[string]float64{"oon": 2, "onn": 0} {
+		w, c := withBucket(t, natOptions(zones))
+		w.mustRun(t, 20*time.Second)
+		c.expect(200, "PUT", "/photos/k", randomContent(3, 2*mib))
+		w.mustRun(t, 20*time.Second)
+		if forwarded, fetched := w.Sched.Counter("block_forwarded_total"),
+			w.Sched.Counter("block_resync_total"); forwarded != want || fetched != 0 {
+			t.Errorf("%s: %v blocks forwarded and %v fetched, want %v and 0", zones, forwarded, fetched, want)
+		}
+	}
+}
+
+// The forwarder of a backlog may stop, unless it holds the only intact copy of a block.
+func TestStopCheckCountsCopiesInTransit(t *testing.T) {
+	w, c := withBucket(t, DefaultOptions(1, netsim.HomeTopology(1, 20e6, 20e6, 20e6)))
+	for _, zone := range []string{"b", "c"} {
+		c.ok(w.Net.Model().SetZoneRates(zone, 250e3, 100e6))
+	}
+	content := randomContent(4, 2*mib)
+	c.expect(200, "PUT", "/photos/k", content)
+	w.mustRun(t, 15*time.Second)
+	forwarder := slices.IndexFunc(w.Machines,
+		func(m *Machine) bool { return m.Node.Blocks().ForwardBacklog().Blocks > 0 })
+	if forwarder < 0 {
+		t.Fatal("no node has a backlog")
+	}
+	path := "/v1/stop-check?node=" + w.Machines[forwarder].Name
+	if s := answerOf[admin.StopCheck](c, "GET", path, ""); !s.MayStop {
+		t.Errorf("with two copies: %+v", s)
+	}
+	w.Machines[0].Node.Jobs().Find(block.ResyncJob).Pause()
+	w.Machines[0].Disk.FlipBit(block.HashOf(content[:mib]), 1)
+	c.hangUp = time.Second
+	c.do("GET", "/photos/k", nil) // finds the damage
+	w.mustRun(t, 3*time.Second)
+	if s := answerOf[admin.StopCheck](c, "GET", path, ""); s.MayStop {
+		t.Errorf("with one copy: %+v", s)
+	}
+}
+
+// putPresigned stores content with a URL that the client's key has presigned.
+func (c *client) putPresigned(path string, content []byte) {
+	c.t.Helper()
+	signer := auth.Signer{Key: auth.KeyID(c.key.ID), Secret: auth.Secret(c.key.Secret), Region: "sim", Service: "s3"}
+	query, err := signer.Presign(&auth.Request{Method: "PUT", Path: path, Host: "sim", Header: http.Header{}},
+		c.w.Env.Wall(), time.Hour)
+	c.ok(err)
+	req := httptest.NewRequest("PUT", path+"?"+query, bytes.NewReader(content))
+	req.Host = "sim"
+	rec, done := httptest.NewRecorder(), false
+	env, handler, _ := c.w.ServeS3(c.at)
+	env.Go("http", func() { handler.ServeHTTP(rec, req.WithContext(env.Background())); done = true })
+	c.ok(c.w.Sched.RunUntil(time.Minute, func() bool { return done }))
+	if rec.Code != 200 {
+		c.t.Fatalf("presigned PUT: status %d: %s", rec.Code, rec.Body)
+	}
+}
+
 // Content is deduplicated only within a bucket, and only for a caller from whom no object can be hidden.
 func TestDeduplicationRevealsNothing(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("block: deduplicated across buckets") {
@@ -88,6 +152,10 @@ func TestDeduplicationRevealsNothing(t *testing.T) {
 		}
 		if deduplicated(c, "/photos/secret/a") || !deduplicated(c, "/photos/b") {
 			t.Error("want the second upload, and only that, to be deduplicated")
+		}
+		before := w.Sched.Counter("block_deduplicated_bytes_total")
+		if c.putPresigned("/photos/link", content); w.Sched.Counter("block_deduplicated_bytes_total") > before {
+			t.Error("deduplicated for the holder of a presigned URL")
 		}
 		key, err := w.MakeBucket("other")
 		c.ok(err)

@@ -10,16 +10,21 @@ import (
 )
 
 // classifyReplicas divides a partition's reachable, in-sync replicas into complete ones and partial ones,
-// which are missing blocks. list selects the partitions that count as incomplete from a node's report. A node
+// which are missing blocks. lists select the partitions that count as incomplete from a node's report. A node
 // that failed to report counts as partial.
-func (s ClusterSurvey) classifyReplicas(p int, list func(nodeReport) []layout.Prefix) (complete, partial []rt.NodeID) {
+func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layout.Prefix) (complete,
+	partial []rt.NodeID) {
 	parts := s.cluster.Needs.Partitions
 	first, _ := layout.Partition(p).Range(len(parts))
 	for _, id := range parts[p].Read.Set.Nodes {
 		if !parts[p].Read.Eligible(id) {
 			continue
 		}
-		if _, lacks := slices.BinarySearch(list(s.reports[id]), first); lacks || s.reports[id].failed {
+		lacks := slices.ContainsFunc(lists, func(list func(nodeReport) []layout.Prefix) bool {
+			_, found := slices.BinarySearch(list(s.reports[id]), first)
+			return found
+		})
+		if lacks || s.reports[id].failed {
 			partial = append(partial, id)
 		} else {
 			complete = append(complete, id)
@@ -31,11 +36,19 @@ func (s ClusterSurvey) classifyReplicas(p int, list func(nodeReport) []layout.Pr
 // Status returns the cluster status, with each partition's read requirements adjusted for replicas that are
 // missing blocks, and with every node's view of its connections. A block that no replica has does not prevent
 // any node from stopping.
+//
+// An acknowledged block that is in transit was stored by a write quorum, so any quorum that survives has a copy,
+// unless a replica has lost blocks. Only then does a replica that waits for such a block count as partial.
 func (s ClusterSurvey) Status() membership.Status {
 	c := s.withConnections(s.cluster)
 	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)
+	recoverable := func(r nodeReport) []layout.Prefix { return r.Recoverable }
+	inTransit := func(r nodeReport) []layout.Prefix { return r.InTransit }
 	for p := range c.Needs.Partitions {
-		complete, partial := s.classifyReplicas(p, func(r nodeReport) []layout.Prefix { return r.Recoverable })
+		complete, partial := s.classifyReplicas(p, recoverable)
+		if len(partial) > 0 {
+			complete, partial = s.classifyReplicas(p, recoverable, inTransit)
+		}
 		if len(complete) == 0 {
 			c.Needs.Partitions[p].Partial = partial
 		} else if len(partial) > 0 {

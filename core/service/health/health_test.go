@@ -60,7 +60,7 @@ func TestSmallDisk(t *testing.T) {
 func TestLastCopy(t *testing.T) {
 	ids, first := []rt.NodeID{{1}, {2}, {3}}, []layout.Prefix{0}
 	lacks, lost := nodeReport{Missing: first, Recoverable: first}, nodeReport{Missing: first}
-	silent := nodeReport{failed: true}
+	silent, waits := nodeReport{failed: true}, nodeReport{InTransit: first}
 	needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{Set: layout.QuorumSet{Nodes: ids, Write: 2},
 		Eligible: func(rt.NodeID) bool { return true }}}
 	for name, c := range map[string]struct {
@@ -71,6 +71,8 @@ func TestLastCopy(t *testing.T) {
 		"all lack some":     {lacks, lacks, lacks, false},
 		"one does not tell": {nodeReport{}, silent, lacks, false},
 		"no replica has it": {lost, lost, lost, true},
+		"only in transit":   {waits, waits, waits, true},
+		"last in transit":   {nodeReport{}, lacks, waits, false},
 	} {
 		s := ClusterSurvey{reports: map[rt.NodeID]nodeReport{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
 		s.cluster.Needs = outage.ClusterQuorums{Global: needs, Partitions: []outage.PartitionQuorums{needs}}

@@ -145,7 +145,11 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r := m.localReport(ctx)
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.ForwardBacklog()
-	if some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0)); !some {
+	some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0))
+	if !some && err == nil {
+		some, err = m.Blocks.HasInTransit(0, ^layout.Prefix(0))
+	}
+	if !some {
 		return &r, err
 	}
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
@@ -155,6 +159,11 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 		}
 		if awaits {
 			r.Recoverable = append(r.Recoverable, first)
+			return
+		}
+		expects, failed := m.Blocks.HasInTransit(first, last)
+		if err = cmp.Or(err, failed); expects {
+			r.InTransit = append(r.InTransit, first)
 		}
 	})
 	return &r, err

@@ -85,6 +85,9 @@ type nodeReport struct {
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
 	// Forwarding is the backlog of block copies that the node has undertaken to forward.
 	Forwarding block.ForwardBacklog `cbor:"12,keyasint,omitzero"`
+	// InTransit lists the partitions, other than those in Recoverable, with a block that is on its way to the
+	// node.
+	InTransit []layout.Prefix `cbor:"13,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

@@ -89,3 +89,16 @@ func repairRange(first, last layout.Prefix) (lo, hi []byte) {
 	return binary.BigEndian.AppendUint16(slices.Clone(keyRepair), uint16(first)),
 		kv.PrefixEnd(binary.BigEndian.AppendUint16(slices.Clone(keyRepair), uint16(last)))
 }
+
+// HasInTransit reports whether a block in a range of hash prefixes is in transit to this node.
+func (s *Store) HasInTransit(first, last layout.Prefix) (found bool, err error) {
+	lo, hi := repairRange(first, last)
+	err = s.kv.View(func(r kv.Reader) error {
+		r.Ascend(lo, hi, func(key, record []byte) bool {
+			found = s.isInTransit(key, record)
+			return !found
+		})
+		return nil
+	})
+	return found, err
+}
