@@ -106,9 +106,9 @@ type Cluster struct {
 	lock             rt.Locker // guards the fields below
 	doc              document
 	cache            *derivedState
-	tokens           map[rt.NodeID]time.Time // expiry of join tokens, by public key
-	joining          map[rt.NodeID]rpc.Route // peers that this node dials with a join token's identity
-	newerPeer        rt.NodeID               // a peer that has a newer layout; zero if none is known
+	tokens           map[rt.NodeID]issuedToken // outstanding join tokens, by public key
+	joining          map[rt.NodeID]rpc.Route   // peers that this node dials with a join token's identity
+	newerPeer        rt.NodeID                 // a peer that has a newer layout; zero if none is known
 	clocks           peerClocks
 	compliance       complianceClock
 	incarnations     rollbackDetector
@@ -137,7 +137,7 @@ func Open(c Config) (*Cluster, error) {
 		versions: map[rt.NodeID]string{},
 		joinMu:   rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
 		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),
-		lock: c.Env.NewLock(), tokens: map[rt.NodeID]time.Time{}, joining: map[rt.NodeID]rpc.Route{},
+		lock: c.Env.NewLock(), tokens: map[rt.NodeID]issuedToken{}, joining: map[rt.NodeID]rpc.Route{},
 		stragglerSince: map[rt.NodeID]time.Duration{}, unreachableSince: map[rt.NodeID]time.Duration{},
 		disks:  map[rt.NodeID]DiskState{},
 		clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}, incarnations: newRollbackDetector(c)}
@@ -215,12 +215,12 @@ func (c *Cluster) AllowsConnection(peer rt.NodeID) bool {
 func (c *Cluster) permitCall(peer rt.NodeID, method string, bytes int64) bool {
 	c.lock.Lock()
 	m, ok := c.doc.Members.Get(peer)
-	until, issued := c.tokens[peer]
+	token, doc := c.tokens[peer], c.doc
 	c.lock.Unlock()
 	if ok {
 		return !m.Removed
 	}
-	return issued && method == methodJoin.Name() && bytes <= joinBytesMax && until.After(c.env.Wall())
+	return method == methodJoin.Name() && bytes <= joinBytesMax && token.isValid(doc, c.env.Wall())
 }
 
 func (c *Cluster) routeTo(peer rt.NodeID) (rpc.Route, bool) {

@@ -48,6 +48,20 @@ func joinProofMessage(token, node rt.NodeID) []byte {
 	return append(msg, node[:]...)
 }
 
+// issuedToken is the issuer's record of a join token. The zero value is an expired token. It is stored as
+//
+//	expiry in Unix ms, 8 bytes | ID of the issuer's store | requester, 32 bytes, unless it is zero
+type issuedToken struct {
+	until     time.Time
+	requester rt.NodeID // the member that asked for the token, or zero if this node did
+}
+
+// isValid reports whether the token admits a node. It ends with its requester's membership, because a stolen
+// node could otherwise collect tokens, and return under a new key after its removal.
+func (t issuedToken) isValid(doc document, now time.Time) bool {
+	return t.until.After(now) && (t.requester.IsZero() || !doc.isRemoved(t.requester))
+}
+
 // loadTokens reads the outstanding join tokens; expireTokens later deletes the expired ones. Tokens in a
 // store restored from a backup are treated as expired, since they may have been used after the backup was
 // made.
@@ -55,11 +69,12 @@ func (c *Cluster) loadTokens(r kv.Reader) {
 	end := append(bytes.Clone(keyTokens[:len(keyTokens)-1]), keyTokens[len(keyTokens)-1]+1)
 	r.Ascend(keyTokens, end, func(k, v []byte) bool {
 		if raw := k[len(keyTokens):]; len(raw) == len(rt.NodeID{}) && len(v) >= 8 {
-			var until time.Time
-			if bytes.Equal(v[8:], c.storeID) {
-				until = time.UnixMilli(int64(binary.BigEndian.Uint64(v))).UTC()
+			var t issuedToken
+			if rest, ok := bytes.CutPrefix(v[8:], c.storeID); ok && (len(rest) == 0 || len(rest) == len(t.requester)) {
+				t.until = time.UnixMilli(int64(binary.BigEndian.Uint64(v))).UTC()
+				copy(t.requester[:], rest)
 			}
-			c.tokens[rt.NodeID(raw)] = until
+			c.tokens[rt.NodeID(raw)] = t
 		}
 		return true
 	})
@@ -85,19 +100,19 @@ func (c *Cluster) NewJoinToken(ctx context.Context) (JoinToken, error) {
 			return *t, t.validate()
 		}
 	}
-	return c.issueJoinToken(ctx)
+	return c.issueJoinToken(ctx, rt.NodeID{})
 }
 
 func (c *Cluster) handleInvite(ctx context.Context, from rt.NodeID, _ *struct{}) (*JoinToken, error) {
-	t, err := c.issueJoinToken(ctx)
+	t, err := c.issueJoinToken(ctx, from)
 	if err == nil {
 		c.env.Info("issued a join token for a node without an open port", "node", c.Describe(from))
 	}
 	return &t, err
 }
 
-// issueJoinToken issues a token for joining through this node.
-func (c *Cluster) issueJoinToken(ctx context.Context) (JoinToken, error) {
+// issueJoinToken issues a token for joining through this node. requester is zero unless a member asked for it.
+func (c *Cluster) issueJoinToken(ctx context.Context, requester rt.NodeID) (JoinToken, error) {
 	doc, _ := c.snapshot()
 	if len(doc.ID) == 0 {
 		return JoinToken{}, ErrNoCluster
@@ -108,13 +123,16 @@ func (c *Cluster) issueJoinToken(ctx context.Context) (JoinToken, error) {
 	c.lock.Lock()
 	full := len(c.tokens) >= tokensMax
 	if !full {
-		c.tokens[key] = until
+		c.tokens[key] = issuedToken{until, requester}
 	}
 	c.lock.Unlock()
 	if full {
 		return JoinToken{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens, tokensMax)
 	}
 	stored := append(binary.BigEndian.AppendUint64(nil, uint64(until.UnixMilli())), c.storeID...)
+	if !requester.IsZero() {
+		stored = append(stored, requester[:]...)
+	}
 	err := c.store.Update(ctx, func(w kv.Writer) error { w.Put(tokenKey(key), stored); return nil })
 	if err != nil {
 		c.lock.Lock()
@@ -125,13 +143,13 @@ func (c *Cluster) issueJoinToken(ctx context.Context) (JoinToken, error) {
 	return t, nil
 }
 
-// expireTokens deletes expired tokens.
+// expireTokens deletes the tokens that are no longer valid.
 func (c *Cluster) expireTokens(ctx context.Context) {
 	now := c.env.Wall()
 	c.lock.Lock()
 	var expired []rt.NodeID
-	for key, until := range c.tokens { //det:ok sorted below
-		if !until.After(now) {
+	for key, token := range c.tokens { //det:ok sorted below
+		if !token.isValid(c.doc, now) {
 			expired = append(expired, key)
 		}
 	}
@@ -171,13 +189,14 @@ func (c *Cluster) disconnectLater(key rt.NodeID) {
 func (c *Cluster) consumeJoinToken(ctx context.Context, key rt.NodeID) error {
 	now := c.env.Wall()
 	c.lock.Lock()
-	until, ok := c.tokens[key]
+	token, ok := c.tokens[key]
+	valid := token.isValid(c.doc, now)
 	delete(c.tokens, key)
 	c.lock.Unlock()
 	if ok {
 		c.disconnectLater(key)
 	}
-	if !ok || !until.After(now) {
+	if !valid {
 		return ErrTokenRefused
 	}
 	return c.store.Update(ctx, func(w kv.Writer) error { w.Delete(tokenKey(key)); return nil })
