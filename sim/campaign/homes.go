@@ -9,7 +9,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/lib/pace"
-	"granary/core/node"
+	"granary/core/store/block"
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/workload"
@@ -111,10 +111,10 @@ func (r *simulation) watchMissingCopies() (stop func()) {
 		if stopped {
 			break
 		}
-		env, n := m.Env, m.Node
+		env, blocks := m.Env, m.Node.Blocks()
 		env.Go("watch missing copies", func() {
 			for !stopped && env.Sleep(env.Background(), missingCopyInterval) == nil {
-				if r.reportMissingCopies(m, n) {
+				if r.reportMissingCopies(m, blocks) {
 					return
 				}
 			}
@@ -123,9 +123,9 @@ func (r *simulation) watchMissingCopies() (stop func()) {
 	return func() { stopped = true }
 }
 
-func (r *simulation) reportMissingCopies(m *world.Machine, n *node.Node) bool {
-	missing, _, err := n.Blocks().HasMissing(0, ^layout.Prefix(0))
-	lost, lostErr := n.Blocks().CountUnavailable()
+func (r *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store) bool {
+	missing, _, err := blocks.HasMissing(0, ^layout.Prefix(0))
+	lost, lostErr := blocks.CountUnavailable()
 	if err = errors.Join(err, lostErr); err != nil {
 		r.w.Sched.Fail(fmt.Errorf("missing blocks of %s: %w", m.Name, err))
 	}

@@ -219,7 +219,9 @@ func TestOfflineReadIsAbortedAtMaximumAge(t *testing.T) {
 			return err
 		}
 		read := bucket.RequestAuthorization{Bucket: b, Allowed: func(*bucket.Bucket) bool { return true }}
-		_ = s.RunRevocable(ctx, read, func(ctx context.Context) error { return w.Machines[0].Env.Sleep(ctx, time.Hour) })
+		_ = s.RunRevocable(ctx, read, func(ctx context.Context) error {
+			return w.Machines[0].Env.Sleep(ctx, time.Hour)
+		})
 		return nil
 	}))
 	if age := w.Sched.Now() - cut; age > maxAge || age < maxAge-10*time.Second {

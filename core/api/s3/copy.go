@@ -349,7 +349,8 @@ func (c *request) applyCopyRange(src *object.CopySource) error {
 		case s.first >= info.Size:
 			return newError("InvalidRequest", "The range begins after"+size)
 		case s.last >= info.Size:
-			return invalidArgument("x-amz-copy-source-range", sanitizeForMessage(value), "The range extends beyond"+size)
+			return invalidArgument("x-amz-copy-source-range", sanitizeForMessage(value),
+				"The range extends beyond"+size)
 		}
 		return nil
 	}

@@ -117,7 +117,8 @@ func TestPolicyOnSignatureAndConnection(t *testing.T) {
 // refuses every change of a lock, with a message that differs from a policy's.
 func TestPolicyOnLockInBody(t *testing.T) {
 	retention := func(mode string) ask {
-		return ask{method: "PUT", target: "/bucket/k?retention", headers: []string{"X-Amz-Object-Lock-Mode: GOVERNANCE"},
+		return ask{method: "PUT", target: "/bucket/k?retention",
+			headers: []string{"X-Amz-Object-Lock-Mode: GOVERNANCE"},
 			body: "<Retention><Mode>" + mode + "</Mode>" +
 				"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>"}
 	}
