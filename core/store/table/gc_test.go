@@ -265,6 +265,28 @@ func TestCopiedWatermark(t *testing.T) {
 	}
 }
 
+// A replica whose copy of a prefix was abandoned deletes garbage again after the next GC round.
+func TestAbandonedCopyDoesNotStopCollection(t *testing.T) {
+	c := newGCCluster(t)
+	a, copier := c.nodes[0], c.nodes[2]
+	c.write(a, wiped)
+	c.mustCollect(a, c.stamp()-1)
+	source := c.gcState(a)
+	c.do(copier, func(ctx context.Context) {
+		if err := copier.tables.AdoptGCStates(ctx, []replica.GCState{source}, false); err != nil {
+			t.Error(err)
+		}
+	})
+	if gc := c.gcState(copier); gc.PurgeMarkIsFinal() {
+		t.Errorf("during the copy: %+v", gc)
+	}
+	c.write(a, 1)
+	c.mustCollect(a, c.stamp()-1)
+	if gc := c.gcState(copier); !gc.PurgeMarkIsFinal() {
+		t.Errorf("after a GC round: %+v", gc)
+	}
+}
+
 // A collection pass makes all replicas purge a sufficiently old tombstone, but neither younger tombstones nor
 // live rows. While only some replicas have purged it, a read reports the row as missing in one round. The
 // next write takes one round and is visible.

@@ -77,6 +77,11 @@ func (c *Collector) handleRaiseWatermark(ctx context.Context, _ rt.NodeID, req *
 			if s.Round != req.Round || s.Closed < req.At {
 				return errRoundSuperseded
 			}
+			if s.CopiedWatermark == hlc.StampMax {
+				// A copy was abandoned, and the replica came into sync through a source without a state for this
+				// prefix. This round began after the copy, so its watermark is the first that counts.
+				s.CopiedWatermark = max(s.Watermark, req.At-1)
+			}
 			s.Watermark = max(s.Watermark, req.At)
 			return nil
 		})

@@ -38,7 +38,7 @@ type GCState struct {
 	PendingPurge hlc.Stamp     `cbor:"5,keyasint,omitempty"`
 	PendingSince time.Duration `cbor:"6,keyasint,omitempty"`
 	// CopiedWatermark is the watermark adopted when the rows were copied from another replica. It is
-	// hlc.StampMax during the copy.
+	// hlc.StampMax during the copy and, if the copy is abandoned, until the next GC round.
 	CopiedWatermark hlc.Stamp `cbor:"8,keyasint,omitempty"`
 }
 
