@@ -92,6 +92,8 @@ func TestNotificationConfiguration(t *testing.T) {
 
 // FuzzNotificationXML checks that the response for an accepted configuration is accepted too, with the same
 // destinations and events.
+//
+//fuzz:others
 func FuzzNotificationXML(f *testing.F) {
 	f.Add([]byte("<NotificationConfiguration>" + topicRule + queueRule(hookARN, keyFilter("prefix", "a")) +
 		functionRule + "</NotificationConfiguration>"))

@@ -264,6 +264,7 @@ func TestSilentAndMalformedTunnelsAreClosed(t *testing.T) {
 	}
 }
 
+//fuzz:others
 func FuzzHeader(f *testing.F) {
 	f.Add(header{op: opForward, node: [32]byte{1}}.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -49,6 +49,8 @@ func TestTimetableReportsEveryError(t *testing.T) {
 }
 
 // FuzzTimetable checks that an accepted timetable yields only valid limits, and that its text is accepted too.
+//
+//fuzz:others
 func FuzzTimetable(f *testing.F) {
 	f.Add("Mon-08:00,200000 23:00,off", int64(0))
 	f.Add("125000", int64(1e9))
