@@ -36,6 +36,9 @@ type keyMatcher struct {
 	replace  bool
 	imported map[int]bool // by index in the destination
 	sums     map[*s3client.Version]string
+	headers  map[*s3client.Version]map[string]string
+
+	sourceTwins, destinationTwins map[twinKey]int
 }
 
 // planKey finds the source's history as a subsequence of the destination's, which may also have versions that
@@ -48,7 +51,9 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		plan.missing = p.from
 		return plan, nil
 	}
-	k := keyMatcher{p, m, replace, map[int]bool{}, map[*s3client.Version]string{}}
+	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{},
+		sums: map[*s3client.Version]string{}, headers: map[*s3client.Version]map[string]string{},
+		sourceTwins: countTwins(p.from), destinationTwins: countTwins(p.to)}
 	sourceEnd, destinationEnd := 0, 0 // just after the last pair
 	for s := range p.from {
 		for d := destinationEnd; d < len(p.to) && plan.copies[s] < 0; d++ {
@@ -128,6 +133,14 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if from.IsDeleteMarker() {
 		return true, nil
 	}
+	if same, err := k.hasSameContent(ctx, from, to); !same || !k.hasTwin(from, to) {
+		return same, err
+	}
+	return k.hasSameHeaders(ctx, from, to)
+}
+
+// hasSameContent reports whether a source version and a destination version of equal size have the same bytes.
+func (k *keyMatcher) hasSameContent(ctx context.Context, from, to *s3client.Version) (bool, error) {
 	if etag, err := k.m.From.ETag(ctx, from); err != nil || etag == to.ETag {
 		return err == nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -17,10 +18,11 @@ import (
 
 // parseHistory returns the versions of a key from words such as "a10": a letter for the content, which also
 // determines the size, and a date. A trailing * marks a version that a client wrote, and "-" is a delete marker.
+// A + after the date marks a version with other headers.
 func parseHistory(words string) (all []s3client.Version) {
 	for word := range strings.FieldsSeq(words) {
 		var date int64
-		fmt.Sscan(strings.TrimSuffix(word[1:], "*"), &date)
+		fmt.Sscan(strings.TrimRight(word[1:], "+*"), &date)
 		v := s3client.Version{Key: "k", VersionId: word, ETag: word[:1], Size: int64(word[0]),
 			LastModified: time.Unix(date, 0)}
 		if word[0] == '-' {
@@ -39,12 +41,16 @@ func formatHistory(all []s3client.Version) string {
 	return strings.Join(words, " ")
 }
 
-// newHistoryDestination returns a destination that reports a kept date for versions whose ID has no *.
-func newHistoryDestination(t *testing.T) *Bucket {
+// newHistoryBucket returns a bucket that reports a kept date for versions whose ID has no *, and metadata for
+// those whose ID has a +.
+func newHistoryBucket(t *testing.T) *Bucket {
 	return newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
 		id := r.URL.Query().Get("versionId")
 		if !strings.HasSuffix(id, "*") {
 			w.Header().Set(s3client.HeaderModified, "kept")
+		}
+		if strings.Contains(id, "+") {
+			w.Header().Set("X-Amz-Meta-M", "2")
 		}
 		if id[0] == '-' {
 			w.WriteHeader(http.StatusMethodNotAllowed)
@@ -55,7 +61,7 @@ func newHistoryDestination(t *testing.T) *Bucket {
 // TestPlanKey checks that an import continues the destination's history without repeating it, replaces its own
 // stale copies, and keeps the writes of clients.
 func TestPlanKey(t *testing.T) {
-	to := newHistoryDestination(t)
+	bucket := newHistoryBucket(t)
 	for _, tt := range []struct {
 		name, from, to string
 		sharedSince    int64
@@ -79,9 +85,16 @@ func TestPlanKey(t *testing.T) {
 		{"older client write", "a5", "x1*", 0, "a5", "a5"},
 		{"client write during read-through", "a90", "x50*", 50, "newer", "newer"},
 		{"copied without dates", "a1 b2", "a8* b9*", 0, "", ""},
+		{"twins", "a1 a1+", "a1 a1+", 0, "", ""},
+		{"current twin deleted", "a1", "a1 a1+", 0, "a1", "a1"},
+		{"current twin with metadata remains", "a1+", "a1+ a1", 0, "a1+", "a1+"},
+		{"twin restored earlier", "a1", "a1 a1+ a1", 0, "", ""},
+		{"older twin deleted", "a1+", "a1 a1+", 0, "", ""},
+		{"latest twin imported earlier", "a1 a1+", "a1+", 0, "gaps", "a1 a1+"},
+		{"twin without dates deleted", "a1", "a8* a9+*", 0, "newer", "a1"},
 	} {
 		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
-			m := &BucketTask{From: new(Bucket), To: to, dates: true, versions: true}
+			m := &BucketTask{From: bucket, To: bucket, dates: true, versions: true}
 			if tt.sharedSince > 0 {
 				m.SharedSince = time.Unix(tt.sharedSince, 0)
 			}
@@ -100,10 +113,32 @@ func TestPlanKey(t *testing.T) {
 	}
 }
 
+// TestPlanWithoutTwins checks that versions that differ in their date or size are matched without requests.
+func TestPlanWithoutTwins(t *testing.T) {
+	b := newTestBucket(t, func(_ http.ResponseWriter, r *http.Request) { t.Errorf("requested %s", r.URL) })
+	m := &BucketTask{From: b, To: b, dates: true, versions: true}
+	history := parseHistory("a1 a2 b2 -2 -2 a3")
+	plan, err := planKey(t.Context(), m, keyVersions{from: history, to: history}, false)
+	if err != nil || len(plan.missing)+plan.gaps > 0 {
+		t.Errorf("%+v, %v", plan, err)
+	}
+}
+
+// TestNormalizeHeaders checks that what a store adds to a copy, or encodes differently, is no difference.
+func TestNormalizeHeaders(t *testing.T) {
+	a := normalizeHeaders(http.Header{"Content-Encoding": {"aws-chunked,gzip"}, "X-Amz-Meta-M": {"é"},
+		headerClass: {"COLD"}})
+	b := normalizeHeaders(http.Header{"Content-Encoding": {"gzip"}, "X-Amz-Meta-M": {"=?UTF-8?B?w6k=?="},
+		"Content-Type": {"binary/octet-stream"}})
+	if len(a) != 2 || !maps.Equal(a, b) {
+		t.Errorf("%q and %q", a, b)
+	}
+}
+
 // TestPlanConverges applies random writes and deletions of versions to a source, and imports after each few.
 // Afterwards the current versions are equal, and a further run copies nothing.
 func TestPlanConverges(t *testing.T) {
-	m := &BucketTask{From: new(Bucket), To: newHistoryDestination(t), dates: true, versions: true}
+	m := &BucketTask{From: newHistoryBucket(t), To: newHistoryBucket(t), dates: true, versions: true}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 20 {
 		var p keyVersions
