@@ -181,7 +181,7 @@ func TestRoundTripBudgets(t *testing.T) {
 		t.Errorf("listing: %s", got.Body)
 	}
 	c.must(200, 2, "PUT", "/bucket/copy", nil, "X-Amz-Copy-Source", "/bucket/small")
-	c.must(200, 3, "PUT", "/bucket/bigcopy", nil, "X-Amz-Copy-Source", "/bucket/big")
+	c.must(200, 2, "PUT", "/bucket/bigcopy", nil, "X-Amz-Copy-Source", "/bucket/big")
 	if got := c.must(200, 1, "GET", "/bucket/bigcopy", nil); !bytes.Equal(got.Body.Bytes(), big) {
 		t.Error("copy of the big object differs")
 	}
@@ -250,14 +250,14 @@ func TestMultipart(t *testing.T) {
 	_, rest, _ := strings.Cut(up.Body.String(), "<UploadId>")
 	id, _, _ := strings.Cut(rest, "<")
 	one, two := content(5<<20), content(1<<20+5)
-	p1 := c.must(200, 2, "PUT", "/bucket/multi?partNumber=1&uploadId="+id, one)
-	p2 := c.must(200, 2, "PUT", "/bucket/multi?partNumber=2&uploadId="+id, two)
+	p1 := c.must(200, 1.08, "PUT", "/bucket/multi?partNumber=1&uploadId="+id, one)
+	p2 := c.must(200, 1.08, "PUT", "/bucket/multi?partNumber=2&uploadId="+id, two)
 	c.must(200, 1, "GET", "/bucket/multi?uploadId="+id, nil)
 	c.must(200, 1, "GET", "/bucket?uploads", nil)
 	list := fmt.Sprintf("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag></Part>"+
 		"<Part><PartNumber>2</PartNumber><ETag>%s</ETag></Part></CompleteMultipartUpload>",
 		p1.Header().Get("ETag"), p2.Header().Get("ETag"))
-	done := c.must(200, 2, "POST", "/bucket/multi?uploadId="+id, []byte(list))
+	done := c.must(200, 1, "POST", "/bucket/multi?uploadId="+id, []byte(list))
 	again := c.must(200, 2, "POST", "/bucket/multi?uploadId="+id, []byte(list))
 	if done.Body.String() != again.Body.String() {
 		t.Errorf("a repeated Complete answers\n%s, the first\n%s", again.Body, done.Body)

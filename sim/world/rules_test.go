@@ -98,8 +98,12 @@ var (
 		return got.Code == 501 && c.do("GET", "/photos/x", nil).Code == 404
 	}}
 	// The memory for buffers has a limit. The other replicas are silent, so blocks stay in A's memory. Of 60
-	// concurrent objects of a megabyte, A accepts 32.
+	// concurrent objects of a megabyte, A accepts 32. A first upload shows A that its uplink is fast, because the
+	// window of an unmeasured uplink would be the tighter limit.
 	memoryIsBounded = promise{"block: no limit for buffers", func(w *World, c *client) bool {
+		c.expect(200, "PUT", "/photos/first", content(48<<20))
+		w.mustRun(c.t, time.Second)
+		before := len(w.Machines[0].Disk.Files())
 		for _, m := range w.Machines[1:] {
 			m.SetPaused(true)
 		}
@@ -112,7 +116,7 @@ var (
 			})
 		}
 		w.mustRun(c.t, time.Second)
-		taken := len(w.Machines[0].Disk.Files())
+		taken := len(w.Machines[0].Disk.Files()) - before
 		return 20 < taken && taken <= 32
 	}}
 	// If a replica's clock is ahead, a write costs one more round, once: later timestamps exceed all that
