@@ -23,6 +23,9 @@ const (
 	hedgeCheckInterval = 500 * time.Millisecond
 	// fallbackDelay is how long a write with a fallback waits for further replies after a replica has failed.
 	fallbackDelay = 2 * time.Second
+	// resendMax is how often a block is sent again after its connection was reset. A change of address breaks
+	// all four shared connections to a node, and an idle one fails only when it is used.
+	resendMax = 4
 )
 
 // replicatedWrite is the write of a reference, with or without its block, to every replica of the block in
@@ -262,12 +265,23 @@ func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, ra
 		}
 		s.env.Sometimes("a block's lanes failed it", true)
 	}
-	reply, body, err := methodPut.CallBody(ctx, s.endpoint, to, req, rpc.BytesBody(raw))
-	if err != nil {
-		return resp, err
+	return s.sendWhole(ctx, to, req, raw)
+}
+
+// sendWhole sends a block in a single call. The call is idempotent, so it is repeated if its connection is reset.
+// It is not repeated after silence or a failed dial, which suggest that the node is down.
+func (s *Store) sendWhole(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (putResponse, error) {
+	for resent := 0; ; resent++ {
+		reply, body, err := methodPut.CallBody(ctx, s.endpoint, to, req, rpc.BytesBody(raw))
+		if err == nil {
+			body.Close()
+			return *reply, nil
+		}
+		reset := errors.Is(err, rpc.ErrConnLost) && !errors.Is(err, rpc.ErrSilent) && !errors.Is(err, rpc.ErrBackoff)
+		if !reset || resent == resendMax || ctx.Err() != nil {
+			return putResponse{}, err
+		}
 	}
-	body.Close()
-	return *reply, nil
 }
 
 // addReferenceOnReplica stores only the reference on one replica, which must already have the block.
