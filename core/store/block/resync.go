@@ -29,8 +29,10 @@ const (
 	resyncBatch         = 64
 	surveyPagesPerBatch = 4
 	// resyncBatchTime is the time after which the rest of a batch is skipped, so that a slow link does not delay
-	// the survey of more urgent blocks.
+	// more urgent blocks.
 	resyncBatchTime = 10 * time.Second
+	// surveyInterval is the pause between surveys while a batch is being fetched.
+	surveyInterval = surveyGrace / 3
 	// overloadedDelay is the pause of a resync task after a replica was too busy to send a block.
 	overloadedDelay = time.Second
 )
@@ -102,6 +104,33 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 // surveyAndFetch surveys some unranked blocks and then fetches a batch of the blocks with the fewest copies.
 // It reports whether there was any work.
 func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
+	if busy, err = q.surveyDue(ctx); err != nil {
+		return busy, err
+	}
+	batch, err := q.s.listQueuedByFewestCopies(resyncBatch)
+	if err != nil || len(batch) == 0 {
+		return busy, err
+	}
+	stopSurveys := q.startSurveys(ctx)
+	defer func() { err = cmp.Or(err, stopSurveys()) }()
+	// Set by a local error such as a full disk, after which the rest of the batch is skipped.
+	failed, began := rt.NewFuture[struct{}](q.s.env), q.s.env.Now()
+	err = rt.Each(ctx, q.s.env, ResyncJob, resyncTasks, len(batch), func(ctx context.Context, i int) error {
+		if failed.Done() || q.s.env.Now()-began > resyncBatchTime {
+			return nil
+		}
+		err := q.resyncBlock(ctx, batch[i])
+		if err != nil {
+			failed.Set(struct{}{}, err)
+		}
+		return err
+	})
+	return true, err
+}
+
+// surveyDue surveys the blocks in transit if that is due, and some unranked blocks. It reports whether there
+// were unranked blocks.
+func (q *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 	if err := q.recheckTransit(ctx); err != nil {
 		return false, err
 	}
@@ -118,23 +147,24 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 			return true, err
 		}
 	}
-	batch, err := q.s.listQueuedByFewestCopies(resyncBatch)
-	if err != nil {
-		return false, err
-	}
-	// Set by a local error such as a full disk, after which the rest of the batch is skipped.
-	failed, began := rt.NewFuture[struct{}](q.s.env), q.s.env.Now()
-	err = rt.Each(ctx, q.s.env, ResyncJob, resyncTasks, len(batch), func(ctx context.Context, i int) error {
-		if failed.Done() || q.s.env.Now()-began > resyncBatchTime {
-			return nil
+	return busy, nil
+}
+
+// startSurveys keeps surveying while a batch is fetched. On a slow link a batch outlasts transitTTL and
+// surveyGrace, after which blocks in transit would count as missing. stop waits for a running survey, and returns
+// the error that ended the surveys, if any.
+func (q *resyncJob) startSurveys(ctx context.Context) (stop func() error) {
+	running, cancel := q.s.env.WithCancel(ctx)
+	group := rt.NewGroup(q.s.env, ctx)
+	group.Go("survey", func(ctx context.Context) error {
+		for q.s.env.Sleep(running, surveyInterval) == nil {
+			if _, err := q.surveyDue(ctx); err != nil {
+				return err
+			}
 		}
-		err := q.resyncBlock(ctx, batch[i])
-		if err != nil {
-			failed.Set(struct{}{}, err)
-		}
-		return err
+		return nil
 	})
-	return busy || len(batch) > 0, err
+	return func() error { cancel(); return group.Wait() }
 }
 
 // resyncStalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.

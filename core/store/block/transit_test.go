@@ -2,6 +2,7 @@ package block_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -79,5 +80,29 @@ func TestTransitExpires(t *testing.T) {
 		if !third.holds(block.HashOf(data)) {
 			t.Errorf("coordinator %d: the block was not fetched", coordinator)
 		}
+	}
+}
+
+// Blocks in transit do not count as missing while resync is busy with a slow batch of other blocks.
+func TestTransitOutlastsSlowResync(t *testing.T) {
+	c, _ := newSlowThirdCopyCluster(t, 0, "")
+	third := c.nodes[2]
+	repaired := some(1, 60_000)[0]
+	hash := block.HashOf(repaired)
+	if err := third.put(repaired, 2); err != nil {
+		t.Fatal(err)
+	}
+	third.Jobs.Find(block.ResyncJob).SetSpeedLimit(1000) // the batch takes a minute
+	third.must(func(ctx context.Context, s *block.Store) error {
+		return errors.Join(s.Forget(ctx, hash), s.QueueRepair(ctx, hash))
+	})
+	for second := range 30 {
+		c.Run(time.Second)
+		if n := third.missing(); n > 0 && third.known(hash) {
+			t.Fatalf("after %d s, %d blocks in transit count as missing", second, n)
+		}
+	}
+	if !third.holds(hash) {
+		t.Error("resync fetched nothing")
 	}
 }
