@@ -20,18 +20,25 @@ type flakyDestination struct {
 	outside.Store
 	random *rand.Rand
 	healed bool
+	served int // number of requests
 }
+
+// flakyRequestsMin is the number of requests for which the destination stays flaky even after the healing.
+// Replication begins only a minute after a node starts, which is after the faults of a short run.
+const flakyRequestsMin = 100
 
 // ServeHTTP passes a request to the store. Until the destination is healed, it rejects one request in sixteen with
 // status 503, and drops the connection after serving another one in sixteen.
 func (d *flakyDestination) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const refuse, disconnect, outcomes = 0, 1, 16
 	outcome := d.random.IntN(outcomes)
-	if !d.healed && outcome == refuse {
+	d.served++
+	flaky := !d.healed || d.served <= flakyRequestsMin
+	if flaky && outcome == refuse {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
-	if d.Store.ServeHTTP(w, r); !d.healed && outcome == disconnect {
+	if d.Store.ServeHTTP(w, r); flaky && outcome == disconnect {
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -48,16 +48,16 @@ func TestBlockInTransitIsNotRepaired(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("block: resync fetches blocks in transit") {
 		for _, coordinator := range []int{0, 3} {
 			c, data := newSlowThirdCopyCluster(t, coordinator, mutant)
+			missing := false
 			for range 40 {
-				if c.nodes[2].reportsMissing() && mutant == "" {
-					t.Fatalf("coordinator %d: the block is reported as missing", coordinator)
-				}
+				missing = c.nodes[2].reportsMissing() || missing
 				c.Run(time.Second)
 			}
-			if n := c.Sched.Counter("block_resync_total"); (n > 0) != (mutant != "") {
-				t.Errorf("mutant %q, coordinator %d: %v blocks fetched", mutant, coordinator, n)
+			if n := c.Sched.Counter("block_resync_total"); (missing || n > 0) != (mutant != "") {
+				t.Errorf("mutant %q, coordinator %d: reported as missing: %v; %v blocks fetched", mutant, coordinator,
+					missing, n)
 			}
-			if !c.nodes[2].holds(block.HashOf(data)) {
+			if mutant == "" && !c.nodes[2].holds(block.HashOf(data)) {
 				t.Errorf("coordinator %d: the block did not arrive", coordinator)
 			}
 		}

@@ -136,8 +136,11 @@ func TestThirdCopiesSurviveTheirForwarder(t *testing.T) {
 // At the bound of the backlog, the coordinator sends the remaining copies itself.
 func TestForwardBacklogIsBounded(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("block: no bound for the forwarding backlog") {
-		c := newHomeCluster(t, mutant, 50e6, 2e6, 2e6)
-		blocks := some(block.ForwardMax+60, 66_000)
+		c := newHomeCluster(t, mutant, 50e6, 50e6, 50e6)
+		if err := c.Model.SetZoneRates("b", 50e6, 2e6); err != nil { // the third zone receives slowly
+			t.Fatal(err)
+		}
+		blocks := some(block.ForwardMax+28, 66_000)
 		for batch := range slices.Chunk(blocks, 4) { // too few bytes in flight to measure the zones
 			c.nodes[0].uploadToFirstZone(batch)
 		}
