@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"os/exec"
 	"syscall"
 	"testing"
@@ -117,13 +118,21 @@ func TestNewPublicAddressBreaksConnections(t *testing.T) {
 	}
 }
 
-func TestIdleMappingExpires(t *testing.T) {
-	t.Parallel()
+// The timeout is set in the zone's own gateway. The kernel expires mappings in real time, so the effect is left
+// to "make crash ONLY=nat".
+func TestNATTimeoutAppliesToOneZone(t *testing.T) {
 	n := natNetwork(t)
-	if err := n.SetNATTimeout("b", time.Second); err != nil {
+	if err := n.SetNATTimeout("b", 7*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	out, _ := mustConnect(t, n, "b1", "a1")
-	time.Sleep(1500 * time.Millisecond) // the kernel's timeout runs in real time; a longer pause does no harm
-	expectReset(t, out)
+	for _, g := range n.gateways {
+		var seconds []byte
+		err := runInNamespace(g.ns.file, func() (err error) {
+			seconds, err = os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established")
+			return err
+		})
+		if err != nil || (string(seconds) == "7\n") != (g.zone == "b") {
+			t.Errorf("zone %s: timeout %q, %v", g.zone, seconds, err)
+		}
+	}
 }
