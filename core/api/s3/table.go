@@ -283,9 +283,3 @@ func (x *supportRuleIndex) find(name string, op opID) *supportRule {
 	}
 	return nil
 }
-
-// isUsed reports whether the operation implements the named header or parameter.
-func (x *supportRuleIndex) isUsed(name string, op opID) bool {
-	r := x.find(name, op)
-	return r != nil && r.handling == used
-}
