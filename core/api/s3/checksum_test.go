@@ -73,3 +73,18 @@ func TestCopiedChecksum(t *testing.T) {
 		w.whole("copy", parts[0]+parts[1], a)
 	}
 }
+
+// Clients that download in parts verify each part, whatever the type of the object's checksum.
+func TestPartIsReturnedWithItsChecksum(t *testing.T) {
+	for _, typ := range []string{"COMPOSITE", "FULL_OBJECT"} {
+		w := newWorld(t)
+		parts := []string{strings.Repeat("a", 5<<20), "second"}
+		w.upload("big", auth.CRC32C, []int{1, 2}, parts, "X-Amz-Checksum-Algorithm: CRC32C",
+			"X-Amz-Checksum-Type: "+typ)
+		resp, _ := w.must(206, ask{method: "GET", target: "/bucket/big?partNumber=2",
+			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
+		if got, want := resp.Header.Get(auth.CRC32C.HeaderName()), checksum(auth.CRC32C, parts[1]); got != want {
+			t.Errorf("%s: the checksum of part 2 is %q, want %q", typ, got, want)
+		}
+	}
+}

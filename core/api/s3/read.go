@@ -101,11 +101,11 @@ func (c *request) sendObjectResponseHeader(info *object.Info, s requestedRange, 
 	if s.part > 0 && info.Parts > 0 {
 		c.setHeader("X-Amz-Mp-Parts-Count", itoa(int64(info.Parts)))
 	}
-	// As in S3, only a composite checksum is reported by part, and any range that covers the object has its sum.
-	if s.part == 0 || len(info.Checksums) == 0 || info.Checksums[0].Type == fullObject {
-		if e.sums = nil; e.length == info.Size {
-			e.sums = info.Checksums
-		}
+	// A part has its own checksum. A range that covers the object has the object's, unless it was requested as
+	// the only part of an object whose checksum is composite.
+	composite := len(info.Checksums) > 0 && info.Checksums[0].Type != fullObject
+	if e.length == info.Size && (s.part == 0 || !composite) {
+		e.sums = info.Checksums
 	}
 	if mode := c.headers["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
 		c.setChecksumHeaders(e.sums)
