@@ -21,7 +21,7 @@ func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy
 			"variables in policies", prefix)}
 	}
 	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketAPIPath(name), nil, &b); err != nil {
+	if err := callAdmin(a, admin.GetBucket.For(name), nil, &b); err != nil {
 		return err
 	}
 	p, err := edit(policy.ParseOrDenyAll(name, string(b.Policy)))
@@ -29,7 +29,7 @@ func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy
 		return err
 	}
 	in := admin.SetPolicyRequest{Policy: json.RawMessage(p.Document())}
-	return callAndPrint(a, "PUT", bucketAPIPath(name)+"/policy", in, a.printBucket)
+	return callAndPrint(a, admin.SetPolicy.For(name), in, a.printBucket)
 }
 
 // changePrefixGrant grants or revokes an access key's permissions on a key prefix by editing the bucket
@@ -46,7 +46,7 @@ func (g grantFlags) changePrefixGrant(a *app, action string) error {
 		return usageError{errors.New("--prefix requires --read or --write, and cannot be combined with --owner")}
 	}
 	var key admin.Key // policies refer to access keys by ID, so resolve the name
-	if err := a.callAdmin("GET", accessKeyAPIPath(g.Key), nil, &key); err != nil {
+	if err := callAdmin(a, admin.GetKey.For(g.Key), nil, &key); err != nil {
 		return err
 	}
 	return a.editPolicy(g.Name, g.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
@@ -89,9 +89,9 @@ type bucketPrivateCmd struct {
 func (c bucketPrivateCmd) Run(a *app) error {
 	if c.Prefix == "" {
 		var b admin.Bucket
-		err := a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b)
+		err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
 		if err == nil && b.ACLs {
-			err = a.callAdmin("PUT", bucketAPIPath(c.Name)+"/acls", admin.SetACLsRequest{}, &b)
+			err = callAdmin(a, admin.SetACLs.For(c.Name), admin.SetACLsRequest{}, &b)
 		}
 		if err != nil {
 			return err
@@ -114,7 +114,7 @@ type bucketACLsCmd struct {
 
 // Run enables or disables the ACLs of a bucket and its objects.
 func (c bucketACLsCmd) Run(a *app) error {
-	return callAndPrint(a, "PUT", bucketAPIPath(c.Name)+"/acls", admin.SetACLsRequest{Enabled: c.Enable},
+	return callAndPrint(a, admin.SetACLs.For(c.Name), admin.SetACLsRequest{Enabled: c.Enable},
 		a.printBucket)
 }
 
@@ -133,9 +133,9 @@ func (c bucketPolicyCmd) Run(a *app) error {
 		if in.Policy, err = readPolicy(c.Name, c.Set); err != nil {
 			return err
 		}
-		err = a.callAdmin("PUT", bucketAPIPath(c.Name)+"/policy", in, &b)
+		err = callAdmin(a, admin.SetPolicy.For(c.Name), in, &b)
 	} else {
-		err = a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b)
+		err = callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
 	}
 	if err != nil {
 		return err
@@ -186,7 +186,7 @@ func (c accessExplainCmd) Run(a *app) error {
 	if c.Key != "-" {
 		in.Key = c.Key
 	}
-	return callAndPrint(a, "POST", bucketAPIPath(name)+"/explain", in, func(d admin.AccessDecision) {
+	return callAndPrint(a, admin.ExplainAccess.For(name), in, func(d admin.AccessDecision) {
 		if d.Allowed {
 			a.printf("allowed by %s\n", escapeTerminalLine(d.Rule))
 			return

@@ -48,7 +48,7 @@ func (c applyManifestCmd) Run(a *app) error {
 	}
 	var keys []admin.Key
 	var buckets []admin.Bucket
-	err = errors.Join(a.callAdmin("GET", "/v1/keys", nil, &keys), a.callAdmin("GET", "/v1/buckets", nil, &buckets))
+	err = errors.Join(callAdmin(a, admin.ListKeys, nil, &keys), callAdmin(a, admin.ListBuckets, nil, &buckets))
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (p *applyPlan) planKeys(d applyManifest, existing []admin.Key) {
 				var k admin.Key
 				in := admin.CreateKeyRequest{Name: name, CreateBuckets: want.CreateBuckets,
 					EnableObjectLock: want.EnableObjectLock}
-				err := p.a.callAdmin("POST", "/v1/keys", in, &k)
+				err := callAdmin(p.a, admin.CreateKey, in, &k)
 				p.ids[name] = k.ID
 				return err
 			}, "create key %s", name)
@@ -177,7 +177,7 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 		} else {
 			current[p.ids[b.Owner]] = want[p.ids[b.Owner]]
 			p.addStep(func() error {
-				return p.a.callAdmin("POST", "/v1/buckets", admin.CreateBucketRequest{Name: name,
+				return callAdmin(p.a, admin.CreateBucket, admin.CreateBucketRequest{Name: name,
 					Owner: p.ids[b.Owner]}, nil)
 			}, "create bucket %s, owned by %s", name, b.Owner)
 		}
@@ -196,7 +196,7 @@ func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
 		p.addProblem("buckets.%s.site: %v", b.Name, err)
 	}
 	if b.Website == nil || *b.Website != want {
-		p.addStep(func() error { return p.a.callAdmin("PUT", bucketAPIPath(b.Name)+"/site", want, nil) },
+		p.addStep(func() error { return callAdmin(p.a, admin.SetWebsite.For(b.Name), want, nil) },
 			"host %s as a static website: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
 	}
 	if b.Public {
@@ -209,7 +209,7 @@ func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
 			return err
 		}
 		in := admin.SetPolicyRequest{Policy: []byte(updated.Document())}
-		return p.a.callAdmin("PUT", bucketAPIPath(b.Name)+"/policy", in, nil)
+		return callAdmin(p.a, admin.SetPolicy.For(b.Name), in, nil)
 	}, "allow anonymous reads of %s", b.Name)
 }
 
@@ -217,21 +217,23 @@ func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
 // access key ID.
 func (p *applyPlan) planGrants(bucket string, current, want map[string]admin.Grant) {
 	for _, id := range slices.Sorted(maps.Keys(want)) {
-		p.planGrantChange(bucket, "allow", "grant key %s on %s: %s", id, subtractGrant(want[id], current[id]))
+		p.planGrantChange(admin.GrantPermissions, bucket, "grant key %s on %s: %s", id,
+			subtractGrant(want[id], current[id]))
 	}
 	for _, id := range slices.Sorted(maps.Keys(current)) {
-		p.planGrantChange(bucket, "deny", "revoke from key %s on %s: %s", id, subtractGrant(current[id], want[id]))
+		p.planGrantChange(admin.RevokePermissions, bucket, "revoke from key %s on %s: %s", id,
+			subtractGrant(current[id], want[id]))
 	}
 }
 
 // planGrantChange plans one allow or deny request for an access key, unless g has no permissions.
-func (p *applyPlan) planGrantChange(bucket, verb, format, key string, g admin.Grant) {
+func (p *applyPlan) planGrantChange(op grantOperation, bucket, format, key string, g admin.Grant) {
 	if !g.Read && !g.Write && !g.Owner {
 		return
 	}
 	p.addStep(func() error {
 		g.Key = cmp.Or(p.ids[key], key) // a revoked key is not in p.ids, so fall back to its ID
-		return p.a.callAdmin("POST", bucketAPIPath(bucket)+"/"+verb, g, nil)
+		return callAdmin(p.a, op.For(bucket), g, nil)
 	}, format, cmp.Or(p.names[key], key), bucket, formatPermissions(g))
 }
 

@@ -21,7 +21,7 @@ type backupCmd struct {
 // Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
 func (c backupCmd) Run(a *app) error {
 	var b admin.Backup
-	if err := a.callAdmin("GET", "/v1/backup", nil, &b); err != nil {
+	if err := callAdmin(a, admin.CreateBackup, nil, &b); err != nil {
 		return err
 	}
 	passphrase, err := a.readPassphrase(true)
@@ -127,7 +127,7 @@ func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient
 	return func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		var apiErr *admin.Error
 		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "in_cluster" {
-			if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err == nil {
+			if err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err == nil {
 				s = a.awaitLayoutAndPrintMembership(server, s, "This node already belongs to a cluster.\n")
 			}
 		}
@@ -141,7 +141,7 @@ func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient
 		a.printfUnlessJSON("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
 			countBackupEntries(b.Entries))
 		for !s.Ready {
-			if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+			if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err != nil {
 				return s, err
 			}
 			a.sleepPollInterval()
@@ -157,11 +157,11 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 	var restored []admin.BackupEntry
 	for _, entry := range all {
 		var done admin.RestoreResult
-		err := server.call(a.ctx, "POST", "/v1/backup", entry, &done)
+		err := admin.RestoreBackupEntry.Call(a.ctx, server, entry, &done)
 		for apiErr := new(admin.Error); errors.As(err, &apiErr) && a.ctx.Err() == nil &&
 			apiErr.Status == http.StatusServiceUnavailable; { // retry while the cluster is unavailable
 			a.sleepPollInterval()
-			err = server.call(a.ctx, "POST", "/v1/backup", entry, &done)
+			err = admin.RestoreBackupEntry.Call(a.ctx, server, entry, &done)
 		}
 		if err != nil {
 			fmt.Fprintf(a.Err, "not restored: %s: %v\n", entry.Key+entry.Webhook+entry.Bucket, err)

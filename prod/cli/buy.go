@@ -36,7 +36,7 @@ func (c layoutBuyCmd) Run(a *app) error {
 	case c.Roles != "":
 		order, err = planPurchaseOffline(c.Roles, in)
 	default:
-		err = a.callAdmin("POST", "/v1/layout/buy", in, &order)
+		err = callAdmin(a, admin.PlanPurchase, in, &order)
 	}
 	if err != nil {
 		return err

@@ -184,19 +184,19 @@ func TestGolden(t *testing.T) {
 		"bucket-quota-remove": {"bucket quota photos --size 0",
 			map[string]string{"PUT /v1/buckets/photos/quota": bucketJSON}, ""},
 		"bucket-replicate": {"bucket replicate photos",
-			map[string]string{"GET /v1/buckets/photos/copy": copyJSON}, ""},
-		"bucket-replicate-done": {"bucket replicate photos", map[string]string{"GET /v1/buckets/photos/copy": `{
+			map[string]string{"GET /v1/buckets/photos/replication": copyJSON}, ""},
+		"bucket-replicate-done": {"bucket replicate photos", map[string]string{"GET /v1/buckets/photos/replication": `{
 "endpoint":"https://s3.example.org","bucket":"photos","key":"GKX","deletions":true,
 "state":{"waiting":0,"lag_seconds":0,"late":[]}}`}, ""},
 		"bucket-replicate-none": {"bucket replicate photos",
-			map[string]string{"GET /v1/buckets/photos/copy": "{}"}, ""},
+			map[string]string{"GET /v1/buckets/photos/replication": "{}"}, ""},
 		"bucket-replicate-set": {"bucket replicate photos https://s3.example.org --key GK --region eu --prefix p",
-			map[string]string{"PUT /v1/buckets/photos/copy": `{"endpoint":"https://s3.example.org",
+			map[string]string{"PUT /v1/buckets/photos/replication": `{"endpoint":"https://s3.example.org",
 "bucket":"photos","region":"eu","key":"GK","prefix":"p"}`}, "secret\n"},
 		"bucket-replicate-url": {"bucket replicate photos --allow-dot-segments", nil, ""},
 		"bucket-replicate-key": {"bucket replicate photos https://s3.example.org", nil, ""},
 		"bucket-replicate-off": {"bucket replicate photos --off",
-			map[string]string{"DELETE /v1/buckets/photos/copy": "{}"}, ""},
+			map[string]string{"DELETE /v1/buckets/photos/replication": "{}"}, ""},
 		"bucket-quota-bad": {"bucket quota photos --size much", nil, ""},
 		"bucket-notify": {"bucket notify photos", map[string]string{
 			"GET /v1/buckets/photos/notification": `{"destinations":[{"url":"https://example.org/hook",` +
@@ -232,7 +232,7 @@ func TestGolden(t *testing.T) {
 		"bucket-lifecycle-none": {"bucket lifecycle photos",
 			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
 		"bucket-lifecycle-dry-run": {"bucket lifecycle photos --dry-run", map[string]string{
-			"GET /v1/buckets/photos/lifecycle/preview?from=": `{"objects":12,"versions":1,"uploads":0,` +
+			"GET /v1/buckets/photos/lifecycle/preview": `{"objects":12,"versions":1,"uploads":0,` +
 				`"bytes":1073741824,"next":"00ab"}`,
 			"GET /v1/buckets/photos/lifecycle/preview?from=00ab": `{"objects":1,"versions":0,"uploads":2,` +
 				`"bytes":1073741824}`}, ""},
@@ -341,7 +341,7 @@ func TestGolden(t *testing.T) {
 		"traffic": {"traffic",
 			map[string]string{"GET /v1/traffic": `[{"requests":3,"refused":1,"sent_bytes":2000},{}]`}, ""},
 		"denied-requests": {"denied-requests",
-			map[string]string{"GET /v1/refusals": `[{"from":"192.0.2.1:9","key":"GKA",
+			map[string]string{"GET /v1/denied-requests": `[{"from":"192.0.2.1:9","key":"GKA",
 			"operation":"GetObject","bucket":"b","object":"a\nb","status":403,"error":"AccessDenied"}]`}, ""},
 		"token-create": {"token create monitor --scope metrics --expires 12h",
 			map[string]string{"POST /v1/tokens": apiTokenJSON}, ""},
@@ -429,12 +429,12 @@ func TestGolden(t *testing.T) {
 		"reclaim-now": {"reclaim --now --yes", map[string]string{"POST /v1/reclaim": "{}"},
 			`{"yes":true}`},
 		"node-stop-check": {"node stop-check", map[string]string{
-			"POST /v1/stop-check?node=&zone=": `{"may_stop":true,"nodes":["alpha"]}`}, ""},
+			"POST /v1/stop-check": `{"may_stop":true,"nodes":["alpha"]}`}, ""},
 		"node-stop-check-no": {"node stop-check alpha", map[string]string{
-			"POST /v1/stop-check?node=alpha&zone=": `{"nodes":["alpha"],"stops":"writes",
+			"POST /v1/stop-check?node=alpha": `{"nodes":["alpha"],"stops":"writes",
 "until":"beta is up"}`}, ""},
 		"node-stop-check-never": {"node stop-check --zone paris --json", map[string]string{
-			"POST /v1/stop-check?node=&zone=paris": `{"nodes":["alpha","beta"],"stops":"everything"}`}, ""},
+			"POST /v1/stop-check?zone=paris": `{"nodes":["alpha","beta"],"stops":"everything"}`}, ""},
 		"node-accept-loss": {"node accept-loss old --yes",
 			map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, `{"yes":true}`},
 		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,

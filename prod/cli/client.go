@@ -1,16 +1,14 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"syscall"
@@ -21,12 +19,8 @@ import (
 	"granary/prod/daemon"
 )
 
-const (
-	// requestTimeout is the timeout for one admin API request. It exceeds the server's own timeout.
-	requestTimeout = 40 * time.Second
-	// maxResponseSize is the maximum size of an admin API response in bytes.
-	maxResponseSize = 64 << 20
-)
+// requestTimeout is the timeout for one admin API request. It exceeds the server's own timeout.
+const requestTimeout = 40 * time.Second
 
 // errNoServer means that no process is listening at the server's address.
 var errNoServer = errors.New("no server is running")
@@ -79,83 +73,61 @@ func newSocketClient(dataDir string) *adminClient {
 		location: "in " + dataDir}
 }
 
-// call sends one admin API request with in as its JSON body, and decodes the response into out. Either may be
-// nil. An error response is returned as an *admin.Error.
-func (c *adminClient) call(ctx context.Context, method, path string, in, out any) error {
-	var body io.Reader
-	if in != nil {
-		raw, err := json.Marshal(in)
-		if err != nil {
-			return err
-		}
-		body = bytes.NewReader(raw)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
+// String implements admin.Client.
+func (c *adminClient) String() string { return "the server " + c.location }
+
+// Send implements admin.Client. Its errors give the remedy for common connection failures.
+func (c *adminClient) Send(r *http.Request) (*http.Response, error) {
+	target, err := url.Parse(c.base + r.URL.RequestURI())
 	if err != nil {
-		return err
+		return nil, err
 	}
+	r.URL, r.Host = target, target.Host
 	if c.token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.token)
+		r.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	resp, err := c.http.Do(req)
-	if err != nil {
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
-			return fmt.Errorf("%w %s: start it with granary server, or with sudo systemctl start granary",
-				errNoServer, c.location)
-		}
-		if errors.Is(err, os.ErrPermission) {
-			return fmt.Errorf("the server %s belongs to another user: run this command with sudo", c.location)
-		}
-		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			return fmt.Errorf("request to the server %s: %w\nto trust a self-signed certificate, set "+
-				"SSL_CERT_FILE to its path", c.location, err)
-		}
-		return fmt.Errorf("request to the server %s: %w", c.location, err)
+	resp, err := c.http.Do(r)
+	if err == nil {
+		return resp, nil
 	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
-	if err != nil {
-		return fmt.Errorf("read the response from the server %s: %w", c.location, err)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, fmt.Errorf("%w %s: start it with granary server, or with sudo systemctl start granary",
+			errNoServer, c.location)
 	}
-	if resp.StatusCode != http.StatusOK {
-		apiErr := &admin.Error{Status: resp.StatusCode}
-		if json.Unmarshal(raw, apiErr) != nil || apiErr.Message == "" {
-			return fmt.Errorf("the server %s returned %s: %.200q", c.location, resp.Status, raw)
-		}
-		return apiErr
+	if errors.Is(err, os.ErrPermission) {
+		return nil, fmt.Errorf("%s belongs to another user: run this command with sudo", c)
 	}
-	if out == nil {
-		return nil
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return nil, fmt.Errorf("request to %s: %w\nto trust a self-signed certificate, set SSL_CERT_FILE to its path",
+			c, err)
 	}
-	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("invalid response from the server %s (does it run a different version?): %w", c.location, err)
-	}
-	return nil
+	return nil, fmt.Errorf("request to %s: %w", c, err)
 }
 
-// callAdmin sends one request to the admin API selected by the global flags.
-func (a *app) callAdmin(method, path string, in, out any) error {
+// callAdmin runs an operation on the node selected by the global flags, and stores the result in out unless that
+// is nil. An error response is returned as an *admin.Error.
+func callAdmin[In, Out any](a *app, op admin.Operation[In, Out], in In, out *Out) error {
 	c, err := a.newAdminClient()
 	if err != nil {
 		return err
 	}
-	return c.call(a.ctx, method, path, in, out)
+	return op.Call(a.ctx, c, in, out)
 }
 
-// callAndPrint sends one request to the admin API and prints the response: as JSON if --json is set, and with
-// printText otherwise.
-func callAndPrint[T any](a *app, method, path string, in any, printText func(T)) error {
-	var out T
-	if err := a.callAdmin(method, path, in, &out); err != nil {
+// callAndPrint runs an operation and prints the result: as JSON if --json is set, and with printText otherwise.
+func callAndPrint[In, Out any](a *app, op admin.Operation[In, Out], in In, printText func(Out)) error {
+	var out Out
+	if err := callAdmin(a, op, in, &out); err != nil {
 		return err
 	}
 	return a.printResult(out, func() { printText(out) })
 }
 
-// callAndPrintSuccess sends one request whose response carries no data, and prints a confirmation: an empty object
-// if --json is set, and the formatted message otherwise.
-func (a *app) callAndPrintSuccess(method, path string, in any, format string, args ...any) error {
-	if err := a.callAdmin(method, path, in, nil); err != nil {
+// callAndPrintSuccess runs an operation that returns no data, and prints a confirmation: an empty object if --json
+// is set, and the formatted message otherwise.
+func callAndPrintSuccess[In any](a *app, op admin.Operation[In, admin.EmptyResponse], in In, format string,
+	args ...any) error {
+	if err := callAdmin(a, op, in, nil); err != nil {
 		return err
 	}
 	return a.printResult(admin.EmptyResponse{}, func() { a.printf(format, args...) })
@@ -176,7 +148,7 @@ func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s adm
 			endpointEnv)}
 	}
 	if err == nil {
-		err = newSocketClient(loaded.Config.Data.Folder).call(a.ctx, "GET", "/v1/status", nil, &s)
+		err = admin.GetStatus.Call(a.ctx, newSocketClient(loaded.Config.Data.Folder), admin.StatusQuery{}, &s)
 	}
 	return dev, s, err
 }

@@ -17,7 +17,7 @@ type consoleCmd struct {
 // Run prints a sign-in link for the console, or revokes all links and sessions.
 func (c consoleCmd) Run(a *app) error {
 	if c.SignOut {
-		return a.callAndPrintSuccess("DELETE", "/v1/sessions", nil,
+		return callAndPrintSuccess(a, admin.SignOutAll, nil,
 			"revoked all sign-in links and sessions of this node\n")
 	}
 	server, err := a.newAdminClient()
@@ -29,7 +29,7 @@ func (c consoleCmd) Run(a *app) error {
 
 func (a *app) printSignInLink(server *adminClient, scope string) error {
 	var link admin.ExpiringURL
-	if err := server.call(a.ctx, "POST", "/v1/sessions", admin.SignInLinkRequest{Scope: scope}, &link); err != nil {
+	if err := admin.CreateSignInLink.Call(a.ctx, server, admin.SignInLinkRequest{Scope: scope}, &link); err != nil {
 		return err
 	}
 	return a.printResult(link, func() {
@@ -42,7 +42,7 @@ type trafficCmd struct{}
 
 // Run shows the node's request counts for each minute of the last hour.
 func (trafficCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/traffic", nil, func(list []audit.MinuteStats) {
+	return callAndPrint(a, admin.GetTraffic, nil, func(list []audit.MinuteStats) {
 		t := a.newTable("MINUTES AGO", "REQUESTS", "DENIED", "FAILED", "RECEIVED", "SENT")
 		for i, m := range list {
 			if m.Requests > 0 {
@@ -58,7 +58,7 @@ type deniedRequestsCmd struct{}
 // Run lists the latest denied requests. Client-supplied strings are quoted, so that they cannot inject
 // terminal escape sequences.
 func (deniedRequestsCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/refusals", nil, func(list []audit.DeniedRequest) {
+	return callAndPrint(a, admin.ListDeniedRequests, nil, func(list []audit.DeniedRequest) {
 		t := a.newTable("TIME", "CLIENT", "KEY", "VERIFIED", "RESPONSE", "REQUEST")
 		for _, r := range list {
 			if r.Bucket != "" {

@@ -64,14 +64,14 @@ func (a *app) importGarageKey(k importer.GarageKey, bucketNames map[string][]str
 		report("skipped: no permissions on the imported buckets")
 		return nil
 	}
-	if err := a.callAdmin("POST", "/v1/keys/import", in, nil); err != nil {
+	if err := callAdmin(a, admin.ImportKey, in, nil); err != nil {
 		return err
 	}
 	for _, b := range grants {
 		p := b.Permissions
 		grant := admin.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
 		for _, name := range bucketNames[b.ID] {
-			if err := a.callAdmin("POST", bucketAPIPath(name)+"/allow", grant, nil); err != nil {
+			if err := callAdmin(a, admin.GrantPermissions.For(name), grant, nil); err != nil {
 				return err
 			}
 			report("granted on %s: %s", name, formatPermissions(grant))

@@ -18,18 +18,18 @@ func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 	a.fromDev = true
 	return a.initOrJoinCluster(c.configFlags, nil, func(server *adminClient, o admin.InitialRole) (s admin.Status,
 		err error) {
-		if err := server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+		if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err != nil {
 			return s, err
 		}
 		role := admin.AssignRoleRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
-		if err := server.call(a.ctx, "POST", "/v1/layout/assign", role, nil); err != nil {
+		if err := admin.StageRole.Call(a.ctx, server, role, nil); err != nil {
 			return s, err
 		}
-		if err := server.call(a.ctx, "POST", "/v1/layout/apply", nil, nil); err != nil {
-			return s, errors.Join(err, server.call(a.ctx, "POST", "/v1/layout/revert", nil, nil))
+		if err := admin.ApplyLayout.Call(a.ctx, server, admin.ApplyRequest{}, nil); err != nil {
+			return s, errors.Join(err, admin.StageRevert.Call(a.ctx, server, admin.RevertRequest{}, nil))
 		}
 		err = errors.Join(a.saveConfig(loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Folder),
-			server.call(a.ctx, "GET", "/v1/status", nil, &s))
+			admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s))
 		if err != nil {
 			return s, err
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
 	"granary/prod/config"
@@ -135,7 +136,7 @@ func (c importCmd) addExtraKeys(a *app, moves []importer.BucketTask) error {
 	for n := range moves {
 		moves[n].ExtraKeys = func() (found []string, err error) {
 			if c.ReadThrough {
-				err = a.callAdmin("GET", readThroughAPIPath(moves[n].To.Name)+"/unlisted", nil, &found)
+				err = callAdmin(a, admin.ListUnlistedKeys.For(moves[n].To.Name), nil, &found)
 			}
 			return append(found, named...), err
 		}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"net/url"
 	"time"
 
 	"granary/core/api/admin"
@@ -13,7 +12,7 @@ type jobListCmd struct{}
 
 // Run lists the node's background jobs.
 func (jobListCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/jobs", nil, a.printJobs)
+	return callAndPrint(a, admin.ListJobs, nil, a.printJobs)
 }
 
 func (a *app) printJobs(list []admin.Job) {
@@ -53,14 +52,18 @@ type jobPauseCmd struct {
 }
 
 // Run pauses a background job.
-func (c jobPauseCmd) Run(a *app) error { return a.sendJobCommand(c.Job, "pause") }
+func (c jobPauseCmd) Run(a *app) error {
+	return callAndPrint(a, admin.PauseJob.For(c.Job), nil, a.printJob)
+}
 
 type jobResumeCmd struct {
 	Job string `arg:"" help:"Job name, as shown by granary job list."`
 }
 
 // Run resumes a paused background job.
-func (c jobResumeCmd) Run(a *app) error { return a.sendJobCommand(c.Job, "resume") }
+func (c jobResumeCmd) Run(a *app) error {
+	return callAndPrint(a, admin.ResumeJob.For(c.Job), nil, a.printJob)
+}
 
 type jobSpeedCmd struct {
 	Job   string `arg:"" help:"Job name, as shown by granary job list."`
@@ -73,15 +76,8 @@ func (c jobSpeedCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.sendJobCommandWithBody(c.Job, "speed", admin.SetJobSpeedRequest{BytesPerSecond: int64(size)})
+	in := admin.SetJobSpeedRequest{BytesPerSecond: int64(size)}
+	return callAndPrint(a, admin.SetJobSpeed.For(c.Job), in, a.printJob)
 }
 
-func (a *app) sendJobCommand(name, verb string) error {
-	return a.sendJobCommandWithBody(name, verb, nil)
-}
-
-func (a *app) sendJobCommandWithBody(name, verb string, in any) error {
-	return callAndPrint(a, "POST", "/v1/jobs/"+url.PathEscape(name)+"/"+verb, in, func(j admin.Job) {
-		a.printJobs([]admin.Job{j})
-	})
-}
+func (a *app) printJob(j admin.Job) { a.printJobs([]admin.Job{j}) }

@@ -14,7 +14,7 @@ type layoutShowCmd struct{}
 
 // Run shows the live layout and the staged changes.
 func (layoutShowCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/layout", nil, a.printLayout)
+	return callAndPrint(a, admin.GetLayout, nil, a.printLayout)
 }
 
 func (a *app) printLayout(l admin.Layout) {
@@ -95,12 +95,12 @@ func (c layoutAssignCmd) Run(a *app) error {
 		}
 		in.Capacity = uint64(size)
 	}
-	return a.stageLayoutChange("/v1/layout/assign", in)
+	return stageLayoutChange(a, admin.StageRole, in)
 }
 
 // stageLayoutChange posts a layout change, then prints the layout with all staged changes.
-func (a *app) stageLayoutChange(path string, in any) error {
-	return callAndPrint(a, "POST", path, in, func(l admin.Layout) {
+func stageLayoutChange[In any](a *app, op admin.Operation[In, admin.Layout], in In) error {
+	return callAndPrint(a, op, in, func(l admin.Layout) {
 		a.printLayout(l)
 		if len(l.Staged) == 0 && l.StagedParams == nil {
 			a.printf("\nNo changes are staged.\n")
@@ -117,7 +117,7 @@ type layoutRemoveCmd struct {
 // Run stages the removal of a node from the layout, so that its data moves to other nodes after granary
 // layout apply.
 func (c layoutRemoveCmd) Run(a *app) error {
-	return a.stageLayoutChange("/v1/layout/remove", admin.RetireRequest{Node: c.Node})
+	return stageLayoutChange(a, admin.StageRoleRemoval, admin.RetireRequest{Node: c.Node})
 }
 
 // layoutParamFlags holds the flags that set layout parameters. A nil field leaves its parameter unchanged.
@@ -154,7 +154,7 @@ func (c layoutParamsCmd) Run(a *app) error {
 		return usageError{errors.New("no parameter specified: use --replicas, --min-zones, --min-regions, " +
 			"--partitions or --tolerance; granary layout show prints the current values")}
 	}
-	return a.stageLayoutChange("/v1/layout/params", in)
+	return stageLayoutChange(a, admin.StageParams, in)
 }
 
 type layoutRevertCmd struct {
@@ -164,14 +164,14 @@ type layoutRevertCmd struct {
 // Run discards the staged layout changes or, with --to, stages the roles and parameters of an earlier layout
 // version.
 func (c layoutRevertCmd) Run(a *app) error {
-	return a.stageLayoutChange("/v1/layout/revert", admin.RevertRequest{To: c.To})
+	return stageLayoutChange(a, admin.StageRevert, admin.RevertRequest{To: c.To})
 }
 
 type layoutHistoryCmd struct{}
 
 // Run lists the layout versions and their changes.
 func (layoutHistoryCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/layout/history", nil, func(list []admin.LayoutHistoryEntry) {
+	return callAndPrint(a, admin.GetLayoutHistory, nil, func(list []admin.LayoutHistoryEntry) {
 		for i, v := range list {
 			live := ""
 			if v.Live {
@@ -215,7 +215,7 @@ type layoutApplyCmd struct{ layoutApplyFlags }
 
 // Run applies the staged layout changes.
 func (c layoutApplyCmd) Run(a *app) error {
-	return callAndPrint(a, "POST", "/v1/layout/apply", c.applyRequest(), func(done admin.ApplyResult) {
+	return callAndPrint(a, admin.ApplyLayout, c.applyRequest(), func(done admin.ApplyResult) {
 		if done.Unchanged {
 			a.printf("no changes are staged: the layout remains at version %d\n", done.Version)
 			return

@@ -3,7 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"net/url"
 
 	"granary/core/api/admin"
 )
@@ -38,17 +37,16 @@ func (listLostBlocksCmd) Run(a *app) error {
 // listLostBlocks fetches all pages of the list of lost blocks.
 func (a *app) listLostBlocks() ([]admin.LostBlock, error) {
 	list := []admin.LostBlock{}
-	for path := "/v1/blocks/lost"; path != ""; {
+	for query := (admin.LostBlocksQuery{}); ; {
 		var page admin.LostBlocks
-		if err := a.callAdmin("GET", path, nil, &page); err != nil {
+		if err := callAdmin(a, admin.ListLostBlocks, query, &page); err != nil {
 			return nil, err
 		}
-		list, path = append(list, page.Blocks...), ""
-		if page.Next != "" {
-			path = "/v1/blocks/lost?after=" + url.QueryEscape(page.Next)
+		list = append(list, page.Blocks...)
+		if query.After = page.Next; query.After == "" {
+			return list, nil
 		}
 	}
-	return list, nil
 }
 
 type blockMarkLostCmd struct {
@@ -80,7 +78,7 @@ func (c blockMarkLostCmd) Run(a *app) error {
 	for len(c.Blocks) > 0 {
 		n := min(len(c.Blocks), markLostBatchSize)
 		var done admin.MarkLostResult
-		err := a.callAdmin("POST", "/v1/blocks/mark-lost", admin.MarkLostRequest{Blocks: c.Blocks[:n], Yes: c.Yes},
+		err := callAdmin(a, admin.MarkBlocksLost, admin.MarkLostRequest{Blocks: c.Blocks[:n], Yes: c.Yes},
 			&done)
 		if err != nil {
 			return err

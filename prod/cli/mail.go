@@ -2,10 +2,8 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -58,7 +56,7 @@ func (a *app) openMailStore() (*mail.Store, error) {
 		return nil, err
 	}
 	var m admin.MailConfig
-	if err := server.call(a.ctx, "GET", "/v1/mail", nil, &m); err != nil {
+	if err := admin.GetMailConfig.Call(a.ctx, server, nil, &m); err != nil {
 		return nil, err
 	}
 	server.http.Timeout = 0 // long polls exceed the default timeout; the store sets its own for each request
@@ -86,12 +84,7 @@ func (w mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
 	if err != nil || resp.Header.Get(admin.MailProxyHeader) != "" {
 		return resp, err
 	}
-	defer resp.Body.Close()
-	apiErr := &admin.Error{Status: resp.StatusCode}
-	if json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(apiErr) != nil {
-		return nil, fmt.Errorf("the server %s returned %s", w.location, resp.Status)
-	}
-	return nil, apiErr
+	return nil, admin.ReadError(w, resp)
 }
 
 // readPassword reads a password from the first line of file, or from standard input if file is empty. On a

@@ -50,7 +50,7 @@ func pickMailEndpoint(m admin.MailConfig, tlsProtocol, starttlsProtocol string) 
 // Run prints the account settings for a mail client.
 func (c mailSettingsCmd) Run(a *app) error {
 	var m admin.MailConfig
-	if err := a.callAdmin("GET", "/v1/mail", nil, &m); err != nil {
+	if err := callAdmin(a, admin.GetMailConfig, nil, &m); err != nil {
 		return err
 	}
 	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevMailAddress),

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"errors"
-	"net/url"
 	"strings"
 
 	"granary/core/api/admin"
@@ -21,21 +20,22 @@ type bucketNotifyCmd struct {
 
 // Run adds, changes or removes a webhook of a bucket, or shows the delivery status of all its webhooks.
 func (c bucketNotifyCmd) Run(a *app) error {
-	path := bucketAPIPath(c.Name) + "/notification"
 	switch {
 	case (c.Off || c.URL == "") && (len(c.Events) > 0 || c.Prefix+c.Suffix != "" || c.NewSecret):
 		return usageError{errors.New("these flags configure a webhook: specify its URL, and omit --off")}
 	case c.Off && c.URL == "":
-		return a.callAndPrintSuccess("DELETE", path, nil, "disabled event notifications for bucket %s\n", c.Name)
+		return callAndPrintSuccess(a, admin.DeleteNotifications.For(c.Name), nil,
+			"disabled event notifications for bucket %s\n", c.Name)
 	case c.Off:
-		return a.callAndPrintSuccess("POST", path+"/remove", admin.RemoveNotificationRequest{Destination: c.URL},
-			"removed webhook %s from bucket %s\n", c.URL, c.Name)
+		return callAndPrintSuccess(a, admin.RemoveNotification.For(c.Name),
+			admin.RemoveNotificationRequest{Destination: c.URL}, "removed webhook %s from bucket %s\n", c.URL, c.Name)
 	case c.URL == "":
-		return callAndPrint(a, "GET", path, nil, func(n admin.Notifications) { a.printNotifications(c.Name, n) })
+		return callAndPrint(a, admin.GetNotifications.For(c.Name), nil,
+			func(n admin.Notifications) { a.printNotifications(c.Name, n) })
 	}
 	in := admin.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
-	return callAndPrint(a, "PUT", path, in, func(to admin.NotificationDestination) {
+	return callAndPrint(a, admin.SetNotification.For(c.Name), in, func(to admin.NotificationDestination) {
 		a.printNotificationDestination(to)
 		a.printWebhookSecret(to.Secret)
 		a.printf("Other webhooks of the bucket are unchanged. To list them: granary bucket notify %s\n", c.Name)
@@ -87,8 +87,6 @@ func (a *app) printNotificationDestination(to admin.NotificationDestination) {
 	}
 }
 
-func webhookAPIPath(name string) string { return "/v1/webhooks/" + url.PathEscape(name) }
-
 // formatAllowedBuckets describes the buckets that may use a shared webhook.
 func formatAllowedBuckets(w admin.Webhook) string { return cmp.Or(strings.Join(w.Buckets, ","), "*") }
 
@@ -96,7 +94,7 @@ type webhookListCmd struct{}
 
 // Run lists the shared webhooks.
 func (webhookListCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/webhooks", nil, func(all []admin.Webhook) {
+	return callAndPrint(a, admin.ListWebhooks, nil, func(all []admin.Webhook) {
 		t := a.newTable("NAME", "ARN", "URL", "BUCKETS", "USED BY")
 		for _, w := range all {
 			t.addRow(w.Name, w.ARN, w.URL, formatAllowedBuckets(w), cmp.Or(strings.Join(w.UsedBy, ","), "-"))
@@ -115,7 +113,7 @@ type webhookSetCmd struct {
 // Run creates or changes a shared webhook.
 func (c webhookSetCmd) Run(a *app) error {
 	in := admin.SetWebhookRequest{URL: c.URL, Buckets: c.Buckets, NewSecret: c.NewSecret}
-	return callAndPrint(a, "PUT", webhookAPIPath(c.Name), in, func(w admin.Webhook) {
+	return callAndPrint(a, admin.SetWebhook.For(c.Name), in, func(w admin.Webhook) {
 		a.printf("ARN      %s\nURL      %s\nbuckets  %s\n", w.ARN, w.URL, formatAllowedBuckets(w))
 		a.printWebhookSecret(w.Secret)
 		a.printf("S3 clients select the webhook by its ARN in a bucket's notification configuration.\n")
@@ -128,7 +126,7 @@ type webhookDeleteCmd struct {
 
 // Run deletes a shared webhook, and lists the buckets whose events now have no receiver.
 func (c webhookDeleteCmd) Run(a *app) error {
-	return callAndPrint(a, "DELETE", webhookAPIPath(c.Name), nil, func(w admin.Webhook) {
+	return callAndPrint(a, admin.DeleteWebhook.For(c.Name), nil, func(w admin.Webhook) {
 		a.printf("deleted webhook %s\n", c.Name)
 		for _, name := range w.UsedBy {
 			a.printf("bucket %s still queues events for it; to stop that: granary bucket notify %[1]s %s --off\n",

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"net/url"
 	"time"
 
 	"granary/core/api/admin"
@@ -18,7 +17,7 @@ type objectLockStatusCmd struct{}
 // Run shows the cluster's maximum object lock retention, and the admin requests that are delayed because a
 // bucket has object lock.
 func (objectLockStatusCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/object-lock", nil, func(s admin.ObjectLockStatus) {
+	return callAndPrint(a, admin.GetObjectLockStatus, nil, func(s admin.ObjectLockStatus) {
 		a.printf("maximum retention  %s\nwaiting period     %v\n\n", formatCount(s.MaxRetentionDays, "day"),
 			time.Duration(s.DelaySeconds)*time.Second)
 		t := a.newTable("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
@@ -38,11 +37,11 @@ type objectLockLimitCmd struct {
 func (c objectLockLimitCmd) Run(a *app) error {
 	in := admin.SetMaxRetentionRequest{Days: &c.Days}
 	if c.Bucket != "" {
-		return callAndPrint(a, "PUT", bucketAPIPath(c.Bucket)+"/max-retention", in, func(b admin.Bucket) {
+		return callAndPrint(a, admin.SetMaxRetention.For(c.Bucket), in, func(b admin.Bucket) {
 			a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b))
 		})
 	}
-	return callAndPrint(a, "PUT", "/v1/object-lock", in, func(s admin.ObjectLockStatus) {
+	return callAndPrint(a, admin.SetClusterMaxRetention, in, func(s admin.ObjectLockStatus) {
 		a.printf("the maximum retention of the cluster is %s\n", formatCount(s.MaxRetentionDays, "day"))
 	})
 }
@@ -67,6 +66,6 @@ type objectLockCancelCmd struct {
 
 // Run cancels an admin request that is waiting out the object lock delay.
 func (c objectLockCancelCmd) Run(a *app) error {
-	return a.callAndPrintSuccess("DELETE", "/v1/object-lock/requests/"+url.PathEscape(c.ID), nil,
+	return callAndPrintSuccess(a, admin.CancelDelayedRequest.For(c.ID), nil,
 		"cancelled request %s; its token can repeat the request until you revoke the token\n", c.ID)
 }

@@ -26,9 +26,9 @@ func (c bucketOfflineReadsCmd) Run(a *app) error {
 	case c.Listings:
 		return usageError{errors.New("--listings requires --max-age")}
 	case !c.Off:
-		return callAndPrint(a, "GET", bucketAPIPath(c.Name), nil, a.printOfflineReads)
+		return callAndPrint(a, admin.GetBucket.For(c.Name), nil, a.printOfflineReads)
 	}
-	return callAndPrint(a, "PUT", bucketAPIPath(c.Name)+"/offline-reads", in, a.printOfflineReads)
+	return callAndPrint(a, admin.SetOfflineReads.For(c.Name), in, a.printOfflineReads)
 }
 
 func (a *app) printOfflineReads(b admin.Bucket) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -36,16 +35,12 @@ type layoutPlanCmd struct{ bandwidthFlag }
 
 // Run previews the layout version that the staged changes would produce.
 func (c layoutPlanCmd) Run(a *app) error {
-	path := "/v1/layout/plan"
 	bandwidth, err := c.parseBandwidth()
 	if err != nil {
 		return err
 	}
-	if bandwidth > 0 {
-		path += fmt.Sprintf("?bandwidth=%d", bandwidth)
-	}
 	var p admin.Plan
-	if err := a.callAdmin("GET", path, nil, &p); err != nil {
+	if err := callAdmin(a, admin.PlanLayout, admin.PlanQuery{Bandwidth: bandwidth}, &p); err != nil {
 		return err
 	}
 	err = a.printResult(p, func() {
@@ -87,11 +82,11 @@ type layoutExplainCmd struct {
 // Run explains what limits the usable capacity of the live layout or, if a node is named, that node's share
 // of the data.
 func (c layoutExplainCmd) Run(a *app) error {
-	path := "/v1/layout/explain"
+	op := admin.ExplainLayout
 	if c.Node != "" {
-		path += "/" + url.PathEscape(c.Node)
+		op = admin.ExplainNodeShare.For(c.Node)
 	}
-	return callAndPrint(a, "GET", path, nil, func(e admin.LayoutExplanation) { a.printf("%s", e.Text) })
+	return callAndPrint(a, op, nil, func(e admin.LayoutExplanation) { a.printf("%s", e.Text) })
 }
 
 type layoutRebalanceCmd struct {
@@ -107,7 +102,7 @@ func (c layoutRebalanceCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--budget: %w", err)}
 	}
 	in := admin.RebalanceRequest{Budget: uint64(budget), DryRun: c.DryRun, ApplyRequest: c.applyRequest()}
-	return callAndPrint(a, "POST", "/v1/layout/rebalance", in, func(done admin.RebalanceResult) {
+	return callAndPrint(a, admin.RebalanceLayout, in, func(done admin.RebalanceResult) {
 		switch {
 		case done.Unchanged:
 			a.printf("no improvement found: the layout remains at version %d\n", done.Version)
@@ -146,7 +141,7 @@ func (c layoutSimulateCmd) Run(a *app) error {
 	case c.Roles != "":
 		s, err = simulateOffline(c.Roles, c.Previous, in)
 	default:
-		err = a.callAdmin("POST", "/v1/layout/simulate", in, &s)
+		err = callAdmin(a, admin.SimulateLayout, in, &s)
 	}
 	if err != nil {
 		return err

@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"granary/core/api/admin"
 	"granary/core/cluster/membership"
 )
 
@@ -533,8 +534,8 @@ func TestSystemdNotify(t *testing.T) {
 	if err != nil || string(told[:n]) != "READY=1" {
 		t.Fatalf("told %q: %v", told[:n], err)
 	}
-	if err := newSocketClient(filepath.Join(dir, "granary-data")).call(t.Context(), "GET", "/v1/status", nil,
-		nil); err != nil {
+	if err := admin.GetStatus.Call(t.Context(), newSocketClient(filepath.Join(dir, "granary-data")),
+		admin.StatusQuery{}, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -70,17 +70,17 @@ func (c bucketQuotaCmd) Run(a *app) error {
 		}
 		in.Bytes = (*int64)(&size)
 	}
-	method, path, body := "PUT", bucketAPIPath(c.Name)+"/quota", any(in)
-	if c.Size == nil && c.Objects == nil {
-		method, path, body = "GET", bucketAPIPath(c.Name), nil
-	}
-	return callAndPrint(a, method, path, body, func(b admin.Bucket) {
+	printUsage := func(b admin.Bucket) {
 		a.printBucketUsage(b)
 		a.printQuota(b.Quota)
 		if b.Quota == (admin.Quota{}) {
 			a.printf("quota    none\n")
 		}
-	})
+	}
+	if c.Size == nil && c.Objects == nil {
+		return callAndPrint(a, admin.GetBucket.For(c.Name), nil, printUsage)
+	}
+	return callAndPrint(a, admin.SetQuota.For(c.Name), in, printUsage)
 }
 
 type keyQuotaCmd struct {
@@ -94,7 +94,7 @@ func (c keyQuotaCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return callAndPrint(a, "PUT", accessKeyAPIPath(c.ID)+"/quota", admin.SetKeyQuotaRequest{Bytes: int64(size)},
+	return callAndPrint(a, admin.SetKeyQuota.For(c.ID), admin.SetKeyQuotaRequest{Bytes: int64(size)},
 		func(k admin.Key) {
 			if k.QuotaBytes == 0 {
 				a.printf("key %s has no quota\n", k.ID)

@@ -8,8 +8,6 @@ import (
 	"granary/prod/importer"
 )
 
-func readThroughAPIPath(bucket string) string { return bucketAPIPath(bucket) + "/read-through" }
-
 // enableReadThrough enables read-through on the destination buckets if --read-through is set, so that they
 // serve missing objects from their sources.
 func (c importCmd) enableReadThrough(a *app, moves []importer.BucketTask) error {
@@ -18,13 +16,13 @@ func (c importCmd) enableReadThrough(a *app, moves []importer.BucketTask) error 
 	}
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
-		if err := a.callAdmin("PUT", readThroughAPIPath(m.To.Name), admin.ImportSource{Endpoint: from.Endpoint,
+		if err := callAdmin(a, admin.SetReadThrough.For(m.To.Name), admin.ImportSource{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
 			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 		var b admin.Bucket
-		if err := a.callAdmin("GET", bucketAPIPath(m.To.Name), nil, &b); err != nil {
+		if err := callAdmin(a, admin.GetBucket.For(m.To.Name), nil, &b); err != nil {
 			return err
 		} else if b.ReadThrough == nil {
 			return fmt.Errorf("read-through for %s was disabled concurrently", m.To.Name)
@@ -50,7 +48,7 @@ func (c importCmd) disableCompletedReadThrough(a *app, moves []importer.BucketTa
 				"run granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
-		if err := a.callAdmin("DELETE", readThroughAPIPath(r.Bucket), nil, nil); err != nil {
+		if err := callAdmin(a, admin.DisableReadThrough.For(r.Bucket), nil, nil); err != nil {
 			return fmt.Errorf("disable read-through for %s: %w", r.Bucket, err)
 		}
 		fmt.Fprintf(a.Err, "%s: import complete, read-through is disabled\n", r.Bucket)
@@ -67,12 +65,12 @@ type bucketReadThroughCmd struct {
 // the import source.
 func (c bucketReadThroughCmd) Run(a *app) error {
 	if c.Off {
-		if err := a.callAdmin("DELETE", readThroughAPIPath(c.Name), nil, nil); err != nil {
+		if err := callAdmin(a, admin.DisableReadThrough.For(c.Name), nil, nil); err != nil {
 			return err
 		}
 	}
 	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b); err != nil {
+	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
 		return err
 	}
 	return a.printResult(b.ReadThrough, func() {

@@ -9,6 +9,6 @@ type reclaimCmd struct {
 
 // Run asks the cluster to free the space of overwritten and deleted data early.
 func (c reclaimCmd) Run(a *app) error {
-	return a.callAndPrintSuccess("POST", "/v1/reclaim", admin.ReclaimRequest{Yes: c.Yes},
+	return callAndPrintSuccess(a, admin.ReclaimSpace, admin.ReclaimRequest{Yes: c.Yes},
 		"the space will be freed in about five minutes: see granary status\n")
 }

@@ -24,15 +24,16 @@ type bucketReplicateCmd struct {
 
 // Run configures or disables bucket replication, or shows its status.
 func (c bucketReplicateCmd) Run(a *app) error {
-	path := bucketAPIPath(c.Name) + "/copy"
 	switch {
 	case (c.Off || c.URL == "") && c != (bucketReplicateCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
 		return usageError{errors.New("these flags configure the destination: to change one, repeat the URL and " +
 			"all other flags")}
 	case c.Off:
-		return a.callAndPrintSuccess("DELETE", path, nil, "disabled replication of bucket %s\n", c.Name)
+		return callAndPrintSuccess(a, admin.DisableReplication.For(c.Name), nil,
+			"disabled replication of bucket %s\n", c.Name)
 	case c.URL == "":
-		return callAndPrint(a, "GET", path, nil, func(to admin.ReplicationTarget) { a.printReplication(c.Name, to) })
+		return callAndPrint(a, admin.GetReplication.For(c.Name), nil,
+			func(to admin.ReplicationTarget) { a.printReplication(c.Name, to) })
 	}
 	if c.Key == "" {
 		return usageError{errors.New("missing --key: specify an access key for the destination")}
@@ -43,7 +44,7 @@ func (c bucketReplicateCmd) Run(a *app) error {
 	}
 	in := admin.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
 		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
-	return callAndPrint(a, "PUT", path, in, func(to admin.ReplicationTarget) {
+	return callAndPrint(a, admin.SetReplication.For(c.Name), in, func(to admin.ReplicationTarget) {
 		a.printReplication(c.Name, to)
 		a.printf("\nReplication starts within seconds. To show the backlog: granary bucket replicate %s\n", c.Name)
 	})

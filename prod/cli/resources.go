@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -55,14 +54,11 @@ func (a *app) readTrimmedSecret(prompt string) (string, error) {
 	return strings.TrimSpace(line), err
 }
 
-func bucketAPIPath(name string) string  { return "/v1/buckets/" + url.PathEscape(name) }
-func accessKeyAPIPath(id string) string { return "/v1/keys/" + url.PathEscape(id) }
-
 type bucketListCmd struct{}
 
 // Run lists buckets.
 func (bucketListCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/buckets", nil, func(list []admin.Bucket) {
+	return callAndPrint(a, admin.ListBuckets, nil, func(list []admin.Bucket) {
 		t := a.newTable("BUCKET", "OWNER", "CREATED", "KEYS")
 		for _, b := range list {
 			t.addRow(b.Name, b.Owner, formatTime(b.Created), len(b.Grants))
@@ -79,7 +75,7 @@ type bucketCreateCmd struct {
 // Run creates a bucket.
 func (c bucketCreateCmd) Run(a *app) error {
 	in := admin.CreateBucketRequest{Name: c.Name, Owner: c.Owner}
-	return callAndPrint(a, "POST", "/v1/buckets", in, func(b admin.Bucket) {
+	return callAndPrint(a, admin.CreateBucket, in, func(b admin.Bucket) {
 		a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner)
 	})
 }
@@ -90,7 +86,7 @@ type bucketDeleteCmd struct {
 
 // Run deletes a bucket.
 func (c bucketDeleteCmd) Run(a *app) error {
-	return a.callAndPrintSuccess("DELETE", bucketAPIPath(c.Name), nil, "deleted bucket %s\n", c.Name)
+	return callAndPrintSuccess(a, admin.DeleteBucket.For(c.Name), nil, "deleted bucket %s\n", c.Name)
 }
 
 type bucketInfoCmd struct {
@@ -99,7 +95,7 @@ type bucketInfoCmd struct {
 
 // Run shows a bucket's settings, usage and permissions.
 func (c bucketInfoCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", bucketAPIPath(c.Name), nil, a.printBucket)
+	return callAndPrint(a, admin.GetBucket.For(c.Name), nil, a.printBucket)
 }
 
 func (a *app) printBucket(b admin.Bucket) {
@@ -166,7 +162,7 @@ type bucketConsistencyCmd struct {
 
 // Run sets a bucket's read consistency level.
 func (c bucketConsistencyCmd) Run(a *app) error {
-	return callAndPrint(a, "PUT", bucketAPIPath(c.Name)+"/consistency", admin.SetConsistencyRequest{Level: c.Level},
+	return callAndPrint(a, admin.SetConsistency.For(c.Name), admin.SetConsistencyRequest{Level: c.Level},
 		a.printBucket)
 }
 
@@ -180,23 +176,26 @@ type grantFlags struct {
 	Prefix string `placeholder:"PREFIX" help:"Limit to this key prefix, using the bucket policy."`
 }
 
-func (g grantFlags) changeGrant(a *app, action string) error {
+// grantOperation grants or revokes permissions on a bucket.
+type grantOperation = admin.ResourceOperation[admin.Grant, admin.Bucket]
+
+func (g grantFlags) changeGrant(a *app, op grantOperation, action string) error {
 	if g.Prefix != "" {
 		return g.changePrefixGrant(a, action)
 	}
 	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner}
-	return callAndPrint(a, "POST", bucketAPIPath(g.Name)+"/"+action, in, a.printBucket)
+	return callAndPrint(a, op.For(g.Name), in, a.printBucket)
 }
 
 type bucketAllowCmd struct{ grantFlags }
 
 // Run grants an access key permissions on a bucket.
-func (c bucketAllowCmd) Run(a *app) error { return c.changeGrant(a, "allow") }
+func (c bucketAllowCmd) Run(a *app) error { return c.changeGrant(a, admin.GrantPermissions, "allow") }
 
 type bucketDenyCmd struct{ grantFlags }
 
 // Run revokes an access key's permissions on a bucket.
-func (c bucketDenyCmd) Run(a *app) error { return c.changeGrant(a, "deny") }
+func (c bucketDenyCmd) Run(a *app) error { return c.changeGrant(a, admin.RevokePermissions, "deny") }
 
 type bucketCORSCmd struct {
 	Name   string `arg:"" help:"Bucket name."`
@@ -228,9 +227,9 @@ func (c bucketCORSCmd) Run(a *app) error {
 	var b admin.Bucket
 	var err error
 	if c.Set != "" || c.Delete {
-		err = a.callAdmin("PUT", bucketAPIPath(c.Name)+"/cors", rules, &b)
+		err = callAdmin(a, admin.SetCORS.For(c.Name), rules, &b)
 	} else {
-		err = a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b)
+		err = callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
 	}
 	if err != nil {
 		return err
@@ -249,7 +248,7 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 		return c.previewExpiration(a)
 	}
 	var b admin.Bucket
-	if err := a.callAdmin("GET", bucketAPIPath(c.Name), nil, &b); err != nil {
+	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
 		return err
 	}
 	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() {
@@ -273,7 +272,8 @@ func (c bucketLifecycleCmd) previewExpiration(a *app) error {
 	var all admin.LifecyclePreview
 	for from := ""; ; {
 		var part admin.LifecyclePreview
-		if err := a.callAdmin("GET", bucketAPIPath(c.Name)+"/lifecycle/preview?from="+from, nil, &part); err != nil {
+		query := admin.LifecyclePreviewQuery{From: from}
+		if err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), query, &part); err != nil {
 			return err
 		}
 		all.Objects, all.Versions = all.Objects+part.Objects, all.Versions+part.Versions
@@ -311,7 +311,7 @@ type keyListCmd struct{}
 
 // Run lists access keys.
 func (keyListCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/keys", nil, func(list []admin.Key) {
+	return callAndPrint(a, admin.ListKeys, nil, func(list []admin.Key) {
 		t := a.newTable("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
 		for _, k := range list {
 			t.addRow(k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires), yesNo(k.CreateBuckets))
@@ -335,7 +335,7 @@ func (c keyCreateCmd) Run(a *app) error {
 	var k admin.Key
 	in := admin.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
 		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
-	if err := a.callAdmin("POST", "/v1/keys", in, &k); err != nil {
+	if err := callAdmin(a, admin.CreateKey, in, &k); err != nil {
 		return err
 	}
 	shown := k
@@ -369,7 +369,7 @@ func (c keyImportCmd) Run(a *app) error {
 	}
 	in := admin.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
 		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
-	return callAndPrint(a, "POST", "/v1/keys/import", in, func(k admin.Key) { a.printf("imported key %s\n", k.ID) })
+	return callAndPrint(a, admin.ImportKey, in, func(k admin.Key) { a.printf("imported key %s\n", k.ID) })
 }
 
 type keyRotateCmd struct {
@@ -382,7 +382,7 @@ type keyRotateCmd struct {
 func (c keyRotateCmd) Run(a *app) error {
 	var k admin.Key
 	in := admin.RotateKeyRequest{OverlapSeconds: c.Overlap.seconds()}
-	if err := a.callAdmin("POST", accessKeyAPIPath(c.ID)+"/rotate", in, &k); err != nil {
+	if err := callAdmin(a, admin.RotateKey.For(c.ID), in, &k); err != nil {
 		return err
 	}
 	shown := k
@@ -405,7 +405,7 @@ type keyDeleteCmd struct {
 
 // Run revokes an access key.
 func (c keyDeleteCmd) Run(a *app) error {
-	return a.callAndPrintSuccess("DELETE", accessKeyAPIPath(c.ID), nil,
+	return callAndPrintSuccess(a, admin.DeleteKey.For(c.ID), nil,
 		"revoked key %s and removed its permissions\n", c.ID)
 }
 
@@ -416,11 +416,11 @@ type keyInfoCmd struct {
 
 // Run shows an access key.
 func (c keyInfoCmd) Run(a *app) error {
-	path := accessKeyAPIPath(c.ID)
+	op := admin.GetKey
 	if c.ShowSecret {
-		path += "/secret"
+		op = admin.GetKeySecret
 	}
-	return callAndPrint(a, "GET", path, nil, func(k admin.Key) {
+	return callAndPrint(a, op.For(c.ID), nil, func(k admin.Key) {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires),
 			yesNo(k.CreateBuckets))
@@ -451,7 +451,7 @@ type nodeInviteCmd struct{}
 
 // Run issues a single-use token with which a new node can join the cluster, and prints the join command.
 func (nodeInviteCmd) Run(a *app) error {
-	return callAndPrint(a, "POST", "/v1/nodes", nil, func(t admin.JoinToken) {
+	return callAndPrint(a, admin.InviteNode, nil, func(t admin.JoinToken) {
 		a.warnIfLoopback(t.Address)
 		a.printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
 			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)

@@ -22,7 +22,7 @@ type nodeRestartCmd struct {
 // the first node that fails to come back.
 func (c nodeRestartCmd) Run(a *app) error {
 	var all, todo []admin.Node
-	if err := a.callAdmin("GET", "/v1/nodes", nil, &all); err != nil {
+	if err := callAdmin(a, admin.ListNodes, nil, &all); err != nil {
 		return err
 	}
 	for _, n := range all {
@@ -53,7 +53,7 @@ func (a *app) restartNode(id string, deadline time.Time) error {
 	if err != nil {
 		return err
 	}
-	s, err := a.awaitSafeToStop("POST", "/v1/nodes/"+id+"/restart", deadline)
+	s, err := awaitSafeToStop(a, admin.RestartNode.For(id), nil, deadline)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (a *app) restartNode(id string, deadline time.Time) error {
 func (a *app) awaitNodeStart(id string, after uint64, deadline time.Time) (uint64, error) {
 	for ; ; a.sleepPollInterval() {
 		var s admin.Status
-		err := a.callAdmin("GET", "/v1/status", nil, &s)
+		err := callAdmin(a, admin.GetStatus, admin.StatusQuery{}, &s)
 		for _, n := range s.Nodes {
 			if n.ID == id && n.Connected && n.Starts > after && s.Ready {
 				return n.Starts, nil

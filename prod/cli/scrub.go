@@ -8,7 +8,7 @@ type scrubStartCmd struct{}
 
 // Run starts a scrub, which checks every block and row on this node and repairs corruption.
 func (scrubStartCmd) Run(a *app) error {
-	return callAndPrint(a, "POST", "/v1/scrub", nil, func(s admin.ScrubStatus) {
+	return callAndPrint(a, admin.StartScrub, nil, func(s admin.ScrubStatus) {
 		a.printf("scrub started; see granary scrub status and granary job list\n")
 	})
 }
@@ -17,7 +17,7 @@ type scrubStatusCmd struct{}
 
 // Run shows the results of the node's current or last scrub.
 func (scrubStatusCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/scrub", nil, a.printScrubStatus)
+	return callAndPrint(a, admin.GetScrubStatus, nil, a.printScrubStatus)
 }
 
 func (a *app) printScrubStatus(s admin.ScrubStatus) {

@@ -46,7 +46,7 @@ func (c serverCmd) Run(a *app) error {
 		return d.Run(a.ctx)
 	}
 	var s admin.Status
-	if err := newSocketClient(d.DataDir()).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+	if err := admin.GetStatus.Call(a.ctx, newSocketClient(d.DataDir()), admin.StatusQuery{}, &s); err != nil {
 		return errors.Join(err, d.StopWithShortTimeout())
 	}
 	a.printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), s.S3.Endpoint)
@@ -222,7 +222,7 @@ func (c initCmd) Run(a *app) error {
 	createCluster := func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		o.Gateway = c.Gateway
 		in := admin.InitRequest{Params: params, InitialRole: o}
-		if err = server.call(a.ctx, "POST", "/v1/init", in, &s); err != nil {
+		if err = admin.InitCluster.Call(a.ctx, server, in, &s); err != nil {
 			return s, err
 		}
 		s = a.awaitLayoutAndPrintMembership(server, s,
@@ -250,7 +250,7 @@ func (a *app) printJoinCommands(server *adminClient, s admin.Status, missing int
 		"Each token can be used once, within an hour:\n\n", formatCount(missing, "more machine"))
 	for range missing {
 		var t admin.JoinToken
-		if err := server.call(a.ctx, "POST", "/v1/nodes", nil, &t); err != nil {
+		if err := admin.InviteNode.Call(a.ctx, server, nil, &t); err != nil {
 			return err
 		}
 		a.printf("  granary join %s --zone ZONE\n", t.Token)
@@ -296,7 +296,7 @@ func (c joinCmd) Run(a *app) error {
 	}
 	return a.initOrJoinCluster(c.configFlags, &token, func(server *adminClient, o admin.InitialRole) (s admin.Status,
 		err error) {
-		if err = server.call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+		if err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err != nil {
 			return s, err
 		}
 		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
@@ -305,7 +305,7 @@ func (c joinCmd) Run(a *app) error {
 				"Then join again; the token was not used", own, advertiseHint)
 		}
 		o.Gateway = c.Gateway
-		err = server.call(a.ctx, "POST", "/v1/join", admin.JoinRequest{Token: word, InitialRole: o}, &s)
+		err = admin.JoinCluster.Call(a.ctx, server, admin.JoinRequest{Token: word, InitialRole: o}, &s)
 		if err != nil && local && s.Cluster == nil {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
 				"on that machine\n%s", err, token.Addr, advertiseHint)
@@ -336,7 +336,7 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 	}
 	server := newSocketClient(loaded.Config.Data.Folder)
 	var status admin.Status
-	err = server.call(a.ctx, "GET", "/v1/status", nil, &status)
+	err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &status)
 	if err == nil {
 		if err := s.checkNoServerFlags(); err != nil {
 			return err
@@ -499,7 +499,7 @@ func (a *app) awaitLayout(server *adminClient, s admin.Status) admin.Status {
 		case <-time.After(layoutPollInterval):
 		}
 		var now admin.Status
-		if server.call(a.ctx, "GET", "/v1/status", nil, &now) != nil {
+		if admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &now) != nil {
 			break
 		}
 		s = now
@@ -566,7 +566,7 @@ func (devEnvCmd) Run(a *app) error {
 		return err
 	}
 	var s admin.Status
-	if err := newSocketClient(data).call(a.ctx, "GET", "/v1/status", nil, &s); err != nil {
+	if err := admin.GetStatus.Call(a.ctx, newSocketClient(data), admin.StatusQuery{}, &s); err != nil {
 		if errors.Is(err, errNoServer) {
 			err = fmt.Errorf("%w in %s: start it with granary server --dev", errNoServer, data)
 		}

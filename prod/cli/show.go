@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"net/url"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -76,7 +75,7 @@ type statusCmd struct {
 // Run shows the status of the node and its cluster.
 func (c statusCmd) Run(a *app) error {
 	var s admin.Status
-	if err := a.callAdmin("GET", "/v1/status", nil, &s); err != nil {
+	if err := callAdmin(a, admin.GetStatus, admin.StatusQuery{}, &s); err != nil {
 		return err
 	}
 	if c.Ready && !s.Ready {
@@ -237,7 +236,7 @@ type nodeListCmd struct{}
 
 // Run lists the cluster's nodes.
 func (nodeListCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/nodes", nil, a.printNodes)
+	return callAndPrint(a, admin.ListNodes, nil, a.printNodes)
 }
 
 type nodeRemoveCmd struct {
@@ -250,14 +249,13 @@ func (c nodeRemoveCmd) Run(a *app) error {
 	if c.Now {
 		return c.evictNode(a)
 	}
-	return a.callAndPrintSuccess("DELETE", "/v1/nodes/"+url.PathEscape(c.Node), nil,
+	return callAndPrintSuccess(a, admin.RemoveNode.For(c.Node), nil,
 		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n", c.Node)
 }
 
 // evictNode removes a stolen node immediately, without waiting for its data to migrate.
 func (c nodeRemoveCmd) evictNode(a *app) error {
-	path := "/v1/nodes/" + url.PathEscape(c.Node) + "/remove-now"
-	return callAndPrint(a, "POST", path, nil, func(r admin.RemovalResult) {
+	return callAndPrint(a, admin.RemoveNodeNow.For(c.Node), nil, func(r admin.RemovalResult) {
 		a.printf("evicted node %s: the other nodes reject its key, and its replicas are considered lost\n", c.Node)
 		if len(r.NotNotified) > 0 {
 			a.printf("NOT NOTIFIED: %s; these nodes trust it until they reconnect to the cluster\n",
@@ -280,8 +278,7 @@ type nodeAcceptLossCmd struct {
 
 // Run declares a node's data permanently lost.
 func (c nodeAcceptLossCmd) Run(a *app) error {
-	path := "/v1/nodes/" + url.PathEscape(c.Node) + "/accept-loss"
-	return a.callAndPrintSuccess("POST", path, admin.AcceptLossRequest{Yes: c.Yes},
+	return callAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), admin.AcceptLossRequest{Yes: c.Yes},
 		"node %s is marked as lost and is excluded from quorums\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
 }

@@ -3,7 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 	"time"
 
@@ -20,11 +19,11 @@ type nodeStopCheckCmd struct {
 
 // Run checks whether a node or zone can be stopped without failing requests, and returns an error if not.
 func (c nodeStopCheckCmd) Run(a *app) error {
-	method, path := "POST", "/v1/stop-check?"+url.Values{"node": {c.Node}, "zone": {c.Zone}}.Encode()
+	op := admin.RequestStopPermit
 	if c.DryRun {
-		method = "GET"
+		op = admin.CheckStop
 	}
-	s, err := a.awaitSafeToStop(method, path, time.Now().Add(c.Wait))
+	s, err := awaitSafeToStop(a, op, admin.StopCheckQuery{Node: c.Node, Zone: c.Zone}, time.Now().Add(c.Wait))
 	if err != nil {
 		return err
 	}
@@ -42,10 +41,11 @@ func (c nodeStopCheckCmd) Run(a *app) error {
 
 // awaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
 // It reports each new reason for waiting on standard error.
-func (a *app) awaitSafeToStop(method, path string, deadline time.Time) (admin.StopCheck, error) {
+func awaitSafeToStop[In any](a *app, op admin.Operation[In, admin.StopCheck], in In,
+	deadline time.Time) (admin.StopCheck, error) {
 	for lastReason := ""; ; a.sleepPollInterval() {
 		var s admin.StopCheck
-		err := a.callAdmin(method, path, nil, &s)
+		err := callAdmin(a, op, in, &s)
 		if err != nil || s.MayStop || s.Until == "" || !time.Now().Before(deadline) {
 			return s, err
 		}

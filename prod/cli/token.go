@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -51,7 +50,7 @@ type tokenCreateCmd struct {
 // Run creates an admin API token.
 func (c tokenCreateCmd) Run(a *app) error {
 	in := admin.CreateTokenRequest{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
-	return callAndPrint(a, "POST", "/v1/tokens", in, func(t admin.Token) {
+	return callAndPrint(a, admin.CreateToken, in, func(t admin.Token) {
 		a.printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
 			"granary --admin URL.\n", t.Secret)
 	})
@@ -61,7 +60,7 @@ type tokenListCmd struct{}
 
 // Run lists the admin API tokens.
 func (tokenListCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/tokens", nil, func(list []admin.Token) {
+	return callAndPrint(a, admin.ListTokens, nil, func(list []admin.Token) {
 		t := a.newTable("TOKEN", "SCOPE", "CREATED", "EXPIRES")
 		for _, token := range list {
 			t.addRow(token.Name, token.Scope, formatTime(token.Created), formatExpiry(token.Expires))
@@ -76,5 +75,5 @@ type tokenDeleteCmd struct {
 
 // Run revokes an admin API token.
 func (c tokenDeleteCmd) Run(a *app) error {
-	return a.callAndPrintSuccess("DELETE", "/v1/tokens/"+url.PathEscape(c.Name), nil, "revoked token %s\n", c.Name)
+	return callAndPrintSuccess(a, admin.DeleteToken.For(c.Name), nil, "revoked token %s\n", c.Name)
 }

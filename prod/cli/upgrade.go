@@ -7,7 +7,7 @@ type upgradeFinishCmd struct{}
 // Run finishes a rolling upgrade by raising the cluster's feature level, which enables the new version's
 // features. Older versions can no longer start or join afterwards.
 func (upgradeFinishCmd) Run(a *app) error {
-	return callAndPrint(a, "POST", "/v1/upgrade/finish", nil, func(u admin.UpgradeResult) {
+	return callAndPrint(a, admin.FinishUpgrade, nil, func(u admin.UpgradeResult) {
 		if u.From == u.To {
 			a.printf("No upgrade to finish: the cluster is already at feature level %d, the level of this "+
 				"node's version.\n", u.To)

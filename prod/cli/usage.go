@@ -14,7 +14,7 @@ type spaceUsageCmd struct {
 
 // Run shows space usage by zone, node, bucket and access key.
 func (c spaceUsageCmd) Run(a *app) error {
-	return callAndPrint(a, "GET", "/v1/usage", nil, func(f admin.UsageReport) {
+	return callAndPrint(a, admin.GetUsage, nil, func(f admin.UsageReport) {
 		a.printFreeSpace(f.ClusterSpace)
 		t := a.newTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
 		for _, zone := range f.Zones {

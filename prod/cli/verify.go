@@ -28,10 +28,11 @@ func (c verifyCmd) Run(a *app) error {
 	case c.Last:
 		return a.printLastVerifications()
 	case c.Cancel:
-		return a.callAndPrintSuccess("DELETE", "/v1/verify", nil, "cancelled all verifications on this node\n")
+		return callAndPrintSuccess(a, admin.CancelVerification, nil, "cancelled all verifications on this node\n")
 	}
-	r := &verify.Report{}
-	if err := a.callAdmin("POST", "/v1/verify", admin.VerifyRequest{Bucket: c.Bucket, Full: c.Full}, r); err != nil {
+	var r *verify.Report
+	in := admin.VerifyRequest{Bucket: c.Bucket, Full: c.Full}
+	if err := callAdmin(a, admin.StartVerification, in, &r); err != nil {
 		return err
 	}
 	if c.Full && !c.Wait {
@@ -50,7 +51,7 @@ func (c verifyCmd) awaitResult(a *app, started *verify.Report) error {
 	}
 	for ; ; a.sleepPollInterval() {
 		var now admin.Integrity
-		if err := a.callAdmin("GET", "/v1/verify", nil, &now); err != nil {
+		if err := callAdmin(a, admin.GetIntegrity, nil, &now); err != nil {
 			return err
 		}
 		r := now.Spot
@@ -80,7 +81,7 @@ var verdictAdvice = map[verify.Verdict]string{
 }
 
 func (a *app) printLastVerifications() error {
-	return callAndPrint(a, "GET", "/v1/verify", nil, func(now admin.Integrity) {
+	return callAndPrint(a, admin.GetIntegrity, nil, func(now admin.Integrity) {
 		a.printIntegritySummary(&now)
 		shown := map[string]bool{}
 		for _, r := range []*verify.Report{now.Last, now.Complete, now.Full} {

@@ -88,7 +88,7 @@ func TestConsoleObjects(t *testing.T) {
 		}
 	}
 	var refused []audit.DeniedRequest
-	if get("refusals", &refused); len(refused) != 5 || refused[0].Error != "AccessDenied" {
+	if get("denied-requests", &refused); len(refused) != 5 || refused[0].Error != "AccessDenied" {
 		t.Errorf("refusals: %+v", refused)
 	}
 }

@@ -34,7 +34,7 @@ func (e *elsewhere) count(pattern string) int {
 // replicateTo sets the destination of the bucket photos through the admin API.
 func (e *elsewhere) replicateTo(t *testing.T, host, name string, key bucket.Key) (int, string) {
 	t.Helper()
-	return operator(t, e.w, 1, "PUT", "/v1/buckets/photos/copy", fmt.Sprintf(
+	return operator(t, e.w, 1, "PUT", "/v1/buckets/photos/replication", fmt.Sprintf(
 		`{"endpoint":"http://%s","bucket":%q,"region":%q,"key":%q,"secret":%q,"deletions":true}`, host, name, Region,
 		key.ID, key.Secret), nil)
 }

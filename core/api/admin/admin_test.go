@@ -322,7 +322,7 @@ func TestBuckets(t *testing.T) {
 // explicitly requested, and in no other response or log line.
 func TestSecretsAppearOnlyOnRequest(t *testing.T) {
 	w := newWorld()
-	for _, path := range []string{"/v1/status", "/v1/keys", "/v1/keys/GKA", "/v1/keys/GKA?secret=show",
+	for _, path := range []string{"/v1/status", "/v1/keys", "/v1/keys/GKA",
 		"/v1/tokens",
 		"/v1/buckets/photos",
 		"/v1/layout"} {

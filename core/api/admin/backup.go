@@ -24,11 +24,11 @@ type BackupEntry struct {
 // RestoreResult is the response to restoring a BackupEntry. A restored bucket has replication disabled.
 type RestoreResult struct {
 	// ReplicatedTo is the bucket's former replication target, which may still hold its objects.
-	ReplicatedTo *ReplicationTarget `json:"copied_to,omitempty"`
+	ReplicatedTo *ReplicationTarget `json:"replicated_to,omitempty"`
 }
 
-func (h *Handler) createBackup(r request, _ noBody) (Backup, error) {
-	l, err := h.getLayout(r, noBody{})
+func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
+	l, err := h.getLayout(r, nil)
 	if err != nil {
 		return Backup{}, err
 	}

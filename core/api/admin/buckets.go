@@ -34,7 +34,7 @@ func bucketOf(b bucket.Bucket) Bucket {
 	return out
 }
 
-func (h *Handler) listBuckets(request, noBody) ([]Bucket, error) {
+func (h *Handler) listBuckets(request, NoBody) ([]Bucket, error) {
 	all, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (h *Handler) createBucket(r request, in CreateBucketRequest) (Bucket, error
 	return bucketOf(b), err
 }
 
-func (h *Handler) bucketInfo(r request, _ noBody) (Bucket, error) {
+func (h *Handler) bucketInfo(r request, _ NoBody) (Bucket, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return Bucket{}, err
@@ -82,7 +82,7 @@ func (h *Handler) bucketInfo(r request, _ noBody) (Bucket, error) {
 	return h.describeBucketWithUsage(r.ctx, b), nil
 }
 
-func (h *Handler) deleteBucket(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) deleteBucket(r request, _ NoBody) (EmptyResponse, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return EmptyResponse{}, err
@@ -209,7 +209,7 @@ func (h *Handler) keyWithSecret(k bucket.Key) Key {
 	return out
 }
 
-func (h *Handler) listKeys(request, noBody) ([]Key, error) {
+func (h *Handler) listKeys(request, NoBody) ([]Key, error) {
 	all, err := h.Buckets.Keys()
 	if err != nil {
 		return nil, err
@@ -310,9 +310,9 @@ func (h *Handler) findKey(ctx context.Context, id string) (bucket.Key, error) {
 	return k, err
 }
 
-func (h *Handler) keyInfo(r request, _ noBody) (Key, error) { return h.describeKey(r, h.keyOf) }
+func (h *Handler) keyInfo(r request, _ NoBody) (Key, error) { return h.describeKey(r, h.keyOf) }
 
-func (h *Handler) keySecret(r request, _ noBody) (Key, error) {
+func (h *Handler) keySecret(r request, _ NoBody) (Key, error) {
 	return h.describeKey(r, h.keyWithSecret)
 }
 
@@ -351,7 +351,7 @@ func (h *Handler) rotateKey(r request, in RotateKeyRequest) (Key, error) {
 	return h.keyWithSecret(k), nil
 }
 
-func (h *Handler) deleteKey(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) deleteKey(r request, _ NoBody) (EmptyResponse, error) {
 	id, err := h.resolveKeyID(r.http.PathValue("id"))
 	if err != nil {
 		return EmptyResponse{}, err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -30,26 +29,34 @@ type BucketPage struct {
 	Next    string   `json:"next,omitempty"` // first bucket of the next page; empty on the last page
 }
 
-func (h *Handler) addConsoleRoutes() {
-	h.addHandler(ScopeNone, "POST /v1/session", h.signIn)
-	addRoute(h, ScopeRead, "GET /v1/session", h.currentToken)
-	addRoute(h, ScopeRead, "DELETE /v1/session", h.signOut)
-	addRoute(h, ScopeAdmin, "POST /v1/sessions", h.createSignInLink)
-	addRoute(h, ScopeAdmin, "DELETE /v1/sessions", h.signOutAll)
-	addRoute(h, ScopeRead, "GET /v1/bucket-search", h.searchBuckets)
-	addRoute(h, ScopeKeys, "GET /v1/buckets/{name}/presign", h.presignURL)
-	addRoute(h, ScopeRead, "GET /v1/traffic",
-		func(request, noBody) ([]audit.MinuteStats, error) { return h.Recent.TrafficByMinute(), nil })
-	// Denied requests need the keys scope: a client that swaps its key ID and secret sends the secret as the
-	// ID.
-	addRoute(h, ScopeKeys, "GET /v1/refusals",
-		func(request, noBody) ([]audit.DeniedRequest, error) { return h.Recent.Denied(), nil })
+// BucketSearchQuery selects a page of buckets.
+type BucketSearchQuery struct {
+	Text string `query:"text" json:"-"` // part of the bucket name
+	Key  string `query:"key" json:"-"`  // ID of an access key that has a grant on the bucket
+	From string `query:"from" json:"-"` // value of next in the previous page
 }
 
-func (h *Handler) searchBuckets(r request, _ noBody) (page BucketPage, err error) {
-	q := r.http.URL.Query()
-	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.Get("from"), Text: q.Get("text"),
-		Key: bucket.KeyID(q.Get("key")), Limit: pageSize + 1})
+// PresignQuery describes an S3 request to presign.
+type PresignQuery struct {
+	Op     string `query:"op" json:"-"`     // list, get, download, put or delete
+	Object string `query:"object" json:"-"` // object key, or the prefix of a listing
+	Key    string `query:"key" json:"-"`    // ID of the access key that signs the request
+	From   string `query:"from" json:"-"`   // continuation token of a listing
+	// Seconds is how long the URL stays valid, at most seven days. 0 means one minute.
+	Seconds uint32 `query:"seconds" json:"-"`
+}
+
+func (h *Handler) getTraffic(request, NoBody) ([]audit.MinuteStats, error) {
+	return h.Recent.TrafficByMinute(), nil
+}
+
+func (h *Handler) listDeniedRequests(request, NoBody) ([]audit.DeniedRequest, error) {
+	return h.Recent.Denied(), nil
+}
+
+func (h *Handler) searchBuckets(r request, q BucketSearchQuery) (page BucketPage, err error) {
+	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.From, Text: q.Text, Key: bucket.KeyID(q.Key),
+		Limit: pageSize + 1})
 	if err != nil {
 		return page, err
 	}
@@ -67,18 +74,16 @@ func (h *Handler) searchBuckets(r request, _ noBody) (page BucketPage, err error
 // presignURL signs one S3 request with an access key. This grants no extra privilege, because the caller's
 // scope can already read the key's secret. The arguments are query parameters so that they appear in the
 // audit log.
-func (h *Handler) presignURL(r request, _ noBody) (ExpiringURL, error) {
-	q := r.http.URL.Query()
+func (h *Handler) presignURL(r request, q PresignQuery) (ExpiringURL, error) {
 	signed, err := buildS3Request(r.http.PathValue("name"), q)
 	if err != nil {
 		return ExpiringURL{}, err
 	}
-	seconds, err := strconv.ParseUint(cmp.Or(q.Get("seconds"), "60"), 10, 32)
-	valid := time.Duration(seconds) * time.Second
-	if err != nil || valid == 0 || valid > auth.ExpiresMax {
-		return ExpiringURL{}, badRequest("seconds=%.40q: want 1 to %.0f", q.Get("seconds"), auth.ExpiresMax.Seconds())
+	valid := time.Duration(cmp.Or(q.Seconds, 60)) * time.Second
+	if valid > auth.ExpiresMax {
+		return ExpiringURL{}, badRequest("seconds=%d: want 1 to %.0f", q.Seconds, auth.ExpiresMax.Seconds())
 	}
-	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Get("key")))
+	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Key))
 	if err != nil {
 		return ExpiringURL{}, err
 	}
@@ -91,15 +96,15 @@ func (h *Handler) presignURL(r request, _ noBody) (ExpiringURL, error) {
 
 // buildS3Request returns the S3 request to presign for an object operation or listing. It never returns a
 // request that changes the bucket or accesses its settings.
-func buildS3Request(name string, q url.Values) (auth.Request, error) {
-	op, object := q.Get("op"), q.Get("object")
+func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
+	op, object := q.Op, q.Object
 	r := auth.Request{Method: http.MethodGet, Path: "/" + name + "/"}
 	switch op {
 	case "list":
 		r.Query = "list-type=2&delimiter=%2F&encoding-type=url&max-keys=" + strconv.Itoa(pageSize) +
 			"&prefix=" + auth.EscapeQuery(object)
-		if from := q.Get("from"); from != "" {
-			r.Query += "&continuation-token=" + auth.EscapeQuery(from)
+		if q.From != "" {
+			r.Query += "&continuation-token=" + auth.EscapeQuery(q.From)
 		}
 		return r, bucket.CheckName(name)
 	case "download":

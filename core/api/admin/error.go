@@ -75,7 +75,7 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidNotification, http.StatusBadRequest, "invalid_notification", ""},
 	{bucket.ErrNoSuchWebhook, http.StatusNotFound, "no_such_webhook",
 		"see granary webhook list and granary bucket notify BUCKET"},
-	{bucket.ErrInvalidReplication, http.StatusBadRequest, "invalid_copy", ""},
+	{bucket.ErrInvalidReplication, http.StatusBadRequest, "invalid_replication", ""},
 	{membership.ErrNotMember, http.StatusNotFound, "no_such_node", "see granary status"},
 	{membership.ErrNoMajority, http.StatusServiceUnavailable, "no_majority",
 		"bring more nodes back online: see granary status"},

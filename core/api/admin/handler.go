@@ -1,13 +1,13 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 
 	"granary/core/api/audit"
 	"granary/core/rt"
@@ -38,11 +38,13 @@ func New(c Config) *Handler {
 		h.Recent = audit.NewRecentRequests(c.Env)
 	}
 	h.sessions = sessionStore{env: c.Env, lock: c.Env.NewLock()}
-	h.addRoutes()
-	h.addHealthRoutes()
-	h.addConsoleRoutes()
-	h.addMailRoutes()
-	h.addObjectLockRoutes()
+	for _, d := range Operations() {
+		h.addHandler(d.Scope, d.Pattern(), func(w http.ResponseWriter, r *http.Request) { d.serve(h, w, r) })
+	}
+	h.addHandler(ScopeMetrics, "/", func(w http.ResponseWriter, r *http.Request) {
+		writeJSON(w, nil, &Error{Status: http.StatusNotFound, Code: "no_such_path",
+			Message: "no such endpoint: " + r.Method + " " + r.URL.Path})
+	})
 	return h
 }
 
@@ -52,121 +54,43 @@ func (h *Handler) addHandler(needed Scope, pattern string, f http.HandlerFunc) {
 	h.mux.HandleFunc(pattern, f)
 }
 
-func (h *Handler) addRoutes() {
-	h.addHandler(ScopeNone, "GET /livez", serveLivez)
-	h.addHandler(ScopeNone, "GET /readyz", h.serveReadyz)
-	h.addHandler(ScopeMetrics, "GET /metrics", h.serveMetrics)
-	h.addHandler(ScopeMetrics, "/", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, nil, &Error{Status: http.StatusNotFound, Code: "no_such_path",
-			Message: "no such endpoint: " + r.Method + " " + r.URL.Path})
-	})
-	addRoute(h, ScopeRead, "GET /v1/status", h.getStatus)
-	addRoute(h, ScopeRead, "GET /v1/buckets", h.listBuckets)
-	addRoute(h, ScopeKeys, "POST /v1/buckets", h.createBucket)
-	addRoute(h, ScopeRead, "GET /v1/buckets/{name}", h.bucketInfo)
-	addRoute(h, ScopeKeys, "DELETE /v1/buckets/{name}", h.deleteBucket)
-	addRoute(h, ScopeKeys, "POST /v1/buckets/{name}/allow", h.grantPermissions)
-	addRoute(h, ScopeKeys, "POST /v1/buckets/{name}/deny", h.revokePermissions)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/cors", h.setCORS)
-	addRoute(h, ScopeRead, "GET /v1/buckets/{name}/lifecycle/preview", h.previewLifecycle)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/policy", h.setPolicy)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/acls", h.setACLs)
-	addRoute(h, ScopeRead, "POST /v1/buckets/{name}/explain", h.explainAccess)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/consistency", h.setConsistency)
-	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/offline-reads", h.setOfflineReads)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/quota", h.setQuota)
-	addRoute(h, ScopeKeys, "GET /v1/buckets/{name}/notification", h.notificationStatus)
-	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/notification", h.setNotification)
-	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/notification", h.deleteAllNotifications)
-	addRoute(h, ScopeAdmin, "POST /v1/buckets/{name}/notification/remove", h.removeNotification)
-	addRoute(h, ScopeKeys, "GET /v1/webhooks", h.listWebhooks)
-	addRoute(h, ScopeAdmin, "PUT /v1/webhooks/{name}", h.setWebhook)
-	addRoute(h, ScopeAdmin, "DELETE /v1/webhooks/{name}", h.deleteWebhook)
-	addRoute(h, ScopeRead, "GET /v1/buckets/{name}/copy", h.replicationStatus)
-	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/copy", h.setReplication)
-	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/copy", h.disableReplication)
-	addRoute(h, ScopeAdmin, "PUT /v1/buckets/{name}/read-through", h.setImportSource)
-	addRoute(h, ScopeAdmin, "GET /v1/buckets/{name}/read-through/unlisted", h.listUnlistedKeys)
-	addRoute(h, ScopeAdmin, "DELETE /v1/buckets/{name}/read-through", h.clearImportSource)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/site", h.setWebsite)
-	addRoute(h, ScopeRead, "GET /v1/keys", h.listKeys)
-	addRoute(h, ScopeKeys, "POST /v1/keys", h.createKey)
-	addRoute(h, ScopeKeys, "POST /v1/keys/import", h.importKey)
-	addRoute(h, ScopeRead, "GET /v1/keys/{id}", h.keyInfo)
-	addRoute(h, ScopeKeys, "GET /v1/keys/{id}/secret", h.keySecret)
-	addRoute(h, ScopeKeys, "POST /v1/keys/{id}/rotate", h.rotateKey)
-	addRoute(h, ScopeKeys, "PUT /v1/keys/{id}/quota", h.setKeyQuota)
-	addRoute(h, ScopeKeys, "DELETE /v1/keys/{id}", h.deleteKey)
-	addRoute(h, ScopeRead, "GET /v1/layout", h.getLayout)
-	addRoute(h, ScopeAdmin, "POST /v1/layout/assign", h.assignRole)
-	addRoute(h, ScopeAdmin, "POST /v1/layout/remove", h.retireNode)
-	addRoute(h, ScopeAdmin, "POST /v1/layout/params", h.stageParams)
-	addRoute(h, ScopeAdmin, "POST /v1/layout/revert", h.revertLayout)
-	addRoute(h, ScopeRead, "GET /v1/layout/history", h.layoutHistory)
-	addRoute(h, ScopeRead, "GET /v1/layout/plan", h.planStagedLayout)
-	addRoute(h, ScopeRead, "GET /v1/layout/explain", h.explainLayout)
-	addRoute(h, ScopeRead, "GET /v1/layout/explain/{node}", h.explainLayout)
-	addRoute(h, ScopeRead, "POST /v1/layout/simulate", h.simulateLayout)
-	addRoute(h, ScopeRead, "POST /v1/layout/buy", h.planPurchase)
-	addRoute(h, ScopeAdmin, "POST /v1/layout/apply", h.applyLayout)
-	addRoute(h, ScopeAdmin, "POST /v1/layout/rebalance", h.rebalanceLayout)
-	addRoute(h, ScopeRead, "GET /v1/blocks/lost", h.lostBlocks)
-	addRoute(h, ScopeAdmin, "POST /v1/blocks/mark-lost", h.markBlocksLost)
-	addRoute(h, ScopeRead, "GET /v1/scrub", h.scrubStatus)
-	addRoute(h, ScopeAdmin, "POST /v1/scrub", h.startScrub)
-	addRoute(h, ScopeAdmin, "POST /v1/reclaim", h.reclaimNow)
-	addRoute(h, ScopeRead, "GET /v1/jobs", h.listJobs)
-	addRoute(h, ScopeAdmin, "POST /v1/jobs/{name}/pause", h.pauseJob)
-	addRoute(h, ScopeAdmin, "POST /v1/jobs/{name}/resume", h.resumeJob)
-	addRoute(h, ScopeAdmin, "POST /v1/jobs/{name}/speed", h.setJobSpeed)
-	addRoute(h, ScopeRead, "GET /v1/nodes", h.listNodes)
-	addRoute(h, ScopeAdmin, "DELETE /v1/nodes/{node}", h.removeNode)
-	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/remove-now", h.removeNodeNow)
-	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", h.acceptNodeLoss)
-	addRoute(h, ScopeAdmin, "POST /v1/nodes", h.inviteNode)
-	addRoute(h, ScopeAdmin, "POST /v1/upgrade/finish", h.finishUpgrade)
-	addRoute(h, ScopeRead, "GET /v1/tokens", h.listTokens)
-	addRoute(h, ScopeAdmin, "POST /v1/tokens", h.createToken)
-	addRoute(h, ScopeAdmin, "DELETE /v1/tokens/{name}", h.deleteToken)
-	addRoute(h, ScopeAdmin, "GET /v1/backup", h.createBackup)
-	addRoute(h, ScopeAdmin, "POST /v1/backup", h.restoreBackupEntry)
-	addRoute(h, ScopeAdmin, "POST /v1/init", h.initCluster)
-	addRoute(h, ScopeAdmin, "POST /v1/join", h.joinCluster)
-}
-
-// addHealthRoutes registers the routes for space usage, verification and safe restarts.
-func (h *Handler) addHealthRoutes() {
-	addRoute(h, ScopeRead, "GET /v1/usage", h.usageReport)
-	addRoute(h, ScopeRead, "GET /v1/verify", h.getIntegrity)
-	addRoute(h, ScopeAdmin, "POST /v1/verify", h.beginVerification)
-	addRoute(h, ScopeAdmin, "DELETE /v1/verify", h.cancelVerification)
-	addRoute(h, ScopeRead, "GET /v1/stop-check", h.handleStopCheck)
-	addRoute(h, ScopeAdmin, "POST /v1/stop-check", h.handleStopCheck)
-	addRoute(h, ScopeAdmin, "POST /v1/nodes/{node}/restart", h.restartNode)
-}
-
 func writeText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
 	io.WriteString(w, text+"\n")
 }
 
-func serveLivez(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") }
-
-func (h *Handler) serveReadyz(w http.ResponseWriter, _ *http.Request) {
-	if err := h.Ready(); err != nil {
-		writeText(w, http.StatusServiceUnavailable, err.Error())
-		return
-	}
+func (h *Handler) serveLivez(w http.ResponseWriter, _ *http.Request, _ Unparsed) error {
 	writeText(w, http.StatusOK, "ok")
+	return nil
 }
 
-func (h *Handler) serveMetrics(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) serveReadyz(w http.ResponseWriter, _ *http.Request, _ Unparsed) error {
+	status, text := http.StatusOK, "ok"
+	if err := h.Ready(); err != nil {
+		status, text = http.StatusServiceUnavailable, err.Error()
+	}
+	writeText(w, status, text)
+	return nil
+}
+
+func (h *Handler) serveMetrics(w http.ResponseWriter, r *http.Request, _ Unparsed) error {
 	if h.Metrics == nil {
 		writeText(w, http.StatusNotFound, "metrics are not enabled")
-		return
+	} else {
+		h.Metrics.ServeHTTP(w, r)
 	}
-	h.Metrics.ServeHTTP(w, r)
+	return nil
+}
+
+func (h *Handler) serveOpenAPI(w http.ResponseWriter, r *http.Request, _ NoBody) error {
+	if h.OpenAPI == "" {
+		return errMissingComponent("has no OpenAPI document")
+	}
+	h.auditRequest(r, true, nil)
+	w.Header().Set("Content-Type", MediaJSON)
+	io.WriteString(w, h.OpenAPI)
+	return nil
 }
 
 // request holds the HTTP request of an admin operation and a context with its deadline.
@@ -175,49 +99,24 @@ type request struct {
 	http *http.Request
 }
 
-// addRoute registers a JSON operation. The request body is decoded into In, and may be empty if In implements
-// optionalBody.
-func addRoute[In, Out any](h *Handler, needed Scope, pattern string, f func(request, In) (Out, error)) {
-	h.addHandler(needed, pattern, func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		var out Out
-		err := rt.Guard(h.Env, "admin request", func() error {
-			if err := decodeBody(r, &in); err != nil {
-				return err
-			}
-			ctx, cancel := h.Env.WithTimeout(r.Context(), requestTimeout)
-			defer cancel()
-			var err error
-			out, err = f(request{ctx, r}, in)
-			return err
-		})
-		if err == nil {
-			h.auditOperation(r, in, out, nil)
-			writeJSON(w, out, nil)
-			return
-		}
-		e := toError(err)
-		h.auditOperation(r, in, nil, e)
-		if e.Status >= http.StatusInternalServerError {
-			h.Env.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code, "err", err)
-		}
-		writeJSON(w, nil, e)
-	})
+// finishOperation records a JSON operation in the audit log and writes its response.
+func (h *Handler) finishOperation(w http.ResponseWriter, r *http.Request, in, out any, err error) {
+	if err == nil {
+		h.auditOperation(r, in, out, nil)
+		writeJSON(w, out, nil)
+		return
+	}
+	e := toError(err)
+	h.auditOperation(r, in, nil, e)
+	if e.Status >= http.StatusInternalServerError {
+		h.Env.Warn("admin request failed", "method", r.Method, "path", r.URL.Path, "code", e.Code, "err", err)
+	}
+	writeJSON(w, nil, e)
 }
 
-// noBody is the input type of operations that take no request body.
-type noBody struct{}
-
-// optionalBody marks input types for which the request body may be empty.
-type optionalBody interface{ optional() }
-
-func (noBody) optional()        {}
-func (ApplyRequest) optional()  {}
-func (RevertRequest) optional() {}
-
 // decodeBody decodes the JSON request body into in. It rejects unknown fields, trailing data and bodies
-// larger than BodyMax.
-func decodeBody(r *http.Request, in any) error {
+// larger than BodyMax. An operation without a body also accepts an empty object.
+func (d *Description) decodeBody(r *http.Request, in any) error {
 	raw, err := io.ReadAll(io.LimitReader(r.Body, BodyMax+1))
 	if refused, ok := errors.AsType[*Error](err); ok {
 		return refused
@@ -228,15 +127,18 @@ func decodeBody(r *http.Request, in any) error {
 		return &Error{Status: http.StatusRequestEntityTooLarge, Code: "body_too_large",
 			Message: "the request body is too large"}
 	}
-	if _, ok := in.(optionalBody); ok && len(raw) == 0 {
+	if len(raw) == 0 && (d.Body == nil || d.BodyOptional) {
 		return nil
 	}
-	d := json.NewDecoder(strings.NewReader(string(raw)))
-	d.DisallowUnknownFields()
-	if err := d.Decode(in); err != nil {
+	if d.Body == nil {
+		in = &struct{}{}
+	}
+	decoder := json.NewDecoder(bytes.NewReader(raw))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(in); err != nil {
 		return badRequest("invalid JSON in the request body: %v", err)
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return badRequest("unexpected data after the JSON in the request body")
 	}
 	return nil
@@ -255,7 +157,7 @@ func writeJSON(w http.ResponseWriter, out any, failure *Error) {
 		return
 	}
 	header := w.Header()
-	header.Set("Content-Type", "application/json")
+	header.Set("Content-Type", MediaJSON)
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

@@ -277,6 +277,8 @@ type Config struct {
 	ObjectLockDelay time.Duration
 	// Metrics serves /metrics. If nil, that path returns 404.
 	Metrics http.Handler
+	// OpenAPI is the document served at /v1/openapi.json. If empty, that path returns 404.
+	OpenAPI string
 }
 
 // ProcessInfo describes the process that hosts a node: its version, listeners, settings and disks.

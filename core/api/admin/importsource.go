@@ -29,7 +29,7 @@ func (h *Handler) setImportSource(r request, in ImportSource) (EmptyResponse, er
 	return EmptyResponse{}, h.updateImportSource(r, (*bucket.ImportSource)(&in))
 }
 
-func (h *Handler) clearImportSource(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) clearImportSource(r request, _ NoBody) (EmptyResponse, error) {
 	return EmptyResponse{}, h.updateImportSource(r, nil)
 }
 
@@ -45,7 +45,7 @@ func (h *Handler) updateImportSource(r request, s *bucket.ImportSource) error {
 }
 
 // listUnlistedKeys returns the keys that read-through has found in the source although its listings omit them.
-func (h *Handler) listUnlistedKeys(r request, _ noBody) ([]string, error) {
+func (h *Handler) listUnlistedKeys(r request, _ NoBody) ([]string, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ func jobOf(s job.State) Job {
 		Paused: s.Paused, Cause: s.Error}
 }
 
-func (h *Handler) listJobs(request, noBody) ([]Job, error) {
+func (h *Handler) listJobs(request, NoBody) ([]Job, error) {
 	list := []Job{}
 	if h.Jobs != nil {
 		for _, s := range h.Jobs.States() {
@@ -49,9 +49,9 @@ func (h *Handler) listJobs(request, noBody) ([]Job, error) {
 	return list, nil
 }
 
-func (h *Handler) pauseJob(r request, _ noBody) (Job, error) { return h.updateJob(r, (*job.Job).Pause) }
+func (h *Handler) pauseJob(r request, _ NoBody) (Job, error) { return h.updateJob(r, (*job.Job).Pause) }
 
-func (h *Handler) resumeJob(r request, _ noBody) (Job, error) {
+func (h *Handler) resumeJob(r request, _ NoBody) (Job, error) {
 	return h.updateJob(r, (*job.Job).Resume)
 }
 

@@ -8,7 +8,7 @@ import (
 	"granary/core/rt"
 )
 
-func (h *Handler) getLayout(request, noBody) (Layout, error) {
+func (h *Handler) getLayout(request, NoBody) (Layout, error) {
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
 		return Layout{}, membership.ErrNoCluster
@@ -96,7 +96,7 @@ func (h *Handler) assignRole(r request, in AssignRoleRequest) (Layout, error) {
 	if err := h.Cluster.StageRole(r.ctx, role); err != nil {
 		return Layout{}, err
 	}
-	return h.getLayout(r, noBody{})
+	return h.getLayout(r, nil)
 }
 
 func (h *Handler) retireNode(r request, in RetireRequest) (Layout, error) {
@@ -111,7 +111,7 @@ func (h *Handler) retireNode(r request, in RetireRequest) (Layout, error) {
 	if err := h.Cluster.StageRoleRemoval(r.ctx, n.ID); err != nil {
 		return Layout{}, err
 	}
-	return h.getLayout(r, noBody{})
+	return h.getLayout(r, nil)
 }
 
 func (h *Handler) stageParams(r request, in StageParamsRequest) (Layout, error) {
@@ -126,7 +126,7 @@ func (h *Handler) stageParams(r request, in StageParamsRequest) (Layout, error) 
 	if err := h.Cluster.StageParams(r.ctx, func(p *layout.Params) { *p = in.ApplyTo(*p) }); err != nil {
 		return Layout{}, err
 	}
-	return h.getLayout(r, noBody{})
+	return h.getLayout(r, nil)
 }
 
 // ApplyTo returns p with the parameters that are set in the request replaced.
@@ -147,7 +147,7 @@ func (h *Handler) revertLayout(r request, in RevertRequest) (Layout, error) {
 	if err := h.Cluster.StageRevert(r.ctx, in.To); err != nil {
 		return Layout{}, err
 	}
-	return h.getLayout(r, noBody{})
+	return h.getLayout(r, nil)
 }
 
 // statusForStaging returns the cluster status, or an error if layout changes cannot be staged on this node.
@@ -158,7 +158,7 @@ func (h *Handler) statusForStaging(r request) (membership.Status, error) {
 	return h.statusForPlanning(r)
 }
 
-func (h *Handler) layoutHistory(request, noBody) ([]LayoutHistoryEntry, error) {
+func (h *Handler) layoutHistory(request, NoBody) ([]LayoutHistoryEntry, error) {
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
 		return nil, membership.ErrNoCluster

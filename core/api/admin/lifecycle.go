@@ -15,9 +15,14 @@ type LifecyclePreview struct {
 	Next string `json:"next,omitempty"`
 }
 
+// LifecyclePreviewQuery selects a page of a lifecycle preview.
+type LifecyclePreviewQuery struct {
+	From string `query:"from" json:"-"` // value of next in the previous page
+}
+
 // previewLifecycle counts the objects, versions and uploads that a bucket's lifecycle rules would delete now.
-func (h *Handler) previewLifecycle(r request, _ noBody) (LifecyclePreview, error) {
-	from, err := hex.DecodeString(r.http.URL.Query().Get("from"))
+func (h *Handler) previewLifecycle(r request, q LifecyclePreviewQuery) (LifecyclePreview, error) {
+	from, err := hex.DecodeString(q.From)
 	if err != nil {
 		return LifecyclePreview{}, badRequest("invalid from parameter: use the value of next from the previous " +
 			"response")

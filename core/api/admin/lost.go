@@ -18,6 +18,11 @@ type LostBlocks struct {
 	Next string `json:"next,omitempty"`
 }
 
+// LostBlocksQuery selects a page of lost blocks.
+type LostBlocksQuery struct {
+	After string `query:"after" json:"-"` // value of next in the previous page
+}
+
 // LostBlock is a referenced block that no reachable replica holds.
 type LostBlock struct {
 	Block string `json:"block"` // block hash
@@ -53,14 +58,14 @@ type RefusedBlock struct {
 	Cause string `json:"cause"`
 }
 
-func (h *Handler) lostBlocks(r request, _ noBody) (LostBlocks, error) {
+func (h *Handler) lostBlocks(_ request, q LostBlocksQuery) (LostBlocks, error) {
 	out := LostBlocks{Blocks: []LostBlock{}}
 	if h.Blocks == nil {
 		return out, nil
 	}
 	var after block.Hash
-	if text := r.http.URL.Query().Get("after"); text != "" {
-		list, err := parseHashes([]string{text})
+	if q.After != "" {
+		list, err := parseHashes([]string{q.After})
 		if err != nil {
 			return out, err
 		}

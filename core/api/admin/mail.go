@@ -41,23 +41,23 @@ type MailGateway interface {
 	Do(*http.Request) (*http.Response, error)
 }
 
-func (h *Handler) addMailRoutes() {
-	addRoute(h, ScopeRead, "GET /v1/mail", func(r request, _ noBody) (MailConfig, error) {
-		return h.ProcessInfo(r.ctx).Mail, nil
-	})
-	for _, host := range []string{"s3", "k2v"} {
-		h.addHandler(ScopeAdmin, MailProxyPath+host+"/", func(w http.ResponseWriter, r *http.Request) {
-			h.proxyMail(w, r, host)
-		})
-	}
+func (h *Handler) getMailConfig(r request, _ NoBody) (MailConfig, error) {
+	return h.ProcessInfo(r.ctx).Mail, nil
+}
+
+func (h *Handler) proxyMailS3(w http.ResponseWriter, r *http.Request, _ Unparsed) error {
+	return h.proxyMail(w, r, "s3")
+}
+
+func (h *Handler) proxyMailK2V(w http.ResponseWriter, r *http.Request, _ Unparsed) error {
+	return h.proxyMail(w, r, "k2v")
 }
 
 // proxyMail forwards a request through the mail gateway and streams the response to the client.
-func (h *Handler) proxyMail(w http.ResponseWriter, r *http.Request, host string) {
+func (h *Handler) proxyMail(w http.ResponseWriter, r *http.Request, host string) error {
 	resp, err := h.roundTripMail(r, host)
 	if err != nil {
-		h.denyRequest(w, r, toError(err))
-		return
+		return err
 	}
 	defer resp.Body.Close()
 	h.auditRequest(r, true, &Error{Status: resp.StatusCode})
@@ -67,6 +67,7 @@ func (h *Handler) proxyMail(w http.ResponseWriter, r *http.Request, host string)
 	if _, err := io.Copy(w, h.reauthorizeOnRead(r, ScopeAdmin, resp.Body)); err != nil {
 		panic(http.ErrAbortHandler)
 	}
+	return nil
 }
 
 func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, error) {

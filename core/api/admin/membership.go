@@ -18,7 +18,7 @@ import (
 // nodeIDPrefixMin is the minimum length of a node ID prefix that is accepted in place of the full ID.
 const nodeIDPrefixMin = 4
 
-func (h *Handler) listNodes(r request, _ noBody) ([]Node, error) {
+func (h *Handler) listNodes(r request, _ NoBody) ([]Node, error) {
 	list := h.describeNodes(h.ProcessInfo(r.ctx), h.statusWithMissingBlocks(r.ctx))
 	if list == nil {
 		list = []Node{}
@@ -69,7 +69,7 @@ func (h *Handler) findNode(c membership.Status, nameOrID string) (membership.Nod
 		Hint:    "use a longer prefix of the node's ID: see granary status"}
 }
 
-func (h *Handler) removeNode(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) removeNode(r request, _ NoBody) (EmptyResponse, error) {
 	n, err := h.findNode(h.Cluster.Status(), r.http.PathValue("node"))
 	if err != nil {
 		return EmptyResponse{}, err
@@ -78,7 +78,7 @@ func (h *Handler) removeNode(r request, _ noBody) (EmptyResponse, error) {
 		func() error { return h.Cluster.RemoveEmptyMember(r.ctx, n.ID) })
 }
 
-func (h *Handler) removeNodeNow(r request, _ noBody) (RemovalResult, error) {
+func (h *Handler) removeNodeNow(r request, _ NoBody) (RemovalResult, error) {
 	status := h.Cluster.Status()
 	n, err := h.findNode(status, r.http.PathValue("node"))
 	if err != nil {
@@ -126,7 +126,7 @@ func (h *Handler) acceptNodeLoss(r request, in AcceptLossRequest) (EmptyResponse
 		func() error { return h.Cluster.MarkNodeLost(r.ctx, n.ID) })
 }
 
-func (h *Handler) inviteNode(r request, _ noBody) (JoinToken, error) {
+func (h *Handler) inviteNode(r request, _ NoBody) (JoinToken, error) {
 	if h.ProcessInfo(r.ctx).Dev {
 		return JoinToken{}, errDevStore()
 	}
@@ -207,7 +207,7 @@ func (h *Handler) finishJoin(r request) (Status, error) {
 			return Status{}, fmt.Errorf("the node has joined the cluster, but its settings could not be saved: %w", err)
 		}
 	}
-	return h.getStatus(r, noBody{})
+	return h.getStatus(r, StatusQuery{})
 }
 
 func (h *Handler) joinCluster(r request, in JoinRequest) (Status, error) {

@@ -60,7 +60,7 @@ func describeDestination(rules ...bucket.NotificationRule) NotificationDestinati
 }
 
 // notificationStatus returns the rules and the delivery status of each webhook of a bucket.
-func (h *Handler) notificationStatus(r request, _ noBody) (Notifications, error) {
+func (h *Handler) notificationStatus(r request, _ NoBody) (Notifications, error) {
 	out := Notifications{Destinations: []NotificationDestination{}}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil || h.Webhooks == nil {
@@ -107,7 +107,7 @@ func (h *Handler) removeNotification(r request, in RemoveNotificationRequest) (E
 	return EmptyResponse{}, h.removeNotifications(r, in.Destination)
 }
 
-func (h *Handler) deleteAllNotifications(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) deleteAllNotifications(r request, _ NoBody) (EmptyResponse, error) {
 	return EmptyResponse{}, h.removeNotifications(r, "")
 }
 

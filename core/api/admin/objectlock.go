@@ -36,14 +36,7 @@ type SetMaxRetentionRequest struct {
 	Days *int `json:"max_retention_days"`
 }
 
-func (h *Handler) addObjectLockRoutes() {
-	addRoute(h, ScopeRead, "GET /v1/object-lock", h.objectLockStatus)
-	addRoute(h, ScopeAdmin, "PUT /v1/object-lock", h.setClusterMaxRetention)
-	addRoute(h, ScopeAdmin, "DELETE /v1/object-lock/requests/{id}", h.cancelDelayedRequest)
-	addRoute(h, ScopeKeys, "PUT /v1/buckets/{name}/max-retention", h.setMaxRetention)
-}
-
-func (h *Handler) objectLockStatus(request, noBody) (s ObjectLockStatus, err error) {
+func (h *Handler) objectLockStatus(request, NoBody) (s ObjectLockStatus, err error) {
 	s = ObjectLockStatus{DelaySeconds: int64(h.waitingPeriod() / time.Second), Requests: []DelayedRequest{}}
 	if s.MaxRetentionDays, err = h.Buckets.ClusterMaxRetention(); err != nil {
 		return s, err
@@ -57,7 +50,7 @@ func (h *Handler) objectLockStatus(request, noBody) (s ObjectLockStatus, err err
 
 // cancelDelayedRequest deletes every delayed request with the given short ID. There can be several, because a token
 // holder could search for two requests with colliding short IDs.
-func (h *Handler) cancelDelayedRequest(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) cancelDelayedRequest(r request, _ NoBody) (EmptyResponse, error) {
 	if err := h.Buckets.AwaitLease(r.ctx); err != nil {
 		return EmptyResponse{}, err
 	}
@@ -105,7 +98,7 @@ func (h *Handler) setClusterMaxRetention(r request, in SetMaxRetentionRequest) (
 	if err != nil {
 		return ObjectLockStatus{}, err
 	}
-	return h.objectLockStatus(r, noBody{})
+	return h.objectLockStatus(r, nil)
 }
 
 func (h *Handler) setMaxRetention(r request, in SetMaxRetentionRequest) (Bucket, error) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"granary/core/cluster/membership"
@@ -13,18 +12,21 @@ import (
 	"granary/core/rt"
 )
 
+// PlanQuery holds the assumptions of a layout plan.
+type PlanQuery struct {
+	// Bandwidth is the bandwidth of each node in bytes per second, from which the duration of the migration is
+	// estimated. 0 means unknown.
+	Bandwidth uint64 `query:"bandwidth" json:"-"`
+}
+
 // planStagedLayout returns the plan for the next layout version without applying it.
-func (h *Handler) planStagedLayout(r request, _ noBody) (Plan, error) {
-	bandwidth, err := parseByteCountParam(r, "bandwidth")
-	if err != nil {
-		return Plan{}, err
-	}
+func (h *Handler) planStagedLayout(r request, q PlanQuery) (Plan, error) {
 	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return Plan{}, err
 	}
 	in := h.plannerInputWithDataSize(r, c)
-	in.AnyBandwidth = bandwidth
+	in.AnyBandwidth = q.Bandwidth
 	report, err := makePlan(r, in)
 	if err != nil {
 		return Plan{}, err
@@ -104,19 +106,6 @@ func uniqueNodeNames(c membership.Status) map[rt.NodeID]string {
 	return names
 }
 
-// parseByteCountParam parses a query parameter as a number of bytes. It returns 0 if the parameter is absent.
-func parseByteCountParam(r request, name string) (uint64, error) {
-	text := r.http.URL.Query().Get(name)
-	if text == "" {
-		return 0, nil
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		return 0, badRequest("%s=%.40q: want a number of bytes", name, text)
-	}
-	return n, nil
-}
-
 func (h *Handler) applyLayout(r request, in ApplyRequest) (ApplyResult, error) {
 	if err := h.Cluster.SyncWithVoters(r.ctx); err != nil {
 		return ApplyResult{}, err
@@ -194,7 +183,7 @@ func formatNotices(list []plan.Notice) string {
 	return strings.Join(lines, "\n")
 }
 
-func (h *Handler) explainLayout(r request, _ noBody) (LayoutExplanation, error) {
+func (h *Handler) explainLayout(r request, _ NoBody) (LayoutExplanation, error) {
 	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return LayoutExplanation{}, err

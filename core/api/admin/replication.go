@@ -52,7 +52,7 @@ func replicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 }
 
 // replicationStatus returns a bucket's replication target and backlog.
-func (h *Handler) replicationStatus(r request, _ noBody) (ReplicationTarget, error) {
+func (h *Handler) replicationStatus(r request, _ NoBody) (ReplicationTarget, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil || b.Replication == nil || h.Replicator == nil {
 		return ReplicationTarget{}, err
@@ -87,7 +87,7 @@ func (h *Handler) setReplication(r request, in ReplicationTarget) (ReplicationTa
 	return replicationTargetOf(to), h.updateReplication(r, to)
 }
 
-func (h *Handler) disableReplication(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) disableReplication(r request, _ NoBody) (EmptyResponse, error) {
 	return EmptyResponse{}, h.updateReplication(r, nil)
 }
 

@@ -35,7 +35,7 @@ func (fakeCopies) Lags(context.Context, []bucket.Bucket) []assignment.Lag { retu
 func TestReplicationHidesSecret(t *testing.T) {
 	w := newWorld()
 	w.api.Replicator = fakeCopies{w}
-	const path = "/v1/buckets/photos/copy"
+	const path = "/v1/buckets/photos/replication"
 	var to ReplicationTarget
 	text := w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, &to)
 	text += w.must(t, "GET", path, "", &to) + w.must(t, "GET", "/v1/buckets/photos", "", nil)
@@ -67,7 +67,7 @@ func (stalledCopies) Status(context.Context, bucket.BucketID) (replication.Statu
 func TestReplicationStatusHidesKeys(t *testing.T) {
 	w := newWorld()
 	w.api.Replicator = stalledCopies{fakeCopies{w}}
-	const path = "/v1/buckets/photos/copy"
+	const path = "/v1/buckets/photos/replication"
 	w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, nil)
 	for scope, sees := range map[string]bool{"read": false, "keys": true} {
 		var token Token
@@ -86,7 +86,7 @@ func TestReplicationStatusHidesKeys(t *testing.T) {
 func TestReplicationWithoutReplicator(t *testing.T) {
 	w := newWorld()
 	for method, body := range map[string]string{"PUT": `{"endpoint":"https://a","bucket":"b"}`, "DELETE": ""} {
-		_, text := w.do(t, method, "/v1/buckets/photos/copy", body, nil)
+		_, text := w.do(t, method, "/v1/buckets/photos/replication", body, nil)
 		if !strings.Contains(text, "does not replicate buckets") {
 			t.Errorf("%s: got %s, want an error that replication is unavailable", method, text)
 		}

@@ -40,7 +40,7 @@ type ScrubDisk struct {
 	Failed  string `json:"failed,omitempty"`
 }
 
-func (h *Handler) scrubStatus(request, noBody) (ScrubStatus, error) {
+func (h *Handler) scrubStatus(request, NoBody) (ScrubStatus, error) {
 	if h.Blocks == nil {
 		return ScrubStatus{}, &Error{Status: http.StatusNotFound, Code: "no_blocks",
 			Message: "this node stores no blocks"}
@@ -49,14 +49,14 @@ func (h *Handler) scrubStatus(request, noBody) (ScrubStatus, error) {
 	return ScrubStatus{Now: scrubPassOf(now), Last: scrubPassOf(last)}, nil
 }
 
-func (h *Handler) startScrub(r request, _ noBody) (ScrubStatus, error) {
+func (h *Handler) startScrub(r request, _ NoBody) (ScrubStatus, error) {
 	if h.Blocks != nil {
 		h.Blocks.StartScrub()
 	}
 	if h.Rows != nil {
 		h.Rows.StartScrub()
 	}
-	return h.scrubStatus(r, noBody{})
+	return h.scrubStatus(r, nil)
 }
 
 func scrubPassOf(p block.ScrubPass) *ScrubPass {

@@ -108,29 +108,29 @@ func (h *Handler) createSignInLink(r request, in SignInLinkRequest) (ExpiringURL
 
 // signIn exchanges the code of a sign-in link, sent as a bearer token, for a session. It does not read the
 // body, because the route is open to unauthenticated clients.
-func (h *Handler) signIn(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) signIn(w http.ResponseWriter, r *http.Request, _ NoBody) error {
 	link, ok := h.sessions.find(bearerSecret(r), true)
 	if !ok {
-		h.denyRequest(w, r, &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
-			Message: "this link was used already, or has expired"})
-		return
+		return &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
+			Message: "this link was used already, or has expired"}
 	}
 	t := h.sessions.add(link.Scope, false, SessionLifetime)
 	h.auditRequest(withRequestToken(r, bucket.AdminToken{Name: t.Name}), true, nil)
 	writeJSON(w, t, nil)
+	return nil
 }
 
-func (h *Handler) currentToken(r request, _ noBody) (Token, error) {
+func (h *Handler) currentToken(r request, _ NoBody) (Token, error) {
 	return tokenOf(requestToken(r.http)), nil
 }
 
-func (h *Handler) signOut(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) signOut(r request, _ NoBody) (EmptyResponse, error) {
 	hash := sha256.Sum256([]byte(bearerSecret(r.http)))
 	h.sessions.removeIf(func(s session) bool { return s.hash == hash })
 	return EmptyResponse{}, nil
 }
 
-func (h *Handler) signOutAll(request, noBody) (EmptyResponse, error) {
+func (h *Handler) signOutAll(request, NoBody) (EmptyResponse, error) {
 	h.sessions.removeIf(func(session) bool { return true })
 	return EmptyResponse{}, nil
 }

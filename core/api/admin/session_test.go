@@ -78,7 +78,7 @@ func TestSessions(t *testing.T) {
 // normalize.
 func TestPresignRefuses(t *testing.T) {
 	for _, query := range []string{"op=delete", "op=put", "op=post&object=a", "op=delete&object=a/..",
-		"op=get&object=./a", "op=list&seconds=0", "op=list&seconds=604801"} {
+		"op=get&object=./a", "op=list&seconds=-1", "op=list&seconds=604801"} {
 		if got := newWorld().ask("GET", "/v1/buckets/photos/presign?key=GKA&"+query, "for keys"); got != 400 {
 			t.Errorf("%s: %d, want 400", query, got)
 		}

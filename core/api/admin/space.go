@@ -109,7 +109,7 @@ func spaceWarnings(s *health.ClusterSpace) []string {
 	return list
 }
 
-func (h *Handler) usageReport(r request, _ noBody) (out UsageReport, err error) {
+func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) {
 	s, err := h.surveyHealth(r.ctx)
 	if err != nil {
 		return out, err

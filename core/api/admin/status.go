@@ -11,7 +11,7 @@ import (
 	"granary/core/store/table/gc"
 )
 
-func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
+func (h *Handler) getStatus(r request, q StatusQuery) (Status, error) {
 	f, c := h.ProcessInfo(r.ctx), h.statusWithMissingBlocks(r.ctx)
 	scheme := "http"
 	if f.S3TLS {
@@ -58,13 +58,12 @@ func (h *Handler) getStatus(r request, _ noBody) (Status, error) {
 	if f.K2VListen != "" {
 		s.K2V = scheme + "://" + f.K2VListen
 	}
-	brief := r.http.URL.Query().Has("brief")
-	if brief {
+	if q.Brief {
 		s.Stop = h.checkStop(r, c, []rt.NodeID{h.Env.Self()})
 	}
 	if err := h.Ready(); err != nil {
 		s.Ready, s.NotReadyReason = false, err.Error()
-	} else if !brief { // this queries the replicas of every bucket
+	} else if !q.Brief { // this queries the replicas of every bucket
 		s.Stored = h.totalUsage(r.ctx)
 	}
 	if len(c.ID) > 0 {

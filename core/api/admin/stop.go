@@ -12,12 +12,18 @@ import (
 	"granary/core/service/restart"
 )
 
+// StopCheckQuery selects the nodes to stop. Without a node or a zone, it selects the responding node.
+type StopCheckQuery struct {
+	Node string `query:"node" json:"-"` // node name, ID or ID prefix
+	Zone string `query:"zone" json:"-"` // selects all nodes in this zone
+}
+
 // handleStopCheck reports whether a node, or all nodes of a zone, can stop now without failing requests. It
 // defaults to the local node. If the check passes, a POST also reserves stop permits, which keep conflicting
 // nodes from stopping.
-func (h *Handler) handleStopCheck(r request, _ noBody) (StopCheck, error) {
-	c, query := h.statusWithMissingBlocks(r.ctx), r.http.URL.Query()
-	nodes, err := h.nodesToStop(c, query.Get("node"), query.Get("zone"))
+func (h *Handler) handleStopCheck(r request, q StopCheckQuery) (StopCheck, error) {
+	c := h.statusWithMissingBlocks(r.ctx)
+	nodes, err := h.nodesToStop(c, q.Node, q.Zone)
 	if err != nil {
 		return StopCheck{}, err
 	}
@@ -30,7 +36,7 @@ func (h *Handler) handleStopCheck(r request, _ noBody) (StopCheck, error) {
 }
 
 // restartNode restarts a node if both the local node and the target node consider it safe to stop.
-func (h *Handler) restartNode(r request, _ noBody) (StopCheck, error) {
+func (h *Handler) restartNode(r request, _ NoBody) (StopCheck, error) {
 	c := h.statusWithMissingBlocks(r.ctx)
 	nodes, err := h.nodesToStop(c, r.http.PathValue("node"), "")
 	if err != nil {

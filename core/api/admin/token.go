@@ -26,7 +26,7 @@ func tokenOf(t bucket.AdminToken) Token {
 	return Token{Name: t.Name, Scope: t.Scope, Created: t.Created, Expires: t.Expires}
 }
 
-func (h *Handler) listTokens(request, noBody) ([]Token, error) {
+func (h *Handler) listTokens(request, NoBody) ([]Token, error) {
 	all, err := h.Buckets.Tokens()
 	if err != nil {
 		return nil, err
@@ -56,6 +56,6 @@ func (h *Handler) createToken(r request, in CreateTokenRequest) (Token, error) {
 	return out, nil
 }
 
-func (h *Handler) deleteToken(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) deleteToken(r request, _ NoBody) (EmptyResponse, error) {
 	return EmptyResponse{}, h.Buckets.DeleteToken(r.ctx, r.http.PathValue("name"))
 }

@@ -11,6 +11,13 @@ import (
 	"granary/core/service/health"
 )
 
+// StatusQuery selects the content of a Status.
+type StatusQuery struct {
+	// Brief omits the total usage, which requires a request to the replicas of every bucket, and adds the stop
+	// check.
+	Brief bool `query:"brief" json:"-"`
+}
+
 // Status is the response of GET /v1/status: the state of the responding node and its cluster.
 type Status struct {
 	Version string `json:"version"`
@@ -286,11 +293,11 @@ type Bucket struct {
 	// MaxRetentionDays is the bucket's own maximum retention; absent if only the cluster's applies.
 	MaxRetentionDays int `json:"max_retention_days,omitempty"`
 	// Replication is the bucket's replication target. It is absent if replication is disabled.
-	Replication *ReplicationTarget `json:"copy_to,omitempty"`
+	Replication *ReplicationTarget `json:"replication,omitempty"`
 	// ReadThrough is the source of an import, from which missing objects are read.
 	ReadThrough *ImportSource `json:"read_through,omitempty"`
 	// Website is absent unless static website hosting is enabled.
-	Website *Website `json:"site,omitempty"`
+	Website *Website `json:"website,omitempty"`
 	// Usage is absent in bucket lists, and when it is unknown. In the latter case UsageError gives the
 	// reason.
 	Usage      *Usage `json:"usage,omitempty"`

@@ -14,7 +14,7 @@ type UpgradeResult struct {
 	To   uint32 `json:"to"`
 }
 
-func (h *Handler) finishUpgrade(r request, _ noBody) (UpgradeResult, error) {
+func (h *Handler) finishUpgrade(r request, _ NoBody) (UpgradeResult, error) {
 	from := h.Cluster.Status().Level
 	to, err := h.Cluster.FinishUpgrade(r.ctx)
 	return UpgradeResult{uint32(from), uint32(to)}, err

@@ -37,12 +37,12 @@ type VerifyRequest struct {
 
 func (VerifyRequest) optional() {}
 
-func (h *Handler) getIntegrity(r request, _ noBody) (*Integrity, error) {
+func (h *Handler) getIntegrity(r request, _ NoBody) (Integrity, error) {
 	s, err := h.surveyHealth(r.ctx)
 	if err != nil {
-		return nil, err
+		return Integrity{}, err
 	}
-	return h.describeIntegrity(s), nil
+	return *h.describeIntegrity(s), nil
 }
 
 func (h *Handler) beginVerification(r request, in VerifyRequest) (*verify.Report, error) {
@@ -52,7 +52,7 @@ func (h *Handler) beginVerification(r request, in VerifyRequest) (*verify.Report
 	return h.Verifier.BeginVerification(r.ctx, in.Bucket, in.Full)
 }
 
-func (h *Handler) cancelVerification(r request, _ noBody) (EmptyResponse, error) {
+func (h *Handler) cancelVerification(r request, _ NoBody) (EmptyResponse, error) {
 	if h.Verifier == nil {
 		return EmptyResponse{}, errMissingComponent("does not run verifications")
 	}

@@ -38,7 +38,7 @@ func describeWebhook(w bucket.Webhook, all []bucket.Bucket) Webhook {
 	return out
 }
 
-func (h *Handler) listWebhooks(request, noBody) ([]Webhook, error) {
+func (h *Handler) listWebhooks(request, NoBody) ([]Webhook, error) {
 	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (h *Handler) setWebhook(r request, in SetWebhookRequest) (Webhook, error) {
 }
 
 // deleteWebhook deletes a shared webhook. The response lists the buckets whose rules still name it.
-func (h *Handler) deleteWebhook(r request, _ noBody) (Webhook, error) {
+func (h *Handler) deleteWebhook(r request, _ NoBody) (Webhook, error) {
 	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return Webhook{}, err

@@ -27,7 +27,7 @@ const charts = [
 export default async function () {
   const [minutes, denied] = await Promise.all([
     get("traffic"),
-    hasScope("keys") && get("refusals").catch(e => e),
+    hasScope("keys") && get("denied-requests").catch(e => e),
   ]);
   return [
     pageHeader("Traffic on this node"),

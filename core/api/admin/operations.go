@@ -1,0 +1,269 @@
+package admin
+
+// This file is the description of the admin API. The router, the Go client and the OpenAPI document are all
+// derived from it. In the document, the name of a variable is the operation's ID, its doc comment is the summary
+// and description, and the comment of its group is the tag. The handler's signature gives the input and output.
+
+// Cluster: creating, joining, inspecting and upgrading a cluster.
+var (
+	// GetStatus returns the state of the responding node and its cluster, with warnings.
+	GetStatus = newOperation(ScopeRead, "GET /v1/status", (*Handler).getStatus)
+	// GetUsage reports the space used by nodes, zones, buckets and access keys.
+	GetUsage = newOperation(ScopeRead, "GET /v1/usage", (*Handler).usageReport)
+	// InitCluster creates a cluster with the responding node as its first member.
+	InitCluster = newOperation(ScopeAdmin, "POST /v1/init", (*Handler).initCluster)
+	// JoinCluster makes the responding node a member of the cluster that issued a join token.
+	JoinCluster = newOperation(ScopeAdmin, "POST /v1/join", (*Handler).joinCluster)
+	// FinishUpgrade raises the feature level to the highest that all nodes support.
+	FinishUpgrade = newOperation(ScopeAdmin, "POST /v1/upgrade/finish", (*Handler).finishUpgrade)
+	// CreateBackup returns the cluster's configuration, including secrets.
+	CreateBackup = newOperation(ScopeAdmin, "GET /v1/backup", (*Handler).createBackup)
+	// RestoreBackupEntry restores one access key, shared webhook or bucket from a backup.
+	RestoreBackupEntry = newOperation(ScopeAdmin, "POST /v1/backup", (*Handler).restoreBackupEntry)
+)
+
+// Nodes: adding, stopping and removing the members of a cluster.
+var (
+	// ListNodes lists the members of the cluster.
+	ListNodes = newOperation(ScopeRead, "GET /v1/nodes", (*Handler).listNodes)
+	// InviteNode issues a single-use join token.
+	InviteNode = newOperation(ScopeAdmin, "POST /v1/nodes", (*Handler).inviteNode)
+	// RemoveNode removes a node that stores no data.
+	RemoveNode = newResourceOperation(ScopeAdmin, "DELETE /v1/nodes/{node}", (*Handler).removeNode)
+	// RemoveNodeNow removes a node immediately, and treats its replicas as lost.
+	RemoveNodeNow = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/remove-now", (*Handler).removeNodeNow)
+	// AcceptNodeLoss marks a node as permanently lost, which excludes it from quorums.
+	AcceptNodeLoss = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", (*Handler).acceptNodeLoss)
+	// RestartNode restarts a node if it can stop without failing requests.
+	RestartNode = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/restart", (*Handler).restartNode)
+	// CheckStop reports whether a node or a zone can stop without failing requests.
+	CheckStop = newOperation(ScopeRead, "GET /v1/stop-check", (*Handler).handleStopCheck)
+	// RequestStopPermit checks whether a node or a zone can stop, and if so keeps conflicting nodes from stopping.
+	RequestStopPermit = newOperation(ScopeAdmin, "POST /v1/stop-check", (*Handler).handleStopCheck)
+)
+
+// Layout: staging, planning and applying the assignment of partitions to nodes.
+var (
+	// GetLayout returns the live layout and the staged changes.
+	GetLayout = newOperation(ScopeRead, "GET /v1/layout", (*Handler).getLayout)
+	// GetLayoutHistory lists the most recent layout versions, oldest first.
+	GetLayoutHistory = newOperation(ScopeRead, "GET /v1/layout/history", (*Handler).layoutHistory)
+	// StageRole stages a zone and a capacity for a node.
+	StageRole = newOperation(ScopeAdmin, "POST /v1/layout/assign", (*Handler).assignRole)
+	// StageRoleRemoval stages the removal of a node's role.
+	StageRoleRemoval = newOperation(ScopeAdmin, "POST /v1/layout/remove", (*Handler).retireNode)
+	// StageParams stages layout parameters.
+	StageParams = newOperation(ScopeAdmin, "POST /v1/layout/params", (*Handler).stageParams)
+	// StageRevert discards the staged changes, or stages a return to an earlier version.
+	StageRevert = newOperation(ScopeAdmin, "POST /v1/layout/revert", (*Handler).revertLayout)
+	// PlanLayout returns the plan for the staged layout without applying it.
+	PlanLayout = newOperation(ScopeRead, "GET /v1/layout/plan", (*Handler).planStagedLayout)
+	// ApplyLayout applies the staged changes as a new layout version. If the plan has warnings that require
+	// confirmation, the request must confirm each by its code.
+	ApplyLayout = newOperation(ScopeAdmin, "POST /v1/layout/apply", (*Handler).applyLayout)
+	// RebalanceLayout distributes partitions more evenly, moving at most a given amount of data.
+	RebalanceLayout = newOperation(ScopeAdmin, "POST /v1/layout/rebalance", (*Handler).rebalanceLayout)
+	// ExplainLayout explains what limits the usable capacity.
+	ExplainLayout = newOperation(ScopeRead, "GET /v1/layout/explain", (*Handler).explainLayout)
+	// ExplainNodeShare explains a node's share of the data.
+	ExplainNodeShare = newResourceOperation(ScopeRead, "GET /v1/layout/explain/{node}", (*Handler).explainLayout)
+	// SimulateLayout returns the layout that hypothetical changes would produce, without staging them.
+	SimulateLayout = newOperation(ScopeRead, "POST /v1/layout/simulate", (*Handler).simulateLayout)
+	// PlanPurchase computes the cheapest additional capacity that reaches a target usable size.
+	PlanPurchase = newOperation(ScopeRead, "POST /v1/layout/buy", (*Handler).planPurchase)
+)
+
+// Buckets: creating buckets and changing their settings.
+var (
+	// ListBuckets lists all buckets, without their usage.
+	ListBuckets = newOperation(ScopeRead, "GET /v1/buckets", (*Handler).listBuckets)
+	// SearchBuckets returns one page of buckets with their usage.
+	SearchBuckets = newOperation(ScopeRead, "GET /v1/bucket-search", (*Handler).searchBuckets)
+	// CreateBucket creates a bucket.
+	CreateBucket = newOperation(ScopeKeys, "POST /v1/buckets", (*Handler).createBucket)
+	// GetBucket returns a bucket's settings, grants and usage.
+	GetBucket = newResourceOperation(ScopeRead, "GET /v1/buckets/{name}", (*Handler).bucketInfo)
+	// DeleteBucket deletes an empty bucket.
+	DeleteBucket = newResourceOperation(ScopeKeys, "DELETE /v1/buckets/{name}", (*Handler).deleteBucket)
+	// SetCORS replaces a bucket's CORS rules.
+	SetCORS = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/cors", (*Handler).setCORS)
+	// PreviewLifecycle counts the data that a bucket's lifecycle rules would delete now.
+	PreviewLifecycle = newResourceOperation(ScopeRead, "GET /v1/buckets/{name}/lifecycle/preview",
+		(*Handler).previewLifecycle)
+	// SetConsistency sets a bucket's default consistency level.
+	SetConsistency = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/consistency", (*Handler).setConsistency)
+	// SetOfflineReads sets whether nodes that are cut off from the cluster serve reads of a bucket.
+	SetOfflineReads = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/offline-reads",
+		(*Handler).setOfflineReads)
+	// SetQuota changes a bucket's quota.
+	SetQuota = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/quota", (*Handler).setQuota)
+	// SetWebsite enables static website hosting for a bucket.
+	SetWebsite = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/website", (*Handler).setWebsite)
+)
+
+// Access: grants, bucket policies, ACLs and presigned URLs.
+var (
+	// GrantPermissions grants an access key permissions on a bucket.
+	GrantPermissions = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/allow", (*Handler).grantPermissions)
+	// RevokePermissions revokes permissions of an access key on a bucket.
+	RevokePermissions = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/deny", (*Handler).revokePermissions)
+	// SetPolicy replaces or removes a bucket's policy.
+	SetPolicy = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/policy", (*Handler).setPolicy)
+	// SetACLs enables or disables the ACLs of a bucket and its objects.
+	SetACLs = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/acls", (*Handler).setACLs)
+	// ExplainAccess reports whether an S3 request would be allowed, and which rule decides it.
+	ExplainAccess = newResourceOperation(ScopeRead, "POST /v1/buckets/{name}/explain", (*Handler).explainAccess)
+	// PresignURL returns a presigned URL for an object or a listing.
+	PresignURL = newResourceOperation(ScopeKeys, "GET /v1/buckets/{name}/presign", (*Handler).presignURL)
+)
+
+// Keys: the access keys of S3 and K2V clients.
+var (
+	// ListKeys lists all access keys, without their secrets.
+	ListKeys = newOperation(ScopeRead, "GET /v1/keys", (*Handler).listKeys)
+	// CreateKey creates an access key, and returns it with its secret.
+	CreateKey = newOperation(ScopeKeys, "POST /v1/keys", (*Handler).createKey)
+	// ImportKey creates an access key with a given ID and secret.
+	ImportKey = newOperation(ScopeKeys, "POST /v1/keys/import", (*Handler).importKey)
+	// GetKey returns an access key without its secret.
+	GetKey = newResourceOperation(ScopeRead, "GET /v1/keys/{id}", (*Handler).keyInfo)
+	// GetKeySecret returns an access key with its secret.
+	GetKeySecret = newResourceOperation(ScopeKeys, "GET /v1/keys/{id}/secret", (*Handler).keySecret)
+	// RotateKey replaces the secret of an access key.
+	RotateKey = newResourceOperation(ScopeKeys, "POST /v1/keys/{id}/rotate", (*Handler).rotateKey)
+	// SetKeyQuota limits the total size of the buckets that an access key owns.
+	SetKeyQuota = newResourceOperation(ScopeKeys, "PUT /v1/keys/{id}/quota", (*Handler).setKeyQuota)
+	// DeleteKey revokes an access key and removes its grants.
+	DeleteKey = newResourceOperation(ScopeKeys, "DELETE /v1/keys/{id}", (*Handler).deleteKey)
+)
+
+// Object lock: the maximum retention, and the admin requests that object lock delays.
+var (
+	// GetObjectLockStatus returns the cluster's maximum retention and the delayed requests.
+	GetObjectLockStatus = newOperation(ScopeRead, "GET /v1/object-lock", (*Handler).objectLockStatus)
+	// SetClusterMaxRetention sets the cluster's maximum retention.
+	SetClusterMaxRetention = newOperation(ScopeAdmin, "PUT /v1/object-lock", (*Handler).setClusterMaxRetention)
+	// SetMaxRetention sets a bucket's maximum retention.
+	SetMaxRetention = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/max-retention",
+		(*Handler).setMaxRetention)
+	// CancelDelayedRequest cancels a delayed request.
+	CancelDelayedRequest = newResourceOperation(ScopeAdmin, "DELETE /v1/object-lock/requests/{id}",
+		(*Handler).cancelDelayedRequest)
+)
+
+// Notifications: the webhooks that receive events of buckets.
+var (
+	// GetNotifications returns a bucket's webhooks with their delivery status.
+	GetNotifications = newResourceOperation(ScopeKeys, "GET /v1/buckets/{name}/notification",
+		(*Handler).notificationStatus)
+	// SetNotification adds a private webhook to a bucket, or changes the one with the same URL.
+	SetNotification = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/notification",
+		(*Handler).setNotification)
+	// RemoveNotification removes one webhook from a bucket.
+	RemoveNotification = newResourceOperation(ScopeAdmin, "POST /v1/buckets/{name}/notification/remove",
+		(*Handler).removeNotification)
+	// DeleteNotifications removes all webhooks from a bucket.
+	DeleteNotifications = newResourceOperation(ScopeAdmin, "DELETE /v1/buckets/{name}/notification",
+		(*Handler).deleteAllNotifications)
+	// ListWebhooks lists the shared webhooks.
+	ListWebhooks = newOperation(ScopeKeys, "GET /v1/webhooks", (*Handler).listWebhooks)
+	// SetWebhook creates or changes a shared webhook.
+	SetWebhook = newResourceOperation(ScopeAdmin, "PUT /v1/webhooks/{name}", (*Handler).setWebhook)
+	// DeleteWebhook deletes a shared webhook.
+	DeleteWebhook = newResourceOperation(ScopeAdmin, "DELETE /v1/webhooks/{name}", (*Handler).deleteWebhook)
+)
+
+// Replication: replicating buckets to other S3 stores, and importing from them.
+var (
+	// GetReplication returns a bucket's replication target and backlog.
+	GetReplication = newResourceOperation(ScopeRead, "GET /v1/buckets/{name}/replication",
+		(*Handler).replicationStatus)
+	// SetReplication sets a bucket's replication target.
+	SetReplication = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/replication", (*Handler).setReplication)
+	// DisableReplication disables the replication of a bucket.
+	DisableReplication = newResourceOperation(ScopeAdmin, "DELETE /v1/buckets/{name}/replication",
+		(*Handler).disableReplication)
+	// SetReadThrough sets the source from which a bucket reads objects that have not been imported yet.
+	SetReadThrough = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/read-through", (*Handler).setImportSource)
+	// DisableReadThrough stops a bucket from reading missing objects from the source of an import.
+	DisableReadThrough = newResourceOperation(ScopeAdmin, "DELETE /v1/buckets/{name}/read-through",
+		(*Handler).clearImportSource)
+	// ListUnlistedKeys lists the object keys that read-through has found although the source's listings omit them.
+	ListUnlistedKeys = newResourceOperation(ScopeAdmin, "GET /v1/buckets/{name}/read-through/unlisted",
+		(*Handler).listUnlistedKeys)
+)
+
+// Maintenance: verification, scrubs, lost blocks and background jobs.
+var (
+	// GetIntegrity returns the health of the replicas and the latest verification reports.
+	GetIntegrity = newOperation(ScopeRead, "GET /v1/verify", (*Handler).getIntegrity)
+	// StartVerification starts reading and comparing the replicas, and returns the report so far.
+	StartVerification = newOperation(ScopeAdmin, "POST /v1/verify", (*Handler).beginVerification)
+	// CancelVerification cancels the verifications that the responding node is running.
+	CancelVerification = newOperation(ScopeAdmin, "DELETE /v1/verify", (*Handler).cancelVerification)
+	// GetScrubStatus returns the progress and results of the responding node's scrub.
+	GetScrubStatus = newOperation(ScopeRead, "GET /v1/scrub", (*Handler).scrubStatus)
+	// StartScrub starts a scrub of the responding node.
+	StartScrub = newOperation(ScopeAdmin, "POST /v1/scrub", (*Handler).startScrub)
+	// ListLostBlocks returns one page of the blocks that no reachable replica holds.
+	ListLostBlocks = newOperation(ScopeRead, "GET /v1/blocks/lost", (*Handler).lostBlocks)
+	// MarkBlocksLost marks blocks that no node holds as lost.
+	MarkBlocksLost = newOperation(ScopeAdmin, "POST /v1/blocks/mark-lost", (*Handler).markBlocksLost)
+	// ReclaimSpace reclaims the space of overwritten and deleted data within minutes.
+	ReclaimSpace = newOperation(ScopeAdmin, "POST /v1/reclaim", (*Handler).reclaimNow)
+	// ListJobs lists the background jobs of the responding node.
+	ListJobs = newOperation(ScopeRead, "GET /v1/jobs", (*Handler).listJobs)
+	// PauseJob pauses a background job.
+	PauseJob = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/pause", (*Handler).pauseJob)
+	// ResumeJob resumes a paused background job.
+	ResumeJob = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/resume", (*Handler).resumeJob)
+	// SetJobSpeed sets the rate limit of a background job.
+	SetJobSpeed = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/speed", (*Handler).setJobSpeed)
+)
+
+// Tokens: admin tokens and console sessions.
+var (
+	// ListTokens lists the admin tokens, without their secrets.
+	ListTokens = newOperation(ScopeRead, "GET /v1/tokens", (*Handler).listTokens)
+	// CreateToken creates an admin token, and returns it with its secret.
+	CreateToken = newOperation(ScopeAdmin, "POST /v1/tokens", (*Handler).createToken)
+	// DeleteToken revokes an admin token.
+	DeleteToken = newResourceOperation(ScopeAdmin, "DELETE /v1/tokens/{name}", (*Handler).deleteToken)
+	// CreateSignInLink creates a single-use link to the console. It is served only on the node's socket.
+	CreateSignInLink = newOperation(ScopeAdmin, "POST /v1/sessions", (*Handler).createSignInLink)
+	// SignOutAll ends all console sessions on the responding node.
+	SignOutAll = newOperation(ScopeAdmin, "DELETE /v1/sessions", (*Handler).signOutAll)
+	// SignIn exchanges the code of a sign-in link for a console session. The code is sent as the bearer token.
+	SignIn = newRawOperation[Token](ScopeNone, "POST /v1/session", MediaJSON, (*Handler).signIn)
+	// GetSession returns the name and scope of the request's token or session.
+	GetSession = newOperation(ScopeRead, "GET /v1/session", (*Handler).currentToken)
+	// SignOut ends the request's console session.
+	SignOut = newOperation(ScopeRead, "DELETE /v1/session", (*Handler).signOut)
+)
+
+// Monitoring: health probes, metrics and recent requests.
+var (
+	// CheckLiveness succeeds while the process is responsive.
+	CheckLiveness = newRawOperation[string](ScopeNone, "GET /livez", MediaText, (*Handler).serveLivez)
+	// CheckReadiness succeeds while the node serves requests. Otherwise it returns status 503 with the reason.
+	CheckReadiness = newRawOperation[string](ScopeNone, "GET /readyz", MediaText, (*Handler).serveReadyz)
+	// GetMetrics returns the node's Prometheus metrics. Programs on the node's machine need no token.
+	GetMetrics = newRawOperation[string](ScopeMetrics, "GET /metrics", MediaText, (*Handler).serveMetrics)
+	// GetTraffic returns the responding node's request counts for each minute of the last hour.
+	GetTraffic = newOperation(ScopeRead, "GET /v1/traffic", (*Handler).getTraffic)
+	// ListDeniedRequests lists the latest requests that the responding node denied. It requires the keys scope
+	// because a client that swaps its key ID and secret sends the secret as the ID.
+	ListDeniedRequests = newOperation(ScopeKeys, "GET /v1/denied-requests", (*Handler).listDeniedRequests)
+	// GetOpenAPI returns the OpenAPI document that describes this API.
+	GetOpenAPI = newRawOperation[map[string]any](ScopeRead, "GET /v1/openapi.json", MediaJSON, (*Handler).serveOpenAPI)
+)
+
+// Mail: the mail server's configuration and buckets.
+var (
+	// GetMailConfig returns the configuration of the responding node's mail server.
+	GetMailConfig = newOperation(ScopeRead, "GET /v1/mail", (*Handler).getMailConfig)
+	// ProxyMailS3 forwards an S3 request to the mail buckets, signed with the mail access key.
+	ProxyMailS3 = newRawOperation[[]byte](ScopeAdmin, "/v1/mail/s3/", MediaAny, (*Handler).proxyMailS3)
+	// ProxyMailK2V forwards a K2V request to the mail buckets, signed with the mail access key.
+	ProxyMailK2V = newRawOperation[[]byte](ScopeAdmin, "/v1/mail/k2v/", MediaAny, (*Handler).proxyMailK2V)
+)
