@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 
@@ -44,6 +45,7 @@ func (r *Round[R]) GatherBallot(ctx context.Context, expectedDelay ExpectedDelay
 	tally *Tally) iter.Seq[Reply[R]] {
 	env := r.engine.env
 	return func(yield func(Reply[R]) bool) {
+		defer timing.From(ctx).Begin(timing.Commit).End()
 		began := env.Now()
 		for tally.Verdict(false) == Waiting && r.Outstanding() > 0 {
 			var wait time.Duration

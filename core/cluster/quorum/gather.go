@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 
@@ -22,6 +23,7 @@ func (r *Round[R]) Gather(ctx context.Context, hedgeDelay time.Duration,
 	hedged := false
 	waits := func(t *Tally) bool { return t.Verdict(hedged) == Waiting }
 	return func(yield func(Reply[R]) bool) {
+		defer timing.From(ctx).Begin(timing.Metadata).End()
 		for slices.ContainsFunc(tallies, waits) {
 			if r.Outstanding() == 0 && !r.CallNext() {
 				return

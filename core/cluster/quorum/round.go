@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/bits"
+	"slices"
 	"time"
 
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 
@@ -77,6 +80,11 @@ type Round[R any] struct {
 	err     error // returned by Err
 	replies *rt.Queue[Reply[R]]
 	state   *roundState
+
+	// These fields attribute a request's waits to replicas; see recordWait.
+	answered  uint64        // bit i is set if the reply of nodes[i] was consumed; later nodes are not tracked
+	firstWait time.Duration // start of the first wait, on the clock of the request's timing.Record
+	waited    bool          // firstWait is set
 }
 
 // roundState is the state shared between a Round and its running calls.
@@ -160,10 +168,15 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 	if r.Outstanding() == 0 {
 		return reply, ErrAllAnswered
 	}
+	record := timing.From(ctx)
+	since := record.Now()
 	if wait > 0 {
 		reply, err = r.replies.GetFor(ctx, wait)
 	} else {
 		reply, err = r.replies.Get(ctx)
+	}
+	if record != nil {
+		r.recordWait(record, since, reply.Node, err == nil)
 	}
 	if err == nil && !BeforeDeadline(r.engine.env, ctx) {
 		r.replies.TryPut(reply)
@@ -173,6 +186,20 @@ func (r *Round[R]) Next(ctx context.Context, wait time.Duration) (reply Reply[R]
 		r.taken++
 	}
 	return reply, err
+}
+
+// recordWait charges a wait that began at since to the replica whose reply ended it. If no reply arrived, it
+// charges the first replica that has yet to answer: that is the one which a hedged request bypasses.
+func (r *Round[R]) recordWait(record *timing.Record, since time.Duration, node rt.NodeID, replied bool) {
+	if !r.waited {
+		r.waited, r.firstWait = true, since
+	}
+	if replied {
+		r.answered |= 1 << uint(slices.Index(r.nodes, node))
+	} else {
+		node = r.nodes[min(bits.TrailingZeros64(^r.answered), r.started-1)]
+	}
+	record.AddReplicaWait(node, r.firstWait, since)
 }
 
 // Close cancels the outstanding calls.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/sim/sched"
 )
@@ -257,4 +258,36 @@ func TestBeforeDeadline(t *testing.T) {
 				BeforeDeadline(env, ended))
 		}
 	})
+}
+
+// TestWaitIsChargedToTheReplicaThatCausedIt checks that a request blames the replica that completed its quorum,
+// or the one that a hedged request bypassed, and never a slower one that it did not need.
+func TestWaitIsChargedToTheReplicaThatCausedIt(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		first        int
+		hedge        time.Duration
+		delays       map[rt.NodeID]int
+		want         rt.NodeID
+		wantWaitedMs time.Duration
+	}{
+		{"quorum", 3, 0, map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 500}, node(2), 500},
+		{"hedge", 2, 100 * time.Millisecond, map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 20}, node(1), 101},
+	} {
+		inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
+			record := timing.Start(env)
+			r := StartRound(e, three, c.first, time.Hour, after(env, c.delays))
+			defer r.Close()
+			for replies := 0; replies < 2; {
+				if _, err := r.Next(timing.With(env.Background(), record), c.hedge); err == nil {
+					replies++
+				} else {
+					r.CallNext()
+				}
+			}
+			if got := record.Finish(); got.Replica != c.want || got.ReplicaWait != c.wantWaitedMs*time.Millisecond {
+				t.Errorf("%s: waited %v for node %d", c.name, got.ReplicaWait, got.Replica[0]-1)
+			}
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 
@@ -58,7 +59,9 @@ func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 	w := &semaphoreWaiter{Waiter: s.env.NewWaiter(), client: c}
 	s.waiting = append(s.waiting, w)
 	s.lock.Unlock()
+	wait := timing.From(ctx).Begin(timing.Queue)
 	err := w.Park(ctx)
+	wait.End()
 	if err == nil {
 		return nil
 	}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"net/http"
 	"time"
+
+	"granary/core/lib/timing"
 )
 
 // Throttle wraps a response writer and its request so that both bodies are limited to the byte rate of the
@@ -44,6 +46,7 @@ func (p throttler) waitForBytes(n int) error {
 	if longest == 0 {
 		return nil
 	}
+	defer timing.From(*p.ctx).Begin(timing.RateLimit).End()
 	return p.rates.env.Sleep(*p.ctx, longest)
 }
 

@@ -330,9 +330,15 @@ func (ep *Endpoint) publishMetrics(queued int) {
 	ep.env.Gauge("rpc_queued_bytes", float64(queued))
 }
 
-// recordCall records the latency and outcome of a finished call in the metrics.
-func (t *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, start time.Duration, err error) {
-	ep.env.Observe("rpc_call_seconds", (ep.env.Now() - start).Seconds(), info.labels...)
+// recordCall records the latency and outcome of a finished call in the metrics. Latency is recorded by method
+// and separately by peer, because one histogram with both labels would have thousands of series.
+func (t *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, to rt.NodeID, start time.Duration, err error) {
+	seconds := (ep.env.Now() - start).Seconds()
+	ep.env.Observe("rpc_call_seconds", seconds, info.labels...)
+	if to != ep.self && !errors.Is(err, ErrUnsent) {
+		class := [...]string{Meta: "meta", Bulk: "bulk"}[info.class]
+		ep.env.Observe("rpc_peer_call_seconds", seconds, "peer", to.Short(), "class", class)
+	}
 	if err == nil {
 		return
 	}

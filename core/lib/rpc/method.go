@@ -107,7 +107,7 @@ func (m Method[Req, Resp]) CallBody(
 	start := ep.env.Now()
 	resp, body, err := m.callBody(ctx, ep, to, req, b)
 	b.close()
-	ep.counters.recordCall(ep, m.info, start, err)
+	ep.counters.recordCall(ep, m.info, to, start, err)
 	return resp, body, err
 }
 

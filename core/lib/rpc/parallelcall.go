@@ -33,7 +33,7 @@ func (m Method[Req, Resp]) CallParallel(ctx context.Context, ep *Endpoint, to rt
 	} else {
 		w.detachPending()
 	}
-	ep.counters.recordCall(ep, m.info, start, err)
+	ep.counters.recordCall(ep, m.info, to, start, err)
 	return err
 }
 

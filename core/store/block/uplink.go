@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 
@@ -111,6 +112,7 @@ func (w *uplinkWindow) acquire(ctx context.Context, size int64) (*windowSlot, er
 		return slot, nil
 	}
 	w.env.Sometimes("a block waited for the uplink", true)
+	defer timing.From(ctx).Begin(timing.Uplink).End()
 	slot.waited = true
 	w.addWaiting(1)
 	defer w.addWaiting(-1)

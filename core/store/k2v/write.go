@@ -11,6 +11,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/crdt"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -239,7 +240,11 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 func (s *Store) callWriteItems(ctx context.Context, node rt.NodeID, req *writeItemsRequest) (*writeItemsResponse,
 	error) {
 	call := func() (*writeItemsResponse, error) { return methodWriteItems.Call(ctx, s.endpoint, node, req) }
+	record := timing.From(ctx)
+	defer record.Begin(timing.Commit).End()
 	if node != s.env.Self() {
+		since := record.Now()
+		defer record.AddReplicaWait(node, since, since)
 		return call()
 	}
 	return rt.Await(ctx, s.group, "k2v local write", call)

@@ -136,7 +136,7 @@ func (c *blockCopier) copyPart(ctx context.Context, p objectPart, ref block.Ref)
 		if err != nil {
 			return err
 		}
-		if err := c.acquireSlot(ctx); err != nil {
+		if err := c.acquireBlockSlot(ctx); err != nil {
 			return err
 		}
 		c.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/table"
@@ -49,6 +50,7 @@ func (s *Store) startBlockFetch(ctx context.Context, size int64, hash func(conte
 }
 
 func (p *pendingBlock) await(ctx context.Context, s *Store) (*block.Buffer, error) {
+	defer timing.From(ctx).Begin(timing.Blocks).End()
 	buf, err := p.future.Get(ctx)
 	if err == nil && p.reserved {
 		s.blocks.ReleaseReadAhead()

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
@@ -63,10 +64,11 @@ func (e boundedTasks) acquireSlot(ctx context.Context) error {
 func (e boundedTasks) wait() error { return e.group.Wait() }
 
 // doneFuture returns a future that is set when all tasks have ended. The waiting task runs in the node's
-// group. No task may be spawned after this call.
-func (e boundedTasks) doneFuture(env rt.Env, node *rt.Group) *rt.Future[struct{}] {
+// group. No task may be spawned after this call. It ends wait together with the tasks.
+func (e boundedTasks) doneFuture(env rt.Env, node *rt.Group, wait timing.Wait) *rt.Future[struct{}] {
 	ready := rt.NewFuture[struct{}](env)
 	node.Go("effort", func(context.Context) error {
+		defer wait.End()
 		ready.Set(struct{}{}, e.wait())
 		return nil
 	})
@@ -147,6 +149,7 @@ func (g *uploadWriter) startWrite(name string,
 // awaitPendingBlocks waits until every write is durable or is a block one copy short of its quorum, and
 // returns the blocks that are still short.
 func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.PendingBlock, err error) {
+	defer timing.From(ctx).Begin(timing.Blocks).End()
 	g.lock.Lock()
 	order := slices.Sorted(maps.Keys(g.writes))
 	writes := make([]*pendingWrite, len(order))
@@ -178,7 +181,8 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	// SSE-C encrypts with a random salt, so such blocks are never duplicates.
 	upload := s.blocks.NewUpload(block.UploadOptions{SingleBlock: size >= 0 && size <= s.blockCapacity(key),
 		Deduplicate: key == nil && allowsDeduplication(ctx)})
-	return &uploadWriter{boundedTasks: s.newBoundedTasks(s.env.Background()), s: s, upload: upload, ref: ref, key: key,
+	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)))
+	return &uploadWriter{boundedTasks: tasks, s: s, upload: upload, ref: ref, key: key,
 		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
 }
 
@@ -201,9 +205,15 @@ func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *blo
 	}
 }
 
+// acquireBlockSlot is acquireSlot, with the wait charged to the request's earlier blocks.
+func (g *uploadWriter) acquireBlockSlot(ctx context.Context) error {
+	defer timing.From(ctx).Begin(timing.Blocks).End()
+	return g.acquireSlot(ctx)
+}
+
 // storeBlock waits until the uplink admits one block, and starts to store it. It takes ownership of buf.
 func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error {
-	err := g.acquireSlot(ctx)
+	err := g.acquireBlockSlot(ctx)
 	if err == nil && g.size+int64(len(buf.Data)) > PutMax {
 		err = fmt.Errorf("body of more than %d bytes: %w: use a multipart upload", int64(PutMax), ErrTooLarge)
 	}
@@ -262,7 +272,7 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 	if err != nil {
 		return err
 	}
-	ready := g.doneFuture(g.s.env, g.s.group)
+	ready := g.doneFuture(g.s.env, g.s.group, timing.From(ctx).Begin(timing.Blocks))
 	var unknown error // error of a speculative commit that may have been merged
 	if len(blocks) > 0 {
 		needs, err := block.MarshalPending(blocks)

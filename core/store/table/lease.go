@@ -14,6 +14,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/table/merkle"
 )
@@ -208,7 +209,9 @@ func (t *Tables) AwaitLease(ctx context.Context) error {
 		}
 		t.env.Sometimes("global lease was over", true)
 		wait, cancel := t.env.WithTimeout(ctx, left)
+		renewal := timing.From(ctx).Begin(timing.Metadata)
 		_, err = renewed.Get(wait)
+		renewal.End()
 		cancel()
 		if err != nil && ctx.Err() != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -176,12 +177,16 @@ func runDetached[R any](ctx context.Context, t *Tables, write func(context.Conte
 	if err != nil {
 		return r, false, err
 	}
+	defer timing.From(ctx).Begin(timing.Commit).End()
 	done := rt.NewFuture[R](t.env)
 	t.group.Go("table write", func(node context.Context) error {
 		wctx, cancel := t.env.WithTimeout(WithConsistency(node, ConsistencyOf(ctx)), limit)
 		defer cancel()
 		var result R
-		err := rt.Guard(t.env, "table write", func() error { result = write(wctx); return nil })
+		err := rt.Guard(t.env, "table write", func() error {
+			result = write(timing.With(wctx, timing.From(ctx)))
+			return nil
+		})
 		done.Set(result, err)
 		return nil
 	})
