@@ -135,7 +135,7 @@ func (r *natTest) checkAnswers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		warned := slices.ContainsFunc(s.Warnings, func(w string) bool { return strings.Contains(w, "single point") })
+		warned := strings.Contains(s.Warnings.String(), "single point")
 		if s.FaultTolerance == nil || s.FaultTolerance.Text != want || warned != (r.open == 1) {
 			return fmt.Errorf("status at %s: %+v and %q, want %q", asked.Name, s.FaultTolerance, s.Warnings, want)
 		}

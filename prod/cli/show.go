@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/service/health"
 	"granary/prod/config"
 )
 
@@ -157,12 +158,12 @@ func (a *app) printStatus(s admin.Status) {
 	a.printWarnings(s.Warnings)
 }
 
-func (a *app) printWarnings(list []string) {
+func (a *app) printWarnings(list health.Warnings) {
 	if len(list) > 0 {
 		a.printf("\nWarnings:\n")
 	}
-	for _, line := range list {
-		a.printf("  ! %s\n", line)
+	for _, w := range list {
+		a.printf("  ! %s\n", w.Text)
 	}
 }
 

@@ -130,7 +130,7 @@ func TestSeveralDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(st.Storage.Disks) != 3 || !strings.Contains(st.Storage.Disks[2].Error, "check that it is mounted") ||
-			!strings.Contains(strings.Join(st.Warnings, "\n"), "the disk at "+c) {
+			!strings.Contains(st.Warnings.String(), "the disk at "+c) {
 			t.Errorf("status %+v", st)
 		}
 		s.settle(ctx, d)

@@ -58,7 +58,7 @@ func warns(t *testing.T, w *World, at int, text string) bool {
 	t.Helper()
 	var s admin.Status
 	operator(t, w, at, "GET", "/v1/status", "", &s)
-	return strings.Contains(strings.Join(s.Warnings, "\n"), text)
+	return strings.Contains(s.Warnings.String(), text)
 }
 
 // grown lets a store of one node with objects take two more, the last one with a capacity.

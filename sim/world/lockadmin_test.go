@@ -61,8 +61,8 @@ var cancelCommand = regexp.MustCompile(`granary object-lock cancel (\w+)`)
 // warnedRequests returns the ids of the delayed requests that the status of the last node warns about.
 func (c *client) warnedRequests() (ids []string) {
 	c.w.mustRun(c.t, time.Second)
-	for _, text := range answerOf[admin.Status](c.from(2), "GET", "/v1/status", "").Warnings {
-		if m := cancelCommand.FindStringSubmatch(text); m != nil {
+	for _, w := range answerOf[admin.Status](c.from(2), "GET", "/v1/status", "").Warnings {
+		if m := cancelCommand.FindStringSubmatch(w.Text); m != nil {
 			ids = append(ids, m[1])
 		}
 	}

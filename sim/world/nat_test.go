@@ -54,7 +54,7 @@ func TestStopCheckIsTrueBehindNAT(t *testing.T) {
 				for _, n := range s.Nodes {
 					closed += map[bool]string{true: " " + n.Name}[n.NoOpenPort]
 				}
-				return fmt.Sprint(s.FaultTolerance.Text, s.Warnings, strings.Count(closed, " "), " closed")
+				return fmt.Sprintf("%s[%s] %d closed", s.FaultTolerance.Text, s.Warnings, strings.Count(closed, " "))
 			})
 			want := fmt.Sprintf("any zone[] %d closed", strings.Count(zones, "n"))
 			if needed != nil {
@@ -96,7 +96,7 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 		t.Errorf("stopping a node at the cut: %+v", s)
 	}
 	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); len(s.Warnings) != 1 ||
-		!strings.Contains(s.Warnings[0], "not connected to each other") {
+		!strings.Contains(s.Warnings[0].Text, "not connected to each other") {
 		t.Errorf("warnings: %q", s.Warnings)
 	}
 }

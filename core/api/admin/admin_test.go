@@ -174,7 +174,7 @@ func TestWarnings(t *testing.T) {
 		change(w)
 		var s Status
 		w.must(t, "GET", "/v1/status", "", &s)
-		if !strings.Contains(strings.Join(s.Warnings, "\n"), want) {
+		if !strings.Contains(s.Warnings.String(), want) {
 			t.Errorf("status does not warn of %q: %q", want, s.Warnings)
 		}
 	}
@@ -222,7 +222,7 @@ func TestStatusIgnoresLostNodes(t *testing.T) {
 	s.Nodes[1].Partitions, s.Nodes[1].Connected, s.Nodes[1].Lost = 1, false, true
 	var got Status
 	w.must(t, "GET", "/v1/status", "", &got)
-	text := strings.Join(got.Warnings, "\n")
+	text := got.Warnings.String()
 	for _, wrong := range []string{"503", "is offline", "only one replica"} {
 		if strings.Contains(text, wrong) {
 			t.Errorf("%q in %s", wrong, text)

@@ -13,6 +13,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/service/health"
 	"granary/core/store/bucket"
 )
 
@@ -145,16 +146,17 @@ func (h *Handler) describeDelayedRequest(d bucket.DelayedRequest) DelayedRequest
 
 // delayedRequestWarnings returns a status warning for each admin request that is waiting because of object
 // lock, so that an operator can cancel an unexpected one.
-func (h *Handler) delayedRequestWarnings() (warnings []string) {
+func (h *Handler) delayedRequestWarnings() (warnings health.Warnings) {
 	all, err := h.Buckets.DelayedRequests()
 	if err != nil {
-		return []string{"cannot read the admin requests delayed by object lock: " + err.Error()}
+		warnings.Add("request-delayed", "", "cannot read the admin requests delayed by object lock: %v", err)
+		return warnings
 	}
 	for _, stored := range all {
 		d := h.describeDelayedRequest(stored)
-		warnings = append(warnings, fmt.Sprintf("token %s has asked to %s, which puts locked data at risk, "+
+		warnings.Add("request-delayed", d.ID, "token %s has asked to %s, which puts locked data at risk, "+
 			"and may do so from %s: if this is unexpected, run granary object-lock cancel %s and delete the "+
-			"token", d.Token, d.Operation, d.NotBefore.Format(time.RFC3339), d.ID))
+			"token", d.Token, d.Operation, d.NotBefore.Format(time.RFC3339), d.ID)
 	}
 	return warnings
 }

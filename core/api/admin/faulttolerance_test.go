@@ -208,7 +208,7 @@ func TestDuplicateNodeNames(t *testing.T) {
 		w.change(1, func(n *membership.NodeStatus) { n.Member.Name, n.Removed = "paris-1", removed })
 		var s Status
 		w.must(t, "GET", "/v1/status", "", &s)
-		text := strings.Join(s.Warnings, "\n")
+		text := s.Warnings.String()
 		if strings.Contains(text, "nodes aeaaaaaa and aiaaaaaa share the name paris-1") == removed {
 			t.Errorf("removed %v: %q", removed, text)
 		}

@@ -64,7 +64,7 @@ func TestStatusNamesNodeBlockingGC(t *testing.T) {
 	before := len(s.Warnings)
 	w.jobs.NewJob(gc.JobName, "prefixes").SetError(errors.New("node-c does not answer"))
 	w.must(t, "GET", "/v1/status", "", &s)
-	if len(s.Warnings) != before+1 || !strings.Contains(s.Warnings[before], "node-c") {
+	if len(s.Warnings) != before+1 || !strings.Contains(s.Warnings.String(), "node-c") {
 		t.Errorf("%q", s.Warnings)
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"granary/core/service/assignment"
+	"granary/core/service/health"
 )
 
 // lagWarningsMax limits the status warnings about webhooks, and those about bucket replication.
 const lagWarningsMax = 5
 
 // lagWarnings returns a status warning for each webhook and each replication destination that is behind.
-func (h *Handler) lagWarnings(ctx context.Context) (warnings []string) {
+func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 	all, err := h.Buckets.LocalBuckets()
 	if err != nil { // the status must work on a damaged node, whose corruption has its own warning
 		return nil
@@ -27,17 +28,18 @@ func (h *Handler) lagWarnings(ctx context.Context) (warnings []string) {
 }
 
 // describeLags turns lags into warnings that refer to a subcommand of granary bucket.
-func describeLags(lags []assignment.Lag, command string) (warnings []string) {
+func describeLags(lags []assignment.Lag, command string) (warnings health.Warnings) {
 	for i, l := range lags {
 		if i == lagWarningsMax {
-			return append(warnings, fmt.Sprintf("%d more are behind: see granary bucket %s", len(lags)-i, command))
+			warnings.Add("bucket-behind", command, "%d more are behind: see granary bucket %s", len(lags)-i, command)
+			break
 		}
 		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))
 		if l.Stopped {
 			state = "has stopped"
 		}
-		warnings = append(warnings, fmt.Sprintf("%s of bucket %s %s: see granary bucket %s %[2]s", l.Consumer,
-			l.Bucket, state, command))
+		warnings.Add("bucket-behind", l.Bucket+": "+l.Consumer, "%s of bucket %s %s: see granary bucket %s %[2]s",
+			l.Consumer, l.Bucket, state, command)
 	}
 	return warnings
 }

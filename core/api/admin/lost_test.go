@@ -29,7 +29,7 @@ func TestLostBlocks(t *testing.T) {
 	}
 	var status Status
 	w.must(t, "GET", "/v1/status", "", &status)
-	if !strings.Contains(strings.Join(status.Warnings, "\n"), "1 blocks that objects need") {
+	if !strings.Contains(status.Warnings.String(), "1 blocks that objects need") {
 		t.Errorf("warnings %q", status.Warnings)
 	}
 	for _, bad := range []string{`{"blocks":["` + h.String() + `"]}`, `{"blocks":[],"yes":true}`,

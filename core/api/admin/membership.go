@@ -13,6 +13,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/service/health"
 )
 
 // nodeIDPrefixMin is the minimum length of a node ID prefix that is accepted in place of the full ID.
@@ -27,7 +28,7 @@ func (h *Handler) listNodes(r request, _ NoBody) ([]Node, error) {
 }
 
 // DuplicateNameWarnings returns a warning for each name that several nodes share, ordered by name.
-func DuplicateNameWarnings(nodes []Node) (warnings []string) {
+func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
 	ids := map[string][]string{}
 	for _, n := range nodes {
 		if n.Name != "" && !n.Removed {
@@ -36,8 +37,8 @@ func DuplicateNameWarnings(nodes []Node) (warnings []string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		if len(ids[name]) > 1 {
-			warnings = append(warnings, fmt.Sprintf("nodes %s share the name %s, so commands need their IDs: "+
-				"give each a unique name under [node] in its granary.toml, and restart it", joinNames(ids[name]), name))
+			warnings.Add("duplicate-name", name, "nodes %s share the name %s, so commands need their IDs: "+
+				"give each a unique name under [node] in its granary.toml, and restart it", joinNames(ids[name]), name)
 		}
 	}
 	return warnings

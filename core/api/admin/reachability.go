@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout/outage"
 	"granary/core/rt"
+	"granary/core/service/health"
 )
 
 // PortCheck is the result of the inviting node's attempt to connect to a node that has just joined.
@@ -44,7 +45,7 @@ func relayName(c membership.Status, n membership.NodeStatus) string {
 
 // connectionWarnings returns warnings about relays that are single points of failure, and about pairs of
 // running nodes that are not connected.
-func connectionWarnings(f ProcessInfo, c membership.Status) (list []string) {
+func connectionWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 	if len(c.Needs.Links) == 0 {
 		return nil
 	}
@@ -61,8 +62,8 @@ func connectionWarnings(f ProcessInfo, c membership.Status) (list []string) {
 			return slices.ContainsFunc(link.Relays, c.Needs.LostBy(l))
 		})
 		if l.Disconnects && relays && !reportedAsNode {
-			list = append(list, fmt.Sprintf("%s is a single point of failure, because nodes without an open port "+
-				"reach each other only through it: open the peer port of a node in another zone", subject))
+			list.Add("single-relay", subject, "%s is a single point of failure, because nodes without an open port "+
+				"reach each other only through it: open the peer port of a node in another zone", subject)
 		}
 	}
 	var pairs []string
@@ -76,8 +77,8 @@ func connectionWarnings(f ProcessInfo, c membership.Status) (list []string) {
 		if len(pairs) > 1 {
 			more = fmt.Sprintf(", nor are %d more pairs", len(pairs)-1)
 		}
-		list = append(list, fmt.Sprintf("nodes %s are running but not connected to each other%s: check their "+
-			"addresses, firewalls and networks", pairs[0], more))
+		list.Add("nodes-disconnected", "", "nodes %s are running but not connected to each other%s: check their "+
+			"addresses, firewalls and networks", pairs[0], more)
 	}
 	return list
 }

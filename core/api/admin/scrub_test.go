@@ -34,7 +34,7 @@ func TestScrub(t *testing.T) {
 	var status Status
 	w.must(t, "GET", "/v1/status", "", &status)
 	if len(status.Storage.Disks) != 2 ||
-		!strings.Contains(strings.Join(status.Warnings, "\n"), "/mnt/b is offline") {
+		!strings.Contains(status.Warnings.String(), "/mnt/b is offline") {
 		t.Errorf("%+v", status)
 	}
 	w.api.Blocks = nil

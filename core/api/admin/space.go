@@ -19,8 +19,8 @@ type UsageReport struct {
 	*health.ClusterSpace
 	Buckets []UsageEntry `json:"buckets"` // largest first
 	// Keys lists the access keys, each with the total usage of the buckets that it owns, largest first.
-	Keys     []UsageEntry `json:"keys"`
-	Warnings []string     `json:"warnings"`
+	Keys     []UsageEntry    `json:"keys"`
+	Warnings health.Warnings `json:"warnings"`
 }
 
 // UsageEntry is the logical usage of a bucket or an access key, before replication and compression.
@@ -60,7 +60,7 @@ func (h *Handler) statusWithMissingBlocks(ctx context.Context) membership.Status
 	return h.Cluster.Status()
 }
 
-// addHealthToStatus adds space usage, data integrity and the related warnings to a status.
+// addHealthToStatus adds space usage and data integrity to a status.
 func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	s, err := h.surveyHealth(ctx)
 	if h.Health == nil || errors.Is(err, membership.ErrNoLayout) {
@@ -77,14 +77,13 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
 		to.Integrity.Text = "not known yet"
 	}
-	to.Warnings = append(append(to.Warnings, spaceWarnings(to.Space)...), to.Integrity.unreadableWarnings()...)
 	return nil
 }
 
 // spaceWarnings returns a warning for each node that is nearly full or forecast to fill up soon.
-func spaceWarnings(s *health.ClusterSpace) []string {
-	list := []string{}
-	for _, n := range s.Nodes {
+func spaceWarnings(nodes []health.NodeSpace) health.Warnings {
+	list := health.Warnings{}
+	for _, n := range nodes {
 		if n.Percent < health.WarnPercent && (n.DaysLeft == 0 || n.DaysLeft > diskFullWarningDays) {
 			continue
 		}
@@ -104,7 +103,8 @@ func spaceWarnings(s *health.ClusterSpace) []string {
 		case n.Other > n.Used:
 			remedy = "remove other files from its disks, which use more space than granary does"
 		}
-		list = append(list, text+": delete objects, add a node, or "+remedy)
+		list = append(list, health.Warning{Kind: "node-nearly-full", Node: n.ID,
+			Text: text + ": delete objects, add a node, or " + remedy})
 	}
 	return list
 }
@@ -115,7 +115,7 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 		return out, err
 	}
 	out.ClusterSpace = s.Space()
-	out.Warnings = spaceWarnings(out.ClusterSpace)
+	out.Warnings = spaceWarnings(out.Nodes)
 	buckets, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return out, err

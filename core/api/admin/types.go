@@ -53,7 +53,7 @@ type Status struct {
 	// PortCheck is set only in the response to a join.
 	PortCheck *PortCheck `json:"port_check,omitempty"`
 	// Warnings describes settings and states that put data or its confidentiality at risk.
-	Warnings []string `json:"warnings"`
+	Warnings health.Warnings `json:"warnings"`
 }
 
 // CopyBacklog describes the copies beyond the write quorum that are still being forwarded between zones.

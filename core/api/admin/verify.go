@@ -75,14 +75,15 @@ func (h *Handler) describeIntegrity(s health.ClusterSurvey) *Integrity {
 
 // unreadableWarnings returns a warning if a verification found unreadable objects. A later partial
 // verification does not clear the warning of a complete one.
-func (i *Integrity) unreadableWarnings() []string {
+func (i *Integrity) unreadableWarnings() (list health.Warnings) {
 	for _, r := range []*verify.Report{i.Last, i.Complete} {
 		if r != nil && r.Verdict == verify.Unreadable {
-			return []string{fmt.Sprintf("on %s, %d of the objects had no intact, reachable replica: see granary "+
-				"verify --last", r.Ended.Format(time.DateOnly), r.ObjectsWithFewerCopies(1))}
+			list.Add("objects-unreadable", "", "on %s, %d of the objects had no intact, reachable replica: see "+
+				"granary verify --last", r.Ended.Format(time.DateOnly), r.ObjectsWithFewerCopies(1))
+			break
 		}
 	}
-	return nil
+	return list
 }
 
 func replicaHealthText(s health.ClusterSurvey) string {

@@ -60,7 +60,7 @@ export default async function () {
           "div.card",
           h(
             "ul",
-            s.warnings.map(w => h("li", capitalize(w))),
+            s.warnings.map(w => h("li", capitalize(w.text))),
           ),
         ),
       ),

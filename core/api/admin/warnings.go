@@ -1,0 +1,188 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+	"granary/core/store/table/gc"
+)
+
+// collectWarnings returns the warnings of a status whose nodes, space and integrity have been filled in. After an
+// error, the list is incomplete.
+func (h *Handler) collectWarnings(ctx context.Context, f ProcessInfo, c membership.Status,
+	s *Status) (health.Warnings, error) {
+	local, err := h.localWarnings(f, c)
+	list := slices.Concat(local, layoutWarnings(f, c), h.peerDiskWarnings(c), DuplicateNameWarnings(s.Nodes),
+		h.delayedRequestWarnings(), h.lagWarnings(ctx))
+	if s.Space != nil {
+		list = slices.Concat(list, spaceWarnings(s.Space.Nodes), s.Integrity.unreadableWarnings())
+	}
+	return append(health.Warnings{}, list...), err
+}
+
+// localWarnings returns the warnings that only this node can observe. It sends no messages.
+func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warnings, error) {
+	list := append(processWarnings(f), h.corruptionWarnings(f, c)...)
+	list.AddIf(hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "clock-offset", "",
+		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
+		c.ClockOffset.Round(time.Millisecond))
+	var err error
+	if h.Blocks != nil {
+		var lost int64
+		lost, err = h.Blocks.CountUnavailable()
+		list.AddIf(lost > 0, "blocks-unavailable", "", "%d blocks that objects need are on no reachable node: "+
+			"bring offline nodes and disks back online; see granary block lost", lost)
+	}
+	if h.Jobs != nil {
+		if j := h.Jobs.Find(gc.JobName); j != nil {
+			cause := j.State().Error
+			list.AddIf(cause != "", "gc-stalled", "",
+				"the space of overwritten and deleted data is not being reclaimed: %s", cause)
+		}
+	}
+	return list.ObservedBy(h.Env.Self().String()), err
+}
+
+// processWarnings returns warnings about the settings and disks of this node's process.
+func processWarnings(f ProcessInfo) (list health.Warnings) {
+	list.AddIf(!f.MetadataFsync, "fsync-off", "metadata", "metadata.fsync is off: acknowledged writes, or all "+
+		"metadata of this node, may be lost when power fails")
+	list.AddIf(!f.BlocksFsync, "fsync-off", "data",
+		"data.fsync is off: acknowledged objects may be lost when power fails")
+	const plain = "%s is served to other machines without TLS (%s): data and client identities are visible in " +
+		"transit; set s3.tls_cert and s3.tls_key, or replace s3.plain_http with s3.trusted_proxies"
+	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", f.K2VListen)
+	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", f.S3Listen)
+	list.AddIf(f.DiskError != "", "free-space-unknown", "", "the free space is unknown: %s", f.DiskError)
+	list.AddIf(f.MetadataFull != "", "disk-full", "metadata",
+		"the metadata disk is full, so small objects and K2V items are rejected: %s", f.MetadataFull)
+	list.AddIf(f.dataDiskFull(), "disk-full", "data",
+		"the disk is full: uploads are rejected; reads and deletions still work")
+	list.AddIf(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
+		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left")
+	for _, d := range f.Disks {
+		list.AddIf(d.Error != "", "disk-failed", d.Path, "the disk at %s is offline until the node restarts: %s; "+
+			"its blocks are being fetched from other nodes: see granary job list", d.Path, d.Error)
+	}
+	return list
+}
+
+// hasCurrentLayout reports whether the node belongs to a cluster with a layout. A removed node's view of the
+// cluster is stale.
+func hasCurrentLayout(f ProcessInfo, c membership.Status) bool {
+	return !f.Dev && c.Layout != nil && !c.Removed
+}
+
+// layoutWarnings returns warnings about the members of the cluster, their connections and their replicas.
+func layoutWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
+	if !hasCurrentLayout(f, c) {
+		return nil
+	}
+	single, upgrade := singleReplicaWarning(c), upgradeWarning(c)
+	list.AddIf(single != "", "single-replica", "", "%s", single)
+	list.AddIf(upgrade != "", "upgrade-unfinished", "", "%s", upgrade)
+	encrypted := slices.ContainsFunc(c.Nodes,
+		func(n membership.NodeStatus) bool { return n.Member.Encrypted })
+	zones, starting := map[string]bool{}, len(connectingNodes(f, c)) > 0
+	for _, n := range c.Nodes {
+		if n.Partitions == 0 {
+			continue
+		}
+		zones[string(n.Zone)] = true
+		list.AddIf(encrypted && !n.Member.Encrypted && !n.Lost, "node-unencrypted", n.ID.String(), "node %s stores "+
+			"data without encryption while other nodes encrypt it, so requests for server-side encryption are "+
+			"rejected", displayName(n))
+		list.AddIf(!starting && !n.Connected && !n.Lost, "node-offline", n.ID.String(), "node %s (zone %s) is "+
+			"offline: bring it back online; if it is permanently lost, %s", displayName(n), n.Zone,
+			replacementRemedy(c, n))
+	}
+	if !starting {
+		list = slices.Concat(list, connectionWarnings(f, c), underReplicationWarnings(c))
+		list.AddIf(c.Undecided != "", "no-quorum", "", "buckets, access keys and the layout cannot be changed "+
+			"until nodes are back online: %s", c.Undecided)
+	}
+	list.AddIf(c.Layout.Params.Replicas > 1 && len(zones) == 1, "single-zone", "",
+		"all nodes are in one zone: losing that zone loses all data")
+	// with new nodes waiting for the switch to three replicas, applying the staged roles would only spread
+	// the single replica
+	joined := c.Growth != nil && c.Growth.Missing < 2
+	list.AddIf(!joined && (len(c.Pending) > 0 || c.PendingParams), "layout-staged", "",
+		"layout changes are staged but not applied: see granary layout plan")
+	return list
+}
+
+// peerDiskWarnings returns warnings about the full or failed disks that connected peers report.
+func (h *Handler) peerDiskWarnings(c membership.Status) (list health.Warnings) {
+	for _, n := range c.Nodes {
+		if n.ID == h.Env.Self() || !n.Connected {
+			continue
+		}
+		var reported health.Warnings
+		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
+			"rejects new data: free up space or enlarge the disk; to place less data on it, run granary layout "+
+			"assign %[1]s --capacity SIZE and granary layout apply", displayName(n))
+		reported.AddIf(n.Disks&membership.DisksFailed != 0, "disk-failed", "",
+			"a disk of node %s failed: run granary status on that node for details", displayName(n))
+		list = append(list, reported.ObservedBy(n.ID.String())...)
+	}
+	return list
+}
+
+// underReplicationWarnings returns warnings about partitions with at most one complete replica, and about nodes
+// that are lost or still syncing.
+func underReplicationWarnings(c membership.Status) (list health.Warnings) {
+	total := 0
+	for _, n := range c.Copies {
+		total += n
+	}
+	for copies, n := range c.Copies {
+		if n == 0 || copies >= min(2, c.Layout.Params.Replicas) {
+			continue
+		}
+		kind, have := "partitions-unavailable", "no replica"
+		if copies == 1 {
+			kind, have = "partitions-at-risk", "only one replica"
+		}
+		list.Add(kind, "", "%d of %d partitions have %s that is complete and reachable: %s", n, total, have,
+			underReplicationRemedy(c))
+	}
+	for _, n := range c.Nodes {
+		list.AddIf(n.Lost && !n.Removed, "node-lost", n.ID.String(),
+			"node %s is marked lost: remove it with granary node remove once no layout uses it", displayName(n))
+		list.AddIf(c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number, "node-syncing",
+			n.ID.String(), "node %s is still syncing and does not serve as a replica until it has finished: see "+
+				"granary job list on that node", displayName(n))
+	}
+	return list
+}
+
+// underReplicationRemedy returns advice on how to restore missing replicas.
+func underReplicationRemedy(c membership.Status) string {
+	down := func(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Connected && !n.Lost }
+	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
+	switch {
+	case c.Undecided != "": // without a quorum no new layout can replace them
+		return "bring the offline nodes back online; if that is impossible, granary node accept-loss NODE lets " +
+			"the cluster continue without a node and the data that only it held"
+	case slices.ContainsFunc(c.Nodes, down):
+		return "bring the offline nodes back online; to replace a permanently lost node, add a new one, then " +
+			"run granary layout remove NODE and granary layout apply"
+	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
+		return "add replacements for the nodes that are marked lost, then run granary layout apply"
+	}
+	return "the syncing nodes are creating more replicas: see granary job list on those nodes"
+}
+
+// replacementRemedy returns advice on how to replace a node that will not come back.
+func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
+	if c.Undecided != "" { // without a quorum no new layout can replace it
+		return fmt.Sprintf("granary node accept-loss %s lets the cluster continue without it and the data that "+
+			"only it held", displayName(n))
+	}
+	return fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
+		"layout apply", displayName(n))
+}
