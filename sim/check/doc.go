@@ -53,6 +53,7 @@
 //  6. [ReplicasConverged] requires all replicas of a partition to be equal at the end.
 //  7. [VersionLifetimes] requires each acknowledged version to be readable by its ID until it is deleted by that ID.
 //  8. [ObjectLocksHold] requires a locked version to be readable until its lock expires, regardless of deletions.
+//  9. [Linearizable] checks the stronger guarantee of an atomic register, for stores that claim it.
 //
 // A listing is checked as a read of every key in its range. An entry is a read of that ETag and size during
 // the interval of its page. A key that appears on no page is a read of absence, during the interval from the

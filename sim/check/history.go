@@ -97,6 +97,7 @@ type Op struct {
 
 	Listing *Listing // List only
 	Note    string   // for reports
+	Node    string   // the node that received the request, for reports; may be empty
 }
 
 // Listing holds the parameters of a List operation and all pages of its response.
@@ -128,6 +129,9 @@ func (o Op) String() string {
 		ret = fmt.Sprint(o.Return)
 	}
 	s := fmt.Sprintf("[%d, %s] client %d %s %q", o.Call, ret, o.Client, o.Kind, o.Key)
+	if o.Node != "" {
+		s += " at " + o.Node + ":"
+	}
 	switch {
 	case o.Kind == List && o.Listing != nil:
 		s += fmt.Sprintf(" delimiter %q after %q: %d pages", o.Listing.Delimiter, o.Listing.After, len(o.Listing.Pages))

@@ -72,7 +72,7 @@ func (v Violation) String() string {
 func (v Violation) isPerKeyReadViolation() bool {
 	switch v.Kind {
 	case NonMonotonic, WrongBytes, LockViolated, ListMalformed, Unreadable, Diverged, Inconsistent,
-		FailedAfterHealing, Leaked:
+		FailedAfterHealing, Leaked, NotLinearizable:
 		return false
 	}
 	return v.Key != ""
