@@ -107,7 +107,7 @@ func (f *flow) wakeThreshold() int64 { return (f.sendBufferSize() + 3) / 4 }
 func (f *flow) write(p []byte) {
 	f.net.recordEvent(Event{
 		Kind: Send, Conn: f.from.number, From: f.from.t.node, To: f.to.t.node,
-		Bytes: int64(len(p)), Digest: crc32.Checksum(p, castagnoli),
+		Bytes: int64(len(p)), Digest: crc32.Checksum(p, castagnoli), Data: p,
 	})
 	f.chunks = append(f.chunks, append([]byte(nil), p...))
 	f.written += int64(len(p))

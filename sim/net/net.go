@@ -105,6 +105,7 @@ type Event struct {
 	From, To string // sender and receiver; for Open, Close and Reset, the local and remote node
 	Bytes    int64  // for Deliver, stream bytes including the handshake and the FIN
 	Digest   uint32 // Send: CRC-32C of the bytes
+	Data     []byte // Send: the bytes; valid only until Options.Observe returns
 }
 
 // Net is the network that connects the nodes of a simulated cluster.
