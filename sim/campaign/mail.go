@@ -51,7 +51,7 @@ func (r *simulation) runMail() error {
 		return fmt.Errorf("add the user: %w", err)
 	}
 	r.startedAt = r.w.Sched.Now()
-	r.faults = fault.Start(r.w, r.plan.Faults)
+	r.faults = r.w.InjectFaults(r.plan.Faults)
 	r.Faults = r.faults.Counts()
 	for _, day := range clients.Days() {
 		if err := r.pauseUntil(r.startedAt + time.Duration(day)*24*time.Hour); err != nil {

@@ -152,7 +152,7 @@ type simulation struct {
 	*Result
 	w      *world.World
 	plan   *Plan
-	faults *fault.Injector
+	faults *world.Faults
 	items  *items.Workload
 	key    bucket.Key
 	since  int64 // event number at the start of the last phase
@@ -187,7 +187,7 @@ func (r *simulation) runPhases() error {
 		return fmt.Errorf("configure lifecycle rules and notifications: %w", err)
 	}
 	r.startedAt = r.w.Sched.Now()
-	r.faults = fault.Start(r.w, r.plan.Faults)
+	r.faults = r.w.InjectFaults(r.plan.Faults)
 	stopWatching := r.watchMissingCopies()
 	err = r.w.Do(phaseTimeout, r.runWorkload)
 	r.Faults = r.faults.Counts()

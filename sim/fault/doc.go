@@ -1,5 +1,6 @@
 // Package fault injects faults into simulated clusters. A fault plan is a list of events that can be
-// generated from a seed, printed, parsed, shrunk and executed against a world.
+// generated from a seed, printed, parsed, shrunk and executed against the machines of package machine.
+// It is part of the testbed's API.
 //
 // Each event is one line of the form
 //
@@ -7,6 +8,9 @@
 //
 // for example "1.5s latency a>b 200ms for 4s". A permanent fault is written "for good" and lasts until
 // [Injector.HealAll]. [Kinds] lists the fault kinds and the meaning of their amounts.
+//
+// Most kinds apply to any system. An [Extension] implements the others, and limits data loss to what its
+// system claims to survive; package world has the extension for granary.
 //
 // # Plan generation
 //

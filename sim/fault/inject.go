@@ -1,49 +1,63 @@
 package fault
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
 
-	"granary/core/cluster/membership"
-	"granary/core/layout"
 	"granary/netsim"
 	"granary/sim/disk"
+	"granary/sim/machine"
 	"granary/sim/net"
-	"granary/sim/world"
 )
 
-// Injector executes a fault plan. It must be the only source of faults in its world.
+// Injector executes a fault plan. It must be the only source of faults in its cluster.
 //
 // The state of the network and of every machine is recomputed from the set of active faults whenever a fault
 // begins or ends, so the end of one fault does not cancel an overlapping one.
 type Injector struct {
-	w      *world.World
-	counts map[Kind]int
-	active []*activeFault
-	// the machine that most recently lost or rolled back its store; it may still be catching up
-	recovering    *world.Machine
-	operatorTasks int // number of simulated operator tasks in progress
-	healed        bool
+	cluster   *machine.Cluster
+	extension Extension // may be nil
+	counts    map[Kind]int
+	active    []*activeFault
+	healed    bool
+}
+
+// Extension adapts an Injector to the system under test. It implements the kinds of faults that have no
+// meaning without that system (see KindInfo.NeedsExtension), and keeps data loss within the limits that the
+// system claims to survive. Its methods run between tasks and must not block.
+type Extension interface {
+	// ToleratesLoss reports whether m may now lose its store or, if image is not nil, be rolled back to image.
+	// Otherwise a lost store is skipped, and a rollback is postponed.
+	ToleratesLoss(m *machine.Machine, image *machine.Backup) bool
+	// Begin is called when a fault of any kind has begun. m is the machine that e.On names, or nil. r is
+	// determined by the seed and the event.
+	Begin(e Event, m *machine.Machine, r *rand.Rand)
+	// End is called when a fault has ended, before a stopped machine boots again. It is not called for data
+	// loss that ToleratesLoss has prevented.
+	End(e Event, m *machine.Machine)
 }
 
 // activeFault is the state of a fault that has begun and not yet ended.
 type activeFault struct {
 	Event
-	off   bool          // Flap: the zone is currently connected
-	skew  time.Duration // ClockJumps: the current clock offset
-	down  string        // Restarts: the machine that is down
-	image world.Backup  // Rollback: the image to restore
+	off   bool           // Flap: the zone is currently connected
+	skew  time.Duration  // ClockJumps: the current clock offset
+	down  string         // Restarts: the machine that is down
+	image machine.Backup // Rollback: the image to restore
 	ticks int
 }
 
-// Start schedules the events of a plan on w, relative to the current virtual time.
-func Start(w *world.World, plan []Event) *Injector {
-	in := &Injector{w: w, counts: map[Kind]int{}}
+// Start schedules the events of a plan on c, relative to the current virtual time. If x is nil, all data loss
+// is tolerated, and an event that needs an extension fails the run.
+func Start(c *machine.Cluster, plan []Event, x Extension) *Injector {
+	in := &Injector{cluster: c, extension: x, counts: map[Kind]int{}}
 	for _, e := range plan {
-		w.Sched.After(e.At, func() { in.beginFault(e) })
+		if info, _ := e.Kind.lookupInfo(); info.NeedsExtension && x == nil {
+			c.Sched.Fail(fmt.Errorf("fault %v: the system under test has no fault.Extension", e))
+		}
+		c.Sched.After(e.At, func() { in.beginFault(e) })
 	}
 	return in
 }
@@ -51,14 +65,10 @@ func Start(w *world.World, plan []Event) *Injector {
 // Counts returns the number of faults of each kind that have happened.
 func (in *Injector) Counts() map[Kind]int { return in.counts }
 
-// OperatorBusy reports whether a simulated operator command started by a fault, such as a layout change or a
-// rejoin, is still running.
-func (in *Injector) OperatorBusy() bool { return in.operatorTasks > 0 }
-
 // beginFault starts a fault. The fault is skipped if healing has begun, if its target does not exist, or if
 // too many stores would be lost at once.
 func (in *Injector) beginFault(e Event) {
-	if in.healed || !in.targetsExist(e) || e.Kind == LostStore && !in.canLoseStore(in.machineByName(e.On)) {
+	if in.healed || !in.targetsExist(e) || e.Kind == LostStore && !in.toleratesLoss(e, nil) {
 		return
 	}
 	a := &activeFault{Event: e}
@@ -67,21 +77,24 @@ func (in *Injector) beginFault(e Event) {
 		in.counts[e.Kind]++
 	}
 	in.applyOnset(a)
+	if in.extension != nil {
+		in.extension.Begin(e, in.cluster.MachineNamed(e.On), in.randFor(a))
+	}
 	in.applyActiveFaults()
 	if e.For > 0 {
-		in.w.Sched.After(e.For, func() { in.expireFault(a) })
+		in.cluster.Sched.After(e.For, func() { in.expireFault(a) })
 	}
 	if period := in.tickInterval(a); period > 0 {
-		in.w.Sched.After(period, func() { in.advanceIntermittentFault(a, period) })
+		in.cluster.Sched.After(period, func() { in.advanceIntermittentFault(a, period) })
 	}
 }
 
-// targetsExist reports whether the event's targets exist in the world. A shrunk plan may refer to nodes that
+// targetsExist reports whether the event's targets exist in the cluster. A shrunk plan may refer to nodes that
 // have been removed.
 func (in *Injector) targetsExist(e Event) bool {
 	known := func(name string) bool {
-		return name == "*" || name == "" || slices.ContainsFunc(in.w.Machines,
-			func(m *world.Machine) bool { return m.Name == name || m.Zone == name })
+		return name == "*" || name == "" || slices.ContainsFunc(in.cluster.Machines,
+			func(m *machine.Machine) bool { return m.Name == name || m.Zone == name })
 	}
 	if f, _ := e.Kind.lookupInfo(); f.target == natZone {
 		return slices.Contains(in.natZones(), e.On)
@@ -90,7 +103,7 @@ func (in *Injector) targetsExist(e Event) bool {
 }
 
 func (in *Injector) natZones() []string {
-	return Constraints{Topology: in.w.Net.Model().Topology()}.natZones()
+	return Constraints{Topology: in.cluster.Net.Model().Topology()}.natZones()
 }
 
 // rollbackPollInterval is the interval between checks of whether a machine may be rolled back.
@@ -98,22 +111,16 @@ const rollbackPollInterval = time.Second
 
 // expireFault ends a fault whose duration has elapsed. A rollback that is not yet safe is postponed.
 func (in *Injector) expireFault(a *activeFault) {
-	if a.Kind == Rollback && slices.Contains(in.active, a) && !in.canRollBack(a) {
-		in.w.Sched.After(rollbackPollInterval, func() { in.expireFault(a) })
+	if a.Kind == Rollback && slices.Contains(in.active, a) && !in.toleratesLoss(a.Event, &a.image) {
+		in.cluster.Sched.After(rollbackPollInterval, func() { in.expireFault(a) })
 		return
 	}
 	in.endFault(a)
 }
 
-// canRollBack reports whether the machine of a Rollback fault may be rolled back now. Any peer it could ask
-// must be able to detect the rollback, so every other machine must have persisted a later state of its store
-// than the image contains (core/cluster/membership, "Rollback detection"). Because a detected rollback counts
-// as a lost store, canLoseStore must hold as well.
-func (in *Injector) canRollBack(a *activeFault) bool {
-	m := in.machineByName(a.On)
-	known, err := in.w.RollbackDetectable(m, a.image)
-	in.failOnError(a, err)
-	return known && in.canLoseStore(m)
+// toleratesLoss reports whether the machine of e may now lose its store, or be rolled back to image.
+func (in *Injector) toleratesLoss(e Event, image *machine.Backup) bool {
+	return in.extension == nil || in.extension.ToleratesLoss(in.cluster.MachineNamed(e.On), image)
 }
 
 // endFault ends a fault if it is still active.
@@ -123,7 +130,9 @@ func (in *Injector) endFault(a *activeFault) {
 		return
 	}
 	in.active = slices.Delete(in.active, i, i+1)
-	in.applyRecovery(a)
+	if in.applyRecovery(a) && in.extension != nil {
+		in.extension.End(a.Event, in.cluster.MachineNamed(a.On))
+	}
 	in.applyActiveFaults()
 }
 
@@ -153,7 +162,7 @@ func (in *Injector) tickInterval(a *activeFault) time.Duration {
 	case ClockJumps:
 		return time.Second
 	case Restarts:
-		return max(a.For/time.Duration(2*len(in.w.Machines)), time.Millisecond)
+		return max(a.For/time.Duration(2*len(in.cluster.Machines)), time.Millisecond)
 	}
 	return 0
 }
@@ -170,44 +179,35 @@ func (in *Injector) advanceIntermittentFault(a *activeFault, period time.Duratio
 	}
 	if a.Kind == Restarts {
 		a.down = ""
-		order := rand.New(rand.NewPCG(uint64(a.Amount), 0x72)).Perm(len(in.w.Machines))
+		order := rand.New(rand.NewPCG(uint64(a.Amount), 0x72)).Perm(len(in.cluster.Machines))
 		if n := a.ticks / 2; a.ticks%2 == 1 && n < len(order) {
-			a.down = in.w.Machines[order[n]].Name
+			a.down = in.cluster.Machines[order[n]].Name
 		}
 	}
 	in.applyActiveFaults()
-	in.w.Sched.After(period, func() { in.advanceIntermittentFault(a, period) })
+	in.cluster.Sched.After(period, func() { in.advanceIntermittentFault(a, period) })
 }
 
 // randFor returns a random generator determined by the seed, the fault and the number of times the fault has
 // changed state.
 func (in *Injector) randFor(a *activeFault) *rand.Rand {
-	return in.w.Sched.Rand(fmt.Sprintf("fault %v tick %d", a.Event, a.ticks))
+	return in.cluster.Sched.Rand(fmt.Sprintf("fault %v tick %d", a.Event, a.ticks))
 }
 
 func (in *Injector) failOnError(a *activeFault, err error) {
 	if err != nil {
-		in.w.Sched.Fail(fmt.Errorf("fault %v: %w", a.Event, err))
+		in.cluster.Sched.Fail(fmt.Errorf("fault %v: %w", a.Event, err))
 	}
-}
-
-func (in *Injector) machineByName(name string) *world.Machine {
-	for _, m := range in.w.Machines {
-		if m.Name == name {
-			return m
-		}
-	}
-	return nil
 }
 
 // applyOnset applies the one-time effect of a fault when it begins.
 func (in *Injector) applyOnset(a *activeFault) {
-	m := in.machineByName(a.On)
+	m := in.cluster.MachineNamed(a.On)
 	switch a.Kind {
 	case Renumber:
-		in.failOnError(a, in.w.Net.ChangePublicAddress(a.On))
+		in.failOnError(a, in.cluster.Net.ChangePublicAddress(a.On))
 	case TornWrite:
-		m.Disk.Interrupt = func() { in.w.Crash(m) }
+		m.Disk.Interrupt = func() { in.cluster.Crash(m) }
 	case SyncFailure:
 		m.Disk.FailNthSync(int(a.Amount))
 	case FullDisk:
@@ -223,150 +223,58 @@ func (in *Injector) applyOnset(a *activeFault) {
 				m.Disk.BreakSector(h)
 			}
 		}
-	case RowRot:
-		r := in.randFor(a)
-		for i := range a.Amount {
-			if i < valueFlipsMax {
-				m.CorruptRow(r)
-			} else {
-				m.CorruptRowKey(r)
-			}
-		}
 	case LostBlocks:
-		in.w.Kill(m)
-		in.w.LoseBlocks(m)
+		in.cluster.Kill(m)
+		in.cluster.LoseBlocks(m)
 	case LostStore:
-		in.recovering = m
-		in.w.Kill(m)
-	case LayoutChange:
-		in.runOperatorCommand(a, "stage", func(ctx context.Context, c *membership.Cluster) error {
-			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
-				Capacity: uint64(a.Amount) << 30})
-		})
+		in.cluster.Kill(m)
 	case Rollback:
 		a.image = m.Backup()
 	}
 }
 
-// canLoseStore reports whether m may lose its store now. This requires that the machine that last lost or
-// rolled back its store has caught up, and that all other storage nodes are in sync with the layout version
-// used for reads. Otherwise two of three replicas could lack an acknowledged write. To rejoin, m also needs
-// another machine that it can dial.
-func (in *Injector) canLoseStore(m *world.Machine) bool {
-	if len(in.w.Inviters(m)) == 0 {
-		return false
-	}
-	if in.recovering != nil && in.recovering != m && !(in.recovering.RollbackChecked() && in.recovering.InSync()) {
-		return false
-	}
-	var newest membership.Status
-	for _, other := range in.w.Machines {
-		if other.Down() {
-			continue
-		}
-		if s := other.Node.Cluster().Status(); s.Layout != nil && (newest.Layout == nil ||
-			s.Layout.Number > newest.Layout.Number) {
-			newest = s
-		}
-	}
-	if newest.Layout == nil {
-		return false
-	}
-	read := newest.Layout
-	if newest.Before != nil {
-		read = newest.Before
-	}
-	for _, n := range newest.Nodes {
-		role, ok := read.Role(n.ID)
-		if ok && role.IsStorageNode() && n.ID != m.ID && (n.Since > read.Number || read.Number > n.Synced) {
-			return false
-		}
-	}
-	return true
-}
-
-// applyRecovery applies the one-time effect of a fault's end, undoing applyOnset where possible.
-func (in *Injector) applyRecovery(a *activeFault) {
-	m := in.machineByName(a.On)
+// applyRecovery applies the one-time effect of a fault's end, undoing applyOnset where possible. It
+// reports false if the fault would have lost data that the system cannot afford to lose now.
+func (in *Injector) applyRecovery(a *activeFault) bool {
+	m := in.cluster.MachineNamed(a.On)
 	switch a.Kind {
 	case TornWrite:
 		m.Disk.Interrupt = nil
 	case SyncFailure:
 		m.Disk.CancelSyncFailure()
-		in.w.Kill(m) // the disk rejects writes until it is reopened
+		in.cluster.Kill(m) // the disk rejects writes until it is reopened
 	case FullDisk:
 		m.Disk.Capacity = 0
 	case MisdirectedWrite:
 		m.Disk.MisdirectNext = 0
 	case DeadDisk:
-		in.w.Kill(m)
+		in.cluster.Kill(m)
 	case LostStore:
-		if !in.canLoseStore(m) {
-			break // the layout has changed meanwhile
+		if !in.toleratesLoss(a.Event, nil) {
+			return false
 		}
-		in.w.LoseStore(m)
-		in.startOperatorTask(func(ctx context.Context) error { return in.w.Rejoin(ctx, m) }, func(err error) {
-			in.failOnError(a, err)
-		})
+		in.cluster.LoseStore(m)
 	case Rollback:
-		if !in.canRollBack(a) {
-			break // the plan ended before the rollback was allowed
+		if !in.toleratesLoss(a.Event, &a.image) {
+			return false // the plan ended before the rollback was allowed
 		}
-		in.recovering = m
 		in.counts[Rollback]++
-		in.w.Kill(m)
-		in.w.RollBack(m, a.image)
-	case LayoutChange:
-		in.runOperatorCommand(a, "apply", func(ctx context.Context, c *membership.Cluster) error {
-			before := c.LayoutNumber()
-			after, err := c.ApplyStaged(ctx)
-			in.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
-			return err
-		})
+		in.cluster.Kill(m)
+		in.cluster.RollBack(m, a.image)
 	}
-}
-
-// runOperatorCommand simulates an operator's command on a random running machine. The command may fail, for example
-// if the machine is partitioned or a layout migration is in progress.
-func (in *Injector) runOperatorCommand(a *activeFault, command string,
-	f func(context.Context, *membership.Cluster) error) {
-	var up []*world.Machine
-	for _, m := range in.w.Machines {
-		if !m.Down() {
-			up = append(up, m)
-		}
-	}
-	if len(up) == 0 {
-		return
-	}
-	r := in.w.Sched.Rand(fmt.Sprintf("fault %v %s", a.Event, command))
-	at := up[r.IntN(len(up))]
-	in.startOperatorTask(func(ctx context.Context) error { return in.w.WithCluster(ctx, at, f) }, func(err error) {
-		if err != nil {
-			in.w.Env.Info("an operator failed", "fault", a.Event.String(), "at", at.Name, "error", err)
-		}
-	})
-}
-
-// startOperatorTask runs f in an operator task and passes its result to onDone.
-func (in *Injector) startOperatorTask(f func(ctx context.Context) error, onDone func(error)) {
-	in.operatorTasks++
-	in.w.Env.Go("fault", func() {
-		onDone(f(in.w.Env.Background()))
-		in.operatorTasks--
-	})
+	return true
 }
 
 // applyActiveFaults updates the network and all machines to match the active faults.
 func (in *Injector) applyActiveFaults() {
 	in.applyNetworkFaults()
-	for _, m := range in.w.Machines {
+	for _, m := range in.cluster.Machines {
 		in.applyMachineFaults(m)
 	}
 }
 
 func (in *Injector) applyNetworkFaults() {
-	model := in.w.Net.Model()
+	model := in.cluster.Net.Model()
 	model.ClearFaults()
 	for _, a := range in.active {
 		switch {
@@ -385,8 +293,8 @@ func (in *Injector) applyNetworkFaults() {
 				timeout = min(timeout, time.Duration(a.Amount))
 			}
 		}
-		if err := in.w.Net.SetNATTimeout(zone, timeout); err != nil {
-			in.w.Sched.Fail(err)
+		if err := in.cluster.Net.SetNATTimeout(zone, timeout); err != nil {
+			in.cluster.Sched.Fail(err)
 		}
 	}
 }
@@ -399,7 +307,7 @@ type machineState struct {
 	dead, syncFails            bool
 }
 
-func (in *Injector) machineStateFromFaults(m *world.Machine) (f machineState) {
+func (in *Injector) machineStateFromFaults(m *machine.Machine) (f machineState) {
 	f.slow = 1
 	for _, a := range in.active {
 		if a.Kind == ZoneLoss && a.On == m.Zone {
@@ -431,18 +339,18 @@ func (in *Injector) machineStateFromFaults(m *world.Machine) (f machineState) {
 	return f
 }
 
-func (in *Injector) applyMachineFaults(m *world.Machine) {
+func (in *Injector) applyMachineFaults(m *machine.Machine) {
 	f := in.machineStateFromFaults(m)
 	m.SetWallOffset(f.skew)
 	m.Disk.Slow, m.Disk.Dead = f.slow, f.dead
 	m.FailSync(f.syncFails)
 	switch {
 	case f.poweredOff:
-		in.w.Crash(m)
+		in.cluster.Crash(m)
 	case f.killed:
-		in.w.Kill(m)
+		in.cluster.Kill(m)
 	default:
-		in.w.BootIfDown(m)
+		in.cluster.BootIfDown(m)
 	}
 	m.SetPaused(f.paused)
 }

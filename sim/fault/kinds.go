@@ -70,6 +70,8 @@ type KindInfo struct {
 	Destructive bool
 	// CutsPower is set if the fault includes a power cut.
 	CutsPower bool
+	// NeedsExtension is set if the effect of the fault is defined by the system under test; see Extension.
+	NeedsExtension bool
 
 	target    targetKind
 	amount    amountUnit
@@ -125,7 +127,7 @@ var kinds = []KindInfo{
 		Destructive: true},
 	{Kind: LostBlocks, Description: "a machine loses its blocks, and its node is restarted", Destructive: true},
 	{Kind: RowRot, Description: "a bit flips in {} rows of a machine's store; from the sixth row on, in the key",
-		amount: number, amountMax: valueFlipsMax + 3, Destructive: true},
+		amount: number, amountMax: ValueFlipsMax + 3, Destructive: true, NeedsExtension: true},
 	{Kind: LostStore, Description: "a machine loses its metadata and blocks, and rejoins when the fault ends; " +
 		"skipped while another machine is recovering a lost store", Destructive: true},
 	{Kind: Rollback, Description: "a machine is restored from an image taken when the fault began, once all " +
@@ -133,7 +135,7 @@ var kinds = []KindInfo{
 		Destructive: true, CutsPower: true},
 
 	{Kind: LayoutChange, Description: "an operator stages a capacity of {} GiB for a node (0 drains it), and " +
-		"applies the staged layout when the fault ends", amount: number, amountMax: 4096},
+		"applies the staged layout when the fault ends", amount: number, amountMax: 4096, NeedsExtension: true},
 }
 
 // Kinds returns the descriptions of all fault kinds, in report order.
@@ -160,6 +162,6 @@ func (k Kind) lookupInfo() (KindInfo, bool) {
 	return kinds[i], true
 }
 
-// valueFlipsMax is the number of bit flips of a RowRot fault that affect values; further flips affect keys. A
+// ValueFlipsMax is the number of bit flips of a RowRot fault that affect values; further flips affect keys. A
 // corrupt key restarts the node, so this order lets a plan shrink to a variant without restarts.
-const valueFlipsMax = 5
+const ValueFlipsMax = 5

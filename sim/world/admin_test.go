@@ -45,8 +45,8 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		}
 		asks("POST", "/v1/nodes/"+second.Name+"/restart", first)
 		asks("POST", "/v1/nodes/"+first.Name+"/restart", nil)
-		if w.mustRun(t, 20*time.Second); first.boots != 2 || second.boots != 1 {
-			t.Fatalf("seed %d: %d and %d starts", seed, first.boots, second.boots)
+		if w.mustRun(t, 20*time.Second); first.Boots() != 2 || second.Boots() != 1 {
+			t.Fatalf("seed %d: %d and %d starts", seed, first.Boots(), second.Boots())
 		}
 		asks("GET", "/v1/stop-check?node="+first.Name, nil) // which gives no permit
 		asks("POST", "/v1/stop-check?zone="+second.Zone, nil)

@@ -17,7 +17,7 @@ import (
 // of the metadata store and every block on disk, including data that is not yet durable.
 func (w *World) CheckIntegrity() (all []check.Violation, err error) {
 	for _, m := range w.Machines {
-		report, err := w.runOfflineCheck(m.kv.Reader(), m)
+		report, err := w.runOfflineCheck(m.KV.Reader(), m)
 		if err != nil {
 			return all, fmt.Errorf("check of %s: %w", m.Name, err)
 		}
@@ -37,7 +37,7 @@ func (w *World) runOfflineCheck(r kv.Reader, m *Machine) (*node.CheckReport, err
 // ContainsText reports whether text appears verbatim in any row or block stored on the machine.
 func (m *Machine) ContainsText(text string) (found bool) {
 	has := func(data []byte) bool { return bytes.Contains(data, []byte(text)) }
-	m.kv.Reader().Ascend(nil, nil, func(key, value []byte) bool {
+	m.KV.Reader().Ascend(nil, nil, func(key, value []byte) bool {
 		found = has(key) || has(value)
 		return !found
 	})

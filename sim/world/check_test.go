@@ -178,13 +178,13 @@ func TestCheckFindsInjectedDamage(t *testing.T) {
 		}
 		return report
 	}
-	whole := inspect(t, m.kv)
+	whole := inspect(t, m.KV)
 	if whole.Faulty != 0 || whole.Blocks.Blocks < 4 || whole.Blocks.Missing != 0 || whole.Records < 60 {
 		t.Fatalf("%+v", whole)
 	}
 	for _, d := range damages {
 		t.Run(d.name, func(t *testing.T) {
-			image := m.kv.Copy()
+			image := m.KV.Copy()
 			err := w.Do(time.Minute, func(ctx context.Context) error {
 				s := memkv.Open(w.Env, image, memkv.Options{})
 				defer s.Close()
@@ -201,7 +201,7 @@ func TestCheckFindsInjectedDamage(t *testing.T) {
 	}
 	h := m.Disk.Files()[0]
 	m.Disk.FlipBit(h, 77)
-	if report := inspect(t, m.kv); report.Faulty != 1 || !strings.Contains(report.Faults[0], h.String()) {
+	if report := inspect(t, m.KV); report.Faulty != 1 || !strings.Contains(report.Faults[0], h.String()) {
 		t.Errorf("after a bit of block %v flipped: %q", h, report.Faults)
 	}
 	all, err := w.CheckIntegrity()
@@ -215,7 +215,7 @@ func TestCheckFindsInjectedDamage(t *testing.T) {
 func TestCheckToleratesCrashLeftovers(t *testing.T) {
 	w := stocked(t)
 	m := w.Machines[0]
-	image := m.kv.Copy()
+	image := m.KV.Copy()
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		s := memkv.Open(w.Env, image, memkv.Options{})
 		defer s.Close()

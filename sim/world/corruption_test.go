@@ -8,6 +8,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/node"
 	"granary/core/store/table/replica"
+	"granary/sim/machine"
 	"granary/sim/sched"
 )
 
@@ -19,7 +20,7 @@ func chooseBit(bit int) func() uint64 {
 
 // overwriteWithoutThird stores an object on three machines, and overwrites it while the third is down. It
 // returns a backup of the first machine from before the overwrite.
-func overwriteWithoutThird(t *testing.T, w *World, c *client) Backup {
+func overwriteWithoutThird(t *testing.T, w *World, c *client) machine.Backup {
 	t.Helper()
 	c.expect(200, "PUT", "/photos/k", []byte("old"))
 	w.mustRun(t, 5*time.Second)
@@ -41,7 +42,7 @@ func TestFlippedRowKeyGivesNoStaleRead(t *testing.T) {
 		w.Crash(b)
 		w.mustRun(t, time.Second)
 		key := a.rowsOf(replica.Object)[0]
-		a.kv.FlipKeyBitFrom(key, chooseBit(8*len(key)-7)) // in the object's name
+		a.KV.FlipKeyBitFrom(key, chooseBit(8*len(key)-7)) // in the object's name
 		w.Boot(late)
 		w.mustRun(t, time.Second)
 		got := c.from(2).do("GET", "/photos/k", nil)
@@ -104,7 +105,7 @@ func TestStatusWarnsOfUnreadableRows(t *testing.T) {
 	w, c := newBucket(t, 1)
 	a := w.Machines[0]
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))
-	a.kv.FlipValueBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
+	a.KV.FlipValueBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
 	w.within(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
 	})

@@ -105,7 +105,7 @@ func (f *collecting) copies(m *Machine) (pk []byte, rows []replica.Row) {
 		var stored struct {
 			Row []byte `cbor:"1,keyasint"`
 		}
-		_, payload, err := codec.Open(m.kv.Reader().Get(k), 0x70)
+		_, payload, err := codec.Open(m.KV.Reader().Get(k), 0x70)
 		if err == nil {
 			err = codec.Unmarshal(payload, &stored)
 		}

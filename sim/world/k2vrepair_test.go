@@ -19,7 +19,7 @@ func (m *Machine) items() [][]byte { return m.rowsOf(replica.K2VItem) }
 
 // rowsOf returns the local keys of the rows of a table on the machine.
 func (m *Machine) rowsOf(id replica.TableID) (keys [][]byte) {
-	m.kv.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
+	m.KV.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
 		if replica.TableID(k[3]) == id {
 			keys = append(keys, slices.Clone(k))
 		}
@@ -78,7 +78,7 @@ func TestK2VRepairedItemsAreRecounted(t *testing.T) {
 		insert("1", "1")
 		for _, k := range late.items()[:2] {
 			draws := []uint64{0, 77} // the first record from the key on, and the bit
-			late.kv.FlipValueBitFrom(k, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
+			late.KV.FlipValueBitFrom(k, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
 		}
 		if err := w.Net.Model().EndIsolation(late.Name); err != nil {
 			t.Fatal(err)

@@ -88,7 +88,7 @@ func TestRepairAtCapacity(t *testing.T) {
 	}
 	small.Disk.FlipBit(damaged, 9)
 	draws := []uint64{0, 300}
-	small.kv.FlipValueBitFrom(small.rowsOf(replica.Content)[0],
+	small.KV.FlipValueBitFrom(small.rowsOf(replica.Content)[0],
 		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	for _, want := range []int{2, 0} {
 		r := c.verify(`{"full":true}`)

@@ -107,7 +107,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 	}
 
 	draws := []uint64{0, 300} // the first record from the key on, and the bit
-	m[2].kv.FlipValueBitFrom(m[2].rowsOf(replica.Content)[0],
+	m[2].KV.FlipValueBitFrom(m[2].rowsOf(replica.Content)[0],
 		func() (n uint64) { n, draws = draws[0], draws[1:]; return })
 	m[1].Disk.FlipBit(once, 9)
 	m[0].Disk.BreakSector(twice)

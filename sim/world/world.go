@@ -5,7 +5,6 @@ package world
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
@@ -26,6 +25,7 @@ import (
 	"granary/core/store/table/repair"
 	"granary/netsim"
 	"granary/sim/disk"
+	"granary/sim/machine"
 	"granary/sim/net"
 	"granary/sim/outside"
 	"granary/sim/sched"
@@ -69,28 +69,16 @@ func DefaultOptions(seed uint64, t netsim.Topology) Options {
 		Disk:     disk.Timing{}}
 }
 
-// Machine is a simulated host. It holds the state that survives a crash of its node.
+// Machine is a simulated host that runs a granary node.
 type Machine struct {
-	Name     string
-	Zone     string
-	ID       rt.NodeID
-	identity rpc.Identity
-	kv       *memkv.DiskImage
-	Disk     *disk.Image
-	Env      *sched.Env // environment of the current or last incarnation
-	Node     *node.Node // nil while the machine is down
+	*machine.Machine
+	Node *node.Node // nil while the machine is down
 	// Program is the software version that the machine runs from its next boot.
 	Program membership.BuildInfo
 	// Encrypted is whether the machine advertises encrypted disks from its next boot.
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
-	SyncDelay      time.Duration
-	boots          int
-	wallOffset     time.Duration
-	syncErr        error  // if not nil, returned by syncs of the metadata store
-	poweredOff     bool   // the machine has lost power
-	restartPending bool   // the node exited on its own and the supervisor will restart it
-	pendingStop    func() // completes a scheduled stop; nil if none is pending
+	SyncDelay time.Duration
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -98,11 +86,8 @@ const Region = "sim"
 
 // World is a simulated cluster: its machines, their network and the scheduler that runs them in virtual time.
 type World struct {
-	Sched    *sched.Sched
-	Net      *net.Net
-	Machines []*Machine
-	// Env is the environment of tasks outside the cluster: clients, operators, faults.
-	Env *sched.Env
+	*machine.Cluster
+	Machines []*Machine // Cluster.Machines, with their nodes
 	// Outside holds the external HTTP servers that nodes can reach.
 	Outside outside.Servers
 	opts    Options
@@ -110,59 +95,42 @@ type World struct {
 
 // New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
 func New(o Options) (*World, error) {
-	s := sched.New(o.Sched)
-	model, err := netsim.NewModel(o.Topology)
+	c, err := machine.NewCluster(machine.Options{Sched: o.Sched, Net: o.Net, Topology: o.Topology, Disk: o.Disk,
+		NoSync: o.NoSync})
 	if err != nil {
 		return nil, err
 	}
-	network, err := net.New(s, model, o.Net)
-	if err != nil {
-		return nil, err
-	}
-	w := &World{Sched: s, Net: network, Env: s.NewEnv(rt.NodeID{}, "world"), opts: o,
-		Outside: outside.Servers{}}
-	for i, n := range o.Topology.Nodes {
-		m := &Machine{Name: n.Name, Zone: n.Zone, kv: memkv.NewDiskImage(), Disk: disk.NewImage()}
-		binary.BigEndian.PutUint64(m.identity.Seed[:], o.Sched.Seed)
-		m.identity.Seed[31] = byte(i + 1)
-		m.ID = net.NodeIDOf(m.identity)
+	w := &World{Cluster: c, opts: o, Outside: outside.Servers{}}
+	for _, host := range c.Machines {
+		m := &Machine{Machine: host}
 		m.Program.Level = membership.LevelMax
-		m.Disk.Timing, m.Disk.NoSync = o.Disk, o.NoSync
+		m.Process = machine.Process{
+			Start:    func(env *sched.Env) error { return w.startNode(m, env) },
+			Stopping: func() { m.Node = nil },
+		}
 		w.Machines = append(w.Machines, m)
-	}
-	for _, m := range w.Machines {
 		w.Boot(m)
 	}
 	return w, nil
 }
 
-// Close ends the run and frees its resources.
-func (w *World) Close() { w.Sched.Stop() }
-
-// Boot creates a new incarnation of the machine and starts its node in a task.
-func (w *World) Boot(m *Machine) {
-	m.boots++
-	m.poweredOff, m.restartPending, m.Disk.Interrupt = false, false, nil
-	m.Env = w.Sched.NewEnv(m.ID, m.Name)
-	m.Env.SetWallOffset(m.wallOffset)
-	env := m.Env
-	env.Go("boot", func() {
-		n, err := w.openNode(m, env)
-		switch {
-		case err != nil && (m.Disk.Dead || m.syncErr != nil || errors.Is(err, membership.ErrOldProgram)):
-			env.Warn("node failed to start", "error", err)
-			w.Kill(m)
-			return
-		case err != nil:
-			w.Sched.Fail(fmt.Errorf("start of %s: %w", m.Name, err))
-			return
-		}
-		if w.opts.PauseAntiEntropy {
-			n.Jobs().Find(repair.AntiEntropyJob).Pause()
-		}
-		n.Start()
-		m.Node = n
-	})
+// startNode opens and starts the node of a new incarnation of m.
+func (w *World) startNode(m *Machine, env *sched.Env) error {
+	n, err := w.openNode(m, env)
+	if errors.Is(err, membership.ErrOldProgram) {
+		env.Warn("node failed to start", "error", err)
+		w.Kill(m)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if w.opts.PauseAntiEntropy {
+		n.Jobs().Find(repair.AntiEntropyJob).Pause()
+	}
+	n.Start()
+	m.Node = n
+	return nil
 }
 
 func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
@@ -172,7 +140,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 			return nil, err
 		}
 	}
-	transport, err := w.Net.NewTransport(env, m.Name, m.identity)
+	transport, err := w.Net.NewTransport(env, m.Name, m.Identity)
 	if err != nil {
 		return nil, err
 	}
@@ -180,9 +148,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	var store kv.Store = memkv.Open(env, m.kv, memkv.Options{
+	var store kv.Store = memkv.Open(env, m.KV, memkv.Options{
 		Latency:   func(int, int64) time.Duration { return w.opts.CommitLatency + m.SyncDelay },
-		Sync:      func() error { return m.syncErr },
+		Sync:      m.SyncError,
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
 	if w.opts.wrapStore != nil {
@@ -195,11 +163,11 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool:    m.Disk.Spool,
-		Identity: m.identity, Program: m.Program, Encrypted: m.Encrypted,
+		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
-		OnRollback: func(error) { w.superviseRestart(m, env) }, Restart: func() { w.superviseRestart(m, env) }})
+		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})
 }
 
 // joinVia joins m to the cluster with a join token issued by via.
@@ -235,18 +203,6 @@ func (w *World) ServeS3(i int) (*sched.Env, http.Handler, bool) {
 		return nil, nil, false
 	}
 	return m.Env, m.Node.S3(), true
-}
-
-// Do runs f as a task outside the cluster and advances the simulation until f returns, for at most limit of
-// virtual time.
-func (w *World) Do(limit time.Duration, f func(ctx context.Context) error) error {
-	done := false
-	var result error
-	w.Env.Go("do", func() {
-		result = f(w.Env.Background())
-		done = true
-	})
-	return errors.Join(w.Sched.RunUntil(limit, func() bool { return done }), result)
 }
 
 // runOnTimeout bounds RunOn, because a node that crashes during the call never responds.

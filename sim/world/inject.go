@@ -1,0 +1,163 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"granary/core/cluster/membership"
+	"granary/core/layout"
+	"granary/sim/fault"
+	"granary/sim/machine"
+)
+
+// Faults executes a fault plan on a World. It is granary's fault.Extension: it corrupts rows, changes the
+// layout, rejoins machines that lost their store, and lets only one store be lost at a time.
+type Faults struct {
+	*fault.Injector
+	w *World
+	// the machine that most recently lost or rolled back its store; it may still be catching up
+	recovering    *Machine
+	operatorTasks int // number of simulated operator tasks in progress
+}
+
+// InjectFaults schedules the events of a plan, relative to the current virtual time.
+func (w *World) InjectFaults(plan []fault.Event) *Faults {
+	f := &Faults{w: w}
+	f.Injector = fault.Start(w.Cluster, plan, f)
+	return f
+}
+
+// OperatorBusy reports whether a simulated operator command started by a fault, such as a layout change or a
+// rejoin, is still running.
+func (f *Faults) OperatorBusy() bool { return f.operatorTasks > 0 }
+
+// machineOf returns the world's Machine for host, or nil if host is nil.
+func (w *World) machineOf(host *machine.Machine) *Machine {
+	if host == nil {
+		return nil
+	}
+	return w.Machines[slices.Index(w.Cluster.Machines, host)]
+}
+
+// Begin implements fault.Extension.
+func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
+	switch m := f.w.machineOf(host); e.Kind {
+	case fault.RowRot:
+		for i := range e.Amount {
+			if i < fault.ValueFlipsMax {
+				m.CorruptRow(r)
+			} else {
+				m.CorruptRowKey(r)
+			}
+		}
+	case fault.LostStore:
+		f.recovering = m
+	case fault.LayoutChange:
+		f.runOperatorCommand(e, "stage", func(ctx context.Context, c *membership.Cluster) error {
+			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
+				Capacity: uint64(e.Amount) << 30})
+		})
+	}
+}
+
+// End implements fault.Extension.
+func (f *Faults) End(e fault.Event, host *machine.Machine) {
+	switch m := f.w.machineOf(host); e.Kind {
+	case fault.LostStore:
+		f.startOperatorTask(func(ctx context.Context) {
+			if err := f.w.Rejoin(ctx, m); err != nil {
+				f.w.Sched.Fail(fmt.Errorf("fault %v: %w", e, err))
+			}
+		})
+	case fault.Rollback:
+		f.recovering = m
+	case fault.LayoutChange:
+		f.runOperatorCommand(e, "apply", func(ctx context.Context, c *membership.Cluster) error {
+			before := c.LayoutNumber()
+			after, err := c.ApplyStaged(ctx)
+			f.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
+			return err
+		})
+	}
+}
+
+// ToleratesLoss implements fault.Extension. Any peer that a rolled-back machine could ask must be able to
+// detect the rollback, so every other machine must have persisted a later state of its store than the image
+// contains (core/cluster/membership, "Rollback detection"). A detected rollback counts as a lost store.
+func (f *Faults) ToleratesLoss(host *machine.Machine, image *machine.Backup) bool {
+	m := f.w.machineOf(host)
+	if image != nil {
+		detectable, err := f.w.RollbackDetectable(m, *image)
+		if err != nil {
+			f.w.Sched.Fail(fmt.Errorf("rollback of %s: %w", m.Name, err))
+		}
+		if !detectable {
+			return false
+		}
+	}
+	return f.canLoseStore(m)
+}
+
+// canLoseStore reports whether m may lose its store now. This requires that the machine that last lost or
+// rolled back its store has caught up, and that all other storage nodes are in sync with the layout version
+// used for reads. Otherwise two of three replicas could lack an acknowledged write. To rejoin, m also needs
+// another machine that it can dial.
+func (f *Faults) canLoseStore(m *Machine) bool {
+	if len(f.w.Inviters(m)) == 0 {
+		return false
+	}
+	if f.recovering != nil && f.recovering != m && !(f.recovering.RollbackChecked() && f.recovering.InSync()) {
+		return false
+	}
+	var newest membership.Status
+	for _, other := range f.w.Machines {
+		if other.Down() {
+			continue
+		}
+		if s := other.Node.Cluster().Status(); s.Layout != nil && (newest.Layout == nil ||
+			s.Layout.Number > newest.Layout.Number) {
+			newest = s
+		}
+	}
+	if newest.Layout == nil {
+		return false
+	}
+	read := newest.Layout
+	if newest.Before != nil {
+		read = newest.Before
+	}
+	for _, n := range newest.Nodes {
+		role, ok := read.Role(n.ID)
+		if ok && role.IsStorageNode() && n.ID != m.ID && (n.Since > read.Number || read.Number > n.Synced) {
+			return false
+		}
+	}
+	return true
+}
+
+// runOperatorCommand simulates an operator's command on a random running machine. The command may fail, for
+// example if the machine is partitioned or a layout migration is in progress.
+func (f *Faults) runOperatorCommand(e fault.Event, name string,
+	command func(context.Context, *membership.Cluster) error) {
+	up := slices.DeleteFunc(slices.Clone(f.w.Machines), (*Machine).Down)
+	if len(up) == 0 {
+		return
+	}
+	at := up[f.w.Sched.Rand(fmt.Sprintf("fault %v %s", e, name)).IntN(len(up))]
+	f.startOperatorTask(func(ctx context.Context) {
+		if err := f.w.WithCluster(ctx, at, command); err != nil {
+			f.w.Env.Info("an operator failed", "fault", e.String(), "at", at.Name, "error", err)
+		}
+	})
+}
+
+// startOperatorTask runs task outside the cluster, and counts it for OperatorBusy.
+func (f *Faults) startOperatorTask(task func(ctx context.Context)) {
+	f.operatorTasks++
+	f.w.Env.Go("fault", func() {
+		task(f.w.Env.Background())
+		f.operatorTasks--
+	})
+}
