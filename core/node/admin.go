@@ -2,6 +2,7 @@ package node
 
 import (
 	"granary/core/api/admin"
+	"granary/core/api/s3"
 	"granary/core/service/health"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
@@ -40,6 +41,9 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 	c.CheckPort = n.transport.CheckPort
 	return admin.New(c)
 }
+
+// OperatorS3 returns a new endpoint for the S3 requests of operators, for admin.Config.S3.
+func (n *Node) OperatorS3() *s3.OperatorHandler { return s3.NewOperatorHandler(n.s3Config) }
 
 // Health returns the monitor of the nodes' space usage and replica health.
 func (n *Node) Health() *health.Monitor { return n.health }

@@ -291,7 +291,7 @@ func (d *Daemon) nodeName() string {
 func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler(), Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
-		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay})
+		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3()})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3

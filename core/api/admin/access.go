@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"strings"
 
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
@@ -25,24 +26,7 @@ func (h *Handler) setPolicy(r request, in SetPolicyRequest) (Bucket, error) {
 		return Bucket{}, err
 	}
 	b.Policy = p
-	return bucketOf(b), nil
-}
-
-// setACLs enables or disables ACLs by changing a bucket's ownership controls.
-func (h *Handler) setACLs(r request, in SetACLsRequest) (Bucket, error) {
-	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
-	if !in.Enabled {
-		b.Ownership = bucket.OwnerEnforced
-	} else if !b.Ownership.EnablesACLs() {
-		b.Ownership = bucket.OwnerPreferred
-	}
-	if err := h.Buckets.SetOwnership(r.ctx, b, b.Ownership); err != nil {
-		return Bucket{}, err
-	}
-	return bucketOf(b), nil
+	return h.bucketOf(b), nil
 }
 
 // hasPublicReadACL reports whether the current version of an object has the ACL public-read. A missing object
@@ -99,6 +83,10 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	out := AccessDecision{Allowed: d.Allowed, Rule: d.Rule}
 	if err == nil && !d.Allowed {
 		out.Warning = versionAccessWarning(&b, req)
+	}
+	if name := h.Buckets.KeyName(id); name != "" {
+		byName := strings.NewReplacer("key "+string(id), "key "+name)
+		out.Rule, out.Warning = byName.Replace(out.Rule), byName.Replace(out.Warning)
 	}
 	return out, err
 }

@@ -250,7 +250,7 @@ func TestPolicy(t *testing.T) {
 			"statement 1 (lan) of the policy", ""},
 		`{"action":"s3:ListBucket","from":"192.0.2.7"}`: {false,
 			"no grant and no statement of the policy allows it", ""},
-		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key GKA", ""},
+		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key a", ""},
 	} {
 		var got AccessDecision
 		if w.must(t, "POST", "/v1/buckets/photos/explain", request, &got); got != want {
@@ -290,7 +290,9 @@ func TestBuckets(t *testing.T) {
 	w.must(t, "POST", "/v1/buckets/docs/allow", `{"key":"GKNEW","write":true}`, &b)
 	w.must(t, "POST", "/v1/buckets/docs/deny", `{"key":"a","owner":true,"write":true}`, nil)
 	w.must(t, "GET", "/v1/buckets/docs", "", &b)
-	want := []Grant{{"GKNEW", true, true, false}, {"GKA", true, false, false}}
+	want := []Grant{
+		{Key: "GKNEW", KeyName: "b", Read: true, Write: true, Owner: false},
+		{Key: "GKA", KeyName: "a", Read: true, Write: false, Owner: false}}
 	if d := cmp.Diff(want, b.Grants); d != "" {
 		t.Errorf("grants (-want +got):\n%s", d)
 	}

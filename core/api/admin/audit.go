@@ -58,7 +58,13 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 		e.Bucket, e.Grantee, e.Permissions = in.Name, cmp.Or(b.Owner, in.Owner), "read,write,owner"
 	case Grant:
 		id, _ := h.resolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
-		e.Grantee, e.Permissions = cmp.Or(string(id), in.Key), formatPermissions(in)
+		e.Grantee, e.Permissions, e.Object = cmp.Or(string(id), in.Key), formatPermissions(in), in.Prefix
+		if b, _ := out.(Bucket); in.Prefix != "" {
+			e.Policy = string(b.Policy)
+		}
+	case PublicPrefix, MakePrivateRequest:
+		b, _ := out.(Bucket)
+		e.Policy = string(b.Policy)
 	case SetPolicyRequest:
 		if failure == nil {
 			e.Policy = string(in.Policy)

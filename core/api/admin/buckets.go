@@ -13,7 +13,7 @@ import (
 	"granary/core/store/table"
 )
 
-func bucketOf(b bucket.Bucket) Bucket {
+func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	out := Bucket{Name: b.Name, ID: b.ID.String(), Owner: string(b.Owner), Created: b.Created,
 		Grants: []Grant{}, Consistency: b.Consistency.String(), CORS: CORS{b.CORS},
 		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.IsPublic(),
@@ -23,13 +23,17 @@ func bucketOf(b bucket.Bucket) Bucket {
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
 	out.ACLs, out.PublicList = b.Ownership.EnablesACLs(), b.PublicRead && b.HonorsPublicACLs()
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
+	out.OwnerName, out.Versioning = h.Buckets.KeyName(b.Owner), versioningNames[b.Versioning]
+	out.DefaultRetention, out.Tags = retentionOf(b.ObjectLock), tagsOf(b.Tags)
+	out.BlockSSEC, out.Notifications = b.Encryption.Blocked == bucket.BlockedSSEC, summarizeNotifications(&b)
+	h.describePrefixGrants(&b, &out)
 	if b.Replication != nil {
 		to := replicationTargetOf(b.Replication)
 		out.Replication = &to
 	}
 	for _, g := range b.Grants {
-		out.Grants = append(out.Grants, Grant{Key: string(g.Key), Read: g.Read, Write: g.Write,
-			Owner: g.Owner})
+		out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Buckets.KeyName(g.Key), Read: g.Read,
+			Write: g.Write, Owner: g.Owner})
 	}
 	return out
 }
@@ -41,7 +45,7 @@ func (h *Handler) listBuckets(request, NoBody) ([]Bucket, error) {
 	}
 	list := []Bucket{}
 	for _, b := range all {
-		list = append(list, bucketOf(b))
+		list = append(list, h.bucketOf(b))
 	}
 	return list, nil
 }
@@ -50,28 +54,36 @@ func (h *Handler) createBucket(r request, in CreateBucketRequest) (Bucket, error
 	if err := bucket.CheckName(in.Name); err != nil {
 		return Bucket{}, err
 	}
-	owner, err := h.resolveKeyID(in.Owner)
+	owner, err := h.chooseOwner(r.ctx, in.Name, in.Owner)
 	if err != nil {
 		return Bucket{}, err
+	}
+	b, err := h.Buckets.Create(r.ctx, in.Name, owner)
+	return h.bucketOf(b), err
+}
+
+// chooseOwner returns the access key that is to own a new bucket: the one with the given ID or name or, if that
+// is empty, the only key.
+func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (bucket.KeyID, error) {
+	owner, err := h.resolveKeyID(key)
+	if err != nil {
+		return "", err
 	}
 	if owner == "" {
 		keys, err := h.Buckets.Keys()
 		if err != nil {
-			return Bucket{}, err
+			return "", err
 		}
 		if len(keys) != 1 {
-			e := badRequest("bucket %q: no owner specified, and there are %d access keys", in.Name, len(keys))
+			e := badRequest("bucket %q: no owner specified, and there are %d access keys", bucketName, len(keys))
 			e.Hint = "choose the owner with --owner KEY (see granary key list), or create a key with granary " +
 				"key create"
-			return Bucket{}, e
+			return "", e
 		}
 		owner = keys[0].ID
 	}
-	if _, err := h.Buckets.Key(r.ctx, owner); err != nil {
-		return Bucket{}, err
-	}
-	b, err := h.Buckets.Create(r.ctx, in.Name, owner)
-	return bucketOf(b), err
+	_, err = h.Buckets.Key(ctx, owner)
+	return owner, err
 }
 
 func (h *Handler) bucketInfo(r request, _ NoBody) (Bucket, error) {
@@ -99,7 +111,7 @@ func (h *Handler) setCORS(r request, in CORS) (Bucket, error) {
 		return Bucket{}, err
 	}
 	b.CORS = in.Rules
-	return bucketOf(b), nil
+	return h.bucketOf(b), nil
 }
 
 func (h *Handler) setConsistency(r request, in SetConsistencyRequest) (Bucket, error) {
@@ -115,7 +127,7 @@ func (h *Handler) setConsistency(r request, in SetConsistencyRequest) (Bucket, e
 		return Bucket{}, err
 	}
 	b.Consistency = level
-	return bucketOf(b), nil
+	return h.bucketOf(b), nil
 }
 
 func (h *Handler) grantPermissions(r request, in Grant) (Bucket, error) {
@@ -126,6 +138,9 @@ func (h *Handler) grantPermissions(r request, in Grant) (Bucket, error) {
 	if err != nil {
 		return Bucket{}, err
 	}
+	if in.Prefix != "" {
+		return h.changePrefixGrant(r, id, in, true)
+	}
 	return h.updateGrant(r, id, in, func(g *bucket.Grant) {
 		g.Read, g.Write, g.Owner = g.Read || in.Read, g.Write || in.Write, g.Owner || in.Owner
 	})
@@ -135,6 +150,9 @@ func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
 	id, err := h.resolveKeyID(in.Key)
 	if err != nil {
 		return Bucket{}, err
+	}
+	if in.Prefix != "" {
+		return h.changePrefixGrant(r, id, in, false)
 	}
 	return h.updateGrant(r, id, in, func(g *bucket.Grant) {
 		g.Read, g.Write, g.Owner = g.Read && !in.Read, g.Write && !in.Write, g.Owner && !in.Owner
@@ -152,7 +170,7 @@ func (h *Handler) updateGrant(r request, id bucket.KeyID, in Grant, change func(
 		return Bucket{}, e
 	}
 	b, err := h.Buckets.ChangeGrant(r.ctx, r.http.PathValue("name"), id, change)
-	return bucketOf(b), err
+	return h.bucketOf(b), err
 }
 
 // Length limits for the IDs and secrets of imported access keys and for key names, in bytes.
@@ -180,6 +198,9 @@ func (h *Handler) validateNewKey(in CreateKeyRequest) error {
 	if len(in.ID) < keyIDMin || len(in.ID) > keyIDMax || !isVisibleASCII(in.ID, "/,=&?%") {
 		return badRequest("key id %.40q: want %d to %d visible characters without / , = & ? %%", in.ID,
 			keyIDMin, keyIDMax)
+	}
+	if isOperatorKeyID(in.ID) {
+		return badRequest("key id %q is reserved for the S3 requests of operators", in.ID)
 	}
 	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !isVisibleASCII(in.Secret, "") {
 		return badRequest("invalid secret for key %s: want %d to %d visible characters", in.ID, secretMin, secretMax)

@@ -12,7 +12,9 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
 	"granary/core/service/verify"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -33,7 +35,10 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidName, http.StatusBadRequest, "invalid_bucket_name", ""},
 	{policy.ErrMalformed, http.StatusBadRequest, "malformed_policy", ""},
 	{bucket.ErrPublicBlocked, http.StatusForbidden, "public_blocked",
-		"remove the public access block first: aws s3api delete-public-access-block --bucket NAME"},
+		"remove the public access block first: granary bucket block-public NAME --disable"},
+	{bucket.ErrVersioningRequired, http.StatusConflict, "versioning_required", ""},
+	{lifecycle.ErrInvalid, http.StatusBadRequest, "invalid_lifecycle_rule", ""},
+	{tagging.ErrInvalid, http.StatusBadRequest, "invalid_tag", ""},
 	{bucket.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
 	{bucket.ErrKeyExpired, http.StatusConflict, "key_expired", "create a new key with granary key create"},
 	{bucket.ErrKeyExists, http.StatusConflict, "key_exists", "delete it first: granary key delete"},

@@ -97,6 +97,19 @@ func (f *fakeBuckets) ByName(_ context.Context, name string) (bucket.Bucket, err
 	return bucket.Bucket{}, cmp.Or(f.err, fmt.Errorf("bucket %q: %w", name, bucket.ErrNoSuchBucket))
 }
 
+func (f *fakeBuckets) ByNameFromQuorum(ctx context.Context, name string) (bucket.Bucket, error) {
+	return f.ByName(ctx, name)
+}
+
+func (f *fakeBuckets) KeyName(id bucket.KeyID) string {
+	for _, k := range f.keys {
+		if k.ID == id {
+			return k.Name
+		}
+	}
+	return ""
+}
+
 func (f *fakeBuckets) Create(ctx context.Context, name string, owner bucket.KeyID) (bucket.Bucket, error) {
 	if b, err := f.ByName(ctx, name); err == nil {
 		return b, fmt.Errorf("bucket %q: %w", name, bucket.ErrBucketExists)

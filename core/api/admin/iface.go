@@ -14,7 +14,9 @@ import (
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
 	"granary/core/s3/website"
 	"granary/core/service/assignment"
 	"granary/core/service/health"
@@ -90,6 +92,30 @@ type Buckets interface {
 	Search(bucket.SearchQuery) ([]bucket.Bucket, error)
 	// ByName looks up a bucket by name.
 	ByName(context.Context, string) (bucket.Bucket, error)
+	// ByNameFromQuorum looks up a bucket, including every change that completed before the call.
+	ByNameFromQuorum(context.Context, string) (bucket.Bucket, error)
+	// KeyName returns the name of an access key, or "" if it is unknown.
+	KeyName(bucket.KeyID) string
+	// SetVersioning enables or suspends versioning.
+	SetVersioning(context.Context, bucket.Bucket, bucket.Versioning) error
+	// SetObjectLock enables object lock on a versioned bucket, and replaces its default retention.
+	SetObjectLock(context.Context, bucket.Bucket, bucket.ObjectLock) error
+	// CheckRetention rejects a retention that ends later than the bucket's or the cluster's maximum allows.
+	CheckRetention(b *bucket.Bucket, until time.Time) error
+	// SetLifecycle replaces a bucket's lifecycle rules; an empty list removes them.
+	SetLifecycle(context.Context, bucket.Bucket, lifecycle.Rules) error
+	// SetTags replaces a bucket's tags.
+	SetTags(context.Context, bucket.Bucket, tagging.Set) error
+	// SetEncryption replaces a bucket's encryption configuration.
+	SetEncryption(context.Context, bucket.Bucket, bucket.Encryption) error
+	// SetPublicAccessBlock replaces a bucket's public access block; nil removes it.
+	SetPublicAccessBlock(context.Context, bucket.Bucket, *policy.PublicAccessBlock) error
+	// SetPublicRead sets a bucket's canned ACL to public-read or private.
+	SetPublicRead(ctx context.Context, b bucket.Bucket, public bool) error
+	// SetNotificationRules replaces the rules of a bucket that name shared webhooks.
+	SetNotificationRules(context.Context, bucket.Bucket, []bucket.NotificationRule) error
+	// WebhookFor looks up a shared webhook on behalf of a bucket.
+	WebhookFor(ctx context.Context, bucket, name string) (bucket.Webhook, error)
 	// Create creates a bucket and grants its owner all permissions.
 	Create(context.Context, string, bucket.KeyID) (bucket.Bucket, error)
 	// Delete removes an empty bucket.
@@ -243,6 +269,8 @@ type Config struct {
 	Usage UsageSource
 	// Objects is the cluster's object store. If nil, lifecycle previews are empty and objects count as private.
 	Objects ObjectReader
+	// S3 serves the S3 requests of operators. If nil, such requests fail.
+	S3 OperatorEndpoint
 	// Webhooks reports on event notification delivery. It may be nil.
 	Webhooks WebhookStatusSource
 	// Replicator configures and reports on bucket replication. It is nil if the node does not replicate

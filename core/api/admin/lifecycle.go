@@ -1,7 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/hex"
+	"slices"
+	"strings"
+
+	"granary/core/s3/lifecycle"
+	"granary/core/store/bucket"
 )
 
 // LifecyclePreview counts the data that a bucket's lifecycle rules would delete now, for one page of the
@@ -34,4 +40,35 @@ func (h *Handler) previewLifecycle(r request, q LifecyclePreviewQuery) (Lifecycl
 	part, err := h.Objects.PreviewExpiration(r.ctx, &b, h.Env.Wall(), from)
 	return LifecyclePreview{Objects: part.Objects, Versions: part.Versions, Uploads: part.Uploads, Bytes: part.Bytes,
 		Next: hex.EncodeToString(part.Next)}, err
+}
+
+// DefaultLifecycleRuleID returns the ID of a lifecycle rule for a prefix that is added without an ID.
+func DefaultLifecycleRuleID(prefix string) string { return strings.TrimSpace("expire " + prefix) }
+
+// putLifecycleRule adds a lifecycle rule, or replaces the one with the same ID.
+func (h *Handler) putLifecycleRule(r request, in lifecycle.Rule) (Bucket, error) {
+	in.ID = cmp.Or(in.ID, DefaultLifecycleRuleID(in.Prefix))
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if len(b.Lifecycle) > 0 {
+			in.MinimumVariesByClass = b.Lifecycle[0].MinimumVariesByClass
+		}
+		b.Lifecycle = replaceOrAppend(b.Lifecycle, in, func(o lifecycle.Rule) bool { return o.ID == in.ID })
+		return h.Buckets.SetLifecycle(r.ctx, *b, b.Lifecycle)
+	})
+}
+
+// RemoveLifecycleRuleRequest is a request to remove one lifecycle rule.
+type RemoveLifecycleRuleRequest struct {
+	ID string `json:"id"`
+}
+
+func (h *Handler) removeLifecycleRule(r request, in RemoveLifecycleRuleRequest) (Bucket, error) {
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		kept := slices.DeleteFunc(slices.Clone(b.Lifecycle), func(o lifecycle.Rule) bool { return o.ID == in.ID })
+		if len(kept) == len(b.Lifecycle) {
+			return errNoSuchRule(b, "lifecycle rule %.260q", in.ID)
+		}
+		b.Lifecycle = kept
+		return h.Buckets.SetLifecycle(r.ctx, *b, kept)
+	})
 }

@@ -118,3 +118,45 @@ func (h *Handler) removeNotifications(r request, destination string) error {
 	}
 	return h.Buckets.RemoveNotifications(r.ctx, b, destination)
 }
+
+// summarizeNotifications describes a bucket's webhooks for the read scope, which must not see their URLs,
+// because those may contain tokens.
+func summarizeNotifications(b *bucket.Bucket) (list []NotificationDestination) {
+	for _, feed := range b.NotificationFeeds().Split() {
+		to := describeDestination(b.RulesOfFeed(feed)...)
+		to.URL = ""
+		list = append(list, to)
+	}
+	return list
+}
+
+// SubscribeWebhookRequest is a request to send a bucket's events to a shared webhook.
+type SubscribeWebhookRequest struct {
+	Webhook string   `json:"webhook"`
+	Events  []string `json:"events,omitempty"` // if empty, all events that create or remove objects
+	Prefix  string   `json:"prefix,omitempty"`
+	Suffix  string   `json:"suffix,omitempty"`
+}
+
+// subscribeWebhook adds or replaces the rule whose ID is the webhook's name in a bucket's S3 notification
+// configuration. It keeps all other rules, including those for the same webhook.
+func (h *Handler) subscribeWebhook(r request, in SubscribeWebhookRequest) (Bucket, error) {
+	if len(in.Events) == 0 {
+		in.Events = bucket.DefaultEvents()
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		w, err := h.Buckets.WebhookFor(r.ctx, b.Name, in.Webhook)
+		if err != nil {
+			return err
+		}
+		rule := bucket.NotificationRule{ID: w.Name, Webhook: w.Name, ARN: w.ARN(), Events: in.Events,
+			Prefix: in.Prefix, Suffix: in.Suffix}
+		rules := replaceOrAppend(b.NotificationRules, rule,
+			func(o bucket.NotificationRule) bool { return o.ID == rule.ID && o.Webhook == rule.Webhook })
+		if err := h.Buckets.SetNotificationRules(r.ctx, *b, rules); err != nil {
+			return err
+		}
+		*b, err = h.Buckets.ByName(r.ctx, b.Name) // the store has assigned the rule's feed
+		return err
+	})
+}

@@ -113,5 +113,5 @@ func (h *Handler) setMaxRetention(r request, in SetMaxRetentionRequest) (Bucket,
 		return Bucket{}, err
 	}
 	b.MaxRetentionDays = *in.Days
-	return bucketOf(b), nil
+	return h.bucketOf(b), nil
 }

@@ -31,5 +31,5 @@ func (h *Handler) setOfflineReads(r request, in OfflineReads) (Bucket, error) {
 	if err := h.Buckets.SetOfflineReads(r.ctx, b, b.OfflineReads); err != nil {
 		return Bucket{}, err
 	}
-	return bucketOf(b), nil
+	return h.bucketOf(b), nil
 }

@@ -87,6 +87,20 @@ var (
 	DeleteBucket = newResourceOperation(ScopeKeys, "DELETE /v1/buckets/{name}", (*Handler).deleteBucket)
 	// SetCORS replaces a bucket's CORS rules.
 	SetCORS = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/cors", (*Handler).setCORS)
+	// PutCORSRule adds a CORS rule, or replaces the one with the same origins.
+	PutCORSRule = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/cors/rules", (*Handler).putCORSRule)
+	// RemoveCORSOrigin removes an origin from a bucket's CORS rules.
+	RemoveCORSOrigin = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/cors/remove",
+		(*Handler).removeCORSOrigin)
+	// SetVersioning enables or suspends a bucket's versioning.
+	SetVersioning = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/versioning", (*Handler).setVersioning)
+	// PutLifecycleRule adds a lifecycle rule, or replaces the one with the same ID. The default ID is "expire",
+	// followed by a space and the prefix if there is one.
+	PutLifecycleRule = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/lifecycle/rules",
+		(*Handler).putLifecycleRule)
+	// RemoveLifecycleRule removes one lifecycle rule.
+	RemoveLifecycleRule = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/lifecycle/remove",
+		(*Handler).removeLifecycleRule)
 	// PreviewLifecycle counts the data that a bucket's lifecycle rules would delete now.
 	PreviewLifecycle = newResourceOperation(ScopeRead, "GET /v1/buckets/{name}/lifecycle/preview",
 		(*Handler).previewLifecycle)
@@ -99,6 +113,12 @@ var (
 	SetQuota = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/quota", (*Handler).setQuota)
 	// SetWebsite enables static website hosting for a bucket.
 	SetWebsite = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/website", (*Handler).setWebsite)
+	// DisableWebsite deletes a bucket's website configuration. Public objects stay public.
+	DisableWebsite = newResourceOperation(ScopeKeys, "DELETE /v1/buckets/{name}/website", (*Handler).disableWebsite)
+	// ChangeTags sets and removes tags of a bucket.
+	ChangeTags = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/tags", (*Handler).changeTags)
+	// SetEncryption sets whether a bucket rejects uploads with customer-provided keys.
+	SetEncryption = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/encryption", (*Handler).setEncryption)
 )
 
 // Access: grants, bucket policies, ACLs and presigned URLs.
@@ -109,12 +129,22 @@ var (
 	RevokePermissions = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/deny", (*Handler).revokePermissions)
 	// SetPolicy replaces or removes a bucket's policy.
 	SetPolicy = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/policy", (*Handler).setPolicy)
+	// MakePublic lets everybody read the objects under a prefix. Other policy statements are kept.
+	MakePublic = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/public", (*Handler).makePublic)
+	// MakePrivate revokes public access to a prefix, or all public access.
+	MakePrivate = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/private", (*Handler).makePrivate)
+	// SetPublicAccessBlock replaces a bucket's public access block. If no option is set, it removes the block.
+	SetPublicAccessBlock = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/public-access-block",
+		(*Handler).setPublicAccessBlock)
 	// SetACLs enables or disables the ACLs of a bucket and its objects.
 	SetACLs = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/acls", (*Handler).setACLs)
 	// ExplainAccess reports whether an S3 request would be allowed, and which rule decides it.
 	ExplainAccess = newResourceOperation(ScopeRead, "POST /v1/buckets/{name}/explain", (*Handler).explainAccess)
 	// PresignURL returns a presigned URL for an object or a listing.
 	PresignURL = newResourceOperation(ScopeKeys, "GET /v1/buckets/{name}/presign", (*Handler).presignURL)
+	// SendS3Request serves an unsigned S3 request with all permissions on all buckets. Object lock and the Deny
+	// statements of policies still apply.
+	SendS3Request = newRawOperation[[]byte](ScopeKeys, OperatorS3Path, MediaAny, (*Handler).serveOperatorS3)
 )
 
 // Keys: the access keys of S3 and K2V clients.
@@ -143,6 +173,8 @@ var (
 	GetObjectLockStatus = newOperation(ScopeRead, "GET /v1/object-lock", (*Handler).objectLockStatus)
 	// SetClusterMaxRetention sets the cluster's maximum retention.
 	SetClusterMaxRetention = newOperation(ScopeAdmin, "PUT /v1/object-lock", (*Handler).setClusterMaxRetention)
+	// SetObjectLock enables versioning and object lock on a bucket, and replaces its default retention.
+	SetObjectLock = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/object-lock", (*Handler).setObjectLock)
 	// SetMaxRetention sets a bucket's maximum retention.
 	SetMaxRetention = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/max-retention",
 		(*Handler).setMaxRetention)
@@ -159,6 +191,9 @@ var (
 	// SetNotification adds a private webhook to a bucket, or changes the one with the same URL.
 	SetNotification = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/notification",
 		(*Handler).setNotification)
+	// SubscribeWebhook sends a bucket's events to a shared webhook.
+	SubscribeWebhook = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/notification/shared",
+		(*Handler).subscribeWebhook)
 	// RemoveNotification removes one webhook from a bucket.
 	RemoveNotification = newResourceOperation(ScopeAdmin, "POST /v1/buckets/{name}/notification/remove",
 		(*Handler).removeNotification)

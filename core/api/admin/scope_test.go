@@ -38,7 +38,10 @@ func TestScopes(t *testing.T) {
 		list = append(list, fmt.Sprintf("%-8s%s\n", needed, pattern))
 		method, path, ok := strings.Cut(pattern, " ")
 		if !ok {
-			method, path = "GET", pattern+"nowhere"
+			method, path = "GET", pattern
+		}
+		if strings.HasSuffix(path, "/") {
+			path += "nowhere"
 		}
 		for i, scope := range Scopes {
 			has := ScopeMetrics + Scope(i)

@@ -270,6 +270,12 @@ type Bucket struct {
 	Owner   string    `json:"owner"`
 	Created time.Time `json:"created"`
 	Grants  []Grant   `json:"grants"`
+	// OwnerName is the name of the owning access key. It is absent if the key has none, or was deleted.
+	OwnerName string `json:"owner_name,omitempty"`
+	// PrefixGrants holds the permissions on key prefixes, which are stored in the policy.
+	PrefixGrants []Grant `json:"prefix_grants,omitempty"`
+	// Versioning is off, enabled or suspended.
+	Versioning string `json:"versioning"`
 	// Consistency is the default consistency level of requests: read-after-write, monotonic or eventual.
 	Consistency string `json:"consistency"`
 	// OfflineReads is absent unless nodes that are cut off may serve the bucket.
@@ -279,6 +285,9 @@ type Bucket struct {
 	Policy json.RawMessage `json:"policy,omitempty"`
 	// Public is set if the policy grants access to everybody.
 	Public bool `json:"public,omitempty"`
+	// PublicPrefixes lists the prefixes that were made public through this API. Statements that were written by
+	// hand count only for Public.
+	PublicPrefixes []PublicPrefix `json:"public_prefixes,omitempty"`
 	// ACLs is set if the bucket has ACLs enabled, so that objects with the ACL public-read can be public.
 	ACLs bool `json:"acls,omitempty"`
 	// PublicList is set if the bucket's own ACL is public-read, and lets everybody list it.
@@ -290,6 +299,8 @@ type Bucket struct {
 	Quota
 	// ObjectLock is set if the bucket has object lock.
 	ObjectLock bool `json:"object_lock,omitempty"`
+	// DefaultRetention applies to new versions that are written without a retention. It is absent if there is none.
+	DefaultRetention Retention `json:"default_retention,omitzero"`
 	// MaxRetentionDays is the bucket's own maximum retention; absent if only the cluster's applies.
 	MaxRetentionDays int `json:"max_retention_days,omitempty"`
 	// Replication is the bucket's replication target. It is absent if replication is disabled.
@@ -298,6 +309,11 @@ type Bucket struct {
 	ReadThrough *ImportSource `json:"read_through,omitempty"`
 	// Website is absent unless static website hosting is enabled.
 	Website *Website `json:"website,omitempty"`
+	// Notifications lists the bucket's webhooks. Private ones appear without their URL, which may be a secret.
+	Notifications []NotificationDestination `json:"notifications,omitempty"`
+	Tags          map[string]string         `json:"tags,omitempty"`
+	// BlockSSEC is set if uploads with customer-provided keys are rejected.
+	BlockSSEC bool `json:"block_ssec,omitempty"`
 	// Usage is absent in bucket lists, and when it is unknown. In the latter case UsageError gives the
 	// reason.
 	Usage      *Usage `json:"usage,omitempty"`
@@ -312,6 +328,8 @@ type SetPolicyRequest struct {
 // SetACLsRequest is a request to enable or disable the ACLs of a bucket and its objects.
 type SetACLsRequest struct {
 	Enabled bool `json:"enabled"`
+	// PublicList sets the bucket's own ACL to public-read or private. If it is absent, the ACL is kept.
+	PublicList *bool `json:"public_list,omitempty"`
 }
 
 // AccessQuery describes a hypothetical S3 request to evaluate against a bucket's grants, policy and ACLs.
@@ -349,6 +367,10 @@ type Grant struct {
 	Read  bool   `json:"read"`
 	Write bool   `json:"write"`
 	Owner bool   `json:"owner"`
+	// Prefix limits the read and write permissions to the keys that start with it.
+	Prefix string `json:"prefix,omitempty"`
+	// KeyName is the name of the access key. It is set only in responses.
+	KeyName string `json:"key_name,omitempty"`
 }
 
 // CreateBucketRequest is a request to create a bucket.

@@ -20,7 +20,7 @@ func usageOf(u quota.Usage) *Usage {
 
 // describeBucketWithUsage returns the description of a bucket, including its usage.
 func (h *Handler) describeBucketWithUsage(ctx context.Context, b bucket.Bucket) Bucket {
-	out := bucketOf(b)
+	out := h.bucketOf(b)
 	if h.Usage == nil {
 		return out
 	}

@@ -37,6 +37,9 @@ var (
 
 const expirationEvents = "LifecycleExpiration:*"
 
+// DefaultEvents returns the events of a webhook that specifies none: those that create or remove objects.
+func DefaultEvents() []string { return slices.Clone(defaultEvents) }
+
 // CheckEventPattern checks that a pattern is an event type, or the prefix of one followed by *.
 //
 // Errors: ErrInvalidNotification.

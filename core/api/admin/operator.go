@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"granary/core/api/signer"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+)
+
+// OperatorS3Path is the path at which the admin API serves S3 requests.
+const OperatorS3Path = "/v1/s3"
+
+// OperatorS3Query addresses an S3 request that is sent through the admin API.
+type OperatorS3Query struct {
+	// Request is the escaped path and the query of the S3 request. It is a parameter because routers and browsers
+	// would normalize the object keys in a path.
+	Request string `query:"request" json:"-"`
+	// Owner is the ID or name of the access key that owns a bucket that the request creates. It may be empty if
+	// exactly one key exists.
+	Owner string `query:"owner" json:"-"`
+}
+
+// operatorKeyID identifies the S3 requests that arrive over the local socket. For requests with a token, a colon
+// and the token's name follow.
+const operatorKeyID = "operator"
+
+// OperatorEndpoint serves the S3 requests of operators. *s3.OperatorHandler implements it.
+type OperatorEndpoint interface {
+	// ServeOperator serves an unsigned S3 request on behalf of an operator.
+	ServeOperator(http.ResponseWriter, *http.Request, signer.Operator)
+}
+
+// isOperatorKeyID reports whether an access key ID is reserved for operators.
+func isOperatorKeyID(id string) bool {
+	return id == operatorKeyID || strings.HasPrefix(id, operatorKeyID+":")
+}
+
+// serveOperatorS3 passes a request to the S3 handler. This grants no extra privilege, because the keys scope can
+// already create an access key and give it any permission. The S3 handler writes the audit log entry.
+func (h *Handler) serveOperatorS3(w http.ResponseWriter, r *http.Request, q OperatorS3Query) error {
+	target, err := url.ParseRequestURI(q.Request)
+	if err != nil || !strings.HasPrefix(q.Request, "/") {
+		return badRequest("request=%.80q: want the path and query of an S3 request", q.Request)
+	}
+	if h.S3 == nil {
+		return errMissingComponent("does not serve S3")
+	}
+	as := signer.Operator{ID: operatorKeyID, Revoked: func() bool { return false },
+		ChooseOwner: func(ctx context.Context, name string) (bucket.KeyID, error) {
+			id, err := h.chooseOwner(ctx, name, q.Owner)
+			if err != nil {
+				err = errors.New(strings.ReplaceAll(toError(err).Error(), "\n", ": "))
+			}
+			return id, err
+		}}
+	inner := r.WithContext(r.Context())
+	inner.URL, inner.RequestURI = target, q.Request
+	if token := requestToken(r); token.Name != "" {
+		secret := bearerSecret(r)
+		as.ID += bucket.KeyID(":" + auth.EscapeQuery(token.Name))
+		as.Revoked = func() bool { return !h.isTokenValid(secret) }
+	} else {
+		inner.TLS = &tls.ConnectionState{} // policies that require a secure transport accept the local socket
+	}
+	// An object must never run as a page of the console's origin, even from a browser's cache.
+	w.Header().Set("Content-Security-Policy", "sandbox")
+	h.S3.ServeOperator(w, inner, as)
+	return nil
+}
+
+// isTokenValid reports whether a secret belongs to a session, or to a token in this node's copy.
+func (h *Handler) isTokenValid(secret string) bool {
+	if _, isSession := h.sessions.find(secret, false); isSession {
+		return true
+	}
+	_, err := h.Buckets.Token(secret)
+	return err == nil
+}

@@ -1,0 +1,219 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"granary/core/cluster/quorum"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+)
+
+// PublicPrefix is a key prefix under which everybody may read objects.
+type PublicPrefix struct {
+	Prefix string `json:"prefix"` // empty for the whole bucket
+	// List also lets everybody list the keys under the prefix.
+	List bool `json:"list,omitempty"`
+}
+
+// MakePrivateRequest is a request to revoke public access.
+type MakePrivateRequest struct {
+	// Prefix selects the PublicPrefix to remove. It is ignored if All is set.
+	Prefix string `json:"prefix,omitempty"`
+	// All removes every statement that makes the policy public, and disables ACLs.
+	All bool `json:"all,omitempty"`
+}
+
+// CheckPolicyPrefix rejects a key prefix that a policy cannot match literally.
+func CheckPolicyPrefix(prefix string) error {
+	if strings.ContainsAny(prefix, "*?$") || prefix != strings.TrimSpace(prefix) {
+		return badRequest("the prefix %.200q must not begin or end with a space, or contain *, ? or $, which are "+
+			"wildcards and variables in policies", prefix)
+	}
+	return nil
+}
+
+// prefixGrantsOf returns the permissions that the policy's generated statements grant (see
+// policy.FolderStatement), in their order. The Key of a public grant is empty. Statements that were written by
+// hand are not reported. lists tells, for each grant, whether it includes listing.
+func prefixGrantsOf(b *bucket.Bucket) (grants []Grant, lists []bool) {
+	var document struct{ Statement []json.RawMessage }
+	if b.Policy == nil || json.Unmarshal([]byte(b.Policy.Document()), &document) != nil {
+		return nil, nil
+	}
+	for _, raw := range document.Statement {
+		key, access, prefix, ok := parseFolderStatement(b.Name, raw)
+		if !ok {
+			continue
+		}
+		i := slices.IndexFunc(grants, func(g Grant) bool { return g.Key == key && g.Prefix == prefix })
+		if i < 0 {
+			i, grants, lists = len(grants), append(grants, Grant{Key: key, Prefix: prefix}), append(lists, false)
+		}
+		grants[i].Read = grants[i].Read || access == policy.AccessRead
+		grants[i].Write = grants[i].Write || access == policy.AccessWrite
+		lists[i] = lists[i] || access == policy.AccessList
+	}
+	return grants, lists
+}
+
+// parseFolderStatement is the inverse of policy.FolderStatement. ok is false for any other statement.
+func parseFolderStatement(name string, raw json.RawMessage) (key string, access policy.Access, prefix string,
+	ok bool) {
+	var s policy.Statement
+	d := json.NewDecoder(bytes.NewReader(raw))
+	if d.DisallowUnknownFields(); d.Decode(&s) != nil {
+		return "", "", "", false
+	}
+	key, rest, _ := strings.Cut(s.Sid, " ")
+	verb, prefix, _ := strings.Cut(rest, " ")
+	if s.Principal == "*" {
+		key = ""
+	}
+	got, _ := json.Marshal(s) // neither can fail: they hold only JSON values
+	want, _ := json.Marshal(policy.FolderStatement(name, prefix, key, policy.Access(verb)))
+	return key, policy.Access(verb), prefix, bytes.Equal(got, want)
+}
+
+// describePrefixGrants sets the public prefixes and the prefix grants of out.
+func (h *Handler) describePrefixGrants(b *bucket.Bucket, out *Bucket) {
+	grants, lists := prefixGrantsOf(b)
+	for i, g := range grants {
+		switch {
+		case g.Key != "":
+			g.KeyName = h.Buckets.KeyName(bucket.KeyID(g.Key))
+			out.PrefixGrants = append(out.PrefixGrants, g)
+		case g.Read:
+			out.PublicPrefixes = append(out.PublicPrefixes, PublicPrefix{g.Prefix, lists[i]})
+		}
+	}
+}
+
+// replaceFolderStatements removes a principal's generated statements for a prefix that are in remove, and adds
+// those in add. It keeps all other statements.
+func (h *Handler) replaceFolderStatements(r request, b *bucket.Bucket, prefix, key string,
+	remove, add []policy.Access) error {
+	if err := CheckPolicyPrefix(prefix); err != nil {
+		return err
+	}
+	var sids []string
+	for _, access := range remove {
+		sids = append(sids, policy.FolderSid(prefix, key, access))
+	}
+	var statements []policy.Statement
+	for _, access := range add {
+		statements = append(statements, policy.FolderStatement(b.Name, prefix, key, access))
+	}
+	p, err := b.Policy.WithoutStatements(b.Name, sids...)
+	if err == nil {
+		p, err = p.WithStatements(b.Name, statements...)
+	}
+	if err == nil {
+		err = h.Buckets.SetPolicy(r.ctx, *b, p)
+	}
+	b.Policy = p
+	return err
+}
+
+// makePublic lets everybody read the objects under a prefix. It replaces the earlier setting of that prefix.
+func (h *Handler) makePublic(r request, in PublicPrefix) (Bucket, error) {
+	add := []policy.Access{policy.AccessRead}
+	if in.List {
+		add = append(add, policy.AccessList)
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets {
+			return errPublicBlocked(b, "RestrictPublicBuckets")
+		}
+		return h.replaceFolderStatements(r, b, in.Prefix, "", []policy.Access{policy.AccessList}, add)
+	})
+}
+
+// errPublicBlocked returns the error for public access that an option of the public access block forbids.
+func errPublicBlocked(b *bucket.Bucket, option string) *Error {
+	e := toError(bucket.ErrPublicBlocked)
+	e.Message = fmt.Sprintf("bucket %q: the public access block (%s) forbids this public access", b.Name, option)
+	return e
+}
+
+func (h *Handler) makePrivate(r request, in MakePrivateRequest) (Bucket, error) {
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if !in.All {
+			grants, _ := prefixGrantsOf(b)
+			if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Key == "" && g.Prefix == in.Prefix }) {
+				return errNoSuchRule(b, "public prefix %.200q", in.Prefix)
+			}
+			both := []policy.Access{policy.AccessRead, policy.AccessList}
+			return h.replaceFolderStatements(r, b, in.Prefix, "", both, nil)
+		}
+		p, err := b.Policy.WithoutPublicAccess(b.Name)
+		if err == nil && b.Policy.IsPublic() {
+			err = h.Buckets.SetPolicy(r.ctx, *b, p)
+			b.Policy = p
+		}
+		if err != nil || !b.Ownership.EnablesACLs() {
+			return err
+		}
+		b.Ownership, b.PublicRead = bucket.OwnerEnforced, false
+		return quorum.WrapPartialFailure("ACLs of bucket "+b.Name, h.Buckets.SetOwnership(r.ctx, *b, b.Ownership))
+	})
+}
+
+// changePrefixGrant grants or revokes an access key's permissions on a prefix, by editing the bucket policy.
+func (h *Handler) changePrefixGrant(r request, id bucket.KeyID, in Grant, allow bool) (Bucket, error) {
+	var kinds []policy.Access
+	if in.Read {
+		kinds = append(kinds, policy.AccessRead, policy.AccessList)
+	}
+	if in.Write {
+		kinds = append(kinds, policy.AccessWrite)
+	}
+	if id == "" || in.Owner || len(kinds) == 0 {
+		return Bucket{}, badRequest("a prefix requires an access key and the read or write permission, and cannot " +
+			"be combined with the owner permission")
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if allow {
+			return h.replaceFolderStatements(r, b, in.Prefix, string(id), nil, kinds)
+		}
+		return h.replaceFolderStatements(r, b, in.Prefix, string(id), kinds, nil)
+	})
+}
+
+// setPublicAccessBlock replaces a bucket's public access block, or removes it if no option is set.
+func (h *Handler) setPublicAccessBlock(r request, in policy.PublicAccessBlock) (Bucket, error) {
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if b.PublicAccessBlock = &in; in == (policy.PublicAccessBlock{}) {
+			b.PublicAccessBlock = nil
+		}
+		return h.Buckets.SetPublicAccessBlock(r.ctx, *b, b.PublicAccessBlock)
+	})
+}
+
+// setACLs enables or disables ACLs by changing a bucket's ownership controls, and sets the bucket's own ACL.
+func (h *Handler) setACLs(r request, in SetACLsRequest) (Bucket, error) {
+	publicList := in.PublicList != nil && *in.PublicList
+	if publicList && !in.Enabled {
+		return Bucket{}, badRequest("public listing is an ACL, and requires that ACLs are enabled")
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
+		if publicList && (block.BlockPublicAcls || block.IgnorePublicAcls) {
+			return errPublicBlocked(b, "BlockPublicAcls or IgnorePublicAcls")
+		}
+		if !in.Enabled {
+			b.Ownership, b.PublicRead = bucket.OwnerEnforced, false
+		} else if !b.Ownership.EnablesACLs() {
+			b.Ownership = bucket.OwnerPreferred
+		}
+		if err := h.Buckets.SetOwnership(r.ctx, *b, b.Ownership); err != nil || in.PublicList == nil {
+			return err
+		}
+		b.PublicRead = publicList
+		return quorum.WrapPartialFailure("ACL of bucket "+b.Name, h.Buckets.SetPublicRead(r.ctx, *b, publicList))
+	})
+}

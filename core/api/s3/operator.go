@@ -1,0 +1,111 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"granary/core/api/intake"
+	"granary/core/api/signer"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+)
+
+// operatorSecret signs an operator's requests. It need not be secret, because only an OperatorHandler accepts
+// it, and only for a request that the handler has signed itself.
+const operatorSecret = "authenticated by the admin API"
+
+// OperatorHandler serves the S3 requests of operators whom the admin API has authenticated. An operator acts as
+// an access key that has every permission on every bucket, but is not stored. Such requests pass through the
+// same code as all others, so object lock, quotas and the Deny statements of policies apply to them, and they
+// appear in the audit log.
+type OperatorHandler struct{ handler *Handler }
+
+// NewOperatorHandler returns an OperatorHandler. It accepts only path-style requests.
+func NewOperatorHandler(c Config) *OperatorHandler {
+	c.Buckets = operatorBuckets{c.Buckets}
+	c.Domain, c.Offline, c.Rates, c.BucketsMax = nil, nil, nil, 0
+	return &OperatorHandler{New(c)}
+}
+
+// ServeOperator serves an unsigned S3 request on behalf of an operator.
+func (o *OperatorHandler) ServeOperator(w http.ResponseWriter, r *http.Request, as signer.Operator) {
+	r = r.Clone(context.WithValue(r.Context(), operatorContextKey{}, as))
+	r.Header.Del("Authorization")
+	path, query := intake.RawPathAndQuery(r)
+	s := auth.Signer{Key: auth.KeyID(as.ID), Secret: operatorSecret, Region: o.handler.region, Service: "s3"}
+	payload := cmp.Or(r.Header.Get("X-Amz-Content-Sha256"), auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	_, err := s.Sign(&auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
+		ContentLength: r.ContentLength}, o.handler.env.Wall(), payload)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	o.handler.ServeHTTP(w, r)
+}
+
+type operatorContextKey struct{}
+
+func operatorOf(ctx context.Context) signer.Operator {
+	as, _ := ctx.Value(operatorContextKey{}).(signer.Operator)
+	return as
+}
+
+// operatorBuckets presents the operator in a request's context as an access key with all permissions.
+type operatorBuckets struct{ Buckets }
+
+// withOperatorGrant returns a copy of b on which the operator has all permissions.
+func withOperatorGrant(b bucket.Bucket, as signer.Operator) bucket.Bucket {
+	b.Grants = slices.Concat([]bucket.Grant{{Key: as.ID, Read: true, Write: true, Owner: true}}, b.Grants)
+	return b
+}
+
+// KeyWithValidSecrets returns the operator's key. It does not find stored keys.
+func (operatorBuckets) KeyWithValidSecrets(ctx context.Context, id bucket.KeyID) (bucket.Key, []string, error) {
+	if as := operatorOf(ctx); id == "" || id != as.ID || as.Revoked() {
+		return bucket.Key{}, nil, fmt.Errorf("access key %.40q: %w", id, bucket.ErrNoSuchKey)
+	}
+	return bucket.Key{ID: id, Secret: operatorSecret, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
+		[]string{operatorSecret}, nil
+}
+
+// ByName looks up a bucket, and adds the operator's grant.
+func (o operatorBuckets) ByName(ctx context.Context, name string) (bucket.Bucket, error) {
+	b, err := o.Buckets.ByName(ctx, name)
+	return withOperatorGrant(b, operatorOf(ctx)), err
+}
+
+// BucketsVisibleTo refuses to list buckets, which the admin API does.
+func (operatorBuckets) BucketsVisibleTo(context.Context, bucket.KeyID) ([]bucket.Bucket, error) {
+	return nil, newError("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
+}
+
+// Create creates a bucket that belongs to a stored access key. To an operator, every existing bucket counts as
+// already owned.
+func (o operatorBuckets) Create(ctx context.Context, name string, _ bucket.KeyID) (bucket.Bucket, error) {
+	if b, err := o.ByName(ctx, name); err == nil {
+		return b, fmt.Errorf("bucket %q: %w", name, bucket.ErrBucketOwned)
+	} else if !errors.Is(err, bucket.ErrNoSuchBucket) {
+		return bucket.Bucket{}, err
+	}
+	owner, err := operatorOf(ctx).ChooseOwner(ctx, name)
+	if err != nil {
+		return bucket.Bucket{}, wrapError("InvalidRequest", toSentence(err.Error()), err)
+	}
+	return o.Buckets.Create(ctx, name, owner)
+}
+
+// RunRevocable cancels f if the operator's token is revoked, or a policy begins to deny the request.
+func (o operatorBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,
+	f func(context.Context) error) error {
+	as, allowed := operatorOf(ctx), u.Allowed
+	u.Key, u.Secret = "", ""
+	u.Allowed = func(b *bucket.Bucket) bool {
+		granted := withOperatorGrant(*b, as)
+		return !as.Revoked() && allowed(&granted)
+	}
+	return o.Buckets.RunRevocable(ctx, u, f)
+}
