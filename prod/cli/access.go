@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,56 +12,6 @@ import (
 	"granary/core/s3/policy"
 )
 
-// editPolicy fetches a bucket's policy, applies edit to it, stores the result and prints the bucket. It
-// rejects a prefix that contains policy wildcards or variables.
-func (a *app) editPolicy(name, prefix string, edit func(*policy.Policy) (*policy.Policy, error)) error {
-	if strings.ContainsAny(prefix, "*?$") {
-		return usageError{fmt.Errorf("--prefix %q must not contain *, ? or $, which are wildcards and "+
-			"variables in policies", prefix)}
-	}
-	var b admin.Bucket
-	if err := callAdmin(a, admin.GetBucket.For(name), nil, &b); err != nil {
-		return err
-	}
-	p, err := edit(policy.ParseOrDenyAll(name, string(b.Policy)))
-	if err != nil {
-		return err
-	}
-	in := admin.SetPolicyRequest{Policy: json.RawMessage(p.Document())}
-	return callAndPrint(a, admin.SetPolicy.For(name), in, a.printBucket)
-}
-
-// changePrefixGrant grants or revokes an access key's permissions on a key prefix by editing the bucket
-// policy. action is "allow" or "deny".
-func (g grantFlags) changePrefixGrant(a *app, action string) error {
-	var uses []policy.Access
-	if g.Read {
-		uses = append(uses, policy.AccessRead, policy.AccessList)
-	}
-	if g.Write {
-		uses = append(uses, policy.AccessWrite)
-	}
-	if g.Owner || len(uses) == 0 {
-		return usageError{errors.New("--prefix requires --read or --write, and cannot be combined with --owner")}
-	}
-	var key admin.Key // policies refer to access keys by ID, so resolve the name
-	if err := callAdmin(a, admin.GetKey.For(g.Key), nil, &key); err != nil {
-		return err
-	}
-	return a.editPolicy(g.Name, g.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
-		var sids []string
-		var add []policy.Statement
-		for _, use := range uses {
-			sids = append(sids, policy.FolderSid(g.Prefix, key.ID, use))
-			add = append(add, policy.FolderStatement(g.Name, g.Prefix, key.ID, use))
-		}
-		if action == "deny" {
-			return p.WithoutStatements(g.Name, sids...)
-		}
-		return p.WithStatements(g.Name, add...)
-	})
-}
-
 type bucketPublicCmd struct {
 	Name   string `arg:"" help:"Bucket name."`
 	Prefix string `placeholder:"PREFIX" help:"Limit public access to this key prefix."`
@@ -71,13 +20,8 @@ type bucketPublicCmd struct {
 
 // Run allows anonymous reads of a bucket or prefix.
 func (c bucketPublicCmd) Run(a *app) error {
-	return a.editPolicy(c.Name, c.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
-		add := []policy.Statement{policy.FolderStatement(c.Name, c.Prefix, "", policy.AccessRead)}
-		if c.List {
-			add = append(add, policy.FolderStatement(c.Name, c.Prefix, "", policy.AccessList))
-		}
-		return p.WithStatements(c.Name, add...)
-	})
+	return changeSettings(a, admin.MakePublic.For(c.Name), admin.PublicPrefix{Prefix: c.Prefix, List: c.List},
+		publicView)
 }
 
 type bucketPrivateCmd struct {
@@ -87,35 +31,22 @@ type bucketPrivateCmd struct {
 
 // Run removes public access from a bucket's policy. Without a prefix, it also disables ACLs.
 func (c bucketPrivateCmd) Run(a *app) error {
-	if c.Prefix == "" {
-		var b admin.Bucket
-		err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
-		if err == nil && b.ACLs {
-			err = callAdmin(a, admin.SetACLs.For(c.Name), admin.SetACLsRequest{}, &b)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return a.editPolicy(c.Name, c.Prefix, func(p *policy.Policy) (*policy.Policy, error) {
-		if c.Prefix == "" {
-			return p.WithoutPublicAccess(c.Name)
-		}
-		return p.WithoutStatements(c.Name, policy.FolderSid(c.Prefix, "", policy.AccessRead),
-			policy.FolderSid(c.Prefix, "", policy.AccessList))
-	})
+	return changeSettings(a, admin.MakePrivate.For(c.Name), admin.MakePrivateRequest{Prefix: c.Prefix,
+		All: c.Prefix == ""}, publicView, aclsView)
 }
 
 type bucketACLsCmd struct {
 	Name    string `arg:"" help:"Bucket name."`
 	Enable  bool   `xor:"change" required:"" help:"Let S3 clients make objects public with the ACL public-read."`
 	Disable bool   `xor:"change" required:"" help:"Reject new public ACLs, and ignore existing ones."`
+
+	PublicList *bool `help:"Set the bucket's own ACL, which lets everybody list it; =false reverses that."`
 }
 
 // Run enables or disables the ACLs of a bucket and its objects.
 func (c bucketACLsCmd) Run(a *app) error {
-	return callAndPrint(a, admin.SetACLs.For(c.Name), admin.SetACLsRequest{Enabled: c.Enable},
-		a.printBucket)
+	in := admin.SetACLsRequest{Enabled: c.Enable, PublicList: c.PublicList}
+	return changeSettings(a, admin.SetACLs.For(c.Name), in, aclsView)
 }
 
 type bucketPolicyCmd struct {

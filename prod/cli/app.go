@@ -89,7 +89,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 func (g *commandGrammar) newParser(w Invocation) *kong.Kong {
 	return kong.Must(g, kong.Name("granary"),
 		kong.Description("granary is a geo-distributed, S3-compatible object store."),
-		kong.Vars{"scopes": strings.Join(admin.Scopes, ",")},
+		kong.Vars{"scopes": strings.Join(admin.Scopes, ",")}, durationMapper,
 		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exitPanic(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp))
 }

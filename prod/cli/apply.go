@@ -7,34 +7,29 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
 
 	"granary/core/api/admin"
-	"granary/core/s3/policy"
-	"granary/core/s3/website"
+	"granary/core/store/table"
 )
 
 type applyManifestCmd struct {
-	File string `short:"f" required:"" placeholder:"FILE" help:"TOML file of keys, buckets and permissions."`
+	File string `short:"f" required:"" placeholder:"FILE" help:"TOML file of keys, buckets, settings and permissions."`
 	Yes  bool   `help:"Apply the changes instead of only listing them."`
 }
 
-// applyManifest is the TOML file of granary apply. It declares access keys, buckets and the keys' permissions on
-// those buckets. Keys and buckets that it does not mention are left unchanged.
+// applyManifest is the TOML file of granary apply. It declares access keys, buckets, their settings and the keys'
+// permissions on them. Keys and buckets that it does not mention are left unchanged.
 type applyManifest struct {
 	Keys map[string]struct {
 		CreateBuckets    bool `toml:"create_buckets"`
 		EnableObjectLock bool `toml:"enable_object_lock"`
 	} `toml:"keys"`
-	Buckets map[string]struct {
-		Owner string         `toml:"owner"`
-		Read  []string       `toml:"read"`
-		Write []string       `toml:"write"`
-		Site  *admin.Website `toml:"site"`
-	} `toml:"buckets"`
+	Buckets map[string]bucketManifest `toml:"buckets"`
 }
 
 // maxManifestSize is the maximum size of a manifest file in bytes.
@@ -52,7 +47,7 @@ func (c applyManifestCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	p := &applyPlan{a: a, ids: map[string]string{}, names: map[string]string{}}
+	p := &applyPlan{a: a, dir: filepath.Dir(c.File), ids: map[string]string{}, names: map[string]string{}}
 	for _, k := range keys {
 		p.indexKey(k)
 	}
@@ -74,13 +69,17 @@ func readManifest(path string) (d applyManifest, err error) {
 	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 		line, _ := unknown.Errors[0].Position()
 		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
+	} else if invalid, ok := errors.AsType[*toml.DecodeError](err); ok {
+		line, _ := invalid.Position()
+		err = fmt.Errorf("line %d: %w", line, err)
 	}
 	return d, err
 }
 
 // applyPlan collects the steps that bring a cluster in line with a manifest.
 type applyPlan struct {
-	a *app
+	a   *app
+	dir string // directory of the manifest
 	// ids maps the name and the ID of each access key to its ID. A key that has yet to be created maps to its
 	// name.
 	ids      map[string]string
@@ -142,7 +141,7 @@ func (p *applyPlan) planKeys(d applyManifest, existing []admin.Key) {
 	}
 }
 
-// planBuckets plans the creation of missing buckets, and the grants and website settings of every declared
+// planBuckets plans the creation of missing buckets, and the grants and settings of every declared
 // bucket.
 func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
@@ -168,7 +167,7 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 			grant(key, admin.Grant{Write: true})
 		}
 		current := map[string]admin.Grant{}
-		found := admin.Bucket{Name: name}
+		found := admin.Bucket{Name: name, Versioning: admin.VersioningOff, Consistency: table.ReadAfterWrite.String()}
 		if i := slices.IndexFunc(existing, func(b admin.Bucket) bool { return b.Name == name }); i >= 0 {
 			found = existing[i]
 			for _, g := range found.Grants {
@@ -182,35 +181,8 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 			}, "create bucket %s, owned by %s", name, b.Owner)
 		}
 		p.planGrants(name, current, want)
-		if b.Site != nil {
-			p.planWebsite(found, *b.Site)
-		}
+		(&settingsPlan{p, found, b}).planAll()
 	}
-}
-
-// planWebsite plans static website hosting for a bucket. It also plans anonymous read access, unless part of
-// the bucket is already public.
-func (p *applyPlan) planWebsite(b admin.Bucket, want admin.Website) {
-	want.Index = cmp.Or(want.Index, "index.html")
-	if err := (&website.Config{Index: want.Index, Error: want.Error}).Check(); err != nil {
-		p.addProblem("buckets.%s.site: %v", b.Name, err)
-	}
-	if b.Website == nil || *b.Website != want {
-		p.addStep(func() error { return callAdmin(p.a, admin.SetWebsite.For(b.Name), want, nil) },
-			"host %s as a static website: index %s, error page %s", b.Name, want.Index, cmp.Or(want.Error, "none"))
-	}
-	if b.Public {
-		return
-	}
-	p.addStep(func() error {
-		publicRead := policy.FolderStatement(b.Name, "", "", policy.AccessRead)
-		updated, err := policy.ParseOrDenyAll(b.Name, string(b.Policy)).WithStatements(b.Name, publicRead)
-		if err != nil {
-			return err
-		}
-		in := admin.SetPolicyRequest{Policy: []byte(updated.Document())}
-		return callAdmin(p.a, admin.SetPolicy.For(b.Name), in, nil)
-	}, "allow anonymous reads of %s", b.Name)
 }
 
 // planGrants plans the changes from a bucket's current grants to the wanted ones. Both maps are keyed by

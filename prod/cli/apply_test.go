@@ -36,7 +36,7 @@ func TestApplyWebsite(t *testing.T) {
 	b, _ := startDevStore(t, dir, "blog")
 	writeFiles(t, dir, map[string]string{"f": "[buckets.blog]\nowner = 'dev'\nsite = { error = '404.html' }\n"})
 	for _, c := range []struct{ args, want string }{
-		{"apply --yes -f f", "error page 404.html\nallow anonymous reads of blog\n"},
+		{"apply --yes -f f", "blog: allow anonymous reads of the whole bucket\nblog: host a website"},
 		{"apply -f f", "No changes: "},
 		{"bucket info blog --json", `"public": true`},
 	} {

@@ -59,8 +59,8 @@ const (
 "disk_total_bytes":0,
 "disk_free_bytes":0},"warnings":[]}`
 	bucketJSON = `{"name":"photos","id":"00ff","owner":"GKA","created":"2026-03-04T05:06:07Z",
-"consistency":"monotonic",
-"grants":[{"key":"GKA","read":true,"write":true,"owner":true},{"key":"GKB","read":true}]}`
+"consistency":"monotonic","versioning":"enabled","owner_name":"ci",
+"grants":[{"key":"GKA","key_name":"ci","read":true,"write":true,"owner":true},{"key":"GKB","read":true}]}`
 	fullJSON = `{"name":"photos","id":"00ff","owner":"GKA","created":"2026-03-04T05:06:07Z",
 "consistency":"monotonic","quota_bytes":100000000000,"quota_objects":1000000,
 "usage":{"objects":1200,"bytes":3400000000,"uploads":1,"upload_bytes":5000000},"grants":[]}`
@@ -253,20 +253,12 @@ func TestGolden(t *testing.T) {
 		"bucket-cors-delete": {"bucket cors photos --delete",
 			map[string]string{"PUT /v1/buckets/photos/cors": bucketJSON}, ""},
 		"bucket-allow-prefix": {"bucket allow photos --key ben --read --write --prefix home/",
-			map[string]string{"GET /v1/keys/ben": `{"id":"GKB"}`,
-				"GET /v1/buckets/photos": bucketJSON, "PUT /v1/buckets/photos/policy": bucketJSON}, ""},
-		"bucket-allow-owner-prefix": {"bucket allow photos --key GKB --owner --prefix home/", nil, ""},
-		"bucket-deny-prefix": {"bucket deny photos --key GKB --read --prefix home/", map[string]string{
-			"GET /v1/keys/GKB":       `{"id":"GKB"}`,
-			"GET /v1/buckets/photos": policyJSON, "PUT /v1/buckets/photos/policy": policyJSON}, ""},
+			map[string]string{"POST /v1/buckets/photos/allow": `{"prefix_grants":[{"key":"GKB","key_name":"ben",
+"read":true,"write":true,"prefix":"home/"}]}`}, ""},
 		"bucket-public": {"bucket public photos --list", map[string]string{
-			"GET /v1/buckets/photos": bucketJSON, "PUT /v1/buckets/photos/policy": policyJSON}, ""},
-		"bucket-public-wildcard": {"bucket public photos --prefix web/*", nil, ""},
+			"POST /v1/buckets/photos/public": `{"public_prefixes":[{"prefix":"","list":true}]}`}, ""},
 		"bucket-private": {"bucket private photos", map[string]string{
-			"GET /v1/buckets/photos": policyJSON, "PUT /v1/buckets/photos/policy": bucketJSON}, ""},
-		"bucket-private-acls": {"bucket private photos", map[string]string{
-			"GET /v1/buckets/photos":      `{"name":"photos","acls":true}`,
-			"PUT /v1/buckets/photos/acls": bucketJSON, "PUT /v1/buckets/photos/policy": bucketJSON}, ""},
+			"POST /v1/buckets/photos/private": bucketJSON}, ""},
 		"bucket-acls": {"bucket acls photos --enable", map[string]string{
 			"PUT /v1/buckets/photos/acls": `{"name":"photos","acls":true,"public_list":true}`}, ""},
 		"bucket-policy": {"bucket policy photos",

@@ -31,6 +31,7 @@ type adminClient struct {
 	base     string
 	token    string
 	location string // "at URL" or "in DIR", for error messages
+	dataDir  string // empty unless the client uses the socket in that directory
 }
 
 // newAdminClient returns a client for the URL in --admin or GRANARY_ADMIN_URL, or else for the admin socket
@@ -70,7 +71,7 @@ func newSocketClient(dataDir string) *adminClient {
 		return daemon.DialAdmin(ctx, dataDir)
 	}}
 	return &adminClient{http: &http.Client{Transport: transport, Timeout: requestTimeout}, base: "http://granary",
-		location: "in " + dataDir}
+		location: "in " + dataDir, dataDir: dataDir}
 }
 
 // String implements admin.Client.
@@ -144,7 +145,7 @@ func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s adm
 	dev, err = daemon.LoadDevCredentials(loaded.Config.Data.Folder)
 	if errors.Is(err, fs.ErrNotExist) {
 		return dev, s, usageError{fmt.Errorf("no endpoint or credentials: set %s, AWS_ACCESS_KEY_ID and "+
-			"AWS_SECRET_ACCESS_KEY (granary env prints them for a --dev store), or select a --dev store with --data",
+			"AWS_SECRET_ACCESS_KEY (granary env --key KEY prints them), or select a --dev store with --data",
 			endpointEnv)}
 	}
 	if err == nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"time"
@@ -59,13 +60,14 @@ type deniedRequestsCmd struct{}
 // terminal escape sequences.
 func (deniedRequestsCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ListDeniedRequests, nil, func(list []audit.DeniedRequest) {
+		names := a.fetchKeyNames()
 		t := a.newTable("TIME", "CLIENT", "KEY", "VERIFIED", "RESPONSE", "REQUEST")
 		for _, r := range list {
 			if r.Bucket != "" {
 				r.Operation += " " + r.Bucket + "/" + r.Object
 			}
-			t.addRow(r.Time.UTC().Format(time.DateTime), r.From, strconv.Quote(r.Key), yesNo(r.Verified),
-				fmt.Sprint(r.Status, " ", r.Error), strconv.Quote(r.Operation))
+			t.addRow(r.Time.UTC().Format(time.DateTime), r.From, strconv.Quote(cmp.Or(names[r.Key], r.Key)),
+				yesNo(r.Verified), fmt.Sprint(r.Status, " ", r.Error), strconv.Quote(r.Operation))
 		}
 		t.flush("no denied requests since this node started")
 	})

@@ -10,13 +10,13 @@ type commandGrammar struct {
 	globalFlags
 
 	Server  serverCmd  `cmd:"" topic:"Getting started" help:"Run a node, or a development store with --dev."`
-	Env     devEnvCmd  `cmd:"" help:"Print the S3 client environment for the --dev store."`
+	Env     envCmd     `cmd:"" help:"Print the environment variables for an S3 client."`
 	Init    initCmd    `cmd:"" help:"Create a cluster with this machine as its first node."`
 	Join    joinCmd    `cmd:"" help:"Add this machine to an existing cluster."`
 	Console consoleCmd `cmd:"" help:"Print a one-time sign-in link for the web console."`
 
-	Bucket     bucketCmd     `cmd:"" topic:"Buckets and data" help:"Manage buckets, their permissions and replication."`
-	Object     objectCmd     `cmd:"" help:"List and restore object versions."`
+	Bucket     bucketCmd     `cmd:"" topic:"Buckets and data" help:"Manage buckets, their permissions and settings."`
+	Object     objectCmd     `cmd:"" help:"List, restore and undelete object versions."`
 	ObjectLock objectLockCmd `cmd:"" help:"Manage object lock limits and delayed admin requests."`
 	Website    websiteCmd    `cmd:"" aliases:"site" help:"Host static websites."`
 	Webhook    webhookCmd    `cmd:"" help:"Manage the webhooks that S3 clients can send events to."`
@@ -27,7 +27,7 @@ type commandGrammar struct {
 	Key    keyCmd           `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
 	Token  adminTokenCmd    `cmd:"" help:"Manage admin API tokens."`
 	Access accessCmd        `cmd:"" help:"Explain why a request is allowed or denied."`
-	Apply  applyManifestCmd `cmd:"" help:"Apply keys, buckets and permissions from a TOML file."`
+	Apply  applyManifestCmd `cmd:"" help:"Apply keys, buckets and settings from a TOML file."`
 
 	Node    nodeCmd    `cmd:"" topic:"Cluster" help:"Invite, list, restart and remove nodes."`
 	Layout  layoutCmd  `cmd:"" help:"Plan and change the placement of data on nodes."`
@@ -62,10 +62,16 @@ type bucketCmd struct {
 	Deny        bucketDenyCmd        `cmd:"" help:"Revoke an access key's permissions on a bucket."`
 	Public      bucketPublicCmd      `cmd:"" help:"Allow anonymous reads of a bucket or prefix."`
 	Private     bucketPrivateCmd     `cmd:"" help:"Revoke public access to a bucket or prefix."`
+	BlockPublic bucketBlockPublicCmd `cmd:"" help:"Show or set Block Public Access."`
 	ACLs        bucketACLsCmd        `cmd:"" name:"acls" help:"Enable or disable public-read ACLs in a bucket."`
 	Policy      bucketPolicyCmd      `cmd:"" help:"Show or set the bucket policy."`
 	Consistency bucketConsistencyCmd `cmd:"" help:"Set a bucket's read consistency level."`
-	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show a bucket's lifecycle rules."`
+	Versioning  bucketVersioningCmd  `cmd:"" help:"Show, enable or suspend versioning."`
+	Lock        bucketLockCmd        `cmd:"" help:"Show or enable object lock, and set the default retention."`
+	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show or change the rules that expire objects and versions."`
+	Website     bucketWebsiteCmd     `cmd:"" help:"Show, enable or disable static website hosting."`
+	Tags        bucketTagsCmd        `cmd:"" help:"Show, set or remove a bucket's tags."`
+	Encryption  bucketEncryptionCmd  `cmd:"" help:"Show or set whether SSE-C uploads are accepted."`
 	CORS        bucketCORSCmd        `cmd:"" name:"cors" help:"Show or set a bucket's CORS rules."`
 	Quota       bucketQuotaCmd       `cmd:"" help:"Show or set a bucket's size and object quota."`
 	Notify      bucketNotifyCmd      `cmd:"" help:"Show or configure event notifications."`
@@ -76,8 +82,9 @@ type bucketCmd struct {
 }
 
 type objectCmd struct {
-	History objectHistoryCmd `cmd:"" help:"List the versions of an object."`
-	Restore objectRestoreCmd `cmd:"" help:"Restore objects to their state at a point in time."`
+	History  objectHistoryCmd  `cmd:"" help:"List the versions of an object."`
+	Restore  objectRestoreCmd  `cmd:"" help:"Restore objects to their state at a point in time."`
+	Undelete objectUndeleteCmd `cmd:"" help:"Bring back deleted objects, or a deleted folder."`
 }
 
 type webhookCmd struct {

@@ -16,12 +16,14 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/prod/config"
 	"granary/prod/importer"
+	prodoutbound "granary/prod/outbound"
 )
 
 type importCmd struct {
 	Source  string   `arg:"" help:"Source S3 endpoint or local directory."`
 	Buckets []string `arg:"" name:"bucket" optional:"" help:"Buckets to import (default: all); OLD:NEW renames."`
 	Key     string   `placeholder:"KEY" help:"Source access key; its secret is read from standard input."`
+	Owner   string   `placeholder:"KEY" help:"Access key that owns new buckets (default: the only key)."`
 	Region  string   `placeholder:"REGION" help:"Source region (default: us-east-1)."`
 	Rate    string   `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
 	Latest  bool     `help:"Import only the latest version of each object."`
@@ -58,7 +60,7 @@ func (c importCmd) Run(a *app) error {
 				config.Size(importer.RateMin).FormatRounded()))}
 		}
 	}
-	to, err := a.newS3Client("")
+	to, err := a.newS3Client("", c.Owner)
 	if err != nil {
 		return err
 	}
@@ -173,7 +175,7 @@ func (c importCmd) buildImportTasks(a *app, to *s3client.Bucket) ([]importer.Buc
 	}
 	from, names := *to, c.Buckets
 	from.Endpoint, from.Key, from.Secret, from.Region = c.Source, c.Key, secret, c.Region
-	from.NoReadThrough = false
+	from.HTTP, from.NoReadThrough = prodoutbound.NewHTTPClient(), false
 	if len(names) == 0 {
 		names, err = from.ListBuckets(a.ctx)
 	}

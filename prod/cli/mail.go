@@ -156,12 +156,12 @@ func (l mailLoginArgs) withAccount(a *app, f func(*mail.Store, *mail.Account) er
 
 type mailRestoreCmd struct {
 	mailLoginArgs
-	Since string `required:"" placeholder:"TIME" help:"A duration ago, such as 2h, or an RFC 3339 time."`
+	Since string `required:"" placeholder:"TIME" help:"A time (2026-01-31, UTC) or a duration ago (2h)."`
 }
 
 // Run restores a user's deleted mail.
 func (c mailRestoreCmd) Run(a *app) error {
-	since, err := parseTime(c.Since, time.Now())
+	since, err := parsePastTime(c.Since, time.Now())
 	if err != nil {
 		return usageError{err}
 	}

@@ -10,7 +10,7 @@ import (
 
 type bucketNotifyCmd struct {
 	Name      string   `arg:"" help:"Bucket name."`
-	URL       string   `arg:"" name:"url" optional:"" help:"Webhook to add or change. Omit it to show all webhooks."`
+	URL       string   `arg:"" name:"url" optional:"" help:"URL or shared webhook to add. Omit it to show all."`
 	Events    []string `placeholder:"EVENT" help:"Event types (default: all that create, remove or expire objects)."`
 	Prefix    string   `placeholder:"PREFIX" help:"Notify only for keys with this prefix."`
 	Suffix    string   `placeholder:"SUFFIX" help:"Notify only for keys with this suffix."`
@@ -32,6 +32,9 @@ func (c bucketNotifyCmd) Run(a *app) error {
 	case c.URL == "":
 		return callAndPrint(a, admin.GetNotifications.For(c.Name), nil,
 			func(n admin.Notifications) { a.printNotifications(c.Name, n) })
+	case !strings.Contains(c.URL, "/") && !c.NewSecret:
+		return changeSettings(a, admin.SubscribeWebhook.For(c.Name), admin.SubscribeWebhookRequest{Webhook: c.URL,
+			Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix}, notificationView)
 	}
 	in := admin.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}

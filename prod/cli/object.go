@@ -28,7 +28,7 @@ type objectHistoryCmd struct {
 
 // Run lists an object's versions, newest first.
 func (c objectHistoryCmd) Run(a *app) error {
-	b, err := a.newS3Client(c.Bucket)
+	b, err := a.newS3Client(c.Bucket, "")
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (c objectHistoryCmd) Run(a *app) error {
 	return a.printResult(all, func() {
 		t := a.newTable("TIME (UTC)", "SIZE", "VERSION", "")
 		for _, v := range all {
-			size, note := fmt.Sprint(v.Size), ""
+			size, note := formatSize(v.Size), ""
 			if v.Deleted {
 				size = "deleted"
 			}
@@ -76,7 +76,7 @@ func listVersions(ctx context.Context, b *s3client.Bucket, key string, prefix bo
 type objectRestoreCmd struct {
 	Bucket string `arg:"" help:"Bucket with versioning enabled."`
 	Key    string `arg:"" help:"Object key, or a key prefix with --prefix."`
-	At     string `required:"" placeholder:"TIME" help:"Time (2026-01-31T12:00:05Z) or duration ago (90m)."`
+	At     string `required:"" placeholder:"TIME" help:"A time (2026-01-31 12:00, UTC) or a duration ago (90m, 1d)."`
 	Prefix bool   `help:"Treat <key> as a prefix and restore all matching objects."`
 	DryRun bool   `help:"Show the result without changing any objects."`
 }
@@ -91,22 +91,12 @@ type objectRestoreCounts struct {
 
 // Run restores objects to their state at a point in time. It only adds versions and never removes any.
 func (c objectRestoreCmd) Run(a *app) error {
-	at, err := parseTime(c.At, time.Now())
+	at, err := parsePastTime(c.At, time.Now())
 	if err != nil {
 		return usageError{err}
 	}
-	b, err := a.newS3Client(c.Bucket)
-	if err != nil {
-		return err
-	}
 	// Without versioning, a restore would permanently overwrite or delete current objects.
-	if status, err := b.VersioningStatus(a.ctx); err != nil {
-		return err
-	} else if status != s3client.VersioningEnabled {
-		return fmt.Errorf("versioning is not enabled on bucket %s, so a restore could destroy objects: enable it "+
-			"first with aws s3api put-bucket-versioning", c.Bucket)
-	}
-	all, err := listVersions(a.ctx, b, c.Key, c.Prefix)
+	b, all, err := a.listRestorableVersions(c.Bucket, c.Key, c.Prefix)
 	if err != nil {
 		return err
 	}
@@ -127,6 +117,7 @@ func (c objectRestoreCmd) Run(a *app) error {
 		}
 	}
 	err = a.printResult(done, func() {
+		a.printf("State as of %s UTC:\n", at.UTC().Format(time.DateTime))
 		if c.DryRun {
 			a.printf("Dry run, no objects were changed:\n")
 		}
@@ -140,6 +131,28 @@ func (c objectRestoreCmd) Run(a *app) error {
 			formatCount(len(done.Failed), "object"))
 	}
 	return err
+}
+
+// listRestorableVersions returns a client for a bucket, and the result of listVersions. It fails if versioning is
+// not enabled, or if no object matches.
+func (a *app) listRestorableVersions(bucket, key string, prefix bool) (*s3client.Bucket, []objectVersion, error) {
+	b, err := a.newS3Client(bucket, "")
+	if err != nil {
+		return nil, nil, err
+	}
+	if status, err := b.VersioningStatus(a.ctx); err != nil {
+		return nil, nil, err
+	} else if status != s3client.VersioningEnabled {
+		return nil, nil, fmt.Errorf("versioning is not enabled on bucket %s, so this command could destroy objects: "+
+			"enable it first with granary bucket versioning %[1]s --enable", bucket)
+	}
+	all, err := listVersions(a.ctx, b, key, prefix)
+	if err == nil && len(all) == 0 && prefix {
+		err = fmt.Errorf("bucket %s has no versions under the prefix %q", bucket, key)
+	} else if err == nil && len(all) == 0 {
+		err = fmt.Errorf("bucket %s has no versions of the object %q: for a folder, add --prefix", bucket, key)
+	}
+	return b, all, err
 }
 
 // selectRestoreTargets returns, for each object that has changed since at, the version that was current then, and
@@ -191,15 +204,3 @@ func restoreVersion(ctx context.Context, b *s3client.Bucket, v objectVersion) er
 
 // timestampLayout is the time format that object history prints and object restore accepts.
 const timestampLayout = "2006-01-02T15:04:05Z"
-
-// parseTime parses an RFC 3339 time, or a duration that is subtracted from now.
-func parseTime(text string, now time.Time) (time.Time, error) {
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
-	}
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return at, fmt.Errorf("invalid time %q: expected a time like %s, or a duration like 90m", text, timestampLayout)
-	}
-	return at, nil
-}

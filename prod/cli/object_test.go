@@ -54,11 +54,11 @@ func TestRestoreObjects(t *testing.T) {
 	if _, err := b.Put(ctx, "index.html", nil, strings.NewReader("two"), 3); err != nil {
 		t.Fatal(err)
 	}
-	granary(0, `(?s)TIME.* 3 .*latest.* 3 +null`, "object", "history", "blog", "index.html")
+	granary(0, `(?s)TIME.* 3 ?B .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
 	granary(0, "0 restored, 0 deleted, 1 unchanged", "object", "restore", "blog", "index.html", "--at", "0s")
 	granary(0, "(?s)Dry run.*1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h", "--dry-run")
 	granary(0, "1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h")
-	granary(0, `(?s)deleted .*latest.* 3 +null`, "object", "history", "blog", "index.html")
+	granary(0, `(?s)deleted .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
 	before := objectVersion{Key: "index.html", Version: "null"}
 	if err := restoreVersion(ctx, b, before); err != nil {
 		t.Fatal(err)
@@ -105,8 +105,8 @@ func TestRestoreFailures(t *testing.T) {
 		flag, want string
 		further    int32
 	}{
-		{"--prefix=false", `^0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, 0},
-		{"--prefix", `^1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`, 1},
+		{"--prefix=false", `\n0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, 0},
+		{"--prefix", `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`, 1},
 	} {
 		code, text := startGranary(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
 			c.flag).awaitExit()
@@ -127,7 +127,7 @@ func devStoreClient(t *testing.T, dir, bucket string) *s3client.Bucket {
 	for _, m := range regexp.MustCompile(`(?m)^export (\w+)='?([^'\n]*)`).FindAllStringSubmatch(text, -1) {
 		env = append(env, m[1]+"="+m[2])
 	}
-	b, err := (&app{Invocation: Invocation{Env: env}}).newS3Client(bucket)
+	b, err := (&app{Invocation: Invocation{Env: env}}).newS3Client(bucket, "")
 	if err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}

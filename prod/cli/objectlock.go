@@ -29,13 +29,13 @@ func (objectLockStatusCmd) Run(a *app) error {
 }
 
 type objectLockLimitCmd struct {
-	Days   int    `arg:"" help:"Maximum retention in days; 0 restores the default."`
-	Bucket string `placeholder:"NAME" help:"Set the limit for this bucket instead of the cluster."`
+	Days   daysFlag `arg:"" help:"Maximum retention, such as 90d or 1y; 0 restores the default."`
+	Bucket string   `placeholder:"NAME" help:"Set the limit for this bucket instead of the cluster."`
 }
 
 // Run sets the maximum retention of the cluster or of a bucket.
 func (c objectLockLimitCmd) Run(a *app) error {
-	in := admin.SetMaxRetentionRequest{Days: &c.Days}
+	in := admin.SetMaxRetentionRequest{Days: new(int(c.Days))}
 	if c.Bucket != "" {
 		return callAndPrint(a, admin.SetMaxRetention.For(c.Bucket), in, func(b admin.Bucket) {
 			a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b))
@@ -51,13 +51,6 @@ func formatMaxRetention(b admin.Bucket) string {
 		return "the maximum retention of the cluster applies"
 	}
 	return "the maximum retention is " + formatCount(b.MaxRetentionDays, "day") + ", or the cluster's if lower"
-}
-
-// printBucketObjectLock prints the object lock line of granary bucket info.
-func (a *app) printBucketObjectLock(b admin.Bucket) {
-	if b.ObjectLock || b.MaxRetentionDays > 0 {
-		a.printf("lock     %s; %s\n", yesNo(b.ObjectLock), formatMaxRetention(b))
-	}
 }
 
 type objectLockCancelCmd struct {

@@ -97,9 +97,10 @@ func (c keyQuotaCmd) Run(a *app) error {
 	return callAndPrint(a, admin.SetKeyQuota.For(c.ID), admin.SetKeyQuotaRequest{Bytes: int64(size)},
 		func(k admin.Key) {
 			if k.QuotaBytes == 0 {
-				a.printf("key %s has no quota\n", k.ID)
+				a.printf("key %s has no quota\n", formatKey(k.Name, k.ID))
 				return
 			}
-			a.printf("the buckets owned by key %s are limited to %s in total\n", k.ID, formatSize(k.QuotaBytes))
+			a.printf("the buckets owned by key %s are limited to %s in total\n", formatKey(k.Name, k.ID),
+				formatSize(k.QuotaBytes))
 		})
 }

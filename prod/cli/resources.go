@@ -2,18 +2,15 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/term"
 
 	"granary/core/api/admin"
-	"granary/core/s3/lifecycle"
 	"granary/prod/config"
 	"granary/prod/encryption"
 )
@@ -61,7 +58,7 @@ func (bucketListCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ListBuckets, nil, func(list []admin.Bucket) {
 		t := a.newTable("BUCKET", "OWNER", "CREATED", "KEYS")
 		for _, b := range list {
-			t.addRow(b.Name, b.Owner, formatTime(b.Created), len(b.Grants))
+			t.addRow(b.Name, formatKey(b.OwnerName, b.Owner), formatTime(b.Created), len(b.Grants))
 		}
 		t.flush("no buckets; create one with granary bucket create NAME")
 	})
@@ -76,7 +73,7 @@ type bucketCreateCmd struct {
 func (c bucketCreateCmd) Run(a *app) error {
 	in := admin.CreateBucketRequest{Name: c.Name, Owner: c.Owner}
 	return callAndPrint(a, admin.CreateBucket, in, func(b admin.Bucket) {
-		a.printf("created bucket %s, owned by key %s\n", b.Name, b.Owner)
+		a.printf("created bucket %s, owned by key %s\n", b.Name, formatKey(b.OwnerName, b.Owner))
 	})
 }
 
@@ -96,47 +93,6 @@ type bucketInfoCmd struct {
 // Run shows a bucket's settings, usage and permissions.
 func (c bucketInfoCmd) Run(a *app) error {
 	return callAndPrint(a, admin.GetBucket.For(c.Name), nil, a.printBucket)
-}
-
-func (a *app) printBucket(b admin.Bucket) {
-	a.printf("bucket   %s\nid       %s\nowner    %s\ncreated  %s\nreads    %s\n", b.Name, b.ID, b.Owner,
-		formatTime(b.Created), b.Consistency)
-	a.printBucketUsage(b)
-	a.printQuota(b.Quota)
-	a.printBucketObjectLock(b)
-	if b.OfflineReads.MaxAgeSeconds > 0 {
-		a.printf("offline  a cut-off node serves %s\n", formatOfflineReads(b.OfflineReads))
-	}
-	if s := b.ReadThrough; s != nil {
-		a.printf("import   missing objects are read from %s/%s\n", s.Endpoint, s.Bucket)
-	}
-	if b.Replication != nil {
-		a.printf("replica  %s/%s, see granary bucket replicate %s\n", b.Replication.Endpoint, b.Replication.Bucket,
-			b.Name)
-	}
-	a.printf("\n")
-	t := a.newTable("KEY", "PERMISSIONS")
-	for _, g := range b.Grants {
-		t.addRow(g.Key, formatPermissions(g))
-	}
-	t.flush("no key has access; see granary bucket allow")
-	if len(b.Policy) > 0 {
-		public := "grants no public access"
-		if b.Public {
-			public = "grants PUBLIC access"
-		}
-		a.printf("\nThe bucket policy %s; see granary bucket policy %s\n", public, b.Name)
-	}
-	if b.ACLs {
-		a.printf("\nACLs are enabled, so objects can be PUBLIC; see granary access explain\n")
-	}
-	if b.PublicList {
-		a.printf("The bucket's ACL grants PUBLIC listing\n")
-	}
-	if len(b.Rules) > 0 {
-		a.printf("\n")
-		a.printCORSRules(b)
-	}
 }
 
 func formatPermissions(g admin.Grant) string {
@@ -162,8 +118,8 @@ type bucketConsistencyCmd struct {
 
 // Run sets a bucket's read consistency level.
 func (c bucketConsistencyCmd) Run(a *app) error {
-	return callAndPrint(a, admin.SetConsistency.For(c.Name), admin.SetConsistencyRequest{Level: c.Level},
-		a.printBucket)
+	return changeSettings(a, admin.SetConsistency.For(c.Name), admin.SetConsistencyRequest{Level: c.Level},
+		consistencyView)
 }
 
 // grantFlags holds the bucket, access key and permissions for bucket allow and bucket deny.
@@ -179,131 +135,20 @@ type grantFlags struct {
 // grantOperation grants or revokes permissions on a bucket.
 type grantOperation = admin.ResourceOperation[admin.Grant, admin.Bucket]
 
-func (g grantFlags) changeGrant(a *app, op grantOperation, action string) error {
-	if g.Prefix != "" {
-		return g.changePrefixGrant(a, action)
-	}
-	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner}
-	return callAndPrint(a, op.For(g.Name), in, a.printBucket)
+func (g grantFlags) changeGrant(a *app, op grantOperation) error {
+	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner, Prefix: g.Prefix}
+	return callAndPrint(a, op.For(g.Name), in, a.printGrants)
 }
 
 type bucketAllowCmd struct{ grantFlags }
 
 // Run grants an access key permissions on a bucket.
-func (c bucketAllowCmd) Run(a *app) error { return c.changeGrant(a, admin.GrantPermissions, "allow") }
+func (c bucketAllowCmd) Run(a *app) error { return c.changeGrant(a, admin.GrantPermissions) }
 
 type bucketDenyCmd struct{ grantFlags }
 
 // Run revokes an access key's permissions on a bucket.
-func (c bucketDenyCmd) Run(a *app) error { return c.changeGrant(a, admin.RevokePermissions, "deny") }
-
-type bucketCORSCmd struct {
-	Name   string `arg:"" help:"Bucket name."`
-	Set    string `xor:"change" placeholder:"FILE" help:"Set the rules from a put-bucket-cors JSON file."`
-	Delete bool   `xor:"change" help:"Delete the rules."`
-}
-
-// maxCORSFileSize is the maximum size of a CORS configuration file in bytes.
-const maxCORSFileSize = 1 << 20
-
-// Run shows, sets or deletes a bucket's CORS rules.
-func (c bucketCORSCmd) Run(a *app) error {
-	var rules admin.CORS
-	if c.Set != "" {
-		f, err := os.Open(c.Set)
-		if err != nil {
-			return usageError{err}
-		}
-		defer f.Close()
-		d := json.NewDecoder(io.LimitReader(f, maxCORSFileSize))
-		d.DisallowUnknownFields()
-		if err := d.Decode(&rules); err != nil {
-			return usageError{fmt.Errorf("file %s: %w", c.Set, err)}
-		}
-		if err := rules.Rules.Check(); err != nil {
-			return usageError{fmt.Errorf("file %s: %w", c.Set, err)}
-		}
-	}
-	var b admin.Bucket
-	var err error
-	if c.Set != "" || c.Delete {
-		err = callAdmin(a, admin.SetCORS.For(c.Name), rules, &b)
-	} else {
-		err = callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
-	}
-	if err != nil {
-		return err
-	}
-	return a.printResult(b.CORS, func() { a.printCORSRules(b) })
-}
-
-type bucketLifecycleCmd struct {
-	Name   string `arg:"" help:"Bucket name."`
-	DryRun bool   `help:"Show how much the rules would expire today."`
-}
-
-// Run shows a bucket's lifecycle rules or, with --dry-run, how much they would expire today.
-func (c bucketLifecycleCmd) Run(a *app) error {
-	if c.DryRun {
-		return c.previewExpiration(a)
-	}
-	var b admin.Bucket
-	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
-		return err
-	}
-	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() {
-		t := a.newTable("RULE", "OBJECTS", "ACTION")
-		for _, r := range b.Lifecycle {
-			action := r.String()
-			if r.Disabled {
-				action = "disabled: " + action
-			}
-			t.addRow(r.ID, r.Filter.String(), action)
-		}
-		t.flush("no lifecycle rules; set them with S3's PutBucketLifecycleConfiguration")
-		a.printf("\nMultipart uploads that match no rule are aborted %d days after their last part.\n",
-			lifecycle.DefaultUploadDays)
-	})
-}
-
-// previewExpiration pages through the bucket's lifecycle preview and prints the totals that would expire
-// today.
-func (c bucketLifecycleCmd) previewExpiration(a *app) error {
-	var all admin.LifecyclePreview
-	for from := ""; ; {
-		var part admin.LifecyclePreview
-		query := admin.LifecyclePreviewQuery{From: from}
-		if err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), query, &part); err != nil {
-			return err
-		}
-		all.Objects, all.Versions = all.Objects+part.Objects, all.Versions+part.Versions
-		all.Uploads, all.Bytes = all.Uploads+part.Uploads, all.Bytes+part.Bytes
-		if from = part.Next; from == "" {
-			break
-		}
-	}
-	return a.printResult(all, func() {
-		t := a.newTable("WOULD EXPIRE TODAY", "AMOUNT")
-		t.addRow("objects", strconv.FormatInt(all.Objects, 10))
-		t.addRow("noncurrent versions and delete markers", strconv.FormatInt(all.Versions, 10))
-		t.addRow("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
-		t.addRow("space freed", formatSize(all.Bytes))
-		t.flush("")
-	})
-}
-
-// printCORSRules prints a bucket's CORS rules as a table.
-func (a *app) printCORSRules(b admin.Bucket) {
-	t := a.newTable("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "MAX AGE (S)")
-	for _, r := range b.Rules {
-		age := "-"
-		if r.MaxAge != nil {
-			age = strconv.Itoa(int(*r.MaxAge))
-		}
-		t.addRow(joinOrDash(r.Origins), joinOrDash(r.Methods), joinOrDash(r.Headers), joinOrDash(r.Expose), age)
-	}
-	t.flush("no CORS rules: cross-origin requests are not allowed; see granary bucket cors --help")
-}
+func (c bucketDenyCmd) Run(a *app) error { return c.changeGrant(a, admin.RevokePermissions) }
 
 func joinOrDash(list []string) string { return cmp.Or(strings.Join(list, ","), "-") }
 
@@ -321,10 +166,10 @@ func (keyListCmd) Run(a *app) error {
 }
 
 type keyCreateCmd struct {
-	Name          string       `arg:"" optional:"" help:"Display name."`
-	CreateBuckets bool         `help:"Allow the key to create buckets."`
-	Expires       durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
-	ShowSecret    bool         `help:"Include the secret in --json output."`
+	Name          string     `arg:"" optional:"" help:"Display name."`
+	CreateBuckets bool       `help:"Allow the key to create buckets."`
+	Expires       expiryFlag `placeholder:"TIME" help:"Lifetime or date, such as 90d (default: unlimited)."`
+	ShowSecret    bool       `help:"Include the secret in --json output."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
@@ -343,19 +188,20 @@ func (c keyCreateCmd) Run(a *app) error {
 		shown.Secret = ""
 	}
 	return a.printResult(shown, func() {
-		a.printf("key id   %s\nsecret   %s\n\nTo show the secret again: granary key info %s --show-secret\n",
-			k.ID, k.Secret, k.ID)
+		name := shellQuoteIfNeeded(formatKey(k.Name, k.ID))
+		a.printf("key id   %s\nsecret   %s\n\nTo print the settings for an S3 client: granary env --key %s\n",
+			k.ID, k.Secret, name)
 		if !k.CreateBuckets {
-			a.printf("To grant access to a bucket: granary bucket allow BUCKET --key %s --read --write\n", k.ID)
+			a.printf("To grant access to a bucket: granary bucket allow BUCKET --key %s --read --write\n", name)
 		}
 	})
 }
 
 type keyImportCmd struct {
-	ID            string       `arg:"" help:"Access key ID. The secret is read from standard input."`
-	Name          string       `placeholder:"NAME" help:"Display name."`
-	CreateBuckets bool         `help:"Allow the key to create buckets."`
-	Expires       durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d (default: keep the current expiry)."`
+	ID            string     `arg:"" help:"Access key ID. The secret is read from standard input."`
+	Name          string     `placeholder:"NAME" help:"Display name."`
+	CreateBuckets bool       `help:"Allow the key to create buckets."`
+	Expires       expiryFlag `placeholder:"TIME" help:"Lifetime or date, such as 90d (default: unchanged)."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
@@ -369,7 +215,9 @@ func (c keyImportCmd) Run(a *app) error {
 	}
 	in := admin.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
 		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
-	return callAndPrint(a, admin.ImportKey, in, func(k admin.Key) { a.printf("imported key %s\n", k.ID) })
+	return callAndPrint(a, admin.ImportKey, in, func(k admin.Key) {
+		a.printf("imported key %s\n", formatKey(k.Name, k.ID))
+	})
 }
 
 type keyRotateCmd struct {

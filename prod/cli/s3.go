@@ -1,25 +1,86 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
+	"encoding/xml"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
 
+	"granary/core/api/admin"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
+	"granary/prod/daemon"
 	"granary/prod/outbound"
 	"granary/prod/sched"
 )
 
-// newS3Client returns an S3 client for a bucket. The endpoint and credentials come from the variables that
-// granary env prints, or else from the --dev store in the data directory.
-func (a *app) newS3Client(bucket string) (*s3client.Bucket, error) {
-	b := &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: outbound.NewHTTPClient(), Name: bucket,
+// newS3Client returns an S3 client for a bucket. It uses the endpoint and access key in the variables that granary
+// env prints. Without them, it sends its requests through the admin API, as the operator. owner is the access key
+// that owns the buckets that an operator creates. It defaults to the key of a --dev store, or to the only key.
+func (a *app) newS3Client(bucket, owner string) (*s3client.Bucket, error) {
+	client := outbound.NewHTTPClient()
+	b := &s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}), HTTP: client, Name: bucket,
 		Endpoint: a.getenv("AWS_ENDPOINT_URL"), Key: a.getenv("AWS_ACCESS_KEY_ID"),
 		Secret: a.getenv("AWS_SECRET_ACCESS_KEY"),
 		Region: cmp.Or(a.getenv("AWS_REGION"), a.getenv("AWS_DEFAULT_REGION"))}
 	if b.Endpoint != "" && b.Key != "" && b.Secret != "" {
+		if owner != "" {
+			return nil, usageError{errors.New("--owner cannot be combined with the access key in the environment, " +
+				"which would own new buckets: unset AWS_ACCESS_KEY_ID")}
+		}
 		return b, nil
 	}
-	dev, s, err := a.loadDevStore("AWS_ENDPOINT_URL")
-	b.Endpoint, b.Region, b.Key, b.Secret = s.S3.Endpoint, s.S3.Region, dev.KeyID, dev.Secret
-	return b, err
+	server, err := a.newAdminClient()
+	if err != nil {
+		return nil, err
+	}
+	var s admin.Status // the request also fails early if no server is running
+	if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{Brief: true}, &s); err != nil {
+		return nil, err
+	}
+	if owner == "" && s.Dev && server.dataDir != "" {
+		dev, err := daemon.LoadDevCredentials(server.dataDir)
+		if err != nil {
+			return nil, err
+		}
+		owner = dev.KeyID
+	}
+	// Unlike the admin client's own, this HTTP client has no timeout and does not decompress objects.
+	if socket, ok := server.http.Transport.(*http.Transport); ok {
+		t := client.Transport.(*http.Transport)
+		t.DialContext, t.Proxy = socket.DialContext, nil
+	}
+	server.http = client
+	return &s3client.Bucket{Env: b.Env, HTTP: operatorTransport{server, owner}, Name: bucket,
+		Endpoint: "http://granary", Region: s.S3.Region}, nil
+}
+
+// operatorTransport sends unsigned S3 requests through the admin API.
+type operatorTransport struct {
+	server *adminClient
+	owner  string
+}
+
+// Do implements outbound.Client. It converts an error response of the admin API itself to the form of S3.
+func (t operatorTransport) Do(r *http.Request) (*http.Response, error) {
+	query := url.Values{"request": {r.URL.RequestURI()}}
+	if t.owner != "" {
+		query.Set("owner", t.owner)
+	}
+	r = r.Clone(r.Context())
+	r.URL = &url.URL{Path: admin.OperatorS3Path, RawQuery: query.Encode()}
+	resp, err := t.server.Send(r)
+	if err != nil || resp.StatusCode < 400 || resp.Header.Get("Content-Type") != admin.MediaJSON {
+		return resp, err
+	}
+	defer resp.Body.Close()
+	var e admin.Error // stays empty for a HEAD request
+	json.NewDecoder(io.LimitReader(resp.Body, admin.BodyMax)).Decode(&e)
+	document, err := xml.Marshal(s3client.Error{Code: e.Code, Message: e.Message})
+	resp.Body = io.NopCloser(bytes.NewReader(document))
+	return resp, err
 }

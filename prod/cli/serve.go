@@ -548,52 +548,6 @@ func (a *app) printNextStep(s admin.Status) error {
 	})
 }
 
-type devEnvCmd struct{}
-
-// Run prints the environment variables that point S3 clients at the --dev store.
-func (devEnvCmd) Run(a *app) error {
-	loaded, err := a.loadConfig(configFlags{})
-	if err != nil {
-		return err
-	}
-	data := loaded.Config.Data.Folder
-	c, err := daemon.LoadDevCredentials(data)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("no --dev store in %s: start one with granary server --dev, or select its "+
-			"directory with --data", data)
-	}
-	if err != nil {
-		return err
-	}
-	var s admin.Status
-	if err := admin.GetStatus.Call(a.ctx, newSocketClient(data), admin.StatusQuery{}, &s); err != nil {
-		if errors.Is(err, errNoServer) {
-			err = fmt.Errorf("%w in %s: start it with granary server --dev", errNoServer, data)
-		}
-		return err
-	}
-	type variable struct{ name, value string }
-	vars := []variable{
-		{"AWS_ENDPOINT_URL", s.S3.Endpoint}, {"AWS_ACCESS_KEY_ID", c.KeyID},
-		{"AWS_SECRET_ACCESS_KEY", c.Secret},
-		{"AWS_REGION", s.S3.Region}, {"AWS_DEFAULT_REGION", s.S3.Region},
-	}
-	if s.K2V != "" {
-		vars = append(vars, variable{"K2V_ENDPOINT", s.K2V})
-	}
-	shown := map[string]string{}
-	for _, v := range vars {
-		if v.name != "AWS_SECRET_ACCESS_KEY" {
-			shown[v.name] = v.value
-		}
-	}
-	return a.printResult(shown, func() {
-		for _, v := range vars {
-			a.printf("export %s=%s\n", v.name, shellQuote(v.value))
-		}
-	})
-}
-
 // shellQuoteIfNeeded returns s as a single POSIX shell word, quoting it only if necessary.
 func shellQuoteIfNeeded(s string) string {
 	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=+,@") == "" {

@@ -1,37 +1,10 @@
 package cli
 
 import (
-	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"granary/core/api/admin"
 )
-
-// durationFlag is a duration on the command line: a number of days such as 90d, or whole seconds in the
-// syntax of time.ParseDuration.
-type durationFlag time.Duration
-
-// UnmarshalText parses a number of days such as 90d, or a duration such as 12h. It rejects negative durations
-// and fractions of a second.
-func (s *durationFlag) UnmarshalText(text []byte) error {
-	if days, ok := strings.CutSuffix(string(text), "d"); ok {
-		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			*s = durationFlag(time.Duration(n) * 24 * time.Hour)
-			return nil
-		}
-	}
-	d, err := time.ParseDuration(string(text))
-	if err != nil || d < 0 || d%time.Second != 0 {
-		return fmt.Errorf("%.40q: expected a duration such as 90d, 12h or 30s", text)
-	}
-	*s = durationFlag(d)
-	return nil
-}
-
-// seconds returns the duration in seconds, the unit of the admin API.
-func (s durationFlag) seconds() int64 { return int64(time.Duration(s) / time.Second) }
 
 // formatExpiry formats an expiry time. The zero time means "never".
 func formatExpiry(t time.Time) string {
@@ -42,9 +15,9 @@ func formatExpiry(t time.Time) string {
 }
 
 type tokenCreateCmd struct {
-	Name    string       `arg:"" help:"Token name, which appears in the audit log."`
-	Scope   string       `required:"" enum:"${scopes}" help:"One of ${enum}; each includes the preceding scopes."`
-	Expires durationFlag `placeholder:"TIME" help:"Lifetime, such as 90d or 12h (default: unlimited)."`
+	Name    string     `arg:"" help:"Token name, which appears in the audit log."`
+	Scope   string     `required:"" enum:"${scopes}" help:"One of ${enum}; each includes the preceding scopes."`
+	Expires expiryFlag `placeholder:"TIME" help:"Lifetime or date, such as 90d (default: unlimited)."`
 }
 
 // Run creates an admin API token.

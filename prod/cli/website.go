@@ -29,6 +29,7 @@ const transferWorkers = 8
 type websitePublishCmd struct {
 	Folder string `arg:"" name:"directory" help:"Directory that contains the website."`
 	Bucket string `arg:"" help:"Bucket name. The bucket is created if it does not exist."`
+	Owner  string `placeholder:"KEY" help:"Access key that owns a new bucket (default: the only key)."`
 	Delete bool   `help:"Delete objects that have no matching local file."`
 	Index  string `placeholder:"NAME" help:"Index document of each directory (default: index.html)."`
 	Error  string `placeholder:"KEY" help:"Error document (default: 404.html or error.html, if present)."`
@@ -48,7 +49,7 @@ func (c websitePublishCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	to, err := a.newS3Client(c.Bucket)
+	to, err := a.newS3Client(c.Bucket, c.Owner)
 	if err != nil {
 		return err
 	}
@@ -286,7 +287,7 @@ func (p *websitePublisher) configureWebsite(ctx context.Context) error {
 	_, header, err := p.bucket.GetSubresource(ctx, "website")
 	if s3client.IsNotFound(err) || err == nil && p.Index+p.Error != "" {
 		index, errorDoc := p.Index, p.Error
-		index = cmp.Or(index, "index.html")
+		index = cmp.Or(index, defaultIndexDocument)
 		for _, key := range []string{"404.html", "error.html"} {
 			if errorDoc == "" && slices.Contains(p.files, key) {
 				errorDoc = key

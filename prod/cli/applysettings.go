@@ -1,0 +1,432 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"reflect"
+	"slices"
+
+	"granary/core/api/admin"
+	"granary/core/s3/cors"
+	"granary/core/s3/lifecycle"
+	"granary/core/s3/policy"
+	"granary/core/s3/tagging"
+	"granary/core/s3/website"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/prod/config"
+)
+
+// bucketManifest declares a bucket. A setting that is nil is left unchanged.
+type bucketManifest struct {
+	Owner string   `toml:"owner"`
+	Read  []string `toml:"read"`
+	Write []string `toml:"write"`
+
+	Versioning *bool `toml:"versioning"`
+	ObjectLock *struct {
+		Mode      string   `toml:"mode"`
+		Retention daysFlag `toml:"retention"`
+	} `toml:"object_lock"`
+	MaxRetention *daysFlag            `toml:"max_retention"`
+	Lifecycle    *[]lifecycleRuleSpec `toml:"lifecycle"`
+
+	Public        *[]admin.PublicPrefix `toml:"public"`
+	PolicyFile    *string               `toml:"policy_file"`
+	BlockPublic   *bool                 `toml:"block_public"`
+	ACLs          *bool                 `toml:"acls"`
+	ACLPublicList *bool                 `toml:"acl_public_list"`
+	Website       *websiteSpec          `toml:"website"`
+	Site          *websiteSpec          `toml:"site"` // the former name of website
+	CORS          *[]corsRuleSpec       `toml:"cors"`
+
+	Notify    *[]webhookSpec   `toml:"notify"`
+	Replicate *replicationSpec `toml:"replicate"`
+	Quota     *struct {
+		Size    string `toml:"size"`
+		Objects int64  `toml:"objects"`
+	} `toml:"quota"`
+	Consistency  *string `toml:"consistency"`
+	OfflineReads *struct {
+		MaxAge   durationFlag `toml:"max_age"`
+		Listings bool         `toml:"listings"`
+	} `toml:"offline_reads"`
+	Tags      *map[string]string `toml:"tags"`
+	BlockSSEC *bool              `toml:"block_sse_c"`
+}
+
+type websiteSpec struct {
+	Enabled *bool  `toml:"enabled"` // true if nil
+	Index   string `toml:"index"`
+	Error   string `toml:"error"`
+}
+
+// webhookSpec declares a private webhook by its URL, or selects a shared one by its name.
+type webhookSpec struct {
+	URL     string   `toml:"url"`
+	Webhook string   `toml:"webhook"`
+	Events  []string `toml:"events"`
+	Prefix  string   `toml:"prefix"`
+	Suffix  string   `toml:"suffix"`
+}
+
+// replicationSpec declares a replication target. The zero value disables replication.
+type replicationSpec struct {
+	URL              string `toml:"url"`
+	Bucket           string `toml:"bucket"`
+	Region           string `toml:"region"`
+	Key              string `toml:"key"`
+	SecretEnv        string `toml:"secret_env"` // name of the environment variable that holds the secret
+	Prefix           string `toml:"prefix"`
+	Deletions        bool   `toml:"deletions"`
+	AllowDotSegments bool   `toml:"allow_dot_segments"`
+}
+
+// settingsPlan plans the changes to the settings of one bucket.
+type settingsPlan struct {
+	*applyPlan
+	now  admin.Bucket // has the default settings if the bucket has yet to be created
+	want bucketManifest
+}
+
+// addChange plans an operation on the bucket.
+func addChange[In, Out any](p *settingsPlan, op admin.ResourceOperation[In, Out], in In, format string, args ...any) {
+	p.addStep(func() error { return callAdmin(p.a, op.For(p.now.Name), in, nil) }, "%s: %s", p.now.Name,
+		fmt.Sprintf(format, args...))
+}
+
+// isValid records err as a problem of a setting, and reports whether it is nil.
+func (p *settingsPlan) isValid(setting string, err error) bool {
+	if err != nil {
+		p.addProblem("buckets.%s.%s: %v", p.now.Name, setting, err)
+	}
+	return err == nil
+}
+
+// sameJSON reports whether two values have the same encoding in the admin API.
+func sameJSON(a, b any) bool {
+	x, errX := json.Marshal(a)
+	y, errY := json.Marshal(b)
+	return errX == nil && errY == nil && bytes.Equal(x, y)
+}
+
+// planAll plans all settings, in an order in which no change is refused because of a later one.
+func (p *settingsPlan) planAll() {
+	p.want.Website = cmp.Or(p.want.Website, p.want.Site)
+	p.planVersioningAndLock()
+	p.planPublicAccess()
+	p.planWebsite()
+	p.planCORS()
+	p.planNotifications()
+	p.planReplication()
+	p.planLimits()
+	p.planTags()
+	if want := p.want.BlockSSEC; want != nil && *want != p.now.BlockSSEC {
+		addChange(p, admin.SetEncryption, admin.SetEncryptionRequest{BlockSSEC: *want}, "%s SSE-C uploads",
+			choose(*want, "block", "allow"))
+	}
+	p.planLifecycle() // last, so that nothing expires before it is protected
+}
+
+func choose(condition bool, ifTrue, ifFalse string) string {
+	if condition {
+		return ifTrue
+	}
+	return ifFalse
+}
+
+func (p *settingsPlan) planVersioningAndLock() {
+	lock := p.want.ObjectLock
+	if want := p.want.Versioning; want != nil && !*want && (lock != nil || p.now.ObjectLock) {
+		p.isValid("versioning", bucket.ErrVersioningRequired)
+	} else if want != nil && *want != (p.now.Versioning == admin.VersioningEnabled) {
+		addChange(p, admin.SetVersioning, admin.SetVersioningRequest{Enabled: want}, "%s versioning",
+			choose(*want, "enable", "suspend"))
+	}
+	oldLimit := p.now.MaxRetentionDays
+	limit := int(*cmp.Or(p.want.MaxRetention, new(daysFlag(oldLimit))))
+	planLimit := func() {
+		addChange(p, admin.SetMaxRetention, admin.SetMaxRetentionRequest{Days: &limit},
+			"set the maximum retention to %s", describeMaxRetention(admin.Bucket{MaxRetentionDays: limit})[0])
+	}
+	// The maximum must never be below the default retention, so raise it first and lower it last.
+	raises := oldLimit > 0 && (limit == 0 || limit > oldLimit)
+	if raises {
+		planLimit()
+	}
+	retention := p.now.DefaultRetention
+	if lock != nil {
+		retention = admin.Retention{Mode: lock.Mode, Days: int(lock.Retention)}
+		p.planObjectLock(retention)
+	}
+	if limit > 0 && retention.TotalDays() > limit {
+		p.isValid("max_retention", errors.New("it is shorter than the default retention"))
+	}
+	if !raises && limit != oldLimit {
+		planLimit()
+	}
+}
+
+func (p *settingsPlan) planObjectLock(want admin.Retention) {
+	now := p.now.DefaultRetention
+	if !p.isValid("object_lock", want.Validate()) ||
+		p.now.ObjectLock && now.Mode == want.Mode && now.TotalDays() == want.TotalDays() {
+		return
+	}
+	text := "set object lock, " + formatDefaultRetention(want)
+	if effects := admin.IrreversibleEffects(p.now, want); effects != "" {
+		text += " (IRREVERSIBLE: " + effects + ")"
+	}
+	addChange(p, admin.SetObjectLock, admin.SetObjectLockRequest{Retention: want, Confirm: true}, "%s", text)
+}
+
+func (p *settingsPlan) planLifecycle() {
+	if p.want.Lifecycle == nil {
+		return
+	}
+	var want lifecycle.Rules
+	for _, s := range *p.want.Lifecycle {
+		want = append(want, s.applyTo(lifecycle.Rule{}))
+	}
+	if len(want) > 0 && !p.isValid("lifecycle", want.CheckAndAssignIDs()) {
+		return
+	}
+	for _, r := range p.now.Lifecycle {
+		if !slices.ContainsFunc(want, func(w lifecycle.Rule) bool { return w.ID == r.ID }) {
+			addChange(p, admin.RemoveLifecycleRule, admin.RemoveLifecycleRuleRequest{ID: r.ID},
+				"remove the lifecycle rule %s", formatLifecycleRule(r))
+		}
+	}
+	for _, w := range want {
+		if !slices.ContainsFunc(p.now.Lifecycle, func(r lifecycle.Rule) bool { return sameJSON(r, w) }) {
+			addChange(p, admin.PutLifecycleRule, w, "set the lifecycle rule %s", formatLifecycleRule(w))
+		}
+	}
+}
+
+// planPublicAccess plans the public access block, the policy and the ACLs.
+func (p *settingsPlan) planPublicAccess() {
+	now := *cmp.Or(p.now.PublicAccessBlock, &policy.PublicAccessBlock{})
+	block := now
+	if p.want.BlockPublic != nil {
+		block = fullPublicAccessBlock(*p.want.BlockPublic)
+	}
+	if block != now && !*p.want.BlockPublic {
+		addChange(p, admin.SetPublicAccessBlock, block, "remove the public access block")
+	}
+	site := p.want.Website
+	switch {
+	case p.want.PolicyFile != nil && p.want.Public != nil:
+		p.isValid("public", errors.New("it cannot be combined with policy_file, which replaces the whole policy"))
+	case p.want.PolicyFile != nil:
+		p.planPolicyFile(*p.want.PolicyFile)
+	case p.want.Public != nil:
+		p.planPublicPrefixes(*p.want.Public, block)
+	case site != nil && *cmp.Or(site.Enabled, new(true)) && !p.now.Public:
+		p.planPublicPrefixes([]admin.PublicPrefix{{}}, block)
+	}
+	acls, list := *cmp.Or(p.want.ACLs, &p.now.ACLs), p.want.ACLPublicList
+	if list != nil && *list && !acls {
+		p.isValid("acl_public_list", errors.New("it requires acls = true"))
+	} else if acls != p.now.ACLs || list != nil && *list != p.now.PublicList {
+		addChange(p, admin.SetACLs, admin.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
+			"listings", choose(acls, "enable", "disable"),
+			choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
+	}
+	if block != now && *p.want.BlockPublic {
+		addChange(p, admin.SetPublicAccessBlock, block, "block all public access")
+	}
+}
+
+func (p *settingsPlan) planPublicPrefixes(want []admin.PublicPrefix, block policy.PublicAccessBlock) {
+	indexOf := func(prefix string) int {
+		return slices.IndexFunc(want, func(w admin.PublicPrefix) bool { return w.Prefix == prefix })
+	}
+	for _, now := range p.now.PublicPrefixes {
+		if indexOf(now.Prefix) < 0 {
+			addChange(p, admin.MakePrivate, admin.MakePrivateRequest{Prefix: now.Prefix}, "revoke %s",
+				formatPublicPrefix(now))
+		}
+	}
+	for i, w := range want {
+		switch {
+		case indexOf(w.Prefix) < i:
+			p.isValid("public", fmt.Errorf("the prefix %q is listed twice", w.Prefix))
+		case !p.isValid("public", admin.CheckPolicyPrefix(w.Prefix)), slices.Contains(p.now.PublicPrefixes, w):
+		case block.BlockPublicPolicy || block.RestrictPublicBuckets:
+			p.isValid("public", errors.New("the public access block forbids it: set block_public = false"))
+		default:
+			addChange(p, admin.MakePublic, w, "allow %s", formatPublicPrefix(w))
+		}
+	}
+}
+
+func (p *settingsPlan) planPolicyFile(file string) {
+	if file != "" && !filepath.IsAbs(file) {
+		file = filepath.Join(p.dir, file)
+	}
+	document, err := readPolicy(p.now.Name, file)
+	if !p.isValid("policy_file", err) {
+		return
+	}
+	var now, want any // each stays nil if there is no policy
+	json.Unmarshal(p.now.Policy, &now)
+	json.Unmarshal(document, &want)
+	if !reflect.DeepEqual(now, want) {
+		addChange(p, admin.SetPolicy, admin.SetPolicyRequest{Policy: document}, "%s",
+			choose(file == "", "remove the policy", "replace the whole policy with "+file))
+	}
+}
+
+func (p *settingsPlan) planWebsite() {
+	spec, now := p.want.Website, p.now.Website
+	if spec == nil {
+		return
+	}
+	want := admin.Website{Index: cmp.Or(spec.Index, defaultIndexDocument), Error: spec.Error}
+	enabled := *cmp.Or(spec.Enabled, new(true))
+	if now != nil && (!enabled || now.RedirectAll != "") {
+		addChange(p, admin.DisableWebsite, nil, "disable the website (%s)", describeWebsite(p.now)[0])
+	}
+	if enabled && p.isValid("website", (&website.Config{Index: want.Index, Error: want.Error}).Check()) &&
+		(now == nil || now.Index != want.Index || now.Error != want.Error) {
+		addChange(p, admin.SetWebsite, want, "host a website with index %s, error page %s", want.Index,
+			cmp.Or(want.Error, "none"))
+	}
+}
+
+func (p *settingsPlan) planCORS() {
+	if p.want.CORS == nil {
+		return
+	}
+	var want admin.CORS
+	for _, s := range *p.want.CORS {
+		want.Rules = append(want.Rules, s.toRule())
+	}
+	if len(want.Rules) > 0 && !p.isValid("cors", want.Rules.Check()) || sameJSON(want, p.now.CORS) {
+		return
+	}
+	format := func(rules cors.Rules) []string { return formatEach(rules, formatCORSRule) }
+	addChange(p, admin.SetCORS, want, "replace the CORS rules %q with %q", format(p.now.Rules), format(want.Rules))
+}
+
+func (p *settingsPlan) planNotifications() {
+	if p.want.Notify == nil {
+		return
+	}
+	var now admin.Notifications // with the URLs, which the bucket omits
+	if len(p.now.Notifications) > 0 &&
+		!p.isValid("notify", callAdmin(p.a, admin.GetNotifications.For(p.now.Name), nil, &now)) {
+		return
+	}
+	want := map[string]webhookSpec{}
+	for _, w := range *p.want.Notify {
+		name := w.URL + w.Webhook
+		if _, twice := want[name]; twice || (w.URL == "") == (w.Webhook == "") {
+			p.isValid("notify", errors.New("each entry needs either a url or a webhook, which no other entry has"))
+		}
+		if len(w.Events) == 0 {
+			w.Events = bucket.DefaultEvents()
+		}
+		for _, event := range w.Events {
+			p.isValid("notify", bucket.CheckEventPattern(event))
+		}
+		want[name] = w
+	}
+	for _, to := range now.Destinations {
+		name := to.URL + to.Webhook
+		w, declared := want[name]
+		if rule := (admin.NotificationRule{ID: w.Webhook, Events: w.Events, Prefix: w.Prefix,
+			Suffix: w.Suffix}); declared && sameJSON(to.Rules, []admin.NotificationRule{rule}) {
+			delete(want, name)
+		} else if !declared || len(to.Rules) > 1 || to.Rules[0].ID != w.Webhook { // S3 clients set these rules
+			addChange(p, admin.RemoveNotification, admin.RemoveNotificationRequest{Destination: name},
+				"remove the rules and the backlog of the webhook %s", name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		const text = "send the events %s of %s*%s to %s"
+		if w := want[name]; w.URL != "" {
+			addChange(p, admin.SetNotification, admin.SetNotificationRequest{URL: w.URL, Events: w.Events,
+				Prefix: w.Prefix, Suffix: w.Suffix}, text, joinOrDash(w.Events), w.Prefix, w.Suffix, name)
+		} else {
+			addChange(p, admin.SubscribeWebhook, admin.SubscribeWebhookRequest{Webhook: name, Events: w.Events,
+				Prefix: w.Prefix, Suffix: w.Suffix}, text, joinOrDash(w.Events), w.Prefix, w.Suffix, name)
+		}
+	}
+}
+
+func (p *settingsPlan) planReplication() {
+	spec, now := p.want.Replicate, p.now.Replication
+	if spec == nil {
+		return
+	}
+	if *spec == (replicationSpec{}) {
+		if now != nil {
+			addChange(p, admin.DisableReplication, nil, "stop replicating %s", formatReplicationTarget(*now))
+		}
+		return
+	}
+	want := admin.ReplicationTarget{Endpoint: spec.URL, Bucket: cmp.Or(spec.Bucket, p.now.Name), Region: spec.Region,
+		Key: spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments}
+	if now != nil && *now == want {
+		return
+	}
+	if want.Secret = p.a.getenv(spec.SecretEnv); spec.URL == "" || spec.Key == "" || want.Secret == "" {
+		p.isValid("replicate", fmt.Errorf("it needs a url, a key, and a secret in the environment variable that "+
+			"secret_env names (%q)", spec.SecretEnv))
+	}
+	addChange(p, admin.SetReplication, want, "replicate %s", formatReplicationTarget(want))
+}
+
+// planLimits plans the quota, the consistency level and offline reads.
+func (p *settingsPlan) planLimits() {
+	if spec := p.want.Quota; spec != nil {
+		size, err := config.ParseSize(cmp.Or(spec.Size, "0"))
+		want := admin.Quota{Bytes: int64(size), Objects: spec.Objects}
+		if p.isValid("quota", err) && want != p.now.Quota {
+			addChange(p, admin.SetQuota, admin.SetQuotaRequest{Bytes: &want.Bytes, Objects: &want.Objects},
+				"set the quota to %s", cmp.Or(formatQuota(want), "none"))
+		}
+	}
+	if want := p.want.Consistency; want != nil {
+		level, err := table.ParseConsistency(*want)
+		if p.isValid("consistency", err) && level.String() != p.now.Consistency {
+			addChange(p, admin.SetConsistency, admin.SetConsistencyRequest{Level: *want}, "set the consistency to %s",
+				*want)
+		}
+	}
+	if spec := p.want.OfflineReads; spec != nil {
+		want := admin.OfflineReads{MaxAgeSeconds: spec.MaxAge.seconds(), Listings: spec.Listings}
+		if want.Listings && want.MaxAgeSeconds == 0 {
+			p.isValid("offline_reads", errors.New("listings requires max_age"))
+		} else if want != p.now.OfflineReads {
+			addChange(p, admin.SetOfflineReads, want, "%s", choose(want.MaxAgeSeconds == 0, "disable offline reads",
+				"let a cut-off node serve "+formatOfflineReads(want)))
+		}
+	}
+}
+
+func (p *settingsPlan) planTags() {
+	if p.want.Tags == nil {
+		return
+	}
+	want := *p.want.Tags
+	for _, key := range slices.Sorted(maps.Keys(p.now.Tags)) {
+		if _, ok := want[key]; !ok {
+			addChange(p, admin.ChangeTags, admin.ChangeTagsRequest{Remove: []string{key}}, "remove the tag %s", key)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(want)) {
+		now, ok := p.now.Tags[key]
+		if p.isValid("tags", tagging.Set{{Key: key, Value: want[key]}}.Check()) && (!ok || now != want[key]) {
+			addChange(p, admin.ChangeTags, admin.ChangeTagsRequest{Set: map[string]string{key: want[key]}},
+				"set the tag %s=%s", key, want[key])
+		}
+	}
+}

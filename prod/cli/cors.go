@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/s3/cors"
+)
+
+// corsRuleSpec is a CORS rule in a manifest. Fields that are not specified get defaults that suit most web pages.
+type corsRuleSpec struct {
+	Origins []string      `toml:"origins"`
+	Methods []string      `toml:"methods"`
+	Headers *[]string     `toml:"headers"`
+	Expose  *[]string     `toml:"expose"`
+	MaxAge  *durationFlag `toml:"max_age"`
+}
+
+func (s corsRuleSpec) toRule() cors.Rule {
+	r := cors.Rule{Origins: s.Origins, Methods: formatEach(s.Methods, strings.ToUpper),
+		Headers: *cmp.Or(s.Headers, &[]string{"*"}), Expose: *cmp.Or(s.Expose, &[]string{"ETag"})}
+	if len(r.Methods) == 0 {
+		r.Methods = []string{"GET", "HEAD"}
+	}
+	if s.MaxAge != nil {
+		r.MaxAge = new(int32(min(s.MaxAge.seconds(), math.MaxInt32)))
+	}
+	return r
+}
+
+type bucketCORSCmd struct {
+	Name    string   `arg:"" help:"Bucket name."`
+	Allow   []string `xor:"change" placeholder:"ORIGIN" help:"Add a rule for origins such as https://example.org."`
+	Methods []string `placeholder:"METHOD" help:"Methods of that rule (default: GET,HEAD)."`
+	Remove  string   `xor:"change" placeholder:"ORIGIN" help:"Remove an origin from all rules."`
+	Set     string   `xor:"change" placeholder:"FILE" help:"Replace all rules from a put-bucket-cors JSON file."`
+	Delete  bool     `xor:"change" help:"Delete all rules."`
+}
+
+// Run shows or changes a bucket's CORS rules.
+func (c bucketCORSCmd) Run(a *app) error {
+	var b admin.Bucket
+	var err error
+	switch {
+	case len(c.Allow) > 0:
+		rule := corsRuleSpec{Origins: c.Allow, Methods: c.Methods}.toRule()
+		err = callAdmin(a, admin.PutCORSRule.For(c.Name), rule, &b)
+	case len(c.Methods) > 0:
+		err = usageError{errors.New("--methods requires --allow")}
+	case c.Remove != "":
+		err = callAdmin(a, admin.RemoveCORSOrigin.For(c.Name), admin.RemoveCORSOriginRequest{Origin: c.Remove}, &b)
+	case c.Set != "":
+		var rules admin.CORS
+		if rules, err = readCORSFile(c.Set); err != nil {
+			return usageError{err}
+		}
+		err = callAdmin(a, admin.SetCORS.For(c.Name), rules, &b)
+	case c.Delete:
+		err = callAdmin(a, admin.SetCORS.For(c.Name), admin.CORS{}, &b)
+	default:
+		err = callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
+	}
+	if err != nil {
+		return err
+	}
+	return a.printResult(b.CORS, func() { a.printCORSRules(b) })
+}
+
+// maxCORSFileSize is the maximum size of a CORS configuration file in bytes.
+const maxCORSFileSize = 1 << 20
+
+func readCORSFile(path string) (rules admin.CORS, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return rules, err
+	}
+	defer f.Close()
+	d := json.NewDecoder(io.LimitReader(f, maxCORSFileSize))
+	d.DisallowUnknownFields()
+	if err = d.Decode(&rules); err == nil {
+		err = rules.Rules.Check()
+	}
+	if err != nil {
+		return rules, fmt.Errorf("file %s: %w", path, err)
+	}
+	return rules, nil
+}
+
+// printCORSRules prints a bucket's CORS rules as a table.
+func (a *app) printCORSRules(b admin.Bucket) {
+	t := a.newTable("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "MAX AGE (S)")
+	for _, r := range b.Rules {
+		age := "-"
+		if r.MaxAge != nil {
+			age = strconv.Itoa(int(*r.MaxAge))
+		}
+		t.addRow(joinOrDash(r.Origins), joinOrDash(r.Methods), joinOrDash(r.Headers), joinOrDash(r.Expose), age)
+	}
+	t.flush("no CORS rules: cross-origin requests are not allowed; see granary bucket cors --help")
+}

@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"granary/core/api/admin"
+	"granary/core/s3/lifecycle"
+)
+
+// lifecycleRuleSpec is a lifecycle rule as flags of a command, or as an entry of a manifest. A nil field is not
+// specified.
+type lifecycleRuleSpec struct {
+	Prefix *string `toml:"prefix" placeholder:"PREFIX" help:"Key prefix of the rule (default: all objects)."`
+	ID     string  `toml:"id" name:"id" placeholder:"ID" help:"Rule to add or change (default: one for each prefix)."`
+
+	Expire *daysFlag `toml:"expire" placeholder:"DAYS" help:"Delete objects at this age, such as 90d; 0 never does."`
+
+	ExpireNoncurrent *daysFlag `toml:"expire_noncurrent" placeholder:"DAYS" help:"Delete old versions after this time."`
+	KeepNoncurrent   *int      `toml:"keep_noncurrent" placeholder:"N" help:"But keep this many of each object."`
+	AbortUploads     *daysFlag `toml:"abort_uploads" placeholder:"DAYS" help:"Abort incomplete uploads at this age."`
+
+	ExpireDeleteMarkers *bool `toml:"expire_delete_markers" help:"Remove delete markers that hide no version."`
+}
+
+func (s lifecycleRuleSpec) prefix() string { return *cmp.Or(s.Prefix, new("")) }
+
+func (s lifecycleRuleSpec) ruleID() string {
+	return cmp.Or(s.ID, admin.DefaultLifecycleRuleID(s.prefix()))
+}
+
+// applyTo returns r with the specified fields replaced.
+func (s lifecycleRuleSpec) applyTo(r lifecycle.Rule) lifecycle.Rule {
+	r.ID, r.Prefix = s.ruleID(), *cmp.Or(s.Prefix, &r.Prefix)
+	r.Days = int(*cmp.Or(s.Expire, new(daysFlag(r.Days))))
+	r.NoncurrentDays = int(*cmp.Or(s.ExpireNoncurrent, new(daysFlag(r.NoncurrentDays))))
+	if r.NoncurrentDays == 0 {
+		r.NoncurrentKept = 0
+	}
+	r.NoncurrentKept = *cmp.Or(s.KeepNoncurrent, &r.NoncurrentKept)
+	r.UploadDays = int(*cmp.Or(s.AbortUploads, new(daysFlag(r.UploadDays))))
+	r.Markers = *cmp.Or(s.ExpireDeleteMarkers, &r.Markers)
+	return r
+}
+
+type bucketLifecycleCmd struct {
+	Name string `arg:"" help:"Bucket name."`
+	lifecycleRuleSpec
+	Remove string `placeholder:"ID" help:"Remove the rule with this ID."`
+	DryRun bool   `help:"Show how much the existing rules would expire today."`
+}
+
+// Run shows a bucket's lifecycle rules, changes one of them, or shows how much they would expire today.
+func (c bucketLifecycleCmd) Run(a *app) error {
+	var b admin.Bucket
+	var err error
+	switch changes := c.lifecycleRuleSpec != (lifecycleRuleSpec{}); {
+	case changes && c.Remove != "", c.DryRun && (changes || c.Remove != ""):
+		return usageError{errors.New("change a rule, remove one, or preview the existing rules, but only one of these")}
+	case c.DryRun:
+		return c.previewExpiration(a)
+	case c.Remove != "":
+		err = callAdmin(a, admin.RemoveLifecycleRule.For(c.Name), admin.RemoveLifecycleRuleRequest{ID: c.Remove}, &b)
+	case changes:
+		b, err = c.changeRule(a)
+	default:
+		err = callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
+	}
+	if err != nil {
+		return err
+	}
+	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() { a.printLifecycleRules(b) })
+}
+
+// changeRule changes the specified actions of a rule, and removes the rule if it has none left.
+func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error) {
+	if c.lifecycleRuleSpec == (lifecycleRuleSpec{ID: c.ID, Prefix: c.Prefix}) {
+		return changed, usageError{errors.New("specify an action, such as --expire 90d or --expire-noncurrent 30d")}
+	}
+	var b admin.Bucket
+	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
+		return changed, err
+	}
+	var old lifecycle.Rule
+	if i := slices.IndexFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.ID == c.ruleID() }); i >= 0 {
+		old = b.Lifecycle[i]
+		if c.ID == "" && old.Filter.String() != (lifecycle.Filter{Prefix: c.prefix()}).String() {
+			return changed, fmt.Errorf("the rule %q already exists, and applies to %s: choose a rule with --id", old.ID,
+				old.Filter.String())
+		}
+	}
+	rule := c.applyTo(old)
+	if old.ID != "" && rule.String() == "" {
+		in := admin.RemoveLifecycleRuleRequest{ID: old.ID}
+		err = callAdmin(a, admin.RemoveLifecycleRule.For(c.Name), in, &changed)
+	} else {
+		err = callAdmin(a, admin.PutLifecycleRule.For(c.Name), rule, &changed)
+	}
+	return changed, err
+}
+
+func (a *app) printLifecycleRules(b admin.Bucket) {
+	t := a.newTable("RULE", "OBJECTS", "ACTION")
+	for _, r := range b.Lifecycle {
+		t.addRow(r.ID, r.Filter.String(), formatLifecycleActions(r))
+	}
+	t.flush("no lifecycle rules; add one with a flag such as --expire 90d or --expire-noncurrent 30d")
+	a.printf("\nMultipart uploads that match no rule are aborted %d days after their last part.\n",
+		lifecycle.DefaultUploadDays)
+	if b.Versioning == admin.VersioningOff &&
+		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
+		a.printf("There are no noncurrent versions until you run: granary bucket versioning %s --enable\n", b.Name)
+	}
+}
+
+// previewExpiration pages through the bucket's lifecycle preview and prints the totals that would expire
+// today.
+func (c bucketLifecycleCmd) previewExpiration(a *app) error {
+	var all admin.LifecyclePreview
+	for from := ""; ; {
+		var part admin.LifecyclePreview
+		err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), admin.LifecyclePreviewQuery{From: from}, &part)
+		if err != nil {
+			return err
+		}
+		all.Objects, all.Versions = all.Objects+part.Objects, all.Versions+part.Versions
+		all.Uploads, all.Bytes = all.Uploads+part.Uploads, all.Bytes+part.Bytes
+		if from = part.Next; from == "" {
+			break
+		}
+	}
+	return a.printResult(all, func() {
+		t := a.newTable("WOULD EXPIRE TODAY", "AMOUNT")
+		t.addRow("objects", strconv.FormatInt(all.Objects, 10))
+		t.addRow("noncurrent versions and delete markers", strconv.FormatInt(all.Versions, 10))
+		t.addRow("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
+		t.addRow("space freed", formatSize(all.Bytes))
+		t.flush("")
+	})
+}
