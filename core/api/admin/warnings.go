@@ -85,8 +85,9 @@ func layoutWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 	single, upgrade := singleReplicaWarning(c), upgradeWarning(c)
 	list.AddIf(single != "", "single-replica", "", "%s", single)
 	list.AddIf(upgrade != "", "upgrade-unfinished", "", "%s", upgrade)
-	encrypted := slices.ContainsFunc(c.Nodes,
-		func(n membership.NodeStatus) bool { return n.Member.Encrypted })
+	encrypted := slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
+		return n.Member.Encrypted && !n.Removed && !n.Lost && (n.Capacity > 0 || n.Partitions > 0)
+	})
 	zones, starting := map[string]bool{}, len(connectingNodes(f, c)) > 0
 	for _, n := range c.Nodes {
 		if n.Partitions == 0 {
