@@ -64,6 +64,10 @@ func (c websitePublishCmd) Run(a *app) error {
 			return
 		}
 		a.printf("%s\n", p.result.Address)
+		if isLocalURL(p.result.Address) {
+			a.printf("This address works only on the node's own machine. To share the website, set web.listen and " +
+				"web.domains: see docs/how-to/website.md\n")
+		}
 	})
 }
 

@@ -36,7 +36,7 @@ func TestWebsitePublish(t *testing.T) {
 		code, text := startGranary(t, dir, append([]string{"website", "publish", "pages", "blog"},
 			args...)...).awaitExit()
 		want += "\nhttp://blog.web.localhost:" + port + "/\n"
-		if code != 0 || text != want {
+		if code != 0 || !strings.HasPrefix(text, want+"This address works only on the node's own machine") {
 			t.Fatalf("publish %q: exit %d: %s; want %s", args, code, text, want)
 		}
 	}
