@@ -15,9 +15,11 @@ func (n *Node) createAdminComponents(c Config) {
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks,
 		Cluster: n.cluster, Endpoint: n.endpoint})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
-		Buckets: n.buckets, Objects: n.objects, Blocks: n.blocks, Endpoint: n.endpoint, Jobs: n.jobs})
+		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
+		Jobs: n.jobs})
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
-		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart})
+		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,
+		Check: c.CheckRestart})
 }
 
 // freeSpaceCheck returns a function that fails if the node cannot accept more data. It checks the node's

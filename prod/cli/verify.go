@@ -18,7 +18,7 @@ type verifyCmd struct {
 	Check  string `xor:"mode" placeholder:"FILE" help:"Check the signature of a report saved with --json."`
 }
 
-// Run verifies the replicas of objects. It returns an error unless the verdict is intact.
+// Run verifies the replicas of objects and K2V items. It returns an error unless the verdict is intact.
 func (c verifyCmd) Run(a *app) error {
 	switch {
 	case (c.Bucket != "" || c.Wait) && (c.Last || c.Cancel || c.Check != ""):
@@ -119,15 +119,19 @@ func (a *app) printIntegritySummary(i *admin.Integrity) {
 
 // verdictLine returns the headline of a verification report.
 func verdictLine(r *verify.Report) string {
+	one, count := "object", func(n int64) string { return formatCount(int(n), "object") }
+	if r.Items > 0 {
+		one = "object and K2V item"
+		count = func(n int64) string { return fmt.Sprintf("%d of the objects and K2V items", n) }
+	}
 	switch r.Verdict {
 	case verify.Intact:
-		return "intact: every verified object has " + admin.FormatReplicas(r.CopiesWanted)
+		return "intact: every verified " + one + " has " + admin.FormatReplicas(r.CopiesWanted)
 	case verify.Degraded:
 		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.FormatReplicas(r.CopiesWanted),
-			formatCount(int(r.ObjectsWithFewerCopies(r.CopiesWanted)), "object"))
+			count(r.ObjectsWithFewerCopies(r.CopiesWanted)))
 	case verify.Unreadable:
-		return "UNREADABLE: no complete replica is reachable for " + formatCount(int(r.ObjectsWithFewerCopies(1)),
-			"object")
+		return "UNREADABLE: no complete replica is reachable for " + count(r.ObjectsWithFewerCopies(1))
 	case verify.Unknown:
 		return "UNKNOWN: " + formatCount(r.Unlisted, "bucket") + " could not be listed"
 	}
@@ -144,8 +148,11 @@ func (a *app) printVerifyReport(r *verify.Report) {
 	} else if r.Unlisted == 0 && !r.Running() {
 		scope += ": all objects"
 	}
-	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), formatCount(int(r.Objects), "object"),
-		formatSize(r.Bytes), scope)
+	read := formatCount(int(r.Objects), "object")
+	if r.Items > 0 {
+		read += " and " + formatCount(int(r.Items), "K2V item")
+	}
+	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), read, formatSize(r.Bytes), scope)
 	for _, c := range r.Classes {
 		a.printf("         %d with %s in %s\n", c.Objects, admin.FormatReplicas(c.Copies), formatCount(c.Zones, "zone"))
 	}
@@ -175,7 +182,11 @@ func (a *app) printMissingReplicas(r *verify.Report) {
 	if len(r.Worst) > 0 {
 		t := a.newTable("\nREPLICAS", "ZONES", "BUCKET", "KEY", "VERSION")
 		for _, o := range r.Worst {
-			t.addRow(o.Copies, o.Zones, o.Bucket, fmt.Sprintf("%q", o.Key), o.Version)
+			key := fmt.Sprintf("%q", o.Key)
+			if o.PartitionKey != "" {
+				key = fmt.Sprintf("K2V %q %q", o.PartitionKey, o.Key)
+			}
+			t.addRow(o.Copies, o.Zones, o.Bucket, key, o.Version)
 		}
 		t.flush("")
 	}

@@ -28,7 +28,8 @@ const (
 	Unreadable Verdict = "unreadable" // some objects have no intact copy on the nodes that responded
 )
 
-// Report is the result of a verification. Each version of an object counts as one object.
+// Report is the result of a verification. Each version of an object counts as one object. Except in Objects, a K2V
+// item counts as an object too.
 type Report struct {
 	Cluster string    `json:"cluster"`
 	Node    string    `json:"node"`             // name and zone of the node that ran the verification
@@ -40,7 +41,8 @@ type Report struct {
 	Sample  bool  `json:"sample,omitempty"`
 	Buckets int   `json:"buckets"`
 	Objects int64 `json:"objects"`
-	Bytes   int64 `json:"bytes"` // size of the verified content, counting one copy
+	Items   int64 `json:"items,omitempty"` // K2V items, other than deleted ones
+	Bytes   int64 `json:"bytes"`           // size of the verified content, counting one copy
 	// Changed counts objects that clients overwrote or deleted before they were read. They are not included
 	// in Objects.
 	Changed int64 `json:"changed,omitempty"`
@@ -86,11 +88,13 @@ type NodeFaults struct {
 	Unanswered int64  `json:"unanswered"`
 }
 
-// ObjectRedundancy identifies an object version and gives its redundancy.
+// ObjectRedundancy identifies an object version or a K2V item, and gives its redundancy.
 type ObjectRedundancy struct {
-	Bucket  string `json:"bucket"`
-	Key     string `json:"key"`
-	Version string `json:"version,omitempty"`
+	Bucket string `json:"bucket"`
+	// PartitionKey is set only for a K2V item, and Key is then its sort key.
+	PartitionKey string `json:"partition_key,omitempty"`
+	Key          string `json:"key"`
+	Version      string `json:"version,omitempty"`
 	Redundancy
 }
 
@@ -110,9 +114,13 @@ func (r *Report) ObjectsWithFewerCopies(copies int) (n int64) {
 	return n
 }
 
-// addObject adds a verified object to the report's counts, and to Worst if it lacks copies.
+// addObject adds a verified object or item to the report's counts, and to Worst if it lacks copies.
 func (r *Report) addObject(o ObjectRedundancy) {
-	r.Objects++
+	if o.PartitionKey != "" {
+		r.Items++
+	} else {
+		r.Objects++
+	}
 	i, found := slices.BinarySearchFunc(r.Classes, o, func(c RedundancyCount, o ObjectRedundancy) int {
 		return o.compare(c.Redundancy)
 	})

@@ -183,7 +183,7 @@ func (r *verificationRunner) resumeSaved() error {
 		return err
 	}
 	if after := w.After; w.At.Name != "" {
-		w.next = &after
+		w.next, w.items.pending = &after, true
 	}
 	w.Report.Bytes, r.resumeAt = w.Counted, r.Env.Now()+resumeDelay
 	r.setCurrentVerification(w)

@@ -18,6 +18,7 @@ import (
 	"granary/core/service/quota"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 	"granary/core/store/object"
 )
 
@@ -51,6 +52,7 @@ type Config struct {
 	Cluster  *membership.Cluster
 	Buckets  *bucket.Store
 	Objects  *object.Store
+	Items    *k2v.Store
 	Blocks   *block.Store
 	Endpoint *rpc.Endpoint
 	Jobs     *job.Registry
@@ -68,6 +70,7 @@ func New(c Config) *Verifier {
 	v := &Verifier{Config: c}
 	v.spotRunner, v.fullRunner = newRunner(v, SpotJob), newRunner(v, FullJob)
 	rpc.Handle(c.Endpoint, methodInspect, v.handleInspect)
+	rpc.Handle(c.Endpoint, methodInspectItems, v.handleInspectItems)
 	rpc.Handle(c.Endpoint, methodRandomKey, v.handleRandomKey)
 	return v
 }
@@ -158,7 +161,8 @@ func (v *Verifier) LatestReports() (last, complete *Report, err error) {
 // finalizeReport sets a report's end time and verdict, and signs it.
 func (v *Verifier) finalizeReport(r *Report) error {
 	r.Ended, r.Verdict = v.Env.Wall().UTC(), r.computeVerdict()
-	v.Env.Info("verification ended", "verdict", r.Verdict, "objects", r.Objects, "complete", r.CoversAllData())
+	v.Env.Info("verification ended", "verdict", r.Verdict, "objects", r.Objects, "items", r.Items,
+		"complete", r.CoversAllData())
 	return r.signWith(ed25519.NewKeyFromSeed(v.Identity.Seed[:]))
 }
 

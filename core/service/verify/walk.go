@@ -43,6 +43,8 @@ type savedProgress struct {
 	After   listMarker // the last object added to the report
 	Counted int64      // bytes of the objects up to and including After
 	Total   int64      // number of objects, as estimated at the start
+	// NextItem is the first K2V item of the current bucket that has not been added to the report.
+	NextItem itemMarker
 }
 
 // verification is the state of one full verification or spot check. Only its job's task uses it.
@@ -53,7 +55,9 @@ type verification struct {
 	page      []*pendingObject
 	next      *listMarker // start of the next page; nil if the bucket has no more pages
 	// tries counts consecutive failed listings.
-	tries int
+	tries    int
+	unlisted bool // the current bucket has been reported as unlisted
+	items    itemScan
 
 	// A spot check scans a bucket from just after the key start to its end, and then wraps around.
 	spot                     bool
@@ -63,10 +67,17 @@ type verification struct {
 }
 
 // advance verifies one batch, lists one page or moves to the next bucket, and reports whether more work
-// remains.
+// remains. A bucket's objects and K2V items take turns, so that a spot check samples both.
 func (w *verification) advance(ctx context.Context) (more bool, err error) {
 	w.stopBucketAfterDeadline(w.deadline)
+	itemsNext := w.items.pending && (w.items.turn && w.tries == 0 || !w.hasPendingObjects())
+	w.items.turn = !itemsNext && w.hasPendingObjects()
 	switch {
+	case itemsNext:
+		err = w.verifyNextItems(ctx)
+		if w.items.pending {
+			w.stopBucketAfterDeadline(w.bucketDeadline)
+		}
 	case len(w.page) > 0:
 		if err := w.verifyNextBatch(ctx); err != nil {
 			return true, err
@@ -85,9 +96,12 @@ func (w *verification) advance(ctx context.Context) (more bool, err error) {
 	return true, err
 }
 
+func (w *verification) hasPendingObjects() bool { return len(w.page) > 0 || w.next != nil }
+
 // startNextBucket moves on to the next bucket. A spot check gives it an equal share of the remaining time.
 func (w *verification) startNextBucket(ctx context.Context) {
 	w.At, w.After, w.start, w.wrapped, w.tries = w.remaining[0], listMarker{}, "", false, 0
+	w.NextItem, w.items, w.unlisted = itemMarker{}, itemScan{pending: true}, false
 	if w.spot {
 		w.start = w.randomKey(ctx)
 		w.bucketDeadline = w.Env.Now() + (w.deadline-w.Env.Now())/time.Duration(len(w.remaining))
@@ -116,7 +130,7 @@ func (w *verification) randomKey(ctx context.Context) string {
 // stopBucketAfterDeadline stops a spot check's scan of the current bucket once the deadline has passed. A partly
 // verified object is reported based on the verified part.
 func (w *verification) stopBucketAfterDeadline(deadline time.Duration) {
-	if !w.spot || w.Env.Now() < deadline || len(w.page) == 0 && w.next == nil {
+	if !w.spot || w.Env.Now() < deadline || !w.hasPendingObjects() && !w.items.pending {
 		return
 	}
 	for _, o := range w.page {
@@ -124,7 +138,7 @@ func (w *verification) stopBucketAfterDeadline(deadline time.Duration) {
 			w.addObjectToReport(o)
 		}
 	}
-	w.Report.Sample, w.page, w.next = true, nil, nil
+	w.Report.Sample, w.page, w.next, w.items.pending = true, nil, nil, false
 }
 
 // listNextPage lists the next page of the current bucket's versions, and waits until they are settleTime old.
@@ -163,17 +177,29 @@ func (w *verification) listNextPage(ctx context.Context) error {
 // handleListError waits before the next listing attempt or, after the last attempt, reports the bucket as
 // unlisted.
 func (w *verification) handleListError(ctx context.Context, cause error) error {
-	w.tries++
-	last := w.tries >= fullTries || w.spot && (w.tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
-	if !last || ctx.Err() != nil {
+	if w.tries++; !w.isLastTry(w.tries) || ctx.Err() != nil {
 		return w.Env.Sleep(ctx, listRetryDelay)
 	}
+	w.reportUnlisted(cause)
+	w.next, w.items.pending = nil, false // the K2V index has the same replicas as the objects
+	return nil
+}
+
+// isLastTry reports whether a listing that has failed the given number of times must be given up.
+func (w *verification) isLastTry(tries int) bool {
+	return tries >= fullTries || w.spot && (tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
+}
+
+// reportUnlisted records that the current bucket could not be listed completely, unless that is known already.
+func (w *verification) reportUnlisted(cause error) {
+	if w.unlisted {
+		return
+	}
+	w.unlisted = true
 	if w.Report.Unlisted++; w.Report.Unlisted <= reportExamplesMax {
 		text := fmt.Sprintf("bucket %s: %.500v", w.At.Name, cause)
 		w.Report.Errors = append(w.Report.Errors, strings.ToValidUTF8(text, "?"))
 	}
-	w.next = nil
-	return nil
 }
 
 // addFinishedToReport adds the finished objects at the start of the page to the report.
