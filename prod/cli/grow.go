@@ -25,7 +25,8 @@ func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 		if err := admin.StageRole.Call(a.ctx, server, role, nil); err != nil {
 			return s, err
 		}
-		if err := admin.ApplyLayout.Call(a.ctx, server, admin.ApplyRequest{}, nil); err != nil {
+		apply := admin.ApplyRequest{Confirmation: admin.Confirmation{Confirm: c.Confirm}}
+		if err := admin.ApplyLayout.Call(a.ctx, server, apply, nil); err != nil {
 			return s, errors.Join(err, admin.StageRevert.Call(a.ctx, server, admin.RevertRequest{}, nil))
 		}
 		err = errors.Join(a.saveConfig(loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Folder),

@@ -35,6 +35,9 @@ func (a *app) printLayout(l admin.Layout) {
 		a.printf("\nstaged:\n")
 		a.printRoleChanges(l.Staged)
 	}
+	for _, n := range l.Warnings {
+		a.printf("\nWarning: %s; %s.\n", n.Text, n.Remedy)
+	}
 }
 
 func (a *app) printRoleChanges(list []admin.RoleChange) {

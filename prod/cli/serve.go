@@ -187,7 +187,8 @@ type initCmd struct {
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
 	// From is a backup file to restore. If the cluster was already created from that backup, the restore
 	// resumes.
-	From string `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
+	From    string   `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
+	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
 	configFlags
 }
 
@@ -220,7 +221,7 @@ func (c initCmd) Run(a *app) error {
 		c.Replicas = params.Replicas
 	}
 	createCluster := func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
-		o.Gateway = c.Gateway
+		o.Gateway, o.Confirm = c.Gateway, c.Confirm
 		in := admin.InitRequest{Params: params, InitialRole: o}
 		if err = admin.InitCluster.Call(a.ctx, server, in, &s); err != nil {
 			return s, err
@@ -272,8 +273,9 @@ func (a *app) warnIfLoopback(address string) {
 }
 
 type joinCmd struct {
-	Token   string `arg:"" optional:"" help:"Join token. If omitted or -: GRANARY_JOIN_TOKEN or standard input."`
-	Gateway bool   `help:"Make this node a gateway, which stores no data."`
+	Token   string   `arg:"" optional:"" help:"Join token. If omitted or -: GRANARY_JOIN_TOKEN or standard input."`
+	Gateway bool     `help:"Make this node a gateway, which stores no data."`
+	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
 	configFlags
 }
 
@@ -304,7 +306,7 @@ func (c joinCmd) Run(a *app) error {
 			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
 				"Then join again; the token was not used", own, advertiseHint)
 		}
-		o.Gateway = c.Gateway
+		o.Gateway, o.Confirm = c.Gateway, c.Confirm
 		err = admin.JoinCluster.Call(a.ctx, server, admin.JoinRequest{Token: word, InitialRole: o}, &s)
 		if err != nil && local && s.Cluster == nil {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+

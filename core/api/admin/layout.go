@@ -8,17 +8,17 @@ import (
 	"granary/core/rt"
 )
 
-func (h *Handler) getLayout(request, NoBody) (Layout, error) {
+func (h *Handler) getLayout(r request, _ NoBody) (Layout, error) {
 	c := h.Cluster.Status()
 	if len(c.ID) == 0 {
 		return Layout{}, membership.ErrNoCluster
 	}
 	l := Layout{Params: paramsOf(c.Params), Roles: []Role{}, Staged: changesOf(c, c.Pending),
-		Missing: c.Missing}
+		Missing: c.Missing, Warnings: h.stagedCapacityWarnings(r, c)}
 	if c.Layout != nil {
 		l.Version, l.Usable, l.Params = c.Layout.Number, c.Layout.UsableCapacity(), paramsOf(c.Layout.Params)
-		for _, r := range c.Layout.Roles {
-			l.Roles = append(l.Roles, roleOf(c, r))
+		for _, role := range c.Layout.Roles {
+			l.Roles = append(l.Roles, roleOf(c, role))
 		}
 		if c.PendingParams {
 			wanted := paramsOf(c.Params)

@@ -182,7 +182,8 @@ func (h *Handler) initialRole(r request, o InitialRole) (layout.Role, error) {
 			return layout.Role{}, e
 		}
 	}
-	return layout.Role{Node: h.Env.Self(), Zone: layout.NormalizeZoneName(o.Zone), Capacity: o.Capacity}, nil
+	role := layout.Role{Node: h.Env.Self(), Zone: layout.NormalizeZoneName(o.Zone), Capacity: o.Capacity}
+	return role, checkInitialCapacity(role, f, o.Confirm)
 }
 
 func (h *Handler) initCluster(r request, in InitRequest) (Status, error) {

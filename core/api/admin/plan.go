@@ -75,9 +75,9 @@ func plannerInput(self rt.NodeID, c membership.Status) plan.ReportInput {
 }
 
 // plannerInputWithDataSize is plannerInput plus the measured size of the stored data, if any, so that the planner
-// rejects a layout that is too small to hold the data.
+// rejects a layout that is too small to hold the data, and the sizes of the nodes' disks.
 func (h *Handler) plannerInputWithDataSize(r request, c membership.Status) plan.ReportInput {
-	in := plannerInput(h.Env.Self(), c)
+	in := h.plannerInputWithDiskSizes(r, c)
 	if s, err := h.surveyHealth(r.ctx); err == nil && c.Layout != nil && s.EstimatePartitionBytes() > 0 {
 		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.EstimatePartitionBytes())}, c.Layout.Params.Partitions)
 	}

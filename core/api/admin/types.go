@@ -442,6 +442,8 @@ type Layout struct {
 	// StagedParams are the parameters of the next version, if they differ.
 	StagedParams *Params `json:"staged_params,omitempty"`
 	Missing      string  `json:"missing,omitempty"`
+	// Warnings lists the staged capacities that are far above the size of the node's disks.
+	Warnings []plan.Notice `json:"warnings,omitempty"`
 }
 
 // Role is the role of a node in a layout.
@@ -668,6 +670,9 @@ type InitialRole struct {
 	Capacity uint64 `json:"capacity_bytes,omitempty"`
 	// Gateway makes the node serve requests without storing data.
 	Gateway bool `json:"gateway,omitempty"`
+	// Confirm lists the codes of the confirmed warnings. A capacity far above the size of the node's disks needs
+	// capacity_above_disks.
+	Confirm []string `json:"confirm,omitempty"`
 }
 
 // EmptyResponse is the response of operations that return no data.

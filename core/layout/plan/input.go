@@ -32,6 +32,8 @@ type ReportInput struct {
 	Down []rt.NodeID
 	// Encrypted lists the nodes that encrypt data at rest.
 	Encrypted []rt.NodeID
+	// DiskBytes is the total size of each node's disks. Nodes whose size is unknown are not listed.
+	DiskBytes map[rt.NodeID]uint64
 	// Interrupt is polled between the layouts and variants that BuildReport computes, and BuildReport fails
 	// with its error. Once it has returned an error it must keep doing so, like the Err method of a context.
 	// If nil, BuildReport is never interrupted.

@@ -92,6 +92,9 @@ const (
 	// EncryptionEnds means that all data is currently encrypted at rest, but some no longer will be. It
 	// requires confirmation.
 	EncryptionEnds NoticeCode = "encryption_ends"
+	// CapacityAboveDisks means that a node's new capacity is far above the size of its disks. It requires
+	// confirmation.
+	CapacityAboveDisks NoticeCode = "capacity_above_disks"
 	// IdleNode means that an added node receives no partitions. It requires confirmation.
 	IdleNode NoticeCode = "idle_node"
 	// IdleCapacity means that added capacity does not increase the usable capacity.

@@ -93,6 +93,7 @@ func (m *reportBuilder) fillWarnings() {
 		m.warnRegressions(lessSafe)
 		m.warnUnencrypted()
 	}
+	m.Warnings = append(m.Warnings, m.in.CheckCapacities(m.Next.Roles)...)
 	m.warnUnusedCapacity()
 	m.warnCoarsePartitions()
 	m.warnFreeSpace()

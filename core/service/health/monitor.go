@@ -188,8 +188,33 @@ func (m *Monitor) Survey(ctx context.Context) (ClusterSurvey, error) {
 	if c.Layout == nil || c.Removed {
 		return ClusterSurvey{}, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
 	}
-	if err := m.surveyMu.Lock(ctx); err != nil {
+	reports, err := m.recentReports(ctx, c)
+	if err != nil {
 		return ClusterSurvey{}, err
+	}
+	return ClusterSurvey{c, reports}, nil
+}
+
+// DiskSizes returns the total size of the disks of each node that reports it, in bytes. Unlike Survey, it needs no
+// layout.
+//
+// Errors: the context's error.
+func (m *Monitor) DiskSizes(ctx context.Context) (map[rt.NodeID]uint64, error) {
+	c, sizes := m.Cluster.Status(), map[rt.NodeID]uint64{}
+	reports, err := m.recentReports(ctx, c)
+	for _, n := range c.Nodes {
+		if total := reports[n.ID].DiskTotal; total > 0 {
+			sizes[n.ID] = uint64(total)
+		}
+	}
+	return sizes, err
+}
+
+// recentReports returns the cached reports of the connected nodes, after collecting new ones if they are outdated.
+// The result must not be modified.
+func (m *Monitor) recentReports(ctx context.Context, c membership.Status) (map[rt.NodeID]nodeReport, error) {
+	if err := m.surveyMu.Lock(ctx); err != nil {
+		return nil, err
 	}
 	defer m.surveyMu.Unlock()
 	unasked := func(n membership.NodeStatus) bool {
@@ -200,7 +225,7 @@ func (m *Monitor) Survey(ctx context.Context) (ClusterSurvey, error) {
 		m.reports = m.collectReports(c.Nodes)
 		m.surveyedAt = m.Env.Now()
 	}
-	return ClusterSurvey{c, m.reports}, nil
+	return m.reports, nil
 }
 
 // collectReports requests a report from every connected node. The result is shared between callers, so it
