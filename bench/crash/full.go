@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -29,8 +30,9 @@ const (
 )
 
 // CheckFullDisk fills the disk of a node, which is a tmpfs. Large and small writes must then be rejected with an
-// error that names the cause, while reads, listings and deletions keep working, also after a kill. Writes
-// must succeed again once the disk is enlarged, and once the space of deleted objects has been reclaimed.
+// error that names the cause, while reads, listings and deletions keep working, also after a kill and with the
+// reserve used up. Writes must succeed again once the disk is enlarged, and once the
+// space of deleted objects has been reclaimed.
 //
 // It requires root; otherwise it prints a note and returns nil.
 func CheckFullDisk(ctx context.Context, o Options) (err error) {
@@ -97,6 +99,10 @@ func (o Options) exerciseFullDisk(ctx context.Context, c *cluster.Cluster, folde
 	if err := c.Nodes[0].Kill(ctx); err != nil {
 		return err
 	}
+	filler := filepath.Join(folder, "filler")
+	if err := useUpFreeSpace(filler); err != nil {
+		return err
+	}
 	if out, err := c.Nodes[0].RunCommand(ctx, "check", "--blocks"); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
@@ -105,6 +111,10 @@ func (o Options) exerciseFullDisk(ctx context.Context, c *cluster.Cluster, folde
 	}
 	if err := checkReadsAndDeletes(ctx, client, large-1); err != nil {
 		return fmt.Errorf("after a kill: %w", err)
+	}
+	o.Logf("after a kill, the node starts on a disk without a free byte, and serves reads and deletions")
+	if err := os.Remove(filler); err != nil {
+		return err
 	}
 	if err := runMount("-o", "remount,size="+diskLarger, folder); err != nil {
 		return err
@@ -119,6 +129,22 @@ func (o Options) exerciseFullDisk(ctx context.Context, c *cluster.Cluster, folde
 		return err
 	}
 	return o.reclaimSpace(ctx, c.Nodes[0], client, large)
+}
+
+// useUpFreeSpace writes to a new file until its file system has no free byte, as another program might.
+func useUpFreeSpace(path string) error {
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for chunk := make([]byte, fillSize); err == nil; {
+		_, err = f.Write(chunk)
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		return nil
+	}
+	return err
 }
 
 // reclaimSpace recovers from a full disk as docs/how-to/disk-space.md describes: it deletes objects and reclaims

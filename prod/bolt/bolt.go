@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,7 +113,7 @@ type Store struct {
 
 // Open opens the store in the file at path and its write-ahead log. It creates missing files.
 //
-// Errors: kv.ErrFailed if a file is corrupt, or a lock timeout if another process has the store open.
+// Errors: ErrDamaged if a file is corrupt, or a lock timeout if another process has the store open.
 //
 // Cost: a few syncs, plus verification (see Options.VerifyBytes). After a crash, Open also replays the last
 // minute of writes, at most 12 MiB.
@@ -204,23 +205,23 @@ func explainOpenError(err error) error {
 	case errors.Is(err, berrors.ErrTimeout):
 		return fmt.Errorf("the file is in use by another process: %w", err)
 	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum),
-		errors.Is(err, berrors.ErrVersionMismatch):
-		return fmt.Errorf("%w: %w: the file is not a metadata store, or is damaged", kv.ErrFailed, err)
+		errors.Is(err, berrors.ErrVersionMismatch),
+		strings.HasPrefix(err.Error(), "file size too small"): // bbolt has no sentinel for a truncated file
+		return fmt.Errorf("%w, or is not a metadata store: %w", ErrDamaged, err)
 	}
 	return err
 }
 
-// errDamaged is wrapped by every error that newDamageError returns.
-var errDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
+// ErrDamaged means that the file or its log is corrupt. It wraps kv.ErrFailed.
+var ErrDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
 
 // newDamageError converts evidence of corruption to an error. v is a panic value from bbolt or from reading the
 // mapped file, or the result of an integrity check.
 func newDamageError(v any) error {
 	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
-		return fmt.Errorf("%w: %w: a restart corrects single-bit errors; if that fails, the node must resync "+
-			"from the other nodes", errDamaged, err)
+		return fmt.Errorf("%w: %w: a restart corrects single-bit errors", ErrDamaged, err)
 	}
-	return fmt.Errorf("%w: %v: keep the file; the node must resync from the other nodes", errDamaged, v)
+	return fmt.Errorf("%w: %v", ErrDamaged, v)
 }
 
 // View implements kv.Store.

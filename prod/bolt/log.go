@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"granary/core/lib/kv"
 	"granary/core/lib/kv/overlay"
 	"granary/prod/wal"
 )
@@ -65,7 +64,7 @@ func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
 		return nil
 	})
 	if errors.Is(err, wal.ErrDamaged) {
-		err = fmt.Errorf("%w: %w: keep the log; the node must resync from the other nodes", kv.ErrFailed, err)
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return writes, err
 }

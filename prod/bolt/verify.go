@@ -27,7 +27,7 @@ const repairBatchBytes = 8 << 20
 
 // markIfDamaged makes the next Open verify the whole file if err indicates corruption.
 func (s *Store) markIfDamaged(path string, err error) {
-	if !errors.Is(err, errDamaged) {
+	if !errors.Is(err, ErrDamaged) {
 		return
 	}
 	if err := os.WriteFile(path+markerSuffix, nil, 0o600); err != nil {

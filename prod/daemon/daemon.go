@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"granary/core/api/admin"
@@ -78,6 +79,7 @@ type Daemon struct {
 	env       *sched.Env
 	transport *tcp.Transport
 	kv        *bolt.Store
+	ballast   *ballast
 	space     metadataSpaceChecker
 	disk      *blockDisks
 	node      *node.Node
@@ -116,7 +118,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 			d.node.Stop(ended)
 		}
 		d.close()
-		return nil, err
+		return nil, explainStartError(opts.Config, err)
 	}
 	d.startServers()
 	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Folder,
@@ -135,6 +137,8 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if d.dir, err = openDataDir(c.Data.Folder, kind); err != nil {
 		return err
 	}
+	d.ballast = newBallast(d.dir.path, d.log)
+	d.ballast.releaseIfDiskFull()
 	if rotated, err := d.dir.loadOrCreateDataKey(c.Encryption); err != nil {
 		return err
 	} else if rotated {
@@ -201,6 +205,8 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	}
 	d.node.Start()
 	d.startSnapshots()
+	d.ballast.createIfRoom()
+	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
 	if !d.opts.Dev {
 		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
 		return nil
@@ -479,9 +485,15 @@ func (d *Daemon) onStoreFailure(err error) {
 		d.opts.Exit(1)
 		return
 	}
-	d.exitFatal("granary stopped immediately: " + err.Error() +
-		"\nThe disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
-		"restarting the node.")
+	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
+		"restarting the node."
+	if isMetadataDamage(err) {
+		advice = restoreAdvice(d.opts.Config)
+	} else if errors.Is(err, syscall.ENOSPC) {
+		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
+			"docs/how-to/disk-space.md."
+	}
+	d.exitFatal("granary stopped immediately: " + err.Error() + "\n" + advice)
 }
 
 func (d *Daemon) exitFatal(text string) {

@@ -16,8 +16,7 @@ import (
 const recheckInterval = time.Minute
 
 // errRowsMissing prevents a node from starting if it has lost rows that other nodes replicate.
-var errRowsMissing = errors.New("rows are missing from the metadata store, so this node would serve stale data: " +
-	"check the disk, then run granary restore; the node resyncs newer data from the other nodes")
+var errRowsMissing = errors.New("rows are missing from the metadata store, so this node would serve stale data")
 
 // checkMetadataAtStart runs the record-level checks of granary check on the metadata store. Most faults only
 // cause a warning in the status, because the node must run to repair rows from other replicas. Missing rows

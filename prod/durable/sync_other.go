@@ -2,7 +2,13 @@
 
 package durable
 
-import "os"
+import (
+	"errors"
+	"os"
+)
 
 // SyncData makes a file's content and size durable.
 func SyncData(f *os.File) error { return f.Sync() }
+
+// allocate always returns errors.ErrUnsupported.
+func allocate(*os.File, int64) error { return errors.ErrUnsupported }
