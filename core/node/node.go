@@ -114,6 +114,8 @@ type Config struct {
 	OnRollback func(error)
 	// Restart restarts the node's process; see restart.Config.
 	Restart func()
+	// CheckRestart fails if the node would not start again after Restart; see restart.Config.Check.
+	CheckRestart func(context.Context) error
 }
 
 // Node is one node of a cluster, with all its components. Create it with Open, then call Start to begin

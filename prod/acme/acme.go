@@ -87,17 +87,27 @@ type CertManager struct {
 	tenants *tenantOrderLimiter
 }
 
+// LoadRoots reads the file of Options.Root. It returns nil, meaning the system's roots, if path is empty.
+func LoadRoots(path string) (*x509.CertPool, error) {
+	if path == "" {
+		return nil, nil
+	}
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("acme.root: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(raw) {
+		return nil, fmt.Errorf("acme.root: %s contains no PEM certificate", path)
+	}
+	return roots, nil
+}
+
 // New returns a certificate manager. It does not contact the authority.
 func New(o Options) (*CertManager, error) {
-	var roots *x509.CertPool
-	if o.Root != "" {
-		raw, err := os.ReadFile(o.Root)
-		if err != nil {
-			return nil, fmt.Errorf("acme.root: %w", err)
-		}
-		if roots = x509.NewCertPool(); !roots.AppendCertsFromPEM(raw) {
-			return nil, fmt.Errorf("acme.root: %s contains no PEM certificate", o.Root)
-		}
+	roots, err := LoadRoots(o.Root)
+	if err != nil {
+		return nil, err
 	}
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 
 	"github.com/alecthomas/kong"
 	"golang.org/x/term"
@@ -45,6 +46,8 @@ type app struct {
 	dev     bool // the command starts a --dev store, so the system service's configuration is ignored
 
 	signals chan os.Signal // receives SIGINT and SIGTERM; set by trapSignals
+	// configSaved is set once saveConfig has written the settings of this process, including its flags, to a file.
+	configSaved atomic.Bool
 }
 
 // usageError marks an error in the command line or the configuration. It causes the exit code ExitUsage.
@@ -161,11 +164,7 @@ func (a *app) loadConfig(s configFlags) (*config.Loaded, error) {
 	if err != nil {
 		return nil, usageError{err}
 	}
-	file := a.configFile()
-	if a.Data != "" || file == filepath.Join(a.dataDir(), config.FileName) {
-		flags = append(flags, config.FlagSetting{Key: "data.folder", Value: a.dataDir(), Flag: "--data"})
-	}
-	loaded, err := config.Load(config.Sources{File: file, Env: a.Env, Flags: flags})
+	loaded, err := config.Load(a.configSources(flags))
 	if err != nil {
 		return nil, usageError{err}
 	}
@@ -173,6 +172,15 @@ func (a *app) loadConfig(s configFlags) (*config.Loaded, error) {
 		fmt.Fprintf(a.Err, "warning: %v (ignored)\n", f)
 	}
 	return loaded, nil
+}
+
+// configSources returns the configuration file, the environment and the given flags, together with --data.
+func (a *app) configSources(flags []config.FlagSetting) config.Sources {
+	file := a.configFile()
+	if a.Data != "" || file == filepath.Join(a.dataDir(), config.FileName) {
+		flags = append(flags, config.FlagSetting{Key: "data.folder", Value: a.dataDir(), Flag: "--data"})
+	}
+	return config.Sources{File: file, Env: a.Env, Flags: flags}
 }
 
 func parseSetFlags(sets []string) (list []config.FlagSetting, err error) {

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/prod/config"
+	"granary/prod/daemon"
 	"granary/prod/encryption"
 )
 
@@ -308,11 +309,14 @@ func (nodeInviteCmd) Run(a *app) error {
 
 type configCheckCmd struct{ configFlags }
 
-// Run loads and validates the node's configuration without starting the node.
+// Run loads and validates the node's configuration, and the files that it names, without starting the node.
 func (c configCheckCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
+	}
+	if err := daemon.CheckConfigFiles(loaded.Config); err != nil {
+		return usageError{err}
 	}
 	return a.printResult(map[string]any{"ok": true, "file": loaded.File}, func() {
 		if loaded.File == "" {

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"granary/core/api/admin"
-	"granary/prod/daemon"
 )
 
 type nodeRestartCmd struct {
@@ -18,8 +15,8 @@ type nodeRestartCmd struct {
 	Wait    time.Duration `default:"10m" help:"Timeout for each node to restart (default: ${default})."`
 }
 
-// Run restarts this node or, with --rolling, all nodes in turn, each once it is safe to stop. It aborts at
-// the first node that fails to come back.
+// Run restarts this node or, with --rolling, all nodes in turn, each once it is safe to stop. No node is
+// stopped unless all have checked their configuration. It aborts at the first node that fails to come back.
 func (c nodeRestartCmd) Run(a *app) error {
 	var all, todo []admin.Node
 	if err := callAdmin(a, admin.ListNodes, nil, &all); err != nil {
@@ -35,6 +32,9 @@ func (c nodeRestartCmd) Run(a *app) error {
 	if len(todo) == 0 {
 		return errors.New("this node is not in a cluster: stop and start it manually")
 	}
+	if err := a.checkRestarts(todo, time.Now().Add(c.Wait)); err != nil {
+		return fmt.Errorf("no node was restarted:\n%w", err)
+	}
 	for i, n := range todo {
 		name := cmp.Or(n.Name, shortID(n.ID))
 		if err := a.restartNode(n.ID, time.Now().Add(c.Wait)); err != nil {
@@ -45,6 +45,25 @@ func (c nodeRestartCmd) Run(a *app) error {
 		}
 	}
 	return a.printResult(admin.EmptyResponse{}, func() {})
+}
+
+// checkRestarts has each node check that it would start again, and returns the errors of all that would not.
+func (a *app) checkRestarts(nodes []admin.Node, deadline time.Time) error {
+	var errs []error
+	for _, n := range nodes {
+		_, err := a.awaitNodeStart(n.ID, 0, deadline)
+		if err == nil {
+			err = callAdmin(a, admin.CheckRestart.For(n.ID), nil, nil)
+		}
+		if e, ok := errors.AsType[*admin.Error](err); ok && e.Code == "no_such_path" {
+			fmt.Fprintln(a.Err, "warning: the running version cannot check configurations before a restart")
+			break
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", cmp.Or(n.Name, shortID(n.ID)), err))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // restartNode restarts a node once it is safe to stop, and waits until it is back online.
@@ -79,29 +98,4 @@ func (a *app) awaitNodeStart(id string, after uint64, deadline time.Time) (uint6
 			return 0, errors.Join(errors.New("the node is offline or not ready: see its log and granary status"), err)
 		}
 	}
-}
-
-// runDaemon runs the node until it stops. On a restart request it replaces the process with the currently
-// installed binary, as granary server with the same settings. A restart therefore needs no supervisor, and a
-// supervisor sees no exit.
-func (a *app) runDaemon(d *daemon.Daemon, s configFlags) error {
-	program, pathErr := os.Executable() // resolved now, because an upgrade may move the binary
-	if err := d.Run(a.ctx); !errors.Is(err, daemon.ErrRestart) {
-		return err
-	}
-	flags, err := s.overrides()
-	args := []string{program, "server"}
-	if a.Data != "" {
-		args = append(args, "--data", a.Data)
-	}
-	if a.Config != "" {
-		args = append(args, "--config", a.Config)
-	}
-	for _, f := range flags {
-		args = append(args, "--set", f.Key+"="+f.Value)
-	}
-	if err = cmp.Or(err, pathErr); err == nil {
-		err = syscall.Exec(program, args, a.Env)
-	}
-	return fmt.Errorf("the node stopped, but %s could not be started: %w", program, err)
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -11,7 +12,8 @@ import (
 	"granary/core/api/admin"
 )
 
-// TestRollingRestart restarts three nodes that were started by init and join, and then verifies an object.
+// TestRollingRestart restarts three nodes that were started by init and join, and then verifies an object. No node
+// stops while one has an invalid configuration, and an edit of the configuration replaces the flags of join.
 func TestRollingRestart(t *testing.T) {
 	dir := t.TempDir()
 	start := func(name string, args ...string) *process {
@@ -38,6 +40,33 @@ func TestRollingRestart(t *testing.T) {
 	key := ok(`key id   (\S+)\nsecret   (\S+)`, "key", "create", "ci")
 	ok("", "bucket", "create", "photos", "--owner", "ci")
 	putAndGet(t, awaitReady(t, dir, "a"), key[1], key[2], "photos")
+	file, moved := filepath.Join(dir, "b", "granary.toml"), freePort(t)
+	saved, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	configure := func(suffix string) {
+		edited := regexp.MustCompile(`advertise = .*`).ReplaceAllString(string(saved), `advertise = "`+moved+`"`)
+		if err := os.WriteFile(file, []byte(edited+suffix), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	configure("[audit]\nfile = \"missing/audit.log\"\n")
+	code, text := startGranary(t, dir, "node", "restart", "--rolling", "--data", "a").awaitExit()
+	if code != ExitFailed || !regexp.MustCompile(`no node was restarted:\nb: .*audit.file`).MatchString(text) {
+		t.Fatalf("with an invalid configuration: exit %d: %s", code, text)
+	}
+	var nodes []admin.Node
+	server := newSocketClient(filepath.Join(dir, "b"))
+	if err := admin.ListNodes.Call(t.Context(), server, nil, &nodes); err != nil {
+		t.Fatal(err)
+	}
+	self := nodes[slices.IndexFunc(nodes, func(n admin.Node) bool { return n.Self })]
+	if err := admin.RestartNode.For(self.ID).Call(t.Context(), server, nil, nil); err == nil ||
+		!strings.Contains(err.Error(), "audit.file") {
+		t.Fatalf("a node must repeat the check before it stops: %v", err)
+	}
+	configure("")
 	rolling := startGranary(t, dir, "node", "restart", "--rolling", "--data", "a")
 	rolling.awaitOutput(`1 of 3`)
 	rolling.awaitOutput(`2 of 3`)
@@ -47,12 +76,64 @@ func TestRollingRestart(t *testing.T) {
 	for _, p := range all {
 		p.awaitOutput(`granary \S+ is running in`)
 	}
+	ok(regexp.QuoteMeta(moved), "node", "list")
 	ok("safe to stop", "node", "stop-check", "--dry-run", "--wait", testTimeout.String())
 	report := ok(`(?s).*`, "verify", "--full", "--wait", "--json")[0]
 	if err := os.WriteFile(filepath.Join(dir, "report"), []byte(report), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ok(`(?s)1 with 3 replicas in 3 zones.*signature is valid`, "verify", "--check", "report")
+}
+
+// TestRestartFlags checks which flags outlive an edit of a configuration file that existed before the node started.
+func TestRestartFlags(t *testing.T) {
+	for initial, want := range map[bool]string{true: "node.zone=z", false: "node.zone=z peers.advertise=old:1"} {
+		file, zone, advertise := filepath.Join(t.TempDir(), "granary.toml"), "z", "old:1"
+		write := func(text string) {
+			if err := os.WriteFile(file, []byte("[node]\nzone = \"other\"\n"+text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write("")
+		var said strings.Builder
+		a := &app{Invocation: Invocation{Err: &said}, globalFlags: globalFlags{Config: file}}
+		r := a.newRelauncher(configFlags{Zone: &zone, Advertise: &advertise}, initial)
+		loaded, err := a.loadConfig(r.flags)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.warnOfOverriddenSettings(loaded); strings.Count(said.String(), "is ignored, because --zone") != 1 {
+			t.Errorf("warnings: %q", &said)
+		}
+		write("[peers]\nadvertise = \"new\"\n")
+		args, err := r.commandLine()
+		if got := strings.ReplaceAll(strings.Join(args[3:], " "), "--set ", ""); got != want || err != nil {
+			t.Errorf("init or join: %v: flags %q, %v; want %q", initial, got, err, want)
+		}
+	}
+}
+
+// TestCapacityAboveDisks checks that init and layout apply need a confirmation for a capacity far above the disks.
+func TestCapacityAboveDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	dir := t.TempDir()
+	run := func(wantCode int, want string, args ...string) {
+		t.Helper()
+		if code, text := startGranary(t, dir, args...).awaitExit(); code != wantCode || !strings.Contains(text, want) {
+			t.Fatalf("%v: exit %d, want %q: %s", args, code, want, text)
+		}
+	}
+	const confirm = "--confirm capacity_above_disks"
+	create := []string{"init", "--replicas", "1", "--zone", "z", "--name", "a", "--capacity", "800P", "--s3-listen",
+		"127.0.0.1:0", "--advertise", freePort(t)}
+	run(ExitFailed, confirm, create...)
+	startGranary(t, dir, append(create, strings.Fields(confirm)...)...).awaitOutput("This process is the node")
+	run(0, "Warning: the capacity of a is 900 PB, but its disks hold only",
+		"layout", "assign", "a", "--capacity", "900P")
+	run(ExitFailed, confirm, "layout", "apply")
+	run(0, "is live", "layout", "apply", "--confirm", "capacity_above_disks")
 }
 
 func TestInitPromptsForZones(t *testing.T) {
@@ -106,6 +187,7 @@ func TestDevStoreSurvivesFailedInit(t *testing.T) {
 	stop(p)
 	grow := []string{"init", "--zone", "z", "--s3-listen", "127.0.0.1:0", "--advertise", freePort(t)}
 	refuses("capacit", append(grow, "--capacity", "1")...)
+	refuses("capacity_above_disks", append(grow, "--capacity", "900P")...)
 	refuses("holds a --dev store", "server")
 	p = startGranary(t, dir, grow...)
 	p.awaitOutput("This process is the node")

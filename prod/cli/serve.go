@@ -34,7 +34,9 @@ func (c serverCmd) Run(a *app) error {
 		return err
 	}
 	release := a.trapSignals()
-	d, err := a.startDaemon(loaded, c.Dev)
+	next := a.newRelauncher(c.configFlags, false)
+	next.warnOfOverriddenSettings(loaded)
+	d, err := a.startDaemon(loaded, c.Dev, next)
 	if err != nil {
 		return err
 	}
@@ -56,7 +58,7 @@ func (c serverCmd) Run(a *app) error {
 	if err := a.notifySystemd(); err != nil {
 		return errors.Join(err, d.StopWithShortTimeout())
 	}
-	return a.runDaemon(d, c.configFlags)
+	return next.runDaemon(d)
 }
 
 // notifySystemd sends READY=1 to systemd if the node runs as a Type=notify service. It is called once CLI
@@ -108,7 +110,7 @@ func (a *app) trapSignals() (release func() error) {
 
 // startDaemon starts the server. For a --dev store, it first applies development defaults to the log level
 // and listen addresses.
-func (a *app) startDaemon(loaded *config.Loaded, dev bool) (*daemon.Daemon, error) {
+func (a *app) startDaemon(loaded *config.Loaded, dev bool, next *relauncher) (*daemon.Daemon, error) {
 	c := loaded.Config
 	if dev && loaded.Origin("log.level") == "default" {
 		c.Log.Level = "warn"
@@ -131,7 +133,8 @@ func (a *app) startDaemon(loaded *config.Loaded, dev bool) (*daemon.Daemon, erro
 		}
 	}
 	return daemon.Start(a.ctx, daemon.Options{Config: c, Dev: dev, Version: Version(), Log: a.Err,
-		FromDev: a.fromDev, Signals: a.signals, Joined: func() error { return a.saveConfig(loaded) }})
+		FromDev: a.fromDev, Signals: a.signals, Joined: func() error { return a.saveConfig(loaded) },
+		CheckRestart: next.checkRestart})
 }
 
 // freePortOrZero returns port if it is free on loopback, and "0" otherwise, so that a busy mail port does not
@@ -370,7 +373,8 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 		}
 	}
 	release := a.trapSignals()
-	d, err := a.startDaemon(loaded, false)
+	next := a.newRelauncher(s, true)
+	d, err := a.startDaemon(loaded, false, next)
 	if err != nil {
 		return err
 	}
@@ -390,7 +394,7 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 		a.printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
 			a.programName(), a.formatDataDirFlag())
 	}
-	return a.runDaemon(d, s)
+	return next.runDaemon(d)
 }
 
 // formatDataDirFlag returns the --config or --data flag with which a later command selects the same data directory.
@@ -466,7 +470,9 @@ func (a *app) saveConfig(loaded *config.Loaded) error {
 		return fmt.Errorf("save the configuration: %w", err)
 	}
 	_, err = f.WriteString(text)
-	return errors.Join(err, f.Sync(), f.Close())
+	err = errors.Join(err, f.Sync(), f.Close())
+	a.configSaved.Store(err == nil)
+	return err
 }
 
 // awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then

@@ -100,3 +100,22 @@ func (l *Loaded) Origin(key string) string {
 	}
 	return "default"
 }
+
+// ReadFileSettings returns the values that a configuration file sets, by key and in the format of
+// EffectiveValue.Value. It skips whatever it cannot read, which Load reports.
+func ReadFileSettings(path string) map[string]string {
+	l := &loader{out: &Loaded{Config: Default(), File: path, origin: map[string]string{}}}
+	l.keys = l.out.keySpecs()
+	if raw, err := readFile(path); err == nil {
+		l.loadFile(path, raw)
+	}
+	l.validateAll() // also normalizes values
+	l.resolvePaths()
+	settings := map[string]string{}
+	for _, v := range l.out.Values() {
+		if v.Origin != "default" {
+			settings[v.Key] = v.Value
+		}
+	}
+	return settings
+}

@@ -61,6 +61,9 @@ type Options struct {
 	Exit func(code int)
 	// Joined, if not nil, is called to save the settings once the node has joined a cluster.
 	Joined func() error
+	// CheckRestart, if not nil, is called before a requested restart, and refuses it by returning an error. Otherwise
+	// it returns the configuration of the next process, or nil if that is unknown.
+	CheckRestart func(context.Context) (*config.Config, error)
 	// Signals, if not nil, holds the signals received before Run. Its capacity must be two.
 	Signals chan os.Signal
 }
@@ -188,6 +191,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.BucketsMax, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
 		Restart:      d.restartFunc(),
+		CheckRestart: d.checkRestart,
 		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
 		OnRollback:   func(err error) { d.failed <- err }})
 	if err != nil {

@@ -57,8 +57,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		return f.openDiskArray(env, c, known, failed, readOnly)
 	}
 	if len(known) > 0 {
-		return nil, fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in "+
-			"data.disks, using PATH=0 to drain a disk (see %s)", len(known), f.filePath(disksName))
+		return nil, f.errDisksUnlisted(known)
 	}
 	opts, err := f.singleDiskOptions(c)
 	if err != nil {
@@ -79,6 +78,16 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		err = writeDurable(f.filePath(diskName), disk.ID().String()+"\n")
 	}
 	return b, err
+}
+
+func (f *dataDir) errDisksUnlisted(known []knownDisk) error {
+	return fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in data.disks, using "+
+		"PATH=0 to drain a disk (see %s)", len(known), f.filePath(disksName))
+}
+
+func errForeignDisk(path string, id diskfs.ID) error {
+	return fmt.Errorf("data.disks: %s: %w: disk %s does not belong to this node: if its data is not needed, empty "+
+		"the directory", path, diskfs.ErrWrongDisk, id)
 }
 
 // knownDisk is a block disk recorded at an earlier start.
@@ -180,8 +189,7 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 		used = used || k.path == d.Path || k.id == found && err == nil
 	}
 	if !used && err == nil && found != (diskfs.ID{}) {
-		return fmt.Errorf("data.disks: %s: %w: disk %s does not belong to this node: if its data is not needed, "+
-			"empty the directory", d.Path, diskfs.ErrWrongDisk, found)
+		return errForeignDisk(d.Path, found)
 	}
 	var disk *diskfs.Disk
 	opts.Failed = func(err error) { s.failDisk(disk.ID().String(), err) }

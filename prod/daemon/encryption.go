@@ -118,15 +118,23 @@ func (f *dataDir) readDataKey(masters []*encryption.Key) (secret []byte, used in
 
 // createDataKey generates and stores the data key of a new data directory.
 func (f *dataDir) createDataKey(master *encryption.Key) error {
-	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w: the data directory %s has data but no %s file, so it is not encrypted: unset "+
-			"encryption.key_file, or start with an empty directory and let the node resync from the "+
-			"others: see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
+	if err := f.checkEncryptionCanBegin(); err != nil {
+		return err
 	}
 	secret := make([]byte, encryption.SecretSize)
 	rand.Read(secret)
 	f.key = encryption.NewKey(secret)
 	return f.writeDataKey(master, secret)
+}
+
+// checkEncryptionCanBegin rejects a directory without a data key that already holds data.
+func (f *dataDir) checkEncryptionCanBegin() error {
+	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%w: the data directory %s has data but no %s file, so it is not encrypted: unset "+
+			"encryption.key_file, or start with an empty directory and let the node resync from the "+
+			"others: see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
+	}
+	return nil
 }
 
 // writeDataKey encrypts the data key with a master key and atomically replaces the file that stores it.

@@ -69,30 +69,42 @@ func Open(env rt.Env, opts Options) (*Disk, error) {
 	return d, nil
 }
 
-func (d *Disk) open() error {
+// Check returns the error with which Open would reject the directory in opts.Root as the wrong disk or as not empty.
+// It takes no lock and modifies nothing.
+func Check(opts Options) error {
+	if err := (&Disk{opts: opts}).checkRoot(); err != nil {
+		return fmt.Errorf("disk %s: %w", opts.Root, err)
+	}
+	return nil
+}
+
+// checkRoot derives the disk's key, and checks that the directory holds the expected disk or can become a new one.
+func (d *Disk) checkRoot() error {
 	d.key = d.opts.Encryption.DeriveSubkey("blocks")
 	m, err := readMarker(d.opts.Root)
 	switch {
 	case err != nil:
 		return err
 	case m.id != ID{}:
-		if err := d.verifyMarker(m); err != nil {
-			return err
-		}
+		return d.verifyMarker(m)
 	case d.opts.ID != ID{}:
 		return fmt.Errorf("%w: no %s file, expected disk %s: check that it is mounted", ErrWrongDisk, markerName,
 			d.opts.ID)
 	case d.opts.ReadOnly:
 		return fmt.Errorf("%w: the directory has no %s file", ErrWrongDisk, markerName)
-	default:
-		if err := d.checkNoUnrelatedFiles(); err != nil {
-			return err
-		}
+	}
+	return d.checkNoUnrelatedFiles()
+}
+
+func (d *Disk) open() error {
+	if err := d.checkRoot(); err != nil {
+		return err
 	}
 	if err := d.takeLock(); err != nil {
 		return err
 	}
-	if m, err = readMarker(d.opts.Root); err != nil { // read again while holding the lock
+	m, err := readMarker(d.opts.Root) // read again while holding the lock
+	if err != nil {
 		return err
 	}
 	d.id = m.id

@@ -15,6 +15,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
+	"granary/core/service/restart"
 	"granary/core/service/verify"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -51,6 +52,8 @@ var errorKinds = []struct {
 	{membership.ErrInCluster, http.StatusConflict, "in_cluster",
 		"start the node with its service or granary server; to use another cluster, start with an empty data " +
 			"directory"},
+	{restart.ErrWouldNotStart, http.StatusConflict, "would_not_start",
+		"the node is still running: correct its configuration or installation, and try again"},
 	{membership.ErrMixedVersions, http.StatusConflict, "mixed_versions", "see granary status"},
 	{membership.ErrOldProgram, http.StatusConflict, "old_version", ""},
 	{membership.ErrUpgradeUnfinished, http.StatusConflict, "upgrade_unfinished",

@@ -36,6 +36,9 @@ var (
 	AcceptNodeLoss = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", (*Handler).acceptNodeLoss)
 	// RestartNode restarts a node if it can stop without failing requests.
 	RestartNode = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/restart", (*Handler).restartNode)
+	// CheckRestart has a node check that it would start again. It validates the node's configuration with the
+	// installed program, and changes nothing.
+	CheckRestart = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/restart-check", (*Handler).checkRestart)
 	// CheckStop reports whether a node or a zone can stop without failing requests.
 	CheckStop = newOperation(ScopeRead, "GET /v1/stop-check", (*Handler).handleStopCheck)
 	// RequestStopPermit checks whether a node or a zone can stop, and if so keeps conflicting nodes from stopping.

@@ -53,6 +53,18 @@ func (h *Handler) restartNode(r request, _ NoBody) (StopCheck, error) {
 	return out.withPermitDecision(c, d), err
 }
 
+// checkRestart has a node check that it would start again with its installed program and current configuration.
+func (h *Handler) checkRestart(r request, _ NoBody) (EmptyResponse, error) {
+	nodes, err := h.nodesToStop(h.Cluster.Status(), r.http.PathValue("node"), "")
+	if err != nil {
+		return EmptyResponse{}, err
+	}
+	if h.Permits == nil {
+		return EmptyResponse{}, errMissingComponent("cannot restart nodes")
+	}
+	return EmptyResponse{}, h.Permits.CheckStart(r.ctx, nodes[0])
+}
+
 // nodesToStop returns the named node, the nodes of the named zone, or the local node if both are empty.
 func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []rt.NodeID, err error) {
 	switch {

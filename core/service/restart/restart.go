@@ -68,6 +68,9 @@ type Config struct {
 	// Restart triggers a graceful shutdown and restart of this node. It must not block. It is nil if the node
 	// cannot restart itself.
 	Restart func()
+	// Check returns an error if this node would not start again, for example because its configuration is
+	// invalid. If it is nil, the node is assumed to start.
+	Check func(context.Context) error
 }
 
 // Coordinator grants nodes permits to stop, so that nodes that must not be down together never stop at the
@@ -78,6 +81,7 @@ type Coordinator struct{ config Config }
 func New(c Config) *Coordinator {
 	p := &Coordinator{c}
 	rpc.Handle(c.Endpoint, methodRestart, p.handleRestart)
+	rpc.Handle(c.Endpoint, methodCheck, p.handleCheck)
 	return p
 }
 
@@ -131,9 +135,10 @@ func (p *Coordinator) decideStop(c membership.Status, held []stopPermit, nodes [
 // methodRestart asks a node to restart itself, provided that it obtains a permit to stop.
 var methodRestart = rpc.NewMethod[struct{}, StopDecision]("restart.node", rpc.Meta)
 
-// Restart asks a node to restart. The node requests a permit itself, and restarts only if it is granted.
+// Restart asks a node to restart. The node repeats the check of CheckStart and requests a permit itself, and
+// restarts only if both succeed.
 //
-// Errors: RPC errors, and the errors of RequestStop.
+// Errors: ErrWouldNotStart, RPC errors, and the errors of RequestStop.
 func (p *Coordinator) Restart(ctx context.Context, node rt.NodeID) (StopDecision, error) {
 	d, err := methodRestart.Call(ctx, p.config.Endpoint, node, &struct{}{})
 	if err != nil {
@@ -146,6 +151,9 @@ func (p *Coordinator) handleRestart(ctx context.Context, from rt.NodeID, _ *stru
 	c := p.config
 	if c.Restart == nil {
 		return nil, errors.New("this node cannot restart itself")
+	}
+	if _, err := p.handleCheck(ctx, from, nil); err != nil {
+		return nil, err
 	}
 	d, err := p.RequestStop(ctx, []rt.NodeID{c.Env.Self()}, true)
 	if err == nil && d.Stops.IsZero() {

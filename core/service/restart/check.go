@@ -1,0 +1,38 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+)
+
+// ErrWouldNotStart means that a node was not restarted because it would fail to start again.
+var ErrWouldNotStart = rpc.RegisterError("restart.would_not_start", errors.New("the node would not start again"))
+
+// methodCheck asks a node whether it would start again with its installed program and current configuration.
+var methodCheck = rpc.NewMethod[struct{}, struct{}]("restart.check", rpc.Meta)
+
+// CheckStart asks a node whether it would start again after a restart. A node whose version has no such check is
+// assumed to, so that it does not block its own upgrade.
+//
+// Errors: ErrWouldNotStart, RPC errors.
+func (p *Coordinator) CheckStart(ctx context.Context, node rt.NodeID) error {
+	_, err := methodCheck.Call(ctx, p.config.Endpoint, node, &struct{}{})
+	if errors.Is(err, rpc.ErrUnknownMethod) {
+		return nil
+	}
+	return err
+}
+
+func (p *Coordinator) handleCheck(ctx context.Context, _ rt.NodeID, _ *struct{}) (*struct{}, error) {
+	if p.config.Check != nil {
+		if err := p.config.Check(ctx); err != nil {
+			p.config.Env.Warn("this node would not start again after a restart", "err", err)
+			return nil, fmt.Errorf("%w: %w", ErrWouldNotStart, err)
+		}
+	}
+	return &struct{}{}, nil
+}

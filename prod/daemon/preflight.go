@@ -1,0 +1,225 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"granary/prod/acme"
+	"granary/prod/config"
+	"granary/prod/diskfs"
+	"granary/prod/encryption"
+	"granary/prod/telemetry"
+)
+
+// CheckConfigFiles checks the files and directories that a valid configuration names, as Start would, and reports all
+// problems at once. It takes no lock and modifies nothing, so the node may be running. Permissions are checked for the
+// calling user.
+func CheckConfigFiles(c config.Config) error {
+	var errs []error
+	add := func(key string, err error) {
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", key, err))
+		}
+	}
+	for _, t := range []struct {
+		setting, cert, key string
+		used               bool
+	}{
+		{"s3.tls_cert", c.S3.TLSCert, c.S3.TLSKey, true},
+		{"web.tls_cert", c.Web.TLSCert, c.Web.TLSKey, c.Web.Listen != ""},
+		{"admin.tls_cert", c.Admin.TLSCert, c.Admin.TLSKey, c.Admin.Listen != ""},
+		{"mail.tls_cert", c.Mail.TLSCert, c.Mail.TLSKey, true},
+	} {
+		if t.used && t.cert != "" && t.cert != config.ACME {
+			_, err := newCertificateLoader(t.cert, t.key, nil)
+			add(t.setting, err)
+		}
+	}
+	if c.Audit.File == config.Syslog {
+		log, err := telemetry.OpenAuditLog(c.Audit, nil)
+		if add("audit.file", err); err == nil {
+			add("audit.file", log.Close())
+		}
+	} else if c.Audit.File != "" {
+		add("audit.file", checkWritableFile(c.Audit.File, c.Data.Folder))
+	}
+	_, rootErr := acme.LoadRoots(c.ACME.Root)
+	_, relayErr := loadRelay(c.Mail)
+	return errors.Join(append(errs, rootErr, relayErr, checkDataDirUsable(c))...)
+}
+
+// accessWrite is W_OK of access(2).
+const accessWrite = 2
+
+// checkWritableFile checks that a file can be appended to or created. The data directory need not exist yet.
+func checkWritableFile(path, dataDir string) error {
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		path = filepath.Dir(path)
+		if data, _ := filepath.Abs(dataDir); path == data || path == filepath.Clean(dataDir) {
+			return nil
+		}
+	case err != nil:
+		return err
+	case info.IsDir():
+		return fmt.Errorf("%s is a directory", path)
+	}
+	if err := syscall.Access(path, accessWrite); err != nil {
+		return fmt.Errorf("cannot write to %s: %w", path, err)
+	}
+	return nil
+}
+
+// checkWritableDir checks that a directory can be written to, or created together with its missing parents.
+func checkWritableDir(path string) error {
+	err := syscall.Access(path, accessWrite)
+	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
+		return checkWritableDir(parent)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot write to %s: %w", path, err)
+	}
+	return nil
+}
+
+// checkDataDirUsable checks the data directory's format, the encryption key and the block disks against each other.
+func checkDataDirUsable(c config.Config) error {
+	f := &dataDir{path: c.Data.Folder}
+	kind, err := readDataDirKind(f.path)
+	if err != nil {
+		return fmt.Errorf("data directory %s: %w", f.path, err)
+	}
+	if kind == "" { // the node has never started
+		if c.Encryption.KeyFile == "" {
+			return nil
+		}
+		if _, err := encryption.ReadKeyFile(c.Encryption.KeyFile); err != nil {
+			return fmt.Errorf("encryption.key_file: %w", err)
+		}
+		return nil
+	}
+	err = f.loadDataKeyReadOnly(c.Encryption)
+	if err == nil && f.key == nil && c.Encryption.KeyFile != "" {
+		err = f.checkEncryptionCanBegin()
+	}
+	if err != nil {
+		return err
+	}
+	return f.checkDisksUsable(c.Data)
+}
+
+// checkDisksUsable returns the errors with which openDisks would fail. Like openDisks, it accepts that some disks
+// of an array have failed.
+func (f *dataDir) checkDisksUsable(c config.Data) error {
+	known, knownErr := f.readKnownDisks()
+	single, singleErr := f.singleDiskOptions(c)
+	list, listErr := c.BlockDisks()
+	single.Encryption = f.key
+	switch err := errors.Join(knownErr, singleErr, listErr); {
+	case err != nil:
+		return err
+	case len(c.Disks) == 0 && len(known) > 0:
+		return f.errDisksUnlisted(known)
+	case len(c.Disks) == 0:
+		return diskfs.Check(single)
+	case len(known) == 0 && single.ID != diskfs.ID{}:
+		known = []knownDisk{{single.ID, single.Root}}
+	}
+	var errs []error
+	usable := false
+	for _, d := range list {
+		id, err := diskfs.ReadDiskID(d.Path)
+		switch {
+		case err == nil && slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == id }):
+			usable = true
+		case slices.ContainsFunc(known, func(k knownDisk) bool { return k.path == d.Path }): // a failed disk
+		case id != diskfs.ID{}:
+			errs = append(errs, errForeignDisk(d.Path, id))
+		default:
+			usable = true
+			err := errors.Join(diskfs.Check(diskfs.Options{Root: d.Path}), checkWritableDir(d.Path))
+			if err != nil {
+				errs = append(errs, fmt.Errorf("data.disks: %w", err))
+			}
+		}
+	}
+	if !usable && len(errs) == 0 {
+		return errors.New("data.disks: none of the disks is usable: check that they are mounted")
+	}
+	return errors.Join(errs...)
+}
+
+// checkRestart returns an error if the next process would fail to start, or would not be this node.
+func (d *Daemon) checkRestart(ctx context.Context) error {
+	if d.opts.CheckRestart == nil {
+		return nil
+	}
+	next, err := d.opts.CheckRestart(ctx)
+	if next == nil || err != nil {
+		return err
+	}
+	now, err := os.Stat(d.dir.path)
+	if err != nil {
+		return err
+	}
+	if then, err := os.Stat(next.Data.Folder); err != nil || !os.SameFile(now, then) {
+		return fmt.Errorf("data.folder is %s, but this node's data is in %s: to move the data, stop the node first",
+			next.Data.Folder, d.dir.path)
+	}
+	running := d.opts.Config
+	running.Admin.Listen = d.AdminAddr()
+	return checkListenAddresses(running, *next)
+}
+
+// listenAddress is a TCP address to listen at, and the key that configures it.
+type listenAddress struct{ key, addr string }
+
+// listenAddresses returns the fixed TCP addresses that a node with the given configuration listens at.
+func listenAddresses(c config.Config) []listenAddress {
+	list := []listenAddress{{"peers.listen", c.PeerListenAddr()}, {"s3.listen", c.S3.Listen},
+		{"k2v.listen", c.K2V.Listen}, {"admin.listen", c.Admin.Listen}}
+	if c.Web.Listen != "" {
+		list = append(list, listenAddress{"web.listen", c.Web.Listen},
+			listenAddress{"web.http_listen", c.Web.HTTPListen})
+	}
+	for _, l := range c.Mail.Listeners() {
+		if !l.IsUnixSocket() {
+			list = append(list, listenAddress{l.ConfigKey(), *l.Addr})
+		}
+	}
+	return slices.DeleteFunc(list, func(l listenAddress) bool { return l.port() == 0 })
+}
+
+// port returns the address's port, or 0 if it has none.
+func (l listenAddress) port() int {
+	_, text, _ := net.SplitHostPort(l.addr)
+	port, _ := strconv.Atoi(text)
+	return port
+}
+
+// checkListenAddresses binds the addresses of the next configuration briefly. A port that the running configuration
+// holds will be free by then, so only its host is checked.
+func checkListenAddresses(running, next config.Config) error {
+	var errs []error
+	held := listenAddresses(running)
+	for _, l := range listenAddresses(next) {
+		probe, err := net.Listen("tcp", l.addr)
+		if err == nil {
+			defer probe.Close() // kept open, so that two listeners at one new address collide
+			continue
+		}
+		ours := slices.ContainsFunc(held, func(h listenAddress) bool { return h.port() == l.port() })
+		if !ours || !errors.Is(err, syscall.EADDRINUSE) {
+			errs = append(errs, fmt.Errorf("%s: %w", l.key, err))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,87 @@
+package daemon
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/prod/config"
+)
+
+// CheckConfigFiles rejects exactly the configurations with which the node fails to start.
+func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	opts, dir := stocked(t), t.TempDir()
+	missing, junk, key := filepath.Join(dir, "missing", "file"), filepath.Join(dir, "junk"), filepath.Join(dir, "key")
+	for path, text := range map[string]string{junk: "junk", key: strings.Repeat("ab", 32) + "\n"} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	blocks := filepath.Join(opts.Config.Data.Folder, blocksName)
+	for _, tt := range []struct {
+		want   string // in the error; empty for none
+		change func(*config.Config)
+	}{
+		{"s3.tls_cert", func(c *config.Config) { c.S3.TLSCert, c.S3.TLSKey = missing, missing }},
+		{"mail.tls_cert", func(c *config.Config) { c.Mail.TLSCert, c.Mail.TLSKey = junk, junk }},
+		{"audit.file", func(c *config.Config) { c.Audit.File = missing }},
+		{"encryption.key_file", func(c *config.Config) { c.Encryption.KeyFile = missing }},
+		{"is not encrypted", func(c *config.Config) { c.Encryption.KeyFile = key }},
+		{"mail.relay_password_file", func(c *config.Config) {
+			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
+		}},
+		{"check that it is mounted", func(c *config.Config) { c.Data.Blocks = missing }},
+		{"unrelated files", func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
+		{"", func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
+		{"", func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} }},
+		{"data.disks is empty", func(*config.Config) {}},
+	} {
+		next := opts
+		tt.change(&next.Config)
+		checked := CheckConfigFiles(next.Config)
+		d, err := Start(t.Context(), next)
+		if err == nil {
+			d.StopWithShortTimeout()
+		}
+		if (checked == nil) != (tt.want == "") || (checked == nil) != (err == nil) ||
+			checked != nil && !strings.Contains(checked.Error(), tt.want) {
+			t.Errorf("check: %v\nstart: %v\nwant %q", checked, err, tt.want)
+		}
+	}
+}
+
+// A node refuses to restart with another data directory, or with an address that it could not listen at.
+func TestCheckRestart(t *testing.T) {
+	var ports [2]string // the first is held by the running configuration, and the second by another program
+	for i := range ports {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		ports[i] = l.Addr().String()
+	}
+	foreign := strings.Replace(ports[0], "127.0.0.1", "192.0.2.1", 1) // not an address of this machine
+	d := &Daemon{opts: options(t.TempDir()), listeners: &listeners{}}
+	d.dir, d.opts.Config.Peers.Listen = &dataDir{path: d.opts.Config.Data.Folder}, ports[0]
+	for want, change := range map[string]func(*config.Config){
+		"":             func(*config.Config) {},
+		"data.folder":  func(c *config.Config) { c.Data.Folder = t.TempDir() },
+		"s3.listen":    func(c *config.Config) { c.S3.Listen = ports[1] },
+		"peers.listen": func(c *config.Config) { c.Peers.Listen = foreign },
+	} {
+		next := d.opts.Config
+		change(&next)
+		d.opts.CheckRestart = func(context.Context) (*config.Config, error) { return &next, nil }
+		if err := d.checkRestart(t.Context()); (err == nil) != (want == "") ||
+			err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+}
