@@ -50,3 +50,15 @@ func TestApplyWebsite(t *testing.T) {
 		t.Errorf("%s, %v", doc, err)
 	}
 }
+
+// TestManifestRejectsDurationWithoutUnit checks that a bare number is not taken for nanoseconds, which would turn
+// the setting off.
+func TestManifestRejectsDurationWithoutUnit(t *testing.T) {
+	dir := t.TempDir()
+	for value, valid := range map[string]bool{`"1h"`: true, `3600`: false, `"3600"`: false} {
+		writeFiles(t, dir, map[string]string{"f": "[buckets.b]\noffline_reads = { max_age = " + value + " }"})
+		if _, err := readManifest(filepath.Join(dir, "f")); (err == nil) != valid {
+			t.Errorf("max_age = %s: %v", value, err)
+		}
+	}
+}

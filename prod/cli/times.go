@@ -102,8 +102,9 @@ var durationMapper = kong.TypeMapper(reflect.TypeFor[time.Duration](),
 		return err
 	}))
 
-// durationFlag is a duration in whole seconds, the resolution of the admin API.
-type durationFlag time.Duration
+// durationFlag is a duration in whole seconds, the resolution of the admin API. It is a struct because the TOML
+// decoder would store a number without a unit in an integer type, as nanoseconds.
+type durationFlag struct{ d time.Duration }
 
 // UnmarshalText parses a duration, and rejects fractions of a second.
 func (f *durationFlag) UnmarshalText(text []byte) error {
@@ -111,11 +112,11 @@ func (f *durationFlag) UnmarshalText(text []byte) error {
 	if err == nil && d%time.Second != 0 {
 		err = fmt.Errorf("%.40q: expected whole seconds", text)
 	}
-	*f = durationFlag(d)
+	f.d = d
 	return err
 }
 
-func (f durationFlag) seconds() int64 { return int64(time.Duration(f) / time.Second) }
+func (f durationFlag) seconds() int64 { return int64(f.d / time.Second) }
 
 // expiryFlag is the time until an expiry. Zero means that there is no expiry.
 type expiryFlag struct{ durationFlag }
@@ -130,7 +131,7 @@ func (f *expiryFlag) UnmarshalText(text []byte) error {
 	if !at.After(now) {
 		return fmt.Errorf("%.40q is not in the future", text)
 	}
-	f.durationFlag = durationFlag(max(time.Second, at.Sub(now.Truncate(time.Second))))
+	f.d = max(time.Second, at.Sub(now.Truncate(time.Second)))
 	return nil
 }
 
