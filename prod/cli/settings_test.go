@@ -182,7 +182,7 @@ func TestEverySettingIsEverywhere(t *testing.T) {
 	}
 }
 
-// TestEverySettingCanBeSet sets each setting with commands on one bucket, and with a growing manifest on another.
+// TestEverySettingCanBeSet sets each setting with commands on one bucket, and with a manifest on another.
 // Both must show it, and end up the same. Empty values in the manifest then turn off all that is reversible.
 func TestEverySettingCanBeSet(t *testing.T) {
 	s := startTestStore(t)
@@ -205,24 +205,25 @@ func TestEverySettingCanBeSet(t *testing.T) {
 		return strings.ReplaceAll(rest, name, "B")
 	}
 	defaults, manifest := settingsOf("by-command"), header
-	for _, c := range append(settingCases, blockPublicCase) {
-		if c.exempt != "" {
-			continue
-		}
-		if regexp.MustCompile(c.info).MatchString(defaults) {
-			t.Errorf("%s: the pattern matches a new bucket", c.name)
-		}
-		for _, command := range c.commands {
-			s.run(0, "", fill(command))
-		}
-		s.run(0, c.info, "bucket info by-command")
-		if manifest += fill(c.manifest) + "\n"; c.name == blockPublicCase.name {
-			manifest = strings.Replace(manifest, "acl_public_list = true\n", "", 1)
+	for _, cases := range [][]settingCase{settingCases, {blockPublicCase}} {
+		for _, c := range cases {
+			for _, command := range c.commands {
+				s.run(0, "", fill(command))
+			}
+			manifest += fill(c.manifest) + "\n"
 		}
 		apply(manifest)
-		if got, want := settingsOf("by-file"), settingsOf("by-command"); got != want {
-			t.Fatalf("%s: the manifest gives\n%s\nbut the commands give\n%s", c.name, got, want)
+		want := settingsOf("by-command")
+		if got := settingsOf("by-file"); got != want {
+			t.Fatalf("the manifest gives\n%s\nbut the commands give\n%s", got, want)
 		}
+		for _, c := range cases {
+			if info := regexp.MustCompile(c.info); c.exempt == "" &&
+				(info.MatchString(defaults) || !info.MatchString(want)) {
+				t.Errorf("%s: %q must match these settings, but not the defaults:\n%s", c.name, c.info, want)
+			}
+		}
+		manifest = header
 	}
 	apply(header + `object_lock = {}
 		max_retention = "0"

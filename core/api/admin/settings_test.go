@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"testing"
+
+	"granary/core/api/signer"
+	"granary/core/store/bucket"
+)
+
+// laggingBuckets is a store whose local copy lacks all CORS rules and policies.
+type laggingBuckets struct{ *fakeBuckets }
+
+func (l laggingBuckets) ByName(ctx context.Context, name string) (bucket.Bucket, error) {
+	b, err := l.fakeBuckets.ByName(ctx, name)
+	b.CORS, b.Policy = nil, nil
+	return b, err
+}
+
+// TestEditsStartFromQuorum checks that adding a rule keeps those that have not reached this node yet.
+func TestEditsStartFromQuorum(t *testing.T) {
+	w := newWorld()
+	w.api.Buckets = laggingBuckets{w.buckets}
+	var b Bucket
+	for _, name := range []string{"a", "b"} {
+		w.must(t, "POST", "/v1/buckets/photos/cors/rules",
+			`{"AllowedOrigins":["https://`+name+`"],"AllowedMethods":["GET"]}`, nil)
+		w.must(t, "POST", "/v1/buckets/photos/public", `{"prefix":"`+name+`/"}`, &b)
+	}
+	if len(b.Rules) != 2 || len(b.PublicPrefixes) != 2 {
+		t.Errorf("the CORS rules are %v and the public prefixes %v; want two of each", b.Rules, b.PublicPrefixes)
+	}
+}
+
+// TestPrefixesMatchLiterally checks that a prefix cannot widen a grant with wildcards or the owner permission.
+func TestPrefixesMatchLiterally(t *testing.T) {
+	for _, c := range []struct{ operation, body string }{
+		{"public", `{"prefix":"web/*"}`},
+		{"allow", `{"key":"GKA","read":true,"prefix":"${aws:userid}"}`},
+		{"allow", `{"key":"GKA","read":true,"owner":true,"prefix":"home/"}`},
+	} {
+		if code, _ := newWorld().do(t, "POST", "/v1/buckets/photos/"+c.operation, c.body, nil); code != 400 {
+			t.Errorf("%s %s: status %d, want 400", c.operation, c.body, code)
+		}
+	}
+}
+
+// lastOperator records the operator of the last S3 request.
+type lastOperator struct{ signer.Operator }
+
+func (l *lastOperator) ServeOperator(_ http.ResponseWriter, _ *http.Request, as signer.Operator) {
+	l.Operator = as
+}
+
+// TestDeletedTokenRevokesOperator checks that a running S3 request learns that its token was deleted.
+func TestDeletedTokenRevokesOperator(t *testing.T) {
+	w, last := newWorld(), &lastOperator{}
+	w.api.S3 = last
+	if code := w.ask("GET", "/v1/s3?request=/photos/a", "for keys"); code != 200 || last.Revoked() {
+		t.Fatalf("status %d, or the operator is revoked too early", code)
+	}
+	if err := w.buckets.DeleteToken(t.Context(), "for keys"); err != nil || !last.Revoked() {
+		t.Errorf("the operator is not revoked: %v", err)
+	}
+}
