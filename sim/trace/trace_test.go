@@ -3,10 +3,12 @@ package trace
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/net"
 	"granary/sim/sched"
@@ -75,21 +77,43 @@ func TestTimeline(t *testing.T) {
 // TestDiagram checks that delivered messages are drawn as lines and lost messages as crosses, faults on the
 // affected nodes, and operations on a key with a violation above the nodes.
 func TestDiagram(t *testing.T) {
-	s := NewSpaceTimeDiagram([]string{"a1", "b1"})
+	s := NewSpaceTimeDiagram([]netsim.Node{{Name: "a1", Zone: "a"}, {Name: "b1", Zone: "b"}})
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 	s.AddNetEvent(net.Event{Kind: net.Open, Conn: 1, From: "a1", To: "b1", At: at(0)})
 	s.AddNetEvent(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 100, At: at(1)})
 	s.AddNetEvent(net.Event{Kind: net.Send, Conn: 1, From: "a1", To: "b1", Bytes: 77, At: at(2)})
 	s.AddNetEvent(net.Event{Kind: net.Deliver, Conn: 1, From: "a1", To: "b1", Bytes: clientFinishedBytes + 150,
 		At: at(50)})
+	s.AddNetEvent(net.Event{Kind: net.Close, Conn: 1, From: "b1", To: "a1", At: at(60)})
+	s.AddNetEvent(net.Event{Kind: net.Deliver, Conn: 1, From: "a1", To: "b1", Bytes: 27, At: at(70)}) // never read
 	s.AddSpan(Span{Track: "b", Name: "partition b", From: 0, To: at(90)})
 	h := &check.History{}
 	h.End(at(4), h.Begin(at(3), check.Op{Kind: check.Get, Key: "k", Value: 9, Size: -1}), check.OK)
 	svg := string(s.SVG(h, check.ReadAfterWriteDirect(h), 0, at(100)))
 	for text, want := range map[string]int{"100 bytes, 1ms to 50ms": 1, "77 bytes to b1 never came": 1,
-		"77 bytes, ": 0, "<title>partition b</title>": 1, "crimson": 1, "NaN": 0} {
+		"77 bytes, ": 0, "<title>partition b</title>": 1, `stroke="crimson"`: 1, "NaN": 0} {
 		if got := strings.Count(svg, text); got != want {
 			t.Errorf("%q is there %d times, want %d", text, got, want)
+		}
+	}
+}
+
+// Frames are recognized however the stream is divided into writes.
+func TestFrameScanner(t *testing.T) {
+	frame := func(kind byte, payload string) string {
+		return string([]byte{kind, 0, 0, 0, byte(len(payload)), 0, 0, 0, 1}) + payload
+	}
+	const ping = 7
+	stream := frame(frameHello, "hi") + frame(ping, "") + frame(frameRequest, "\x05x.get"+strings.Repeat(".", 100)) +
+		frame(frameResponse, "ok") + frame(frameRequest, "\x11"+KeepAliveMethod) + frame(frameResponse, "ok")
+	for size := 1; size <= len(stream); size++ {
+		s, all := frameScanner{methods: map[uint32]string{}}, content{}
+		for write := range slices.Chunk([]byte(stream), size) {
+			c := s.scan(write)
+			all.requests, all.responses = append(all.requests, c.requests...), append(all.responses, c.responses...)
+		}
+		if got := all.String(); got != "x.get, x.get reply" {
+			t.Fatalf("writes of %d bytes: %s", size, got)
 		}
 	}
 }
