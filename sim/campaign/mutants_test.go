@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"granary/sim/check"
+	"granary/sim/explore"
 	"granary/sim/fault"
 )
 
@@ -166,15 +167,16 @@ func TestShrink(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if q.size() > p.size()/2 {
-		t.Errorf("%d lines of %d are left", q.size(), p.size())
+	size := func(p *Plan) int { return len(p.Faults) + p.operationCount() + len(p.Config.Nodes) }
+	if size(q) > size(p)/2 {
+		t.Errorf("%d lines of %d are left", size(q), size(p))
 	}
 	same := func(v check.Violation) bool { return v.Kind == check.Stale }
 	if r := Run(q, Options{}); !slices.ContainsFunc(r.Violations, same) {
 		t.Errorf("it does not fail with %q any more: %v", check.Stale, r.Violations)
 	}
 	q.Mutants = nil
-	if _, err := Shrink(q, runs, nil); err != ErrPlanPasses {
+	if _, err := Shrink(q, runs, nil); err != explore.ErrPlanPasses {
 		t.Errorf("a plan that passes: %v", err)
 	}
 }
@@ -189,16 +191,13 @@ func TestReportFiles(t *testing.T) {
 		if len(r.Violations) == 0 || r.Violations[0].Op < 0 {
 			continue
 		}
-		files := map[string]string{}
-		for _, f := range ReportFiles(r.Plan) {
-			files[f.Name] = string(f.Text)
-		}
+		files := ReportFiles(r.Plan)
 		for name, want := range map[string]string{
 			"report.txt": "replay: go run ./sim/cmd/sim -seed", "failing.plan": planHeader,
 			"nodes.log": "info", "history.html": "<html", "space-time.svg": "bytes, ",
 			"trace.json": "traceEvents",
 		} {
-			if !strings.Contains(files[name], want) {
+			if !strings.Contains(string(files[name]), want) {
 				t.Errorf("%s has no %q", name, want)
 			}
 		}

@@ -12,7 +12,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -480,34 +479,4 @@ func (r *simulation) checkHistory() error {
 		return errors.New("porcupine found a violation that the direct checker did not")
 	}
 	return nil
-}
-
-// diagramWindow returns the time range of the space-time diagram: about half a minute at most, around the
-// first violation.
-func (r *Result) diagramWindow() (from, to time.Duration) {
-	from, to = r.startedAt, r.Virtual
-	for _, v := range r.Violations {
-		if v.Op < 0 || v.Op >= len(r.History.Ops) {
-			continue
-		}
-		op := &r.History.Ops[v.Op]
-		from, to = op.CalledAt, op.ReturnedAt
-		if op.Return == check.Never {
-			to = from + 10*time.Second
-		}
-		if v.By >= 0 {
-			from = min(from, r.History.Ops[v.By].CalledAt)
-		}
-		break
-	}
-	return max(from-time.Second, to-30*time.Second, 0), to + time.Second
-}
-
-// ViolatedKeys returns the keys with violations, sorted.
-func (r *Result) ViolatedKeys() []string {
-	keys := map[string]bool{}
-	for _, v := range r.Violations {
-		keys[v.Key] = true
-	}
-	return slices.Sorted(maps.Keys(keys))
 }

@@ -170,7 +170,7 @@ func replayPlan(f flags, p *campaign.Plan) error {
 // shrinkAndReport shrinks a failing plan and writes its reports, as requested by -shrink and -out.
 func (f *flags) shrinkAndReport(p *campaign.Plan, dir string) error {
 	if dir != "" {
-		if err := writeReport(dir, p); err != nil {
+		if err := campaign.ReportFiles(p).WriteDir(dir); err != nil {
 			return err
 		}
 	}
@@ -182,26 +182,13 @@ func (f *flags) shrinkAndReport(p *campaign.Plan, dir string) error {
 		fmt.Print(small)
 		if dir != "" {
 			dir = filepath.Join(dir, "shrunk")
-			if err := writeReport(dir, small); err != nil {
+			if err := campaign.ReportFiles(small).WriteDir(dir); err != nil {
 				return err
 			}
 		}
 	}
 	if dir != "" {
 		fmt.Println("see", dir)
-	}
-	return nil
-}
-
-// writeReport writes the full report of a failing plan to dir.
-func writeReport(dir string, p *campaign.Plan) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	for _, f := range campaign.ReportFiles(p) {
-		if err := os.WriteFile(filepath.Join(dir, f.Name), f.Text, 0o644); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -8,11 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 
 	"granary/sim/campaign"
+	"granary/sim/explore"
 	"granary/sim/sched"
 )
 
@@ -34,10 +34,9 @@ func parseShard(s string) (part, parts uint64, err error) {
 	return part, parts, nil
 }
 
-// campaignRun is the shared state of the workers that run a campaign.
+// campaignRun is the state of a campaign.
 type campaignRun struct {
 	flags
-	mu      sync.Mutex
 	summary *campaign.Summary
 	failed  int // number of failures with a report
 	lastErr error
@@ -56,7 +55,10 @@ func runCampaign(f flags) error {
 	if err := s.runRegressionPlans(); err != nil {
 		return err
 	}
-	s.runSeeds(seeds)
+	runSeed := func(seed uint64) *campaign.Result { return campaign.RunSeed(seed, f.campaignOptions()) }
+	for r := range explore.RunSeeds(slices.Values(seeds), f.workers, runSeed) {
+		s.recordResult(r)
+	}
 	if s.lastErr != nil {
 		return s.lastErr
 	}
@@ -105,23 +107,7 @@ func (s *campaignRun) runRegressionPlans() error {
 	return nil
 }
 
-// runSeeds distributes the seeds over workers, and prints failures in the order in which they are found.
-func (s *campaignRun) runSeeds(seeds []uint64) {
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	for range max(s.workers, 1) {
-		wg.Go(func() {
-			for i := next.Add(1); i <= int64(len(seeds)); i = next.Add(1) {
-				s.recordResult(campaign.RunSeed(seeds[i-1], s.campaignOptions()))
-			}
-		})
-	}
-	wg.Wait()
-}
-
 func (s *campaignRun) recordResult(r *campaign.Result) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.summary.Add(r)
 	if r.Failed() {
 		r.WriteReport(os.Stdout)

@@ -29,7 +29,7 @@ var Analyzer = &analysis.Analyzer{
 var (
 	checkedParts = []string{"core", "netsim", "sim"}
 	exemptParts  = []string{"netsim/wan", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden"}
-	exemptFiles  = []string{"sim/sched/coro.go"} // the one place where coroutines are switched
+	exemptFiles  = []string{"sim/sched/coro.go", "sim/explore/seeds.go"} // switch coroutines; run seeds in parallel
 	spawners     = []string{"core/rt", "sim/sched"}
 )
 
