@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"net/http"
 
-	"granary/experiments/baseline/site"
 	"granary/netsim"
+	"granary/sim/testbed"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
 )
@@ -34,7 +34,7 @@ func openGranary(p params, t netsim.Topology) (*systemUnderTest, error) {
 		}
 		zones[m.Zone] = append(zones[m.Zone], i)
 	}
-	s3 := &s3client{client: w.S3Client(key, site.RequestTimeout), machine: zones[order[clientZone]][0],
+	s3 := &s3client{client: w.S3Client(key, testbed.DefaultTimeout), machine: zones[order[clientZone]][0],
 		value: make([]byte, p.objectSize)}
 	failing := zones[order[0]]
 	return &systemUnderTest{

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"granary/bench/parallel"
-	"granary/experiments/baseline/site"
 	"granary/netsim"
 	"granary/sim/sched"
+	"granary/sim/testbed"
 )
 
 // The operations that are measured.
@@ -29,7 +29,7 @@ const readKeys = 10
 type requestSample struct {
 	system, operation string
 	start, latency    time.Duration
-	answered          bool // the request succeeded within site.RequestTimeout
+	answered          bool // the request succeeded within testbed.DefaultTimeout
 }
 
 // systemUnderTest is a system under test, in its own simulated world.
@@ -112,7 +112,7 @@ func (s *systemUnderTest) runWorkload(p params) ([]requestSample, error) {
 				return err
 			}
 		}
-		return s.env.Sleep(ctx, site.RequestTimeout+time.Second)
+		return s.env.Sleep(ctx, testbed.DefaultTimeout+time.Second)
 	})
 	slices.SortFunc(samples, func(a, b requestSample) int {
 		return cmp.Or(cmp.Compare(a.operation, b.operation), cmp.Compare(a.start, b.start))

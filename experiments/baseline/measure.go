@@ -11,15 +11,14 @@ import (
 	"granary/experiments/baseline/fourround"
 	"granary/experiments/baseline/lockstore"
 	"granary/experiments/baseline/raftlog"
-	"granary/experiments/baseline/site"
 	"granary/netsim"
-	"granary/sim/sched"
+	"granary/sim/testbed"
 )
 
 // System is a baseline store together with the zone from which its client sends requests.
 type System struct {
 	Name       string
-	Open       site.OpenFunc
+	Open       testbed.OpenFunc
 	ClientZone int // index of the zone in the topology
 }
 
@@ -53,24 +52,24 @@ func Measure(seed uint64, t netsim.Topology, plans []s3lat.Plan) ([]s3lat.Row, e
 }
 
 func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3lat.Row, error) {
-	w, err := site.New(sched.Options{Seed: seed}, t, s.Open)
+	w, err := testbed.NewCluster(testbed.Config{Seed: seed, Topology: testbed.OneNodePerZone(t)}, s.Open)
 	if err != nil {
 		return nil, err
 	}
-	defer w.Sched.Stop()
-	c := &client{World: w, zone: s.ClientZone, value: make([]byte, p.Size)}
-	round, err := s3lat.NearestZoneRTT(t, w.Hosts[s.ClientZone].Name)
+	defer w.Close()
+	c := &client{Cluster: w, node: w.Machines[s.ClientZone].Name, value: make([]byte, p.Size)}
+	round, err := s3lat.NearestZoneRTT(t, c.node)
 	if err != nil {
 		return nil, err
 	}
-	bound, err := s3lat.QuorumLatencyBound(t, w.Hosts[s.ClientZone].Name, len(w.Hosts)/2+1)
+	bound, err := s3lat.QuorumLatencyBound(t, c.node, len(w.Machines)/2+1)
 	if err != nil {
 		return nil, err
 	}
 	var times s3lat.Latencies
 	err = w.Do(planTimeout, func(ctx context.Context) (err error) {
-		err = c.runOnNode(func(ctx context.Context, store site.Store) error {
-			return store.Put(ctx, site.BucketsKey, []byte("bench"))
+		err = c.runOnNode(func(ctx context.Context, store testbed.Store) error {
+			return store.Put(ctx, bucketsKey, []byte("bench"))
 		})
 		if err == nil {
 			times, err = s3lat.Measure(ctx, c, w.Env.Sleep, p)
@@ -86,31 +85,48 @@ func (s System) measurePlan(seed uint64, t netsim.Topology, p s3lat.Plan) ([]s3l
 	return times.SummaryRows(like, p, round, bound), nil
 }
 
+// bucketsKey is the key whose value stands for the list of buckets.
+const bucketsKey = "\x00buckets"
+
+// lister is implemented by every baseline. List returns all keys, sorted.
+type lister interface {
+	List(ctx context.Context) ([]string, error)
+}
+
+// unlockedReader is implemented by a baseline that reads the list of buckets more cheaply than an object.
+type unlockedReader interface {
+	GetUnlocked(ctx context.Context, key string) ([]byte, error)
+}
+
 // client adapts a baseline store to s3lat.Store.
 type client struct {
-	*site.World
-	zone  int
+	*testbed.Cluster
+	node  string
 	value []byte
 }
 
-func (c *client) runOnNode(f func(context.Context, site.Store) error) error {
-	return c.RunOnNode(c.zone, site.RequestTimeout, f)
+func (c *client) runOnNode(f func(context.Context, testbed.Store) error) error {
+	return c.RunOn(c.node, testbed.DefaultTimeout, f)
 }
 
 // Do performs an S3 operation as a direct call to the baseline store, and returns its latency in virtual
 // time.
 func (c *client) Do(_ context.Context, op s3lat.Operation, key string, size int64) (s3lat.Timing, error) {
 	start := c.Sched.Now()
-	err := c.runOnNode(func(ctx context.Context, s site.Store) (err error) {
+	err := c.runOnNode(func(ctx context.Context, s testbed.Store) (err error) {
 		switch op {
 		case s3lat.ListBuckets:
-			_, err = s.Buckets(ctx)
+			get := s.Get
+			if u, ok := s.(unlockedReader); ok {
+				get = u.GetUnlocked
+			}
+			_, err = get(ctx, bucketsKey)
 		case s3lat.ListObjects:
-			_, err = s.List(ctx)
+			_, err = s.(lister).List(ctx)
 		case s3lat.PutObject:
 			err = s.Put(ctx, key, c.value[:size])
 		case s3lat.RemoveObject:
-			err = s.Remove(ctx, key)
+			err = s.(testbed.Deleter).Delete(ctx, key)
 		case s3lat.GetObject:
 			var value []byte
 			if value, err = s.Get(ctx, key); err == nil && int64(len(value)) != size {

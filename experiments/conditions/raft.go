@@ -6,9 +6,8 @@ import (
 	"time"
 
 	"granary/experiments/baseline/raftlog"
-	"granary/experiments/baseline/site"
 	"granary/netsim"
-	"granary/sim/sched"
+	"granary/sim/testbed"
 )
 
 // The two Raft lock variants: while another client holds the lock, a client either retries or waits in the
@@ -20,16 +19,17 @@ const (
 
 // openRaft starts a Raft member in each zone, with the leader in the first zone.
 func openRaft(r *run, t netsim.Topology) (*lockService, error) {
-	w, err := site.New(sched.Options{Seed: r.seed}, t, raftlog.Open)
+	w, err := testbed.NewCluster(testbed.Config{Seed: r.seed, Topology: testbed.OneNodePerZone(t)}, raftlog.Open)
 	if err != nil {
 		return nil, err
 	}
 	on := func(c *lockClient, f func(context.Context, raftlog.Locker) error) error {
-		return w.RunOnNode(c.zone, time.Minute, func(ctx context.Context, s site.Store) error {
+		return w.RunOn(w.Machines[c.zone].Name, time.Minute, func(ctx context.Context, s testbed.Store) error {
 			return f(ctx, s.(raftlog.Locker))
 		})
 	}
-	return &lockService{sched: w.Sched, env: w.Env, do: w.Do, failZone: w.Crash,
+	return &lockService{sched: w.Sched, env: w.Env, do: w.Do,
+		failZone: func(zone int) { w.Crash(w.Machines[zone]) },
 		acquire: func(c *lockClient, lock string) (token string, err error) {
 			err = on(c, func(ctx context.Context, l raftlog.Locker) error {
 				id, err := l.Lock(ctx, lock, r.system == raftQueue)

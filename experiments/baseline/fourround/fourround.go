@@ -15,14 +15,14 @@ import (
 	"context"
 
 	"granary/experiments/baseline/replica"
-	"granary/experiments/baseline/site"
+	"granary/sim/testbed"
 )
 
-// store implements site.Store. It inherits its read operations from replica.Node.
+// store implements testbed.Store. It inherits its read operations from replica.Node.
 type store struct{ *replica.Node }
 
-// Open creates the store of a node. It is a site.OpenFunc.
-func Open(n *site.Node) (site.Store, error) { return &store{replica.New(n)}, nil }
+// Open creates the store of a node. It is a testbed.OpenFunc.
+func Open(n *testbed.Node) (testbed.Store, error) { return &store{replica.New(n)}, nil }
 
 // Put writes a value in four majority rounds: it reads the latest version, announces a new one, stores the
 // value and commits the row.
@@ -41,8 +41,8 @@ func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	return s.WriteQuorum(ctx, replica.WriteRequest{Row: row, Commit: true})
 }
 
-// Remove deletes a key in two majority rounds: it reads the latest version and commits a newer tombstone.
-func (s *store) Remove(ctx context.Context, key string) error {
+// Delete deletes a key in two majority rounds: it reads the latest version and commits a newer tombstone.
+func (s *store) Delete(ctx context.Context, key string) error {
 	row, err := s.nextRow(ctx, key)
 	if err != nil {
 		return err

@@ -9,12 +9,12 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/experiments/baseline/replica"
-	"granary/experiments/baseline/site"
+	"granary/sim/testbed"
 )
 
 const (
 	// lockLease is the lifetime of a lock that is not released. It is longer than any request.
-	lockLease = site.RequestTimeout + 2*time.Second
+	lockLease = testbed.DefaultTimeout + 2*time.Second
 	// backoffMax is the maximum backoff between two attempts to acquire a lock.
 	backoffMax = 100 * time.Millisecond
 )
@@ -83,7 +83,8 @@ func (s *store) registerHandlers() {
 		if !s.locks.acquire(r.Key, r.ID, r.Write) {
 			return nil, errHeld
 		}
-		return &lockGrant{s.LocalRow(r.Key).Version}, nil
+		row, err := s.LocalRow(r.Key)
+		return &lockGrant{row.Version}, err
 	}
 	unlock := func(_ context.Context, _ rt.NodeID, r *unlockRequest) (*empty, error) {
 		s.locks.release(r.Key, r.ID)
@@ -99,18 +100,18 @@ func (s *store) lockQuorum(ctx context.Context, key string, write bool) (counter
 	for {
 		id := s.Env.Rand("locks").Uint64()
 		unlock := func() { s.unlockAll(key, id) }
-		answers, err := replica.CallQuorum(ctx, s.Node.Node, s.Majority(), true,
+		answers, err := testbed.CallQuorum(ctx, s.Node.Node, s.Majority(), true,
 			func(ctx context.Context, to rt.NodeID) (*lockGrant, error) {
 				return methodLock.Call(ctx, s.Endpoint, to, &lockRequest{key, id, write})
 			})
 		if err == nil {
 			for _, a := range answers {
-				counter = max(counter, a.Value.Version.Counter)
+				counter = max(counter, a.Version.Counter)
 			}
 			return counter, unlock, nil
 		}
 		unlock()
-		if !errors.Is(err, replica.ErrQuorum) {
+		if !errors.Is(err, testbed.ErrNoQuorum) {
 			return 0, nil, err
 		}
 		backoff := time.Duration(s.Env.Rand("locks").Int64N(int64(backoffMax)))

@@ -4,23 +4,23 @@ import (
 	"context"
 
 	"granary/experiments/baseline/replica"
-	"granary/experiments/baseline/site"
+	"granary/sim/testbed"
 )
 
-// store implements site.Store. It inherits listing from replica.Node, which takes no lock.
+// store implements testbed.Store. It inherits listing from replica.Node, which takes no lock.
 type store struct {
 	*replica.Node
 	locks lockTable
 }
 
-// Open creates the store of a node. It is a site.OpenFunc.
-func Open(n *site.Node) (site.Store, error) {
+// Open creates the store of a node. It is a testbed.OpenFunc.
+func Open(n *testbed.Node) (testbed.Store, error) {
 	s := &store{Node: replica.New(n), locks: lockTable{env: n.Env, held: map[string][]lock{}}}
 	s.registerHandlers()
 	return s, nil
 }
 
-// Get implements site.Store. It reads the key under a read lock.
+// Get implements testbed.Store. It reads the key under a read lock.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	_, unlock, err := s.lockQuorum(ctx, key, false)
 	if err != nil {
@@ -30,14 +30,19 @@ func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	return s.Node.Get(ctx, key)
 }
 
-// Put implements site.Store. It stores the value together with its row under a write lock.
+// GetUnlocked reads a key without a lock, as MinIO reads the list of buckets.
+func (s *store) GetUnlocked(ctx context.Context, key string) ([]byte, error) {
+	return s.Node.Get(ctx, key)
+}
+
+// Put implements testbed.Store. It stores the value together with its row under a write lock.
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	row := replica.Row{Key: key, Live: true, ValueSize: len(value)}
 	return s.writeLocked(ctx, replica.WriteRequest{Row: row, Value: value})
 }
 
-// Remove implements site.Store. It stores a tombstone under a write lock.
-func (s *store) Remove(ctx context.Context, key string) error {
+// Delete implements testbed.Deleter. It stores a tombstone under a write lock.
+func (s *store) Delete(ctx context.Context, key string) error {
 	return s.writeLocked(ctx, replica.WriteRequest{Row: replica.Row{Key: key}})
 }
 

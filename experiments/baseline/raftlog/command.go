@@ -3,8 +3,6 @@ package raftlog
 import (
 	"maps"
 	"slices"
-
-	"granary/experiments/baseline/site"
 )
 
 // commandKind is the operation of a command.
@@ -73,8 +71,7 @@ func (s *stateMachine) apply(c command) {
 // read executes a get or list command.
 func (s *stateMachine) read(c *command) *response {
 	if c.Verb == list {
-		keys := slices.Sorted(maps.Keys(s.values))
-		return &response{Keys: slices.DeleteFunc(keys, func(k string) bool { return k == site.BucketsKey })}
+		return &response{Keys: slices.Sorted(maps.Keys(s.values))}
 	}
 	value, ok := s.values[c.Key]
 	return &response{Absent: !ok, Value: value}

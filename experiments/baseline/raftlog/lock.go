@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Locker is the lock service of a member. Every [site.Store] created by this package implements it, and its
+// Locker is the lock service of a member. Every [testbed.Store] created by this package implements it, and its
 // methods follow the same calling rules as the store's.
 type Locker interface {
 	// Lock acquires the named lock and returns the ID to pass to Unlock. If another client holds the lock,

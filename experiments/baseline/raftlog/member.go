@@ -13,8 +13,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/experiments/baseline/site"
+	"granary/sim/testbed"
 )
 
 // The timing settings match etcd's.
@@ -30,9 +31,9 @@ const inboxMax = 4096
 // are two exceptions: request tasks read lead and modify attempts, and message tasks modify inFlight, in both
 // cases without blocking in between.
 type member struct {
-	n        *site.Node
+	n        *testbed.Node
 	raw      *raft.RawNode
-	log      *raft.MemoryStorage
+	log      *raft.MemoryStorage // a copy of the log in n.KV
 	inbox    *rt.Queue[func()]
 	state    *stateMachine
 	locks    *lockTable
@@ -49,10 +50,10 @@ type member struct {
 	inFlight       []int // number of messages in flight to each member
 }
 
-// Open starts a Raft member on a node. It is a site.OpenFunc. With a new log, the member in the first zone
+// Open starts a Raft member on a node. It is a testbed.OpenFunc. With a new log, the member in the first zone
 // campaigns immediately.
-func Open(n *site.Node) (site.Store, error) {
-	log, fresh, err := openLog(n)
+func Open(n *testbed.Node) (testbed.Store, error) {
+	log, fresh, err := loadLog(n)
 	if err != nil {
 		return nil, err
 	}
@@ -92,27 +93,6 @@ func (m *member) runTicker(ctx context.Context) error {
 	}
 }
 
-// openLog returns the log stored on the node's disk. A new log starts from a snapshot in which the nodes of
-// all zones are voters.
-func openLog(n *site.Node) (log *raft.MemoryStorage, fresh bool, err error) {
-	if n.Disk.Content != nil {
-		return n.Disk.Content.(*raft.MemoryStorage), false, nil
-	}
-	log = raft.NewMemoryStorage()
-	n.Disk.Content = log
-	members := &raftpb.ConfState{}
-	for i := range n.Members {
-		members.Voters = append(members.Voters, uint64(i+1))
-	}
-	err = log.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		ConfState: members, Index: new(uint64(1)), Term: new(uint64(1))}})
-	if err != nil {
-		return nil, false, err
-	}
-	return log, true, log.SetHardState(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(1)),
-		Vote: new(uint64(0))})
-}
-
 // run executes the inbox in order, and processes the library's Ready state after each item.
 func (m *member) run(ctx context.Context) error {
 	for {
@@ -122,8 +102,8 @@ func (m *member) run(ctx context.Context) error {
 		}
 		f()
 		for m.raw.HasReady() {
-			if err := m.handleReady(); err != nil {
-				rt.Break("raft member %s: %v", m.n.Name, err)
+			if err := m.handleReady(ctx); err != nil {
+				return err
 			}
 		}
 		m.answerReads()
@@ -131,8 +111,13 @@ func (m *member) run(ctx context.Context) error {
 }
 
 // handleReady processes one raft.Ready in the required order: persist, send, apply.
-func (m *member) handleReady() error {
+func (m *member) handleReady(ctx context.Context) error {
 	r := m.raw.Ready()
+	if r.MustSync {
+		if err := m.n.KV.Update(ctx, func(tx kv.Writer) error { return saveReady(tx, &r) }); err != nil {
+			return err
+		}
+	}
 	if r.HardState != nil && !raft.IsEmptyHardState(r.HardState) {
 		if err := m.log.SetHardState(r.HardState); err != nil {
 			return err

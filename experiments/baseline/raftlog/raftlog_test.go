@@ -5,28 +5,30 @@ import (
 	"testing"
 	"time"
 
-	"granary/experiments/baseline/basetest"
-	"granary/experiments/baseline/linear"
-	"granary/experiments/baseline/site"
+	"granary/sim/check"
 	"granary/sim/sched"
+	"granary/sim/testbed"
 )
 
-func TestLinearizable(t *testing.T) { basetest.CheckLinearizable(t, Open, 20) }
-
-func TestDeterministic(t *testing.T) { basetest.CheckDeterministic(t, Open) }
-
-func TestRoundTrips(t *testing.T) {
-	basetest.CheckRoundTrips(t, Open, 0, basetest.RoundTrips{Buckets: 1, List: 1, Get: 1, Put: 1, Remove: 1})
-	basetest.CheckRoundTrips(t, Open, 1, basetest.RoundTrips{Buckets: 2, List: 2, Get: 2, Put: 2, Remove: 2})
+func startCluster(t *testing.T, seed uint64, mutant string) *testbed.Cluster {
+	c, err := testbed.NewCluster(testbed.Config{Seed: seed, Mutants: []string{mutant}}, Open)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
 }
 
 // A partitioned leader is unaware that a new leader has been elected. The ReadIndex heartbeats detect this;
 // without them its clients would read overwritten values.
 func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, mutant := range sched.MutantsToTest("raftlog/read without index") {
 		stale := 0
 		for seed := range uint64(60) { // different phases of the leader's clock
-			if linear.NonLinearizableKeys(cutOff(t, seed, mutant)) != nil {
+			if found, _, err := testbed.Linearizable(isolateLeader(t, seed, mutant)); found != nil || err != nil {
 				stale++
 			}
 		}
@@ -36,34 +38,25 @@ func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
 	}
 }
 
-// cutOff isolates the leader for 3 s. Meanwhile one client writes at another site, and one reads at the
+// isolateLeader isolates the leader for 3 s. Meanwhile one client writes in another zone, and one reads in the
 // leader's.
-func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
-	o := sched.Options{Seed: seed, Mutants: []string{mutant}}
-	w, err := site.New(o, basetest.Preset(t, "3dc-100ms"), Open)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Sched.Stop()
-	var log linear.Recorder
-	err = w.Do(time.Hour, func(ctx context.Context) error {
-		log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
-		if err := w.Env.Sleep(ctx, time.Duration(seed)*17*time.Millisecond); err != nil {
+func isolateLeader(t *testing.T, seed uint64, mutant string) *check.History {
+	c := startCluster(t, seed, mutant)
+	err := c.Do(time.Hour, func(ctx context.Context) error {
+		c.Put("a1", "k", 1)
+		if err := c.Env.Sleep(ctx, time.Duration(seed)*17*time.Millisecond); err != nil {
 			return err
 		}
-		if err := w.Net.Model().Isolate(w.Hosts[0].Zone); err != nil {
-			return err
-		}
-		end := w.Sched.Now() + 3*time.Second
-		w.Env.Go("writer", func() {
-			for value := uint64(2); w.Sched.Now() < end; value++ {
-				log.SendAndRecord(w, 1, 3*time.Second,
-					linear.Op{Client: 1, Kind: linear.Put, Key: "k", Value: value})
+		c.Sched.Fail(c.Net.Model().Isolate("a"))
+		end := c.Sched.Now() + 3*time.Second
+		c.Env.Go("writer", func() {
+			for value := check.ValueID(2); c.Sched.Now() < end; value++ {
+				c.Put("b1", "k", value)
 			}
 		})
-		for w.Sched.Now() < end {
-			log.SendAndRecord(w, 0, 50*time.Millisecond, linear.Op{Client: 2, Kind: linear.Get, Key: "k"})
-			if err := w.Env.Sleep(ctx, time.Millisecond); err != nil {
+		for c.Sched.Now() < end {
+			c.Env.Go("reader", func() { c.Get("a1", "k") })
+			if err := c.Env.Sleep(ctx, 50*time.Millisecond); err != nil {
 				return err
 			}
 		}
@@ -72,38 +65,35 @@ func cutOff(t *testing.T, seed uint64, mutant string) []linear.Op {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return log.History
+	return &c.History
 }
 
 // After the leader crashes, a new one is elected within the maximum election timeout plus two voting rounds.
 // Acknowledged writes survive, even a restart of all members.
 func TestElection(t *testing.T) {
-	w := basetest.StartWorld(t, Open)
-	var log linear.Recorder
-	err := w.Do(time.Hour, func(ctx context.Context) error {
-		log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
-		w.Crash(0)
-		start := w.Sched.Now()
-		got := log.SendAndRecord(w, 1, site.RequestTimeout, linear.Op{Kind: linear.Get, Key: "k"})
-		waited, most := w.Sched.Now()-start, 2*electionTicks*tickInterval+time.Second
+	c := startCluster(t, 1, "")
+	err := c.Do(time.Hour, func(ctx context.Context) error {
+		c.Put("a1", "k", 1)
+		c.Crash(c.Machines[0])
+		got := c.Get("b1", "k")
+		waited, most := got.ReturnedAt-got.CalledAt, 2*electionTicks*tickInterval+time.Second
 		if got.Value != 1 || waited < electionTicks*tickInterval-tickInterval || waited > most {
-			t.Errorf("read %d after %v, want 1 within %v", got.Value, waited, most)
+			t.Errorf("read %v after %v, want v1 within %v", got.Value, waited, most)
 		}
-		log.SendAndRecord(w, 2, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 2})
-		w.Crash(1)
-		w.Crash(2)
-		for i := range w.Hosts {
-			w.Boot(i)
+		c.Put("c1", "k", 2)
+		for _, m := range c.Machines {
+			c.Crash(m)
+			c.BootIfDown(m)
 		}
-		if err := w.Env.Sleep(ctx, time.Second); err != nil {
+		if err := c.Env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
-		if got := log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Get, Key: "k"}); got.Value != 2 {
-			t.Errorf("after restarts read %d, want 2", got.Value)
+		if got := c.Get("a1", "k"); got.Value != 2 {
+			t.Errorf("after restarts: %v, want v2", got)
 		}
 		return nil
 	})
-	if err != nil || log.Failed > 0 {
-		t.Errorf("%v, %d requests failed", err, log.Failed)
+	if ok := c.History.CountOutcome(check.OK); err != nil || ok != len(c.History.Ops) {
+		t.Errorf("%v, %d of %d requests succeeded", err, ok, len(c.History.Ops))
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/experiments/baseline/site"
+	"granary/sim/testbed"
 )
 
 const (
@@ -111,7 +111,7 @@ func (m *member) startRead(c *command, f *rt.Future[*response]) {
 	m.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, id))
 }
 
-// store implements site.Store and Locker on top of a member.
+// store implements testbed.Store and Locker on top of a member.
 type store struct{ m *member }
 
 // leaderCall is a request in flight to the leader.
@@ -144,9 +144,6 @@ func (m *member) callLeader(ctx context.Context, c *command) (*response, error) 
 	return commandMethodFor(c).Call(ctx, m.n.Endpoint, m.n.Members[m.lead-1], c)
 }
 
-// Buckets reads the bucket list, which is stored as the value of site.BucketsKey.
-func (s *store) Buckets(ctx context.Context) ([]byte, error) { return s.Get(ctx, site.BucketsKey) }
-
 // List returns the sorted keys from the leader's state, after the leader has confirmed its leadership.
 func (s *store) List(ctx context.Context) ([]string, error) {
 	a, err := s.submitCommand(ctx, command{Verb: list})
@@ -157,14 +154,14 @@ func (s *store) List(ctx context.Context) ([]string, error) {
 }
 
 // Get reads a key from the leader's state, after the leader has confirmed its leadership. It returns
-// site.ErrAbsent if the key does not exist.
+// testbed.ErrNotFound if the key does not exist.
 func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 	a, err := s.submitCommand(ctx, command{Verb: get, Key: key})
 	switch {
 	case err != nil:
 		return nil, err
 	case a.Absent:
-		return nil, site.ErrAbsent
+		return nil, testbed.ErrNotFound
 	}
 	return a.Value, nil
 }
@@ -175,8 +172,8 @@ func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	return err
 }
 
-// Remove appends a deletion to the Raft log and waits until the leader has applied it.
-func (s *store) Remove(ctx context.Context, key string) error {
+// Delete appends a deletion to the Raft log and waits until the leader has applied it.
+func (s *store) Delete(ctx context.Context, key string) error {
 	_, err := s.submitCommand(ctx, command{Verb: remove, Key: key})
 	return err
 }

@@ -1,23 +1,23 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/experiments/baseline/site"
+	"granary/sim/testbed"
 )
 
 // Node acts both as a replica and as a coordinator for requests to all replicas.
 type Node struct {
-	*site.Node
-	storage *storage
+	*testbed.Node
 }
 
 // headResponse is a replica's current row for a key, with the value if it is small.
@@ -50,81 +50,59 @@ var (
 )
 
 // New creates the node and registers the handlers of its replica.
-func New(n *site.Node) *Node {
-	x := &Node{Node: n, storage: loadStorage(n)}
-	ep := n.Endpoint
-	store := func(_ context.Context, _ rt.NodeID, r *WriteRequest) (*empty, error) {
-		x.storage.applyWrite(r)
-		return &empty{}, nil
+func New(n *testbed.Node) *Node {
+	x := &Node{n}
+	store := func(ctx context.Context, _ rt.NodeID, r *WriteRequest) (*empty, error) {
+		return nil, n.KV.Update(ctx, func(tx kv.Writer) error { return applyWrite(tx, r) })
 	}
-	rpc.Handle(ep, methodStore, store)
-	rpc.Handle(ep, methodStoreLarge, store)
-	rpc.Handle(ep, methodHead, func(_ context.Context, _ rt.NodeID, r *keyRequest) (*headResponse, error) {
-		h := &headResponse{Row: x.LocalRow(r.Key)}
-		if h.Row.ValueSize <= inlineMax {
-			h.Value = x.storage.values[valueID{r.Key, h.Row.Version}]
+	rpc.Handle(n.Endpoint, methodStore, store)
+	rpc.Handle(n.Endpoint, methodStoreLarge, store)
+	handleRead(n, methodHead, func(tx kv.Reader, r *keyRequest) (*headResponse, error) {
+		row, err := loadRow(tx, r.Key)
+		h := &headResponse{Row: row}
+		if row.ValueSize <= inlineMax {
+			h.Value = bytes.Clone(tx.Get(valueID{r.Key, row.Version}.storageKey(valuePrefix)))
 		}
-		return h, nil
+		return h, err
 	})
-	rpc.Handle(ep, methodValue, func(_ context.Context, _ rt.NodeID, r *valueID) (*valueResponse, error) {
-		bytes, ok := x.storage.values[*r]
-		return &valueResponse{Held: ok, Bytes: bytes}, nil
+	handleRead(n, methodValue, func(tx kv.Reader, r *valueID) (*valueResponse, error) {
+		value := bytes.Clone(tx.Get(r.storageKey(valuePrefix)))
+		return &valueResponse{Held: value != nil, Bytes: value}, nil
 	})
-	rpc.Handle(ep, methodRows, func(context.Context, rt.NodeID, *empty) (*rowsResponse, error) {
-		list := &rowsResponse{}
-		for _, key := range slices.Sorted(maps.Keys(x.storage.rows)) {
-			list.Rows = append(list.Rows, x.storage.rows[key])
-		}
-		return list, nil
+	handleRead(n, methodRows, func(tx kv.Reader, _ *empty) (*rowsResponse, error) {
+		rows, err := loadRows(tx)
+		return &rowsResponse{rows}, err
 	})
 	return x
 }
 
+// handleRead registers a handler that runs in a read transaction.
+func handleRead[Req, Resp any](n *testbed.Node, m rpc.Method[Req, Resp], f func(kv.Reader, *Req) (*Resp, error)) {
+	rpc.Handle(n.Endpoint, m, func(_ context.Context, _ rt.NodeID, req *Req) (resp *Resp, err error) {
+		err = n.KV.View(func(tx kv.Reader) error {
+			resp, err = f(tx, req)
+			return err
+		})
+		return resp, err
+	})
+}
+
 // LocalRow returns the row that the local replica stores for key.
-func (x *Node) LocalRow(key string) Row { return x.storage.rows[key] }
+func (x *Node) LocalRow(key string) (row Row, err error) {
+	err = x.KV.View(func(tx kv.Reader) error {
+		row, err = loadRow(tx, key)
+		return err
+	})
+	return row, err
+}
 
 // NextVersion returns a unique version whose counter is higher than the given one.
 func (x *Node) NextVersion(counter uint64) Version {
 	return Version{Counter: counter + 1, Writer: x.Env.Rand("versions").Uint64()}
 }
 
-// callTimeout is the timeout of one call to a replica.
+// callTimeout is the timeout of one call that fetches a value.
 const callTimeout = time.Minute
-
-// ErrQuorum means that too few replicas answered.
-var ErrQuorum = errors.New("no quorum")
-
-// CallQuorum calls every member and returns the first need successful replies. If detach is set, the
-// remaining calls continue in the background, as calls that modify a replica must; otherwise they are
-// cancelled.
-//
-// Errors: ErrQuorum, wrapping its causes, as soon as need replies are impossible; the context's error.
-func CallQuorum[R any](ctx context.Context, n *site.Node, need int, detach bool,
-	call func(ctx context.Context, to rt.NodeID) (R, error)) ([]quorum.Reply[R], error) {
-	round := quorum.StartRound(n.Engine, n.Members, 0, callTimeout, call)
-	if detach {
-		defer round.FinishInBackground(0)
-	} else {
-		defer round.Close()
-	}
-	var good []quorum.Reply[R]
-	var errs []error
-	for len(good) < need {
-		reply, err := round.Next(ctx, 0)
-		switch {
-		case err != nil:
-			return nil, err
-		case reply.Err == nil:
-			good = append(good, reply)
-			continue
-		}
-		if errs = append(errs, reply.Err); len(errs) > len(n.Members)-need {
-			return nil, fmt.Errorf("%w: %d of %d answers needed: %w", ErrQuorum, need, len(n.Members),
-				errors.Join(errs...))
-		}
-	}
-	return good, nil
-}
 
 // WriteQuorum sends r to all replicas and returns once a majority has acknowledged it. The other calls continue in
 // the background.
@@ -133,9 +111,7 @@ func (x *Node) WriteQuorum(ctx context.Context, r WriteRequest) error {
 	if len(r.Value) > inlineMax {
 		method = methodStoreLarge
 	}
-	_, err := CallQuorum(ctx, x.Node, x.Majority(), true, func(ctx context.Context, to rt.NodeID) (*empty, error) {
-		return method.Call(ctx, x.Endpoint, to, &r)
-	})
+	_, err := testbed.CallMajority(ctx, x.Node, method, &r)
 	return err
 }
 
@@ -154,21 +130,22 @@ type quorumRead struct {
 
 func (x *Node) readQuorum(ctx context.Context, key string) (quorumRead, error) {
 	need := x.Majority()
-	heads, err := CallQuorum(ctx, x.Node, need, false, func(ctx context.Context, to rt.NodeID) (*headResponse, error) {
-		return methodHead.Call(ctx, x.Endpoint, to, &keyRequest{key})
-	})
+	heads, err := testbed.CallQuorum(ctx, x.Node, need, false,
+		func(ctx context.Context, to rt.NodeID) (*headResponse, error) {
+			return methodHead.Call(ctx, x.Endpoint, to, &keyRequest{key})
+		})
 	if err != nil {
 		return quorumRead{}, err
 	}
 	best := quorumRead{onMajority: true}
 	for i, h := range heads {
-		order := h.Value.Row.Version.Compare(best.row.Version)
+		order := h.Row.Version.Compare(best.row.Version)
 		best.onMajority = best.onMajority && (i == 0 || order == 0)
 		if order > 0 {
-			best.row, best.value = h.Value.Row, nil
+			best.row, best.value = h.Row, nil
 		}
 		if order >= 0 && best.value == nil {
-			best.value = h.Value.Value
+			best.value = h.Value
 		}
 	}
 	return best, nil
@@ -180,7 +157,7 @@ var errReplaced = errors.New("the value has been replaced")
 // Get reads a key in one round, plus a write-back round unless a majority already has the row. A large value
 // is fetched from the local replica, or else from the first other replica that has it.
 //
-// Errors: site.ErrAbsent; the errors of CallQuorum.
+// Errors: testbed.ErrNotFound; the errors of testbed.CallQuorum.
 func (x *Node) Get(ctx context.Context, key string) ([]byte, error) {
 	for {
 		f, err := x.readQuorum(ctx, key)
@@ -200,7 +177,7 @@ func (x *Node) Get(ctx context.Context, key string) ([]byte, error) {
 			}
 		}
 		if !f.row.Live {
-			return nil, site.ErrAbsent
+			return nil, testbed.ErrNotFound
 		}
 		return f.value, nil
 	}
@@ -211,7 +188,7 @@ func (x *Node) fetchValue(ctx context.Context, row Row) ([]byte, error) {
 	name := valueID{row.Key, row.Version}
 	self := x.MemberIndex()
 	order := slices.Concat([]rt.NodeID{x.Members[self]}, x.Members[:self], x.Members[self+1:])
-	round := quorum.StartRound(x.Engine, order, 1, callTimeout,
+	round := quorum.StartRound(x.Rounds, order, 1, callTimeout,
 		func(ctx context.Context, to rt.NodeID) (*valueResponse, error) {
 			return methodValue.Call(ctx, x.Endpoint, to, &name)
 		})
@@ -233,13 +210,10 @@ func (x *Node) fetchValue(ctx context.Context, row Row) ([]byte, error) {
 	}
 }
 
-// Buckets reads the bucket list, which is stored as the value of site.BucketsKey.
-func (x *Node) Buckets(ctx context.Context) ([]byte, error) { return x.Get(ctx, site.BucketsKey) }
-
 // List merges the rows of a majority of replicas in one round, and returns the sorted keys that are not
 // deleted.
 func (x *Node) List(ctx context.Context) ([]string, error) {
-	lists, err := CallQuorum(ctx, x.Node, x.Majority(), false,
+	lists, err := testbed.CallQuorum(ctx, x.Node, x.Majority(), false,
 		func(ctx context.Context, to rt.NodeID) (*rowsResponse, error) {
 			return methodRows.Call(ctx, x.Endpoint, to, &empty{})
 		})
@@ -248,13 +222,12 @@ func (x *Node) List(ctx context.Context) ([]string, error) {
 	}
 	newest := map[string]Row{}
 	for _, list := range lists {
-		for _, row := range list.Value.Rows {
+		for _, row := range list.Rows {
 			if row.Version.Compare(newest[row.Key].Version) > 0 {
 				newest[row.Key] = row
 			}
 		}
 	}
-	delete(newest, site.BucketsKey)
 	maps.DeleteFunc(newest, func(_ string, row Row) bool { return !row.Live })
 	return slices.Sorted(maps.Keys(newest)), nil
 }

@@ -7,71 +7,65 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"granary/experiments/baseline/basetest"
-	"granary/experiments/baseline/linear"
-	"granary/experiments/baseline/site"
+	"granary/core/lib/kv"
+	"granary/sim/check"
 	"granary/sim/sched"
+	"granary/sim/testbed"
 )
 
 // writer writes with its own counter, since it is the only writer.
 type writer struct{ *Node }
 
 func (s *writer) Put(ctx context.Context, key string, value []byte) error {
-	row := Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter), Live: true, ValueSize: len(value)}
+	held, err := s.LocalRow(key)
+	if err != nil {
+		return err
+	}
+	row := Row{Key: key, Version: s.NextVersion(held.Version.Counter), Live: true, ValueSize: len(value)}
 	return s.WriteQuorum(ctx, WriteRequest{Row: row, Value: value, Commit: true})
 }
 
-func (s *writer) Remove(ctx context.Context, key string) error {
-	return s.WriteQuorum(ctx, WriteRequest{Row: Row{Key: key, Version: s.NextVersion(s.LocalRow(key).Version.Counter)},
-		Commit: true})
+func startCluster(t *testing.T, mutant string) *testbed.Cluster {
+	c, err := testbed.NewCluster(testbed.Config{Seed: 1, Mutants: []string{mutant}},
+		func(n *testbed.Node) (testbed.Store, error) { return &writer{New(n)}, nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
 }
-
-func open(n *site.Node) (site.Store, error) { return &writer{New(n)}, nil }
 
 // A write has reached only one replica, and a first reader returns it from there. A later reader that
 // contacts the other two replicas must return it too.
 func TestWriteBack(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("replica/no write-back") {
-		history := halfWritten(t, mutant)
-		if bad := linear.NonLinearizableKeys(history) != nil; bad != (mutant != "") {
-			t.Errorf("mutant %q: linearizable: %v:\n%+v", mutant, !bad, history)
+		c := startCluster(t, mutant)
+		err := c.Do(time.Hour, func(ctx context.Context) error {
+			c.Put("a1", "k", 1)
+			m, a1 := c.Net.Model(), c.Machines[0]
+			c.Sched.Fail(m.Isolate("a"))
+			c.Put("a1", "k", 2)
+			c.Crash(a1) // messages on their way are lost
+			c.BootIfDown(a1)
+			c.Sched.Fail(m.EndIsolation("a"))
+			if err := c.Env.Sleep(ctx, 5*time.Second); err != nil {
+				return err
+			}
+			c.Sched.Fail(m.Cut("a", "c"))
+			if got := c.Get("a1", "k"); got.Value != 2 {
+				t.Errorf("the reader in the writer's zone got %v, want v2", got)
+			}
+			c.Sched.Fail(m.Isolate("a"))
+			c.Get("b1", "k")
+			return nil
+		})
+		if ok := c.History.CountOutcome(check.OK); err != nil || ok != 3 {
+			t.Fatalf("%v, %d requests succeeded, want all but the second write", err, ok)
+		}
+		if found, _, err := testbed.Linearizable(&c.History); err != nil || (found != nil) != (mutant != "") {
+			t.Errorf("mutant %q: %v, %v", mutant, found, err)
 		}
 	}
-}
-
-func halfWritten(t *testing.T, mutant string) []linear.Op {
-	w := basetest.StartWorld(t, open, mutant)
-	zone := func(i int) string { return w.Hosts[i].Zone }
-	var log linear.Recorder
-	read := func(at int) linear.Op {
-		return log.SendAndRecord(w, at, site.RequestTimeout, linear.Op{Client: at, Kind: linear.Get, Key: "k"})
-	}
-	err := w.Do(time.Hour, func(ctx context.Context) error {
-		log.SendAndRecord(w, 0, site.RequestTimeout, linear.Op{Kind: linear.Put, Key: "k", Value: 1})
-		m := w.Net.Model()
-		w.Sched.Fail(m.Isolate(zone(0)))
-		log.SendAndRecord(w, 0, 5*time.Second, linear.Op{Client: 9, Kind: linear.Put, Key: "k", Value: 2})
-		w.Crash(0) // messages on their way are lost
-		w.Sched.Fail(m.EndIsolation(zone(0)))
-		w.Boot(0)
-		if err := w.Env.Sleep(ctx, 5*time.Second); err != nil {
-			return err
-		}
-		w.Sched.Fail(m.Cut(zone(0), zone(2)))
-		if got := read(0); got.Value != 2 {
-			t.Errorf("the reader at the writer's site got %d, want 2", got.Value)
-		}
-		w.Sched.Fail(m.Isolate(zone(0)))
-		if err := w.Env.Sleep(ctx, time.Millisecond); err != nil { // so that the second read is later
-			return err
-		}
-		read(1)
-		return nil
-	})
-	if err != nil || log.Failed != 1 {
-		t.Fatalf("%v, %d requests failed, want the second write", err, log.Failed)
-	}
-	return log.History
 }
 
 func TestVersions(t *testing.T) {
@@ -94,8 +88,7 @@ func TestVersions(t *testing.T) {
 // announced versions.
 func TestStorageKeepsNewestRow(t *testing.T) {
 	row := func(counter uint64) Row { return Row{Key: "k", Version: Version{Counter: counter}, Live: true} }
-	s := &storage{rows: map[string]Row{}, values: map[valueID][]byte{}, announced: map[valueID]bool{}}
-	for _, r := range []WriteRequest{
+	requests := []WriteRequest{
 		{Row: row(2), Announce: true},
 		{Row: row(2), Value: []byte("two")},
 		{Row: row(2), Commit: true},
@@ -104,14 +97,28 @@ func TestStorageKeepsNewestRow(t *testing.T) {
 		{Row: row(4), Announce: true},
 		{Row: row(4), Value: []byte("four")},
 		{Row: row(3), Value: []byte("three"), Commit: true},
-	} {
-		s.applyWrite(&r)
 	}
-	want := &storage{rows: map[string]Row{"k": row(3)},
-		values: map[valueID][]byte{
-			{"k", Version{Counter: 3}}: []byte("three"), {"k", Version{Counter: 4}}: []byte("four")},
-		announced: map[valueID]bool{{"k", Version{Counter: 4}}: true}}
-	if d := cmp.Diff(want, s, cmp.AllowUnexported(storage{}, valueID{})); d != "" {
-		t.Errorf("shelf (-want +got):\n%s", d)
+	c := startCluster(t, "")
+	err := c.Do(time.Hour, func(context.Context) error {
+		return c.RunOn("a1", time.Minute, func(ctx context.Context, s testbed.Store) (err error) {
+			for i := 0; i < len(requests) && err == nil; i++ {
+				err = s.(*writer).WriteQuorum(ctx, requests[i])
+			}
+			return err
+		})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tx := c.Machines[0].KV.Reader()
+	var keys []string
+	for _, key := range kv.Keys(tx, nil, nil) {
+		keys = append(keys, string(key))
+	}
+	if d := cmp.Diff([]string{"announced/4.0/k", "row/k", "value/3.0/k", "value/4.0/k"}, keys); d != "" {
+		t.Errorf("stored keys (-want +got):\n%s", d)
+	}
+	if got, err := loadRow(tx, "k"); err != nil || got != row(3) {
+		t.Errorf("the row is %v, %v", got, err)
 	}
 }

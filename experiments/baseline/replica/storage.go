@@ -2,8 +2,10 @@ package replica
 
 import (
 	"cmp"
+	"fmt"
 
-	"granary/experiments/baseline/site"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 )
 
 // Version orders the rows of a key.
@@ -45,41 +47,63 @@ type valueID struct {
 	Version Version `cbor:"2,keyasint"`
 }
 
-// storage is the persistent state of one replica.
-type storage struct {
-	rows      map[string]Row
-	values    map[valueID][]byte
-	announced map[valueID]bool
+// Prefixes of the keys in a replica's kv.Store.
+const (
+	rowPrefix          = "row/"       // followed by the key
+	valuePrefix        = "value/"     // followed by a valueID
+	announcementPrefix = "announced/" // followed by a valueID
+)
+
+func (id valueID) storageKey(prefix string) []byte {
+	return fmt.Appendf(nil, "%s%d.%d/%s", prefix, id.Version.Counter, id.Version.Writer, id.Key)
 }
 
-// loadStorage returns the storage on a node's disk, creating it on first use.
-func loadStorage(n *site.Node) *storage {
-	if n.Disk.Content == nil {
-		n.Disk.Content = &storage{rows: map[string]Row{}, values: map[valueID][]byte{},
-			announced: map[valueID]bool{}}
+func loadRow(tx kv.Reader, key string) (row Row, err error) {
+	if data := tx.Get([]byte(rowPrefix + key)); data != nil {
+		err = codec.Unmarshal(data, &row)
 	}
-	return n.Disk.Content.(*storage)
+	return row, err
+}
+
+// loadRows returns all rows, ordered by key.
+func loadRows(tx kv.Reader) (rows []Row, err error) {
+	tx.Ascend([]byte(rowPrefix), kv.PrefixEnd([]byte(rowPrefix)), func(_, data []byte) bool {
+		var row Row
+		err = codec.Unmarshal(data, &row)
+		rows = append(rows, row)
+		return err == nil
+	})
+	return rows, err
 }
 
 // applyWrite executes a WriteRequest at this replica and discards the value of any row that has been
 // replaced.
-func (s *storage) applyWrite(r *WriteRequest) {
-	name, held := valueID{r.Row.Key, r.Row.Version}, s.rows[r.Row.Key]
-	newer := r.Row.Version.Compare(held.Version)
+func applyWrite(tx kv.Writer, r *WriteRequest) error {
+	held, err := loadRow(tx, r.Row.Key)
+	if err != nil {
+		return err
+	}
+	id, newer := valueID{r.Row.Key, r.Row.Version}, r.Row.Version.Compare(held.Version)
 	if newer < 0 {
-		delete(s.values, name)
-		delete(s.announced, name)
-		return
+		tx.Delete(id.storageKey(valuePrefix))
+		tx.Delete(id.storageKey(announcementPrefix))
+		return nil
 	}
 	if r.Announce {
-		s.announced[name] = true
+		tx.Put(id.storageKey(announcementPrefix), []byte{})
 	}
 	if r.Value != nil {
-		s.values[name] = r.Value
+		tx.Put(id.storageKey(valuePrefix), r.Value)
 	}
-	if r.Commit && newer > 0 {
-		delete(s.values, valueID{held.Key, held.Version})
-		delete(s.announced, name)
-		s.rows[r.Row.Key] = r.Row
+	if !r.Commit || newer == 0 {
+		return nil
 	}
+	data, err := codec.Marshal(r.Row)
+	if err != nil {
+		return err
+	}
+	tx.Delete(valueID{held.Key, held.Version}.storageKey(valuePrefix))
+	tx.Delete(id.storageKey(announcementPrefix))
+	tx.Put([]byte(rowPrefix+r.Row.Key), data)
+	return nil
 }
