@@ -107,6 +107,7 @@ const (
 "settings":{"replicas":3,"min_zones":3,"partitions":256,"partitions_advised":128,"tolerance":0},
 "usable":{"before_bytes":14883720930048,"after_bytes":10000000000000,"optimum_bytes":10000000000000,
 "bound_bytes":10000000000000,"partition_size_bytes":39062500000},
+"lp":{"usable_bytes":10000000000000,"reached":1,"program":"classes"},
 "limit":{"level":"zone","spread":3,"full":[],"limiting":["neptune"],"text":"neptune limits"}}`
 	refusedPlanJSON = `{"version":3,"refusals":[{"code":"too_few_nodes","text":"2 storing nodes, 3 needed",
 "remedy":"add nodes"}]}`

@@ -22,8 +22,8 @@ func BenchmarkMake(b *testing.B) {
 		b.Run(fmt.Sprintf("%dx%d", bb.nodes, bb.partitions), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if r := make1(b, in); r.Check.Alarms > 0 {
-					b.Fatal(r.Check)
+				if r := make1(b, in); r.LP.Error != "" {
+					b.Fatal(r.LP)
 				}
 			}
 		})

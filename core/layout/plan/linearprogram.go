@@ -57,6 +57,22 @@ func (p *linearProgram) equalTo(right float64, terms ...linearTerm) {
 	p.rows = append(p.rows, constraintRow{terms: terms, equal: true, right: right})
 }
 
+// dual returns the dual of a program that has only inequalities. It has one variable per row of p and one row
+// per variable of p, and its minimum is the negative of the minimum of p.
+func (p *linearProgram) dual() *linearProgram {
+	d := &linearProgram{rows: make([]constraintRow, len(p.cost))}
+	for column, cost := range p.cost {
+		d.rows[column].right = cost
+	}
+	for _, r := range p.rows {
+		y := d.addColumn(r.right)
+		for _, t := range r.terms {
+			d.rows[t.column].terms = append(d.rows[t.column].terms, linearTerm{y, -t.factor})
+		}
+	}
+	return d
+}
+
 // slackCount returns the number of slack variables that the standard form needs.
 func (p *linearProgram) slackCount() int {
 	n := 0

@@ -60,7 +60,7 @@ func BuildReport(in ReportInput) (*Report, error) {
 	for _, step := range []func(){m.fillUsableCapacity, m.fillNodesAndZones, m.fillWhatIf, m.fillCapacityLimit,
 		m.fillMigration,
 		m.fillMigrationDuration,
-		m.fillToleranceTradeoffs, m.fillDispersion, m.fillCapacityAfterLosses, m.fillWarnings, m.fillBoundCrossCheck} {
+		m.fillToleranceTradeoffs, m.fillDispersion, m.fillCapacityAfterLosses, m.fillWarnings, m.fillOptimum} {
 		if err := in.checkInterrupt(); err != nil { // the previous step may have been cut short
 			return nil, fmt.Errorf("plan: %w", err)
 		}

@@ -95,8 +95,8 @@ func TestRegions(t *testing.T) {
 	p.MinRegions = 2
 	r := make1(t, ReportInput{Roles: roles, Params: p, Names: map[rt.NodeID]string{node(4): "celeri"}})
 	want := "us limits: +100 GB on celeri gives +100 GB; dropping to 1 region would give 11.3 TB"
-	if r.Limit.Level != "region" || r.Limit.Text != want || r.Check.Alarms != 0 || r.Check.Error != "" {
-		t.Errorf("limit %+v, want %q; check %+v", r.Limit, want, r.Check)
+	if r.Limit.Level != "region" || r.Limit.Text != want || !agreesWithLP(r) {
+		t.Errorf("limit %+v, want %q; LP %+v", r.Limit, want, r.LP)
 	}
 	if r.Usable.Bound != 4*terabyte || r.Settings.MinRegions != 2 {
 		t.Errorf("usable %+v, settings %+v", r.Usable, r.Settings)

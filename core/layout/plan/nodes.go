@@ -197,6 +197,7 @@ func (m *reportBuilder) describeNode(c *nodeChange) NodeSummary {
 	n.BelowSize = n.Capacity < m.Next.Size
 	n.Limits = m.bound.MarginalLoss(c.id) > 0
 	n.Price, _ = m.bound.MarginalGain(c.id).Rat().Float64()
+	n.LossPrice, _ = m.bound.MarginalLoss(c.id).Rat().Float64()
 	return n
 }
 

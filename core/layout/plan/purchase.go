@@ -9,6 +9,9 @@ import (
 	"granary/core/layout"
 )
 
+// headroomTolerance is added to the capacity that a zone can gain, as a share of the target.
+const headroomTolerance = 1e-9
+
 // linearExpr is a constant plus a sum of terms.
 type linearExpr struct {
 	constant float64
@@ -56,7 +59,7 @@ func (s *expansionSolver) solveCheapest(useful func(capacity uint64) float64) ([
 		if room > 0 {
 			bought[z] = p.addColumn(s.Prices[zone] / s.maxPrice)
 			// The tolerance absorbs rounding errors when all of the zone's headroom is needed.
-			p.atMost(room+checkTolerance, linearTerm{bought[z], 1})
+			p.atMost(room+headroomTolerance, linearTerm{bought[z], 1})
 			has.terms = []linearTerm{{bought[z], 1}}
 		}
 		all.add(has)

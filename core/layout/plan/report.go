@@ -37,8 +37,8 @@ type Report struct {
 	// Losses gives the usable capacity after the loss of each single zone and node. Nodes are omitted if
 	// there are too many.
 	Losses []CapacityAfterLoss `json:"losses"`
-	// Check is an independent computation of the capacity bound.
-	Check BoundCrossCheck `json:"check"`
+	// LP is the optimum of the placement linear program. Nodes holds each node's share and shadow price.
+	LP LPSummary `json:"lp"`
 
 	// Next is the planned layout, or nil if none is possible.
 	Next *layout.Version `json:"-"`
@@ -223,6 +223,13 @@ type NodeSummary struct {
 	WillStore uint64 `json:"will_store_bytes"`
 	// Price is the increase of the capacity bound per byte added to this node.
 	Price float64 `json:"price"`
+	// LossPrice is the decrease of the capacity bound per byte removed from this node. It exceeds Price if
+	// several nodes or zones limit the capacity together.
+	LossPrice float64 `json:"loss_price"`
+	// Share and ShadowPrice are the node's results from the linear program; see NodeOptimum. Every value from
+	// Price to LossPrice is a valid shadow price, and ShadowPrice is the one that the solver found.
+	Share       float64 `json:"lp_share"`
+	ShadowPrice float64 `json:"shadow_price"`
 	// Limits is true if reducing the node's capacity would reduce the usable capacity.
 	Limits bool `json:"limits"`
 	// BelowSize is true if the node is too small for one partition.
@@ -294,17 +301,15 @@ type CapacityAfterLoss struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// BoundCrossCheck is the capacity bound as computed by a linear program. It does not affect the layout.
-type BoundCrossCheck struct {
-	// Program names the formulation: "classes", with one variable per group of equally sized nodes in a zone,
-	// or "cuts" if there are too many such groups.
-	Program string `json:"program"`
-	Rows    int    `json:"rows"`
-	Columns int    `json:"columns"`
-	// Bound is the result, in bytes, and Difference its relative difference from UsableCapacity.Bound.
-	Bound      float64 `json:"bound_bytes"`
-	Difference float64 `json:"difference"`
-	// Alarms is 1 if the bounds disagree, else 0.
-	Alarms int    `json:"alarms"`
-	Error  string `json:"error,omitempty"`
+// LPSummary compares the planned table with the result of SolvePlacement, which does not affect the layout.
+type LPSummary struct {
+	// Usable is the optimum in bytes. It equals UsableCapacity.Bound up to rounding errors; otherwise the
+	// report has the warning CheckFails.
+	Usable float64 `json:"usable_bytes"`
+	// Reached is the fraction of Usable that the planned table holds.
+	Reached float64 `json:"reached"`
+	// Program is the formulation that was solved, as in PlacementOptimum.
+	Program string `json:"program,omitempty"`
+	// Error is the reason why the solver failed, in which case no other result of the program is set.
+	Error string `json:"error,omitempty"`
 }

@@ -51,8 +51,8 @@ func checkReport(t *rapid.T, in ReportInput, r *Report) {
 	if _, err := json.Marshal(r); err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Text()) == 0 || r.Check.Alarms != 0 || r.Check.Error != "" {
-		t.Fatalf("check %+v", r.Check)
+	if len(r.Text()) == 0 || !agreesWithLP(r) {
+		t.Fatalf("LP %+v, warnings %+v", r.LP, r.Warnings)
 	}
 	if r.Next == nil {
 		if len(r.Refusals) == 0 {

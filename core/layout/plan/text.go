@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"text/tabwriter"
 )
@@ -93,6 +94,7 @@ func (w *textWriter) writeSummary(r *Report) {
 		fmt.Sprintf("usable\t%s%s", formatBytes(u.After), now),
 		fmt.Sprintf("bound\t%s, of which rounding to whole partitions takes %s", formatBytes(u.Bound),
 			formatPercent(u.Rounding)),
+		"LP\t" + r.LP.text(),
 		fmt.Sprintf("table\t%d replicas in %s%s; %d partitions of at most %s", s.Replicas,
 			plural(s.MinZones, "zone"), regions, s.Partitions, formatBytes(u.PartitionSize)),
 		fmt.Sprintf("limit\t%s", r.Limit.Text),
@@ -108,6 +110,14 @@ func (w *textWriter) writeSummary(r *Report) {
 		rows = append(rows, "sharing\t"+d.text())
 	}
 	w.writeTable(rows)
+}
+
+func (s *LPSummary) text() string {
+	if s.Error != "" {
+		return "not solved: " + s.Error
+	}
+	return fmt.Sprintf("optimum %s, of which this table reaches %s",
+		formatBytes(uint64(min(math.Round(s.Usable), math.MaxInt64))), formatPercent(s.Reached))
 }
 
 func formatTolerance(tenThousandths int) string {
@@ -149,13 +159,13 @@ func (d *Dispersion) text() string {
 // writeZones writes the table of zones and their nodes.
 func (w *textWriter) writeZones(r *Report) {
 	w.writeLine("")
-	rows := []string{"zone\tnode\tcapacity\tused\tpartitions\tgained\tlost\t+1 TB gives\t"}
+	rows := []string{"zone\tnode\tcapacity\tused\tpartitions\tgained\tlost\t+1 TB gives\tLP share\tshadow price\t"}
 	for _, z := range r.Zones {
-		rows = append(rows, fmt.Sprintf("%s\t\t%s\t%s\t%d\t%d\t%d\t\t%s", z.Name, formatBytes(z.Capacity),
+		rows = append(rows, fmt.Sprintf("%s\t\t%s\t%s\t%d\t%d\t%d\t\t\t\t%s", z.Name, formatBytes(z.Capacity),
 			formatPercent(z.Used), z.After, z.Gained, z.Lost, z.annotation()))
 		for _, n := range r.Nodes {
 			if n.Zone == z.Name {
-				rows = append(rows, n.tableRow())
+				rows = append(rows, n.tableRow(r))
 			}
 		}
 	}
@@ -172,8 +182,12 @@ func (z *ZoneSummary) annotation() string {
 	return ""
 }
 
-func (n *NodeSummary) tableRow() string {
+func (n *NodeSummary) tableRow(r *Report) string {
 	capacity, price := formatBytes(n.Capacity), formatNumber(n.Price)+" TB"
+	share, shadowPrice := "", ""
+	if n.Capacity > 0 && r.LP.Error == "" {
+		share, shadowPrice = formatNumber(n.Share*float64(r.Settings.Partitions)), n.shadowPriceText()
+	}
 	switch {
 	case n.Removed:
 		capacity, price = "leaves", ""
@@ -189,8 +203,17 @@ func (n *NodeSummary) tableRow() string {
 			marks = append(marks, mark.text)
 		}
 	}
-	return fmt.Sprintf("\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s", n.Name, capacity, formatPercent(n.Used), n.After,
-		n.Gained, n.Lost, price, strings.Join(marks, ", "))
+	return fmt.Sprintf("\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s", n.Name, capacity, formatPercent(n.Used),
+		n.After, n.Gained, n.Lost, price, share, shadowPrice, strings.Join(marks, ", "))
+}
+
+// shadowPriceText returns the node's shadow price, or the range of valid prices if the dual program has many
+// solutions, since the solver's choice among them means nothing to an operator.
+func (n *NodeSummary) shadowPriceText() string {
+	if n.Price != n.LossPrice {
+		return formatNumber(n.Price) + " to " + formatNumber(n.LossPrice)
+	}
+	return formatNumber(n.ShadowPrice)
 }
 
 // writeWhatIf writes the table of possible further changes.
