@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"granary/netsim"
 )
 
 // reduced returns the parameters of a run of a few seconds.
@@ -42,27 +44,47 @@ func TestOutputIsDeterministic(t *testing.T) {
 	}
 }
 
+// longestLatency runs the workload on one system, and returns the latency of its slowest request.
+func longestLatency(t *testing.T, p params, open func(params, netsim.Topology) (*systemUnderTest, error),
+) time.Duration {
+	t.Helper()
+	topology, err := netsim.Preset(p.topology)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := open(p, topology)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.sched.Stop()
+	samples, err := s.runWorkload(p)
+	if err != nil || len(samples) == 0 {
+		t.Fatalf("%d requests: %v", len(samples), err)
+	}
+	var longest time.Duration
+	for _, r := range samples {
+		if !r.answered {
+			t.Errorf("%s: the %s at %v failed", s.name, r.operation, r.start)
+		}
+		longest = max(longest, r.latency)
+	}
+	return longest
+}
+
+// Without a leader, the failure of a zone neither fails nor delays a request in another zone.
+func TestZoneFailureDelaysNoRequest(t *testing.T) {
+	if d := longestLatency(t, reduced(), openGranary); d > 150*time.Millisecond {
+		t.Errorf("a request took %v, want no more than one round trip", d)
+	}
+}
+
 // The Raft baseline stalls while it has no leader, and never stalls in a run without a failure.
-func TestOnlyLeaderFailureDelaysRaft(t *testing.T) {
+func TestZoneFailureStallsRaft(t *testing.T) {
 	p := reduced()
-	p.seeds = 1
-	longest := func(p params) map[string]time.Duration {
-		all := map[string]time.Duration{}
-		for _, s := range run(t, p)[0] {
-			all[s.system] = max(all[s.system], s.latency)
-		}
-		return all
-	}
-	failing := longest(p)
+	failing := longestLatency(t, p, openRaftlog)
 	p.failAt, p.recoverAt = time.Hour, time.Hour
-	calm := longest(p)
-	if log := "raft log"; failing[log] < time.Second || calm[log] > 300*time.Millisecond {
-		t.Errorf("the log took %v with the failure, %v without", failing[log], calm[log])
-	}
-	for name, d := range map[string]time.Duration{"with": failing["granary"], "without": calm["granary"]} {
-		if d > 150*time.Millisecond {
-			t.Errorf("granary took %v %s the failure, want no more than a round", d, name)
-		}
+	if calm := longestLatency(t, p, openRaftlog); failing < time.Second || calm > 300*time.Millisecond {
+		t.Errorf("the log took %v with the failure, %v without", failing, calm)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestOutputIsDeterministic(t *testing.T) {
 
 // With a slow writer, successive reads can go back in time at the default level. At the monotonic level they
 // never do, and no read is stale.
-func TestOnlyMonotonicLevelPreventsRegressions(t *testing.T) {
+func TestMonotonicReadsThroughS3(t *testing.T) {
 	for _, tc := range []struct {
 		level table.Consistency
 		back  bool

@@ -12,9 +12,9 @@ import (
 	"granary/core/api/k2v/client"
 )
 
-// TestStory is the README's example. Two clients read x0, and write x1 and x1′ concurrently. Both values
-// stay, with one token. A client that reads both replaces them by x2.
-func TestStory(t *testing.T) {
+// Two clients read x0, and write x1 and x1′ concurrently. Both values stay, with one token. A client that
+// reads both replaces them by x2.
+func TestK2VKeepsConcurrentWrites(t *testing.T) {
 	w, at, err := newCluster(7)
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +59,16 @@ func TestStory(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Without causality tokens, the store cannot tell a replacement from a concurrent write, and keeps every value.
+func TestK2VNeedsTokensToReplaceValues(t *testing.T) {
+	const clients, writes = 2, 3
+	for tokens, want := range map[bool]int{true: 1, false: clients*writes + 1} {
+		if c, err := runContention(1, clients, writes, tokens); err != nil || c.finalValues != want {
+			t.Errorf("tokens %v: %d values remain, %v; want %d", tokens, c.finalValues, err, want)
+		}
 	}
 }
 

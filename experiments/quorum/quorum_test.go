@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -46,23 +47,39 @@ func TestOutputIsDeterministic(t *testing.T) {
 	}
 }
 
-// Quorums that intersect never miss a write. The others miss some as soon as there is jitter.
-func TestOnlyDisjointQuorumsReadStale(t *testing.T) {
+// measureQuorums measures the quorum sizes that do or do not always intersect, and compares them with the model.
+func measureQuorums(t *testing.T, intersect bool) (params, []result) {
 	p := reduced()
+	p.sizes = slices.DeleteFunc(p.sizes, func(q quorumSizes) bool { return q.alwaysIntersect(p.zones) != intersect })
 	results, err := measureAll(p)
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || len(results) == 0 {
+		t.Fatalf("%d results: %v", len(results), err)
 	}
 	for _, c := range results {
-		switch {
-		case c.size.alwaysIntersect(p.zones) && c.stale != 0:
-			t.Errorf("%+v, jitter %v: %d stale reads, want none", c.size, c.jitter, c.stale)
-		case !c.size.alwaysIntersect(p.zones) && c.jitter == p.delay && c.stale == 0:
-			t.Errorf("%+v, jitter %v: no stale read", c.size, c.jitter)
-		}
 		if model := predictedStaleFraction(p, c.size, c.jitter); !near(c.stale, p.reads, model) {
 			t.Errorf("%+v, jitter %v: %d stale reads of %d, the model says %.1f", c.size, c.jitter, c.stale,
 				p.reads, model*float64(p.reads))
+		}
+	}
+	return p, results
+}
+
+// Quorums that intersect never miss a write, whatever the jitter.
+func TestReadAfterWriteUnderJitter(t *testing.T) {
+	_, results := measureQuorums(t, true)
+	for _, c := range results {
+		if c.stale != 0 {
+			t.Errorf("%+v, jitter %v: %d stale reads, want none", c.size, c.jitter, c.stale)
+		}
+	}
+}
+
+// Quorums that need not intersect miss some writes once there is enough jitter.
+func TestReadAfterWriteUnderJitterNeedsIntersectingQuorums(t *testing.T) {
+	p, results := measureQuorums(t, false)
+	for _, c := range results {
+		if c.jitter == p.delay && c.stale == 0 {
+			t.Errorf("%+v, jitter %v: no stale read", c.size, c.jitter)
 		}
 	}
 }

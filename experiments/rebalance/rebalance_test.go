@@ -16,7 +16,7 @@ import (
 // With the full protocol, no read is stale and no write is lost. Reads are stale if new nodes serve
 // immediately, or if a gateway uses an outdated layout indefinitely. Steps can be disabled only in a build
 // with mutants.
-func TestFullProtocolPreventsStaleReads(t *testing.T) {
+func TestReadAfterWriteDuringLayoutChangeUnderLoad(t *testing.T) {
 	for _, v := range variants {
 		if !sched.MutantRunsInThisBuild(strings.Join(v.mutants, "")) {
 			continue

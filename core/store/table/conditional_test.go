@@ -212,7 +212,7 @@ func (c *testCluster) trouble(random func(int) int) {
 
 // A row that receives only conditional writes is a linearizable register, even for reads at the default
 // level. With concurrent plain writes, this holds for monotonic reads.
-func TestConditionalIsLinearizable(t *testing.T) {
+func TestLinearizableConditionalWrites(t *testing.T) {
 	for _, tc := range []struct {
 		level Consistency
 		plain bool

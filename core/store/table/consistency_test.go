@@ -88,45 +88,33 @@ func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
 // stamp returns the current time as a stamp.
 func (c *testCluster) stamp() hlc.Stamp { return hlc.Stamp(far(c, 0).Stamp) }
 
+// readMinorityWrite stores write 1 on a single replica, reads at that replica, and then reads at the other two.
+// It returns the two results, and the round trips of the first read.
+func readMinorityWrite(t *testing.T, level Consistency, mutant string) (first, second byte, trips int) {
+	c := newTestCluster(t, 0, false, mutant)
+	c.warm()
+	c.put(c.nodes[0], cell{c.stamp(), 1})
+	first, trips = c.readCell(c.nodes[0], level)
+	c.isolate(c.nodes[0]) // before read repair gets anywhere at the default level
+	second, _ = c.readCell(c.nodes[2], level)
+	return first, second, trips
+}
+
 // Once a monotonic read has returned a write that reached only one replica, later reads return it too, even
-// without querying that replica. The write-back costs one extra round, once. Without it, or at the default
-// level, later reads miss the write.
-func TestMonotonicRead(t *testing.T) {
-	for _, tc := range []struct {
-		level  Consistency
-		mutant string
-		trips  int
-		after  byte
-	}{
-		{Monotonic, "", 2, 1},
-		{ReadAfterWrite, "", 1, 0},
-		{Monotonic, "monotonic: no write-back", 1, 0},
-	} {
-		if !sched.MutantRunsInThisBuild(tc.mutant) {
-			continue
+// without querying that replica. The write-back costs one extra round.
+func TestMonotonicReads(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("monotonic: no write-back") {
+		first, second, trips := readMinorityWrite(t, Monotonic, mutant)
+		if writesBack := mutant == ""; first != 1 || (second == 1) != writesBack || (trips == 2) != writesBack {
+			t.Errorf("mutant %q: read %d in %d round trips, and then %d", mutant, first, trips, second)
 		}
-		c := newTestCluster(t, 0, false, tc.mutant)
-		c.warm()
-		a, third := c.nodes[0], c.nodes[2]
-		c.put(a, cell{c.stamp(), 1})
-		read := func(n *testNode) (id byte, trips int) {
-			trips = c.do(n, func(ctx context.Context) {
-				var err error
-				if id, err = n.get(WithConsistency(ctx, tc.level)); err != nil {
-					t.Error(err)
-				}
-			})
-			return id, trips
-		}
-		if id, trips := read(a); id != 1 || trips != tc.trips {
-			t.Errorf("%v %v: saw %d after %d round trips, want 1 after %d", tc.level, tc.mutant, id, trips, tc.trips)
-		}
-		if err := c.Model.Isolate("a"); err != nil { // before repair gets anywhere at the default level
-			t.Fatal(err)
-		}
-		if id, _ := read(third); id != tc.after {
-			t.Errorf("%v %v: then saw %d, want %d", tc.level, tc.mutant, id, tc.after)
-		}
+	}
+}
+
+// At the default level, a read does not wait for a write-back, so a later read can return an older value.
+func TestMonotonicReadsNeedWriteBack(t *testing.T) {
+	if first, second, trips := readMinorityWrite(t, ReadAfterWrite, ""); first != 1 || second != 0 || trips != 1 {
+		t.Errorf("read %d in %d round trips, and then %d; want 1 in one, and then 0", first, trips, second)
 	}
 }
 
@@ -306,9 +294,9 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 	return history
 }
 
-// TestMonotonicIsLinearizable: at the monotonic level a row is one linearizable register. porcupine compares
-// writes by their id, so a write that is retried with a higher stamp is the same write.
-func TestMonotonicIsLinearizable(t *testing.T) {
+// At the monotonic level, a row is a linearizable register despite wrong clocks and partitions. porcupine
+// compares writes by their id, so a write that is retried with a higher stamp is the same write.
+func TestLinearizableAtMonotonicLevel(t *testing.T) {
 	ops := 0
 	for seed := range uint64(40) {
 		c := newTestCluster(t, seed, false)
@@ -323,32 +311,31 @@ func TestMonotonicIsLinearizable(t *testing.T) {
 	}
 }
 
+// requireNonLinearizableHistory fails the test unless porcupine rejects the history of some seed.
+func requireNonLinearizableHistory(t *testing.T, level Consistency, mutant string) {
+	for seed := range uint64(400) {
+		c := newTestCluster(t, seed, false, mutant)
+		got := porcupine.CheckOperationsTimeout(registerModel, c.storm(level), time.Minute)
+		c.Sched.Stop()
+		if got == porcupine.Illegal {
+			t.Logf("noticed by porcupine after %d seeds", seed+1)
+			return
+		}
+	}
+	t.Error("no seed of 400 noticed")
+}
+
+// The default level guarantees read-after-write consistency, but not linearizability.
+func TestNotLinearizableAtDefaultLevel(t *testing.T) {
+	requireNonLinearizableHistory(t, ReadAfterWrite, "")
+}
+
 // Disabling any single rule of the monotonic protocol produces a history that is not linearizable.
 func TestMonotonicMutants(t *testing.T) {
-	for _, tc := range []struct {
-		name   string
-		level  Consistency
-		mutant string
-	}{
-		{"default level", ReadAfterWrite, ""},
-		{"no write-back", Monotonic, "monotonic: no write-back"},
-		{"hedged retry", Monotonic, "monotonic: hedged retry"},
-	} {
-		if !sched.MutantRunsInThisBuild(tc.mutant) {
-			continue
+	for _, mutant := range []string{"monotonic: no write-back", "monotonic: hedged retry"} {
+		if sched.MutantRunsInThisBuild(mutant) {
+			t.Run(mutant, func(t *testing.T) { requireNonLinearizableHistory(t, Monotonic, mutant) })
 		}
-		t.Run(tc.name, func(t *testing.T) {
-			for seed := range uint64(400) {
-				c := newTestCluster(t, seed, false, tc.mutant)
-				got := porcupine.CheckOperationsTimeout(registerModel, c.storm(tc.level), time.Minute)
-				c.Sched.Stop()
-				if got == porcupine.Illegal {
-					t.Logf("noticed by porcupine after %d seeds", seed+1)
-					return
-				}
-			}
-			t.Error("no seed of 400 noticed")
-		})
 	}
 }
 
