@@ -12,9 +12,9 @@ PUBLISH := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) build -trimpath
 PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/package
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 
-.PHONY: help run test check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients figures latency \
-	latency-real uplink test-failpoints race crash fuzz release reproducible package check-package check-console \
-	console-speed
+.PHONY: help run test test-short check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
+	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
+	check-console console-speed
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -25,9 +25,12 @@ run: ## Start a single-node store, with S3 on 127.0.0.1:3900
 	$(BIN)/granary server --dev
 
 # Simulations allocate heavily but retain little, so a high GOGC speeds them up. "make check" runs vet.
-test: export GOGC ?= 400
+test test-short: export GOGC ?= 400
 test: ## Run all Go tests
 	$(GO) test -vet=off -timeout 20m ./...
+
+test-short: ## Run the quick tests: no campaigns, real processes or long simulations
+	$(GO) test -short -vet=off ./...
 
 check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerability scan
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }

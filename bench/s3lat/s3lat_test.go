@@ -15,10 +15,12 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // The bound equals the mean of simulated draws of the jitters.
 func TestBoundIsTheMeanOfDraws(t *testing.T) {
+	testtier.SkipIfShort(t)
 	three, err := netsim.Preset("3dc-100ms")
 	if err != nil {
 		t.Fatal(err)

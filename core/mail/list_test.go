@@ -9,6 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
+
+	"granary/sim/testtier"
 )
 
 // edges are UIDs at the ends of several pages, and of all UIDs.
@@ -32,6 +34,7 @@ func mustEqual(t *rapid.T, what string, want, got any) {
 // TestListAgreesWithAMap compares a MessageList with a map after random changes, and checks that earlier
 // lists are unmodified.
 func TestListAgreesWithAMap(t *testing.T) {
+	testtier.SkipIfShort(t)
 	rapid.Check(t, func(t *rapid.T) {
 		list, model, edge := MessageList{}, map[UID]Message{}, rapid.SampledFrom(edges)
 		for range 6 {

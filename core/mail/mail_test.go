@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"granary/core/mail"
+	"granary/sim/testtier"
 	"granary/sim/world"
 )
 
@@ -47,6 +48,7 @@ func second[A, B any](_ A, b B, err error) B { return must(b, err) }
 // play runs a story.
 func play(t *testing.T, story func(*scene)) {
 	t.Helper()
+	testtier.SkipIfShort(t, "TestChangesVisibleAcrossZones", "TestLateMessageGetsNewUID")
 	t.Parallel()
 	o := world.ThreeZoneOptions(1, roundTrip)
 	o.PauseAntiEntropy = true

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // reduced returns the parameters of a run of a few seconds.
@@ -30,6 +31,7 @@ func run(t *testing.T, p params) [][]requestSample {
 }
 
 func TestOutputIsDeterministic(t *testing.T) {
+	testtier.SkipIfShort(t)
 	a, b := run(t, reduced()), run(t, reduced())
 	for i := range a {
 		if d := cmp.Diff(string(samplesCSV(a[i])), string(samplesCSV(b[i]))); d != "" {

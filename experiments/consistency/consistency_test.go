@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"granary/core/store/table"
+	"granary/sim/testtier"
 )
 
 // The output of a run depends only on its seed.
 func TestOutputIsDeterministic(t *testing.T) {
+	testtier.SkipIfShort(t)
 	p := params{seed: 3, trials: 8, writerDelays: []time.Duration{400 * time.Millisecond}}
 	var runs [2][]byte
 	for i := range runs {
@@ -34,6 +36,9 @@ func TestMonotonicReadsThroughS3(t *testing.T) {
 		level table.Consistency
 		back  bool
 	}{{table.ReadAfterWrite, true}, {table.Monotonic, false}, {table.Eventual, true}} {
+		if testing.Short() && tc.level == table.Eventual {
+			continue
+		}
 		c := levelResult{level: tc.level, writerDelay: 400 * time.Millisecond, trials: 60}
 		if err := c.measure(1); err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
+	"granary/sim/testtier"
 )
 
 // Two clients read x0, and write x1 and x1′ concurrently. Both values stay, with one token. A client that
@@ -73,6 +74,7 @@ func TestK2VNeedsTokensToReplaceValues(t *testing.T) {
 }
 
 func TestOutputIsDeterministic(t *testing.T) {
+	testtier.SkipIfShort(t)
 	p := params{seed: 1, clients: []int{3}, writes: 4}
 	one, err := measureAll(p)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"granary/bench/s3lat"
 	"granary/netsim"
 	"granary/sim/stopwatch"
+	"granary/sim/testtier"
 )
 
 const ms = time.Millisecond
@@ -47,6 +48,9 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 			s3lat.GetFirstByte: quorum * 110 / 100, s3lat.PutLastByte: 125 * ms},
 	}
 	for _, plan := range latencyPlans(s3lat.BaseOperations) {
+		if testing.Short() && (plan.Size != smallSize || plan.Idle > 0) {
+			continue
+		}
 		plan.Count = 30
 		rows, err := p.measurePlan(0, plan)
 		if err != nil {
@@ -71,6 +75,7 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 // A large object achieves 80 % of the bandwidth between two zones. It is written in a storage zone and read
 // through a gateway in a fourth zone.
 func TestLargeObjectThroughputBudget(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for _, jitter := range []time.Duration{0, 10 * ms} {
 		topology := mustLoad(t, gatewayTopology)
 		topology.Between.Jitter = jitter

@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"testing"
+
+	"granary/sim/testtier"
 )
 
 // samplesOf returns clusters to try a method on.
@@ -76,6 +78,7 @@ func TestNoMovesWithoutChange(t *testing.T) {
 // gains. The same holds for straws with as many zones as replicas, because each zone then has exactly one
 // replica.
 func TestNoRipple(t *testing.T) {
+	testtier.SkipIfShort(t)
 	calm := map[string]int{"consistent hashing": 10, "try 1": 10, "rendezvous": 10, "straw": replicas}
 	for _, m := range allAlgorithms() {
 		zonesMax, calm := calm[m.name]

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"granary/core/layout"
+	"granary/sim/testtier"
 )
 
 // A table does not change when it becomes a layout version, and its size is that of the version.
@@ -34,6 +35,7 @@ func TestVersionOf(t *testing.T) {
 
 // The minimum number of moves lies between the nodes' total load increase and the method's actual moves.
 func TestMinimumMoves(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(4) {
 		r := source(seed)
 		c := randomCluster(r, seed, 15, 5)

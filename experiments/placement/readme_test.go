@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"granary/sim/testtier"
 )
 
 // data is a committed file: its lines by column.
@@ -127,6 +129,7 @@ func replaceTable(readme []byte, table string) []byte {
 // The committed data comes from the current layout algorithm: the test repeats the optimum of the talk's
 // cluster.
 func TestDataIsCurrent(t *testing.T) {
+	testtier.SkipIfShort(t)
 	committed, err := os.ReadFile("events.csv")
 	if err != nil {
 		t.Fatal(err)

@@ -3,10 +3,13 @@ package main
 import (
 	"bytes"
 	"testing"
+
+	"granary/sim/testtier"
 )
 
 // Each study produces identical output on every run.
 func TestOutputIsDeterministic(t *testing.T) {
+	testtier.SkipIfShort(t)
 	small := []scenario{randomScenario(8, 4)}
 	fewNodes, fewChanges := []partitionSetting{{9, 3, true}}, []driftSetting{{8, 4, 6}}
 	for name, run := range map[string]func(seeds int) ([]byte, error){

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"granary/sim/check"
+	"granary/sim/testtier"
 )
 
 const ms = time.Millisecond
@@ -24,6 +25,7 @@ func reduced() params {
 }
 
 func TestOutputIsDeterministic(t *testing.T) {
+	testtier.SkipIfShort(t)
 	p := reduced()
 	p.reads = 100
 	var tables [2][]byte

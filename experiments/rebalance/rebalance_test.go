@@ -17,11 +17,15 @@ import (
 // immediately, or if a gateway uses an outdated layout indefinitely. Steps can be disabled only in a build
 // with mutants.
 func TestReadAfterWriteDuringLayoutChangeUnderLoad(t *testing.T) {
+	clients := 4
+	if testing.Short() {
+		clients = 1
+	}
 	for _, v := range variants {
 		if !sched.MutantRunsInThisBuild(strings.Join(v.mutants, "")) {
 			continue
 		}
-		r, err := runMigration(v, 1, 4)
+		r, err := runMigration(v, 1, clients)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +36,7 @@ func TestReadAfterWriteDuringLayoutChangeUnderLoad(t *testing.T) {
 		harmful := slices.Contains(v.mutants, "migration: a syncing store votes") ||
 			slices.Contains(v.mutants, "global lease: endless")
 		switch {
-		case sum.reads < 500 || sum.writes < 500:
+		case sum.reads < 125*clients || sum.writes < 125*clients:
 			t.Errorf("%s: %d reads, %d writes: too few to say anything", v.name, sum.reads, sum.writes)
 		case v.mutants == nil && (sum.stale > 0 || r.lost > 0):
 			t.Errorf("%s: %d stale reads, %d keys lost", v.name, sum.stale, r.lost)

@@ -22,6 +22,7 @@ import (
 	"granary/core/rt"
 	"granary/prod/encryption"
 	"granary/prod/sched"
+	"granary/sim/testtier"
 )
 
 // place is a file that several stores open, one after the other.
@@ -57,6 +58,7 @@ func fast() Options {
 }
 
 func TestConformance(t *testing.T) {
+	testtier.SkipIfShort(t)
 	busy := fast()
 	busy.CheckpointBytes = 1 // a checkpoint for every commit
 	encrypted := fast()
@@ -309,6 +311,7 @@ var damages = map[string]func(r *rand.Rand, page []byte){
 
 // Check reports corruption without crashing the process.
 func TestCheckFindsDamage(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for name, f := range damages {
 		if _, err := CheckFile(damage(t, f), Options{}, nil); !errors.Is(err, kv.ErrFailed) {
 			t.Errorf("%s: %v", name, err)
@@ -319,6 +322,7 @@ func TestCheckFindsDamage(t *testing.T) {
 // Corruption encountered by a transaction fails the store, and is not mistaken for a caller's panic or a
 // missing key.
 func TestDamageFailsTheStore(t *testing.T) {
+	testtier.SkipIfShort(t)
 	uses := map[string]func(s *Store) error{
 		"get":     viewed(func(r kv.Reader) { r.Get([]byte{9}) }),
 		"ascend":  viewed(func(r kv.Reader) { r.Ascend(nil, nil, all) }),
@@ -448,6 +452,7 @@ func FuzzWrite(f *testing.F) {
 // A checkpoint modifies a bounded part of the file per transaction, even when each small row shares its page
 // with a large one.
 func TestCheckpointBatchesAreBounded(t *testing.T) {
+	testtier.SkipIfShort(t)
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	const size = 256 << 10
 	for _, value := range []string{strings.Repeat("x", size), ""} {

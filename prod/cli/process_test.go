@@ -22,6 +22,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/sim/testtier"
 )
 
 // runAsGranaryEnv is the environment variable that makes the test binary act as the granary program.
@@ -74,6 +75,7 @@ func startGranary(t *testing.T, dir string, args ...string) *process {
 // startGranaryWithInput is like startGranary, with in as standard input.
 func startGranaryWithInput(t *testing.T, dir, in string, args ...string) *process {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	p := &process{t: t, cmd: exec.Command(os.Args[0], args...), more: make(chan struct{}),
 		done: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = dir, strings.NewReader(in), p, p

@@ -19,6 +19,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/netsim"
+	"granary/sim/testtier"
 	"granary/sim/world"
 )
 
@@ -32,6 +33,7 @@ type simCluster struct {
 }
 
 func newSimCluster(t *testing.T) *simCluster {
+	testtier.SkipIfShort(t)
 	topology := netsim.UniformTopology("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 	o := world.DefaultOptions(1, topology)

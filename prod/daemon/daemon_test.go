@@ -22,6 +22,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/prod/config"
+	"granary/sim/testtier"
 )
 
 // waitMax bounds every wait of these tests. A sound run never reaches it.
@@ -57,6 +58,7 @@ func options(folder string) Options {
 // start starts a daemon that the end of the test stops.
 func start(t testing.TB, opts Options) *Daemon {
 	t.Helper()
+	testtier.SkipIfShort(t, "TestDisksContainNoPlaintextMail")
 	d, err := Start(context.Background(), opts)
 	if err != nil {
 		t.Fatalf("%v\n%v", err, opts.Log)

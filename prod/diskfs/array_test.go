@@ -10,10 +10,12 @@ import (
 	"granary/core/store/block/array"
 	"granary/core/store/block/disktest"
 	"granary/prod/sched"
+	"granary/sim/testtier"
 )
 
 // An array of several disks passes the conformance tests of a single disk.
 func TestArrayConformance(t *testing.T) {
+	testtier.SkipIfShort(t)
 	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 		var machines []*machine
 		for range 3 {

@@ -16,6 +16,7 @@ import (
 	"granary/core/store/block/disktest"
 	"granary/prod/encryption"
 	"granary/prod/sched"
+	"granary/sim/testtier"
 )
 
 // machine runs nodes on one folder.
@@ -64,6 +65,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestConformance(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for name, key := range map[string]*encryption.Key{"plain": nil,
 		"encrypted": encryption.NewKey(make([]byte, encryption.SecretSize))} {
 		t.Run(name, func(t *testing.T) {
@@ -113,6 +115,7 @@ func TestEncryptedFiles(t *testing.T) {
 }
 
 func TestNoSync(t *testing.T) {
+	testtier.SkipIfShort(t)
 	m := newMachine(t)
 	m.opts.NoSync = true
 	h := block.Hash{1}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"granary/sim/testtier"
 )
 
 // TestKey checks that a ciphertext decrypts only with its key and context and only if unmodified, including
@@ -127,6 +129,7 @@ func BenchmarkKey(b *testing.B) {
 // TestSeal checks that only the right passphrase decrypts a sealed message, and that any modification is
 // detected.
 func TestSeal(t *testing.T) {
+	testtier.SkipIfShort(t)
 	const word = "correct horse"
 	text, err := EncryptWithPassphrase([]byte("secret"), word)
 	if err != nil || bytes.Contains(text, []byte("secret")) {

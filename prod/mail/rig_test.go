@@ -32,6 +32,7 @@ import (
 	"granary/prod/inbound"
 	"granary/prod/mail"
 	"granary/prod/sched"
+	"granary/sim/testtier"
 )
 
 // waitMax bounds every wait of these tests. A sound run never reaches it.
@@ -90,6 +91,7 @@ func importMailKey(t *testing.T, d *daemon.Daemon) daemon.DevCredentials {
 
 func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	c := config.Default()
 	c.Data.Folder, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false

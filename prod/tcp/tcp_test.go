@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/rpc/rpctest"
 	"granary/core/rt"
 	"granary/prod/sched"
+	"granary/sim/testtier"
 )
 
 func identity(n byte) rpc.Identity { return rpc.Identity{Seed: [32]byte{n}} }
@@ -32,6 +33,7 @@ func node(t testing.TB, n byte) rpctest.Node {
 }
 
 func TestConformance(t *testing.T) {
+	testtier.SkipIfShort(t)
 	rpctest.Run(t, func(t *testing.T) rpctest.World {
 		return rpctest.World{
 			Nodes: [2]rpctest.Node{node(t, 10), node(t, 20)},

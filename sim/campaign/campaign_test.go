@@ -12,6 +12,7 @@ import (
 
 	"granary/sim/fault"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // seeds is the number of simulations in the tests. make sim runs hundreds.
@@ -20,6 +21,7 @@ const seeds = 10
 // TestSeeds runs whole clusters under faults. No checker may find a violation, and a seed that is run again
 // must have the same hash.
 func TestSeeds(t *testing.T) {
+	testtier.SkipIfShort(t)
 	results := make(chan *Result, seeds)
 	t.Run("seed", func(t *testing.T) {
 		for seed := range uint64(seeds) {
@@ -54,6 +56,7 @@ func TestSeeds(t *testing.T) {
 
 // TestCorpus runs the plans that failed in the past.
 func TestCorpus(t *testing.T) {
+	testtier.SkipIfShort(t)
 	t.Parallel()
 	files, err := filepath.Glob("../corpus/*.plan")
 	if err != nil || len(files) == 0 {
@@ -106,6 +109,7 @@ func small() Options { return Options{Ops: 40, Span: 15 * time.Second} }
 
 // TestPlanRoundTrips checks that a plan can be written and parsed back, and then runs exactly like its seed.
 func TestPlanRoundTrips(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(5) {
 		p := DrawPlan(seed, small())
 		q, err := ReadPlan([]byte("# a comment\n\n" + p.String()))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/sim/fault"
+	"granary/sim/testtier"
 )
 
 func TestAThirdOfThePlansAreHomes(t *testing.T) {
@@ -36,6 +37,7 @@ func calmHomes() Options {
 }
 
 func TestCalmHomesSendEachBlockOnce(t *testing.T) {
+	testtier.SkipIfShort(t)
 	t.Parallel()
 	for seed := range uint64(8) {
 		r := RunSeed(seed, calmHomes())

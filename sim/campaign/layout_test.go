@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"granary/sim/fault"
+	"granary/sim/testtier"
 )
 
 // changing returns the options of simulations in which layouts change and stores are lost, under all other
@@ -16,6 +17,7 @@ func changing(resting bool) Options {
 // TestLayoutChanges: no checker finds a violation while layouts change and stores are lost, with anti-entropy
 // and without, and every change completes.
 func TestLayoutChanges(t *testing.T) {
+	testtier.SkipIfShort(t)
 	t.Parallel()
 	const seeds = 6
 	total := NewSummary()

@@ -8,11 +8,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/sim/check"
+	"granary/sim/testtier"
 )
 
 // TestMailSeeds runs mail servers under faults. The first seed also has later days. Its plan is text, and
 // has the same hash when it runs again.
 func TestMailSeeds(t *testing.T) {
+	testtier.SkipIfShort(t)
 	t.Parallel()
 	for seed := uint64(1); seed <= 4; seed++ {
 		p := DrawPlan(seed, Options{Mail: true})

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"granary/sim/testtier"
 )
 
 // play builds a history from lines. "1 put a v1" is a call, and "1 ok" its return. "1 ok v1" and "1 ok -" are
@@ -213,6 +215,7 @@ func TestDurable(t *testing.T) {
 
 // TestHTMLOfLongHistory checks that only the operations around the violation are rendered.
 func TestHTMLOfLongHistory(t *testing.T) {
+	testtier.SkipIfShort(t)
 	h := regular(rand.New(rand.NewPCG(3, 2)), 6, 700, 1)
 	i := h.Begin(0, Op{Kind: Get, Key: "a", Value: 1, Size: -1})
 	h.End(0, i, OK)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/anishathalye/porcupine"
+
+	"granary/sim/testtier"
 )
 
 // randomHistory returns a few overlapping operations on one key, legal or not.
@@ -118,6 +120,7 @@ func slowPasses(h *History, read *Op) bool {
 }
 
 func TestCheckersAgreeWithBruteForce(t *testing.T) {
+	testtier.SkipIfShort(t)
 	legal, illegal := 0, 0
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 1))

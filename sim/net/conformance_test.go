@@ -7,10 +7,12 @@ import (
 	"granary/core/lib/rpc/rpctest"
 	"granary/netsim"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // The transport conformance suite passes on every kind of network and under every task order.
 func TestConformance(t *testing.T) {
+	testtier.SkipIfShort(t)
 	lossy, err := netsim.Preset("3dc-100ms")
 	if err != nil {
 		t.Fatal(err)

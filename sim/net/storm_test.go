@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/netsim"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // pattern fills p with the bytes at offset of the content that belongs to a seed.
@@ -155,6 +156,7 @@ func (st *storm) fault() {
 }
 
 func runStorm(t *testing.T, seed uint64) *storm {
+	testtier.SkipIfShort(t)
 	topo := netsim.UniformTopology("storm", 2, 2, netsim.Path{Delay: 50 * ms, Jitter: 10 * ms, Loss: 1000},
 		netsim.Path{Delay: 250 * time.Microsecond, Bandwidth: 1e9})
 	topo.Zones[0].Up = 50e6

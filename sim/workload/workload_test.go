@@ -17,6 +17,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/sim/check"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 	"granary/sim/workload/wire"
 )
 
@@ -31,6 +32,7 @@ type result struct {
 // simulate runs a plan against a store of three nodes. If crash is set, the nodes crash and restart.
 func simulate(t *testing.T, seed uint64, s *store, crash bool, tweak func(*Options)) result {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	const nodes = 3
 	sim := sched.New(sched.Options{Seed: seed, Shuffle: true, YieldPerMille: 20})
 	defer sim.Stop()

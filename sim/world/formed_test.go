@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // preset returns a built-in topology.
@@ -20,6 +21,7 @@ func preset(t *testing.T, name string) netsim.Topology {
 // formed, which mutants may cause. The world is closed at the end of the test.
 func formed(t *testing.T, o Options, mutants ...string) (*World, error) {
 	t.Helper()
+	testtier.SkipIfShort(t, "TestK2VStory")
 	o.Sched.Mutants = mutants
 	w, err := New(o)
 	if err != nil {

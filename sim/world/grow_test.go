@@ -10,11 +10,13 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // unformed returns machines in as many zones, which run a program and are in no cluster.
 func unformed(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *World {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	w, err := New(DefaultOptions(seed,
 		netsim.UniformTopology("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
 	if err != nil {

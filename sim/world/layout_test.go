@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // operator sends a request to the admin API of one machine's node.
@@ -32,6 +33,7 @@ func operator(t *testing.T, w *World, at int, method, path, body string, out any
 // TestLayoutByAdmin: a layout change is staged at one node, planned at another and applied at a third, and
 // then appears in the history. That also works in a cluster with data.
 func TestLayoutByAdmin(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
 		topology, err := netsim.Preset("3dc-100ms-flat")
 		if err != nil {

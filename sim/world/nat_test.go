@@ -14,6 +14,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/store/table"
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // natOptions returns a cluster with one machine per zone. zones has an o for each open zone, an n for each zone
@@ -104,6 +105,7 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 // A join reports whether the new node's port is open. A node behind NAT has its invitations issued by a member
 // with an open port; if there is none, the join fails with an error that says so.
 func TestJoinBehindNAT(t *testing.T) {
+	testtier.SkipIfShort(t)
 	w, err := New(natOptions("onnon"))
 	if err != nil {
 		t.Fatal(err)

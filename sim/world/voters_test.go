@@ -14,12 +14,14 @@ import (
 	"granary/core/store/bucket"
 	"granary/netsim"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // unevenWorld returns a world with two machines in zone a, one in b, one in c, and two in d, which store
 // nothing yet. It has a bucket, and a client of the third machine.
 func unevenWorld(t *testing.T, mutants ...string) (*World, *client) {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	topology := netsim.UniformTopology("uneven", 4, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	n := topology.Nodes
 	topology.Nodes = []netsim.Node{n[0], n[1], n[2], n[4], n[6], n[7]}

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/store/object"
+	"granary/sim/testtier"
 )
 
 // upload makes an object of parts, each sent with a checksum unless sent is none.
@@ -61,6 +62,7 @@ func TestDefaultChecksum(t *testing.T) {
 // TestCopiedChecksum checks that a copy gets a full-object checksum even if its source has a composite
 // checksum.
 func TestCopiedChecksum(t *testing.T) {
+	testtier.SkipIfShort(t)
 	w := newWorld(t)
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}
 	for a := range auth.Algorithms {

@@ -17,6 +17,7 @@ import (
 	"granary/netsim"
 	simnet "granary/sim/net"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // testCluster is a few machines, each of which runs only a Cluster and an endpoint.
@@ -87,6 +88,7 @@ type machine struct {
 // newTestCluster starts n machines that belong to no cluster, each in its own zone, 20 ms apart.
 func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCluster {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	topology := netsim.UniformTopology("town", n, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"granary/netsim"
 	simnet "granary/sim/net"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 const roundTrip = 100 * time.Millisecond
@@ -231,6 +232,7 @@ func (c *testCluster) check(err error) {
 
 // TestLinearizable checks that a register's history is linearizable under crashes and network partitions.
 func TestLinearizable(t *testing.T) {
+	testtier.SkipIfShort(t)
 	swaps, unknown := 0, 0
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed)

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/mail/imap"
 	"granary/core/rt"
+	"granary/sim/testtier"
 	"granary/sim/world"
 )
 
@@ -30,6 +31,7 @@ func newCluster(t testing.TB) *cluster {
 }
 
 func openCluster(t testing.TB) *cluster {
+	testtier.SkipIfShort(t)
 	w, err := world.NewMailWorld(world.ThreeZoneOptions(1, roundTrip))
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // fleet is a set of nodes that copy from each other, without real data.
@@ -154,6 +155,7 @@ func (f *fleet) left() (n int) {
 // TestConcurrentTransferLimit: no node exceeds its limit of concurrent incoming or outgoing transfers. All
 // data is copied although one node is dead and some transfers fail.
 func TestConcurrentTransferLimit(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(40) {
 		f := newFleet(t, seed)
 		steps := 0

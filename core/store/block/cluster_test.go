@@ -24,6 +24,7 @@ import (
 	simnet "granary/sim/net"
 	"granary/sim/sched"
 	"granary/sim/testcluster"
+	"granary/sim/testtier"
 )
 
 // roundTrip is the round trip between any two nodes of a cluster.
@@ -76,6 +77,7 @@ func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error { o.n.stale 
 // newTestCluster starts n nodes; the mutants are on in all of them.
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
 	t.Helper()
+	testtier.SkipIfShort(t, "TestReaderFindsDamage")
 	return newClusterOn(t, testcluster.FlatTopology(n, roundTrip), o)
 }
 

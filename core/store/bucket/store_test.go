@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/netsim"
+	"granary/sim/testtier"
 	"granary/sim/world"
 )
 
@@ -21,6 +22,7 @@ type town struct {
 
 func newTown(t *testing.T, seed uint64) *town {
 	t.Helper()
+	testtier.SkipIfShort(t)
 	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50

@@ -24,6 +24,7 @@ import (
 	"granary/sim/disk"
 	simnet "granary/sim/net"
 	"granary/sim/testcluster"
+	"granary/sim/testtier"
 )
 
 // roundTrip is that between any two nodes of a testCluster.
@@ -74,6 +75,7 @@ func flat() netsim.Topology { return testcluster.FlatTopology(3, roundTrip) }
 func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topology, gc table.GCConfig,
 	mutants ...string) *testCluster {
 	t.Helper()
+	testtier.SkipIfShort(t, "TestSizes")
 	o := simnet.DefaultOptions()
 	o.TCP.InitialWindow, o.TCP.KeepWindow = 1<<16, true
 	c := &testCluster{blockSize: blockSize, gc: gc,

@@ -17,6 +17,7 @@ import (
 	"granary/core/store/table/rowkey"
 	simnet "granary/sim/net"
 	"granary/sim/testcluster"
+	"granary/sim/testtier"
 )
 
 // roundTrip is the round trip time between any two nodes of a testCluster.
@@ -217,6 +218,7 @@ func (c *testCluster) warm() {
 }
 
 func TestListRowsOverANetwork(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
 		c := newTestCluster(t, seed, false)
 		c.warm()

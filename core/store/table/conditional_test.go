@@ -18,6 +18,7 @@ import (
 	"granary/core/store/table/rowkey"
 	"granary/netsim"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // lock is a row that is written under conditions. Holder 0 is a tombstone.
@@ -213,12 +214,13 @@ func (c *testCluster) trouble(random func(int) int) {
 // A row that receives only conditional writes is a linearizable register, even for reads at the default
 // level. With concurrent plain writes, this holds for monotonic reads.
 func TestLinearizableConditionalWrites(t *testing.T) {
+	seeds := seedCount(60)
 	for _, tc := range []struct {
 		level Consistency
 		plain bool
 	}{{ReadAfterWrite, false}, {Monotonic, true}} {
 		ops, taken := 0, 0
-		for seed := range uint64(60) {
+		for seed := range uint64(seeds) {
 			c := newTestCluster(t, seed, false)
 			history := c.fight(tc.level, tc.plain)
 			ops += len(history)
@@ -233,7 +235,7 @@ func TestLinearizableConditionalWrites(t *testing.T) {
 			c.Sched.Stop()
 		}
 		t.Logf("%v, plain %v: %d operations, %d times taken", tc.level, tc.plain, ops, taken)
-		if ops < 60*25 || taken < 60*4 {
+		if ops < seeds*25 || taken < seeds*4 {
 			t.Errorf("%d operations, %d times taken: too few to test anything", ops, taken)
 		}
 	}
@@ -242,6 +244,7 @@ func TestLinearizableConditionalWrites(t *testing.T) {
 // TestConditionalAcrossPurgeMarks checks linearizability while each replica raises its purge mark at times of
 // its own, so that concurrent writes after a deletion begin different chains.
 func TestConditionalAcrossPurgeMarks(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed, false)
 		random, mark := c.Sched.Rand("purge marks"), c.stamp().Add(-time.Hour)

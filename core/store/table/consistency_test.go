@@ -297,8 +297,8 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 // At the monotonic level, a row is a linearizable register despite wrong clocks and partitions. porcupine
 // compares writes by their id, so a write that is retried with a higher stamp is the same write.
 func TestLinearizableAtMonotonicLevel(t *testing.T) {
-	ops := 0
-	for seed := range uint64(40) {
+	ops, seeds := 0, seedCount(40)
+	for seed := range uint64(seeds) {
 		c := newTestCluster(t, seed, false)
 		history := c.storm(Monotonic)
 		ops += len(history)
@@ -306,8 +306,8 @@ func TestLinearizableAtMonotonicLevel(t *testing.T) {
 			t.Fatalf("seed %d: %s: %v", seed, got, history)
 		}
 	}
-	if ops < 40*25 {
-		t.Errorf("%d operations of %d: the storm lets too few through to test anything", ops, 40*48)
+	if ops < seeds*25 {
+		t.Errorf("%d operations of %d: the storm lets too few through to test anything", ops, seeds*48)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // testKeep is how old tombstones must be in these stories, and testWait how long a GC watermark waits.
@@ -27,6 +28,7 @@ const (
 
 // newGCCluster has three nodes that collect what is older than testKeep when they are told to.
 func newGCCluster(t *testing.T, mutants ...string) *testCluster {
+	testtier.SkipIfShort(t)
 	c := newTestCluster(t, 2, false, mutants...)
 	c.warm()
 	return c

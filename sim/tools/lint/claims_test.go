@@ -102,7 +102,7 @@ func checkClaim(tree fs.FS, text string) (problems []string) {
 		switch {
 		case !found:
 			problems = append(problems, link[2]+" has no "+name)
-		case strings.Contains(body, ".Skip") || strings.Contains(body, "skipIfShort("):
+		case strings.Contains(body, ".Skip"):
 			problems = append(problems, name+" skips itself")
 		case !commandRuns(fields["Command"], name, path.Dir(file)):
 			problems = append(problems, "the command does not run "+name)

@@ -16,6 +16,9 @@ import (
 // clean ones. It fails if a fault is missed, if something else is reported, or if the canary does not try a
 // ban of the table.
 func TestCanary(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	results := analysistest.Run(t, analysistest.TestData(), Analyzer,
 		"granary/core/canary", "granary/core/rt", "granary/netsim/canary", "granary/netsim/wan",
 		"granary/sim/canary", "granary/sim/sched", "granary/prod/free")
@@ -85,6 +88,9 @@ func TestSuppressionCoversOnlyItsLine(t *testing.T) {
 
 // TestDeterminism runs the analyzer over the repository and logs every suppression.
 func TestDeterminism(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	root := rootOf(t)
 	var paths []string
 	for _, p := range listOf(t, root) {

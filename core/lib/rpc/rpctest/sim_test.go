@@ -9,6 +9,7 @@ import (
 	"granary/netsim"
 	"granary/sim/net"
 	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 // world is two nodes 10 ms apart on a line that loses packets.
@@ -61,6 +62,7 @@ func options(seed uint64) sched.Options {
 
 // TestStorm runs the stress test under many schedules.
 func TestStorm(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(20) {
 		s := sched.New(options(seed))
 		rpctest.RunStressTest(t, world(t, s))

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"granary/core/lib/job"
+	"granary/sim/testtier"
 )
 
 // The scrub finds a corrupt row that no request reads, and the row is repaired. Readable rows are unchanged.
 func TestScrubFindsCorruptionInUnreadRows(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
 		c, rows := filled(t, seed, 3000)
 		a := c.nodes[0]

@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/store/table/replica"
+	"granary/sim/testtier"
 )
 
 func sorted(m marks) []string { return slices.Sorted(maps.Keys(m)) }
@@ -34,6 +35,7 @@ func randomMarks(r *rand.Rand, seed uint64, n int) marks {
 
 // One sync session makes two replicas identical in every table, whatever their initial rows.
 func TestSyncIsAJoin(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(6) {
 		c := newCluster(t, seed)
 		a, b := c.nodes[0], c.nodes[1]
@@ -72,6 +74,7 @@ func TestSyncIsAJoin(t *testing.T) {
 
 // Two stores that differ in 10 of a bucket's 100,000 rows converge with few round trips and little traffic.
 func TestSyncOfFewDifferences(t *testing.T) {
+	testtier.SkipIfShort(t)
 	const rows = 100_000
 	c := newCluster(t, 2)
 	a, b := c.nodes[0], c.nodes[1]

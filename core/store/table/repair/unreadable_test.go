@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/store/table/replica"
+	"granary/sim/testtier"
 )
 
 // rot flips a bit of a node's stored row.
@@ -44,6 +45,7 @@ func filled(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
 // An unreadable row is neither voted on nor overwritten. After repair it matches the other replicas and the
 // digests are correct, for any number of neighboring rows. A row that no other replica has is removed.
 func TestRowRepair(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
 		c, rows := filled(t, seed, 2000)
 		a := c.nodes[0]
