@@ -103,7 +103,7 @@ func allTrials() (all []trial) {
 	for i := range objectLockTrials {
 		all = append(all, &objectLockTrials[i])
 	}
-	all = append(all, &terraform)
+	all = append(all, &terraform, adminAPITrial{})
 	for i := range replicationTrials {
 		all = append(all, &replicationTrials[i])
 	}

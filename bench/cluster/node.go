@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"granary/core/api/admin"
 )
 
 // Timeouts for node operations.
@@ -224,18 +225,9 @@ func (n *Node) CheckReady(ctx context.Context) error {
 
 // checkConnected returns nil if the node is connected to all other nodes.
 func (n *Node) checkConnected(ctx context.Context) error {
-	code, text, err := n.adminGet(ctx, "/v1/status", 1<<20)
-	if err != nil {
+	var status admin.Status
+	if err := admin.GetStatus.Call(ctx, adminSocket{n}, admin.StatusQuery{}, &status); err != nil {
 		return err
-	}
-	var status struct {
-		Nodes []struct {
-			Name            string
-			Self, Connected bool
-		}
-	}
-	if err := json.Unmarshal([]byte(text), &status); err != nil {
-		return fmt.Errorf("status %d: %w", code, err)
 	}
 	for _, other := range status.Nodes {
 		if !other.Self && !other.Connected {
@@ -247,9 +239,10 @@ func (n *Node) checkConnected(ctx context.Context) error {
 
 // checkLayoutStable returns nil if the node reports no layout migration in progress.
 func (n *Node) checkLayoutStable(ctx context.Context) error {
-	code, text, err := n.adminGet(ctx, "/v1/status", 1<<20)
-	if err == nil && (code != http.StatusOK || strings.Contains(text, `"layout_change"`)) {
-		err = fmt.Errorf("the layout is not stable at %s: status %d: %s", n.Name, code, text)
+	var status admin.Status
+	err := admin.GetStatus.Call(ctx, adminSocket{n}, admin.StatusQuery{}, &status)
+	if err == nil && status.Cluster != nil && status.Cluster.Migration != nil {
+		err = fmt.Errorf("the layout is not stable at %s: %+v", n.Name, *status.Cluster.Migration)
 	}
 	return err
 }
@@ -263,18 +256,30 @@ func (n *Node) Metrics(ctx context.Context) (string, error) {
 	return text, err
 }
 
-// adminGet sends a GET request to the admin socket in the data directory.
-func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64) (code int, text string, err error) {
+// adminSocket is an admin.Client for the socket in a node's data directory.
+type adminSocket struct{ node *Node }
+
+// String implements admin.Client.
+func (s adminSocket) String() string { return s.node.Name }
+
+// Send implements admin.Client.
+func (s adminSocket) Send(r *http.Request) (*http.Response, error) {
 	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
-			return d.DialContext(ctx, "unix", filepath.Join(n.DataDir, "admin.sock"))
+			return d.DialContext(ctx, "unix", filepath.Join(s.node.DataDir, "admin.sock"))
 		}}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://admin"+path, nil)
+	r.URL.Scheme, r.URL.Host = "http", "admin"
+	return client.Do(r)
+}
+
+// adminGet returns the status and text of a response from the admin socket.
+func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64) (code int, text string, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return 0, "", err
 	}
-	resp, err := client.Do(req)
+	resp, err := adminSocket{n}.Send(req)
 	if err != nil {
 		return 0, "", err
 	}

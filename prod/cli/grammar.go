@@ -50,6 +50,7 @@ type commandGrammar struct {
 
 	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command."`
 	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`
+	OpenAPI  openAPICmd       `cmd:"" name:"openapi" help:"Print the OpenAPI document of the admin API."`
 	Complete shellCompleteCmd `cmd:"" hidden:"" help:"List shell completions."`
 }
 

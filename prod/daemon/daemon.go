@@ -34,6 +34,7 @@ import (
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/inbound"
+	"granary/prod/openapi"
 	"granary/prod/outbound"
 	"granary/prod/sched"
 	"granary/prod/tcp"
@@ -301,7 +302,7 @@ func (d *Daemon) nodeName() string {
 func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler(), Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
-		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3()})
+		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 
 	"granary/core/api/audit"
 	"granary/core/rt"
@@ -155,6 +156,9 @@ func writeJSON(w http.ResponseWriter, out any, failure *Error) {
 		http.Error(w, fmt.Sprintf("cannot encode the response of type %T: %v", out, err),
 			http.StatusInternalServerError)
 		return
+	}
+	if v := reflect.ValueOf(out); v.Kind() == reflect.Slice && v.IsNil() {
+		raw = []byte("[]") // the OpenAPI document promises a list
 	}
 	header := w.Header()
 	header.Set("Content-Type", MediaJSON)

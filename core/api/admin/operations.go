@@ -147,7 +147,7 @@ var (
 	PresignURL = newResourceOperation(ScopeKeys, "GET /v1/buckets/{name}/presign", (*Handler).presignURL)
 	// SendS3Request serves an unsigned S3 request with all permissions on all buckets. Object lock and the Deny
 	// statements of policies still apply.
-	SendS3Request = newRawOperation[[]byte](ScopeKeys, OperatorS3Path, MediaAny, (*Handler).serveOperatorS3)
+	SendS3Request = newRawOperation[[]byte](ScopeKeys, "/v1/s3", MediaAny, (*Handler).serveOperatorS3)
 )
 
 // Keys: the access keys of S3 and K2V clients.

@@ -24,7 +24,7 @@ const (
 
 // SignInLinkRequest is a request for a console sign-in link.
 type SignInLinkRequest struct {
-	Scope string `json:"scope"`
+	Scope string `json:"scope"` // read, keys or admin
 }
 
 // ExpiringURL is an expiring URL that carries its own authorization: a sign-in link or a presigned URL.

@@ -352,7 +352,7 @@ type AccessDecision struct {
 
 // SetConsistencyRequest is a request to set the default consistency level of a bucket.
 type SetConsistencyRequest struct {
-	Level string `json:"level"`
+	Level string `json:"level"` // read-after-write, monotonic or eventual
 }
 
 // CORS holds a bucket's CORS rules, in the JSON format of the AWS CLI.
@@ -363,7 +363,7 @@ type CORS struct {
 // Grant holds the permissions of an access key on a bucket. In allow and deny requests, it holds the
 // permissions to add or revoke.
 type Grant struct {
-	Key   string `json:"key"`
+	Key   string `json:"key"` // access key ID; a request may give its name instead
 	Read  bool   `json:"read"`
 	Write bool   `json:"write"`
 	Owner bool   `json:"owner"`
@@ -468,7 +468,7 @@ type RoleChange struct {
 type AssignRoleRequest struct {
 	// Node is a node ID, a unique ID prefix of at least 4 characters, or a node name.
 	Node string   `json:"node"`
-	Zone string   `json:"zone"`
+	Zone string   `json:"zone,omitempty"` // if empty, the node keeps its zone
 	Tags []string `json:"tags,omitempty"`
 	// Capacity is in bytes. It must be 0 for a gateway; otherwise 0 keeps the node's current capacity.
 	Capacity uint64 `json:"capacity_bytes,omitempty"`
@@ -630,7 +630,7 @@ type ApplyResult struct {
 // Token is a bearer token for the admin API.
 type Token struct {
 	Name    string    `json:"name"`
-	Scope   string    `json:"scope"` // one of Scopes
+	Scope   string    `json:"scope"` // metrics, read, keys or admin
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires,omitzero"` // absent if it never expires
 	Secret  string    `json:"secret,omitempty"` // set only in the response that creates the token
@@ -639,7 +639,7 @@ type Token struct {
 // CreateTokenRequest is a request to create an admin token.
 type CreateTokenRequest struct {
 	Name         string `json:"name"`
-	Scope        string `json:"scope"`
+	Scope        string `json:"scope"`                   // metrics, read, keys or admin
 	ValidSeconds int64  `json:"valid_seconds,omitempty"` // 0 means no expiry
 }
 
@@ -681,9 +681,9 @@ type EmptyResponse struct{}
 // Error is the response body of a failed request.
 type Error struct {
 	Status  int    `json:"-"`
-	Code    string `json:"code"`
-	Message string `json:"message"`
-	Hint    string `json:"hint,omitempty"`
+	Code    string `json:"code"`           // stable identifier for programs, such as no_such_bucket
+	Message string `json:"message"`        // description for people
+	Hint    string `json:"hint,omitempty"` // remedy, if one is known
 	// Notices holds the planner's reasons for rejecting a layout.
 	Notices []plan.Notice `json:"notices,omitempty"`
 }

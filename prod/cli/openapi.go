@@ -1,0 +1,15 @@
+package cli
+
+import (
+	"io"
+
+	"granary/prod/openapi"
+)
+
+type openAPICmd struct{}
+
+// Run prints the OpenAPI document of this version's admin API. It needs no running node.
+func (openAPICmd) Run(a *app) error {
+	_, err := io.WriteString(a.Out, openapi.Document)
+	return err
+}
