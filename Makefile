@@ -11,10 +11,11 @@ ARCHS ?= amd64 arm64
 PUBLISH := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) build -trimpath
 PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/package
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
+OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
 .PHONY: help run test test-short check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
-	check-console console-speed
+	check-console console-speed check-chart
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -155,8 +156,14 @@ check-package: ## Run the installation guide on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
 
-release: package ## Build binaries, packages, bills of materials and checksums
-	set -e; for program in $(PROGRAMS); do \
+check-chart: ## Lint the Helm chart, and form a local cluster with its settings (needs helm)
+	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
+	prod/package/helm/check.sh $(BIN)/granary
+
+release: package ## Build binaries, also for macOS and FreeBSD, packages, bills of materials and checksums
+	set -e; for platform in $(OTHER_PLATFORMS); do GOOS=$${platform%-*} GOARCH=$${platform#*-} \
+		$(PUBLISH) -o $(BIN)/release/granary-$$platform ./prod/cmd/granary; done
+	set -e; for program in $(PROGRAMS) $(OTHER_PLATFORMS:%=$(BIN)/release/granary-%); do \
 		GOFLAGS= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std \
 			-noserial -notimestamp -output $$program.cdx.json $$program; done
 	cd $(BIN)/release && sha256sum * | tee SHA256SUMS

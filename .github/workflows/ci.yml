@@ -26,3 +26,17 @@ jobs:
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+
+  # Releases include binaries for these systems, on which no test runs.
+  cross-compile:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    container: golang:1.26-bookworm
+    strategy:
+      matrix:
+        os: [darwin, freebsd]
+    steps:
+      - uses: actions/checkout@v4
+      - run: go build -buildvcs=false -o /dev/null ./prod/cmd/granary
+        env:
+          GOOS: ${{ matrix.os }}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -204,10 +205,14 @@ func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
 }
 
 // withShortSocketPath calls f with a socket path that fits the kernel's length limit. A long path is shortened by
-// opening its directory and going through /proc/self/fd.
+// opening its directory and going through /proc/self/fd, which only Linux has.
 func withShortSocketPath(path string, f func(string) error) error {
 	if len(path) <= socketPathMax {
 		return f(path)
+	}
+	if runtime.GOOS != "linux" {
+		return fmt.Errorf("socket path %s has %d bytes, at most %d: choose a data directory with a shorter path", path,
+			len(path), socketPathMax)
 	}
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {

@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Checks the Helm chart without Kubernetes: lints it, validates the rendered settings with a granary binary, and
+# forms a cluster of three local processes with those settings and the commands of NOTES.txt.
+#   check.sh GRANARY [FIRST_PORT]
+set -euo pipefail
+granary=$(realpath "$1") port=${2:-21390} chart=$(dirname "$0")/granary
+tmp=$(mktemp -d) pids=()
+trap 'kill "${pids[@]}" 2>/dev/null || true; wait; rm -rf "$tmp"' EXIT
+
+helm lint --strict "$chart"
+if helm template granary "$chart" --set nodes=2 >/dev/null 2>&1; then echo "two nodes were accepted"; exit 1; fi
+printf 'persistence: {size: 256Mi}\nsettings: {s3.region: eu-west-1, s3.buckets_max: 1000}\n' >"$tmp/values.yaml"
+helm template granary "$chart" -f "$tmp/values.yaml" >"$tmp/rendered.yaml"
+
+# pod N COMMAND... runs a command in the environment that Kubernetes gives to pod N.
+pod() {
+	local name=granary-$1 settings
+	mapfile -t settings < <(sed -nE 's/^ *- \{name: (GRANARY_\w+), value: "(.*)"\}$/\1=\2/p' "$tmp/rendered.yaml" |
+		sed "s/\$(GRANARY_NODE_NAME)/$name/")
+	exec env -i GRANARY_NODE_NAME="$name" GRANARY_DATA_FOLDER="$tmp/$name" "${settings[@]}" "${@:2}"
+}
+# node N ARGS... runs granary as pod N, with addresses on loopback.
+node() {
+	local peers=127.0.0.1:$((port + 2 * $1)) s3=127.0.0.1:$((port + 2 * $1 + 1))
+	pod "$1" GRANARY_PEERS_LISTEN="$peers" GRANARY_PEERS_ADVERTISE="$peers" GRANARY_S3_LISTEN="$s3" \
+		"$granary" "${@:2}"
+}
+await() {
+	for _ in $(seq 60); do if (node "$@") >/dev/null 2>&1; then return; fi; sleep 1; done
+	cat "$tmp"/*.log
+	(node "$@")
+}
+
+(pod 0 "$granary" config check)
+(pod 0 "$granary" config show) >"$tmp/config"
+grep -q 'granary-0.granary-nodes:3901' "$tmp/config"
+grep -q 'eu-west-1' "$tmp/config"
+
+for i in 0 1 2; do
+	node "$i" server >"$tmp/$i.log" 2>&1 &
+	pids+=($!)
+done
+for i in 0 1 2; do await "$i" status; done
+(node 0 init --replicas 3) >"$tmp/init"
+mapfile -t tokens < <(grep -oE 'granary join [^ ]{30,}' "$tmp/init" | cut -d' ' -f3)
+for i in 1 2; do (node "$i" join "${tokens[i - 1]}") >/dev/null; done
+for i in 0 1 2; do await "$i" status --ready; done
+(node 0 key create me --create-buckets) >/dev/null
+echo "the chart's settings and commands form a cluster"

@@ -1,0 +1,37 @@
+image:
+  # The repository to which you have pushed the image.
+  repository: granary
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of granary nodes: 1, or at least 3. Before you lower it, remove the last nodes from the cluster.
+nodes: 3
+
+# Each pod is a granary zone, so no two pods may share a value of this label of Kubernetes nodes. Use
+# topology.kubernetes.io/zone to survive the loss of an availability zone.
+topologyKey: kubernetes.io/hostname
+
+persistence:
+  # The size of each node's volume, and the capacity with which the node joins.
+  size: 100Gi
+  # Empty selects the default class.
+  storageClass: ""
+
+# S3 is served without TLS inside the Kubernetes cluster. For external access, add an ingress with TLS.
+service:
+  type: ClusterIP
+  port: 3900
+
+# Further settings by their names in granary.toml, such as "s3.region: eu-west-1". Write lists with commas.
+settings: {}
+
+# Additions to the container and the pod, for example for secrets and key files.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+resources: {}
+nodeSelector: {}
+tolerations: []
