@@ -24,12 +24,12 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, frozen, full, network, nat or leaks (which takes 20 minutes)")
+		"run one part: kills, frozen, full, alerts, network, nat or leaks (which takes 20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if !slices.Contains([]string{"", "kills", "frozen", "full", "network", "nat", "leaks"}, *only) {
-		return fmt.Errorf("-only %s: want kills, frozen, full, network, nat or leaks", *only)
+	if !slices.Contains([]string{"", "kills", "frozen", "full", "alerts", "network", "nat", "leaks"}, *only) {
+		return fmt.Errorf("-only %s: want kills, frozen, full, alerts, network, nat or leaks", *only)
 	}
 	o.Folder, h.KeepOnFailure = h.Dir, true
 	o.Logf("binary %s, seed %d, folder %s", o.Binary, o.Seed, o.Folder)
@@ -40,6 +40,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"kills", runAndReportKills},
 		{"frozen", CheckFrozenNodes},
 		{"full", CheckFullDisk},
+		{"alerts", CheckAlerts},
 		{"network", NetworkFaults},
 		{"nat", NATFaults},
 		{"leaks", CheckBlockLeaks},

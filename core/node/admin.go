@@ -8,12 +8,13 @@ import (
 	"granary/core/service/verify"
 )
 
-// createAdminComponents creates the components behind the admin API: the health monitor, the verifier and the restart
-// permits.
+// createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
+// verifier and the restart permits.
 func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
+	n.createAlertWorker(c)
 	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks,
-		Cluster: n.cluster, Endpoint: n.endpoint})
+		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
 		Jobs: n.jobs})
@@ -40,7 +41,7 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.blocks, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
-	c.CheckPort = n.transport.CheckPort
+	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
 	return admin.New(c)
 }
 

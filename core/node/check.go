@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/service/alert"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
 	"granary/core/service/replication"
@@ -112,7 +113,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, block.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-			table.CheckRecord, health.CheckRecord, verify.CheckRecord} {
+			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.AddFault("record %.160q: %w", key, err)

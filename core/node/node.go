@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	k2vapi "granary/core/api/k2v"
@@ -30,6 +31,7 @@ import (
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/alert"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
 	"granary/core/service/notification"
@@ -99,6 +101,9 @@ type Config struct {
 	UploadLimit, DownloadLimit pace.Timetable
 	// Outbound is the HTTP client for webhooks, bucket replication and import sources.
 	Outbound outbound.Client
+	// AlertSender delivers alerts, and ProcessInfo supplies the part of their warnings that concerns the process.
+	AlertSender alert.Sender
+	ProcessInfo func(context.Context) admin.ProcessInfo
 	// BucketsMax is the maximum number of buckets per access key; see s3.Config.
 	BucketsMax int
 	// GC configures garbage collection. The zero value disables it.
@@ -143,6 +148,7 @@ type Node struct {
 	notifier   *notification.Worker
 	replicator *replication.Worker
 	health     *health.Monitor
+	alerts     *alert.Worker
 	verifier   *verify.Verifier
 	permits    *restart.Coordinator
 	s3         http.Handler

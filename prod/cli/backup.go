@@ -51,6 +51,7 @@ type backupCounts struct {
 	Keys     int `json:"keys"`
 	Buckets  int `json:"buckets"`
 	Webhooks int `json:"webhooks,omitempty"`
+	Alerts   int `json:"alert_destinations,omitempty"`
 }
 
 func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
@@ -60,6 +61,8 @@ func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 			n.Keys++
 		case entry.Webhook != "":
 			n.Webhooks++
+		case entry.Alert != "":
+			n.Alerts++
 		default:
 			n.Buckets++
 		}
@@ -72,6 +75,9 @@ func (s backupCounts) String() string {
 	text := formatCount(s.Keys, "access key")
 	if s.Webhooks > 0 {
 		text += ", " + formatCount(s.Webhooks, "webhook")
+	}
+	if s.Alerts > 0 {
+		text += ", " + formatCount(s.Alerts, "alert destination")
 	}
 	return text + " and " + formatCount(s.Buckets, "bucket")
 }
@@ -164,7 +170,7 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 			err = admin.RestoreBackupEntry.Call(a.ctx, server, entry, &done)
 		}
 		if err != nil {
-			fmt.Fprintf(a.Err, "not restored: %s: %v\n", entry.Key+entry.Webhook+entry.Bucket, err)
+			fmt.Fprintf(a.Err, "not restored: %s: %v\n", entry.Key+entry.Webhook+entry.Bucket+entry.Alert, err)
 			continue
 		}
 		restored = append(restored, entry)

@@ -35,6 +35,7 @@ type commandGrammar struct {
 	Config  configCmd  `cmd:"" help:"Check and show the configuration."`
 
 	Status         statusCmd         `cmd:"" topic:"Monitoring" help:"Show the health of this node and its cluster."`
+	Alert          alertCmd          `cmd:"" help:"Send a message when a warning appears or clears."`
 	Usage          spaceUsageCmd     `cmd:"" help:"Show space usage by zone, node, bucket and key."`
 	Traffic        trafficCmd        `cmd:"" help:"Show this node's requests per minute for the last hour."`
 	DeniedRequests deniedRequestsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`

@@ -34,6 +34,7 @@ import (
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/inbound"
+	"granary/prod/notify"
 	"granary/prod/openapi"
 	"granary/prod/outbound"
 	"granary/prod/sched"
@@ -86,6 +87,7 @@ type Daemon struct {
 	ballast   *ballast
 	space     metadataSpaceChecker
 	disk      *blockDisks
+	probes    diskProbes
 	node      *node.Node
 	servers   []*http.Server
 	mail      *mailService
@@ -171,6 +173,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.openStores(); err != nil {
 		return err
 	}
+	d.probes = d.newDiskProbes()
 	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
 		return err
 	}
@@ -191,6 +194,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.BucketsMax, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
+		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
 		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
@@ -225,7 +229,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 // diskReportInterval is how often a node publishes the health of its disks.
 const diskReportInterval = 5 * time.Second
 
-// publishDiskHealthLoop periodically publishes the health of this node's disks to the cluster.
+// publishDiskHealthLoop periodically probes this node's disks, and publishes their health to the cluster.
 func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 	for {
 		d.node.Cluster().SetDiskState(d.env.Self(), d.collectProcessInfo(ctx).DiskState())
@@ -443,6 +447,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	if err := d.space.check(); err != nil {
 		f.MetadataFull = err.Error()
 	}
+	f.LostDisks = d.probeDisks()
 	f.Disks = d.disk.diskStatuses(ctx)
 	usage, err := d.disk.Usage(ctx)
 	if err != nil {

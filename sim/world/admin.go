@@ -16,10 +16,7 @@ func (w *World) ServeAdmin(m *Machine, resp http.ResponseWriter, r *http.Request
 
 // serveAdminInTask is like Admin, but is called from a task outside the cluster.
 func (w *World) serveAdminInTask(ctx context.Context, m *Machine, resp http.ResponseWriter, r *http.Request) error {
-	facts := func(context.Context) admin.ProcessInfo {
-		return admin.ProcessInfo{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
-			S3Region: Region, MetadataFsync: true, BlocksFsync: true}
-	}
+	facts := w.processInfoOf(m)
 	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
 		n.Admin(admin.Config{ProcessInfo: facts, Ready: n.Ready}).WithoutAuth().ServeHTTP(resp, r.WithContext(ctx))
 		return nil

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/lib/kv"
@@ -20,6 +21,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/alert"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/repair"
@@ -90,7 +92,11 @@ type World struct {
 	Machines []*Machine // Cluster.Machines, with their nodes
 	// Outside holds the external HTTP servers that nodes can reach.
 	Outside outside.Servers
-	opts    Options
+	// ReceiveAlert receives the alerts of all nodes, in a task of the sending node. If nil, deliveries fail.
+	ReceiveAlert func(ctx context.Context, from *Machine, url string, m alert.Message) error
+	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
+	LostDisks map[string][]admin.Disk
+	opts      Options
 }
 
 // New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
@@ -167,6 +173,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
+		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m),
 		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})
 }
 

@@ -9,15 +9,16 @@ import (
 // Backup holds the configuration needed to recreate a cluster without its objects. It contains secrets.
 type Backup struct {
 	Layout Layout `json:"layout"`
-	// Entries lists all access keys, shared webhooks and buckets, in this order.
+	// Entries lists all access keys, shared webhooks, buckets and alert destinations, in this order.
 	Entries []BackupEntry `json:"saved"`
 }
 
-// BackupEntry is one access key, shared webhook or bucket in a Backup, with all its settings.
+// BackupEntry is one access key, shared webhook, bucket or alert destination in a Backup, with all its settings.
 type BackupEntry struct {
 	Key     string `json:"key,omitempty"`
 	Webhook string `json:"webhook,omitempty"`
 	Bucket  string `json:"bucket,omitempty"`
+	Alert   string `json:"alert,omitempty"`
 	Row     []byte `json:"row"`
 }
 
@@ -33,17 +34,26 @@ func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
 		return Backup{}, err
 	}
 	all, err := h.Buckets.BackupConfig(r.ctx)
+	if err != nil {
+		return Backup{}, err
+	}
 	out := Backup{Layout: l, Entries: []BackupEntry{}}
 	for _, one := range all {
 		out.Entries = append(out.Entries,
 			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row})
 	}
+	alerts, err := h.backupAlertDestinations()
+	out.Entries = append(out.Entries, alerts...)
 	return out, err
 }
 
 func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, error) {
-	if name := cmp.Or(in.Key, in.Webhook, in.Bucket); name == "" || name != in.Key+in.Webhook+in.Bucket {
-		return RestoreResult{}, badRequest("specify either a key, a webhook or a bucket")
+	name := cmp.Or(in.Key, in.Webhook, in.Bucket, in.Alert)
+	if name == "" || name != in.Key+in.Webhook+in.Bucket+in.Alert {
+		return RestoreResult{}, badRequest("specify either a key, a webhook, a bucket or an alert destination")
+	}
+	if in.Alert != "" {
+		return RestoreResult{}, h.restoreAlertDestination(r.ctx, in)
 	}
 	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
 		Webhook: in.Webhook, Row: in.Row})

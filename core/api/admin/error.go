@@ -15,6 +15,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
+	"granary/core/service/alert"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
 	"granary/core/store/bucket"
@@ -83,6 +84,9 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidNotification, http.StatusBadRequest, "invalid_notification", ""},
 	{bucket.ErrNoSuchWebhook, http.StatusNotFound, "no_such_webhook",
 		"see granary webhook list and granary bucket notify BUCKET"},
+	{alert.ErrInvalidDestination, http.StatusBadRequest, "invalid_alert_destination", "see granary alert add --help"},
+	{alert.ErrNoSuchDestination, http.StatusNotFound, "no_such_alert_destination", "see granary alert list"},
+	{alert.ErrNotDelivered, http.StatusBadGateway, "alert_not_delivered", ""},
 	{bucket.ErrInvalidReplication, http.StatusBadRequest, "invalid_replication", ""},
 	{membership.ErrNotMember, http.StatusNotFound, "no_such_node", "see granary status"},
 	{membership.ErrNoMajority, http.StatusServiceUnavailable, "no_majority",

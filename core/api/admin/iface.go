@@ -18,6 +18,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/service/alert"
 	"granary/core/service/assignment"
 	"granary/core/service/health"
 	"granary/core/service/notification"
@@ -280,6 +281,8 @@ type Config struct {
 	// neither must be nil.
 	Health   *health.Monitor
 	Verifier *verify.Verifier
+	// Alerts stores the alert destinations and reports on deliveries to them. It may be nil.
+	Alerts *alert.Worker
 	// Permits coordinates rolling restarts. If nil, no stop permits are issued and no node can be restarted.
 	Permits *restart.Coordinator
 	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space. If nil, the
@@ -347,6 +350,9 @@ type ProcessInfo struct {
 
 	// Disks lists the data disks if there are several, and is empty for a single disk.
 	Disks []Disk
+	// LostDisks lists the failed directories that the node cannot take offline: its data directory, and its last
+	// data disk. Only Path and Error are set.
+	LostDisks []Disk
 
 	// Zone and Capacity are the defaults used when the node creates or joins a cluster.
 	Zone     string
@@ -358,7 +364,8 @@ func (f ProcessInfo) DiskState() (s membership.DiskState) {
 	if f.MetadataFull != "" || f.dataDiskFull() {
 		s |= membership.DisksFull
 	}
-	if f.DiskError != "" || slices.ContainsFunc(f.Disks, func(d Disk) bool { return d.Error != "" }) {
+	if f.DiskError != "" || len(f.LostDisks) > 0 ||
+		slices.ContainsFunc(f.Disks, func(d Disk) bool { return d.Error != "" }) {
 		s |= membership.DisksFailed
 	}
 	return s

@@ -18,7 +18,7 @@ var (
 	FinishUpgrade = newOperation(ScopeAdmin, "POST /v1/upgrade/finish", (*Handler).finishUpgrade)
 	// CreateBackup returns the cluster's configuration, including secrets.
 	CreateBackup = newOperation(ScopeAdmin, "GET /v1/backup", (*Handler).createBackup)
-	// RestoreBackupEntry restores one access key, shared webhook or bucket from a backup.
+	// RestoreBackupEntry restores one access key, shared webhook, bucket or alert destination from a backup.
 	RestoreBackupEntry = newOperation(ScopeAdmin, "POST /v1/backup", (*Handler).restoreBackupEntry)
 )
 
@@ -184,6 +184,20 @@ var (
 	// CancelDelayedRequest cancels a delayed request.
 	CancelDelayedRequest = newResourceOperation(ScopeAdmin, "DELETE /v1/object-lock/requests/{id}",
 		(*Handler).cancelDelayedRequest)
+)
+
+// Alerts: the receivers of a message when a warning of the status appears or clears.
+var (
+	// ListAlertDestinations lists the alert destinations with their backlogs.
+	ListAlertDestinations = newOperation(ScopeRead, "GET /v1/alerts", (*Handler).listAlertDestinations)
+	// SetAlertDestination adds an alert destination, or changes its URL.
+	SetAlertDestination = newResourceOperation(ScopeAdmin, "PUT /v1/alerts/{name}", (*Handler).setAlertDestination)
+	// RemoveAlertDestination removes an alert destination.
+	RemoveAlertDestination = newResourceOperation(ScopeAdmin, "DELETE /v1/alerts/{name}",
+		(*Handler).removeAlertDestination)
+	// TestAlertDestination sends a test message from the responding node.
+	TestAlertDestination = newResourceOperation(ScopeAdmin, "POST /v1/alerts/{name}/test",
+		(*Handler).testAlertDestination)
 )
 
 // Notifications: the webhooks that receive events of buckets.

@@ -18,6 +18,9 @@ func (h *Handler) collectWarnings(ctx context.Context, f ProcessInfo, c membersh
 	local, err := h.localWarnings(f, c)
 	list := slices.Concat(local, layoutWarnings(f, c), h.peerDiskWarnings(c), DuplicateNameWarnings(s.Nodes),
 		h.delayedRequestWarnings(), h.lagWarnings(ctx))
+	if h.Alerts != nil {
+		list = append(list, h.Alerts.Warnings()...)
+	}
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(s.Space.Nodes), s.Integrity.unreadableWarnings())
 	}
@@ -57,16 +60,22 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 		"transit; set s3.tls_cert and s3.tls_key, or replace s3.plain_http with s3.trusted_proxies"
 	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", f.K2VListen)
 	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", f.S3Listen)
-	list.AddIf(f.DiskError != "", "free-space-unknown", "", "the free space is unknown: %s", f.DiskError)
-	list.AddIf(f.MetadataFull != "", "disk-full", "metadata",
+	for _, d := range f.LostDisks {
+		list.Add("disk-failed", d.Path, "the disk at %s has failed, and the node cannot work without it: %s; "+
+			"repair or replace the disk, and restart the node", d.Path, d.Error)
+	}
+	intact := len(f.LostDisks) == 0 // otherwise the free space is unknown for that reason
+	list.AddIf(intact && f.DiskError != "", "free-space-unknown", "", "the free space is unknown: %s", f.DiskError)
+	list.AddIf(intact && f.MetadataFull != "", "disk-full", "metadata",
 		"the metadata disk is full, so small objects and K2V items are rejected: %s", f.MetadataFull)
 	list.AddIf(f.dataDiskFull(), "disk-full", "data",
 		"the disk is full: uploads are rejected; reads and deletions still work")
 	list.AddIf(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
 		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left")
 	for _, d := range f.Disks {
-		list.AddIf(d.Error != "", "disk-failed", d.Path, "the disk at %s is offline until the node restarts: %s; "+
-			"its blocks are being fetched from other nodes: see granary job list", d.Path, d.Error)
+		lost := slices.ContainsFunc(f.LostDisks, func(l Disk) bool { return l.Path == d.Path })
+		list.AddIf(d.Error != "" && !lost, "disk-failed", d.Path, "the disk at %s is offline until the node "+
+			"restarts: %s; its blocks are being fetched from other nodes: see granary job list", d.Path, d.Error)
 	}
 	return list
 }

@@ -1,8 +1,8 @@
 // Package health monitors the free space of nodes and the redundancy of partitions, and enforces each node's
 // capacity.
 //
-// Each node measures its own usage. Other nodes request its report only when an operator or the metrics need
-// it, so an idle cluster sends no monitoring traffic.
+// Each node measures its own usage. Other nodes request its report only when an operator, the metrics or the
+// alerts need it, so an idle cluster without alerts sends no monitoring traffic.
 package health
 
 import (
@@ -46,6 +46,8 @@ type Config struct {
 	Blocks   *block.Store
 	Cluster  *membership.Cluster
 	Endpoint *rpc.Endpoint
+	// OnMeasure is called after each periodic measurement, and must not block.
+	OnMeasure func()
 }
 
 // Monitor measures the local node's used space and collects the reports of other nodes. It is safe for
@@ -98,9 +100,10 @@ func (m *Monitor) isMigrating() bool {
 
 // runCapacityUpdater keeps the enforced capacity in step with the layout. No limit applies during a migration,
 // because the node then holds both its old and new partitions, and no new layout could raise the capacity
-// until the migration ends.
+// until the migration ends. The same task logs the peers that go offline or return.
 func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 	var migrated time.Duration // when a migration was last seen, or startup
+	var peers map[rt.NodeID]peerState
 	for {
 		stats, layouts, limit := m.KV.Stats(), m.Cluster.Layouts(), int64(0)
 		if m.isMigrating() {
@@ -111,6 +114,8 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limit)
 		m.Cluster.SetAtCapacity(m.CheckCapacity() != nil)
+		peers = m.logPeerChanges(peers)
+		m.OnMeasure()
 		if m.Env.Sleep(ctx, measureInterval) != nil {
 			return nil
 		}

@@ -1,0 +1,24 @@
+package node
+
+import (
+	"context"
+	"sync"
+
+	"granary/core/api/admin"
+	"granary/core/service/alert"
+	"granary/core/service/health"
+)
+
+// createAlertWorker creates the worker that turns the warnings of the admin API's status into alerts.
+func (n *Node) createAlertWorker(c Config) {
+	var once sync.Once
+	var handler *admin.Handler
+	status := func() *admin.Handler {
+		once.Do(func() { handler = n.Admin(admin.Config{ProcessInfo: c.ProcessInfo}) })
+		return handler
+	}
+	n.alerts = alert.New(alert.Config{Env: n.Env(), KV: c.KV, Files: n.buckets, Members: n.cluster,
+		Endpoint: n.endpoint, Group: n.group, Sender: c.AlertSender, NodeName: c.Name,
+		LocalWarnings:  func(ctx context.Context) (health.Warnings, error) { return status().LocalWarnings(ctx) },
+		StatusWarnings: func(ctx context.Context) (health.Warnings, error) { return status().StatusWarnings(ctx) }})
+}

@@ -1,0 +1,163 @@
+package alert
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+	"granary/core/rt"
+	"granary/core/service/health"
+)
+
+const (
+	// batchDelay is how long the first member waits for further changes that can share a message.
+	batchDelay = 8 * time.Second
+	// takeOverDelay is how much longer each further member waits. It exceeds the time that its predecessor
+	// needs to deliver a message and to replicate that fact.
+	takeOverDelay = time.Minute
+	// sendTimeout limits one delivery.
+	sendTimeout = 20 * time.Second
+	// overdueAge is the age at which an undelivered change causes a warning on every node.
+	overdueAge = 2 * time.Minute
+	// kindUndelivered is the kind of that warning. Its subject is the destination's name.
+	kindUndelivered = "alerts-undelivered"
+)
+
+var retryBackoff = rt.Backoff{Min: 10 * time.Second, Max: 5 * time.Minute}
+
+// outbox is the state of this node's deliveries to one destination. Its times are on the Env.Now clock.
+type outbox struct {
+	added hlc.Stamp // Destination.Added
+	// oldest is the stamp of the oldest pending change, which this node first saw at seen.
+	oldest  hlc.Stamp
+	seen    time.Duration
+	sending bool
+	backoff time.Duration
+	retryAt time.Duration
+	lastErr error
+}
+
+// startDeliveries starts a delivery to each destination whose pending changes are due.
+func (w *Worker) startDeliveries(destinations []Destination, o *observer) {
+	for _, d := range destinations {
+		if box, batch := w.takeDueBatch(d, o); batch.Len() > 0 {
+			w.Group.Go("deliver alert", func(ctx context.Context) error {
+				err := rt.Guard(w.Env, "deliver alert", func() error { return w.send(ctx, d, newMessage(batch)) })
+				if ctx.Err() == nil {
+					w.finishDelivery(d, box, batch, err)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// takeDueBatch returns the records that this node must now send to a destination, and if there are any, marks the
+// destination's outbox as sending.
+func (w *Worker) takeDueBatch(d Destination, o *observer) (*outbox, ledger) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	box, now := w.outboxes[d.Name], w.Env.Now()
+	if box == nil || box.added != d.Added {
+		box = &outbox{added: d.Added}
+		w.outboxes[d.Name] = box
+	}
+	batch := w.ledger.FilterMap(func(key crdt.StringKey, r record) (record, bool) {
+		return r, r.isPendingFor(d) && !o.contradicts(key, r)
+	})
+	if oldest := oldestChange(batch); oldest != box.oldest {
+		box.oldest, box.seen = oldest, now
+	}
+	if batch.Len() == 0 && !box.sending {
+		*box = outbox{added: d.Added}
+	}
+	if batch.Len() == 0 || box.sending || now < max(box.retryAt,
+		box.seen+batchDelay+time.Duration(o.rank)*takeOverDelay) {
+		return box, ledger{}
+	}
+	box.sending = true
+	return box, batch
+}
+
+// oldestChange returns the lowest stamp of the records' changes, or 0 if there are none.
+func oldestChange(records ledger) (oldest hlc.Stamp) {
+	for _, r := range records.All() {
+		if oldest == 0 || r.Change.Stamp < oldest {
+			oldest = r.Change.Stamp
+		}
+	}
+	return oldest
+}
+
+func (w *Worker) send(ctx context.Context, d Destination, m Message) error {
+	ctx, cancel := w.Env.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	return w.Sender.Send(ctx, d.URL, m)
+}
+
+// finishDelivery records the result of sending a batch.
+func (w *Worker) finishDelivery(d Destination, box *outbox, batch ledger, err error) {
+	if err != nil {
+		w.Env.Warn("failed to deliver an alert; it will be retried", "destination", d.Name, "err", err)
+	} else {
+		w.Env.Info("delivered an alert", "destination", d.Name, "changes", batch.Len())
+	}
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	if err != nil {
+		box.sending, box.lastErr, box.backoff = false, err, retryBackoff.Next(box.backoff)
+		box.retryAt = w.Env.Now() + box.backoff
+		return
+	}
+	*box = outbox{added: d.Added}
+	name := crdt.StringKey(d.Name)
+	w.mergeLocked(batch.FilterMap(func(_ crdt.StringKey, r record) (record, bool) {
+		last, _ := r.Delivered.Get(name)
+		r.Delivered = r.Delivered.JoinKey(name,
+			crdt.LWW[hlc.Stamp]{Stamp: w.stampAfter(max(last.Stamp, d.Added)), Value: r.Change.Stamp})
+		return r, true
+	}))
+	w.unpublished = true
+	w.wake.Unpark()
+}
+
+// DeliveryStatus reports a destination's backlog.
+type DeliveryStatus struct {
+	// Pending is the number of changes that the destination has not received, and Age the age of the oldest.
+	Pending int
+	Age     time.Duration
+	// LastErr is why this node's last attempt to deliver them failed. It is nil if this node has not tried.
+	LastErr error
+}
+
+// Status returns a destination's backlog according to this node's ledger.
+func (w *Worker) Status(d Destination) (s DeliveryStatus) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	pending := w.ledger.FilterMap(func(_ crdt.StringKey, r record) (record, bool) { return r, r.isPendingFor(d) })
+	if s.Pending = pending.Len(); s.Pending == 0 {
+		return s
+	}
+	s.Age = max(0, hlc.At(w.Env.Wall()).Sub(max(oldestChange(pending), d.Added)))
+	if box := w.outboxes[d.Name]; box != nil && box.added == d.Added {
+		s.LastErr = box.lastErr
+	}
+	return s
+}
+
+// Warnings returns a warning for each destination that does not receive its alerts. It sends no messages.
+func (w *Worker) Warnings() (list health.Warnings) {
+	destinations, err := w.Destinations()
+	list.AddIf(err != nil, kindUndelivered, "", "cannot read the alert destinations: %v", err)
+	for _, d := range destinations {
+		s, cause := w.Status(d), ""
+		if s.LastErr != nil {
+			cause = fmt.Sprintf(" (%v)", s.LastErr)
+		}
+		list.AddIf(s.LastErr != nil || s.Age >= overdueAge, kindUndelivered, d.Name, "alerts have been waiting "+
+			"for %v to be delivered to %s%s: see granary alert test %[2]s", s.Age.Truncate(time.Second), d.Name, cause)
+	}
+	return list
+}

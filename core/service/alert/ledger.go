@@ -1,0 +1,218 @@
+package alert
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/service/health"
+)
+
+const (
+	// retention is how long the ledger keeps a cleared warning, and thus how long its delivery is retried.
+	retention = 7 * 24 * time.Hour
+	// recordsMax limits the records of the ledger, and textMax the bytes of a warning's text.
+	recordsMax = 1024
+	textMax    = 600
+	// syncTimeout limits the time for storing the ledger, and for sending it to the peers.
+	syncTimeout = 3 * time.Second
+	syncTasks   = 64
+)
+
+var (
+	keyLedger  = []byte("\x01alert/ledger")
+	kindLedger = codec.Register(0xa0, 1, "alert ledger")
+)
+
+// ledger holds a record for each current or recent warning, by health.Warning.Key.
+type ledger = crdt.Map[crdt.StringKey, record]
+
+// record is the latest change of one warning, and its deliveries.
+type record struct {
+	// Change is stamped with the time of the change, which also identifies it.
+	Change crdt.LWW[change] `cbor:"1,keyasint"`
+	// Delivered holds, by destination name, the stamp of the change that was delivered last. That need not be
+	// the latest change if both sides of a partition have sent messages.
+	Delivered crdt.Map[crdt.StringKey, crdt.LWW[hlc.Stamp]] `cbor:"2,keyasint"`
+}
+
+// change is the state of a warning after it has appeared or cleared.
+type change struct {
+	Warning  health.Warning `cbor:"1,keyasint"`
+	Active   bool           `cbor:"2,keyasint,omitempty"`
+	Observer string         `cbor:"3,keyasint"` // name of the node that raised the warning
+	Raised   hlc.Stamp      `cbor:"4,keyasint"`
+	// Flaps counts how often in a row the warning came back within flapWindow.
+	Flaps uint8 `cbor:"5,keyasint,omitempty"`
+}
+
+// Join implements crdt.Lattice.
+func (r record) Join(o record) record {
+	return record{Change: r.Change.Join(o.Change), Delivered: r.Delivered.Join(o.Delivered)}
+}
+
+// isPendingFor reports whether a destination has yet to receive the record's latest change. The end of a warning
+// is pending even if its start is not known to have been delivered, since the sender may have crashed in between.
+func (r record) isPendingFor(d Destination) bool {
+	if w := r.Change.Value.Warning; w.Kind == kindUndelivered && w.Subject == d.Name {
+		return false
+	}
+	if last, ok := r.Delivered.Get(crdt.StringKey(d.Name)); ok && last.Stamp >= d.Added {
+		return last.Value != r.Change.Stamp
+	}
+	return r.Change.Value.Active || r.Change.Stamp >= d.Added
+}
+
+// stampAfter returns the current time, or the successor of previous if that is later. It does not use the hybrid
+// logical clock, which stops when the metadata disk fails.
+func (w *Worker) stampAfter(previous hlc.Stamp) hlc.Stamp {
+	return max(hlc.At(w.Env.Wall()), previous+1)
+}
+
+// mergeLocked joins records into the ledger, and drops the expired ones. It adds no records beyond recordsMax.
+func (w *Worker) mergeLocked(other ledger) {
+	now := hlc.At(w.Env.Wall())
+	room := recordsMax - w.ledger.Len()
+	other = other.FilterMap(func(key crdt.StringKey, r record) (record, bool) {
+		if _, known := w.ledger.Get(key); known {
+			return r, true
+		}
+		room--
+		return r, room >= 0
+	})
+	w.ledger = w.ledger.Join(other).FilterMap(func(_ crdt.StringKey, r record) (record, bool) {
+		return r, r.Change.Value.Active || now.Sub(r.Change.Stamp) < retention
+	})
+	w.unsaved = true
+}
+
+// updateLocked joins one record into the ledger, and schedules its replication.
+func (w *Worker) updateLocked(key crdt.StringKey, r record) {
+	w.mergeLocked(ledger{}.JoinKey(key, r))
+	w.unpublished = true
+}
+
+// currentLedger returns this node's copy of the ledger.
+func (w *Worker) currentLedger() ledger {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	return w.ledger
+}
+
+// loadLedger merges the stored ledger. If it is unreadable, the peers' copies have to do.
+func (w *Worker) loadLedger() {
+	var stored ledger
+	err := w.KV.View(func(r kv.Reader) (err error) {
+		if raw := r.Get(keyLedger); raw != nil {
+			stored, err = codec.Load[ledger](raw, kindLedger)
+		}
+		return err
+	})
+	if err != nil {
+		w.Env.Warn("cannot read the record of sent alerts; some may be repeated", "err", err)
+		return
+	}
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.mergeLocked(stored)
+}
+
+// CheckRecord checks that the stored ledger can be decoded, during an offline check of the metadata store. known is
+// false for any other key.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	if known = bytes.Equal(key, keyLedger); known {
+		_, err = codec.Load[ledger](value, kindLedger)
+	}
+	return known, err
+}
+
+// saveLedger stores the ledger if it has changed. A failure does not hold back alerts, because it may be the
+// very failure that they report.
+func (w *Worker) saveLedger(ctx context.Context) {
+	w.lock.Lock()
+	current, unsaved := w.ledger, w.unsaved
+	w.unsaved = false
+	w.lock.Unlock()
+	if !unsaved {
+		return
+	}
+	limited, cancel := w.Env.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	sealed, err := codec.Seal(kindLedger, 1, current)
+	if err == nil {
+		err = w.KV.Update(limited, func(tx kv.Writer) error { tx.Put(keyLedger, sealed); return nil })
+	}
+	if err != nil && ctx.Err() == nil {
+		w.Env.Warn("cannot store the record of sent alerts; some may be repeated", "err", err)
+		w.lock.Lock()
+		defer w.lock.Unlock()
+		w.unsaved = true
+	}
+}
+
+// syncMessage carries a node's ledger.
+type syncMessage struct {
+	Ledger ledger `cbor:"1,keyasint"`
+	// Pull asks for the receiver's ledger in the response.
+	Pull bool `cbor:"2,keyasint,omitempty"`
+}
+
+// methodSync sends a node's ledger of alerts to a peer, and optionally fetches the peer's.
+var methodSync = rpc.NewMethod[syncMessage, syncMessage]("alert.sync", rpc.Meta)
+
+func (w *Worker) handleSync(_ context.Context, _ rt.NodeID, in *syncMessage) (*syncMessage, error) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.mergeLocked(in.Ledger)
+	if in.Pull {
+		return &syncMessage{Ledger: w.ledger}, nil
+	}
+	return &syncMessage{}, nil
+}
+
+// peer is the replication state of a connected member.
+type peer struct {
+	id   rt.NodeID
+	push bool // the peer lacks a change that this node made
+	pull bool // the peer may have changes that this node lacks
+}
+
+// syncLedger exchanges the ledger with the peers that need it. A failed exchange is repeated at the next call.
+func (w *Worker) syncLedger(ctx context.Context, peers []peer) {
+	w.lock.Lock()
+	current, unpublished := w.ledger, w.unpublished
+	w.unpublished = false
+	w.lock.Unlock()
+	for i := range peers {
+		peers[i].push = peers[i].push || unpublished
+	}
+	if !slices.ContainsFunc(peers, func(p peer) bool { return p.push || p.pull }) {
+		return
+	}
+	ctx, cancel := w.Env.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	_ = rt.Each(ctx, w.Env, "sync alerts", syncTasks, len(peers), func(ctx context.Context, i int) error {
+		p := &peers[i]
+		if !p.push && !p.pull {
+			return nil
+		}
+		out, err := methodSync.Call(ctx, w.Endpoint, p.id, &syncMessage{Ledger: current, Pull: p.pull})
+		if err == nil && p.pull {
+			w.lock.Lock()
+			w.mergeLocked(out.Ledger)
+			w.lock.Unlock()
+		}
+		if err == nil || errors.Is(err, rpc.ErrUnknownMethod) {
+			p.push, p.pull = false, false
+		}
+		return nil
+	})
+}

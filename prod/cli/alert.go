@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+)
+
+type alertCmd struct {
+	Add    alertAddCmd    `cmd:"" help:"Send alerts to ntfy, mail, Matrix or a webhook."`
+	List   alertListCmd   `cmd:"" help:"List the alert destinations and their backlogs."`
+	Test   alertTestCmd   `cmd:"" help:"Send a test message from this node."`
+	Remove alertRemoveCmd `cmd:"" help:"Stop sending alerts to a destination."`
+}
+
+const noAlertDestinations = "no alert destinations; to add one: granary alert add NAME URL"
+
+type alertAddCmd struct {
+	Name string `arg:"" help:"Destination name. An existing destination gets the new URL."`
+	URL  string `arg:"" name:"url" help:"URL of the receiver, or - to read it from standard input."`
+}
+
+// Help returns the URL formats.
+func (alertAddCmd) Help() string {
+	return `URL formats:
+
+  ntfy://HOST/TOPIC
+  smtp://USER:PASSWORD@HOST:PORT/?from=ADDRESS&to=ADDRESS
+  matrix://:TOKEN@HOST/?rooms=ROOM
+  https://HOST/PATH`
+}
+
+// Run adds an alert destination.
+func (c alertAddCmd) Run(a *app) error {
+	if strings.ContainsAny(c.Name, ":/") { // a name appears in the audit log, and a URL must not
+		return errors.New("the name comes first, and then the URL: granary alert add NAME URL")
+	}
+	if c.URL == "-" {
+		raw, err := io.ReadAll(io.LimitReader(a.In, admin.BodyMax/2))
+		if err != nil {
+			return fmt.Errorf("read the URL: %w", err)
+		}
+		c.URL = strings.TrimSpace(string(raw))
+	}
+	in := admin.SetAlertDestinationRequest{URL: c.URL}
+	return callAndPrint(a, admin.SetAlertDestination.For(c.Name), in, func(d admin.AlertDestination) {
+		a.printf("Alerts go to %s (%s), starting with the current warnings.\nNext: granary alert test %[1]s\n",
+			d.Name, d.Service)
+	})
+}
+
+type alertListCmd struct{}
+
+// Run lists the alert destinations.
+func (alertListCmd) Run(a *app) error {
+	return callAndPrint(a, admin.ListAlertDestinations, nil, func(all []admin.AlertDestination) {
+		t := a.newTable("NAME", "SERVICE", "PENDING", "LAST ERROR")
+		for _, d := range all {
+			pending := "0"
+			if d.Pending > 0 {
+				pending = fmt.Sprintf("%d, for %v", d.Pending, time.Duration(d.PendingSeconds)*time.Second)
+			}
+			t.addRow(d.Name, d.Service, pending, cmp.Or(d.Error, "-"))
+		}
+		t.flush(noAlertDestinations)
+	})
+}
+
+type alertTestCmd struct {
+	Name string `arg:"" optional:"" help:"Destination name (default: all)."`
+}
+
+// alertTestResult is the --json output of granary alert test.
+type alertTestResult struct {
+	Delivered []string `json:"delivered"`
+}
+
+// Run sends a test message to one destination or to all, and fails if any does not accept it.
+func (c alertTestCmd) Run(a *app) error {
+	all := []admin.AlertDestination{{Name: c.Name}}
+	if c.Name == "" {
+		if err := callAdmin(a, admin.ListAlertDestinations, nil, &all); err != nil {
+			return err
+		}
+		if len(all) == 0 {
+			return errors.New(noAlertDestinations)
+		}
+	}
+	var failures []error
+	result := alertTestResult{Delivered: []string{}}
+	for _, d := range all {
+		if err := callAdmin(a, admin.TestAlertDestination.For(d.Name), nil, nil); err != nil {
+			failures = append(failures, err)
+		} else {
+			result.Delivered = append(result.Delivered, d.Name)
+		}
+	}
+	return errors.Join(append(failures, a.printResult(result, func() {
+		for _, name := range result.Delivered {
+			a.printf("%s accepted a test message\n", name)
+		}
+	}))...)
+}
+
+type alertRemoveCmd struct {
+	Name string `arg:"" help:"Destination name."`
+}
+
+// Run removes an alert destination.
+func (c alertRemoveCmd) Run(a *app) error {
+	return callAndPrintSuccess(a, admin.RemoveAlertDestination.For(c.Name), nil, "removed alert destination %s\n",
+		c.Name)
+}

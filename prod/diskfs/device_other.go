@@ -1,0 +1,10 @@
+//go:build !linux
+
+package diskfs
+
+// blockDevice is not examined outside Linux, where a Probe relies on the file system to report a detached device.
+type blockDevice struct{}
+
+func findBlockDevice(string) blockDevice { return blockDevice{} }
+
+func (blockDevice) check() error { return nil }

@@ -1,0 +1,51 @@
+package diskfs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// accessWrite is W_OK of access(2).
+const accessWrite = 2
+
+// Probe detects the loss of a directory that is not being used. It only asks questions that the kernel answers
+// from its caches, so it does not keep a disk spinning. For the same reason, it misses a drive that is still
+// attached and fails only when it is read.
+type Probe struct {
+	file    string
+	content string
+	device  blockDevice
+	err     error // why content is unknown
+}
+
+// NewProbe returns a probe of the directory that contains file, which must be small and must never change.
+func NewProbe(file string) *Probe {
+	content, err := os.ReadFile(file)
+	return &Probe{file: file, content: string(content), device: findBlockDevice(file), err: err}
+}
+
+// Probe returns a probe of the disk's directory.
+func (d *Disk) Probe() *Probe { return NewProbe(filepath.Join(d.opts.Root, markerName)) }
+
+// Check returns an error if the directory was removed, unmounted or replaced, if its file system was shut down or
+// made read-only, or, on Linux, if its device was detached. It is safe for concurrent use.
+func (p *Probe) Check() error {
+	content, err := os.ReadFile(p.file)
+	switch {
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.ENOMEM):
+		return nil // the process is short of resources, which says nothing about the disk
+	case errors.Is(err, os.ErrNotExist):
+		return fmt.Errorf("%s has disappeared, so the disk was unmounted or erased", p.file)
+	case err != nil:
+		return err
+	case p.err == nil && string(content) != p.content:
+		return fmt.Errorf("%s has changed, so another disk was mounted in its place", p.file)
+	}
+	if err := syscall.Access(filepath.Dir(p.file), accessWrite); errors.Is(err, syscall.EROFS) {
+		return errors.New("the file system has become read-only")
+	}
+	return p.device.check()
+}

@@ -1,0 +1,34 @@
+package world
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/api/admin"
+	"granary/core/service/alert"
+)
+
+// processInfoOf returns the function that describes the process of m to its admin API and its alerts.
+func (w *World) processInfoOf(m *Machine) func(context.Context) admin.ProcessInfo {
+	return func(context.Context) admin.ProcessInfo {
+		return admin.ProcessInfo{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
+			S3Region: Region, MetadataFsync: true, BlocksFsync: true, LostDisks: w.LostDisks[m.Name]}
+	}
+}
+
+// alertSender implements alert.Sender for one machine, with World.ReceiveAlert.
+type alertSender struct {
+	w *World
+	m *Machine
+}
+
+// Describe accepts every URL.
+func (alertSender) Describe(string) (string, error) { return "sim", nil }
+
+// Send passes a message to World.ReceiveAlert.
+func (s alertSender) Send(ctx context.Context, url string, m alert.Message) error {
+	if s.w.ReceiveAlert == nil {
+		return errors.New("the world has no receiver of alerts")
+	}
+	return s.w.ReceiveAlert(ctx, s.m, url, m)
+}
