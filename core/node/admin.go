@@ -18,6 +18,7 @@ func (n *Node) createAdminComponents(c Config) {
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
 		Jobs: n.jobs})
+	n.adminPeers = admin.NewPeers(n.endpoint)
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
 		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,
 		Check: c.CheckRestart})
@@ -35,8 +36,14 @@ func (n *Node) freeSpaceCheck(disk func() error) func() error {
 }
 
 // Admin returns the node's admin API. The caller sets the process-level fields of c, and Admin fills in the
-// node's components.
+// node's components. The handler that was created last also answers the admin APIs of other nodes.
 func (n *Node) Admin(c admin.Config) *admin.Handler {
+	c.Peers = n.adminPeers
+	return n.newAdminHandler(c)
+}
+
+// newAdminHandler is like Admin, but the handler has no part in the reports of the whole cluster.
+func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
 	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.blocks, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator

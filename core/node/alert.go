@@ -14,7 +14,7 @@ func (n *Node) createAlertWorker(c Config) {
 	var once sync.Once
 	var handler *admin.Handler
 	status := func() *admin.Handler {
-		once.Do(func() { handler = n.Admin(admin.Config{ProcessInfo: c.ProcessInfo}) })
+		once.Do(func() { handler = n.newAdminHandler(admin.Config{ProcessInfo: c.ProcessInfo}) })
 		return handler
 	}
 	n.alerts = alert.New(alert.Config{Env: n.Env(), KV: c.KV, Files: n.buckets, Members: n.cluster,

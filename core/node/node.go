@@ -151,6 +151,7 @@ type Node struct {
 	alerts     *alert.Worker
 	verifier   *verify.Verifier
 	permits    *restart.Coordinator
+	adminPeers *admin.Peers
 	s3         http.Handler
 	k2v        http.Handler
 	s3Config   s3.Config

@@ -48,21 +48,20 @@ func (a *app) printJobs(list []admin.Job) {
 }
 
 type jobPauseCmd struct {
-	Job string `arg:"" help:"Job name, as shown by granary job list."`
+	Job  string `arg:"" help:"Job name, as shown by granary job list."`
+	Node string `placeholder:"NODE" help:"Node that runs the job (default: this node)."`
 }
 
 // Run pauses a background job.
 func (c jobPauseCmd) Run(a *app) error {
-	return callAndPrint(a, admin.PauseJob.For(c.Job), nil, a.printJob)
+	return callAndPrint(a, admin.PauseJob.For(c.Job), admin.JobQuery{Node: c.Node}, a.printJob)
 }
 
-type jobResumeCmd struct {
-	Job string `arg:"" help:"Job name, as shown by granary job list."`
-}
+type jobResumeCmd jobPauseCmd
 
 // Run resumes a paused background job.
 func (c jobResumeCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ResumeJob.For(c.Job), nil, a.printJob)
+	return callAndPrint(a, admin.ResumeJob.For(c.Job), admin.JobQuery{Node: c.Node}, a.printJob)
 }
 
 type jobSpeedCmd struct {

@@ -46,6 +46,9 @@ func New(c Config) *Handler {
 		writeJSON(w, nil, &Error{Status: http.StatusNotFound, Code: "no_such_path",
 			Message: "no such endpoint: " + r.Method + " " + r.URL.Path})
 	})
+	if h.Peers != nil {
+		h.Peers.local.Store(h)
+	}
 	return h
 }
 

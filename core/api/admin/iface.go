@@ -294,6 +294,8 @@ type Config struct {
 	OnJoin func() error
 	// Jobs is the registry of the node's background jobs. It may be nil.
 	Jobs *job.Registry
+	// Peers reaches the admin API of the other members. If nil, they are reported as offline.
+	Peers *Peers
 	// Audit, if not nil, receives an entry for every request except health probes and metrics.
 	Audit audit.Sink
 	// Recent holds the recent requests of all endpoints. If nil, an empty record is used.

@@ -7,7 +7,7 @@ import (
 	"granary/core/lib/job"
 )
 
-// Job is the state of a background job on the responding node.
+// Job is the state of a background job on one node.
 type Job struct {
 	Name   string `json:"name"`
 	Unit   string `json:"unit"` // unit of Done and Total
@@ -39,20 +39,29 @@ func jobOf(s job.State) Job {
 		Paused: s.Paused, Cause: s.Error}
 }
 
-func (h *Handler) listJobs(request, NoBody) ([]Job, error) {
+func (h *Handler) listJobs(request, NoBody) ([]Job, error) { return h.localJobs(), nil }
+
+func (h *Handler) localJobs() []Job {
 	list := []Job{}
 	if h.Jobs != nil {
 		for _, s := range h.Jobs.States() {
 			list = append(list, jobOf(s))
 		}
 	}
-	return list, nil
+	return list
 }
 
-func (h *Handler) pauseJob(r request, _ NoBody) (Job, error) { return h.updateJob(r, (*job.Job).Pause) }
+// JobQuery selects the node whose job is paused or resumed.
+type JobQuery struct {
+	Node string `query:"node" json:"-"` // node name or ID; empty for the responding node
+}
 
-func (h *Handler) resumeJob(r request, _ NoBody) (Job, error) {
-	return h.updateJob(r, (*job.Job).Resume)
+func (h *Handler) pauseJob(r request, q JobQuery) (Job, error) {
+	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{actionPauseJob, r.http.PathValue("name")})
+}
+
+func (h *Handler) resumeJob(r request, q JobQuery) (Job, error) {
+	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{actionResumeJob, r.http.PathValue("name")})
 }
 
 func (h *Handler) setJobSpeed(r request, in SetJobSpeedRequest) (Job, error) {
@@ -60,11 +69,10 @@ func (h *Handler) setJobSpeed(r request, in SetJobSpeedRequest) (Job, error) {
 		return Job{}, &Error{Status: http.StatusBadRequest, Code: "bad_speed",
 			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond)}
 	}
-	return h.updateJob(r, func(j *job.Job) { j.SetSpeedLimit(in.BytesPerSecond) })
+	return h.updateJob(r.http.PathValue("name"), func(j *job.Job) { j.SetSpeedLimit(in.BytesPerSecond) })
 }
 
-func (h *Handler) updateJob(r request, f func(*job.Job)) (Job, error) {
-	name := r.http.PathValue("name")
+func (h *Handler) updateJob(name string, f func(*job.Job)) (Job, error) {
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(name); j != nil {
 			f(j)

@@ -306,6 +306,15 @@ var (
 	// ListDeniedRequests lists the latest requests that the responding node denied. It requires the keys scope
 	// because a client that swaps its key ID and secret sends the secret as the ID.
 	ListDeniedRequests = newOperation(ScopeKeys, "GET /v1/denied-requests", (*Handler).listDeniedRequests)
+	// GetClusterNodes returns the uptime and the disks of every node.
+	GetClusterNodes = newOperation(ScopeRead, "GET /v1/cluster/nodes", (*Handler).getClusterNodes)
+	// GetClusterJobs lists the background jobs of every node.
+	GetClusterJobs = newOperation(ScopeRead, "GET /v1/cluster/jobs", (*Handler).getClusterJobs)
+	// GetClusterTraffic returns every node's request counts for each minute of the last hour.
+	GetClusterTraffic = newOperation(ScopeRead, "GET /v1/cluster/traffic", (*Handler).getClusterTraffic)
+	// GetClusterDeniedRequests lists the latest requests that each node denied.
+	GetClusterDeniedRequests = newOperation(ScopeKeys, "GET /v1/cluster/denied-requests",
+		(*Handler).getClusterDeniedRequests)
 	// GetOpenAPI returns the OpenAPI document that describes this API.
 	GetOpenAPI = newRawOperation[map[string]any](ScopeRead, "GET /v1/openapi.json", MediaJSON, (*Handler).serveOpenAPI)
 )

@@ -62,6 +62,7 @@ func (h *Handler) getStatus(r request, q StatusQuery) (Status, error) {
 			s.Cluster.Migration = migrationProgress(c)
 		}
 	}
+	s.Health = summarizeHealth(s)
 	return s, nil
 }
 
@@ -78,6 +79,9 @@ func (h *Handler) describeNodes(f ProcessInfo, c membership.Status) []Node {
 			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
 			Version: versionOf(n), Link: describeLink(n),
 		})
+		if h.Health != nil && !n.Connected {
+			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)
+		}
 	}
 	return list
 }

@@ -22,6 +22,7 @@ type StatusQuery struct {
 type Status struct {
 	Version string `json:"version"`
 	Dev     bool   `json:"dev,omitempty"`
+	Health  Health `json:"health,omitzero"`
 	// FaultTolerance reports the failures that the cluster can survive. It is absent if the node is not in a
 	// cluster.
 	FaultTolerance *FaultTolerance `json:"survival,omitempty"`
@@ -227,6 +228,9 @@ type Node struct {
 	Connecting bool    `json:"connecting,omitempty"`
 	RTTMillis  float64 `json:"rtt_ms,omitempty"`
 	Removed    bool    `json:"removed,omitempty"`
+	// LastContact is when the responding node was last connected to a node that is now offline. It is absent if
+	// that has not happened since the responding node started.
+	LastContact time.Time `json:"last_contact,omitzero"`
 	// NoOpenPort is set if some member cannot dial the node, and has it call back instead.
 	NoOpenPort bool `json:"no_open_port,omitempty"`
 	// Relay names the member through which the responding node reaches the node. It is absent if there is none.

@@ -91,8 +91,8 @@ func NewHandler(s3 string, api http.Handler) http.Handler {
 // of the bucket's CORS rules. The endpoint still checks signatures and permissions.
 func AllowOrigin(origin string, s3 http.Handler) http.Handler {
 	alias := strings.Replace(origin, "//127.0.0.1:", "//localhost:", 1)
-	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "PUT", "DELETE"},
-		Headers: []string{"content-type", "range"}}}
+	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "PUT", "POST", "DELETE"},
+		Headers: []string{"content-type", "range", "x-amz-checksum-sha256", "x-amz-copy-source"}}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if cors.HasOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
 			if r.Method == http.MethodOptions && rules.SetPreflightHeaders(w.Header(), r.Header) == nil {

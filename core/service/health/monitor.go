@@ -59,6 +59,8 @@ type Monitor struct {
 	growth   atomic.Int64 // bytes per day
 	counted  atomic.Bool
 
+	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact
+
 	surveyMu   *rt.Mutex // guards the fields below
 	reports    map[rt.NodeID]nodeReport
 	surveyedAt time.Duration // on the Env.Now clock
@@ -70,6 +72,7 @@ var methodReport = rpc.NewMethod[struct{}, nodeReport]("health.report", rpc.Meta
 // New returns a node's Monitor and registers its RPC handler with the endpoint.
 func New(c Config) *Monitor {
 	m := &Monitor{Config: c, surveyMu: rt.NewMutex(c.Env)}
+	m.contacts.Store(&map[rt.NodeID]time.Time{})
 	rpc.Handle(c.Endpoint, methodReport, m.handleReport)
 	return m
 }
@@ -116,6 +119,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		m.Cluster.SetAtCapacity(m.CheckCapacity() != nil)
 		peers = m.logPeerChanges(peers)
 		m.OnMeasure()
+		m.recordContacts(layouts.Layout)
 		if m.Env.Sleep(ctx, measureInterval) != nil {
 			return nil
 		}

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+)
+
+// listingMax is the maximum number of entries in a page of an S3 listing.
+const listingMax = 1000
+
+// PresignQuery describes an S3 request to presign.
+type PresignQuery struct {
+	// Op is list or versions for a listing; get, download, image, put or delete for an object; restore to copy a
+	// version over its object; or delete-many for DeleteObjects.
+	Op     string `query:"op" json:"-"`
+	Object string `query:"object" json:"-"` // object key, or the prefix of a listing
+	Key    string `query:"key" json:"-"`    // ID of the access key that signs the request
+	// Version is the version ID of the object or, in a listing of versions, of After.
+	Version   string `query:"version" json:"-"`
+	From      string `query:"from" json:"-"`      // continuation token of a listing of objects
+	After     string `query:"after" json:"-"`     // key after which a listing starts
+	Recursive bool   `query:"recursive" json:"-"` // lists the objects in folders, instead of the folders
+	Limit     uint32 `query:"limit" json:"-"`     // number of entries in a listing, at most 1000; 0 means 25
+	// SHA256 is the Base64 checksum of the body of delete-many. The URL is valid for no other body.
+	SHA256 string `query:"sha256" json:"-"`
+	// Seconds is how long the URL stays valid, at most seven days. 0 means one minute.
+	Seconds uint32 `query:"seconds" json:"-"`
+}
+
+// PresignedRequest is an S3 request that needs no further credentials.
+type PresignedRequest struct {
+	Method string `json:"method"`
+	ExpiringURL
+	// Headers holds the signed headers, which the client must send.
+	Headers map[string]string `json:"headers,omitempty"`
+}
+
+// presignURL signs one S3 request with an access key. This grants no extra privilege, because the caller's
+// scope can already read the key's secret. The arguments are query parameters so that they appear in the
+// audit log.
+func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, err error) {
+	name := r.http.PathValue("name")
+	if err := bucket.CheckName(name); err != nil {
+		return out, err
+	}
+	signed, err := buildS3Request(name, q)
+	if err != nil {
+		return out, err
+	}
+	valid := time.Duration(cmp.Or(q.Seconds, 60)) * time.Second
+	if valid > auth.ExpiresMax {
+		return out, badRequest("seconds=%d: want 1 to %.0f", q.Seconds, auth.ExpiresMax.Seconds())
+	}
+	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Key))
+	if err != nil {
+		return out, err
+	}
+	signer, now := auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret),
+		Region: h.ProcessInfo(r.ctx).S3Region, Service: "s3"}, h.Env.Wall()
+	_, signed.Host, _ = strings.Cut(h.Console.S3, "://")
+	query, err := signer.Presign(&signed, now, valid)
+	out = PresignedRequest{signed.Method, ExpiringURL{h.Console.S3 + signed.Path + "?" + query, now.Add(valid)},
+		map[string]string{}}
+	for _, header := range []string{headerCopySource, headerChecksum} {
+		if value := http.Header(signed.Header).Get(header); value != "" {
+			out.Headers[header] = value
+		}
+	}
+	return out, err
+}
+
+const (
+	headerCopySource = "X-Amz-Copy-Source"
+	headerChecksum   = "X-Amz-Checksum-Sha256"
+)
+
+// buildS3Request returns the S3 request to presign for an object operation or listing. It never returns a
+// request that changes the bucket or accesses its settings.
+func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
+	r := auth.Request{Method: http.MethodGet, Path: "/" + name + "/"}
+	params := url.Values{"versionId": {q.Version}}
+	switch q.Op {
+	case "list", "versions":
+		if q.Limit > listingMax {
+			return r, badRequest("limit=%d: want at most %d", q.Limit, listingMax)
+		}
+		r.Query = listingQuery(q)
+		return r, nil
+	case "delete-many":
+		if sum, err := base64.StdEncoding.DecodeString(q.SHA256); err != nil || len(sum) != sha256.Size {
+			return r, badRequest("sha256=%.60q: want the checksum of the request body in Base64", q.SHA256)
+		}
+		r.Method, r.Query, r.Header = http.MethodPost, "delete", http.Header{headerChecksum: {q.SHA256}}
+		return r, nil
+	case "download":
+		params.Set("response-content-disposition", "attachment")
+	case "image": // with this type, browsers accept any raster format, but not SVG
+		params.Set("response-content-type", "image/png")
+	case "get", "delete":
+		r.Method = strings.ToUpper(q.Op)
+	case "put", "restore":
+		if restores := q.Op == "restore"; restores != (q.Version != "") {
+			return r, badRequest("op=restore requires a version, and op=put does not take one")
+		} else if restores {
+			r.Header = http.Header{headerCopySource: {r.Path + auth.EscapePath(q.Object) + "?" + encodeQuery(params)}}
+		}
+		r.Method, params = http.MethodPut, nil
+	default:
+		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, restore, delete or "+
+			"delete-many", q.Op)
+	}
+	r.Path, r.Query = r.Path+auth.EscapePath(q.Object), encodeQuery(params)
+	if q.Object == "" || strings.Contains(r.Path+"/", "/./") || strings.Contains(r.Path+"/", "/../") {
+		return r, badRequest("object %.80q: browsers cannot request this key; use an S3 client", q.Object)
+	}
+	return r, nil
+}
+
+// listingQuery returns the query of a ListObjectsV2 or ListObjectVersions request.
+func listingQuery(q PresignQuery) string {
+	params := url.Values{"encoding-type": {"url"}, "prefix": {q.Object},
+		"max-keys": {strconv.Itoa(int(cmp.Or(q.Limit, pageSize)))}}
+	if !q.Recursive {
+		params.Set("delimiter", "/")
+	}
+	if q.Op == "versions" {
+		params.Set("key-marker", q.After)
+		params.Set("version-id-marker", q.Version)
+		return "versions&" + encodeQuery(params)
+	}
+	params.Set("start-after", q.After)
+	params.Set("continuation-token", q.From)
+	return "list-type=2&" + encodeQuery(params)
+}
+
+// encodeQuery encodes the parameters that are not empty.
+func encodeQuery(params url.Values) string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		if value := params.Get(name); value != "" {
+			pairs = append(pairs, name+"="+auth.EscapeQuery(value))
+		}
+	}
+	return strings.Join(pairs, "&")
+}
