@@ -28,6 +28,21 @@ func (c consoleCmd) Run(a *app) error {
 	return a.printSignInLink(server, c.Scope)
 }
 
+// firstSessionScope is the scope of the link that init and join print. The operator who sets up a node goes on to
+// invite nodes and to configure replication, which need it.
+const firstSessionScope = "admin"
+
+// printConsoleOfOwnNode tells how to reach the console of the node that this process runs. It prints a sign-in link
+// only to a terminal, because any other output could be a service log.
+func (a *app) printConsoleOfOwnNode(server *adminClient, url string) error {
+	if isTerminal(a.Out) {
+		return a.printSignInLink(server, firstSessionScope)
+	}
+	a.printf("The console is at %s. For a sign-in link, run: %s console%s\n", url, a.programName(),
+		a.formatDataDirFlag())
+	return nil
+}
+
 func (a *app) printSignInLink(server *adminClient, scope string) error {
 	var link admin.ExpiringURL
 	if err := admin.CreateSignInLink.Call(a.ctx, server, admin.SignInLinkRequest{Scope: scope}, &link); err != nil {

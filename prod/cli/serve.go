@@ -126,7 +126,6 @@ func (a *app) startDaemon(loaded *config.Loaded, dev bool, next *relauncher) (*d
 	}
 	setDevDefault("k2v.listen", config.K2VPort, &c.K2V.Listen)
 	setDevDefault("web.listen", config.WebPort, &c.Web.Listen)
-	setDevDefault("admin.listen", config.AdminPort, &c.Admin.Listen)
 	for _, l := range c.Mail.Listeners() {
 		if dev && l.DevPort != "" {
 			setDevDefault(l.ConfigKey(), freePortOrZero(l.DevPort), l.Addr)
@@ -354,9 +353,7 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 			return err
 		}
 		a.printf("\n")
-		// Print a sign-in link only if the server is a separate process. Otherwise the link could end up in a
-		// service log.
-		return a.printSignInLink(server, "keys")
+		return a.printSignInLink(server, firstSessionScope)
 	}
 	if !errors.Is(err, errNoServer) {
 		return err
@@ -382,6 +379,9 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 	isMember := err == nil
 	if isMember {
 		err = a.printNextStep(status)
+	}
+	if err == nil && !a.JSON && status.Console.URL != "" {
+		err = a.printConsoleOfOwnNode(server, status.Console.URL)
 	}
 	interrupted := release()
 	if interrupted != nil && !isMember {

@@ -154,10 +154,13 @@ const WebPort = "3902"
 // AdminPort is the conventional port of the admin API and the console.
 const AdminPort = "3903"
 
+// AdminAuto is the default of admin.listen. It selects a loopback address that is free.
+const AdminAuto = "auto"
+
 // Admin configures the TCP listener of the admin API. The Unix socket in the data directory is always
 // available.
 type Admin struct {
-	Listen  string // TCP listen address; if empty, only the Unix socket is served
+	Listen  string // TCP listen address, or AdminAuto; if empty, only the Unix socket is served
 	URL     string // public URL of the console; empty: derived from Listen
 	S3URL   string // public S3 URL that the console uses; empty: derived from S3.Listen
 	TLSCert string
@@ -231,7 +234,7 @@ func Default() Config {
 		ACME:     CertAuthority{Directory: "https://acme-v02.api.letsencrypt.org/directory", TenantNamesMax: 40},
 		Web:      Web{Domains: []string{"web.localhost"}},
 		Mail:     Mail{MessageMax: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
-		Admin:    Admin{ObjectLockDelay: 24 * time.Hour},
+		Admin:    Admin{Listen: AdminAuto, ObjectLockDelay: 24 * time.Hour},
 		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},
 		Reclaim:  Reclaim{RequestMax: 12 * time.Hour},
 		Log:      Log{Level: "info", Format: "text"},

@@ -167,9 +167,9 @@ func (c *Config) keySpecs() []keySpec {
 				"names can still be issued."},
 
 		{"admin.listen", &c.Admin.Listen,
-			"Listen address for the console, the admin API, /livez, /readyz and /metrics.\nEmpty: Unix socket " +
-				"only. A non-loopback address requires a certificate. API\nclients need a token: see " +
-				"granary token create."},
+			"Listen address for the console, the admin API, /livez, /readyz and /metrics.\n\"auto\": 127.0.0.1:3903, " +
+				"or a free port if that is in use or S3 has an unusual port.\nEmpty: Unix socket only. A " +
+				"non-loopback address requires a certificate. API\nclients need a token: see granary token create."},
 		{"admin.console_url", &c.Admin.URL,
 			"Public URL of the console, such as \"https://paris.example.org:3903\". Empty: derived\nfrom " +
 				"admin.listen."},

@@ -216,8 +216,11 @@ func (l *loader) validateAdmin(a Admin) {
 		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: must be between 1s and %v",
 			d, longest)
 	}
-	l.recordKeyError("admin.listen", checkListenAddr(a.Listen, true))
 	l.checkTLSPair("admin", a.TLSCert, a.TLSKey)
+	if a.Listen == AdminAuto {
+		return
+	}
+	l.recordKeyError("admin.listen", checkListenAddr(a.Listen, true))
 	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {
 		l.addError(l.originOf("admin.listen"), "admin.listen: %s is not a loopback address and requires "+
 			"admin.tls_cert and admin.tls_key", a.Listen)

@@ -2,13 +2,46 @@ package daemon
 
 import (
 	"cmp"
+	"net"
 	"net/http"
 	"strings"
 
 	"granary/core/api/admin"
 	"granary/core/api/audit"
 	"granary/core/api/console"
+	"granary/prod/config"
 )
+
+// listenAdmin opens the TCP listener of the console and the admin API, at the first of its addresses that is free.
+func (l *listeners) listenAdmin(c config.Config) (err error) {
+	limiter := l.newConnLimiter("admin", adminConnectionsMax)
+	for _, addr := range adminAddresses(c) {
+		l.admin, err = l.listenTCP("the admin API", "admin.listen", addr, c.Admin.TLSCert, c.Admin.TLSKey, http1,
+			limiter)
+		if err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// adminAddresses returns the addresses to try for the admin listener, in order.
+func adminAddresses(c config.Config) []string {
+	const conventional, anyFree = "127.0.0.1:" + config.AdminPort, "127.0.0.1:0"
+	_, s3Port, _ := net.SplitHostPort(c.S3.Listen)
+	switch {
+	case c.Admin.Listen == "":
+		return nil
+	case c.Admin.Listen != config.AdminAuto:
+		return []string{c.Admin.Listen}
+	case c.Admin.URL != "": // a reverse proxy needs a fixed port
+		return []string{conventional}
+	case s3Port == "3900" || s3Port == "443" || s3Port == "80":
+		return []string{conventional, anyFree}
+	}
+	// The node probably shares its machine with another store, which may need the conventional port when it starts.
+	return []string{anyFree}
+}
 
 // consoleURLs returns the origins at which browsers reach the console and S3. The console URL is empty if
 // there is no TCP admin listener.

@@ -1,16 +1,22 @@
 package daemon
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
 
 	"granary/core/api/admin"
 	"granary/core/api/audit"
+	"granary/core/store/bucket"
+	"granary/prod/config"
 )
 
 // startConsole starts a --dev store with a console. get reads from its admin API.
@@ -110,5 +116,79 @@ func TestBucketSearch(t *testing.T) {
 		if got := fmt.Sprint(len(p.Buckets), " ", p.Buckets[0].Name, " ", p.Next); got != want {
 			t.Errorf("%s: count, first and next are %q, want %q", query, got, want)
 		}
+	}
+}
+
+// TestAutomaticAdminAddress checks that a node without admin.listen serves the console on loopback, also if the
+// conventional port is in use, and that it leaves that port to others if its S3 port is unusual.
+func TestAutomaticAdminAddress(t *testing.T) {
+	c := config.Default()
+	if got := adminAddresses(c); len(got) != 2 || got[0] != "127.0.0.1:3903" {
+		t.Errorf("by default: %v", got)
+	}
+	if taken, err := net.Listen("tcp", "127.0.0.1:3903"); err == nil { // otherwise another program has the port
+		defer taken.Close()
+	}
+	d := start(t, options(t.TempDir()))
+	l := &listeners{log: d.listeners.log, meter: d.listeners.meter}
+	if err := l.listenAdmin(c); err != nil {
+		t.Fatal(err)
+	}
+	defer l.close()
+	for _, addr := range []string{l.admin.Addr().String(), d.AdminAddr()} {
+		if !config.IsLoopback(addr) {
+			t.Errorf("the console listens at %q", addr)
+		}
+	}
+	c.S3.Listen = "127.0.0.1:3910"
+	if got := adminAddresses(c); len(got) != 1 || got[0] != "127.0.0.1:0" {
+		t.Errorf("with another S3 port: %v", got)
+	}
+	if c.Admin.Listen = ""; adminAddresses(c) != nil {
+		t.Error("an empty admin.listen does not disable the listener")
+	}
+}
+
+// TestConsoleVersions sends the presigned requests for versions and batches to the S3 endpoint.
+func TestConsoleVersions(t *testing.T) {
+	d, get := startConsole(t)
+	b, err := d.node.Buckets().ByName(t.Context(), DevBucket)
+	if err != nil || d.node.Buckets().SetVersioning(t.Context(), b, bucket.Versioned) != nil {
+		t.Fatal("cannot enable versioning", err)
+	}
+	send := func(status int, query, body string) (http.Header, string) {
+		t.Helper()
+		var signed admin.PresignedRequest
+		get("buckets/demo/presign?key="+d.DevCredentials().KeyID+"&"+query, &signed)
+		r, _ := http.NewRequest(signed.Method, signed.URL, strings.NewReader(body))
+		for name, value := range signed.Headers {
+			r.Header.Set(name, value)
+		}
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(resp.Body)
+		if resp.StatusCode != status {
+			t.Fatalf("%s: %s %s, want %d", query, resp.Status, text, status)
+		}
+		return resp.Header, string(text)
+	}
+	const object = "object=f/a%2B%20%3Fb"
+	header, _ := send(200, "op=put&"+object, "first")
+	send(200, "op=put&"+object, "second")
+	send(200, "op=restore&"+object+"&version="+header.Get("X-Amz-Version-Id"), "")
+	if header, text := send(200, "op=image&"+object, ""); text != "first" || header.Get("Content-Type") != "image/png" {
+		t.Errorf("the restored object: %q %v", text, header)
+	}
+	batch := "<Delete><Object><Key>f/a+ ?b</Key></Object></Delete>"
+	sum := sha256.Sum256([]byte(batch))
+	query := "op=delete-many&sha256=" + url.QueryEscape(base64.StdEncoding.EncodeToString(sum[:]))
+	send(400, query, strings.Replace(batch, "f/", "g/", 1))
+	send(200, query, batch)
+	if _, text := send(200, "op=versions&recursive=true", ""); strings.Count(text, "<Version>") != 3 ||
+		strings.Count(text, "<DeleteMarker>") != 1 {
+		t.Errorf("want three versions and a delete marker: %s", text)
 	}
 }

@@ -89,12 +89,8 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 	if err := l.listenMail(c); err != nil {
 		return l, err
 	}
-	if c.Admin.Listen != "" {
-		l.admin, err = l.listenTCP("the admin API", "admin.listen", c.Admin.Listen, c.Admin.TLSCert,
-			c.Admin.TLSKey, http1, l.newConnLimiter("admin", adminConnectionsMax))
-		if err != nil {
-			return l, err
-		}
+	if err := l.listenAdmin(c); err != nil {
+		return l, err
 	}
 	socket, err := listenSocket(f.filePath(socketName))
 	if err != nil {

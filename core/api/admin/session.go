@@ -99,7 +99,7 @@ func (h *Handler) createSignInLink(r request, in SignInLinkRequest) (ExpiringURL
 	if h.Console.URL == "" {
 		return ExpiringURL{}, &Error{Status: http.StatusConflict, Code: "no_console",
 			Message: "the console is not enabled on this node",
-			Hint:    `write listen = "127.0.0.1:3903" under [admin] in its granary.toml, and restart it`}
+			Hint:    `write listen = "auto" under [admin] in its granary.toml, and restart it`}
 	}
 	t := h.sessions.add(in.Scope, true, SignInLinkLifetime)
 	// browsers do not send the fragment to the server
