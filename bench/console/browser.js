@@ -24,13 +24,20 @@ export async function start(name, ...args) {
 // open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the
 // script.
 export async function open(url) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, timezoneId: "Europe/Paris" });
+  page.setDefaultTimeout(120_000); // only a failing check waits this long, unless the machine is overloaded
   page.on("pageerror", error => {
     throw error;
   });
   page.on("console", message => {
     if (message.text().includes("Content Security Policy")) throw new Error(message.text());
   });
+  // SOURCES=1 loads the scripts and styles from the source tree, so that a change needs no new binary.
+  if (process.env.SOURCES) {
+    await page.route("**/console/*/*", route =>
+      route.fulfill({ path: bin + "../core/api/console/static/" + route.request().url().split("/").at(-1) }),
+    );
+  }
   await page.goto(url);
   await drawn(page);
   return page;

@@ -6,43 +6,9 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { bin, browser, drawn, firstBucket, open, press, require, scene, start } from "./browser.js";
-
-let screens = 0;
-
-async function checkScreen(page, name) {
-  if (!(await page.evaluate("Boolean(window.axe)"))) await page.evaluate(require("axe-core").source);
-  const fullPage = !(await page.locator("dialog").count());
-  for (const [width, colorScheme] of [
-    [360, "light"],
-    [768, "light"],
-    [1280, "dark"],
-    [1280, "light"],
-  ]) {
-    const view = `${name}-${width}-${colorScheme}`;
-    await page.setViewportSize({ width, height: 800 });
-    await page.emulateMedia({ colorScheme });
-    await page.screenshot({ path: `${bin}screenshots/${view}.png`, fullPage, caret: "initial" });
-    const violations = await page.evaluate(async () => [
-      ...(await axe.run({ preload: false, rules: { "target-size": { enabled: true } } })).violations.map(
-        v => `${v.id}: ${v.nodes[0].html}: ${v.nodes[0].failureSummary}`,
-      ),
-      ...(document.documentElement.scrollWidth > innerWidth ? ["the page is wider than the window"] : []),
-    ]);
-    for (const violation of violations) console.log(`FAILED ${view}: ${violation}`);
-    if (violations.length) process.exitCode = 1;
-  }
-  screens++;
-}
-
-const expectText = (page, text) => page.getByText(text).first().waitFor();
-const followLink = (page, name) => page.getByRole("link", { name, exact: true }).click();
-
-async function visitPage(page, name) {
-  await followLink(page, name);
-  await page.getByRole("heading", { name, level: 1 }).waitFor();
-  await drawn(page);
-}
+import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
+import { checkBackupBucket, checkOtherSettings } from "./check-bucket.js";
+import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
 // checkOverview compares the text of the overview page with a golden file. Numbers are masked, because they
 // depend on the simulation's schedule.
@@ -62,6 +28,10 @@ async function checkLayoutPlanner(page) {
   await page.getByRole("button", { name: "lyon-2" }).click();
   await expectText(page, "No requests fail without lyon-2");
   await press(page, "Close");
+  await visitPage(page, "Jobs");
+  await page.getByRole("link", { name: /^lyon-1/ }).click();
+  await page.getByRole("row", { name: /lyon-1 idle/ }).first().waitFor();
+  await checkScreen(page, "idle-jobs");
   await visitPage(page, "Usage");
   await checkScreen(page, "usage");
   await visitPage(page, "Layout");
@@ -85,10 +55,46 @@ async function checkLayoutPlanner(page) {
 
 async function checkJobs(page) {
   await visitPage(page, "Jobs");
-  await press(page, "Pause");
+  await press(page.getByRole("row").filter({ hasNotText: "paris-1" }), "Pause");
   await press(page.getByRole("dialog"), "Pause");
-  await page.getByRole("button", { name: "Resume" }).waitFor();
+  await page.getByRole("row").filter({ hasNotText: "paris-1" }).getByRole("button", { name: "Resume" }).waitFor();
   await checkScreen(page, "jobs");
+}
+
+// checkOfflineNodes verifies that the pages for the whole cluster name the nodes that they lack.
+async function checkOfflineNodes(page) {
+  await visitPage(page, "Nodes");
+  await page.getByRole("row", { name: /lyon-1.*offline.*\d\d:\d\d/ }).waitFor();
+  await page.getByRole("row", { name: /lille-1.* free of .* (seconds|minutes) .*now/ }).waitFor();
+  await checkScreen(page, "nodes");
+  for (const name of ["Jobs", "Traffic"]) {
+    await visitPage(page, name);
+    await expectText(page, "lyon-1 and lyon-2: offline");
+  }
+  // The four nodes that are online have served 11, 31, 41 and 61 requests, of which each denied one.
+  await page.locator(".figure").first().getByText("144").waitFor();
+  assert.equal(await page.getByText("403 AccessDenied").count(), 4);
+  await checkScreen(page, "cluster-traffic");
+  await followLink(page, "lille-1");
+  await page.locator(".figure").first().getByText("31").waitFor();
+}
+
+// checkSlowLinks adds the fields of a cluster with slow uplinks and NAT to the status, which the scenes lack.
+async function checkSlowLinks(page) {
+  await page.route("**/v1/status*", async route => {
+    const json = await (await route.fetch()).json(),
+      peer = json.nodes.find(n => n.name === "lyon-1");
+    json.uplink = { capacity_bytes_per_second: 2.5e6, queue_delay_ms: 12, upload_limit_bytes_per_second: 2e6 };
+    json.copy_backlog = { blocks: 1200, bytes: 1.2e9, seconds_left: 600 };
+    peer.link = { rate_bytes_per_second: 1.9e6, saturated_bytes_per_second: 2.4e6, queue_delay_ms: 12 };
+    Object.assign(peer, { no_open_port: true, relay: "lille-1", rtt_ms: 24 });
+    await route.fulfill({ json });
+  });
+  await page.reload();
+  for (const text of ["carries 20.0 Mbit/s", "15.2 Mbit/s", "about 10 minutes left", "via lille-1"]) {
+    await expectText(page, text);
+  }
+  await checkScreen(page, "slow-links");
 }
 
 // dropFolder drags a local folder onto the object browser.
@@ -111,7 +117,8 @@ async function checkObjectBrowser(page, folder) {
   mkdirSync(folder);
   writeFileSync(`${folder}/${awkwardName}`, markup);
   await page.screenshot({ path: folder + "/beach.png", caret: "initial" });
-  for (let i = 10; i < 36; i++) writeFileSync(`${folder}/day-${i}.txt`, "");
+  writeFileSync(folder + "/zebra.txt", "z".repeat(1e6));
+  for (let i = 10; i < 35; i++) writeFileSync(`${folder}/day-${i}.txt`, "");
   await dropFolder(page, folder);
   await expectText(page, "Uploaded 28 of 28 files");
   await expectText(page, "trip/");
@@ -120,6 +127,9 @@ async function checkObjectBrowser(page, folder) {
   await expectText(page, "Overwrite 28 objects?");
   await press(page, "Cancel");
   await followLink(page, "trip/");
+  await page.getByRole("row", { name: "beach.png" }).locator("canvas").waitFor();
+  await page.getByLabel("Select day-10.txt").check();
+  await checkScreen(page, "folder");
   await press(page, "beach.png");
   await page.getByAltText("Preview").evaluate(image => image.decode());
   await checkScreen(page, "preview");
@@ -133,16 +143,25 @@ async function checkObjectBrowser(page, folder) {
   await press(row, "Share");
   await press(page, "Create link");
   const url = await page.locator("dialog pre").innerText();
+  await expectText(page, "works only on this computer");
+  await checkScreen(page, "share");
   assert.equal(await (await fetch(url)).text(), markup);
   assert.equal((await fetch(url, { method: "DELETE" })).status, 403);
   await press(page, "Close");
   await press(row, "Delete");
+  await expectText(page, "This cannot be undone");
   await checkScreen(page, "delete");
   await press(page.getByRole("dialog"), "Delete");
   await row.waitFor({ state: "detached" });
   assert.equal((await fetch(url)).status, 404);
   await followLink(page, "Next page");
-  await expectText(page, "day-35.txt");
+  await expectText(page, "zebra.txt");
+
+  // Sorting covers the whole folder: the largest object is on the second page in name order.
+  await followLink(page, "Size");
+  await page.getByRole("row").nth(1).getByText("zebra.txt").waitFor();
+  await followLink(page, "Size");
+  await page.getByRole("row").nth(1).getByText("day-10.txt").waitFor();
   await assert.rejects(
     page.evaluate(() => {
       document.createElement("p").innerHTML = "text";
@@ -166,9 +185,10 @@ async function checkAccessControl(page, granary) {
   await visitPage(page, "Buckets");
   await checkScreen(page, "buckets");
   await followLink(page, "holidays");
-  await press(page, "Set quota");
+  await followLink(page, "Settings");
+  await press(page.getByRole("group", { name: "Quota" }), "Edit");
   await page.getByLabel("Size").fill("1.5G");
-  await press(page, "Set");
+  await press(page, "Save");
   await expectText(page, "of 1.5 GB");
   await press(page, "Delete bucket");
   await press(page, "Delete");
@@ -207,6 +227,8 @@ async function checkReadOnly(link, granary) {
   await visitPage(page, "Buckets");
   await followLink(page, "holidays");
   await expectText(page, "Browsing objects requires scope keys");
+  await followLink(page, "Settings");
+  await expectText(page, "Data protection");
   assert.equal(await page.locator("main button").count(), 0);
   await press(page, "Sign out");
   await expectText(page, "With a link");
@@ -219,25 +241,48 @@ async function checkReadOnly(link, granary) {
   page.on("request", request => requested.push(...(request.url().match(/\/v1\/.*/) ?? [])));
   await page.reload();
   await expectText(page, "With a link");
-  assert.deepEqual(requested, ["/v1/jobs"]);
+  assert.deepEqual(requested, ["/v1/cluster/jobs"]);
   await page.close();
 }
 
-async function checkRealNode() {
+const linkIn = text => text.match(/http\S*#sign-in\S*/)[0];
+
+// startNode starts and initializes a node without any setting for the console, and returns the link that init prints.
+async function startNode(name) {
   const folder = mkdtempSync(tmpdir() + "/console-"),
     data = ["--data", folder + "/data"];
-  process.on("exit", () => rmSync(folder, { recursive: true }));
   const granary = (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" });
   const { child } = await start(
     "granary",
     "server",
     ...data,
-    "--name=attic",
+    "--name=" + name,
     "--log-level=error",
-    ...["s3", "admin", "peers"].map(name => `--${name}-listen=127.0.0.1:0`),
+    ...["s3", "peers"].map(name => `--${name}-listen=127.0.0.1:0`),
   );
-  const linkIn = text => text.match(/http\S*#sign-in\S*/)[0];
-  const link = linkIn(granary("init", "--replicas=1", "--zone=home")),
+  process.on("exit", () => rmSync(folder, { recursive: true, maxRetries: 5 }));
+  return { child, folder, granary, link: linkIn(granary("init", "--replicas=1", "--zone=home")) };
+}
+
+// checkNewUser uses only the consoles of two new stores on one machine.
+async function checkNewUser() {
+  const [home, away] = [await startNode("attic"), await startNode("cellar")];
+  const [page, remote] = [await open(home.link), await open(away.link)];
+  await checkBackupBucket(page, remote);
+  for (const p of [page, remote]) await p.close();
+  for (const { child } of [home, away]) child.kill();
+}
+
+async function checkSettings() {
+  const { child, granary, link } = await startNode("attic"),
+    page = await open(link);
+  await checkOtherSettings(page, granary);
+  await page.close();
+  child.kill();
+}
+
+async function checkRealNode() {
+  const { child, folder, granary, link } = await startNode("attic"),
     page = await open(link);
   assert.doesNotMatch(page.url(), /code/);
   await firstBucket(page);
@@ -257,16 +302,15 @@ async function checkRealNode() {
 
 const scenes = {
   healthy: checkLayoutPlanner,
-  "site-down": null,
+  "site-down": checkOfflineNodes,
   "two-sites-down": null,
-  "disk-lost": null,
+  "disk-lost": checkSlowLinks,
   "layout-changing": checkJobs,
 };
-for (const name of process.argv.length > 2 ? process.argv.slice(2) : ["real", ...Object.keys(scenes)]) {
+const real = { real: checkRealNode, "new-user": checkNewUser, settings: checkSettings };
+for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys({ ...real, ...scenes })) {
   console.log("==", name);
-  await (name === "real"
-    ? checkRealNode()
-    : scene(name, page => checkOverview(page, name).then(() => scenes[name]?.(page))));
+  await (real[name]?.() ?? scene(name, page => checkOverview(page, name).then(() => scenes[name]?.(page))));
 }
 await browser.close();
 console.log(`${process.exitCode ? "FAILED" : "passed"}: ${screens} screens, each in four views`);

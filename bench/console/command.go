@@ -22,6 +22,7 @@ import (
 
 	"granary/bench/harness"
 	"granary/core/api/admin"
+	"granary/core/api/audit"
 	"granary/core/api/console"
 	"granary/sim/world"
 )
@@ -39,7 +40,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	c := scenarios[*scene]()
 	pages, s3 := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
 	at := admin.ConsoleOrigins{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
-	api, link := c.adminHandler(at), httptest.NewRecorder()
+	api, link := c.startAdminAPIs(at), httptest.NewRecorder()
 	c.bridgeHandler(api.WithoutAuth()).ServeHTTP(link,
 		httptest.NewRequest("POST", "/v1/sessions", strings.NewReader(`{"scope":"admin"}`)))
 	fmt.Print(link.Body)
@@ -75,16 +76,28 @@ func (c *simCluster) runOnMachine(m *world.Machine, f func(context.Context)) {
 	fatalOnError(c.Sched.RunUntil(time.Hour, func() bool { return done }))
 }
 
-// adminHandler returns the admin API of the first node.
-func (c *simCluster) adminHandler(at admin.ConsoleOrigins) (api *admin.Handler) {
-	m := c.Machines[0]
-	facts := func(context.Context) admin.ProcessInfo {
-		return admin.ProcessInfo{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
-			MetadataFsync: true, BlocksFsync: true}
+// startAdminAPIs creates the admin API of every running node, and returns that of the first.
+func (c *simCluster) startAdminAPIs(at admin.ConsoleOrigins) (api *admin.Handler) {
+	for i, m := range slices.Backward(c.Machines) {
+		if m.Down() {
+			continue
+		}
+		facts := func(ctx context.Context) admin.ProcessInfo {
+			space := m.Node.Health().LocalSpace(ctx)
+			return admin.ProcessInfo{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
+				MetadataFsync: true, BlocksFsync: true, DiskTotal: space.Capacity, DiskFree: space.Free}
+		}
+		c.runOnMachine(m, func(context.Context) {
+			recent := audit.NewRecentRequests(m.Env) // sample traffic that differs between the nodes
+			for range 10 * (i + 1) {
+				recent.Add(audit.Entry{API: "s3", Status: http.StatusOK, Sent: 500e3})
+			}
+			recent.Add(audit.Entry{API: "s3", From: "192.0.2.7:50312", Operation: "GetObject", Bucket: "photos",
+				Object: "001.jpg", Status: http.StatusForbidden, Error: "AccessDenied"})
+			api = m.Node.Admin(admin.Config{ProcessInfo: facts, Ready: m.Node.CheckServing, Console: at,
+				Recent: recent})
+		})
 	}
-	c.runOnMachine(m, func(context.Context) {
-		api = m.Node.Admin(admin.Config{ProcessInfo: facts, Ready: m.Node.CheckServing, Console: at})
-	})
 	return api
 }
 

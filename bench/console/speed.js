@@ -53,7 +53,8 @@ await scene("large", async page => {
     [key, "project-9924"],
     ["usage", "nice-20"],
     ["layout", "nice-20"],
-    ["jobs", "scrub"],
+    ["nodes", "nice-20"],
+    ["jobs", "idle job"],
     ["traffic", "peak"],
   ].map(([address, proof]) => ({ address, proof, clicks: [], reloads: [] }));
   for (const [times, load] of [

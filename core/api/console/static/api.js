@@ -26,7 +26,7 @@ export async function callAPI(method, target, body, token = secret()) {
   if (response.ok && result) return result;
   if (response.status === 401 && token === secret()) clearSession();
   const text = [result?.message ?? `The request failed with status ${response.status}.`, result?.hint];
-  throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status: response.status });
+  throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status: response.status, code: result?.code });
 }
 
 export const get = target => callAPI("GET", target);

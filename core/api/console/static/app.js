@@ -15,6 +15,7 @@ import {
   setChildren,
   showError,
   showStatus,
+  timeZone,
 } from "./ui.js";
 
 const refreshInterval = 5000; // ms
@@ -24,7 +25,7 @@ const parentPages = new Map([
 ]);
 const view = document.getElementById("page"),
   menu = document.querySelector("nav");
-const focusableElements = () => [...view.querySelectorAll("h1, a, button, input")];
+const focusableElements = () => [...view.querySelectorAll("h1, a, button, input, summary")];
 let latestLoad = 0,
   timer,
   renderedHash;
@@ -57,7 +58,9 @@ async function showPage() {
   const { content, live, error } = await loadPage();
   if (thisLoad !== latestLoad) return;
   clearTimeout(timer);
-  if (content || renderedHash !== location.hash) render(content ?? [pageHeader("Failed to load this page")]);
+  if (content || renderedHash !== location.hash) {
+    render(content ?? [pageHeader("Failed to load this page")], live);
+  }
   markStale(error);
   if (live) timer = setTimeout(autoRefresh, refreshInterval);
   view.ariaBusy = false;
@@ -77,20 +80,25 @@ function autoRefresh() {
   else showPage();
 }
 
-// render replaces the page's content and preserves the keyboard focus.
-function render(content) {
+// render replaces the page's content and preserves the keyboard focus. The unchanged parts of a live page are
+// kept, so that a refresh does not clear selected text.
+function render(content, live) {
   const samePage = renderedHash === location.hash,
     focus = focusableElements().indexOf(document.activeElement);
   const parts = flattenChildren(content),
     old = [...view.children];
-  if (samePage && parts.length === old.length)
+  if (live && samePage && parts.length === old.length)
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
   else setChildren(view, parts);
   const scope = session()?.scope;
   if (!samePage || menu.hidden === Boolean(scope)) {
     setChildren(
       document.getElementById("session"),
-      scope && [h("small", "Scope: " + scope), button("Sign out", () => signOut().finally(refresh), "link")],
+      scope && [
+        h("small.zone", "Times in " + timeZone),
+        h("small", "Scope: " + scope),
+        button("Sign out", () => signOut().finally(refresh), "link"),
+      ],
     );
   }
   menu.hidden = !scope;

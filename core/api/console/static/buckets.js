@@ -11,13 +11,13 @@ import {
   formDialog,
   formatNumber,
   formatSize,
-  formatTime,
   h,
   link,
   pageHeader,
   pager,
   searchForm,
   table,
+  timeLabel,
 } from "./ui.js";
 
 export default async function ({ text, from }) {
@@ -32,12 +32,13 @@ export default async function ({ text, from }) {
       "section",
       searchForm("Filter by name", text, text => path`#buckets?text=${text.trim().toLowerCase()}`),
       table(
-        ["Name", "Objects", "Size", "Created"],
+        ["Name", "Owner", "Objects", "Size", "Created"],
         page.buckets.map(b => [
           bucketLink(b),
+          h("span.word", b.owner_name ?? b.owner.slice(0, 8)),
           b.usage ? formatNumber(b.usage.objects) : "unknown",
           formatBucketSize(b),
-          formatTime(b.created),
+          timeLabel(b.created),
         ]),
         text ? "No matching buckets." : "No buckets yet.",
       ),
@@ -46,8 +47,12 @@ export default async function ({ text, from }) {
   ];
 }
 
-export const bucketLink = b =>
-  h("span", link(path`#bucket?name=${b.name}`, b.name), " ", b.public && badge("warn", "public"));
+export const bucketBadges = b => [
+  b.public && badge("warn", "public"),
+  b.object_lock ? badge("plain", "locked") : b.versioning === "enabled" && badge("plain", "versioned"),
+  b.replication && badge("plain", "replicated"),
+];
+export const bucketLink = b => h("span.badges", link(path`#bucket?name=${b.name}`, b.name), bucketBadges(b));
 export const formatBucketSize = b =>
   (b.usage ? formatSize(b.quota_bytes ? b.usage.charged_bytes : b.usage.bytes) : "unknown") +
   (b.quota_bytes ? " of " + formatSize(b.quota_bytes) : "");

@@ -1,4 +1,4 @@
-// The node's background jobs.
+// The background jobs of all nodes. Idle jobs are shown on request, for one node at a time.
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import {
@@ -6,40 +6,72 @@ import {
   bar,
   button,
   command,
+  displayName,
   formDialog,
   formatDuration,
   formatNumber,
   formatSize,
   h,
+  link,
   pageHeader,
+  pluralize,
+  section,
   table,
+  tabs,
+  unreachableNotice,
 } from "./ui.js";
 
 export const live = true;
 
 const isIdle = j => j.done === j.total && !j.cause && !j.paused;
 
-export default async function () {
-  const jobs = await get("jobs");
+export default async function ({ idle }) {
+  const { nodes, unreachable } = await get("cluster/jobs");
+  const jobs = nodes.flatMap(node => node.jobs.map(job => ({ ...job, node })));
+  const idleJobs = jobs.filter(isIdle),
+    idleNode = nodes.find(n => n.id === idle);
+  const idleCount = node => idleJobs.filter(j => j.node === node).length;
   return [
-    pageHeader("Jobs on this node", command`granary job list`),
-    table(
-      ["Job", "State", "Progress", "Time left", ""],
-      jobs.map(j => [
-        j.name,
-        h("div", jobBadge(j), j.cause && h("small", j.cause)),
-        j.total > j.done && jobProgress(j),
-        j.eta_seconds && formatDuration(j.eta_seconds),
-        hasScope("admin") &&
-          h(
-            "div.row",
-            button(j.paused ? "Resume" : "Pause", () => togglePause(j), "link"),
-          ),
-      ]),
-      "No background jobs on this node.",
+    pageHeader("Jobs", command`granary job list`),
+    unreachableNotice(unreachable, "jobs"),
+    jobTable(
+      jobs.filter(j => !isIdle(j)),
+      `No job is running on ${nodes.length > 1 ? `any of ${nodes.length} nodes` : displayName(nodes[0])}.`,
     ),
+    idleJobs.length &&
+      section(
+        pluralize(idleJobs.length, "idle job"),
+        idleNode && link("#jobs", "Hide"),
+        tabs(
+          "Idle jobs by node",
+          ...nodes.map(n => [`${displayName(n)} (${idleCount(n)})`, path`#jobs?idle=${n.id}`, n === idleNode]),
+        ),
+        idleNode &&
+          jobTable(
+            idleJobs.filter(j => j.node === idleNode),
+            "No job is idle on this node.",
+          ),
+      ),
   ];
 }
+
+const jobTable = (jobs, placeholder) =>
+  table(
+    ["Job", "Node", "State", "Progress", "Time left", ""],
+    jobs.map(j => [
+      j.name,
+      h("span.word", displayName(j.node)),
+      h("div", jobBadge(j), j.cause && h("small", j.cause)),
+      j.total > j.done && jobProgress(j),
+      j.eta_seconds && formatDuration(j.eta_seconds),
+      hasScope("admin") &&
+        h(
+          "div.row",
+          button(j.paused ? "Resume" : "Pause", () => togglePause(j), "link"),
+        ),
+    ]),
+    placeholder,
+  );
 
 const jobBadge = j =>
   j.paused
@@ -63,10 +95,13 @@ const jobProgress = j =>
 
 function togglePause(j) {
   const verb = j.paused ? "Resume" : "Pause";
-  formDialog(`${verb} ${j.name}?`, h("p", "A job stays paused until it is resumed or the node restarts."), {
+  const note = h("p", "A job stays paused until it is resumed or its node restarts.");
+  formDialog(`${verb} ${j.name} on ${displayName(j.node)}?`, note, {
     submitLabel: verb,
     cliCommand: () =>
-      j.paused ? command`granary job resume ${j.name}` : command`granary job pause ${j.name}`,
-    run: () => callAPI("POST", path`jobs/${j.name}/${verb.toLowerCase()}`),
+      j.paused
+        ? command`granary job resume ${j.name} --node ${displayName(j.node)}`
+        : command`granary job pause ${j.name} --node ${displayName(j.node)}`,
+    run: () => callAPI("POST", path`jobs/${j.name}/${verb.toLowerCase()}?node=${j.node.id}`),
   });
 }

@@ -1,6 +1,7 @@
 // The access key list.
 
 import { callAPI, get, hasScope, path } from "./api.js";
+import { loopbackWarning } from "./preview.js";
 import {
   button,
   checkbox,
@@ -9,13 +10,13 @@ import {
   displayName,
   field,
   formDialog,
-  formatTime,
   h,
   link,
   pageHeader,
   pager,
   searchForm,
   table,
+  timeLabel,
 } from "./ui.js";
 
 const pageSize = 25;
@@ -43,7 +44,7 @@ export default async function ({ text = "", from }) {
             link(path`#key?id=${k.id}`, displayName(k)),
             h("code", k.id),
             k.create_buckets ? "yes" : "no",
-            k.expires ? formatTime(k.expires) : "never",
+            k.expires ? timeLabel(k.expires) : "never",
           ]),
         text ? "No matching keys." : "No access keys yet.",
       ),
@@ -72,5 +73,6 @@ export async function showSecret(key) {
     ]
       .map(line => line.textContent)
       .join("\n"),
+    loopbackWarning(s.console.s3_url),
   );
 }

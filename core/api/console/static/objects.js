@@ -1,210 +1,208 @@
-// The object browser. Object content is shown only as text or in an img element, so it cannot run scripts.
+// The object browser: folders, sorting, selection and deleted objects.
 
 import { path } from "./api.js";
-import { BucketClient } from "./s3.js";
+import { confirmDeletion, confirmUndeletion, showVersions } from "./deletion.js";
+import { previewObject, shareObject, thumbnail } from "./preview.js";
+import { BucketClient, compareKeys, take } from "./s3.js";
 import {
+  badge,
   button,
   command,
-  copyDialog,
-  dialog,
   displayName,
-  dropdown,
+  field,
   formDialog,
+  formatNumber,
   formatSize,
-  formatTime,
   h,
   link,
   pager,
-  pluralize,
-  refresh,
   searchForm,
   section,
+  setChildren,
   showError,
-  showStatus,
   table,
+  timeLabel,
 } from "./ui.js";
+import { confirmAndUpload, dropZone } from "./upload.js";
 
-// Size limits for text previews, image previews and uploads, in bytes.
-const textMax = 64_000,
-  imageMax = 50e6,
-  uploadMax = 5 * 2 ** 30;
+const pageSize = 25;
 
-const s3URI = (s3, key) => `s3://${s3.bucket}/${key}`;
+// S3 lists by name only, so any other order needs the whole folder. sortMax limits the entries to load for that.
+const sortMax = 5000;
 
-export async function objectBrowser(bucket, key, { prefix = "", from }) {
-  const s3 = new BucketClient(bucket, key.id),
+const orders = new Map([
+  ["name", (a, b) => compareKeys(a.key, b.key)],
+  ["size", (a, b) => (a.size ?? 0) - (b.size ?? 0)],
+  ["time", (a, b) => Date.parse(a.time ?? 0) - Date.parse(b.time ?? 0)],
+]);
+
+// objectBrowser renders one page of a folder. In view, sort is the name of an order, with a minus sign to reverse
+// it, and deleted includes deleted objects. from is a key in name order, and an offset in any other order.
+export async function objectBrowser(bucket, key, { prefix = "", from, sort = "name", deleted = "" }) {
+  const view = { prefix, sort: orders.has(sort.replace(/^-/, "")) ? sort : "name", deleted };
+  const s3 = new BucketClient(bucket.name, key.id),
     folder = prefix.slice(0, prefix.lastIndexOf("/") + 1);
-  const prefixLink = prefix => path`#bucket?name=${bucket}&prefix=${prefix}`,
-    relativeName = name => name.slice(folder.length);
-  const page = await s3.list(prefix, from).catch(error => ({ error, folders: [], objects: [] }));
+  const url = changes => {
+    const { prefix, sort, deleted } = { ...view, ...changes };
+    return path`#bucket?name=${bucket.name}&prefix=${prefix}&sort=${sort}&deleted=${deleted}`;
+  };
+  const page = await loadPage(s3, folder, view, from).catch(error => ({ error, entries: [] }));
   const onFiles = files => confirmAndUpload(s3, folder, files).catch(showError);
   const picker = h("input", { type: "file", multiple: true, hidden: true });
   picker.onchange = () => {
     onFiles([...picker.files].map(file => [file.name, file]));
     picker.value = "";
   };
-  const segments = folder.split("/").slice(0, -1);
+  const isPublic = key => bucket.public_prefixes?.some(p => key.startsWith(p.prefix ?? ""));
+  const browser = { s3, folder, url, isPublic, versioned: bucket.versioning !== "off" };
   return dropZone(
     onFiles,
     section(
-      [
-        folder ? link(prefixLink(""), "Objects") : "Objects",
-        segments.map((step, i) => [
-          " / ",
-          link(prefixLink(segments.slice(0, i + 1).join("/") + "/"), step || "(empty)"),
-        ]),
-      ],
-      command`aws s3 ls ${s3URI(s3, prefix)}`,
+      breadcrumbs(browser),
+      command`aws s3 ls ${s3.uri(prefix)}`,
       h(
         "div.spread",
-        searchForm("Filter by prefix", relativeName(prefix), text => prefixLink(folder + text)),
+        searchForm("Filter by prefix", prefix.slice(folder.length), text => url({ prefix: folder + text })),
         picker,
-        button("Upload files", () => picker.click(), "primary"),
+        h(
+          "div.row",
+          browser.versioned && link(url({ deleted: deleted ? "" : 1 }), deleted ? "Hide deleted" : "Show deleted"),
+          button("New folder", () => createFolder(browser)),
+          button("Upload files", () => picker.click(), "primary"),
+        ),
       ),
-      table(
-        ["Name", "Size", "Last modified", ""],
-        [
-          ...page.folders.map(name => [link(prefixLink(name), relativeName(name)), "", "", ""]),
-          ...page.objects.map(o => [
-            button(relativeName(o.key) || o.key, () => previewObject(s3, o), "link"),
-            formatSize(o.size),
-            formatTime(o.time),
-            h(
-              "div.row",
-              button("Share", () => shareObject(s3, o), "link"),
-              button("Delete", () => deleteObject(s3, o), "link"),
-            ),
-          ]),
-        ],
-        page.error?.message ?? "No objects.",
-      ),
-      pager(prefixLink(prefix), from, page.next),
-      h(
-        "small",
-        `Drop files or folders here to upload them. Requests are signed with key ${displayName(key)}.`,
-      ),
+      page.partial &&
+        h(
+          "p",
+          badge("warn", `Only the first ${formatNumber(sortMax)} entries by name are sorted and shown.`),
+          " Filter by prefix, or sort by name to see all.",
+        ),
+      page.entries.length
+        ? entryTable(browser, page.entries, view.sort)
+        : h("p.empty", page.error?.message ?? "No objects."),
+      pager(url(), from, page.next),
+      h("small", `Drop files or folders here to upload them. Requests are signed with key ${displayName(key)}.`),
     ),
   );
 }
 
-function dropZone(onFiles, zone) {
-  zone.ondragover =
-    zone.ondragleave =
-    zone.ondrop =
-      event => {
-        event.preventDefault();
-        zone.classList.toggle("dragging", event.type === "dragover");
-        if (event.type !== "drop") return;
-        const entries = [...event.dataTransfer.items].map(item => item.webkitGetAsEntry()).filter(Boolean);
-        collectFiles(entries).then(onFiles, showError);
-      };
-  return zone;
+async function loadPage(s3, folder, { prefix, sort, deleted }, from) {
+  const count = sort === "name" ? pageSize : sortMax,
+    after = sort === "name" ? from : undefined;
+  // The empty object that represents the folder itself is not one of its entries.
+  const load = versions =>
+    take(
+      s3.list(prefix, { after, versions, limit: versions || sort !== "name" ? undefined : count + 2 }),
+      count + 1,
+      e => !e.noncurrent && (e.key !== folder || e.size),
+    );
+  const [live, all] = await Promise.all([load(false), deleted && load(true)]);
+  const liveKeys = new Set(live.map(e => e.key));
+  const loaded = all ? all.map(e => (e.folder ? { ...e, deleted: !liveKeys.has(e.key) } : e)) : live;
+  const more = loaded.length > count,
+    entries = loaded.slice(0, count);
+  if (sort === "name") return { entries: foldersFirst(entries), next: more && entries.at(-1).key };
+  const compare = orders.get(sort.replace(/^-/, "")),
+    direction = sort.startsWith("-") ? -1 : 1,
+    first = Number(from) || 0,
+    end = first + pageSize;
+  return {
+    entries: foldersFirst(entries.sort((a, b) => direction * compare(a, b))).slice(first, end),
+    next: end < entries.length && end,
+    partial: more,
+  };
 }
 
-// collectFiles walks dropped files and folders recursively, and returns [path, File] pairs.
-async function collectFiles(entries, found = []) {
-  for (const entry of entries) {
-    if (entry.isFile) {
-      found.push([entry.fullPath.slice(1), await new Promise(entry.file.bind(entry))]);
-      continue;
-    }
-    const reader = entry.createReader(),
-      readBatch = () => new Promise(reader.readEntries.bind(reader));
-    for (let batch; (batch = await readBatch()).length;) await collectFiles(batch, found);
-  }
-  return found;
-}
+const foldersFirst = entries => [...entries.filter(e => e.folder), ...entries.filter(e => !e.folder)];
 
-// confirmAndUpload uploads files under a folder prefix, asking for confirmation before it overwrites objects.
-async function confirmAndUpload(s3, folder, files) {
-  const existing = [];
-  for (const [name, file] of files) {
-    if (file.size > uploadMax) throw new Error(`${name} is larger than 5 GiB: use an S3 client.`);
-    if (await s3.has(folder + name)) existing.push(name);
-  }
-  if (!existing.length) return uploadFiles(s3, folder, files);
-  formDialog(
-    `Overwrite ${pluralize(existing.length, "object")}?`,
-    h("pre", { tabindex: 0 }, existing.join("\n")),
-    {
-      submitLabel: "Overwrite",
-      kind: "danger",
-      cliCommand: () => command`aws s3 cp ${existing[0]} ${s3URI(s3, folder + existing[0])}`,
-      run: () => void uploadFiles(s3, folder, files).catch(showError),
-    },
-  );
-}
-
-async function uploadFiles(s3, folder, files) {
-  const preventUnload = event => event.preventDefault();
-  let done = 0;
-  addEventListener("beforeunload", preventUnload);
-  try {
-    for (const [name, body] of files) {
-      const progress = share =>
-        showStatus(`Uploading ${name} (${done + 1} of ${files.length}): ${Math.floor(100 * share)} %`);
-      await s3.send("put", folder + name, { body, progress });
-      done++;
-    }
-  } finally {
-    removeEventListener("beforeunload", preventUnload);
-    showStatus(`Uploaded ${done} of ${pluralize(files.length, "file")}.`);
-    refresh();
-  }
-}
-
-async function previewObject(s3, o) {
-  const download = async () => link((await s3.sign("download", o.key)).url).click();
-  dialog(
-    o.key,
-    [
-      h("small", `${formatSize(o.size)} · ${formatTime(o.time)}`),
-      o.size && (await previewContent(s3, o)),
-      command`aws s3 cp ${s3URI(s3, o.key)} .`,
-    ],
-    "Close",
-    button("Download", download, "primary"),
-  );
-}
-
-async function previewContent(s3, o) {
-  const start = await s3.send("get", o.key, { range: `bytes=0-${textMax - 1}` });
-  if (start.getResponseHeader("Content-Type").startsWith("image/") && o.size <= imageMax) {
-    return h("img", { src: (await s3.sign("get", o.key)).url, alt: "Preview of " + o.key });
-  }
-  if (/[\0-\x08]/.test(start.responseText)) return h("p.empty", "No preview is available for this object.");
+function breadcrumbs({ folder, url }) {
+  const segments = folder.split("/").slice(0, -1);
   return [
-    h("pre", { tabindex: 0 }, start.responseText),
-    o.size > textMax && h("small", `Showing the first ${formatSize(textMax)}.`),
+    folder ? link(url({ prefix: "" }), "All objects") : "All objects",
+    segments.map((name, i) => [
+      " / ",
+      link(url({ prefix: segments.slice(0, i + 1).join("/") + "/" }), name || "(empty)"),
+    ]),
   ];
 }
 
-const shareObject = (s3, o) =>
-  formDialog(
-    "Share " + o.key,
-    dropdown("Valid for", "seconds", [
-      [3600, "1 hour"],
-      [86400, "1 day"],
-      [604800, "7 days"],
-    ]),
-    {
-      submitLabel: "Create link",
-      cliCommand: v => command`aws s3 presign ${s3URI(s3, o.key)} --expires-in ${v.seconds}`,
-      async run({ seconds }) {
-        const { url, expires } = await s3.sign("get", o.key, { seconds });
-        copyDialog(
-          "Presigned URL",
-          `Anyone with this URL can read the object until ${formatTime(expires)}.`,
-          url,
-        );
-      },
-    },
+// entryTable renders entries with checkboxes, below a toolbar that acts on the selected ones.
+function entryTable(browser, entries, sort) {
+  const { s3, folder, url } = browser;
+  const boxes = entries.map(e =>
+    h("input", { type: "checkbox", "aria-label": "Select " + (e.key.slice(folder.length) || e.key) }),
   );
+  const selectAll = h("input", { type: "checkbox" }),
+    actions = h("div.row");
+  const update = event => {
+    if (event.target === selectAll) for (const box of boxes) box.checked = selectAll.checked;
+    const selected = entries.filter((_, i) => boxes[i].checked),
+      live = selected.filter(e => !e.deleted),
+      restorable = selected.filter(e => e.deleted || (e.folder && browser.versioned));
+    selectAll.checked = selected.length === entries.length;
+    selectAll.indeterminate = selected.length > 0 && !selectAll.checked;
+    setChildren(
+      actions,
+      selected.length && h("small", `${selected.length} selected`),
+      restorable.length && button("Undelete selected", () => confirmUndeletion(s3, restorable), "link"),
+      live.length && button("Delete selected", () => confirmDeletion(s3, live), "link"),
+    );
+  };
+  // The first click shows names from A to Z, but the largest and the newest objects first.
+  const sortLink = (text, first) => {
+    const reversed = first.startsWith("-") ? first.slice(1) : "-" + first;
+    const direction = [first, reversed].includes(sort) && (sort.startsWith("-") ? "descending" : "ascending");
+    return h("a.sort", { href: url({ sort: sort === first ? reversed : first }), "data-sort": direction }, text);
+  };
+  const list = table(
+    [sortLink("Name", "name"), sortLink("Size", "-size"), sortLink("Last modified", "-time"), ""],
+    entries.map((e, i) => entryRow(browser, e, boxes[i])),
+  );
+  list.classList.add("files");
+  for (const a of list.querySelectorAll("[data-sort]")) a.parentElement.ariaSort = a.dataset.sort;
+  return h(
+    "div.stack",
+    { onchange: update },
+    h("div.spread.selection", h("label.check", selectAll, "Select all on this page"), actions),
+    list,
+  );
+}
 
-const deleteObject = (s3, o) =>
-  formDialog(`Delete ${o.key}?`, h("p", "Deletion is permanent unless the bucket has versioning enabled."), {
-    submitLabel: "Delete",
-    kind: "danger",
-    cliCommand: () => command`aws s3 rm ${s3URI(s3, o.key)}`,
-    run: () => s3.send("delete", o.key),
+function entryRow({ s3, folder, url, isPublic, versioned }, e, box) {
+  const name = e.key.slice(folder.length) || e.key,
+    readable = !e.folder && !e.deleted;
+  return [
+    h(
+      "div.entry",
+      box,
+      readable ? thumbnail(s3, e) : h(`span.icon.${e.folder ? "folder" : "file"}${e.deleted ? ".deleted" : ""}`),
+      e.folder
+        ? link(url({ prefix: e.key }), name)
+        : button(name, () => (e.deleted ? showVersions(s3, e.key) : previewObject(s3, e)), "link"),
+      isPublic(e.key) && !isPublic(folder) && badge("warn", "public"),
+    ),
+    e.deleted ? badge("plain", "deleted") : readable && formatSize(e.size),
+    e.time && timeLabel(e.time),
+    h(
+      "div.row",
+      readable && button("Share", () => shareObject(s3, e), "link"),
+      versioned && !e.folder && button("Versions", () => showVersions(s3, e.key), "link"),
+      e.deleted
+        ? button("Undelete", () => confirmUndeletion(s3, [e]), "link")
+        : button("Delete", () => confirmDeletion(s3, [e]), "link"),
+    ),
+  ];
+}
+
+// createFolder stores an empty object whose key ends in a slash, as other S3 tools do.
+function createFolder({ s3, folder }) {
+  const keyOf = name => `${folder}${name || "NAME"}/`;
+  formDialog("New folder", field("Name, without slashes", "name", { pattern: "[^\\/]+" }), {
+    submitLabel: "Create",
+    cliCommand: v => command`aws s3api put-object --bucket ${s3.bucket} --key ${keyOf(v.name)}`,
+    async run({ name }) {
+      if (await s3.has(keyOf(name))) throw new Error(`The folder ${name} already exists.`);
+      await s3.send("put", keyOf(name));
+    },
   });
+}

@@ -1,4 +1,4 @@
-// The overview page: four health summaries, warnings, and the state of each zone and node.
+// The overview page: the cluster's health, four summaries, warnings, and the state of each zone and node.
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import {
@@ -30,11 +30,10 @@ export default async function () {
     "Overview",
     h("small", `As seen from node ${displayName(s.node)} · granary ${s.version}`),
   );
-  const missing = !s.ready && h("p.card", badge("bad", "S3 is not ready"), capitalize(s.missing) + ".");
-  if (!s.survival) return [head, missing];
+  if (!s.survival) return [head, healthCard(s)];
   return [
     head,
-    missing,
+    healthCard(s),
     h(
       "div.answers",
       summaryCard(
@@ -77,8 +76,20 @@ export default async function () {
   ];
 }
 
+const healthTones = { healthy: "good", degraded: "warn", offline: "bad" };
+
+function healthCard({ health: { state, reasons }, ready, missing }) {
+  const tone = healthTones[state] ?? "plain",
+    sentences = reasons ?? ["all requests are served, and no replica is missing"];
+  return h(
+    "section.card.health." + tone,
+    h("h2", badge(tone, capitalize(state))),
+    h("p", [...sentences, ...(ready ? [] : [missing])].map(text => capitalize(text) + ". ")),
+  );
+}
+
 const formatBitRate = bytesPerSecond => `${((bytesPerSecond * 8) / 1e6).toFixed(1)} Mbit/s`;
-const formatDelay = (ms = 0) => `${ms.toFixed(0)} ms`;
+export const formatDelay = (ms = 0) => `${ms.toFixed(ms < 10 ? 1 : 0)} ms`;
 
 // linksSection shows this node's uplink, its bandwidth limits and its links, once any of them is known.
 function linksSection({ uplink, nodes }) {
@@ -111,14 +122,11 @@ function linksSection({ uplink, nodes }) {
   return section(
     "Links from this node",
     command`granary status`,
-    h(
-      "div.card",
-      summary.filter(Boolean).map(asParagraph),
-      table(
-        ["To", "Rate", "Rate when saturated", "Round trip", "Queueing delay"],
-        measured.map(row),
-        "No link has been measured yet.",
-      ),
+    summary.filter(Boolean).map(asParagraph),
+    table(
+      ["To", "Rate", "Rate when saturated", "Round trip", "Queueing delay"],
+      measured.map(row),
+      "No link has been measured yet.",
     ),
   );
 }
@@ -139,7 +147,7 @@ function faultToleranceSummary({ loss, text, stopped, buckets }) {
   const others = buckets?.length > 10 ? ` and ${pluralize(buckets.length - 10, "other")}` : "";
   const degraded = { nothing: "At risk", "any node": "Node failures only" }[loss];
   return [
-    ...(stopped ? ["bad", "Requests are failing"] : degraded ? ["warn", degraded] : ["good", "Healthy"]),
+    ...(stopped ? ["bad", "Requests are failing"] : degraded ? ["warn", degraded] : ["good", "Any one zone"]),
     text.startsWith("nothing; ")
       ? text.slice("nothing; ".length)
       : "the cluster survives the loss of " + text,
@@ -259,30 +267,31 @@ function zoneCard(s, zone, list) {
   );
 }
 
-function nodeButton(s, n) {
-  const [tone, text] = n.lost
+const nodeState = (s, n) =>
+  n.lost
     ? ["bad", "lost"]
     : n.connecting
       ? ["plain", "connecting"]
       : !n.connected
         ? ["bad", "offline"]
-        : healthBadge(s.survival, s.survival.needed_nodes?.includes(n.id));
-  return button(
-    [
-      displayName(n),
-      badge(tone, text),
-      n.disks && badge("bad", "disk " + n.disks),
-      n.syncing && n.connected && badge("plain", "syncing"),
-      n.no_open_port && badge("plain", "no open port"),
-      n.relay && h("small", "via " + n.relay),
-      n.self && h("small", "this node"),
-    ],
-    () => showNodeDetails(n),
-    tone,
-  );
-}
+        : healthBadge(s.survival ?? {}, s.survival?.needed_nodes?.includes(n.id));
 
-async function showNodeDetails(n) {
+export const nodeBadges = (s, n) => [
+  badge(...nodeState(s, n)),
+  n.disks && badge("bad", "disk " + n.disks),
+  n.syncing && n.connected && badge("plain", "syncing"),
+  n.no_open_port && badge("plain", "no open port"),
+  n.relay && h("small", "via " + n.relay),
+];
+
+const nodeButton = (s, n) =>
+  button(
+    [displayName(n), nodeBadges(s, n), n.self && h("small", "this node")],
+    () => showNodeDetails(n),
+    nodeState(s, n)[0],
+  );
+
+export async function showNodeDetails(n) {
   const [tone, headline, ...reasons] = stopCheckSummary(await get(path`stop-check?node=${n.id}`));
   dialog("Node " + displayName(n), [
     h(

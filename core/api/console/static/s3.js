@@ -2,24 +2,30 @@
 
 import { get, path } from "./api.js";
 
+const batchSize = 1000; // the most keys that S3 lists or deletes in one request
+
 // BucketClient accesses one bucket with the permissions of one access key.
 export class BucketClient {
   constructor(bucket, key) {
     Object.assign(this, { bucket, key });
   }
 
-  sign(op, object, { from, seconds } = {}) {
-    return get(
-      path`buckets/${this.bucket}/presign?op=${op}&object=${object}&key=${this.key}` +
-        path`&from=${from}&seconds=${seconds}`,
-    );
+  uri(key) {
+    return `s3://${this.bucket}/${key}`;
+  }
+
+  // sign returns the method, URL and headers of a request. Empty options are left out.
+  sign(op, object, options = {}) {
+    const query = Object.entries({ op, object, key: this.key, ...options }).filter(([, value]) => value);
+    return get(path`buckets/${this.bucket}/presign?` + new URLSearchParams(query));
   }
 
   // send uses XMLHttpRequest instead of fetch, because it reports upload progress and parses XML.
-  async send(op, object, { from, body, range, progress } = {}) {
-    const { url } = await this.sign(op, object, { from }),
+  async send(op, object, { body, range, progress, ...options } = {}) {
+    const { method, url, headers } = await this.sign(op, object, options),
       request = new XMLHttpRequest();
-    request.open(op === "list" ? "GET" : op.toUpperCase(), url);
+    request.open(method, url);
+    for (const header of Object.entries(headers ?? {})) request.setRequestHeader(...header);
     if (range) request.setRequestHeader("Range", range);
     if (progress) request.upload.onprogress = event => progress(event.loaded / (event.total || 1));
     await new Promise(done => {
@@ -32,27 +38,111 @@ export class BucketClient {
           `certificate, and that admin.console_url is ${location.origin}.`,
       );
     }
-    if (request.status < 300) return request;
+    // A copy can fail after its status was sent.
+    const failedLate = op === "restore" && request.responseXML?.documentElement.tagName !== "CopyObjectResult";
+    if (request.status < 300 && !failedLate) return request;
     throw new Error(elementText(request.responseXML, "Message") ?? `S3 returned status ${request.status}.`);
   }
 
-  async list(prefix, from) {
-    const xml = (await this.send("list", prefix, { from })).responseXML;
-    const all = tag => [...xml.querySelectorAll(tag)];
-    return {
-      folders: all("CommonPrefixes").map(e => decodeURIComponent(elementText(e, "Prefix"))),
-      objects: all("Contents").map(e => ({
-        key: decodeURIComponent(elementText(e, "Key")),
-        size: Number(elementText(e, "Size")),
-        time: elementText(e, "LastModified"),
-      })),
-      next: elementText(xml, "NextContinuationToken"),
-    };
+  // list yields the objects and folders under a prefix that sort after a key, in key order. With versions, it
+  // yields all versions and delete markers, newest first. With recursive, it yields objects instead of folders.
+  async *list(prefix, { after, versions, recursive, limit = batchSize } = {}) {
+    for (let cursor = { after }; cursor; ) {
+      const { responseXML: xml } = await this.send(versions ? "versions" : "list", prefix, {
+        recursive,
+        limit,
+        ...cursor,
+      });
+      const entries = [...xml.querySelectorAll("Contents, Version, DeleteMarker, CommonPrefixes")].map(parseEntry);
+      yield* entries.filter(e => !e.folder || e.key !== after).sort((a, b) => compareKeys(a.key, b.key));
+      cursor =
+        elementText(xml, "IsTruncated") === "true" &&
+        (versions
+          ? { after: elementKey(xml, "NextKeyMarker"), version: elementText(xml, "NextVersionIdMarker") }
+          : { from: elementText(xml, "NextContinuationToken") });
+    }
+  }
+
+  // histories yields the versions of each object under a prefix as one array, newest first.
+  async *histories(prefix) {
+    let history = [];
+    for await (const version of this.list(prefix, { versions: true, recursive: true })) {
+      if (history.length && history[0].key !== version.key) yield history.splice(0);
+      history.push(version);
+    }
+    if (history.length) yield history;
+  }
+
+  // history returns the versions of one object, newest first.
+  async history(key) {
+    const { value } = await this.histories(key).next();
+    return value?.[0].key === key ? value : [];
   }
 
   async has(key) {
-    return (await this.list(key)).objects[0]?.key === key;
+    return (await this.list(key, { limit: 1 }).next()).value?.key === key;
+  }
+
+  // deleteAll deletes the given {key, version} entries in order, and returns a {key, message} for each failure.
+  // An entry without a version deletes the object, and one with a version removes that version permanently.
+  async deleteAll(entries, progress = () => {}) {
+    const failures = [],
+      fitsXML = e => !/[\0-\x1f\ufffe\uffff]/.test(e.key);
+    for (let first = 0; first < entries.length; first += batchSize) {
+      progress(first);
+      const batch = entries.slice(first, first + batchSize);
+      failures.push(...(await this.#deleteBatch(batch.filter(fitsXML))));
+      for (const { key, version } of batch.filter(e => !fitsXML(e))) {
+        await this.send("delete", key, { version }).catch(({ message }) => failures.push({ key, message }));
+      }
+    }
+    return failures;
+  }
+
+  async #deleteBatch(entries) {
+    if (!entries.length) return [];
+    const element = (tag, text) =>
+      text ? `<${tag}>${text.replace(/[<>&]/g, c => `&#${c.charCodeAt(0)};`)}</${tag}>` : "";
+    const objects = entries.map(e => `<Object>${element("Key", e.key)}${element("VersionId", e.version)}</Object>`);
+    const body = new TextEncoder().encode(`<Delete><Quiet>true</Quiet>${objects.join("")}</Delete>`);
+    const sha256 = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", body))));
+    const { responseXML: xml } = await this.send("delete-many", "", { body, sha256 });
+    if (xml?.documentElement.tagName !== "DeleteResult") {
+      throw new Error(elementText(xml, "Message") ?? "S3 did not confirm the deletion.");
+    }
+    return [...xml.querySelectorAll("Error")].map(e => ({
+      key: elementText(e, "Key"),
+      message: elementText(e, "Message"),
+    }));
   }
 }
 
 const elementText = (element, tag) => element?.querySelector(tag)?.textContent;
+const elementKey = (element, tag) => decodeURIComponent(elementText(element, tag));
+
+const parseEntry = e =>
+  e.tagName === "CommonPrefixes"
+    ? { key: elementKey(e, "Prefix"), folder: true }
+    : {
+        key: elementKey(e, "Key"),
+        size: Number(elementText(e, "Size") ?? 0),
+        time: elementText(e, "LastModified"),
+        etag: elementText(e, "ETag"),
+        version: elementText(e, "VersionId"),
+        noncurrent: elementText(e, "IsLatest") === "false",
+        deleted: e.tagName === "DeleteMarker",
+      };
+
+// compareKeys orders keys by code point as S3 does. The operator < would compare UTF-16 code units.
+export function compareKeys(a, b) {
+  let i = 0;
+  while (i < a.length && a[i] === b[i]) i++;
+  return (a.codePointAt(i) ?? -1) - (b.codePointAt(i) ?? -1);
+}
+
+// take returns the first n values of an asynchronous iterator that satisfy a condition.
+export async function take(iterator, n, condition = () => true) {
+  const values = [];
+  for await (const value of iterator) if (condition(value) && values.push(value) === n) break;
+  return values;
+}

@@ -1,17 +1,21 @@
-// The traffic page: the node's requests in the last hour and its latest denied requests.
+// The traffic page: the requests of the last hour and the latest denied requests, of all nodes or of one.
 
-import { get, hasScope } from "./api.js";
+import { get, hasScope, path } from "./api.js";
 import {
   badge,
   command,
+  displayName,
   formatNumber,
   formatSize,
-  formatTime,
   h,
+  link,
   pageHeader,
+  pluralize,
   scopeNotice,
   section,
   table,
+  timeLabel,
+  unreachableNotice,
 } from "./ui.js";
 
 export const live = true;
@@ -24,26 +28,38 @@ const charts = [
   ["Sent", "sent_bytes", formatSize, "grain"],
 ];
 
-export default async function () {
-  const [minutes, denied] = await Promise.all([
-    get("traffic"),
-    hasScope("keys") && get("denied-requests").catch(e => e),
+const deniedShown = 100;
+
+export default async function ({ node }) {
+  const [traffic, denied] = await Promise.all([
+    get("cluster/traffic"),
+    hasScope("keys") && loadDeniedRequests(node).catch(e => e),
   ]);
+  const chosen = traffic.nodes.filter(n => !node || n.id === node);
+  const sumByMinute = key =>
+    Array.from({ length: 60 }, (_, i) => chosen.reduce((sum, n) => sum + (n.minutes[i]?.[key] ?? 0), 0));
+  const missing = new Map([...traffic.unreachable, ...(denied.unreachable ?? [])].map(n => [n.id, n]));
+  const nodeRow = n => [
+    link(path`#traffic?node=${n.id}`, displayName(n)),
+    ...charts.map(([, key, format]) => format(n.minutes.reduce((sum, m) => sum + m[key], 0))),
+  ];
   return [
-    pageHeader("Traffic on this node"),
+    pageHeader(
+      node && chosen.length ? "Traffic on " + displayName(chosen[0]) : "Traffic",
+      node ? link("#traffic", "All nodes") : h("small", "Total of " + pluralize(chosen.length, "node")),
+    ),
+    unreachableNotice(
+      [...missing.values()].filter(n => !node || n.id === node),
+      "requests",
+    ),
     section(
       "S3 and K2V in the last hour",
       command`granary traffic`,
       h(
         "div.cards",
-        charts.map(([name, key, ...style]) =>
-          trafficChart(
-            name,
-            minutes.map(m => m[key]),
-            ...style,
-          ),
-        ),
+        charts.map(([name, key, ...style]) => trafficChart(name, sumByMinute(key), ...style)),
       ),
+      chosen.length > 1 && table(["Node", ...charts.map(([name]) => name)], chosen.map(nodeRow)),
     ),
     section(
       "Latest denied requests",
@@ -54,11 +70,22 @@ export default async function () {
           ? h("p.empty", denied.message)
           : table(
               ["Request", "Response", "Client", "Time"],
-              denied.map(deniedRequestRow),
-              "No denied requests since the node started.",
+              denied.requests.map(deniedRequestRow),
+              "No denied requests since the last restart.",
             ),
     ),
   ];
+}
+
+// loadDeniedRequests returns the latest denied requests of one node or of all, with their keys by name.
+async function loadDeniedRequests(id) {
+  const [{ nodes, unreachable }, keys] = await Promise.all([get("cluster/denied-requests"), get("keys")]);
+  const names = new Map(keys.map(k => [k.id, k.name]));
+  const requests = nodes
+    .filter(node => !id || node.id === id)
+    .flatMap(node => node.requests.map(r => ({ ...r, node, key: names.get(r.key) || r.key })))
+    .sort((a, b) => Date.parse(b.time) - Date.parse(a.time));
+  return { requests: requests.slice(0, deniedShown), unreachable };
 }
 
 function trafficChart(name, values, format, tone) {
@@ -82,5 +109,5 @@ const deniedRequestRow = r => [
     r.from === "@" ? "command line" : r.from,
     r.key && h("small", r.verified ? r.key : r.key + " (unverified)"),
   ),
-  formatTime(r.time),
+  h("div", timeLabel(r.time), h("small", "on " + displayName(r.node))),
 ];

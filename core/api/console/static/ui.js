@@ -25,8 +25,23 @@ export const setChildren = (element, ...children) => element.replaceChildren(...
 export const formatNumber = n => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
 export const pluralize = (n, noun) => `${formatNumber(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const capitalize = text => text.charAt(0).toUpperCase() + text.slice(1);
-export const formatTime = t => new Date(t).toISOString().slice(0, 16).replace("T", " ") + " UTC";
+export const joinNames = names => new Intl.ListFormat("en-GB").format(names);
 export const displayName = item => item.name || item.id.slice(0, 8);
+
+// formatTime returns a time in the browser's time zone, such as 2026-01-31 12:00.
+export function formatTime(t, { seconds } = {}) {
+  const date = new Date(t),
+    local = new Date(date - date.getTimezoneOffset() * 60_000);
+  return local.toISOString().slice(0, seconds ? 19 : 16).replace("T", " ");
+}
+
+export const timeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+// timeLabel renders a local time, with the exact UTC time as its tooltip.
+export function timeLabel(t, options) {
+  const utc = new Date(t).toISOString();
+  return h("time", { datetime: utc, title: utc }, formatTime(t, options));
+}
 
 export function formatSize(bytes) {
   const power = Math.min(5, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
@@ -48,6 +63,12 @@ export function formatDuration(seconds) {
   return pluralize(Math.ceil(seconds / unit), name);
 }
 
+// formatElapsed is like formatDuration for time that has passed, which is rounded down.
+export function formatElapsed(seconds) {
+  const unit = [86400, 3600, 60].find(n => seconds >= 2 * n) ?? 1;
+  return formatDuration(Math.max(0, seconds - (seconds % unit)));
+}
+
 // groupByZone returns [zone, nodes] pairs, with zones and nodes in natural name order.
 export function groupByZone(list) {
   const zones = new Map(),
@@ -63,7 +84,12 @@ export function groupByZone(list) {
 export function command(texts, ...values) {
   const quote = word => (/^[\w./:=+,@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
   const words = values.map(value => flattenChildren([value]).map(quote).join(" "));
-  return h("code.command", String.raw(texts, ...words).trim());
+  // A line must not break at the hyphens of a flag.
+  const parts = String.raw(texts, ...words).trim().split(/( --[a-z-]{1,24})/);
+  return h(
+    "code.command",
+    parts.map((part, i) => (i % 2 ? [" ", h("span.word", part.slice(1))] : part)),
+  );
 }
 
 // Page components
@@ -100,7 +126,7 @@ export function table(headings, rows, placeholder) {
       rows.map(row =>
         h(
           "tr",
-          row.map((cell, i) => h("td", { "data-label": headings[i] }, cell)),
+          row.map((cell, i) => h("td", { "data-label": headings[i].textContent ?? headings[i] }, cell)),
         ),
       ),
     ),
@@ -129,6 +155,25 @@ export const searchForm = (label, value, toURL) =>
     },
     h("input", { type: "search", name: "text", value, placeholder: label, "aria-label": label }),
     h("button", "Search"),
+  );
+
+// unreachableNotice names the nodes that are missing from a report of the whole cluster.
+export const unreachableNotice = (nodes, subject) =>
+  nodes.length &&
+  h(
+    "div.card",
+    badge("warn", `The ${subject} of ${pluralize(nodes.length, "node")} could not be read`),
+    [...new Set(nodes.map(n => n.error))].map(error =>
+      h("p", `${joinNames(nodes.filter(n => n.error === error).map(displayName))}: ${error}.`),
+    ),
+  );
+
+// tabs renders links to the views of a page from [label, URL, isCurrent] entries.
+export const tabs = (label, ...views) =>
+  h(
+    "nav.tabs",
+    { "aria-label": label },
+    views.map(([text, href, current]) => h("a", { href, "aria-current": current && "page" }, text)),
   );
 
 export const scopeNotice = (scope, subject) =>
@@ -199,7 +244,8 @@ export function dialog(heading, content, close = "Close", ...actions) {
 }
 
 // formDialog opens a form or a confirmation prompt. Both callbacks receive the field values: run performs the
-// action on submit, and cliCommand returns the equivalent command line to display.
+// action on submit, and cliCommand returns the equivalent command line to display. The page is refreshed even
+// if the action fails, because it may have been carried out in part.
 export function formDialog(heading, content, { submitLabel, kind = "primary", cliCommand, run }) {
   const line = h("div"),
     submit = h("button." + kind, submitLabel);
@@ -210,19 +256,22 @@ export function formDialog(heading, content, { submitLabel, kind = "primary", cl
   form.onsubmit = event => {
     event.preventDefault();
     runAction(submit, async () => {
-      await run(values());
-      form.parentElement.close();
-      refresh();
+      try {
+        await run(values());
+        form.parentElement.close();
+      } finally {
+        refresh();
+      }
     });
   };
 }
 
 // copyDialog shows text, such as a secret or a URL, with a button that copies it to the clipboard.
-export function copyDialog(heading, note, text) {
+export function copyDialog(heading, note, text, warning) {
   const copy = button(
     "Copy",
     () => navigator.clipboard.writeText(text).then(() => setChildren(copy, "Copied")),
     "primary",
   );
-  dialog(heading, [h("p", note), h("pre", { tabindex: 0 }, text)], "Close", copy);
+  dialog(heading, [h("p", note), h("pre", { tabindex: 0 }, text), warning], "Close", copy);
 }

@@ -1,0 +1,308 @@
+// The bucket settings that protect and expire data.
+
+import { get, hasScope, path } from "./api.js";
+import {
+  action,
+  adminNotice,
+  confirmChange,
+  flag,
+  items,
+  numberField,
+  optionalField,
+  setting,
+  updateBucket,
+} from "./settings.js";
+import {
+  badge,
+  capitalize,
+  checkbox,
+  command,
+  dropdown,
+  field,
+  formDialog,
+  formatDuration,
+  formatSize,
+  h,
+  pluralize,
+} from "./ui.js";
+
+export const protectionSettings = async b => [
+  versioning(b),
+  objectLock(b),
+  maxRetention(b),
+  lifecycle(b),
+  await replication(b),
+];
+
+// setting: versioning
+function versioning(b) {
+  const enabled = b.versioning === "enabled",
+    verb = enabled ? "Suspend" : "Enable";
+  const change = () =>
+    confirmChange(
+      `${verb} versioning in ${b.name}?`,
+      enabled
+        ? "Existing versions are kept. Objects that are written from now on can be lost by overwriting or deleting."
+        : "Old versions use space until a lifecycle rule removes them. Versioning can later only be suspended.",
+      verb,
+      command`granary bucket versioning ${b.name} ${enabled ? "--suspend" : "--enable"}`,
+      () => updateBucket(b, "PUT", "/versioning", { enabled: !enabled }),
+    );
+  return setting(
+    "Versioning",
+    "Keeps overwritten and deleted objects.",
+    [capitalize(b.versioning), b.object_lock && h("small", "Object lock requires it.")],
+    !b.object_lock && action(verb, change),
+  );
+}
+
+// setting: object-lock
+function objectLock(b) {
+  const { mode = "", days, years } = b.default_retention ?? {};
+  const cliCommand = v =>
+    command`granary bucket lock ${b.name} ${v.mode ? flag(v.mode, v.days, "d") : "--no-default-retention"}`;
+  // The node decides whether a change is irreversible, and describes it.
+  async function run(v) {
+    const retention = v.mode ? { mode: v.mode, days: Number(v.days) } : {};
+    await updateBucket(b, "PUT", "/object-lock", retention).catch(error => {
+      if (error.code !== "confirmation_required") throw error;
+      formDialog(`Lock ${b.name}?`, h("p", capitalize(error.message) + "."), {
+        submitLabel: "Lock permanently",
+        kind: "danger",
+        cliCommand: () => cliCommand(v),
+        run: () => updateBucket(b, "PUT", "/object-lock", { ...retention, confirm: true }),
+      });
+    });
+  }
+  const edit = () =>
+    formDialog(
+      "Object lock for " + b.name,
+      [
+        !b.object_lock && h("p", "Object lock also enables versioning. Neither can be disabled again."),
+        dropdown(
+          "Default retention of new versions",
+          "mode",
+          [
+            ["governance", "Governance"],
+            ["compliance", "Compliance"],
+            ["", "None"],
+          ],
+          b.object_lock ? mode : "governance",
+        ),
+        h("small", "The bucket's owner can override governance mode. Nobody can override compliance mode."),
+        numberField("Retention in days", "days", days ?? (years ? 365 * years : 30)),
+      ],
+      { submitLabel: "Save", cliCommand, run },
+    );
+  return setting(
+    "Object lock",
+    "Prevents the deletion of versions for a time.",
+    !b.object_lock
+      ? "Off"
+      : mode
+        ? `${capitalize(mode)} mode for ${years ? pluralize(years, "year") : pluralize(days, "day")}`
+        : "Enabled, without a default retention",
+    action(b.object_lock ? "Edit" : "Enable", edit),
+  );
+}
+
+// setting: max-retention
+function maxRetention(b) {
+  const edit = () =>
+    formDialog(
+      "Maximum retention in " + b.name,
+      numberField("Days; empty for the cluster's maximum", "days", b.max_retention_days),
+      {
+        submitLabel: "Save",
+        cliCommand: v => command`granary object-lock limit ${v.days ? v.days + "d" : "0"} --bucket ${b.name}`,
+        run: v => updateBucket(b, "PUT", "/max-retention", { max_retention_days: Number(v.days) }),
+      },
+    );
+  return setting(
+    "Maximum retention",
+    "Limits how long clients can lock a version.",
+    b.max_retention_days ? pluralize(b.max_retention_days, "day") : "The cluster's maximum",
+    action("Edit", edit),
+  );
+}
+
+// setting: lifecycle
+function lifecycle(b) {
+  const remove = rule =>
+    confirmChange(
+      "Remove this lifecycle rule?",
+      describeRule(rule),
+      "Remove",
+      command`granary bucket lifecycle ${b.name} --remove ${rule.id}`,
+      () => updateBucket(b, "POST", "/lifecycle/remove", { id: rule.id }),
+    );
+  return setting(
+    "Lifecycle rules",
+    "Delete old data automatically, once a day.",
+    items(
+      (b.lifecycle ?? []).map(rule => [
+        describeRule(rule),
+        action("Edit", () => editRule(b, rule)),
+        action("Remove", () => remove(rule)),
+      ]),
+      "None",
+    ),
+    action("Add rule", () => editRule(b)),
+  );
+}
+
+function describeRule(r) {
+  const after = days => "after " + pluralize(days, "day");
+  const actions = [
+    r.days && "objects " + after(r.days),
+    r.date && `objects from ${new Date(1000 * r.date).toISOString().slice(0, 10)} on`,
+    r.noncurrent_days &&
+      `old versions ${after(r.noncurrent_days)}${r.noncurrent_kept ? `, except the newest ${r.noncurrent_kept}` : ""}`,
+    r.markers && "delete markers without versions",
+    r.upload_days && "unfinished uploads " + after(r.upload_days),
+  ];
+  const filters = [
+    r.prefix && "with the prefix " + r.prefix,
+    ...(r.tags ?? []).map(t => `tagged ${t.key}=${t.value}`),
+    r.size_min && "of at least " + formatSize(r.size_min),
+    r.size_max && "of at most " + formatSize(r.size_max),
+  ].filter(Boolean);
+  return [
+    "Deletes " + actions.filter(Boolean).join("; ") + " ",
+    r.disabled && badge("plain", "disabled"),
+    h("small", filters.length ? "Objects " + filters.join(", ") : "All objects"),
+  ];
+}
+
+// editRule adds or changes a rule. It keeps the filters and the date that only S3 clients can set.
+function editRule(b, rule) {
+  const r = rule ?? {},
+    numbers = ["days", "noncurrent_days", "noncurrent_kept", "upload_days"];
+  // A new rule must not replace one that has the same prefix.
+  const idFor = ({ prefix }) => {
+    const base = `expire ${prefix}`.trim();
+    for (let n = 1, id = base; ; id = `${base} (${++n})`) if (!b.lifecycle?.some(o => o.id === id)) return r.id ?? id;
+  };
+  formDialog(
+    rule ? "Edit lifecycle rule" : "New lifecycle rule",
+    [
+      optionalField("Prefix, such as logs/; empty for all objects", "prefix", r.prefix),
+      h(
+        "div.fields",
+        numberField("Delete objects after (days)", "days", r.days),
+        numberField("Abort uploads after (days)", "upload_days", r.upload_days),
+        numberField("Delete old versions after (days)", "noncurrent_days", r.noncurrent_days),
+        numberField("Old versions to keep anyway", "noncurrent_kept", r.noncurrent_kept),
+      ),
+      checkbox("Remove delete markers that have no versions left", "markers", { checked: r.markers }),
+      rule && checkbox("Disable this rule", "disabled", { checked: r.disabled }),
+      h(
+        "small",
+        "The rule also applies to existing objects. ",
+        b.versioning === "enabled" ? "A deleted object becomes an old version." : "Its deletions can be permanent.",
+      ),
+    ],
+    {
+      submitLabel: "Save",
+      cliCommand: v =>
+        command`granary bucket lifecycle ${b.name} ${[
+          flag("id", idFor(v) !== `expire ${v.prefix}`.trim() && idFor(v)),
+          flag("prefix", v.prefix),
+          flag("expire", v.days, "d"),
+          flag("expire-noncurrent", v.noncurrent_days, "d"),
+          flag("keep-noncurrent", v.noncurrent_kept),
+          flag("abort-uploads", v.upload_days, "d"),
+          v.markers && "--expire-delete-markers",
+        ]}`,
+      run: v =>
+        updateBucket(b, "POST", "/lifecycle/rules", {
+          ...r,
+          ...Object.fromEntries(numbers.map(name => [name, Number(v[name])])),
+          id: idFor(v),
+          prefix: v.prefix,
+          markers: Boolean(v.markers),
+          disabled: Boolean(v.disabled),
+        }),
+    },
+  );
+}
+
+// setting: replication
+async function replication(b) {
+  const to = b.replication;
+  const disable = () =>
+    confirmChange(
+      `Stop replicating ${b.name}?`,
+      "The destination keeps its objects.",
+      "Stop",
+      command`granary bucket replicate ${b.name} --off`,
+      () => updateBucket(b, "DELETE", "/replication"),
+    );
+  return setting(
+    "Replication",
+    "Keeps a copy in another S3 store.",
+    [
+      to
+        ? [
+            h("code", `${to.endpoint}/${to.bucket}/${to.prefix ?? ""}`),
+            h("small", to.deletions ? "Deletions are replicated." : "Deletions are not replicated."),
+            await get(path`buckets/${b.name}/replication`).then(
+              ({ state }) => state && describeBacklog(state),
+              error => badge("warn", "The state is unknown: " + error.message),
+            ),
+          ]
+        : "Off",
+      adminNotice(),
+    ],
+    action(to ? "Edit" : "Set up", () => editReplication(b, to ?? {}), "admin"),
+    to && action("Stop", disable, "admin"),
+  );
+}
+
+const describeBacklog = s => [
+  s.error
+    ? badge("bad", "Stopped: " + s.error)
+    : s.listing
+      ? badge("plain", `Copying existing objects: ${s.listed ?? 0} listed`)
+      : s.waiting
+        ? badge(
+            s.failed ? "warn" : "plain",
+            `${pluralize(s.waiting, "change")} waiting, the oldest for ${formatDuration(s.lag_seconds)}`,
+          )
+        : badge("good", "Up to date"),
+  hasScope("keys") && s.late.filter(k => k.error).slice(0, 3).map(k => h("small", `${k.key}: ${k.error}`)),
+  s.not_kept && h("small", "The destination does not keep: " + s.not_kept.join(", ")),
+];
+
+const editReplication = (b, to) =>
+  formDialog(
+    "Replicate " + b.name,
+    [
+      field("Endpoint URL", "endpoint", { type: "url", value: to.endpoint, placeholder: "https://s3.example.org" }),
+      h(
+        "div.fields",
+        field("Existing bucket there", "bucket", { value: to.bucket ?? b.name }),
+        optionalField("Region", "region", to.region, { placeholder: "us-east-1" }),
+        field("Access key ID", "key", { value: to.key }),
+        field("Secret access key", "secret", { type: "password", autocomplete: "new-password" }),
+      ),
+      optionalField("Prefix to add to all keys", "prefix", to.prefix),
+      checkbox("Replicate deletions", "deletions", { checked: to.deletions }),
+      checkbox("Replicate keys with . or .. segments", "dots", { checked: to.allow_dot_segments }),
+    ],
+    {
+      submitLabel: "Test and save",
+      cliCommand: v =>
+        command`granary bucket replicate ${b.name} ${v.endpoint || "URL"} ${[
+          ["bucket", "key", "region", "prefix"].map(name => flag(name, v[name])),
+          v.deletions && "--deletions",
+          v.dots && "--allow-dot-segments",
+        ]}`,
+      run: ({ deletions, dots, ...v }) =>
+        updateBucket(b, "PUT", "/replication", {
+          ...v,
+          deletions: Boolean(deletions),
+          allow_dot_segments: Boolean(dots),
+        }),
+    },
+  );

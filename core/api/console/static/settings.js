@@ -1,0 +1,47 @@
+// The components of a bucket's settings page. The settings themselves are in the settings-*.js modules, each marked
+// with its name in a comment, which a test compares with the settings of the store.
+
+import { callAPI, hasScope, path } from "./api.js";
+import { button, field, formDialog, h } from "./ui.js";
+
+export const updateBucket = (b, method, suffix, body) => callAPI(method, path`buckets/${b.name}` + suffix, body);
+
+// setting renders a setting's name and purpose, its current value, and the actions that change it.
+export const setting = (name, purpose, value, ...actions) =>
+  h(
+    "div.setting",
+    { role: "group", "aria-label": name },
+    h("div", h("h3", name), h("small", purpose)),
+    h("div.value", value),
+    h("div.row.end", actions),
+  );
+
+// action renders a button if the session has the scope that the action requires.
+export const action = (text, run, scope = "keys") => hasScope(scope) && button(text, run, "link");
+
+// adminNotice explains why a setting has no actions in a session that can change the other settings.
+export const adminNotice = () =>
+  hasScope("keys") &&
+  !hasScope("admin") &&
+  h("small", "To change this, sign in with ", h("code", "granary console --scope admin"));
+
+// items renders the rules of a setting from [description, ...actions] entries, or the placeholder if there are none.
+export const items = (list, placeholder) =>
+  list.length ? list.map(([text, ...actions]) => h("div.item", h("div", text), h("div.row", actions))) : placeholder;
+
+// confirmChange opens a dialog without fields.
+export const confirmChange = (heading, text, submitLabel, cliCommand, run) =>
+  formDialog(heading, h("p", text), { submitLabel, cliCommand: () => cliCommand, run });
+
+export const optionalField = (label, name, value, attributes) =>
+  field(label, name, { required: false, value, ...attributes });
+export const numberField = (label, name, value, attributes) =>
+  optionalField(label, name, value || null, { type: "number", min: 1, ...attributes });
+
+// flag returns a command-line flag with its value, or nothing if the value is empty.
+export const flag = (name, value, unit = "") => value && ["--" + name, value + unit];
+
+// folderPrefix returns the key prefix of a folder name. Without the final slash, "web" would also match "web-drafts".
+export const folderPrefix = name => name.trim().replace(/^\/+/, "").replace(/[^/]$/, "$&/");
+export const describePrefix = prefix => (prefix ? h("code", prefix) : "the whole bucket");
+export const splitList = text => text.split(/[\s,]+/).filter(Boolean);
