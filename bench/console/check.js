@@ -290,7 +290,9 @@ async function checkRealNode() {
   await createKeyByKeyboard(page);
   await checkAccessControl(page, granary);
   await checkReadOnly(link, granary);
+  granary("alert", "add", "pager", "http://127.0.0.1:9/token");
   await page.goto(linkIn(granary("console", "--scope=admin")));
+  await page.getByRole("row", { name: /pager http:..127.0.0.1/ }).waitFor();
   await press(page, "Verify now");
   await press(page, "Verify");
   await expectText(page, /Verified.*: intact/);

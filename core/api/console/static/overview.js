@@ -25,7 +25,8 @@ import {
 export const live = true;
 
 export default async function () {
-  const s = await get("status?brief");
+  // The page must work on a node that cannot read the alert destinations.
+  const [s, alerts] = await Promise.all([get("status?brief"), get("alerts").catch(error => error)]);
   const head = pageHeader(
     "Overview",
     h("small", `As seen from node ${displayName(s.node)} · granary ${s.version}`),
@@ -73,7 +74,26 @@ export default async function () {
       h("small", "Each status assumes a single failure: one zone or one node."),
     ),
     linksSection(s),
+    alertsSection(alerts),
   ];
+}
+
+function alertsSection(destinations) {
+  if (destinations instanceof Error) return section("Alerts", null, h("p.empty", capitalize(destinations.message)));
+  const row = d => [
+    d.name,
+    d.service,
+    h(
+      "div",
+      d.pending ? badge("warn", `${pluralize(d.pending, "alert")} pending`) : badge("plain", "none pending"),
+      d.error && h("small", d.error),
+    ),
+  ];
+  return section(
+    "Alerts",
+    destinations.length ? command`granary alert list` : command`granary alert add NAME URL`,
+    table(["Destination", "Service", "Delivery"], destinations.map(row), "Nobody is notified of new warnings."),
+  );
 }
 
 const healthTones = { healthy: "good", degraded: "warn", offline: "bad" };
