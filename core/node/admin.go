@@ -49,6 +49,7 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
+	c.Tracer = n.tracer
 	return admin.New(c)
 }
 

@@ -15,6 +15,7 @@ import (
 	"granary/core/api/intake"
 	k2vapi "granary/core/api/k2v"
 	"granary/core/api/s3"
+	"granary/core/api/tracing"
 	"granary/core/api/web"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/nat"
@@ -27,6 +28,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
@@ -99,6 +101,10 @@ type Config struct {
 	Rates     *limit.ClientRateLimiter // per-client rate limits; nil means no limit
 	// UploadLimit and DownloadLimit limit the traffic to and from other zones; see rpc.Config.
 	UploadLimit, DownloadLimit pace.Timetable
+	// SlowRequest is the threshold of the slow-request log. 0 disables the log.
+	SlowRequest time.Duration
+	// Instruments times client requests. If nil, Env is used.
+	Instruments timing.Instruments
 	// Outbound is the HTTP client for webhooks, bucket replication and import sources.
 	Outbound outbound.Client
 	// AlertSender delivers alerts, and ProcessInfo supplies the part of their warnings that concerns the process.
@@ -152,6 +158,7 @@ type Node struct {
 	verifier   *verify.Verifier
 	permits    *restart.Coordinator
 	adminPeers *admin.Peers
+	tracer     *tracing.Tracer
 	s3         http.Handler
 	k2v        http.Handler
 	s3Config   s3.Config
@@ -250,16 +257,20 @@ func (n *Node) createComponents(c Config) error {
 	n.replicator = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
 	n.createAdminComponents(c)
+	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
+		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})
 	documents := intake.NewMemoryBudget(c.Env)
 	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Region: c.Region,
 		SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
-		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets}
-	n.s3 = s3.New(n.s3Config)
+		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets, Tracer: n.tracer}
+	s3Handler := s3.New(n.s3Config)
+	n.s3 = s3Handler
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
-		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas}
+		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,
+		NewRequestID: s3Handler.NewRequestID}
 	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
 }
@@ -442,12 +453,14 @@ func (n *Node) S3() http.Handler { return n.s3 }
 func (n *Node) K2V() http.Handler { return n.k2v }
 
 // InternalEndpoints returns new S3 and K2V endpoints for services in the node's own process. They omit the protections
-// against external clients: rate limits, the limit on buckets per key, K2V quotas and the audit log.
+// against external clients: rate limits, the limit on buckets per key, K2V quotas and the audit log. Their
+// requests are not traced.
 func (n *Node) InternalEndpoints() (objects, items http.Handler) {
 	s, k := n.s3Config, n.k2vConfig
 	s.Rates, s.Audit, s.BucketsMax, s.Domain = nil, nil, 0, nil
 	s.Offline = nil // mail must never act on a stale or missing object
 	k.Rates, k.Audit = nil, nil
+	s.Tracer, k.Tracer = nil, nil
 	k.Quotas = nil // deleting mail writes K2V items, which must work even at a full quota
 	return s3.New(s), k2vapi.New(k)
 }

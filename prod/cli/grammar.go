@@ -38,6 +38,7 @@ type commandGrammar struct {
 	Alert          alertCmd          `cmd:"" help:"Send a message when a warning appears or clears."`
 	Usage          spaceUsageCmd     `cmd:"" help:"Show space usage by zone, node, bucket and key."`
 	Traffic        trafficCmd        `cmd:"" help:"Show this node's requests per minute for the last hour."`
+	Trace          traceCmd          `cmd:"" help:"Show the cluster's requests live, and where they spend their time."`
 	DeniedRequests deniedRequestsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
 	Job            jobCmd            `cmd:"" help:"List, pause and throttle background jobs."`
 

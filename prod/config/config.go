@@ -196,6 +196,8 @@ type Dev struct {
 type Log struct {
 	Level  string
 	Format string
+	// SlowRequest is the delay from which an S3 or K2V request is logged. 0 disables the slow-request log.
+	SlowRequest time.Duration
 }
 
 // Syslog is the value of Audit.File that sends the audit log to syslog.
@@ -237,7 +239,7 @@ func Default() Config {
 		Admin:    Admin{Listen: AdminAuto, ObjectLockDelay: 24 * time.Hour},
 		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},
 		Reclaim:  Reclaim{RequestMax: 12 * time.Hour},
-		Log:      Log{Level: "info", Format: "text"},
+		Log:      Log{Level: "info", Format: "text", SlowRequest: 2 * time.Second},
 		Audit:    Audit{SizeMax: 100 << 20, Keep: 10},
 		Dev:      Dev{LifecycleDay: 24 * time.Hour},
 	}

@@ -202,6 +202,9 @@ func (c *Config) keySpecs() []keySpec {
 			"debug, info, warn or error."},
 		{"log.format", &c.Log.Format,
 			"text or json."},
+		{"log.slow_request", &c.Log.SlowRequest,
+			"Log the cause of each S3 or K2V request that stalls for this long, or takes this\nmuch longer than " +
+				"its body needs at 1 MiB/s. Long polls do not count. 0s: disabled."},
 
 		{"audit.file", &c.Audit.File,
 			"Destination of the audit log: a file path, or syslog. Empty: disabled."},

@@ -102,6 +102,9 @@ func (l *loader) validateAll() {
 	l.validateDev(c.Dev)
 	l.recordKeyError("log.level", checkOneOf(c.Log.Level, "debug", "info", "warn", "error"))
 	l.recordKeyError("log.format", checkOneOf(c.Log.Format, "text", "json"))
+	if d := c.Log.SlowRequest; d < 0 {
+		l.addError(l.originOf("log.slow_request"), "log.slow_request: %v: must not be negative", d)
+	}
 }
 
 func (l *loader) validateMetadata(m Metadata) {

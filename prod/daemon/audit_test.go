@@ -66,7 +66,10 @@ func TestAudit(t *testing.T) {
 		if e.API == "s3" && !strings.HasPrefix(e.From, "127.0.0.1:") {
 			t.Errorf("from %q", e.From)
 		}
-		e.From, e.Sent = "", 0
+		if e.API == "s3" && len(e.RequestID) != 16 {
+			t.Errorf("request ID %q", e.RequestID)
+		}
+		e.From, e.Sent, e.RequestID, e.DurationMillis = "", 0, "", 0
 		got = append(got, e)
 	}
 	want := []audit.Entry{

@@ -197,6 +197,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
+		SlowRequest:  c.Log.SlowRequest,
 		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
 		OnRollback:   func(err error) { d.failed <- err }})
 	if err != nil {
@@ -317,7 +318,7 @@ func (d *Daemon) startServers() {
 	d.serveWeb()
 	d.serveMail()
 	limits.HeaderMax = 64 << 10
-	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", h.WithoutAuth(), limits))
+	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(h.WithoutAuth()), limits))
 	if d.listeners.admin != nil {
 		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3,
 			h.WithTokenAuth()), limits))

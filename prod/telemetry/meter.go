@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"net/http"
@@ -242,7 +243,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 		return nil
 	}
 	x := &metricFamily{kind: kind, labels: everyOtherElement(labels, 0), series: map[string]any{}}
-	full, help := prefix+name, strings.ReplaceAll(name, "_", " ")
+	full, help := prefix+name, cmp.Or(helpTexts[name], strings.ReplaceAll(name, "_", " "))
 	switch kind {
 	case counter:
 		x.vec = prometheus.NewCounterVec(prometheus.CounterOpts{Name: full, Help: help}, x.labels)

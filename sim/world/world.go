@@ -60,6 +60,9 @@ type Options struct {
 	LifecycleDay lifecycle.DayLength
 	// UploadLimit and DownloadLimit are the bandwidth limits of every node; see node.Config.
 	UploadLimit, DownloadLimit pace.Timetable
+	// SlowRequest is the threshold of the slow-request log; 0 disables it. Requests are timed either way, which
+	// does not affect the schedule, but looking up a replica's name for a log line does.
+	SlowRequest time.Duration
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
@@ -174,6 +177,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
 		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m),
+		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
 		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/audit"
+	"granary/core/api/tracing"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/nat"
@@ -300,6 +301,8 @@ type Config struct {
 	Audit audit.Sink
 	// Recent holds the recent requests of all endpoints. If nil, an empty record is used.
 	Recent *audit.RecentRequests
+	// Tracer serves the live trace of client requests. It may be nil.
+	Tracer *tracing.Tracer
 	// Console holds the origins at which browsers reach the node. An empty URL means that no console is
 	// served.
 	Console ConsoleOrigins

@@ -315,6 +315,10 @@ var (
 	// GetClusterDeniedRequests lists the latest requests that each node denied.
 	GetClusterDeniedRequests = newOperation(ScopeKeys, "GET /v1/cluster/denied-requests",
 		(*Handler).getClusterDeniedRequests)
+	// TraceRequests follows the S3 and K2V requests of the cluster. The first call returns only a cursor. A call
+	// with a cursor waits up to three seconds, and returns the requests since then and the next cursor. It requires
+	// the keys scope because requests contain object keys, and may contain a secret in place of a key ID.
+	TraceRequests = newOperation(ScopeKeys, "GET /v1/trace", (*Handler).traceRequests)
 	// GetOpenAPI returns the OpenAPI document that describes this API.
 	GetOpenAPI = newRawOperation[map[string]any](ScopeRead, "GET /v1/openapi.json", MediaJSON, (*Handler).serveOpenAPI)
 )

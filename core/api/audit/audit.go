@@ -24,6 +24,12 @@ type Entry struct {
 	Received  int64  `json:"received,omitempty"` // size of the request body in bytes
 	Sent      int64  `json:"sent,omitempty"`     // size of the response body in bytes
 
+	// RequestID is the X-Amz-Request-Id of the response to an S3 or K2V request.
+	RequestID string `json:"request_id,omitempty"`
+	// DurationMillis is the time from the end of the header of an S3 or K2V request to the last write of its
+	// response. It is 0 in the entries for the objects of a batch.
+	DurationMillis float64 `json:"duration_ms,omitempty"`
+
 	// Version is the version ID in the request. It is empty for the current version.
 	Version string `json:"version,omitempty"`
 	// Bypass is set if the request asks to bypass governance retention.

@@ -12,8 +12,10 @@ import (
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	"granary/core/api/signer"
+	"granary/core/api/tracing"
 	"granary/core/lib/crdt"
 	"granary/core/lib/limit"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/cors"
@@ -89,6 +91,10 @@ type Config struct {
 	Rates *limit.ClientRateLimiter
 	// Audit, if not nil, receives an entry for each request.
 	Audit audit.Sink
+	// Tracer, if not nil, times each request.
+	Tracer *tracing.Tracer
+	// NewRequestID, if not nil, returns the X-Amz-Request-Id of a response.
+	NewRequestID func() string
 	// Quotas checks writes against quotas. If nil, all writes are admitted.
 	Quotas *quota.Enforcer
 }
@@ -129,6 +135,10 @@ type request struct {
 	interrupter   signer.Interrupter
 	status        int // 0 until the response header is sent
 	sent          int // size of the response body in bytes
+
+	id          string                // request ID, or empty
+	timing      *timing.Record        // nil without a tracer
+	timedWriter timing.ResponseWriter // the writer below w
 }
 
 // errAborted indicates that the response could not be sent completely.
@@ -136,9 +146,14 @@ var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one K2V request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &request{Handler: h, ctx: limit.ContextForRequest(r)}
-	c.w, c.http = h.Rates.Throttle(w, r, &c.ctx)
+	c := &request{Handler: h, ctx: limit.ContextForRequest(r), timing: h.Tracer.StartRequest()}
+	c.ctx, c.timedWriter = timing.With(c.ctx, c.timing), timing.ResponseWriter{ResponseWriter: w, Record: c.timing}
+	c.w, c.http = h.Rates.Throttle(&c.timedWriter, r, &c.ctx)
 	start := h.Env.Now()
+	if h.NewRequestID != nil {
+		c.id = h.NewRequestID()
+		w.Header()["X-Amz-Request-Id"] = []string{c.id}
+	}
 	w.Header()["Server"] = []string{"granary"}
 	w.Header()["X-Content-Type-Options"] = []string{"nosniff"}
 	err := rt.Guard(h.Env, "k2v request", c.serve)
@@ -153,8 +168,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.received != nil {
 		c.received.Release()
 	}
+	entry := c.auditEntry()
+	h.Tracer.FinishRequest(c.timing, &entry)
 	if h.Audit != nil {
-		h.Audit(c.auditEntry())
+		h.Audit(entry)
 	}
 	h.Env.Count("k2v_requests_total", 1, "operation", c.opName(), "status", strconv.Itoa(c.status))
 	if !c.isLongPoll() {
@@ -168,7 +185,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // auditEntry returns the audit log entry for the request.
 func (c *request) auditEntry() audit.Entry {
 	e := audit.Entry{API: "k2v", From: c.http.RemoteAddr, Operation: c.opName(),
-		Bucket: c.bucketName, Object: c.pk, Status: c.status, Sent: int64(c.sent)}
+		Bucket: c.bucketName, Object: c.pk, Status: c.status, Sent: int64(c.sent), RequestID: c.id}
 	e.SetAccessKey(c.verified.Key, c.authRequest())
 	if c.received != nil {
 		e.Received = c.received.Size()
@@ -246,6 +263,9 @@ func (c *request) run() error {
 			c.memory = c.Documents.NewResponseReservation(ctx)
 			defer c.memory.Release()
 			c.ctx = k2v.WithMemoryReservation(ctx, c.memory.Reserve)
+			if c.op.longPoll {
+				defer c.timing.Begin(timing.Poll).End()
+			}
 			return c.op.run(c)
 		})
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"granary/core/api/intake"
+	"granary/core/lib/timing"
 	"granary/core/s3/auth"
 	"granary/core/store/k2v"
 )
@@ -143,7 +144,7 @@ func (c *request) openBody(name string, maxBytes int) (*limitedBody, error) {
 	}
 	spec.SkipMD5 = true
 	if c.http.Body != nil {
-		b.src = c.http.Body
+		b.src = timing.RequestBody{Body: c.http.Body, Record: c.timing}
 	}
 	c.received = c.Documents.NewBodyReader(c.ctx, auth.NewBodyVerifier(b.src, c.verified.Payload, spec))
 	b.src = c.received

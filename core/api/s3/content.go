@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/ssec"
@@ -166,7 +167,7 @@ func (c *request) rawBody() io.Reader {
 	if c.http.Body == nil {
 		return http.NoBody
 	}
-	return c.http.Body
+	return timing.RequestBody{Body: c.http.Body, Record: c.timing}
 }
 
 // bodyDigestMode specifies how to treat the digest headers of a request with an XML body.

@@ -15,7 +15,9 @@ import (
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	"granary/core/api/signer"
+	"granary/core/api/tracing"
 	"granary/core/lib/limit"
+	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
@@ -64,6 +66,8 @@ type Config struct {
 	Offline OfflineReads
 	// Audit, if not nil, receives an entry for each request.
 	Audit audit.Sink
+	// Tracer, if not nil, times each request.
+	Tracer *tracing.Tracer
 	// Outbound is the HTTP client for read-through requests to import sources. It is required if any bucket
 	// has a source.
 	Outbound outbound.Client
@@ -93,6 +97,7 @@ type Handler struct {
 	quotas     Quotas
 	offline    OfflineReads
 	audit      audit.Sink
+	tracer     *tracing.Tracer
 	outbound   outbound.Client
 
 	lifecycleDay lifecycle.DayLength
@@ -117,7 +122,7 @@ func New(c Config) *Handler {
 		downloads:  limit.NewSemaphore(c.Env, importDownloadsMax).WithReserve(importDownloadsMax / 4),
 		creating:   limit.NewSemaphore(c.Env, math.MaxInt64),
 		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas, offline: c.Offline,
-		audit: c.Audit, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
+		audit: c.Audit, tracer: c.Tracer, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
 	}
 	if h.ready == nil {
 		h.ready = func() error { return nil }
@@ -136,6 +141,9 @@ type request struct {
 	ctx   context.Context
 	id    string
 	start time.Duration
+
+	timing      *timing.Record        // nil without a tracer
+	timedWriter timing.ResponseWriter // the writer below w
 
 	path    string // escaped path, as in the request line
 	query   string // raw query, without '?'
@@ -188,8 +196,10 @@ var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one S3 request. It panics with http.ErrAbortHandler if it cannot complete a response.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &request{h: h, ctx: limit.ContextForRequest(r), id: h.newRequestID(), start: h.env.Now(), opName: "Unknown"}
-	c.w, c.http = h.rates.Throttle(w, r, &c.ctx)
+	c := &request{h: h, ctx: limit.ContextForRequest(r), id: h.NewRequestID(), start: h.env.Now(), opName: "Unknown"}
+	c.timing = h.tracer.StartRequest()
+	c.ctx, c.timedWriter = timing.With(c.ctx, c.timing), timing.ResponseWriter{ResponseWriter: w, Record: c.timing}
+	c.w, c.http = h.rates.Throttle(&c.timedWriter, r, &c.ctx)
 	c.path, c.query = intake.RawPathAndQuery(r)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{c.id}
@@ -284,8 +294,8 @@ func (c *request) run() error {
 		})
 }
 
-// newRequestID returns a random request ID of 16 hexadecimal digits.
-func (h *Handler) newRequestID() string {
+// NewRequestID returns a random request ID of 16 hexadecimal digits.
+func (h *Handler) NewRequestID() string {
 	const digits = "0123456789ABCDEF"
 	var b [16]byte
 	n := h.ids.Uint64()
@@ -295,11 +305,12 @@ func (h *Handler) newRequestID() string {
 	return string(b[:])
 }
 
-// recordRequest updates the request metrics and writes the audit log entry.
+// recordRequest updates the request metrics, and reports the request to the tracer and the audit log.
 func (c *request) recordRequest() {
-	env := c.h.env
+	env, entry := c.h.env, c.auditEntry()
+	c.h.tracer.FinishRequest(c.timing, &entry)
 	if c.h.audit != nil {
-		c.h.audit(c.auditEntry())
+		c.h.audit(entry)
 	}
 	env.Count("s3_requests_total", 1, "operation", c.opName, "status", strconv.Itoa(c.status))
 	env.Observe("s3_request_seconds", (env.Now() - c.start).Seconds(), "operation", c.opName)
@@ -315,7 +326,7 @@ func (c *request) recordRequest() {
 func (c *request) auditEntry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
 		Bucket: c.bucketName, Object: string(c.key), Source: c.headers.Get("X-Amz-Copy-Source"),
-		Status: c.status, Error: c.errorCode, Sent: c.sent}
+		Status: c.status, Error: c.errorCode, Sent: c.sent, RequestID: c.id}
 	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.requestsGovernanceBypass(), c.storedPolicy
 	e.SetAccessKey(c.verified.Key, c.authRequest())
 	e.Key = cmp.Or(e.Key, string(c.accessKey.ID)) // the access key named in a POST form

@@ -72,6 +72,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}: check NTP."
+      - alert: GranarySlowRequests
+        expr: sum by (instance, cause) (rate(granary_slow_requests_total{cause=~"queue|blocks|commit|metadata"}[5m])) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests to {{ $labels.instance }} are slow ({{ $labels.cause }}): search its log for slow request."
       - alert: GranaryJobBlocked
         expr: granary_job_blocked == 1
         for: 6h
