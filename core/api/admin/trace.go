@@ -14,7 +14,8 @@ type TraceQuery struct {
 	// Cursor is the cursor of the previous response. Without it, the trace starts now.
 	Cursor string `query:"cursor" json:"-"`
 	// Node is the name or ID of the node that served the request.
-	Node   string `query:"node" json:"-"`
+	Node string `query:"node" json:"-"`
+	// Bucket is the name of the bucket.
 	Bucket string `query:"bucket" json:"-"`
 	// Prefix is a prefix of the object key or K2V partition key.
 	Prefix string `query:"prefix" json:"-"`
