@@ -126,7 +126,8 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 // TestNATFaultsResetConnections checks that both faults of a NAT break the connections of its zone, and that no
 // more break after they have ended.
 func TestNATFaultsResetConnections(t *testing.T) {
-	for _, e := range []fault.Event{{Kind: fault.Renumber}, {Kind: fault.NATTimeout, Amount: int64(50 * time.Millisecond)}} {
+	const timeout = int64(50 * time.Millisecond)
+	for _, e := range []fault.Event{{Kind: fault.Renumber}, {Kind: fault.NATTimeout, Amount: timeout}} {
 		t.Run(string(e.Kind), func(t *testing.T) {
 			t.Parallel()
 			o, resets := world.DefaultOptions(1, netsim.HomeTopology(1, 0, 0, 0)), 0

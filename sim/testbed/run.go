@@ -37,8 +37,8 @@ func (r *Result) String() string {
 	if r.Failed() {
 		return r.report.String()
 	}
-	return fmt.Sprintf("seed %d passed: %d of %d operations succeeded, %d faults, %d keys undecided", r.Plan.Seed,
-		r.History.CountOutcome(check.OK), len(r.History.Ops), len(r.Plan.Faults), r.Undecided)
+	return fmt.Sprintf("seed %d passed: %d of %d operations succeeded; faults: %d, undecided keys: %d",
+		r.Plan.Seed, r.History.CountOutcome(check.OK), len(r.History.Ops), len(r.Plan.Faults), r.Undecided)
 }
 
 // Run executes a plan in three phases.
