@@ -309,6 +309,11 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/layout/buy {"target_bytes":50000000000,"prices":{"paris":20}}
 		GET /v1/status?brief`)
 	n.readEverything(true)
+	for _, kind := range []string{"key", "webhook", "bucket"} {
+		if status, body := n.send(`POST /v1/backup {"` + kind + `":"name","row":""}`); status != http.StatusBadRequest {
+			t.Errorf("restoring a %s from an empty row: %d %s, want status 400", kind, status, body)
+		}
+	}
 	n.mustSend(`POST /v1/layout/params {"replicas":3}`)
 	if _, body := n.send("POST /v1/layout/apply"); !strings.Contains(body, `"notices"`) {
 		t.Errorf("an impossible layout: %s, want an error with the planner's notices", body)

@@ -2,7 +2,11 @@ package admin
 
 import (
 	"cmp"
+	"errors"
+	"slices"
 
+	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
 	"granary/core/store/bucket"
 )
 
@@ -57,9 +61,22 @@ func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, 
 	}
 	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
 		Webhook: in.Webhook, Row: in.Row})
+	if isUndecodable(err) {
+		e := badRequest("the backup entry is invalid: %v", err)
+		e.Hint = "send the entry unchanged, to the version of granary that made the backup or a later one"
+		return RestoreResult{}, e
+	}
 	if err != nil || target == nil {
 		return RestoreResult{}, err
 	}
 	to := replicationTargetOf(target)
 	return RestoreResult{ReplicatedTo: &to}, nil
+}
+
+// isUndecodable reports whether restoring failed because the supplied row cannot be decoded, as opposed to a row
+// that a replica stores.
+func isUndecodable(err error) bool {
+	is := func(kind error) bool { return errors.Is(err, kind) }
+	return !is(quorum.ErrUnavailable) && !is(quorum.ErrUnknown) && slices.ContainsFunc([]error{codec.ErrCorrupt,
+		codec.ErrVersion, codec.ErrKind, codec.ErrMalformed, codec.ErrLimit, codec.ErrText}, is)
 }
