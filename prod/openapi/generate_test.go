@@ -28,6 +28,7 @@ Unknown query parameters and unknown fields in a request are rejected. Later ver
 
 // pathParams describes each path parameter, together with the segment before it.
 var pathParams = map[string]string{
+	"alerts/{name}":   "Name of the alert destination.",
 	"buckets/{name}":  "Bucket name.",
 	"explain/{node}":  "Node name, ID or ID prefix.",
 	"jobs/{name}":     "Job name.",
