@@ -2,7 +2,8 @@
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
-SEEDS ?= 500
+SEEDS ?= 1000
+COVER_SEEDS ?= 200
 MAIL_SEEDS ?= 100
 SHARD ?= 1/1
 FIRST ?= -1
@@ -56,7 +57,7 @@ SIM := $(GO) run ./sim/cmd/sim -out $(BIN)/failures
 MAIL_SIM := $(GO) run ./sim/cmd/sim -mail -out $(BIN)/failures/mail
 
 sim: ## Simulate clusters under faults, from a random seed or from FIRST
-	$(SIM) -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
+	$(SIM) -swarm -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
 	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
 
 sim-fixed: ## Replay past failures, and the fixed seeds that must reach every rare state
@@ -64,7 +65,7 @@ sim-fixed: ## Replay past failures, and the fixed seeds that must reach every ra
 	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
 
 sim-cover: ## Choose new seeds for sim-fixed
-	$(SIM) -rare -first $(FIRST) -seeds $(SEEDS) -cover sim/seeds/store.txt
+	$(SIM) -rare -first $(FIRST) -seeds $(COVER_SEEDS) -cover sim/seeds/store.txt
 	$(MAIL_SIM) -rare -first $(FIRST) -seeds $(MAIL_SEEDS) -cover sim/seeds/mail.txt
 
 e2e: ## Test real processes with real clients while nodes are killed

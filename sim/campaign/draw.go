@@ -29,13 +29,17 @@ const firstVersionsOpID = 1 << 22
 // DrawPlan generates the plan for a seed: the cluster topology, the kinds and times of faults, and the client
 // operations. Half of the seeds check safety only. In the other half, the victims have permanent faults and
 // the remaining nodes must serve requests without them; see [Run]. In a third of the seeds the zones are homes,
-// and a sixth of those have no faults.
+// and a sixth of those have no faults. With Options.Swarm, most seeds yield a focused plan instead.
 func DrawPlan(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
 	if o.Mail {
 		p.drawMail(stream, o)
 		p.drawTimingAndBackgroundWork(stream(livenessStream), o)
+		return p
+	}
+	if r := stream(focusStream); o.Swarm && r.IntN(broadPlanInterval) > 0 {
+		p.drawFocused(r, stream)
 		return p
 	}
 	homes := stream(homesStream)
@@ -108,7 +112,8 @@ func (o *Options) commandFlags() (s string) {
 		text string
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
-		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"}} {
+		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
+		{o.Swarm, " -swarm"}} {
 		if f.on {
 			s += f.text
 		}
@@ -156,12 +161,18 @@ func (c *Config) drawNodes(r *rand.Rand, homes bool) {
 	c.Jitter = time.Duration(r.Int64N(int64(c.Delay)))
 	c.IntraZoneDelay = time.Duration(100+r.IntN(400)) * time.Microsecond
 	nodes := max(c.Zones, 3) + r.IntN(8-max(c.Zones, 3))
-	for i := range nodes {
-		c.Nodes = append(c.Nodes, fmt.Sprintf("%c%d", 'a'+i%c.Zones, 1+i/c.Zones))
-	}
+	c.Nodes = nodeNames(nodes, c.Zones)
 	if nodes > 4 && r.IntN(3) == 0 {
 		c.Gateways = c.Nodes[nodes-1:]
 	}
+}
+
+// nodeNames returns the names of n nodes that are spread evenly over the zones.
+func nodeNames(n, zones int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf("%c%d", 'a'+i%zones, 1+i/zones))
+	}
+	return names
 }
 
 // drawSimulatorSettings draws the behavior of the scheduler, the disks and the network.

@@ -39,8 +39,7 @@ const (
 // whether the plan has a webhook and a bucket with lifecycle rules.
 func (p *Plan) drawTimingAndBackgroundWork(r *rand.Rand, o Options) {
 	c := &p.Config
-	c.ClockStart = []time.Duration{time.Second, time.Minute, time.Hour, 10_000 * time.Hour}[r.IntN(4)]
-	c.StartTime = []time.Duration{time.Millisecond, 100 * time.Millisecond, 2 * time.Second}[r.IntN(3)]
+	c.drawTiming(r)
 	if o.Items || o.Mail {
 		return
 	}
@@ -49,6 +48,11 @@ func (p *Plan) drawTimingAndBackgroundWork(r *rand.Rand, o Options) {
 	if r.IntN(4) == 0 || o.Background {
 		p.Expiring = workload.DrawExpiringOps(r, len(c.Nodes), o.workloadSpan(), firstExpiringOpID)
 	}
+}
+
+func (c *Config) drawTiming(r *rand.Rand) {
+	c.ClockStart = []time.Duration{time.Second, time.Minute, time.Hour, 10_000 * time.Hour}[r.IntN(4)]
+	c.StartTime = []time.Duration{time.Millisecond, 100 * time.Millisecond, 2 * time.Second}[r.IntN(3)]
 }
 
 // configureBackgroundWork creates the bucket with lifecycle rules, the replication destination and the webhooks,

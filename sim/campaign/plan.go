@@ -61,6 +61,16 @@ type Config struct {
 	UploadMbit   int `json:"uploadlimit,omitempty"`
 	DownloadMbit int `json:"downloadlimit,omitempty"`
 
+	// Focused marks a plan of swarm testing; see Options.Swarm. It has K2V pollers only if it has K2V steps.
+	Focused bool `json:"focused,omitempty"`
+	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
+	// heal when all clients have finished.
+	Span time.Duration `json:"span,omitempty"`
+	// ClientTimeout is the time after which S3 clients abandon a request while faults are injected; 0 means 30 s.
+	ClientTimeout time.Duration `json:"timeout,omitempty"`
+	// SafetyOnly ends a focused run right after healing, without the checks of convergence and liveness.
+	SafetyOnly bool `json:"safetyonly,omitempty"`
+
 	Shuffle          bool          `json:"shuffle,omitempty"`
 	Yield            int           `json:"yield,omitempty"` // see sched.Options.YieldPerMille
 	Buggify          bool          `json:"buggify,omitempty"`

@@ -58,9 +58,13 @@ const (
 	versionsBucket = "versions"
 )
 
-// Options control which plan is generated from a seed, and which logs and events a run records. Regular
-// campaigns use the zero value.
+// Options control which plan is generated from a seed, and which logs and events a run records. The zero
+// value selects broad plans.
 type Options struct {
+	// Swarm makes most plans focused: short, with a few workloads and kinds of fault. The other options that
+	// shape plans apply only to the remaining, broad plans.
+	Swarm bool
+
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
 	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute
 	Mutants          []string      // mutants (deliberate protocol bugs) to enable
@@ -187,11 +191,17 @@ func (r *simulation) runPhases() error {
 	}
 	r.startedAt = r.w.Sched.Now()
 	r.faults = r.w.InjectFaults(r.plan.Faults)
+	if span := r.plan.Config.Span; span > 0 {
+		r.w.Sched.After(span, r.faults.HealTemporary)
+	}
 	stopWatching := r.watchMissingCopies()
 	err = r.w.Do(phaseTimeout, r.runWorkload)
 	r.Faults = r.faults.Counts()
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
+	}
+	if r.plan.Config.SafetyOnly {
+		return r.checkSafetyOnly()
 	}
 	r.faults.HealTemporary()
 	r.webhook.healed, r.destination.healed = true, true
@@ -209,6 +219,7 @@ func (r *simulation) runPhases() error {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
 	r.checkNoDuplicates()
+	r.Violations = slices.Concat(r.Violations, check.Durable(r.History, r.since), check.OpsSucceed(r.History, r.since))
 	return r.checkHistory()
 }
 
@@ -288,24 +299,37 @@ func (r *simulation) clientConfig() workload.Config {
 		Link: wire.Link{Delay: time.Millisecond}, History: r.History}
 }
 
+// workloadDeadline returns the virtual time after which clients start no more operations.
+func (r *simulation) workloadDeadline() time.Duration {
+	if span := r.plan.Config.Span; span > 0 {
+		return r.startedAt + span + restartTime
+	}
+	return r.startedAt + workloadDuration
+}
+
 // runWorkload runs all clients while faults are injected.
 func (r *simulation) runWorkload(context.Context) error {
-	r.items = items.Start(items.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeK2V,
+	g := rt.NewGroup(r.w.Env, r.w.Env.Background())
+	itemsConfig := items.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeK2V,
 		Nodes: len(r.w.Machines), Bucket: bucketName, Region: world.Region, Key: auth.KeyID(r.key.ID),
 		Secret: auth.Secret(r.key.Secret), Link: wire.Link{Delay: time.Millisecond}, Seed: r.plan.Seed,
-		Steps: r.plan.Items, Until: r.startedAt + workloadDuration, History: r.Items})
-	g := rt.NewGroup(r.w.Env, r.w.Env.Background())
+		Steps: r.plan.Items, Until: r.workloadDeadline(), History: r.Items}
+	if !r.plan.Config.Focused || len(r.plan.Items) > 0 {
+		r.items = items.Start(itemsConfig)
+	}
 	g.Go("objects", func(context.Context) error {
 		c := r.clientConfig()
-		c.Until = r.startedAt + workloadDuration
+		c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
 		r.Responses = workload.Run(c, newWorkloadPlan(r.plan.Ops))
 		return nil
 	})
-	g.Go("items", func(context.Context) error { r.items.RunClients(); return nil })
+	if r.items != nil {
+		g.Go("items", func(context.Context) error { r.items.RunClients(); return nil })
+	}
 	g.Go("versions", func(context.Context) error {
 		if len(r.plan.Versions) > 0 {
 			c := r.versionsClientConfig()
-			c.Until = r.startedAt + workloadDuration
+			c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
 			r.VersionResponses = workload.RunVersions(c, r.Versions, newWorkloadPlan(r.plan.Versions))
 		}
 		return nil
@@ -313,7 +337,7 @@ func (r *simulation) runWorkload(context.Context) error {
 	if len(r.plan.Expiring) > 0 {
 		g.Go("expiring", func(context.Context) error {
 			c := r.expiringClientConfig()
-			c.Until = r.startedAt + workloadDuration
+			c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
 			workload.RunVersions(c, &r.expiring, newWorkloadPlan(r.plan.Expiring))
 			return nil
 		})
@@ -398,6 +422,9 @@ func (r *simulation) verifyAfterHealing() error {
 			r.Violations = append(r.Violations, check.VersionLifetimes(r.Versions, since)...)
 			r.Violations = append(r.Violations, check.ObjectLocksHold(r.Versions, r.plan.medianClockErrorMax())...)
 		}
+		if r.items == nil {
+			return nil
+		}
 		lost, err := r.items.Verify()
 		r.Violations = append(r.Violations, lost...)
 		return err
@@ -460,8 +487,7 @@ func (r *simulation) checkIntegrity() error {
 
 func (r *simulation) checkHistory() error {
 	verdict, err := check.CrossCheck(r.History, stepBudget)
-	r.Violations = slices.Concat(r.Violations, verdict.Violations, check.Durable(r.History, r.since),
-		check.OpsSucceed(r.History, r.since), check.K2VItems(r.Items))
+	r.Violations = slices.Concat(r.Violations, verdict.Violations, check.K2VItems(r.Items))
 	r.Unknown = len(verdict.Report.Unknown)
 	if err != nil {
 		return err

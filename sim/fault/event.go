@@ -2,6 +2,7 @@ package fault
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,11 +18,17 @@ type Event struct {
 	For time.Duration
 	// Amount is a count or a duration in nanoseconds, depending on the kind.
 	Amount int64
+	// Aimed delays the fault from At until a node reaches a rare state (see rt.Env.Sometimes), and directs it at
+	// that node instead of On, unless the fault is destructive or a layout change.
+	Aimed bool
 }
 
 // String formats the event as a plan line that Parse accepts.
 func (e Event) String() string {
 	s := fmt.Sprintf("%v %s %s", e.At, e.Kind, e.On)
+	if e.Aimed {
+		s = fmt.Sprintf("%v aimed %s %s", e.At, e.Kind, e.On)
+	}
 	if e.To != "" {
 		s += ">" + e.To
 	}
@@ -42,8 +49,11 @@ func Parse(line string) (e Event, err error) {
 		return Event{}, fmt.Errorf("fault %q: %s", line, fmt.Sprintf(format, args...))
 	}
 	words := strings.Fields(line)
+	if e.Aimed = len(words) > 1 && words[1] == "aimed"; e.Aimed {
+		words = slices.Delete(words, 1, 2)
+	}
 	if len(words) < 5 || words[len(words)-2] != "for" {
-		return parseError("want AFTER KIND ON[>TO] [AMOUNT] for HOW-LONG")
+		return parseError("want AFTER [aimed] KIND ON[>TO] [AMOUNT] for HOW-LONG")
 	}
 	if e.At, err = time.ParseDuration(words[0]); err != nil || e.At < 0 {
 		return parseError("%q is not a non-negative duration", words[0])

@@ -28,8 +28,8 @@ func TestFormatAndParse(t *testing.T) {
 		}
 	}
 	for line, want := range map[string]string{
-		"":                           "want AFTER KIND ON",
-		"0s crash a1":                "want AFTER KIND ON",
+		"":                           "want AFTER [aimed] KIND ON",
+		"0s crash a1":                "want AFTER [aimed] KIND ON",
 		"soon crash a1 for 1s":       "not a non-negative duration",
 		"0s smash a1 for 1s":         `there is no kind "smash"`,
 		"0s crash a>b for 1s":        "not what a crash hits",

@@ -57,7 +57,7 @@ func Start(c *machine.Cluster, plan []Event, x Extension) *Injector {
 		if info, _ := e.Kind.lookupInfo(); info.NeedsExtension && x == nil {
 			c.Sched.Fail(fmt.Errorf("fault %v: the system under test has no fault.Extension", e))
 		}
-		c.Sched.After(e.At, func() { in.beginFault(e) })
+		e.schedule(c.Sched, c.Net.Model().Topology(), in.beginFault)
 	}
 	return in
 }

@@ -324,6 +324,9 @@ func (e *Env) Buggify(name string, p float64) bool {
 func (e *Env) Sometimes(name string, cond bool) {
 	if cond && !e.dead {
 		e.s.sometimes[name]++
+		if len(e.s.rareStateHooks) > 0 && e.s.rareStateHooks[0](e.name, e.s.sometimes[name]) {
+			e.s.rareStateHooks = e.s.rareStateHooks[1:]
+		}
 	}
 }
 

@@ -47,26 +47,27 @@ type Options struct {
 
 // Sched is a deterministic scheduler that runs tasks in virtual time.
 type Sched struct {
-	opts          Options
-	now           time.Duration
-	timers        timerHeap
-	timerSeq      uint64
-	ready         readyQueue
-	cur           *task
-	schedulerTask task // stands in as the lock holder when the scheduler itself takes a lock
-	taskSeq       uint64
-	idle          []*coro
-	envs          []*Env
-	incarnations  map[string]int // number of incarnations, by node name
-	order         *rand.Rand
-	yields        *rand.Rand
-	trace         traceHasher
-	failure       error
-	stopped       bool
-	sometimes     map[string]int
-	sites         map[string]bool
-	mutants       []string
-	counters      map[string]float64
+	opts           Options
+	now            time.Duration
+	timers         timerHeap
+	timerSeq       uint64
+	ready          readyQueue
+	cur            *task
+	schedulerTask  task // stands in as the lock holder when the scheduler itself takes a lock
+	taskSeq        uint64
+	idle           []*coro
+	envs           []*Env
+	incarnations   map[string]int // number of incarnations, by node name
+	order          *rand.Rand
+	yields         *rand.Rand
+	trace          traceHasher
+	failure        error
+	stopped        bool
+	sometimes      map[string]int
+	sites          map[string]bool
+	rareStateHooks []func(node string, occurrences int) bool
+	mutants        []string
+	counters       map[string]float64
 }
 
 // New returns a scheduler at virtual time 0.
@@ -233,6 +234,13 @@ func (t *Timer) Stop() bool {
 	}
 	t.s.timers.remove(t)
 	return true
+}
+
+// OnRareState calls f whenever a node reaches a rare state, until f returns true. occurrences is the number of
+// times that the run has reached this state. f runs in the node's task, so it must not block. Functions take
+// turns in the order of their registration.
+func (s *Sched) OnRareState(f func(node string, occurrences int) bool) {
+	s.rareStateHooks = append(s.rareStateHooks, f)
 }
 
 // RareStateCounts returns how often each rare state was reached, by name.

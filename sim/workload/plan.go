@@ -76,6 +76,10 @@ type Options struct {
 	Large int
 	Kinds []Kind // the kinds that may be drawn; nil: all
 	First uint64 // id of the first operation; 0: 1
+	Keys  int    // number of keys besides the hot ones; 0: 5 to 64
+	// SizeMin and SizeMax bound the sizes of objects that are not uploaded in parts, in bytes. If
+	// SizeMax is 0, sizes vary widely.
+	SizeMin, SizeMax int64
 }
 
 // partSize is the minimum size in bytes of every part but the last.
@@ -156,6 +160,7 @@ func DrawPlan(seed uint64, o Options) Plan {
 		p.kinds = slices.DeleteFunc(p.kinds, func(k Kind) bool { return !slices.Contains(o.Kinds, k) })
 	}
 	p.hot, p.tail, p.folders, p.hotness = 1+r.IntN(4), 5+r.IntN(60), 1+r.IntN(6), 2+r.IntN(6)
+	p.tail = cmp.Or(o.Keys, p.tail)
 	p.pause = 2 * p.o.Span * time.Duration(p.o.Clients) / time.Duration(p.o.Ops)
 	for range p.o.Clients {
 		node := -1
@@ -275,6 +280,9 @@ func (p *planGenerator) drawCopyKey() string { return fmt.Sprint(copyPrefix, p.r
 // blocks.
 func (p *planGenerator) drawSize() int64 {
 	r := p.r
+	if p.o.SizeMax > 0 {
+		return p.o.SizeMin + r.Int64N(p.o.SizeMax-p.o.SizeMin+1)
+	}
 	if r.IntN(1000) < p.o.Large {
 		return 3*p.o.Block + r.Int64N(2*p.o.Block)
 	}

@@ -6,6 +6,9 @@
 // overlay for the go command. Every test that mentions a mutant's name runs in that build, and uses
 // [sched.MutantsToTest] to choose the mutants to enable.
 //
+// The patches in sim/mutants/reverts undo the fixes of past defects, for experiments/search. They are applied too,
+// but need no test, because each fix has a regression test in the normal build.
+//
 // Run it from the repository root. The overlay is kept in bin/_mutants for replays:
 //
 //	go run -tags mutants -overlay bin/_mutants/overlay.json ./sim/cmd/sim -mutant "quorum of one" -seed 7
@@ -27,6 +30,7 @@ import (
 
 const (
 	patchDir   = "sim/mutants"
+	revertDir  = "sim/mutants/reverts"
 	overlayDir = "bin/_mutants" // the underscore excludes it from ./...
 )
 
@@ -63,6 +67,11 @@ func buildOverlay() (names []string, overlay string, err error) {
 		return nil, "", fmt.Errorf("run this from the root of the repository: %w",
 			errors.Join(err, fs.ErrNotExist))
 	}
+	reverts, err := filepath.Glob(revertDir + "/*.patch")
+	if err != nil {
+		return nil, "", err
+	}
+	files = append(files, reverts...)
 	if err := os.RemoveAll(overlayDir); err != nil {
 		return nil, "", err
 	}
@@ -73,7 +82,9 @@ func buildOverlay() (names []string, overlay string, err error) {
 			return nil, "", err
 		}
 		for _, m := range regexp.MustCompile(`(?m)^\+.*\.Mutant\("([^"]+)"\)`).FindAllSubmatch(text, -1) {
-			names = append(names, string(m[1]))
+			if !slices.Contains(reverts, file) {
+				names = append(names, string(m[1]))
+			}
 		}
 		for _, m := range regexp.MustCompile(`(?m)^--- a/(.+)$`).FindAllSubmatch(text, -1) {
 			source := string(m[1])

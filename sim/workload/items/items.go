@@ -200,6 +200,10 @@ func (run *Workload) Verify() (found []check.Violation, err error) {
 	return r.checkIndex()
 }
 
+// ReadBack reads every item through every node. Unlike Verify, it expects neither that the reads succeed nor that
+// the replicas have converged.
+func (run *Workload) ReadBack() { run.r.readAll(func(int) int { return -1 }) }
+
 // repairTime is the time allowed for read repair to finish.
 const repairTime = 5 * time.Second
 
