@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -318,11 +319,21 @@ func (d *Daemon) startServers() {
 	d.serveWeb()
 	d.serveMail()
 	limits.HeaderMax = 64 << 10
-	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(h.WithoutAuth()), limits))
+	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(asSecure(h.WithoutAuth())), limits))
 	if d.listeners.admin != nil {
 		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3,
 			h.WithTokenAuth()), limits))
 	}
+}
+
+// asSecure marks requests as having arrived over a secure transport, as the local socket is. Bucket policies
+// that require aws:SecureTransport then accept the operator's S3 requests.
+func asSecure(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.WithContext(r.Context())
+		r.TLS = &tls.ConnectionState{}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func (d *Daemon) startHTTPServer(l net.Listener, s *http.Server) {

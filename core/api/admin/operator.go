@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net/http"
 	"net/url"
@@ -65,8 +64,6 @@ func (h *Handler) serveOperatorS3(w http.ResponseWriter, r *http.Request, q Oper
 		secret := bearerSecret(r)
 		as.ID += bucket.KeyID(":" + auth.EscapeQuery(token.Name))
 		as.Revoked = func() bool { return !h.isTokenValid(secret) }
-	} else {
-		inner.TLS = &tls.ConnectionState{} // policies that require a secure transport accept the local socket
 	}
 	// An object must never run as a page of the console's origin, even from a browser's cache.
 	w.Header().Set("Content-Security-Policy", "sandbox")
