@@ -170,7 +170,7 @@ func TestEverySettingIsEverywhere(t *testing.T) {
 		if c.exempt == "" && (len(c.commands) == 0 || c.manifest == "" || c.info == "") {
 			t.Errorf("%s: the case needs commands, a manifest and a pattern, or the reason for an exemption", c.name)
 		}
-		if len(inConsole) > 0 && c.consoleExempt == "" && !slices.Contains(inConsole, c.name) {
+		if c.consoleExempt == "" && !slices.Contains(inConsole, c.name) {
 			t.Errorf("%s: no form of the console has the comment // setting: %[1]s", c.name)
 		}
 	}
