@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The client of go-imap writes the names of mailboxes in UTF-8 as soon as a server offers IMAP4rev2. A server that offers
 # IMAP4rev1 too expects modified UTF-7 until the client has sent ENABLE IMAP4rev2 (RFC 9051, appendix A). So a strict
-# server does not find the mailbox. prod/mail/source.go hides the capability from the client.
+# server does not find the mailbox. prod/internal/mail/source.go hides the capability from the client.
 #
 # Seen with go-imap v2.0.0-beta.9: T1 SELECT "Köln"
 # Exits 0 while that is so. Needs Go.

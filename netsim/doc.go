@@ -18,4 +18,6 @@
 //
 // Times are durations since an origin that the caller chooses, and must never decrease. No type in this
 // package is safe for concurrent use. DESIGN.md explains the scope and limits of the model.
+//
+// This package is part of granary's public API.
 package netsim

@@ -36,4 +36,6 @@
 // iteration order.
 //
 // Errors: every data error includes the file name and line number.
+//
+// This package is not public API, and may change at any time.
 package plots

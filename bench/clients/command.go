@@ -6,6 +6,8 @@
 // is printed and recorded in the documentation.
 //
 // DESIGN.md describes the scenarios, how to add a client, and how to list a known failure of a suite.
+//
+// This package is not public API, and may change at any time.
 package clients
 
 import (

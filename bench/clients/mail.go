@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/bench/dovecot"
+	"granary/bench/internal/dovecot"
 )
 
 // mailClient is an external IMAP client program. It runs the same steps against Dovecot and against granary.

@@ -4,4 +4,6 @@
 // The caller supplies one directory, which receives each node's data directory and log file. Restarts append
 // to the log. All listeners are on loopback, and every process is killed when the program that started it
 // exits.
+//
+// This package is not public API, and may change at any time.
 package cluster

@@ -3,6 +3,8 @@
 // stays fixed; POST /tick advances it by one second.
 //
 // The scripts in this directory test and time the console in Chromium.
+//
+// This package is not public API, and may change at any time.
 package console
 
 import (

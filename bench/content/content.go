@@ -1,5 +1,7 @@
 // Package content generates self-verifying object bodies. The header holds an ID and the size, from which all
 // remaining bytes are derived. No two bodies with different IDs share a block.
+//
+// This package is not public API, and may change at any time.
 package content
 
 import (

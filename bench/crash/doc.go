@@ -9,4 +9,6 @@
 // Other tests freeze a node, fill a disk, drop packets ([NetworkFaults]) and put nodes behind NAT
 // ([NATFaults]). Killing a process does not discard unsynced writes as a power failure does; the simulator
 // covers that case.
+//
+// This package is not public API, and may change at any time.
 package crash

@@ -4,6 +4,8 @@
 //
 // It always uses minio-go, and also the AWS CLI, boto3, rclone, s3cmd, restic, mbsync and swaks if they are
 // installed.
+//
+// This package is not public API, and may change at any time.
 package e2e
 
 import (

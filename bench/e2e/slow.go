@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
-	"granary/bench/slow"
+	"granary/bench/internal/slow"
 )
 
 // checkStalledClients checks that fast clients make progress while others are stalled in the middle of

@@ -3,6 +3,8 @@
 //
 // A subcommand declares its own flags in [Harness.Flags], calls [Harness.Setup], and then runs until it is
 // done or its context is cancelled.
+//
+// This package is not public API, and may change at any time.
 package harness
 
 import (

@@ -11,8 +11,8 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/content"
+	"granary/bench/internal/slow"
 	"granary/bench/report"
-	"granary/bench/slow"
 )
 
 // objectSize is the size in bytes of the objects that hostile clients transfer. It is large enough that no

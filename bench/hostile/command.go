@@ -12,6 +12,8 @@
 // any of these bounds is exceeded.
 //
 // "bench slow" measures lost throughput instead; see [SlowMain].
+//
+// This package is not public API, and may change at any time.
 package hostile
 
 import (

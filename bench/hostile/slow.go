@@ -9,8 +9,8 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/harness"
+	"granary/bench/internal/slow"
 	"granary/bench/report"
-	"granary/bench/slow"
 )
 
 // SlowMain runs the slow subcommand. Fast clients saturate a single node, first beside idle connections, then

@@ -4,6 +4,8 @@
 //
 // The source is another granary, or a real Garage if -garage is given. In that case the objects are read with
 // an access key that was imported from Garage.
+//
+// This package is not public API, and may change at any time.
 package importer
 
 import (

@@ -1,6 +1,8 @@
 // Package k2v implements "bench k2v", which measures the K2V endpoint of real processes: single inserts and
 // reads, batches, a listing of 100,000 partition keys, and the memory use and wake-up latency of 1,000 polls
 // on one partition. It writes k2v.md and k2v.csv to the results directory.
+//
+// This package is not public API, and may change at any time.
 package k2v
 
 import (

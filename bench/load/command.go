@@ -3,6 +3,8 @@
 // It also measures the speed of the simulator. The results are written as Markdown and CSV.
 //
 // With -before or -garage it alternates between several binaries and prints the ratios of their results.
+//
+// This package is not public API, and may change at any time.
 package load
 
 import (

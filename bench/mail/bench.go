@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/bench/mail/client"
+	"granary/bench/mail/internal/client"
 	"granary/bench/report"
 )
 

@@ -5,6 +5,8 @@
 // measures the delivery rate and the memory of idle connections. It writes mail.md to the results directory.
 //
 // It needs Debian's dovecot-imapd and dovecot-lmtpd. The "sites" setup needs root.
+//
+// This package is not public API, and may change at any time.
 package mail
 
 import (
@@ -14,8 +16,8 @@ import (
 	"strings"
 	"time"
 
-	"granary/bench/dovecot"
 	"granary/bench/harness"
+	"granary/bench/internal/dovecot"
 )
 
 // config holds the benchmark's binaries, sizes and selection of measurements.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"granary/bench/mail/client"
+	"granary/bench/mail/internal/client"
 	"granary/bench/parallel"
 	"granary/bench/report"
 )

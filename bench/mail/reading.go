@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"granary/bench/mail/client"
+	"granary/bench/mail/internal/client"
 	"granary/bench/parallel"
 )
 

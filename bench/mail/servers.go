@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"granary/bench/cluster"
-	"granary/bench/dovecot"
+	"granary/bench/internal/dovecot"
 	"granary/netsim"
 )
 

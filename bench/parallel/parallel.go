@@ -1,5 +1,7 @@
 // Package parallel runs the iterations of a loop concurrently, for benchmarks and experiments. Each function
 // waits for all of its calls to return, and joins their errors in a fixed order.
+//
+// This package is not public API, and may change at any time.
 package parallel
 
 import (

@@ -5,6 +5,8 @@
 //
 //	go build -race -o bin/granary-race ./prod/cmd/granary
 //	go run ./bench race -granary bin/granary-race
+//
+// This package is not public API, and may change at any time.
 package race
 
 import (

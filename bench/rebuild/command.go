@@ -1,6 +1,8 @@
 // Package rebuild implements "bench rebuild", which measures how fast a node of a real cluster restores
 // missing data in three cases: it was offline during writes, it lost its only block disk, or it lost
 // everything except its key.
+//
+// This package is not public API, and may change at any time.
 package rebuild
 
 import (

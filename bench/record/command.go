@@ -7,6 +7,8 @@
 //
 // Clients send different requests over TLS. With -ca the proxy serves TLS and writes its certificate to the
 // given file.
+//
+// This package is not public API, and may change at any time.
 package record
 
 import (

@@ -1,4 +1,6 @@
 // Package report writes the results of benchmarks, and describes the machine that they ran on.
+//
+// This package is not public API, and may change at any time.
 package report
 
 import (

@@ -22,4 +22,6 @@
 //	rtts        mean_ms divided by the inter-zone round-trip time without jitter; 0 with a single zone
 //	bound_ms    lower bound on the mean; 0 if there is none
 //	over_bound  mean_ms divided by bound_ms; empty if there is no bound
+//
+// This package is not public API, and may change at any time.
 package s3lat

@@ -6,6 +6,8 @@
 //
 // Between measurements it stops the nodes and writes rows directly into their stores in sorted batches, which
 // is much cheaper than PUT requests. A million objects need 2 GB of disk space.
+//
+// This package is not public API, and may change at any time.
 package scale
 
 import (

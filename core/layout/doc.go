@@ -31,4 +31,6 @@
 //     it, so a node can distinguish a newer algorithm from a bug.
 //  5. Dispersion: within these constraints, each node shares partitions with as many other nodes as possible,
 //     and as evenly as a bounded search can achieve, which speeds up rebuilding a lost node.
+//
+// This package is part of granary's public API.
 package layout

@@ -36,4 +36,6 @@
 //
 // Values marked * are encrypted, except for the UIDs, timestamps and sizes in log rows. DESIGN.md describes
 // the protocol.
+//
+// This package is not public API, and may change at any time.
 package mail

@@ -18,7 +18,7 @@ import (
 )
 
 // Vault provides the cryptographic primitives of the mail store. The production implementation is in
-// prod/mail. Implementations must be safe for concurrent use.
+// prod/internal/mail. Implementations must be safe for concurrent use.
 type Vault interface {
 	// PublicKey derives the public key from a user's 32-byte secret root key.
 	PublicKey(root []byte) ([]byte, error)

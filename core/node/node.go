@@ -1,5 +1,7 @@
 // Package node assembles a complete cluster node from the packages under core, given a runtime, a transport,
 // a metadata store and a disk. The simulator and the production daemon build their nodes the same way.
+//
+// This package is not public API, and may change at any time.
 package node
 
 import (

@@ -19,4 +19,6 @@
 //  5. A violated invariant panics with a [Broken] value. That panic is never recovered, so the node stops.
 //
 // All functions may be called concurrently from any task of the node.
+//
+// This package is part of granary's public API.
 package rt

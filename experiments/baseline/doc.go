@@ -8,4 +8,6 @@
 //
 // All baselines keep three replicas, one per zone. They have two advantages over granary: clients call them
 // without HTTP or signatures, and in measurements, disk I/O and computation take no time.
+//
+// This package is not public API, and may change at any time.
 package baseline

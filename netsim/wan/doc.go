@@ -16,4 +16,6 @@
 // run survives without connectivity.
 //
 // DESIGN.md describes the timing guarantees and how they are measured.
+//
+// This package is part of granary's public API.
 package wan

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"granary/core/lib/kv"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // usage is what the process has used so far.

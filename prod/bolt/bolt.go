@@ -20,8 +20,8 @@ import (
 	"granary/core/lib/kv/group"
 	"granary/core/lib/kv/keysum"
 	"granary/core/rt"
-	"granary/prod/durable"
-	"granary/prod/encryption"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/encryption"
 	"granary/prod/wal"
 )
 

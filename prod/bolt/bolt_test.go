@@ -20,7 +20,7 @@ import (
 	"granary/core/lib/kv/kvtest"
 	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 	"granary/prod/sched"
 	"granary/sim/testtier"
 )

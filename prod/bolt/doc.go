@@ -3,4 +3,6 @@
 // Updates are batched by the group commit of core/lib/kv/group. Each group becomes one log record and costs
 // one sync. Checkpoints move the logged writes into the bbolt file in key order. DESIGN.md lists the
 // guarantees that this package adds to bbolt's.
+//
+// This package is not public API, and may change at any time.
 package bolt

@@ -2,7 +2,7 @@ package bolt
 
 import (
 	"granary/core/lib/kv"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // valueCipher converts values to and from the form stored in the log and the file. Without an encryption key,

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv/keysum"
-	"granary/prod/durable"
+	"granary/prod/internal/durable"
 )
 
 // Suffixes of auxiliary files next to the store's file.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/prod/durable"
-	"granary/prod/encryption"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/encryption"
 )
 
 type backupCmd struct {

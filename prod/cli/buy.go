@@ -9,7 +9,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/layout/plan"
 	"granary/prod/config"
-	"granary/prod/roles"
+	"granary/prod/internal/roles"
 )
 
 type layoutBuyCmd struct {

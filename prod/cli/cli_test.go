@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"granary/core/lib/golden"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // fakeAPI is an admin API that returns canned JSON responses and records the requests.
@@ -139,7 +139,7 @@ var applyResponses = map[string]string{
 }
 
 // exampleRolesFile is a roles file that describes an example cluster.
-const exampleRolesFile = "../roles/testdata/talk.toml"
+const exampleRolesFile = "../internal/roles/testdata/talk.toml"
 
 // TestConfigKey checks that the output of granary config key is a valid key file.
 func TestConfigKey(t *testing.T) {

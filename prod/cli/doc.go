@@ -21,4 +21,6 @@
 //
 // The exit code is 0 on success, 1 if the operation was denied or failed (the reason is on standard error), 2
 // for an invalid command line or configuration, and 3 if the server stopped itself to protect data.
+//
+// This package is not public API, and may change at any time.
 package cli

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/prod/importer"
-	"granary/prod/outbound"
+	"granary/prod/internal/importer"
+	"granary/prod/internal/outbound"
 )
 
 // importGarageKeys imports the Garage access keys that have permissions on the imported buckets, together

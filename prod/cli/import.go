@@ -15,8 +15,8 @@ import (
 	"granary/core/rt/outbound"
 	s3client "granary/core/s3/client"
 	"granary/prod/config"
-	"granary/prod/importer"
-	prodoutbound "granary/prod/outbound"
+	"granary/prod/internal/importer"
+	prodoutbound "granary/prod/internal/outbound"
 )
 
 type importCmd struct {

@@ -7,7 +7,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/prod/config"
-	"granary/prod/roles"
+	"granary/prod/internal/roles"
 )
 
 type layoutShowCmd struct{}

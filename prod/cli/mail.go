@@ -16,7 +16,7 @@ import (
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/daemon"
-	mailserver "granary/prod/mail"
+	mailserver "granary/prod/internal/mail"
 	"granary/prod/sched"
 )
 

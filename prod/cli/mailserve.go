@@ -16,11 +16,11 @@ import (
 	s3client "granary/core/s3/client"
 	"granary/prod/config"
 	"granary/prod/daemon"
-	"granary/prod/inbound"
-	mailserver "granary/prod/mail"
-	"granary/prod/outbound"
+	"granary/prod/internal/inbound"
+	mailserver "granary/prod/internal/mail"
+	"granary/prod/internal/outbound"
+	"granary/prod/internal/telemetry"
 	"granary/prod/sched"
-	"granary/prod/telemetry"
 )
 
 // maxLocalIMAPConns is the connection limit of granary mail serve.

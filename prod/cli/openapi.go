@@ -3,7 +3,7 @@ package cli
 import (
 	"io"
 
-	"granary/prod/openapi"
+	"granary/prod/internal/openapi"
 )
 
 type openAPICmd struct{}

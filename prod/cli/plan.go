@@ -12,7 +12,7 @@ import (
 	"granary/core/layout/plan"
 	"granary/core/rt"
 	"granary/prod/config"
-	"granary/prod/roles"
+	"granary/prod/internal/roles"
 )
 
 // bandwidthFlag holds the network bandwidth to assume for nodes that have no measurement.

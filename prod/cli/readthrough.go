@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/prod/importer"
+	"granary/prod/internal/importer"
 )
 
 // enableReadThrough enables read-through on the destination buckets if --read-through is set, so that they

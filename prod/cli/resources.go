@@ -13,7 +13,7 @@ import (
 	"granary/core/api/admin"
 	"granary/prod/config"
 	"granary/prod/daemon"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // maxSecretSize is the maximum length in bytes of a secret read from standard input.

@@ -14,7 +14,7 @@ import (
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/prod/daemon"
-	"granary/prod/outbound"
+	"granary/prod/internal/outbound"
 	"granary/prod/sched"
 )
 

@@ -8,4 +8,6 @@
 //
 // Cluster-wide settings (replica count, zones, buckets, access keys) are not part of this configuration. They
 // are stored in the cluster and changed with admin commands.
+//
+// This package is not public API, and may change at any time.
 package config

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"granary/prod/diskfs"
-	"granary/prod/durable"
-	"granary/prod/telemetry"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/telemetry"
 )
 
 const (

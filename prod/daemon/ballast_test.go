@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"granary/prod/telemetry"
+	"granary/prod/internal/telemetry"
 )
 
 // The ballast occupies real disk space while the disk has room, and is released only if the disk is full.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/prod/telemetry"
+	"granary/prod/internal/telemetry"
 )
 
 // certificateLoader serves a TLS certificate and private key from PEM files. It reloads the files when they

@@ -30,17 +30,17 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/store/object"
 	"granary/core/store/table"
-	"granary/prod/acme"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/diskfs"
-	"granary/prod/inbound"
-	"granary/prod/notify"
-	"granary/prod/openapi"
-	"granary/prod/outbound"
+	"granary/prod/internal/acme"
+	"granary/prod/internal/inbound"
+	"granary/prod/internal/notify"
+	"granary/prod/internal/openapi"
+	"granary/prod/internal/outbound"
+	"granary/prod/internal/telemetry"
 	"granary/prod/sched"
 	"granary/prod/tcp"
-	"granary/prod/telemetry"
 )
 
 // ExitFatal is the exit code after an invariant violation or a failed sync.

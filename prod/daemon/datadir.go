@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"granary/prod/config"
-	"granary/prod/durable"
-	"granary/prod/encryption"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/encryption"
 	"granary/prod/point"
 )
 

@@ -13,7 +13,7 @@ import (
 	"granary/core/store/block/array"
 	"granary/prod/config"
 	"granary/prod/diskfs"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 	"granary/prod/sched"
 )
 

@@ -31,4 +31,6 @@
 //     the cause. Reads, deletions and other metadata updates continue.
 //  7. A snapshot is either complete or absent. An interrupted restore leaves either the old store or the
 //     restored one, and a restored store has a new identity.
+//
+// This package is not public API, and may change at any time.
 package daemon

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"granary/prod/inbound"
+	"granary/prod/internal/inbound"
 	"granary/prod/sched"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/inbound"
+	"granary/prod/internal/inbound"
 )
 
 // fields returns so many lines of a header.

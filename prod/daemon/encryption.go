@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"granary/prod/config"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // ErrWrongEncryptionKey means that the configured master key does not match the data directory.

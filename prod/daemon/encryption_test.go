@@ -23,7 +23,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/prod/config"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 	"granary/prod/tcp"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/pingcap/failpoint"
 
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 const prefix = "daemon/"

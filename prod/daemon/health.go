@@ -5,7 +5,7 @@ import (
 
 	"granary/core/service/health"
 	"granary/core/service/verify"
-	"granary/prod/telemetry"
+	"granary/prod/internal/telemetry"
 )
 
 // registerHealthGauges registers the capacity and replication metrics. Unknown values are NaN, which triggers

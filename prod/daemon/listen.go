@@ -16,10 +16,10 @@ import (
 	"strings"
 	"syscall"
 
-	"granary/prod/acme"
 	"granary/prod/config"
-	"granary/prod/inbound"
-	"granary/prod/telemetry"
+	"granary/prod/internal/acme"
+	"granary/prod/internal/inbound"
+	"granary/prod/internal/telemetry"
 )
 
 // adminConnectionsMax is the connection limit of each admin API listener.

@@ -16,8 +16,8 @@ import (
 	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/config"
-	"granary/prod/inbound"
-	"granary/prod/mail"
+	"granary/prod/internal/inbound"
+	"granary/prod/internal/mail"
 )
 
 // listenMail opens the mail listeners. They do not support the PROXY protocol: a mail server speaks first, so

@@ -20,7 +20,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/rt"
 	"granary/prod/config"
-	"granary/prod/mail"
+	"granary/prod/internal/mail"
 )
 
 // withMail gives a node listeners for mail, on free ports.

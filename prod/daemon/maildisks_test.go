@@ -22,7 +22,7 @@ import (
 
 	coremail "granary/core/mail"
 	"granary/prod/config"
-	"granary/prod/mail"
+	"granary/prod/internal/mail"
 )
 
 // openVault is the real vault with a cipher that encrypts nothing.

@@ -11,11 +11,11 @@ import (
 	"strconv"
 	"syscall"
 
-	"granary/prod/acme"
 	"granary/prod/config"
 	"granary/prod/diskfs"
-	"granary/prod/encryption"
-	"granary/prod/telemetry"
+	"granary/prod/internal/acme"
+	"granary/prod/internal/encryption"
+	"granary/prod/internal/telemetry"
 )
 
 // CheckConfigFiles checks the files and directories that a valid configuration names, as Start would, and reports all

@@ -17,7 +17,7 @@ import (
 	"granary/core/store/block"
 	"granary/prod/bolt"
 	"granary/prod/config"
-	"granary/prod/durable"
+	"granary/prod/internal/durable"
 	"granary/prod/point"
 	"granary/prod/sched"
 )

@@ -16,7 +16,7 @@ import (
 	"granary/core/store/block"
 	"granary/prod/bolt"
 	"granary/prod/diskfs"
-	"granary/prod/durable"
+	"granary/prod/internal/durable"
 	"granary/prod/point"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"granary/core/api/web"
 	"granary/core/lib/limit"
-	"granary/prod/acme"
 	"granary/prod/config"
-	"granary/prod/inbound"
+	"granary/prod/internal/acme"
+	"granary/prod/internal/inbound"
 )
 
 // webListener names the website listeners in error messages and certificate lookups.

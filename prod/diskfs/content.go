@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"granary/core/store/block"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // pieceSize is the unit in which blocks are encrypted, in bytes. It bounds the extra memory of a read or

@@ -17,7 +17,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 // Per-disk limits.

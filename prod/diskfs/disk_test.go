@@ -14,7 +14,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/disktest"
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 	"granary/prod/sched"
 	"granary/sim/testtier"
 )

@@ -28,4 +28,6 @@
 //  6. A directory that does not contain the expected disk is rejected and left unmodified.
 //
 // Each durable step has a failpoint before and after it (see package point).
+//
+// This package is not public API, and may change at any time.
 package diskfs

@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"granary/core/store/block"
-	"granary/prod/durable"
+	"granary/prod/internal/durable"
 	"granary/prod/point"
 )
 

@@ -1,5 +1,7 @@
 // Package sched is the production runtime. It implements [rt.Env] with goroutines, real clocks and the
 // operating system's random source, and adds little overhead to them.
+//
+// This package is not public API, and may change at any time.
 package sched
 
 import (

@@ -16,4 +16,6 @@
 // Tests built with failpoint-toolexec can use the failpoints write (before a Write sends), read (after a Read
 // receives), and key-created, key-synced and key-renamed (between the durable steps of LoadOrCreateNodeKey). Each
 // injects the error named by its value.
+//
+// This package is not public API, and may change at any time.
 package tcp

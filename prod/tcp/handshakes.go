@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"granary/prod/inbound"
+	"granary/prod/internal/inbound"
 )
 
 // membersMax is the maximum number of member addresses that a node remembers.

@@ -12,8 +12,8 @@ import (
 	"path/filepath"
 
 	"granary/core/lib/rpc"
-	"granary/prod/durable"
-	"granary/prod/encryption"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/encryption"
 	"granary/prod/point"
 )
 

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"granary/prod/encryption"
+	"granary/prod/internal/encryption"
 )
 
 func TestKeyIsKept(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/prod/inbound"
-	"granary/prod/socket"
+	"granary/prod/internal/inbound"
+	"granary/prod/internal/socket"
 )
 
 // Transport implements rpc.Transport with mutually authenticated TLS over TCP.

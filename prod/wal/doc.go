@@ -15,4 +15,6 @@
 // A record is a header followed by the payload, padded to 4 bytes. The header holds the payload's length, its
 // CRC-32C, and a CRC-32C over those two fields, the log ID, the segment number and the record's offset. All
 // numbers are little-endian. The first record of a segment holds the length of the previous segment.
+//
+// This package is not public API, and may change at any time.
 package wal

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"granary/prod/durable"
+	"granary/prod/internal/durable"
 	"granary/prod/point"
 )
 

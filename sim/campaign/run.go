@@ -6,6 +6,8 @@
 // Victims are the nodes of a plan that may lose data or fail permanently. A rare state is a condition that
 // the code reports with env.Sometimes. The coverage goals of a campaign are the required rare states and the
 // fault kinds, each of which some seed must reach.
+//
+// This package is not public API, and may change at any time.
 package campaign
 
 import (

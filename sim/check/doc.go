@@ -62,4 +62,6 @@
 //
 // Histories and checkers are not safe for concurrent use. The package never blocks or reads a clock, and
 // budgets are counted in steps, so verdicts are the same on every machine.
+//
+// This package is part of granary's public API.
 package check

@@ -18,4 +18,6 @@
 // sync falsely reports as durable, and corruption of the directories themselves.
 //
 // The behavior is a pure function of the calls and the random streams.
+//
+// This package is part of granary's public API.
 package disk

@@ -4,4 +4,6 @@
 //
 // The package does not know what is simulated. Package campaign uses it for granary, and package testbed for
 // other stores. It is part of the testbed's API, for simulations with their own type of plan.
+//
+// This package is part of granary's public API.
 package explore

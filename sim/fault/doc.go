@@ -19,4 +19,6 @@
 // zone if there are at least three zones, otherwise a single node. Destructive and permanent faults affect
 // only victims, so the other replicas stay intact and the store must uphold all its guarantees. Plans for
 // disks that do not sync contain no power cuts.
+//
+// This package is part of granary's public API.
 package fault

@@ -1,5 +1,7 @@
 // Package inventory enumerates the rows stored on a node, so that checkers can compare replicas independently
 // of anti-entropy.
+//
+// This package is not public API, and may change at any time.
 package inventory
 
 import (

@@ -4,6 +4,8 @@
 //
 // The package does not know which program the machines run. Package world runs granary on them, package
 // testbed runs other stores, and package fault injects faults into either. It is part of the testbed's API.
+//
+// This package is part of granary's public API.
 package machine
 
 import (

@@ -21,4 +21,6 @@
 // Every open, send, delivery, close and reset is added to the trace hash and passed to Options.Observe.
 //
 // A Net may only be used by the tasks and timers of the scheduler it was created with.
+//
+// This package is part of granary's public API.
 package net

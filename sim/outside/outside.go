@@ -1,4 +1,6 @@
 // Package outside simulates HTTP servers external to the cluster, such as webhooks and other object stores.
+//
+// This package is not public API, and may change at any time.
 package outside
 
 import (

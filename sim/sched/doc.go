@@ -14,4 +14,6 @@
 // more than StepsMax runtime calls without blocking fails the run.
 //
 // A Sched and its Envs may only be used by the goroutine that calls Run and by the tasks it resumes.
+//
+// This package is part of granary's public API.
 package sched

@@ -2,4 +2,6 @@
 //
 // A [Client] sends signed requests, one at a time and without network delay, to the production HTTP handler
 // of one machine of a [world.World]. Each request yields a [RequestTiming].
+//
+// This package is part of granary's public API.
 package stopwatch

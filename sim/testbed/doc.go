@@ -22,4 +22,6 @@
 // cannot be called from another zone. Requests reach a node without network delay, and computation takes no
 // virtual time. The workload has reads, writes and deletions of single keys; for other operations, use a Cluster
 // with packages fault and explore.
+//
+// This package is part of granary's public API.
 package testbed

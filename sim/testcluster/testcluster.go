@@ -1,6 +1,8 @@
 // Package testcluster connects simulated hosts for the tests of a single storage package. It provides the
 // scheduler, the network, RPC endpoints and a static layout in which every host replicates everything. The
 // test adds the stores that it needs. Tests of whole nodes use package world instead.
+//
+// This package is not public API, and may change at any time.
 package testcluster
 
 import (

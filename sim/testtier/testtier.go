@@ -1,4 +1,6 @@
 // Package testtier keeps slow tests out of the quick tier, go test -short.
+//
+// This package is not public API, and may change at any time.
 package testtier
 
 import (

@@ -3,4 +3,6 @@
 // viewers.
 //
 // Tracing never changes the course of a run.
+//
+// This package is not public API, and may change at any time.
 package trace

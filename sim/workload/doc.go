@@ -14,4 +14,6 @@
 //
 // Clients try another node if the connection is refused. They never retry a request, because a retry would be
 // a new write.
+//
+// This package is not public API, and may change at any time.
 package workload

@@ -1,6 +1,8 @@
 // Package world builds simulated clusters: production nodes from core, running on a simulated network with
 // simulated metadata stores and disks. Nodes can be crashed, restarted and partitioned, and the whole run is
 // determined by one seed.
+//
+// This package is part of granary's public API.
 package world
 
 import (

@@ -9,6 +9,8 @@
 //
 // Without arguments it uses the test messages of core/mail/mime, of Python (Debian's libpython3.11-testsuite)
 // and of the Go module enmime, which it downloads.
+//
+// This package is not public API, and may change at any time.
 package compare
 
 import (
@@ -25,9 +27,9 @@ import (
 	"slices"
 	"strings"
 
-	"granary/bench/dovecot"
 	"granary/bench/harness"
-	"granary/bench/mail/client"
+	"granary/bench/internal/dovecot"
+	"granary/bench/mail/internal/client"
 )
 
 //go:embed known.txt

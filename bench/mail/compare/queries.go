@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"granary/bench/mail/client"
+	"granary/bench/mail/internal/client"
 	"granary/core/mail/mime"
 )
 

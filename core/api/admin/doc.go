@@ -26,4 +26,6 @@
 //     redundancy or raise the cluster's maximum retention. They fail with the code waiting_period, and the
 //     request appears in the status of every node. The same token can repeat the request once after
 //     [Config.ObjectLockDelay].
+//
+// This package is not public API, and may change at any time.
 package admin

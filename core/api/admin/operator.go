@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"strings"
 
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 )

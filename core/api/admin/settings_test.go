@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/store/bucket"
 )
 

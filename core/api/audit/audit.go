@@ -1,5 +1,7 @@
 // Package audit defines the audit log entry that a node's endpoints emit for each request, and keeps recent
 // traffic statistics and denied requests in memory.
+//
+// This package is not public API, and may change at any time.
 package audit
 
 import (

@@ -10,6 +10,8 @@
 //     origin and the S3 endpoint. A Content-Security-Policy makes the browser enforce this.
 //  3. The console uses no cookies, because browsers would also send them to the host's other ports. It sends
 //     a bearer token like any other client.
+//
+// This package is not public API, and may change at any time.
 package console
 
 import (

@@ -2,6 +2,8 @@
 // a request body that must be read completely before it is processed, such as a list of parts or keys, a
 // bucket setting, or a K2V batch or value. Responses that are built in memory before they are sent have a
 // separate budget.
+//
+// This package is not public API, and may change at any time.
 package intake
 
 import (

@@ -13,4 +13,6 @@
 //
 // Errors are returned as JSON, with a stable code and a message that names the offending field. The error for
 // a failed write states whether the write may have taken effect.
+//
+// This package is not public API, and may change at any time.
 package k2v

@@ -11,7 +11,7 @@ import (
 
 	"granary/core/api/audit"
 	"granary/core/api/intake"
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/api/tracing"
 	"granary/core/lib/crdt"
 	"granary/core/lib/limit"

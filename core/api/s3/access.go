@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
 	"granary/core/s3/cors"
 	"granary/core/s3/policy"

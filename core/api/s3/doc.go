@@ -25,4 +25,6 @@
 //
 // A [Handler] is safe for concurrent use. It makes no decisions about data: the storage layers determine the
 // contents of a key and the outcome of a write.
+//
+// This package is not public API, and may change at any time.
 package s3

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
 	"granary/core/s3/tagging"
 	"granary/core/store/object"

@@ -14,7 +14,7 @@ import (
 
 	"granary/core/api/audit"
 	"granary/core/api/intake"
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/api/tracing"
 	"granary/core/lib/limit"
 	"granary/core/lib/timing"

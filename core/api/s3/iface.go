@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"

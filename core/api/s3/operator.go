@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"granary/core/api/intake"
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 )

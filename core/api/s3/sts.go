@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/api/signer"
+	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
 )
 

@@ -4,6 +4,8 @@
 // Every request is timed (see package timing), but a node keeps completed requests only while somebody reads the
 // trace. It keeps them in a ring of fixed size, and readers follow the ring with a cursor. A node therefore has
 // no state per reader, and a slow reader loses entries, and is told so, instead of delaying requests.
+//
+// This package is not public API, and may change at any time.
 package tracing
 
 import (

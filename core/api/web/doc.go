@@ -12,4 +12,6 @@
 //  3. Credentials in a request are ignored.
 //  4. An object KEY.br, KEY.zst or KEY.gz is a precompressed variant of KEY. For compressible file types, it
 //     is served to browsers that accept its encoding. The bucket's owner must keep the variants in sync.
+//
+// This package is not public API, and may change at any time.
 package web

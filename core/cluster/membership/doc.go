@@ -17,4 +17,6 @@
 //  4. A single malicious member cannot use gossip to stop the others or to prevent its own removal. Operators
 //     can remove it with the consent of a majority, even while it is running and stores data.
 //  5. Every node compares its clock with its peers' clocks, reports any offset and corrects a large one.
+//
+// This package is not public API, and may change at any time.
 package membership

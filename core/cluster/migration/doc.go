@@ -15,4 +15,6 @@
 // node's migration progress ([NodeProgress]). core/cluster/membership persists and gossips these inputs, and
 // core/service/rebalance moves the data. DESIGN.md describes the phases of a migration and why no data is
 // lost.
+//
+// This package is part of granary's public API.
 package migration

@@ -3,6 +3,8 @@
 // A [Transport] wraps the node's rpc.Transport. If a dial gets no direct connection, it falls back to a
 // reversed one, which the peer opens on request, or to one that a third member relays. The endpoint uses all
 // three alike. It needs no configuration, and sends nothing while direct dials succeed. See DESIGN.md.
+//
+// This package is not public API, and may change at any time.
 package nat
 
 import (

@@ -22,4 +22,6 @@
 //     transfer every register to a quorum of the new voters before the old ones are retired.
 //  5. A voter's promises are durable before it responds. A voter that has lost its store must not vote as if
 //     it had never made a promise.
+//
+// This package is not public API, and may change at any time.
 package paxos

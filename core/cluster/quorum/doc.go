@@ -16,4 +16,6 @@
 // become impossible.
 //
 // Source: Dynamo (quorums with R + W > N) and the ABD register of Attiya, Bar-Noy and Dolev.
+//
+// This package is part of granary's public API.
 package quorum

@@ -6,6 +6,8 @@
 // given set of nodes, and [ClusterQuorums.FaultTolerance] evaluates the loss of each single zone and node.
 // All functions are
 // pure.
+//
+// This package is part of granary's public API.
 package outage
 
 import (

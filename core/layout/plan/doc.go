@@ -21,4 +21,6 @@
 //  5. Every warning and refusal has a stable code, the relevant numbers and a remedy.
 //
 // All functions are pure and safe for concurrent use.
+//
+// This package is part of granary's public API.
 package plan

@@ -28,4 +28,6 @@
 //  7. Types may implement MarshalCBOR and UnmarshalCBOR. MarshalBinary and MarshalText are ignored.
 //
 // All functions are pure and safe for concurrent use.
+//
+// This package is part of granary's public API.
 package codec

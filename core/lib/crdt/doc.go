@@ -16,4 +16,6 @@
 // these types whose Join method joins each field.
 //
 // Source: Shapiro et al., "Conflict-free Replicated Data Types", 2011.
+//
+// This package is part of granary's public API.
 package crdt

@@ -1,5 +1,7 @@
 // Package golden compares the output of a test with a golden file. Running the test with -update rewrites the
 // file; review the diff before committing it.
+//
+// This package is not public API, and may change at any time.
 package golden
 
 import (

@@ -25,4 +25,6 @@
 //     only once their time had come, they would overwrite every write made in between.
 //
 // Source: Kulkarni et al., "Logical Physical Clocks" (2014).
+//
+// This package is part of granary's public API.
 package hlc

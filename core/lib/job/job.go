@@ -5,6 +5,8 @@
 // [Job.BeginPass] and counts up to its total, and a continuous job then starts another. During long steps, a
 // job calls [Job.WaitWhilePaused], or [Job.Throttle], which also enforces the speed limit. Pauses and speed
 // limits do not survive a restart of the node.
+//
+// This package is part of granary's public API.
 package job
 
 import (

@@ -11,6 +11,8 @@
 // Functions passed to View and Update must obey two rules, or the production store would deadlock. They must
 // not block, not even on a lock that another task holds while blocking. And they must not open another
 // transaction, not even a View inside a View. In the simulator, memkv detects both violations.
+//
+// This package is part of granary's public API.
 package kv
 
 import (

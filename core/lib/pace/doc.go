@@ -6,6 +6,8 @@
 //
 // All rates are in bytes per second, and 0 means unlimited. All arithmetic is in integers, so that a
 // simulation gives the same result on every machine. DESIGN.md explains the algorithm.
+//
+// This package is part of granary's public API.
 package pace
 
 import "time"

@@ -74,4 +74,6 @@
 // callee aborts a body that cannot be completed. Piggyback bytes belong to the upper layers; see [Hooks]. The
 // status is 0 ok, 1 error, 2 overloaded, 3 unknown method or 4 refused. For any status but ok, the message
 // has the format of a reset payload.
+//
+// This package is part of granary's public API.
 package rpc

@@ -10,6 +10,8 @@
 // the phases add up to the request's duration.
 //
 // Source: BatchCommitStats in Pebble.
+//
+// This package is not public API, and may change at any time.
 package timing
 
 import (

@@ -33,4 +33,6 @@
 //   - STORE after EXAMINE is rejected instead of ignored.
 //   - A session that deletes its own selected mailbox continues with no mailbox selected.
 //   - SELECT reports the first unseen message only if it is among the first 1,000.
+//
+// This package is not public API, and may change at any time.
 package imap

@@ -26,4 +26,6 @@
 //   - Some strings are quoted where Dovecot sends a literal, and vice versa.
 //
 // Sources: RFC 5322 (message format), RFC 2045 to 2047 and 2231 (MIME), RFC 9051 (IMAP), RFC 8970 (PREVIEW).
+//
+// This package is not public API, and may change at any time.
 package mime

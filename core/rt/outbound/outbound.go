@@ -1,5 +1,7 @@
 // Package outbound defines the HTTP client for servers outside the cluster: webhooks for event notifications
 // and destinations of bucket replication.
+//
+// This package is not public API, and may change at any time.
 package outbound
 
 import (
@@ -9,7 +11,7 @@ import (
 	"net/url"
 )
 
-// Client sends HTTP requests. It is implemented by prod/outbound in production and by sim/outside in the
+// Client sends HTTP requests. It is implemented by prod/internal/outbound in production and by sim/outside in the
 // simulator. It is safe for concurrent use.
 type Client interface {
 	// Do sends a request and returns the response as soon as its header has arrived. The caller must close

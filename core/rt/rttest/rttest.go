@@ -1,5 +1,7 @@
 // Package rttest is the conformance suite for implementations of rt.Env. It also tests the synchronization
 // primitives that package rt builds on Env.
+//
+// This package is part of granary's public API.
 package rttest
 
 import (

@@ -21,4 +21,6 @@
 //
 // A [Verifier] is safe for concurrent use. A [BodyVerifier], [ChunkParser], [Hasher] or [ChunkSigner] must be
 // used by a single task.
+//
+// This package is not public API, and may change at any time.
 package auth

@@ -3,6 +3,8 @@
 // A [Bucket] makes path-style requests signed with Signature Version 4. It streams request bodies, and
 // verifies each upload against the MD5 or CRC-64/NVME in the response. It never retries, because only the
 // caller knows which requests are safe to repeat, and when.
+//
+// This package is not public API, and may change at any time.
 package client
 
 import (

@@ -8,4 +8,6 @@
 // All functions are pure.
 //
 // Source: the Fetch standard, "CORS protocol"; S3's "Using cross-origin resource sharing".
+//
+// This package is not public API, and may change at any time.
 package cors

@@ -5,6 +5,8 @@
 // from the time of the write, rounded up to the next midnight UTC.
 //
 // Source: "Managing the lifecycle of objects" in the S3 user guide.
+//
+// This package is not public API, and may change at any time.
 package lifecycle
 
 import (

@@ -13,4 +13,6 @@
 // All functions are pure.
 //
 // Source: "Bucket policies" and "Policies and permissions" in the S3 user guide; "IAM JSON policy elements".
+//
+// This package is not public API, and may change at any time.
 package policy

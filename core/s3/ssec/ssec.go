@@ -4,6 +4,8 @@
 // nor modified undetected. DESIGN.md describes the threat model and the rationale.
 //
 // All functions are pure and safe for concurrent use.
+//
+// This package is not public API, and may change at any time.
 package ssec
 
 import (

@@ -2,6 +2,8 @@
 // keys.
 //
 // Source: "Categorizing your objects using tags" in the S3 user guide.
+//
+// This package is not public API, and may change at any time.
 package tagging
 
 import (

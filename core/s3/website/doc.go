@@ -5,4 +5,6 @@
 // anonymous GetObject may read.
 //
 // Source: S3's "Hosting a static website" and the elements of its WebsiteConfiguration.
+//
+// This package is not public API, and may change at any time.
 package website

@@ -6,4 +6,6 @@
 // not. Without a destination, the package runs no task and sends no message.
 //
 // DESIGN.md gives the guarantees and the reasons.
+//
+// This package is not public API, and may change at any time.
 package alert

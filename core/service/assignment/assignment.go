@@ -3,6 +3,8 @@
 // A bucket is assigned to the first of its replicas that is reachable and holds all acknowledged data. Every
 // node evaluates this from its own view of the cluster, without an election or a lease. While views differ,
 // two nodes may work on the same bucket, so the work must be safe to repeat.
+//
+// This package is not public API, and may change at any time.
 package assignment
 
 import (

@@ -4,6 +4,8 @@
 // scans its local rows page by page and deletes with conditional writes, so objects modified since the scan
 // are kept and concurrent scans by two nodes are safe. A restarted node resumes from its saved cursor. If the
 // node stays offline, the next replica takes over within an hour.
+//
+// This package is not public API, and may change at any time.
 package expiration
 
 import (

@@ -3,6 +3,8 @@
 //
 // Each node measures its own usage. Other nodes request its report only when an operator, the metrics or the
 // alerts need it, so an idle cluster without alerts sends no monitoring traffic.
+//
+// This package is not public API, and may change at any time.
 package health
 
 import (

@@ -8,6 +8,8 @@
 // duplicates by each event's sequencer.
 //
 // Webhooks share no feed, task or concurrency limit, so one that fails or hangs does not delay another.
+//
+// This package is not public API, and may change at any time.
 package notification
 
 import (

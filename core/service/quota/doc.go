@@ -11,4 +11,6 @@
 //
 // Writes that do not grow a bucket are never refused. These are deletions that add no delete marker, and
 // overwrites with an object that is no larger.
+//
+// This package is not public API, and may change at any time.
 package quota

@@ -17,4 +17,6 @@
 //     within a step in the order of the layout's transfer rounds; no node waits for another.
 //  5. A node drops a partition as soon as the old version is retired for that partition, even while others
 //     are still moving, and never earlier.
+//
+// This package is not public API, and may change at any time.
 package rebalance

@@ -12,6 +12,8 @@
 //
 // The comparison covers the whole state of an object: content, headers, tags and lock. Anything that the
 // destination cannot store is reported, either as a failed key or in Status.Unsupported.
+//
+// This package is not public API, and may change at any time.
 package replication
 
 import (

@@ -6,6 +6,8 @@
 // been detected as down.
 //
 // Source: the Kubernetes eviction API and its disruption budgets.
+//
+// This package is not public API, and may change at any time.
 package restart
 
 import (

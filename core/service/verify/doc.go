@@ -19,4 +19,6 @@
 // restart. A spot check is the same scan with a time limit, starting at a random bucket and random keys.
 // Neither is a snapshot: objects and items written concurrently may be skipped. Multipart uploads in progress
 // are not verified.
+//
+// This package is not public API, and may change at any time.
 package verify

@@ -29,4 +29,6 @@
 //  5. All transfers use buffers from fixed-size pools, which bounds a node's memory use.
 //
 // DESIGN.md describes the invariants and protocols.
+//
+// This package is not public API, and may change at any time.
 package block

@@ -23,6 +23,8 @@
 //
 // The package also provides small replicated files and cluster-wide locks, which are used, for example, to
 // share the endpoints' TLS certificates and to let one node at a time renew them.
+//
+// This package is not public API, and may change at any time.
 package bucket
 
 import (

@@ -22,4 +22,6 @@
 //
 // A value is always written first on a replica of its partition, in a local transaction, and then replicated
 // to a write quorum. DESIGN.md explains why.
+//
+// This package is not public API, and may change at any time.
 package k2v

@@ -31,4 +31,6 @@
 //
 // Memory use is bounded by the buffers of package block; a large object is never held in memory as a whole.
 // Costs are given in round trips to a quorum of replicas. DESIGN.md describes the invariants and protocols.
+//
+// This package is not public API, and may change at any time.
 package object

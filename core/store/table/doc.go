@@ -41,4 +41,6 @@
 // package gc purges tombstones. DESIGN.md describes the protocols.
 //
 // Sources: Dynamo (quorums, read repair); Shapiro et al., "Conflict-free Replicated Data Types".
+//
+// This package is part of granary's public API.
 package table

@@ -9,6 +9,8 @@
 // A GET reads the row in one round and then fetches a large value from the nearest replica. A removal takes
 // two rounds, one to read the version and one to store the tombstone. Listing keys or buckets takes one
 // round. Package replica explains why the protocol is linearizable.
+//
+// This package is not public API, and may change at any time.
 package fourround
 
 import (

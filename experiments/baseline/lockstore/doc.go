@@ -9,4 +9,6 @@
 // keys or buckets takes no lock.
 //
 // The mutant "lockstore/write without lock", used by the tests, skips the lock and its round.
+//
+// This package is not public API, and may change at any time.
 package lockstore

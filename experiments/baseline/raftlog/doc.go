@@ -15,4 +15,6 @@
 // that step down when they lose contact with a majority. Because the library draws election timeouts from
 // crypto/rand, members run their own election timer (see electionTimer) so that a seed reproduces its run.
 // Logs are never compacted.
+//
+// This package is not public API, and may change at any time.
 package raftlog

@@ -6,4 +6,6 @@
 // a majority, and stores its row at a majority. A reader writes the row it returns back to a majority, unless
 // a majority already has it. Single keys are therefore linearizable as long as no replica loses data.
 // Listings merge the rows of a majority without writing back, and are not linearizable.
+//
+// This package is not public API, and may change at any time.
 package replica

@@ -1,4 +1,6 @@
 // Package abd implements the multi-writer atomic register of Attiya, Bar-Noy and Dolev (ABD).
+//
+// This package is part of granary's public API.
 package abd
 
 import (

@@ -15,4 +15,6 @@
 //	go build -o detlint ./sim/tools/detlint && go vet -vettool=./detlint ./...
 //
 // The canary packages under testdata violate every rule once, and the analyzer must report each violation.
+//
+// This package is not public API, and may change at any time.
 package lint

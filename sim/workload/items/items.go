@@ -1,6 +1,8 @@
 // Package items simulates K2V clients and records their history for package check. The clients perform
 // read-modify-write cycles with causality tokens, blind writes, deletions, and polls of items and ranges.
 // Values are unique, so each value identifies its write.
+//
+// This package is not public API, and may change at any time.
 package items
 
 import (

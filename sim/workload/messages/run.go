@@ -1,5 +1,7 @@
 // Package messages simulates one user's mail workload: a mail server on every node, incoming deliveries, and
 // clients that keep caches and switch servers. It records a history for package check.
+//
+// This package is not public API, and may change at any time.
 package messages
 
 import (

@@ -24,4 +24,6 @@
 // content types).
 //
 // A Client may be used by any number of tasks of its Env.
+//
+// This package is not public API, and may change at any time.
 package wire

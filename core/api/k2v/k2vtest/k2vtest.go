@@ -2,6 +2,8 @@
 // It replays the script of requests and expected responses in testdata/answers.txt, and then runs checks that
 // are too large for the script. testdata/rows.txt lists the API's guarantees, and the suite fails if any of
 // them is not exercised.
+//
+// This package is not public API, and may change at any time.
 package k2vtest
 
 import (

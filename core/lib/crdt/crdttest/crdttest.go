@@ -1,5 +1,7 @@
 // Package crdttest checks that a type obeys the lattice laws of package crdt. The tests of every row type
 // pass a generator to CheckLaws.
+//
+// This package is part of granary's public API.
 package crdttest
 
 import (

@@ -4,6 +4,8 @@
 // updates, isolating failed updates and handling a failed fsync.
 //
 // There is no batching timer: the next batch accumulates while the previous commit is being made durable.
+//
+// This package is not public API, and may change at any time.
 package group
 
 import (

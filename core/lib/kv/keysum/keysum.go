@@ -13,6 +13,8 @@
 //
 // Values are not covered. They carry their own checksums, so that a single row can be repaired from other
 // replicas.
+//
+// This package is not public API, and may change at any time.
 package keysum
 
 import (

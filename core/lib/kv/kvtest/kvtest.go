@@ -1,4 +1,6 @@
 // Package kvtest is the conformance suite for implementations of kv.Store, simulated or real.
+//
+// This package is part of granary's public API.
 package kvtest
 
 import (

@@ -11,6 +11,8 @@
 // In the simulator, a transaction that blocks or opens another transaction panics with rt.Broken, because the
 // production engine would deadlock. After some transactions the engine overwrites the slices that it
 // returned, so code that retains a slice reads garbage, as it would from a reused page.
+//
+// This package is part of granary's public API.
 package memkv
 
 import (

@@ -1,5 +1,7 @@
 // Package overlay buffers the writes of an uncommitted transaction on top of the committed state. An Overlay
 // is a kv.Writer that reads its own writes and can roll back a single update.
+//
+// This package is not public API, and may change at any time.
 package overlay
 
 import (

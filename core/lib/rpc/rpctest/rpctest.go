@@ -3,6 +3,8 @@
 //
 // The tests wait for events rather than for time to pass, and set only deadlines that are meant to expire, so
 // they behave the same in virtual and in real time.
+//
+// This package is part of granary's public API.
 package rpctest
 
 import (

@@ -16,4 +16,6 @@
 // Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
 // Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home
 // disk.
+//
+// This package is not public API, and may change at any time.
 package array

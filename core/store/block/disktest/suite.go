@@ -1,5 +1,7 @@
 // Package disktest is the conformance suite for [block.Disk]. It checks the guarantees that the block store
 // relies on, with the same tests for the simulated disk and the real one.
+//
+// This package is not public API, and may change at any time.
 package disktest
 
 import (

@@ -9,4 +9,6 @@
 // independently removes its tombstones up to that mark.
 //
 // DESIGN.md describes the protocol and its rules.
+//
+// This package is not public API, and may change at any time.
 package gc

@@ -7,6 +7,8 @@
 //
 // Rows for which the [RowHashFunc] function returns the zero Digest are excluded from the tree. A table must be
 // either included or excluded as a whole.
+//
+// This package is not public API, and may change at any time.
 package merkle
 
 import (

@@ -9,4 +9,6 @@
 // Package replica merges the transferred rows and keeps deleted rows from being resurrected.
 //
 // Sources: Dynamo (Merkle trees, hinted handoff).
+//
+// This package is not public API, and may change at any time.
 package repair

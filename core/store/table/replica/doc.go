@@ -17,4 +17,6 @@
 // to the purge mark, tombstones may have been removed. Each trails the previous one.
 //
 // Package table coordinates requests across replicas, and package repair makes the replicas converge.
+//
+// This package is not public API, and may change at any time.
 package replica

@@ -3,6 +3,8 @@
 //	0x80 | hash prefix, 2 bytes | table, 1 byte | partition key | sort key
 //
 // Node-local records share the store, and use keys that start with a lower byte.
+//
+// This package is not public API, and may change at any time.
 package rowkey
 
 import (

@@ -1,2 +1,0 @@
-// Package slow connects many slow clients to a node and measures their effect on fast clients.
-package slow

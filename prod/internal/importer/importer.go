@@ -1,0 +1,228 @@
+// Package importer copies buckets from other S3 stores, and local directories, to an S3 endpoint.
+//
+// An [Importer] keeps no persistent state. It lists the source and the destination and copies the missing
+// objects with their dates, headers, metadata, tags and locks, including all versions if the source is
+// versioned. It can therefore be killed at any point: the next run continues the import, and resumes the
+// interrupted multipart uploads of large objects. Finally, it compares both sides again, imports the bucket's
+// settings, and states in a [Report] what differs, what was omitted and what it could not verify.
+//
+// An object that a client has written to the destination in the meantime is left unchanged. DESIGN.md lists the
+// invariants.
+//
+// This package is not public API, and may change at any time.
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"granary/core/lib/job"
+	"granary/core/rt"
+	s3client "granary/core/s3/client"
+	"granary/prod/config"
+)
+
+const (
+	// workers is the number of keys processed concurrently.
+	workers = 16
+	// objectOverhead is the fixed cost of copying an object, expressed in bytes for progress estimates.
+	objectOverhead = 128 << 10
+	// failuresMax is the number of objects that may fail with transient errors before the import stops.
+	failuresMax = 50
+	// listedMax is the maximum number of differences listed in a Report.
+	listedMax = 100
+)
+
+// retryBackoff is the delay before a failed request is retried. The importer gives up once it reaches Max.
+var retryBackoff = rt.Backoff{Min: time.Second, Max: 2 * time.Minute}
+
+// RateMin is the lowest supported rate limit, in bytes per second. Slower requests would fail.
+const RateMin = workers * 64 << 10
+
+// BucketTask describes the import of one bucket.
+type BucketTask struct {
+	From Source
+	To   *Bucket
+	// SharedSince, if set, is the time at which clients started writing to To, by the destination's clock.
+	// Objects written since then are never replaced, regardless of the source's timestamps.
+	SharedSince time.Time
+	// ExtraKeys, if not nil, returns keys that the source may have without listing them. It is called before
+	// the first copy, and again after the comparison.
+	ExtraKeys func() ([]string, error)
+
+	remote     *Bucket // From, or nil if that is a directory
+	server     string  // the source's Server header
+	versioning string  // the source's versioning status
+	versions   bool    // copy all versions, not only the latest
+	dates      bool    // keep modification dates
+	locks      bool    // keep retentions and legal holds
+	extraKeys  map[string]struct{}
+	job        *job.Job
+
+	// Importer.mu guards these fields during a pass over the keys.
+	compared map[string]bool // the extra keys that have been compared
+	tally    tally
+	report   Report
+}
+
+// Importer copies buckets and verifies the result. Create it with New.
+type Importer struct {
+	Latest  bool // copy only the latest version of each object
+	Replace bool // also replace objects that are newer in the destination, and settings that differ
+	// SyncTags also compares and updates the tags of existing copies, which costs requests for each object.
+	SyncTags bool
+	// ApplyRules confirms that lifecycle rules, public policies and website configurations may take effect.
+	ApplyRules bool
+	// Skip lists the Properties that are not imported, and whose absence is no failure.
+	Skip []string
+	// Shared indicates that clients write to the destination during the import. Every copy is then a
+	// conditional write, so that it never replaces a client's object. Old versions cannot be copied, because
+	// clients would read them, and only this run's multipart uploads are resumed, because others may belong
+	// to clients.
+	Shared bool
+	// Prepared, if not nil, is called after all destination buckets exist and before the first copy.
+	Prepared func() error
+
+	env   rt.Env
+	job   *job.Job
+	phase atomic.Pointer[string]
+	// uploads maps "bucket/key" to the ID of the multipart upload that this run has in progress.
+	uploads sync.Map
+
+	mu          sync.Mutex
+	failures    int
+	errorsByKey map[string]string // copy errors, by "bucket/key"
+}
+
+// New returns an Importer limited to rate bytes per second. Zero means unlimited.
+func New(env rt.Env, rate int64) *Importer {
+	i := &Importer{env: env, job: job.NewRegistry(env).NewJob("import", "objects"), errorsByKey: map[string]string{}}
+	i.job.SetSpeedLimit(rate)
+	return i
+}
+
+// Run copies all missing objects and then compares both sides. After an error, calling Run again continues
+// the import.
+func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error) {
+	for n := range tasks {
+		m := &tasks[n]
+		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
+		if err := i.prepareBucket(ctx, m); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
+		}
+	}
+	if i.Prepared != nil {
+		if err := i.Prepared(); err != nil {
+			return nil, err
+		}
+	}
+	var objects, cost atomic.Int64
+	i.beginPhase("scanning for missing objects", 0)
+	err := i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
+		plan, _ := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
+		for _, v := range plan.missing {
+			cost.Add(v.Size + objectOverhead)
+		}
+		objects.Add(int64(len(p.from)))
+		i.job.AddDone(int64(len(p.from)))
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	i.beginPhase("copying", cost.Load())
+	if err := i.forEachKey(ctx, tasks, i.syncKey); err != nil {
+		return nil, err
+	}
+	i.beginPhase("comparing", objects.Load())
+	if err := i.forEachKey(ctx, tasks, i.compareKey); err != nil {
+		return nil, err
+	}
+	receipts := make([]Report, len(tasks))
+	for n := range tasks {
+		if err := i.finishBucket(ctx, &tasks[n]); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", tasks[n].To.Name, err)
+		}
+		receipts[n] = tasks[n].report
+	}
+	return receipts, nil
+}
+
+func (i *Importer) beginPhase(phase string, total int64) {
+	i.phase.Store(&phase)
+	i.job.BeginPass(total)
+}
+
+// ProgressLine returns a one-line summary of the current phase, its progress and the estimated time remaining.
+func (i *Importer) ProgressLine() string {
+	phase, s := i.phase.Load(), i.job.State()
+	if phase == nil {
+		return ""
+	}
+	text := *phase
+	if s.Done < s.Total {
+		text += fmt.Sprintf(": %d %%", s.Done*100/s.Total)
+	}
+	if s.Bytes > 0 {
+		text += fmt.Sprintf(", %s at %s/s", config.Size(s.Bytes).FormatRounded(),
+			config.Size(s.BytesRate).FormatRounded())
+	}
+	if s.ETA > 0 {
+		text += fmt.Sprintf(", %v left", s.ETA)
+	}
+	return text
+}
+
+// errTooManyFailures stops an import after more than failuresMax objects have failed.
+var errTooManyFailures = errors.New("too many objects failed to copy")
+
+// recordFailure records why a key could not be copied. It returns an error only if too many keys have failed.
+func (i *Importer) recordFailure(m *BucketTask, key string, cause error) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if len(i.errorsByKey) < listedMax {
+		i.errorsByKey[m.To.Name+"/"+key] = cause.Error()
+	}
+	if IsPermanentError(cause) {
+		return nil
+	}
+	if i.failures++; i.failures > failuresMax {
+		return fmt.Errorf("%w; last error: %w", errTooManyFailures, cause)
+	}
+	return nil
+}
+
+// permanentError marks an error that a retry would not resolve.
+type permanentError struct{ error }
+
+func (p permanentError) Unwrap() error { return p.error }
+
+// IsPermanentError reports whether repeating an import, or one of its requests, would produce the same error.
+func IsPermanentError(err error) bool {
+	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrNoMarker) ||
+		errors.As(err, new(*fs.PathError)) || errors.As(err, new(permanentError))
+}
+
+// partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.
+type partialProgressError struct{ error }
+
+func (a partialProgressError) Unwrap() error { return a.error }
+
+// retry calls f with backoff until it succeeds, returns a permanent error, or has made no progress for
+// minutes.
+func retry(ctx context.Context, env rt.Env, f func() error) error {
+	for delay := retryBackoff.Min; ; delay = retryBackoff.Next(delay) {
+		err := f()
+		if errors.As(err, new(partialProgressError)) {
+			delay = retryBackoff.Min
+		}
+		if err == nil || IsPermanentError(err) || delay == retryBackoff.Max || env.Sleep(ctx, delay) != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package inbound
+
+import (
+	"errors"
+	"net"
+	"time"
+
+	"github.com/pires/go-proxyproto"
+
+	"granary/prod/internal/socket"
+)
+
+// Listener accepts the connections that Limiter admits and closes the others. Connections from trusted
+// proxies may start with a PROXY protocol header, version 1 or 2.
+type Listener struct {
+	net.Listener
+	Limiter *ConnLimiter
+	Proxies TrustedProxies
+}
+
+// errTooManyConns closes a proxied connection whose client is over its connection limit.
+var errTooManyConns = errors.New("too many connections from this address")
+
+// Accept implements net.Listener.
+func (l *Listener) Accept() (net.Conn, error) {
+	for {
+		raw, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		slot := l.Limiter.Acquire(raw)
+		if slot == nil {
+			raw.Close()
+			continue
+		}
+		limitUnsentBytes(raw)
+		c := &slotConn{Conn: socket.WithRawSyscalls(raw), slot: slot, unread: newUnreadLimiter(raw)}
+		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
+			return c, nil
+		}
+		return proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE),
+			proxyproto.ValidateHeader(func(h *proxyproto.Header) error {
+				if addrOf(h.SourceAddr).IsValid() && !slot.Reassign(h.SourceAddr) {
+					return errTooManyConns
+				}
+				return nil
+			})), nil
+	}
+}
+
+// slotConn is a connection that holds a ConnSlot until it is closed.
+type slotConn struct {
+	net.Conn
+	slot   *ConnSlot
+	unread unreadLimiter
+}
+
+// Read reads from the connection, and adapts its receive buffer. It must not be called concurrently.
+func (c *slotConn) Read(p []byte) (int, error) {
+	c.unread.beforeRead(time.Now)
+	n, err := c.Conn.Read(p)
+	c.unread.afterRead(n, time.Now)
+	return n, err
+}
+
+// Close closes the connection and frees its slot in the ConnLimiter.
+func (c *slotConn) Close() error {
+	defer c.slot.Release()
+	return c.Conn.Close()
+}
+
+// SetIdle marks a connection from a Listener as idle, and therefore evictable, or as active. c may be a
+// wrapper such as *tls.Conn.
+func SetIdle(c net.Conn, idle bool) {
+	if p := slotOf(c); p != nil {
+		p.SetIdle(idle)
+	}
+}
+
+// CountConnsFromSameAddress returns the number of open connections from the same address as c. c may be a
+// wrapper, as for
+// SetIdle.
+func CountConnsFromSameAddress(c net.Conn) int {
+	p := slotOf(c)
+	if p == nil {
+		return 0
+	}
+	p.limiter.mu.Lock()
+	defer p.limiter.mu.Unlock()
+	if p.owner == nil {
+		return 0
+	}
+	return p.owner.open
+}
+
+// slotOf returns the ConnSlot of a connection, or nil if the connection is not from a Listener.
+func slotOf(c net.Conn) *ConnSlot {
+	switch c := c.(type) {
+	case *slotConn:
+		return c.slot
+	case *proxyproto.Conn:
+		return slotOf(c.Raw())
+	case interface{ NetConn() net.Conn }:
+		return slotOf(c.NetConn())
+	}
+	return nil
+}

@@ -1,0 +1,204 @@
+package mail
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"granary/core/api/audit"
+	"granary/core/lib/limit"
+	"granary/core/mail"
+	"granary/core/rt"
+	"granary/prod/internal/inbound"
+)
+
+const (
+	// A client may send a burst of failuresMax wrong passwords, and then one per failureInterval.
+	failuresMax     = 10
+	failureInterval = time.Minute
+	// accountFailuresMax is the burst of wrong passwords allowed for one account, summed over all client
+	// addresses.
+	accountFailuresMax = 50
+	// knownNetworksMax is the number of client networks remembered per account.
+	knownNetworksMax = 16
+	// addressMax is the maximum length of an email address (RFC 5321 §4.5.3.1).
+	addressMax = 254
+)
+
+// errTooManyFailures means that a login was rate limited without checking its password.
+var errTooManyFailures = errors.New("too many failed logins: try again in a minute")
+
+// logIn authenticates a user on a connection and records the attempt in the audit log. After a successful
+// login, the connection cannot be evicted to make room for new connections.
+//
+// Errors: mail.ErrPassword. Any other error is temporary.
+func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address, password string) (
+	*mail.Account, error) {
+	claimed := address[:min(len(address), addressMax)]
+	account, err := s.checkPassword(ctx, c, address, password)
+	e := audit.Entry{API: protocol, From: c.RemoteAddr().String(), Key: claimed, Operation: "Login"}
+	switch {
+	case err == nil:
+		e.Status, e.Verified = http.StatusOK, true
+		inbound.SetIdle(c, false)
+	case errors.Is(err, mail.ErrPassword):
+		e.Status, e.Error = http.StatusUnauthorized, "WrongPassword"
+	case errors.Is(err, errTooManyFailures):
+		e.Status, e.Error = http.StatusTooManyRequests, "TooManyFailures"
+	default:
+		e.Status, e.Error = http.StatusServiceUnavailable, "Unavailable"
+		s.Env.Warn("mail login could not be verified", "err", err)
+	}
+	s.Audit(e)
+	s.Env.Count("mail_logins_total", 1, "protocol", protocol, "status", strconv.Itoa(e.Status))
+	return account, err
+}
+
+// checkPassword authenticates a user, subject to the per-client and per-account limits on failed logins.
+func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, password string) (
+	account *mail.Account, err error) {
+	network := inbound.ClientNetwork(c.RemoteAddr()).String()
+	verify := func(client string) (err error) {
+		account, err = s.Store.Login(limit.WithClient(ctx, limit.Client{Address: client}), address, password)
+		return err
+	}
+	if isLocalConn(c) {
+		err = s.checkLocalPassword(ctx, address, verify)
+		return account, err
+	}
+	err = s.clientLimiter.attemptLogin(ctx, network, func() error {
+		user, _, err := s.loginFailureKey(limit.WithClient(ctx, limit.Client{Address: network}), address)
+		switch {
+		case err != nil:
+			return err
+		case s.knownNetworks.isKnown(user, network):
+			err = verify(network)
+		default:
+			err = s.accountLimiter.attemptLogin(ctx, user, func() error { return verify(network) })
+		}
+		if err == nil {
+			s.knownNetworks.recordLogin(user, network)
+		}
+		return err
+	})
+	return account, err
+}
+
+// checkLocalPassword verifies a password received from the same machine, for example from webmail. Each
+// account is rate limited as a separate client, so users cannot lock each other out. All nonexistent
+// addresses share a single client's portion of the password hashing queue, which they could otherwise fill.
+func (s *Server) checkLocalPassword(ctx context.Context, address string, verify func(client string) error) error {
+	user, exists, err := s.loginFailureKey(ctx, address)
+	if err != nil {
+		return err
+	}
+	return s.clientLimiter.attemptLogin(ctx, "local "+user, func() error {
+		if exists {
+			return verify("local " + user)
+		}
+		if err := verify("local, unknown addresses"); !errors.Is(err, errLoginQueueFull) {
+			return err
+		}
+		return mail.ErrPassword // the same result that an existing account would get at this point
+	})
+}
+
+// loginFailureKey returns the key under which failed logins for an email address are counted. Nonexistent
+// addresses also get a key, so that rate limiting does not reveal which accounts exist.
+func (s *Server) loginFailureKey(ctx context.Context, address string) (user string, exists bool, err error) {
+	if err = s.Prepare(ctx); err == nil {
+		user, err = s.Store.UserID(ctx, address)
+	}
+	if errors.Is(err, mail.ErrNoUser) {
+		return "unknown " + strings.ToLower(address[:min(len(address), addressMax)]), false, nil
+	}
+	return user, true, err
+}
+
+// knownNetworks records the networks from which each user most recently logged in. They are exempt from the
+// per-account limit, so that password guessing cannot lock out the user's own devices. It is safe for
+// concurrent use.
+type knownNetworks struct {
+	mu     sync.Mutex
+	byUser map[string][]string // most recent last
+}
+
+func (f *knownNetworks) isKnown(user, network string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Contains(f.byUser[user], network)
+}
+
+func (f *knownNetworks) recordLogin(user, network string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.byUser == nil {
+		f.byUser = map[string][]string{}
+	}
+	list := append(slices.DeleteFunc(f.byUser[user], func(n string) bool { return n == network }), network)
+	f.byUser[user] = list[max(0, len(list)-knownNetworksMax):]
+}
+
+// failedLoginLimiter limits the rate of failed logins per client. It is safe for concurrent use.
+type failedLoginLimiter struct {
+	failures *limit.Limiter
+	mu       sync.Mutex
+	clients  map[string]*concurrentLoginSlots // clients with a login in progress
+}
+
+// concurrentLoginSlots limits one client to failuresMax concurrent password checks.
+type concurrentLoginSlots struct {
+	running chan struct{}
+	logins  int // running or waiting
+}
+
+// newFailedLoginLimiter returns a limiter that allows a burst of failed logins, and then one per failureInterval.
+func newFailedLoginLimiter(env rt.Env, burst int) *failedLoginLimiter {
+	return &failedLoginLimiter{failures: limit.NewLimiter(env, 1, time.Duration(burst-1)*failureInterval),
+		clients: map[string]*concurrentLoginSlots{}}
+}
+
+// attemptLogin runs a password check unless the client has exceeded its limit of failures. Concurrent checks
+// are all counted, so they lengthen the client's subsequent wait.
+func (g *failedLoginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
+	t := g.adjustLoginCount(client, 1)
+	defer g.adjustLoginCount(client, -1)
+	select {
+	case t.running <- struct{}{}:
+		defer func() { <-t.running }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if _, ok := g.failures.Reserve(client, 0, 0); !ok {
+		return errTooManyFailures
+	}
+	err := check()
+	// A correct, cached password bypasses the hashing queue, so a full queue also reveals a wrong guess and
+	// counts as a failure.
+	if errors.Is(err, mail.ErrPassword) || errors.Is(err, errLoginQueueFull) {
+		g.failures.Reserve(client, int(failureInterval.Seconds()), math.MaxInt64)
+	}
+	return err
+}
+
+// adjustLoginCount adjusts the number of a client's logins in progress and returns the client's state.
+func (g *failedLoginLimiter) adjustLoginCount(client string, logins int) *concurrentLoginSlots {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t := g.clients[client]
+	if t == nil {
+		t = &concurrentLoginSlots{running: make(chan struct{}, failuresMax)}
+		g.clients[client] = t
+	}
+	if t.logins += logins; t.logins == 0 {
+		delete(g.clients, client)
+	}
+	return t
+}

@@ -1,0 +1,17 @@
+// Package openapi holds the OpenAPI 3.1 document of the admin API.
+//
+// The document is generated from the operations of package admin, their Go types and their doc comments. The
+// generator is part of this package's tests, because it reads the source code, and so that the binary does not
+// contain a schema library. To regenerate the document and the table in docs/reference/admin-api.md, run:
+//
+//	go test ./prod/internal/openapi -update
+//
+// This package is not public API, and may change at any time.
+package openapi
+
+import _ "embed" // for go:embed
+
+// Document is the OpenAPI document, in JSON.
+//
+//go:embed openapi.json
+var Document string

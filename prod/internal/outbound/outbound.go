@@ -1,0 +1,31 @@
+// Package outbound provides the production HTTP client for webhooks and bucket replication.
+//
+// This package is not public API, and may change at any time.
+package outbound
+
+import (
+	"net"
+	"net/http"
+	"time"
+)
+
+// Limits per destination server. The total duration of a request is bounded by its context.
+const (
+	connectTimeout = 10 * time.Second // applies separately to the TCP connect and the TLS handshake
+	idleTimeout    = time.Minute      // how long an idle connection stays open
+	connsMax       = 32               // concurrent connections; further requests wait
+	headerBytesMax = 64 << 10         // size of a response header
+)
+
+// NewHTTPClient returns an HTTP client for event notifications and bucket replication. It does not follow redirects,
+// decompress responses or store cookies. It honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+func NewHTTPClient() *http.Client {
+	return &http.Client{
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment,
+			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+			TLSHandshakeTimeout: connectTimeout, ForceAttemptHTTP2: true, IdleConnTimeout: idleTimeout,
+			MaxConnsPerHost: connsMax, MaxIdleConnsPerHost: connsMax, MaxResponseHeaderBytes: headerBytesMax,
+			DisableCompression: true},
+	}
+}

@@ -1,0 +1,60 @@
+package lint
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// The sentences with which a package comment states whether other modules may rely on the package.
+const (
+	isAPI    = "This package is part of granary's public API."
+	isNotAPI = "This package is not public API, and may change at any time."
+)
+
+// TestAPIStatus checks that every package comment says whether the package is API.
+func TestAPIStatus(t *testing.T) {
+	for _, problem := range checkAPIStatus(filesOf(t)) {
+		t.Error(problem)
+	}
+}
+
+func TestAPIStatusReportsProblems(t *testing.T) {
+	file := func(dir, status string) *File {
+		return ParseFile(dir+"/p.go", "// Package p is here.\n//\n// "+status+"\npackage p\n")
+	}
+	files := []*File{file("core/api", isAPI), file("core/both", isAPI+" "+isNotAPI), file("core/silent", "Hm."),
+		file("prod/internal/good", isNotAPI), file("prod/internal/public", isAPI),
+		ParseFile("prod/cmd/m/main.go", "package main\n")}
+	var got []string
+	for _, problem := range checkAPIStatus(files) {
+		dir, _, _ := strings.Cut(problem, ":")
+		got = append(got, dir)
+	}
+	if diff := cmp.Diff([]string{"core/both", "core/silent", "prod/internal/public"}, got); diff != "" {
+		t.Errorf("packages with problems (-want +got):\n%s", diff)
+	}
+}
+
+func checkAPIStatus(files []*File) (problems []string) {
+	docs := map[string]string{} // by directory
+	for _, f := range files {
+		if !f.Test && f.Syntax != nil && f.Syntax.Name.Name != "main" {
+			docs[f.Dir()] += f.Syntax.Doc.Text()
+		}
+	}
+	for _, dir := range slices.Sorted(maps.Keys(docs)) {
+		switch api := strings.Contains(docs[dir], isAPI); {
+		case api == strings.Contains(docs[dir], isNotAPI):
+			problems = append(problems, fmt.Sprintf("%s: the package comment needs one of the lines %q and %q",
+				dir, isAPI, isNotAPI))
+		case api && slices.Contains(strings.Split(dir, "/"), "internal"):
+			problems = append(problems, dir+": an internal package cannot be API")
+		}
+	}
+	return problems
+}
