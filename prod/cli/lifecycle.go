@@ -91,6 +91,9 @@ func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error)
 			return changed, fmt.Errorf("the rule %q already exists, and applies to %s: choose a rule with --id", old.ID,
 				old.Filter.String())
 		}
+	} else if c.ID != "" && c.Prefix == nil { // a mistyped ID must not create a rule that expires all objects
+		return changed, fmt.Errorf("bucket %s has no lifecycle rule %q: to add it, specify --prefix, or --prefix '' "+
+			"for all objects", c.Name, c.ID)
 	}
 	rule := c.applyTo(old)
 	if old.ID != "" && rule.String() == "" {

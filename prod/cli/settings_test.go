@@ -279,6 +279,7 @@ func TestCommandsKeepOtherRules(t *testing.T) {
 		}
 		before[name] = get(name)
 	}
+	s.run(1, "has no lifecycle rule", "bucket lifecycle photos --id thiers --expire 5d")
 	s.run(0, "", "bucket lifecycle photos --expire 5d")
 	s.run(0, "under ours/\n.*other statements", "bucket public photos --prefix ours/")
 	s.run(0, "anna .* write under ours/", "bucket allow photos --key anna --write --prefix ours/")

@@ -207,7 +207,8 @@ function editRule(b, rule) {
       cliCommand: v =>
         command`granary bucket lifecycle ${b.name} ${[
           flag("id", idFor(v) !== `expire ${v.prefix}`.trim() && idFor(v)),
-          flag("prefix", v.prefix),
+          // Without --prefix, the command would keep the rule's old prefix.
+          flag("prefix", v.prefix) || (idFor(v) !== "expire" && "--prefix="),
           flag("expire", v.days, "d"),
           flag("expire-noncurrent", v.noncurrent_days, "d"),
           flag("keep-noncurrent", v.noncurrent_kept),
