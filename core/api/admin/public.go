@@ -180,6 +180,10 @@ func (h *Handler) changePrefixGrant(r request, id bucket.KeyID, in Grant, allow 
 		if allow {
 			return h.replaceFolderStatements(r, b, in.Prefix, string(id), nil, kinds)
 		}
+		grants, _ := prefixGrantsOf(b)
+		if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Key == string(id) && g.Prefix == in.Prefix }) {
+			return errNoSuchRule(b, "permission of the access key %.140q on the prefix %.200q", in.Key, in.Prefix)
+		}
 		return h.replaceFolderStatements(r, b, in.Prefix, string(id), kinds, nil)
 	})
 }

@@ -64,3 +64,16 @@ func TestDeletedTokenRevokesOperator(t *testing.T) {
 		t.Errorf("the operator is not revoked: %v", err)
 	}
 }
+
+// TestRevokingUnknownPrefixGrantFails checks that a mistyped key or prefix is not reported as a revocation.
+func TestRevokingUnknownPrefixGrantFails(t *testing.T) {
+	w := newWorld()
+	w.must(t, "POST", "/v1/buckets/photos/allow", `{"key":"a","read":true,"prefix":"home/"}`, nil)
+	for _, body := range []string{`{"key":"a","read":true,"prefix":"home"}`,
+		`{"key":"b","read":true,"prefix":"home/"}`} {
+		if code, _ := w.do(t, "POST", "/v1/buckets/photos/deny", body, nil); code != 404 {
+			t.Errorf("%s: status %d, want 404", body, code)
+		}
+	}
+	w.must(t, "POST", "/v1/buckets/photos/deny", `{"key":"a","read":true,"prefix":"home/"}`, nil)
+}
