@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"sync"
 
 	"granary/core/api/admin"
 	"granary/core/s3/cors"
@@ -216,8 +217,20 @@ func (p *settingsPlan) planPublicAccess() {
 	if p.want.BlockPublic != nil {
 		block = fullPublicAccessBlock(*p.want.BlockPublic)
 	}
-	if block != now && !*p.want.BlockPublic {
-		addChange(p, admin.SetPublicAccessBlock, block, "remove the public access block")
+	// The block can hide public access that the manifest revokes, so it is removed only after the revocations.
+	unblocks, unblock := block != now && !*p.want.BlockPublic, func() {}
+	if unblocks {
+		unblock = sync.OnceFunc(func() {
+			addChange(p, admin.SetPublicAccessBlock, block, "remove the public access block")
+		})
+		if editable := now; now.BlockPublicPolicy { // it would reject a revocation that leaves other public access
+			editable.BlockPublicPolicy = false
+			addChange(p, admin.SetPublicAccessBlock, editable, "turn off BlockPublicPolicy")
+		}
+	}
+	publicList := *cmp.Or(p.want.ACLPublicList, new(false))
+	if !publicList {
+		p.planACLs(unblocks && now.IgnorePublicAcls)
 	}
 	site := p.want.Website
 	switch {
@@ -226,24 +239,33 @@ func (p *settingsPlan) planPublicAccess() {
 	case p.want.PolicyFile != nil:
 		p.planPolicyFile(*p.want.PolicyFile)
 	case p.want.Public != nil:
-		p.planPublicPrefixes(*p.want.Public, block)
+		p.planPublicPrefixes(*p.want.Public, block, unblock)
 	case site != nil && *cmp.Or(site.Enabled, new(true)) && !p.now.Public:
-		p.planPublicPrefixes([]admin.PublicPrefix{{}}, block)
+		p.planPublicPrefixes([]admin.PublicPrefix{{}}, block, unblock)
 	}
-	acls, list := *cmp.Or(p.want.ACLs, &p.now.ACLs), p.want.ACLPublicList
-	if list != nil && *list && !acls {
-		p.isValid("acl_public_list", errors.New("it requires acls = true"))
-	} else if acls != p.now.ACLs || list != nil && *list != p.now.PublicList {
-		addChange(p, admin.SetACLs, admin.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
-			"listings", choose(acls, "enable", "disable"),
-			choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
+	unblock()
+	if publicList {
+		p.planACLs(false)
 	}
 	if block != now && *p.want.BlockPublic {
 		addChange(p, admin.SetPublicAccessBlock, block, "block all public access")
 	}
 }
 
-func (p *settingsPlan) planPublicPrefixes(want []admin.PublicPrefix, block policy.PublicAccessBlock) {
+// planACLs plans the ACLs. If hidden is set, the bucket may have a public ACL that p.now does not show.
+func (p *settingsPlan) planACLs(hidden bool) {
+	acls, list := *cmp.Or(p.want.ACLs, &p.now.ACLs), p.want.ACLPublicList
+	if list != nil && *list && !acls {
+		p.isValid("acl_public_list", errors.New("it requires acls = true"))
+	} else if acls != p.now.ACLs || list != nil && (*list != p.now.PublicList || acls && hidden) {
+		addChange(p, admin.SetACLs, admin.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
+			"listings", choose(acls, "enable", "disable"),
+			choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
+	}
+}
+
+// planPublicPrefixes plans the revocations, then calls unblock, and then plans the grants.
+func (p *settingsPlan) planPublicPrefixes(want []admin.PublicPrefix, block policy.PublicAccessBlock, unblock func()) {
 	indexOf := func(prefix string) int {
 		return slices.IndexFunc(want, func(w admin.PublicPrefix) bool { return w.Prefix == prefix })
 	}
@@ -253,6 +275,7 @@ func (p *settingsPlan) planPublicPrefixes(want []admin.PublicPrefix, block polic
 				formatPublicPrefix(now))
 		}
 	}
+	unblock()
 	for i, w := range want {
 		switch {
 		case indexOf(w.Prefix) < i:

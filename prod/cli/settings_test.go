@@ -246,6 +246,25 @@ func TestEverySettingCanBeSet(t *testing.T) {
 	}
 }
 
+// TestApplyRevokesBeforeUnblocking checks that removing the public access block, even if apply is interrupted,
+// does not expose a prefix or a listing that the manifest revokes.
+func TestApplyRevokesBeforeUnblocking(t *testing.T) {
+	p := settingsPlan{applyPlan: &applyPlan{},
+		now: admin.Bucket{Name: "b", ACLs: true, PublicAccessBlock: new(fullPublicAccessBlock(true)),
+			PublicPrefixes: []admin.PublicPrefix{{Prefix: "old/"}}},
+		want: bucketManifest{BlockPublic: new(false), ACLPublicList: new(false),
+			Public: &[]admin.PublicPrefix{{Prefix: "new/"}}}}
+	p.planPublicAccess()
+	var steps string
+	for _, s := range p.steps {
+		steps += s.description + "\n"
+	}
+	const want = `without anonymous listings\n.*revoke .*old/.*\n.*remove the public access block\n.*allow .*new/`
+	if !regexp.MustCompile(want).MatchString(steps) {
+		t.Errorf("the steps are\n%s", steps)
+	}
+}
+
 // TestCommandsKeepOtherRules checks that changing one rule keeps those that an S3 client has set.
 func TestCommandsKeepOtherRules(t *testing.T) {
 	s := startTestStore(t)
