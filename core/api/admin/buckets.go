@@ -154,9 +154,15 @@ func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
 	if in.Prefix != "" {
 		return h.changePrefixGrant(r, id, in, false)
 	}
-	return h.updateGrant(r, id, in, func(g *bucket.Grant) {
+	hadGrant := false
+	b, err := h.updateGrant(r, id, in, func(g *bucket.Grant) {
+		hadGrant = g.Read || g.Write || g.Owner
 		g.Read, g.Write, g.Owner = g.Read && !in.Read, g.Write && !in.Write, g.Owner && !in.Owner
 	})
+	if err == nil && !hadGrant { // the grant of a deleted key can be revoked, but a mistyped name must not pass
+		_, err = h.Buckets.Key(r.ctx, id)
+	}
+	return b, err
 }
 
 // updateGrant applies change to an access key's grant on a bucket and returns the updated bucket.

@@ -77,3 +77,10 @@ func TestRevokingUnknownPrefixGrantFails(t *testing.T) {
 	}
 	w.must(t, "POST", "/v1/buckets/photos/deny", `{"key":"a","read":true,"prefix":"home/"}`, nil)
 }
+
+func TestRevokingFromUnknownKeyFails(t *testing.T) {
+	if code, _ := newWorld().do(t, "POST", "/v1/buckets/photos/deny", `{"key":"mistyped","read":true}`,
+		nil); code != 404 {
+		t.Errorf("status %d, want 404", code)
+	}
+}
