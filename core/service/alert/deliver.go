@@ -112,11 +112,9 @@ func (w *Worker) finishDelivery(d Destination, box *outbox, batch ledger, err er
 		return
 	}
 	*box = outbox{added: d.Added}
-	name := crdt.StringKey(d.Name)
+	now := hlc.At(w.Env.Wall())
 	w.mergeLocked(batch.FilterMap(func(_ crdt.StringKey, r record) (record, bool) {
-		last, _ := r.Delivered.Get(name)
-		r.Delivered = r.Delivered.JoinKey(name,
-			crdt.LWW[hlc.Stamp]{Stamp: w.stampAfter(max(last.Stamp, d.Added)), Value: r.Change.Stamp})
+		r = r.markDelivered(d, now)
 		return r, true
 	}))
 	w.unpublished = true

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -39,7 +40,7 @@ type ledger = crdt.Map[crdt.StringKey, record]
 type record struct {
 	// Change is stamped with the time of the change, which also identifies it.
 	Change crdt.LWW[change] `cbor:"1,keyasint"`
-	// Delivered holds, by destination name, the stamp of the change that was delivered last. That need not be
+	// Delivered holds, by deliveryKey, the stamp of the change that was delivered last. That need not be
 	// the latest change if both sides of a partition have sent messages.
 	Delivered crdt.Map[crdt.StringKey, crdt.LWW[hlc.Stamp]] `cbor:"2,keyasint"`
 }
@@ -65,10 +66,24 @@ func (r record) isPendingFor(d Destination) bool {
 	if w := r.Change.Value.Warning; w.Kind == kindUndelivered && w.Subject == d.Name {
 		return false
 	}
-	if last, ok := r.Delivered.Get(crdt.StringKey(d.Name)); ok && last.Stamp >= d.Added {
+	if last, ok := r.Delivered.Get(deliveryKey(d)); ok {
 		return last.Value != r.Change.Stamp
 	}
 	return r.Change.Value.Active || r.Change.Stamp >= d.Added
+}
+
+// deliveryKey identifies a destination together with its URL. The name is not enough, because a node may still
+// deliver to the old URL after the new one was set.
+func deliveryKey(d Destination) crdt.StringKey {
+	return crdt.StringKey(fmt.Sprintf("%s/%d", d.Name, uint64(d.Added)))
+}
+
+// markDelivered returns the record with its latest change noted as delivered to d at the time now.
+func (r record) markDelivered(d Destination, now hlc.Stamp) record {
+	last, _ := r.Delivered.Get(deliveryKey(d))
+	r.Delivered = r.Delivered.JoinKey(deliveryKey(d),
+		crdt.LWW[hlc.Stamp]{Stamp: max(now, last.Stamp+1), Value: r.Change.Stamp})
+	return r
 }
 
 // stampAfter returns the current time, or the successor of previous if that is later. It does not use the hybrid
