@@ -46,7 +46,7 @@ type app struct {
 	dev     bool // the command starts a --dev store, so the system service's configuration is ignored
 
 	signals chan os.Signal // receives SIGINT and SIGTERM; set by trapSignals
-	// configSaved is set once saveConfig has written the settings of this process, including its flags, to a file.
+	// configSaved is set once saveConfig has written this process's flags to the file that the next one reads.
 	configSaved atomic.Bool
 }
 

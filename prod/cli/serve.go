@@ -471,7 +471,10 @@ func (a *app) saveConfig(loaded *config.Loaded) error {
 	}
 	_, err = f.WriteString(text)
 	err = errors.Join(err, f.Sync(), f.Close())
-	a.configSaved.Store(err == nil)
+	// If only data.folder names the directory, the next process does not find the file and still needs the flags.
+	found, _ := filepath.Abs(a.configFile())
+	saved, _ := filepath.Abs(path)
+	a.configSaved.Store(err == nil && found == saved)
 	return err
 }
 
