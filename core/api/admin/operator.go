@@ -65,11 +65,36 @@ func (h *Handler) serveOperatorS3(w http.ResponseWriter, r *http.Request, q Oper
 		as.ID += bucket.KeyID(":" + auth.EscapeQuery(token.Name))
 		as.Revoked = func() bool { return !h.isTokenValid(secret) }
 	}
-	// An object must never run as a page of the console's origin, even from a browser's cache.
-	w.Header().Set("Content-Security-Policy", "sandbox")
-	h.S3.ServeOperator(w, inner, as)
+	h.S3.ServeOperator(&operatorWriter{ResponseWriter: w}, inner, as)
 	return nil
 }
+
+// operatorWriter makes an S3 response safe for the console's origin. It changes the header last, because the S3
+// handler sets the same fields.
+type operatorWriter struct {
+	http.ResponseWriter
+	wroteHeader bool
+}
+
+// WriteHeader forbids the response to run scripts, and caches to serve it without the request's token. They
+// otherwise may, if the object's Cache-Control is public.
+func (w *operatorWriter) WriteHeader(status int) {
+	w.wroteHeader = true
+	w.Header().Set("Content-Security-Policy", "sandbox")
+	w.Header().Add("Vary", "Authorization")
+	w.ResponseWriter.WriteHeader(status)
+}
+
+// Write sends status 200 first, unless a status was sent.
+func (w *operatorWriter) Write(p []byte) (int, error) {
+	if !w.wroteHeader {
+		w.WriteHeader(http.StatusOK)
+	}
+	return w.ResponseWriter.Write(p)
+}
+
+// Unwrap lets an http.ResponseController flush the response and set deadlines.
+func (w *operatorWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // isTokenValid reports whether a secret belongs to a session, or to a token in this node's copy.
 func (h *Handler) isTokenValid(secret string) bool {
