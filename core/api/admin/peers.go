@@ -110,6 +110,16 @@ type peerResponse struct {
 	Status int `cbor:"2,keyasint,omitempty"`
 }
 
+// decodeFailure returns the error that a response carries. It rejects a status that does not denote an error,
+// because the caller sends that status to the operator.
+func (r *peerResponse) decodeFailure() (*Error, error) {
+	if r.Status < 400 || r.Status > 599 {
+		return nil, fmt.Errorf("responded with the invalid status %d", r.Status)
+	}
+	failure := &Error{Status: r.Status}
+	return failure, json.Unmarshal(r.JSON, failure)
+}
+
 // methodPeer asks a node for its disks, jobs, traffic or denied requests, or to pause or resume a job, on behalf
 // of an operator who is signed in at the caller.
 var methodPeer = rpc.NewMethod[peerRequest, peerResponse]("admin.peer", rpc.Meta)
@@ -180,8 +190,8 @@ func askNode[T any](ctx context.Context, h *Handler, n membership.NodeStatus, re
 	if err == nil && resp.Status == 0 {
 		err = json.Unmarshal(resp.JSON, &out)
 	} else if err == nil {
-		failure := &Error{Status: resp.Status}
-		if err = json.Unmarshal(resp.JSON, failure); err == nil {
+		var failure *Error
+		if failure, err = resp.decodeFailure(); err == nil {
 			return out, failure
 		}
 	}
