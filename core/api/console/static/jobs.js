@@ -59,11 +59,11 @@ const jobTable = (jobs, placeholder) =>
   table(
     ["Job", "Node", "State", "Progress", "Time left", ""],
     jobs.map(j => [
-      j.name,
+      h("span.word", j.name),
       h("span.word", displayName(j.node)),
       h("div", jobBadge(j), j.cause && h("small", j.cause)),
       j.total > j.done && jobProgress(j),
-      j.eta_seconds && formatDuration(j.eta_seconds),
+      j.eta_seconds && h("span.word", formatDuration(j.eta_seconds)),
       hasScope("admin") &&
         h(
           "div.row",

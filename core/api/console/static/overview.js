@@ -104,7 +104,11 @@ function healthCard({ health: { state, reasons }, ready, missing }) {
   return h(
     "section.card.health." + tone,
     h("h2", badge(tone, capitalize(state))),
-    h("p", [...sentences, ...(ready ? [] : [missing])].map(text => capitalize(text) + ". ")),
+    h(
+      "p",
+      sentences.map(text => capitalize(text) + ".").join(" "),
+      !ready && h("small", capitalize(missing) + "."),
+    ),
   );
 }
 
