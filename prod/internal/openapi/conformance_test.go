@@ -240,6 +240,15 @@ func (n *checkedNode) mustSend(lines string) {
 	}
 }
 
+// awaitReady polls until the node has a layout, which it computes in the background after init.
+func (n *checkedNode) awaitReady() {
+	for {
+		if _, body := n.send("GET /v1/status"); strings.Contains(body, `"ready":true`) {
+			return
+		}
+	}
+}
+
 // readEverything sends every GET request that does not return a stream.
 func (n *checkedNode) readEverything(mustSucceed bool) {
 	n.t.Helper()
@@ -266,6 +275,7 @@ func TestRealResponses(t *testing.T) {
 	}
 	n.readEverything(false)
 	n.mustSend(`POST /v1/init {"replicas":1,"zone":"paris","capacity_bytes":10000000000}`)
+	n.awaitReady()
 	n.readEverything(false)
 	n.mustSend(`
 		POST /v1/keys/import {"id":"GKTEST","secret":"the-secret-of-GKTEST","name":"ci"}
