@@ -16,6 +16,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/core/rt"
 	"granary/prod/config"
 )
 
@@ -253,4 +254,24 @@ func TestAbsentDisks(t *testing.T) {
 		t.Errorf("restore with all of them: %+v, %v", done, err)
 	}
 	s.run(func(ctx context.Context, d *Daemon, c *minio.Client) { s.want(ctx, d, c) })
+}
+
+// A node without a block disk cannot be part of a write quorum, so stopping another node would fail requests.
+func TestStopCheckCountsALostDisk(t *testing.T) {
+	ds := trio(t, func(int, *config.Config) {})
+	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
+	defer cancel()
+	lost, blocks := ds[2], filepath.Join(ds[2].DataDir(), blocksName)
+	if err := os.Rename(blocks, blocks+".away"); err != nil {
+		t.Fatal(err)
+	}
+	state := lost.collectProcessInfo(ctx).DiskState()
+	if state.AcceptsWrites() {
+		t.Fatalf("the node accepts writes without its only disk: state %04b", state)
+	}
+	cluster := lost.node.Cluster()
+	cluster.SetDiskState(lost.env.Self(), state) // as the daemon does periodically
+	if cluster.Status().Needs.FailuresWithout(func(id rt.NodeID) bool { return id == ds[0].env.Self() }).IsZero() {
+		t.Error("another node may stop")
+	}
 }

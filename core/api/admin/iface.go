@@ -373,6 +373,9 @@ func (f ProcessInfo) DiskState() (s membership.DiskState) {
 		slices.ContainsFunc(f.Disks, func(d Disk) bool { return d.Error != "" }) {
 		s |= membership.DisksFailed
 	}
+	if len(f.LostDisks) > 0 {
+		s |= membership.NoUsableDisk
+	}
 	return s
 }
 

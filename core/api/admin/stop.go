@@ -151,6 +151,9 @@ func stopPrecondition(c membership.Status, stopping func(rt.NodeID) bool) string
 	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
 		return isStorageNode(n) && n.Disks.Full()
 	}), " has free disk space", " have free disk space")
+	wait(nodeNamesWhere(c, func(n membership.NodeStatus) bool {
+		return isStorageNode(n) && n.Disks&membership.NoUsableDisk != 0
+	}), " has a working disk", " have working disks")
 	lacks := func(n outage.PartitionQuorums) bool { return len(n.Complete)+len(n.Partial) > 0 }
 	if slices.ContainsFunc(c.Needs.Partitions, lacks) {
 		list = append(list, "missing blocks are fetched")

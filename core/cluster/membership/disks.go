@@ -13,10 +13,15 @@ const (
 	// AtCapacity means that the node has filled the capacity of its role and rejects requests that need more
 	// space.
 	AtCapacity
+	// NoUsableDisk means that the node has lost its data directory or its last block disk. It implies DisksFailed.
+	NoUsableDisk
 )
 
 // Full reports whether the node rejects requests that need more space.
 func (s DiskState) Full() bool { return s&(DisksFull|AtCapacity) != 0 }
+
+// AcceptsWrites reports whether the node can store new data, and so counts toward write quorums.
+func (s DiskState) AcceptsWrites() bool { return !s.Full() && s&NoUsableDisk == 0 }
 
 // SetAtCapacity records whether this node has filled the storage capacity of its role.
 func (c *Cluster) SetAtCapacity(reached bool) {

@@ -134,7 +134,8 @@ func (c *Cluster) Status() Status {
 	}
 	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.ReplicaHistogram(c.isReachable),
 		c.describeMissingVoters(cache)
-	s.Needs = cache.QuorumRequirements(c.isReachable, func(id rt.NodeID) bool { return !c.DiskStateOf(id).Full() })
+	s.Needs = cache.QuorumRequirements(c.isReachable,
+		func(id rt.NodeID) bool { return c.DiskStateOf(id).AcceptsWrites() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}
 	staged := doc.effectiveStaged()
 	roles, params := staged.DesiredRoles(doc.Layout)
