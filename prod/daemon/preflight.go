@@ -82,12 +82,25 @@ func checkWritableFile(path, dataDir string) error {
 func checkWritableDir(path string) error {
 	err := syscall.Access(path, accessWrite)
 	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
-		return checkWritableDir(parent)
+		return checkCreatableDir(parent)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", path, err)
 	}
 	return nil
+}
+
+// checkCreatableDir creates and removes a directory in the nearest existing ancestor of parent. Permissions alone
+// are no proof, because root has them even where a file system cannot create directories.
+func checkCreatableDir(parent string) error {
+	probe, err := os.MkdirTemp(parent, ".granary-check-")
+	if err == nil {
+		return os.Remove(probe)
+	}
+	if _, statErr := os.Stat(parent); errors.Is(statErr, os.ErrNotExist) && filepath.Dir(parent) != parent {
+		return checkCreatableDir(filepath.Dir(parent))
+	}
+	return fmt.Errorf("cannot write to %s: %w", parent, errors.Unwrap(err))
 }
 
 // checkDataDirUsable checks the data directory's format, the encryption key and the block disks against each other.
@@ -216,10 +229,12 @@ func checkListenAddresses(running, next config.Config) error {
 			defer probe.Close() // kept open, so that two listeners at one new address collide
 			continue
 		}
-		ours := slices.ContainsFunc(held, func(h listenAddress) bool { return h.port() == l.port() })
-		if !ours || !errors.Is(err, syscall.EADDRINUSE) {
+		ours := slices.IndexFunc(held, func(h listenAddress) bool { return h.port() == l.port() })
+		if ours < 0 || !errors.Is(err, syscall.EADDRINUSE) {
 			errs = append(errs, fmt.Errorf("%s: %w", l.key, err))
+			continue
 		}
+		held = slices.Delete(held, ours, ours+1) // it becomes free for only one listener
 	}
 	return errors.Join(errs...)
 }

@@ -37,6 +37,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
 		}},
 		{"check that it is mounted", func(c *config.Config) { c.Data.Blocks = missing }},
+		{"cannot write to /proc", func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
 		{"unrelated files", func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
 		{"", func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
 		{"", func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} }},
@@ -74,6 +75,7 @@ func TestCheckRestart(t *testing.T) {
 		"":             func(*config.Config) {},
 		"data.folder":  func(c *config.Config) { c.Data.Folder = t.TempDir() },
 		"s3.listen":    func(c *config.Config) { c.S3.Listen = ports[1] },
+		"k2v.listen":   func(c *config.Config) { c.K2V.Listen = ports[0] },
 		"peers.listen": func(c *config.Config) { c.Peers.Listen = foreign },
 	} {
 		next := d.opts.Config
