@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -255,6 +256,9 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if err := h.validateNewKey(in); err != nil {
 		return Key{}, err
 	}
+	if err := h.checkKeyNameUnused(in.Name); err != nil {
+		return Key{}, err
+	}
 	expires, err := h.expiryAfter(in.ValidSeconds)
 	if err != nil {
 		return Key{}, err
@@ -265,6 +269,18 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 		return Key{}, err
 	}
 	return h.keyWithSecret(k), nil
+}
+
+// checkKeyNameUnused rejects a name that would make commands ambiguous. It consults only this node's copy of the
+// keys, so simultaneous requests to different nodes can still choose the same name.
+func (h *Handler) checkKeyNameUnused(name string) error {
+	all, err := h.Buckets.Keys()
+	if name != "" && slices.ContainsFunc(all, func(k bucket.Key) bool { return k.Name == name }) {
+		return &Error{Status: http.StatusConflict, Code: "key_exists",
+			Message: "an access key named " + name + " already exists",
+			Hint:    "choose another name, or give that key a new secret with granary key rotate"}
+	}
+	return err
 }
 
 func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {

@@ -84,3 +84,11 @@ func TestRevokingFromUnknownKeyFails(t *testing.T) {
 		t.Errorf("status %d, want 404", code)
 	}
 }
+
+func TestKeyNameIsNotReused(t *testing.T) {
+	w := newWorld()
+	w.must(t, "POST", "/v1/keys", `{"name":"twice"}`, nil)
+	if code, _ := w.do(t, "POST", "/v1/keys", `{"name":"twice"}`, nil); code != 409 {
+		t.Errorf("status %d, want 409", code)
+	}
+}
