@@ -155,6 +155,9 @@ func formatPublicPrefix(p admin.PublicPrefix) string {
 	if p.Prefix == "" {
 		return access + " of the whole bucket"
 	}
+	if !strings.HasSuffix(p.Prefix, "/") {
+		return fmt.Sprintf("%s of every key that starts with %s, not only of the folder %[2]s/", access, p.Prefix)
+	}
 	return access + " under " + p.Prefix
 }
 

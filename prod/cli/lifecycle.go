@@ -117,6 +117,11 @@ func (a *app) printLifecycleRules(b admin.Bucket) {
 		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
 		a.printf("There are no noncurrent versions until you run: granary bucket versioning %s --enable\n", b.Name)
 	}
+	if b.Versioning != admin.VersioningOff &&
+		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.Days > 0 }) &&
+		!slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
+		a.printf("Expired objects stay as versions, and free no space until you add --expire-noncurrent.\n")
+	}
 }
 
 // previewExpiration pages through the bucket's lifecycle preview and prints the totals that would expire
