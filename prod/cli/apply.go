@@ -14,6 +14,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"granary/core/api/admin"
+	"granary/core/store/bucket"
 	"granary/core/store/table"
 )
 
@@ -146,6 +147,9 @@ func (p *applyPlan) planKeys(d applyManifest, existing []admin.Key) {
 func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
 		b := d.Buckets[name]
+		if err := bucket.CheckName(name); err != nil {
+			p.addProblem("buckets.%s: %v", name, err)
+		}
 		want := map[string]admin.Grant{}
 		grant := func(key string, more admin.Grant) {
 			id, ok := p.ids[key]
@@ -221,7 +225,8 @@ func (p *applyPlan) executeAndPrint(c applyManifestCmd) error {
 	for _, s := range p.steps {
 		if c.Yes {
 			if err := s.do(); err != nil {
-				return fmt.Errorf("%s: %w\n%d of %d changes were applied; run the command again to apply the rest",
+				return fmt.Errorf("%s: %w\n%d of %d changes were applied; correct the cause, and run "+
+					"the command again to apply the rest",
 					s.description, err, len(list), len(p.steps))
 			}
 		}

@@ -126,7 +126,11 @@ func (f *expiryFlag) UnmarshalText(text []byte) error {
 	now := time.Now()
 	at, ok := parsePointInTime(string(text), now)
 	if !ok {
-		return f.durationFlag.UnmarshalText(text)
+		err := f.durationFlag.UnmarshalText(text)
+		if err == nil && f.d == 0 { // it would read as "now", but mean "never"
+			err = fmt.Errorf("%.40q is not in the future", text)
+		}
+		return err
 	}
 	if !at.After(now) {
 		return fmt.Errorf("%.40q is not in the future", text)
