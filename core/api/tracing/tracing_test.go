@@ -139,7 +139,7 @@ func TestPageOfLongestRequestsFitsIntoAMessage(t *testing.T) {
 	}
 }
 
-// fuzz: minutes=1
+//fuzz:others
 func FuzzCursor(f *testing.F) {
 	f.Add(cursor{"abcdefgh": {Recording: 1 << 60, Next: 7}, "b": {}}.String())
 	f.Add("a.1.2x")
