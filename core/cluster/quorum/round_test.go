@@ -264,12 +264,12 @@ func TestBeforeDeadline(t *testing.T) {
 // or the one that a hedged request bypassed, and never a slower one that it did not need.
 func TestWaitIsChargedToTheReplicaThatCausedIt(t *testing.T) {
 	for _, c := range []struct {
-		name         string
-		first        int
-		hedge        time.Duration
-		delays       map[rt.NodeID]int
-		want         rt.NodeID
-		wantWaitedMs time.Duration
+		name       string
+		first      int
+		hedge      time.Duration
+		delays     map[rt.NodeID]int
+		want       rt.NodeID
+		wantWaited time.Duration
 	}{
 		{"quorum", 3, 0, map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 500}, node(2), 500},
 		{"hedge", 2, 100 * time.Millisecond, map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 20}, node(1), 101},
@@ -285,7 +285,7 @@ func TestWaitIsChargedToTheReplicaThatCausedIt(t *testing.T) {
 					r.CallNext()
 				}
 			}
-			if got := record.Finish(); got.Replica != c.want || got.ReplicaWait != c.wantWaitedMs*time.Millisecond {
+			if got := record.Finish(); got.Replica != c.want || got.ReplicaWait != c.wantWaited*time.Millisecond {
 				t.Errorf("%s: waited %v for node %d", c.name, got.ReplicaWait, got.Replica[0]-1)
 			}
 		})
