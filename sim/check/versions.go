@@ -241,6 +241,11 @@ func (j *versionChecker) checkList(i int, op *VersionOp) {
 			j.addViolation(ListMalformed, v.Key, v.Version, "is listed twice in #%d", i)
 		}
 		if listed[name] = true; v.Latest {
+			// Between two pages, a deletion of the latest version makes the next one the latest.
+			previous := j.lifetimes[versionMapKey(v.Key, j.latest[v.Key])]
+			if previous != nil && previous.deleteCalledAt < op.Return {
+				latest[v.Key] = 0
+			}
 			latest[v.Key]++
 			j.latest[v.Key] = v.Version
 		}

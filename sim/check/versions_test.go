@@ -84,3 +84,21 @@ func TestInterruptedDeletion(t *testing.T) {
 		}
 	}
 }
+
+// A listing of several pages shows two latest versions of a key only if the first is being deleted meanwhile.
+func TestLatestVersionChangesBetweenPages(t *testing.T) {
+	for _, deleted := range []bool{false, true} {
+		var h VersionHistory
+		h.End(h.Begin(VersionOp{Kind: Put, Key: "k", Version: "old", Value: 1}), OK, 0)
+		h.End(h.Begin(VersionOp{Kind: Put, Key: "k", Version: "new", Value: 2}), OK, 0)
+		listing := h.Begin(VersionOp{Kind: List, Listed: []ListedVersion{{Key: "k", Version: "new", Latest: true},
+			{Key: "k", Version: "old", Latest: true}}})
+		if deleted {
+			h.End(h.Begin(VersionOp{Kind: Delete, Key: "k", Version: "new", ByID: true}), OK, 0)
+		}
+		h.End(listing, OK, 0)
+		if got := VersionLifetimes(&h, Never); (len(got) == 0) != deleted {
+			t.Errorf("deleted %v: %v", deleted, got)
+		}
+	}
+}
