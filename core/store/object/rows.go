@@ -377,7 +377,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	})
 	rows.contents = replica.Register(r, replica.TableDef[contentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: contentRow.Join,
-		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.findContentParent},
+		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.findContentParents},
 		TxHooks:    replica.TxHooks[contentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
 		SpaceHooks: replica.SpaceHooks[contentRow]{Data: func(c contentRow) bool { return len(c.Data) > 0 }},
 	})
@@ -465,32 +465,38 @@ func (r *Tables) forEachContentRow(reader *replica.Reader, key []byte, v version
 	return whole, nil
 }
 
-// findContentParent returns the object, version or part attempt row that references a content row; needed is
-// false if there is none.
-func (r *Tables) findContentParent(reader *replica.Reader, part replica.Address) (id replica.TableID, sort []byte,
-	needed bool, err error) {
+// findContentParents returns the local keys of the rows that reference a content row. The current version of a
+// versioned object has two: its version row and the object row. Otherwise it is one of these, a part attempt, or
+// none.
+func (r *Tables) findContentParents(reader *replica.Reader, part replica.Address) (keys [][]byte, err error) {
 	owner, ok := ownerOfSortKey(part.Sort)
 	if !ok {
-		return 0, nil, false, nil
+		return nil, nil
 	}
-	sort = []byte(objectKeyOf(part.Sort))
+	sort := []byte(objectKeyOf(part.Sort))
 	o, _, err := r.objects.Get(reader, sort)
 	if err != nil {
-		return 0, nil, false, err
-	}
-	if o.Winner.exists() && o.Winner.hasOwner(owner) {
-		return replica.Object, sort, true, nil
+		return nil, err
 	}
 	of, err := r.findVersionByOwner(reader, sort, owner)
-	if of != nil || err != nil {
-		return replica.Version, of, of != nil, err
+	if err != nil {
+		return nil, err
+	}
+	if of != nil {
+		keys = append(keys, reader.KeyOf(replica.Version, of))
+	}
+	if o.Winner.exists() && o.Winner.hasOwner(owner) {
+		keys = append(keys, reader.KeyOf(replica.Object, sort))
+	}
+	if keys != nil {
+		return keys, nil
 	}
 	for by, attempt := range r.partAttempts(reader, sort) {
 		if by == owner {
-			return replica.Upload, attempt, true, nil
+			return [][]byte{reader.KeyOf(replica.Upload, attempt)}, nil
 		}
 	}
-	return 0, nil, false, nil
+	return nil, nil
 }
 
 // forEachAttemptSegment calls f for each local block list segment of a part attempt, and reports whether the

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
@@ -157,6 +158,35 @@ func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 		for _, n := range c.nodes {
 			n.wants("k", []byte("acknowledged"))
 		}
+	}
+}
+
+// The same in a versioned bucket, where the object row and a version row need the payload. Neither may remain.
+func TestStoryCorruptUnacknowledgedVersion(t *testing.T) {
+	c := reclaimCluster(t, 53)
+	c.setVersioning(bucket.Versioned)
+	late := c.nodes[2]
+	late.writes("k", "acknowledged")
+	c.Run(20 * time.Second)
+	want := late.versions(VersionsQuery{Max: PageMax})
+	c.isolate(late)
+	before := late.rows().objects["k"].Winner.ID
+	err := late.do(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned}, "k", []byte("lonely"),
+			WriteOptions{})
+		return err
+	})
+	lonely := late.rows().objects["k"].Winner.ID
+	if err == nil || lonely == before {
+		t.Fatalf("the write went elsewhere: %v", err)
+	}
+	late.rot(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
+	late.tables.StartScrub()
+	c.Run(time.Second)
+	c.heal()
+	late.mend()
+	for _, n := range c.nodes {
+		n.lists(want)
 	}
 }
 

@@ -31,9 +31,9 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 // repairRow reads the row at a local key from a read quorum of the other replicas, and replaces the
 // unreadable copy with their join.
 //
-// If the row is a part that no other replica has, then its owning row either reached too few replicas or has
-// been superseded there. The owning row is replaced in the same way, because it would otherwise spread
-// without its part.
+// If the row is a part that no other replica has, then the rows that need it either reached too few replicas
+// or have been superseded there. They are replaced in the same way, because they would otherwise be served
+// without their part.
 func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	s, at, err := r.rows.Registry().ParseKey(key)
 	if err != nil {
@@ -47,9 +47,9 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		return err
 	}
 	theirs, err := r.readRowFromPeers(ctx, s, view, key)
-	var broken *rowWithLostPart
+	var broken []rowWithLostPart
 	if err == nil && theirs == nil {
-		broken, err = r.findRowWithLostPart(ctx, s, view, at)
+		broken, err = r.findRowsWithLostPart(ctx, s, view, at)
 	}
 	if err != nil {
 		_, name, _ := s.Describe()
@@ -69,10 +69,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		if err := s.ReplaceUnreadable(tx, key, stored, theirs); err != nil {
 			return err
 		}
-		if broken == nil {
-			return nil
-		}
-		return broken.replaceLocal(tx)
+		return replaceLocalRows(tx, broken)
 	})
 }
 
@@ -88,31 +85,39 @@ type rowWithLostPart struct {
 // replicas.
 var errChangedDuringRepair = errors.New("row changed during repair")
 
-// findRowWithLostPart finds the local row that owns a lost part, and reads that row from the other replicas. It
-// returns nil if no row needs the part.
-func (r *Repairer) findRowWithLostPart(ctx context.Context, s replica.Schema, view migration.View,
-	part replica.Address) (b *rowWithLostPart, err error) {
+// findRowsWithLostPart finds the local rows that need a lost part, and reads them from the other replicas.
+func (r *Repairer) findRowsWithLostPart(ctx context.Context, s replica.Schema, view migration.View,
+	part replica.Address) (broken []rowWithLostPart, err error) {
 	err = r.rows.ViewLocal(part.PK, func(rows *replica.Reader) error {
-		id, sort, needed, err := s.PartOf(rows, part)
-		if err != nil || !needed {
-			return err
+		keys, err := s.PartOf(rows, part)
+		for _, key := range keys {
+			broken = append(broken, rowWithLostPart{stored: bytes.Clone(rows.Records().Get(key)), key: key})
 		}
-		key := rows.KeyOf(id, sort)
-		b = &rowWithLostPart{stored: bytes.Clone(rows.Records().Get(key)), key: key}
-		b.Schema, err = r.rows.Registry().Schema(id)
 		return err
 	})
-	if b == nil || err != nil {
-		return nil, err
+	for i := 0; i < len(broken) && err == nil; i++ {
+		b := &broken[i]
+		if b.Schema, _, err = r.rows.Registry().ParseKey(b.key); err == nil {
+			b.theirs, err = r.readRowFromPeers(ctx, b.Schema, view, b.key)
+		}
 	}
-	b.theirs, err = r.readRowFromPeers(ctx, b.Schema, view, b.key)
-	return b, err
+	return broken, err
 }
 
-// replaceLocal replaces the local row with the join of the other replicas' rows.
-func (b *rowWithLostPart) replaceLocal(tx *replica.Tx) error {
-	if !bytes.Equal(tx.Records().Get(b.key), b.stored) {
-		return errChangedDuringRepair
+// replaceLocalRows replaces each local row with the join of the other replicas' rows.
+func replaceLocalRows(tx *replica.Tx, broken []rowWithLostPart) error {
+	for _, b := range broken {
+		if !bytes.Equal(tx.Records().Get(b.key), b.stored) {
+			return errChangedDuringRepair
+		}
 	}
-	return b.Schema.ReplaceUnreadable(tx, b.key, b.stored, b.theirs)
+	for _, b := range broken {
+		// The hooks of one replacement may have changed the next row.
+		if stored := bytes.Clone(tx.Records().Get(b.key)); stored != nil {
+			if err := b.ReplaceUnreadable(tx, b.key, stored, b.theirs); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -83,9 +83,9 @@ type ListHooks[T any] struct {
 type PartHooks[T any] struct {
 	// Parts calls f for each part of a row that this replica stores. whole reports whether none is missing.
 	Parts func(r *Reader, at Address, v T, f func(Row)) (whole bool, err error)
-	// PartOf is the inverse of Parts, and is set on the table of the parts. It returns the row that needs the
-	// part at an address; needed is false if there is none.
-	PartOf func(r *Reader, at Address) (table TableID, sort []byte, needed bool, err error)
+	// PartOf is the inverse of Parts, and is set on the table of the parts. It returns the local keys of
+	// the rows that need the part at an address.
+	PartOf func(r *Reader, at Address) (keys [][]byte, err error)
 }
 
 // GCHooks enable the garbage collection of tombstones. Newest and Tombstone must be set together; without them

@@ -77,7 +77,7 @@ type Schema interface {
 	// RetainsTombstone reports whether the tombstone at a local key must be kept regardless of its age.
 	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
 	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
-	PartOf(r *Reader, addressOf Address) (table TableID, sort []byte, needed bool, err error)
+	PartOf(r *Reader, addressOf Address) (keys [][]byte, err error)
 	// Unseal verifies the checksum of a stored record and returns the encoded row, which aliases stored.
 	Unseal(stored []byte) ([]byte, error)
 	// ProjectForListing appends the listing projection of a stored row to dst.

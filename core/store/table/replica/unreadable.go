@@ -115,11 +115,11 @@ func (t *Table[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (dige
 	return t.digestOfRecord(key, rec), nil
 }
 
-// PartOf returns the table and sort key of the row that owns the part at an address, such as the object that
-// owns a block list. needed is false if no row needs the part.
-func (t *Table[T]) PartOf(r *Reader, at Address) (table TableID, sort []byte, needed bool, err error) {
+// PartOf returns the local keys of the rows that need the part at an address, such as the object and the version
+// that share a block list.
+func (t *Table[T]) PartOf(r *Reader, at Address) (keys [][]byte, err error) {
 	if t.def.PartOf == nil {
-		return 0, nil, false, nil
+		return nil, nil
 	}
 	return t.def.PartOf(r, at)
 }
