@@ -44,7 +44,7 @@ func TestPlanRoundTripsAndReplays(t *testing.T) {
 	}
 }
 
-// fuzz: 1m
+//fuzz:others
 func FuzzParsePlan(f *testing.F) {
 	f.Add("seed 1\nsettings {\"yield\":2}\nfault 1s crash a1 for 2s\nop 1s a1 put k v1\nlate 0s b1 delete k")
 	f.Fuzz(func(t *testing.T, text string) {
