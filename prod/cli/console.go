@@ -32,7 +32,7 @@ func (c consoleCmd) Run(a *app) error {
 // invite nodes and to configure replication, which need it.
 const firstSessionScope = "admin"
 
-// printConsoleOfOwnNode tells how to reach the console of the node that this process runs. It prints a sign-in link
+// printConsoleOfOwnNode prints the address of the console of this process's node. It prints a sign-in link
 // only to a terminal, because any other output could be a service log.
 func (a *app) printConsoleOfOwnNode(server *adminClient, url string) error {
 	if isTerminal(a.Out) {

@@ -11,8 +11,7 @@ import (
 // such a fault affects a single protocol step.
 const shortestFault = 30 * time.Millisecond
 
-// layoutChangesMax bounds the layout changes of a focused plan, because a migration costs as much CPU time as a
-// hundred requests.
+// layoutChangesMax bounds the layout changes of a focused plan, because migrations are expensive to simulate.
 const layoutChangesMax = 3
 
 // DrawFocusedPlan generates a dense fault plan that uses only the given kinds, sorted by time. Kinds that the

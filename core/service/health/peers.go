@@ -10,7 +10,7 @@ import (
 // as offline.
 const startupGracePeriod = 15 * time.Second
 
-// peerState is what a node last logged about a peer.
+// peerState is the last logged connection state of a peer.
 type peerState struct {
 	seen, offline bool          // whether it has ever been connected, and whether it was logged as offline
 	since         time.Duration // when it was last connected, or first listed; on the Env.Now clock

@@ -137,7 +137,7 @@ func asSentence(text string) string {
 	return strings.TrimSuffix(text, ".") + "."
 }
 
-// operationComment is what the source code says about an operation.
+// operationComment is the documentation of an operation in the source code.
 type operationComment struct {
 	name    string // of the variable
 	pattern string

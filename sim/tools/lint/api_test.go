@@ -16,7 +16,7 @@ const (
 	isNotAPI = "This package is not public API, and may change at any time."
 )
 
-// TestAPIStatus checks that every package comment says whether the package is API.
+// TestAPIStatus checks that every package comment states the package's API status.
 func TestAPIStatus(t *testing.T) {
 	for _, problem := range checkAPIStatus(filesOf(t)) {
 		t.Error(problem)
