@@ -19,6 +19,7 @@ type QuorumSet struct {
 	Write   int          // write quorum W, in nodes, or in zones if Zones is set
 	Read    int          // read quorum R, in the same unit
 	Zones   []ZoneQuorum // Nodes grouped by zone, sorted by name; nil if quorums count nodes
+	Code    ErasureCode  // zero if the version has no erasure code, and for the global tables
 }
 
 // ZoneQuorum is the part of a QuorumSet that lies in one zone. The zone counts toward a write quorum when

@@ -118,6 +118,9 @@ type Params struct {
 	// MinRegions is the minimum number of regions that a partition's replicas must span; it cannot exceed
 	// Replicas. It raises a lower MinZones to the same value. Zero and 1 impose no constraint.
 	MinRegions int `cbor:"5,keyasint,omitempty"`
+	// Data is the number of data fragments, k, of the erasure code k+m, where k + m = Replicas and 1 ≤ m ≤ k.
+	// Zero and 1 mean that there is no code.
+	Data int `cbor:"6,keyasint,omitempty"`
 }
 
 // DefaultParams returns the defaults: 256 partitions, each with three replicas in as many zones as possible.

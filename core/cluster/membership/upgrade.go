@@ -28,8 +28,13 @@ const (
 	LevelExplicitDates FeatureLevel = 2
 	// LevelSeveralWebhooks adds shared webhooks, and lists of notification rules to bucket rows.
 	LevelSeveralWebhooks FeatureLevel = 2
+	// LevelErasureCoding adds erasure codes to layouts, and fragments to the block store.
+	LevelErasureCoding FeatureLevel = 3
+	// LevelIdentity adds users, groups, roles, share links and temporary credentials. An older node would treat
+	// a key that has a limiting policy as unlimited.
+	LevelIdentity FeatureLevel = 3
 	// LevelMax is the highest level that this build supports.
-	LevelMax = LevelExplicitDates
+	LevelMax = LevelErasureCoding
 )
 
 // BuildInfo is the build of granary that a node runs.
