@@ -5,6 +5,9 @@ BIN := bin
 SEEDS ?= 1000
 COVER_SEEDS ?= 200
 MAIL_SEEDS ?= 100
+# The features that have their own simulation plans; see "sim -focus".
+TOPICS ?=
+TOPIC_SEEDS ?= 200
 SHARD ?= 1/1
 FIRST ?= -1
 KILLS ?= $(or $(N),50)
@@ -55,18 +58,23 @@ vulnerabilities:
 
 SIM := $(GO) run ./sim/cmd/sim -out $(BIN)/failures
 MAIL_SIM := $(GO) run ./sim/cmd/sim -mail -out $(BIN)/failures/mail
+TOPIC_SIM = $(GO) run ./sim/cmd/sim -focus $$topic -out $(BIN)/failures/$$topic
 
 sim: ## Simulate clusters under faults, from a random seed or from FIRST
 	$(SIM) -swarm -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
 	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
+	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -first $(FIRST) -seeds $(TOPIC_SEEDS) -shard $(SHARD); done
 
 sim-fixed: ## Replay past failures, and the fixed seeds that must reach every rare state
 	$(SIM) -corpus sim/corpus -rare -list sim/seeds/store.txt
 	$(MAIL_SIM) -rare -list sim/seeds/mail.txt
+	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -rare -list sim/seeds/$$topic.txt; done
 
 sim-cover: ## Choose new seeds for sim-fixed
 	$(SIM) -rare -first $(FIRST) -seeds $(COVER_SEEDS) -cover sim/seeds/store.txt
 	$(MAIL_SIM) -rare -first $(FIRST) -seeds $(MAIL_SEEDS) -cover sim/seeds/mail.txt
+	set -e; for topic in $(TOPICS); do \
+		$(TOPIC_SIM) -rare -first $(FIRST) -seeds $(TOPIC_SEEDS) -cover sim/seeds/$$topic.txt; done
 
 e2e: ## Test real processes with real clients while nodes are killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

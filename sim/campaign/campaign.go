@@ -19,7 +19,8 @@ type Summary struct {
 	Sometimes map[string]int // number of seeds that reached each state
 	Hashes    map[uint64]bool
 	Unknown   int
-	Mail      bool // the campaign runs mail plans
+	Mail      bool   // the campaign runs mail plans
+	Topic     string // the campaign's Options.Focus
 	// Homes counts the seeds on home connections, NAT those with a zone behind NAT, and Calm those without faults.
 	Homes, NAT, Calm int
 
@@ -35,7 +36,7 @@ func NewSummary() *Summary {
 // Add includes the result of one run in the summary.
 func (t *Summary) Add(r *Result) {
 	t.Seeds++
-	t.Mail = r.Plan.Config.Mail
+	t.Mail, t.Topic = r.Plan.Config.Mail, r.Plan.Config.Topic
 	if len(r.Plan.Config.Homes) > 0 {
 		t.Homes++
 	}

@@ -12,7 +12,7 @@ const seedsPerGoal = 2
 
 // coverageGoals returns the rare states and fault kinds that a campaign must reach, named as in UnreachedGoals.
 func (t *Summary) coverageGoals() []string {
-	return (&Summary{Mail: t.Mail}).UnreachedGoals()
+	return (&Summary{Mail: t.Mail, Topic: t.Topic}).UnreachedGoals()
 }
 
 // CoveringSeeds returns a small sorted subset of the campaign's seeds that reaches each rare state and each kind of

@@ -33,6 +33,11 @@ const firstVersionsOpID = 1 << 22
 func DrawPlan(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
+	if o.Focus != "" {
+		p.Config.Topic = o.Focus
+		findTopic(o.Focus).draw(p, stream)
+		return p
+	}
 	if o.Mail {
 		p.drawMail(stream, o)
 		p.drawTimingAndBackgroundWork(stream(livenessStream), o)
@@ -113,7 +118,7 @@ func (o *Options) commandFlags() (s string) {
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
-		{o.Swarm, " -swarm"}} {
+		{o.Swarm, " -swarm"}, {o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {
 			s += f.text
 		}

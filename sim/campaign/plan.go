@@ -63,6 +63,8 @@ type Config struct {
 
 	// Focused marks a plan of swarm testing; see Options.Swarm. It has K2V pollers only if it has K2V steps.
 	Focused bool `json:"focused,omitempty"`
+	// Topic is the value of Options.Focus with which the plan was drawn. It does not affect the run.
+	Topic string `json:"topic,omitempty"`
 	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
 	// heal when all clients have finished.
 	Span time.Duration `json:"span,omitempty"`
@@ -242,6 +244,9 @@ func ReadPlan(text []byte) (*Plan, error) {
 	}
 	if !headed {
 		return nil, fmt.Errorf("no plan: the line %q is missing", planHeader)
+	}
+	if t := p.Config.Topic; t != "" && !slices.Contains(Topics(), t) {
+		return nil, fmt.Errorf("unknown topic %q, want one of %v", t, Topics())
 	}
 	_, err := p.Config.buildTopology()
 	return p, err

@@ -88,6 +88,9 @@ var MailRareStates = []string{
 
 // requiredStates returns the rare states that the campaign must reach.
 func (t *Summary) requiredStates() []string {
+	if t.Topic != "" {
+		return findTopic(t.Topic).rareStates
+	}
 	if t.Mail {
 		return MailRareStates
 	}
@@ -111,10 +114,10 @@ func (t *Summary) FormatRareStates() string {
 func faultGoalName(k fault.Kind) string { return "fault " + string(k) }
 
 // UnreachedGoals lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
-// mail campaign it lists only the unreached states in MailRareStates.
+// campaign with mail or a topic, it lists only the unreached states of that campaign's own list.
 func (t *Summary) UnreachedGoals() (names []string) {
 	for _, f := range fault.Kinds() {
-		if t.Faults[f.Kind] == 0 && !t.Mail {
+		if t.Faults[f.Kind] == 0 && !t.Mail && t.Topic == "" {
 			names = append(names, faultGoalName(f.Kind))
 		}
 	}

@@ -66,6 +66,9 @@ type Options struct {
 	// Swarm makes most plans focused: short, with a few workloads and kinds of fault. The other options that
 	// shape plans apply only to the remaining, broad plans.
 	Swarm bool
+	// Focus, if not empty, is one of Topics. Every plan then exercises that feature, and the other options that
+	// shape plans are ignored.
+	Focus string
 
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
 	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute

@@ -7,6 +7,7 @@
 //	sim -list FILE           run the seeds listed in a file
 //	sim -shard 2/8 …         run the second of eight shards of a campaign
 //	sim -swarm …             use swarm testing, which finds most bugs sooner
+//	sim -focus TOPIC …       run only short plans that exercise one feature, such as erasure
 //	sim -items …             run only K2V clients
 //	sim -mail …              run mail servers and their clients
 //	sim -homes …             put every seed on home connections, not just a third
@@ -30,6 +31,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"granary/sim/campaign"
@@ -61,6 +63,7 @@ type flags struct {
 	homes       bool
 	swarm       bool
 	always      string
+	focus       string
 }
 
 func parseFlags() (f flags) {
@@ -81,6 +84,7 @@ func parseFlags() (f flags) {
 		"comma-separated mutants to enable; see sim/cmd/mutants")
 	flag.IntVar(&f.workers, "workers", runtime.NumCPU(), "number of seeds to run in parallel")
 	flag.BoolVar(&f.swarm, "swarm", false, "make most seeds short, with a few workloads and kinds of fault")
+	flag.StringVar(&f.focus, "focus", "", "run only the plans of one topic: "+strings.Join(campaign.Topics(), ", "))
 	flag.BoolVar(&f.calm, "calm", false, "inject no faults")
 	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
@@ -99,7 +103,7 @@ func parseFlags() (f flags) {
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
-		Homes: f.homes, Swarm: f.swarm}
+		Homes: f.homes, Swarm: f.swarm, Focus: f.focus}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}
@@ -118,9 +122,12 @@ func main() {
 	switch {
 	case f.mutant != "" && !sched.MutantsBuilt:
 		err = errors.New("this binary was built without mutants; see sim/cmd/mutants for how to build with them")
-	case f.swarm && (f.calm || f.items || f.resting || f.collect || f.versions || f.locks || f.mail || f.background ||
-		f.replication || f.homes || f.always != ""):
-		err = errors.New("-swarm draws the features of each seed, so it cannot be combined with flags that select them")
+	case f.focus != "" && !slices.Contains(campaign.Topics(), f.focus):
+		err = fmt.Errorf("-focus %q: want one of %s", f.focus, strings.Join(campaign.Topics(), ", "))
+	case (f.swarm || f.focus != "") && (f.calm || f.items || f.resting || f.collect || f.versions || f.locks ||
+		f.mail || f.background || f.replication || f.homes || f.always != ""):
+		err = errors.New("-swarm and -focus draw the features of each seed, so they cannot be combined with flags " +
+			"that select them")
 	case f.plan != "":
 		var p *campaign.Plan
 		if p, err = loadPlan(f.plan); err == nil {
