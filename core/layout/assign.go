@@ -17,6 +17,9 @@ import (
 // table is kept. If Partitions changed together with something else, the partitions of prev are split first;
 // when partitions are merged, the first of them determines the previous placement.
 //
+// With an erasure code, a node that stays in a partition keeps its fragment position. The code has no other
+// influence on placement.
+//
 // Shape: roles may be in any order, with each node listed once; capacities are in bytes.
 // Determinism: a pure function of its arguments, independent of the order of roles and tags; ties break by
 // NodeID.
@@ -67,6 +70,7 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	}
 	c.disperseReplicas(rows, previous)
 	v.Table, v.Size = c.buildTable(rows)
+	v.assignPositions(prev)
 	if err := v.Validate(); err != nil {
 		rt.Break("layout: assigned version %d: %v", v.Number, err)
 	}
@@ -98,6 +102,7 @@ func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
 			v.Table = append(v.Table, prev.ReplicaIndices(p)...)
 		}
 	}
+	v.assignPositions(prev)
 	if err := v.Validate(); err != nil {
 		rt.Break("layout: version %d split: %v", prev.Number, err)
 	}

@@ -17,6 +17,9 @@
 // of partitions. The tolerance is the fraction of the best possible usable capacity that an operator is
 // willing to give up in order to move less data.
 //
+// A layout may have an [ErasureCode]. Each replica of a partition then has a position, which is the number of
+// the fragment that it stores of each erasure-coded block.
+//
 // The package guarantees:
 //
 //  1. Size: with zero tolerance, no valid table has larger partitions, and therefore more usable capacity
@@ -31,6 +34,8 @@
 //     it, so a node can distinguish a newer algorithm from a bug.
 //  5. Dispersion: within these constraints, each node shares partitions with as many other nodes as possible,
 //     and as evenly as a bounded search can achieve, which speeds up rebuilding a lost node.
+//  6. Stable positions: a node that stays in a partition keeps its position, unless the number of replicas
+//     has fallen to that position or below. Positions never cause a move.
 //
 // This package is part of granary's public API.
 package layout

@@ -54,6 +54,7 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 	v := &Version{Number: prev.Number + 1, Parent: prev.Hash(), Params: prev.Params, Roles: prev.Roles,
 		Algorithm: Algorithm, Budget: uint32(budget)}
 	v.Table, v.Size = c.buildTable(d.rows)
+	v.assignPositions(prev)
 	if err := v.Validate(); err != nil {
 		rt.Break("layout: rebalanced version %d: %v", v.Number, err)
 	}

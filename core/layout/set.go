@@ -135,7 +135,7 @@ func CountNodes(nodes []rt.NodeID, has func(rt.NodeID) bool) (n int) {
 // remaining nodes if there are fewer. A zone left with less than a read quorum cannot recall its own votes,
 // so it loses its vote, unless that is true of every zone. Every quorum of the result intersects every quorum
 // of s, provided that the remaining nodes form a read quorum of s. If no node would remain, s is returned
-// unchanged.
+// unchanged. Code is not affected: a lost node keeps its position.
 func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 	remaining := slices.DeleteFunc(slices.Clone(s.Nodes), lost)
 	if len(remaining) == 0 || len(remaining) == len(s.Nodes) {

@@ -145,6 +145,12 @@ func (p Params) Validate() error {
 	check(power, "partitions %d: want a power of two up to %d", p.Partitions, PartitionsMax)
 	check(p.Tolerance >= 0 && p.Tolerance <= ToleranceMax, "tolerance %d: want 0 to %d ten-thousandths",
 		p.Tolerance, ToleranceMax)
+	if p.HasCode() {
+		check(p.Parity() >= 1 && p.Parity() <= p.Data,
+			"replicas %d: an erasure code with %d data fragments needs %d to %d, one for each fragment",
+			p.Replicas, p.Data, p.Data+1, 2*p.Data)
+	}
+	check(p.Data >= 0, "data fragments %d: want 0 or more", p.Data)
 	return errors.Join(faults...)
 }
 

@@ -8,8 +8,8 @@ import (
 
 // Validate checks every guarantee of a version except minimum movement, and is safe on untrusted input. It
 // checks value ranges, the order of roles, that replicas are distinct storage nodes in enough zones, the node
-// loads, and the optimality of the partition size (by the two inequalities of Theorem 1). It works for
-// versions produced by any Algorithm.
+// loads, the fragment positions, and the optimality of the partition size (by the two inequalities of
+// Theorem 1). It works for versions produced by any Algorithm.
 //
 // Errors: ErrInvalid, listing all violations up to a limit.
 // Cost: one pass over the table and a few dozen over the roles.
@@ -44,6 +44,7 @@ func (v *Version) Validate() error {
 		return faults.err()
 	}
 	v.validateRows(c, faults)
+	v.validatePositions(faults)
 	v.validateSize(c, faults)
 	return faults.err()
 }
@@ -78,6 +79,27 @@ func (v *Version) validateRows(c *placementProblem, faults *violationList) {
 		}
 		if len(regions) < c.minRegions {
 			faults.add("partition %d: in regions %q, want %d", p, regions, c.minRegions)
+		}
+	}
+}
+
+// validatePositions checks that each fragment of each partition has exactly one replica.
+func (v *Version) validatePositions(faults *violationList) {
+	want := 0
+	if v.Params.HasCode() {
+		want = len(v.Table)
+	}
+	if len(v.Positions) != want {
+		faults.add("%d fragment positions: want %d", len(v.Positions), want)
+		return
+	}
+	for p := range Partition(want / v.Params.Replicas) {
+		row := v.positionsOf(p)
+		for i, position := range row {
+			if int(position) >= len(row) || slices.Contains(row[:i], position) {
+				faults.add("partition %d: fragment positions %v: want each of 0 to %d once", p, row, len(row)-1)
+				break
+			}
 		}
 	}
 }

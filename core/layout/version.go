@@ -36,6 +36,9 @@ type Version struct {
 	// of 2^Split consecutive partitions is on the same nodes, and Size is the optimum for the earlier
 	// partition count divided by 2^Split.
 	Split uint8 `cbor:"9,keyasint,omitempty"`
+	// Positions holds, for each entry of Table, the number of the fragment that the replica stores. The positions
+	// of a partition are a permutation of 0 to Params.Replicas-1. It is empty if there is no erasure code.
+	Positions []byte `cbor:"10,keyasint,omitempty"`
 }
 
 // Table is the partition assignment: one row per partition, each with one index into Version.Roles per
@@ -97,10 +100,11 @@ func (v *Version) Replicas(p Partition) []rt.NodeID {
 // PartitionOf returns the partition that contains prefix x in this version.
 func (v *Version) PartitionOf(x Prefix) Partition { return PartitionOf(x, v.Params.Partitions) }
 
-// QuorumSet returns the replicas that store prefix x, with their quorum sizes.
+// QuorumSet returns the replicas that store prefix x, with their quorum sizes and erasure code.
 func (v *Version) QuorumSet(x Prefix) QuorumSet {
+	p := v.PartitionOf(x)
 	return QuorumSet{
-		Version: v.Number, Nodes: v.Replicas(v.PartitionOf(x)),
+		Version: v.Number, Nodes: v.Replicas(p), Code: v.ErasureCode(p),
 		Write: v.Params.WriteQuorum(), Read: v.Params.ReadQuorum(),
 	}
 }
@@ -157,6 +161,15 @@ func (v *Version) PartitionCounts() []int {
 // UsableCapacity returns the layout's usable capacity in bytes, not counting replication.
 func (v *Version) UsableCapacity() uint64 { return SaturatingMul(v.Size, uint64(v.Params.Partitions)) }
 
+// CodedCapacity returns the usable capacity in bytes if all data is erasure-coded, or 0 if there is no code. A
+// coded byte takes 1/k of the space of a replicated one on each replica, so the same table is optimal for both.
+func (v *Version) CodedCapacity() uint64 {
+	if !v.Params.HasCode() {
+		return 0
+	}
+	return SaturatingMul(v.UsableCapacity(), uint64(v.Params.Data))
+}
+
 // CountMovesFrom returns the number of partition replicas that a migration from prev to v must copy, counted in
 // partitions of v. If prev is nil, every replica counts.
 func (v *Version) CountMovesFrom(prev *Version) int {
@@ -183,9 +196,8 @@ func previousNodes(prev *Version, p, partitions int) []rt.NodeID {
 }
 
 // VerifyByRecomputing recomputes v from prev (nil for the first version) and compares the result. A mismatch
-// indicates a
-// bug in the program that produced v or in this one. It need not stop the node, because data safety depends
-// only on the properties that Validate checks.
+// indicates a bug in the program that produced v or in this one. It need not stop the node, because data
+// safety depends only on the properties that Validate checks.
 //
 // Errors: ErrInvalid on a mismatch. Verify returns nil if v was produced by a different Algorithm, since it
 // cannot be recomputed.

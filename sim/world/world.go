@@ -42,6 +42,7 @@ type Options struct {
 	Net           net.Options
 	Topology      netsim.Topology // one machine is created per node
 	Replicas      int
+	Code          string        // erasure code of the first layout, such as "2+1"; overrides Replicas
 	Capacity      uint64        // capacity of every node that is not a gateway, in bytes
 	Gateways      []string      // names of the nodes that store no data
 	CommitLatency time.Duration // latency of a metadata store commit
@@ -311,7 +312,11 @@ func (w *World) FormCluster() error {
 			}
 		}
 		err := w.WithCluster(ctx, w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
-			return c.StageParams(ctx, func(p *layout.Params) { p.Replicas = w.opts.Replicas })
+			params, err := layout.Params{Replicas: w.opts.Replicas}.WithCode(w.opts.Code)
+			if err != nil {
+				return err
+			}
+			return c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = params.Replicas, params.Data })
 		})
 		if err != nil {
 			return err

@@ -69,8 +69,13 @@ func (d document) storageFormatVersion() uint8 { return 1 + uint8(min(d.Level, 1
 //
 // Errors: ErrUpgradeUnfinished.
 func (c *Cluster) RequireFeatureLevel(level FeatureLevel) error {
-	if now := c.currentDocument().Level; now < level {
-		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d", ErrUpgradeUnfinished, level, now)
+	return c.currentDocument().requireLevel(level)
+}
+
+func (d document) requireLevel(level FeatureLevel) error {
+	if d.Level < level {
+		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d", ErrUpgradeUnfinished, level,
+			d.Level)
 	}
 	return nil
 }
