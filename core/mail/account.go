@@ -192,21 +192,19 @@ type MessageToAppend struct {
 }
 
 // Append adds messages to the named mailbox and returns their UIDs in ascending order. An open Mailbox shows
-// them no later than its next Sync. Appending up to 10,000 messages is atomic.
+// them no later than its next Sync. Appending up to 10,000 messages is atomic. Keywords that exceed a limit
+// are dropped.
 //
 // Errors: ErrNoMailbox, ErrTooBig, ErrQuota, ErrLimit. Cost: three round trips, or four if a different server
 // appended the previous message.
 func (a *Account) Append(ctx context.Context, name string, list ...MessageToAppend) (info MailboxInfo, uids []UID,
 	err error) {
-	var flags []string
-	for _, m := range list {
-		flags = append(flags, m.Flags.List()...)
-	}
-	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) error {
-		err := cmp.Or(a.checkKeywords(id, FlagsOf(flags...)), a.checkMailboxLimit(ctx, id, len(list)))
-		if err != nil {
+	info, err = a.withMailbox(ctx, name, func(id MailboxID, confirm func(context.Context) error) (err error) {
+		if err := a.checkMailboxLimit(ctx, id, len(list)); err != nil {
 			return cmp.Or(confirm(ctx), err)
 		}
+		list := slices.Clone(list)
+		LimitKeywords(a.cachedKeywords(id), list)
 		uids, err = a.appendMessages(ctx, id, list, confirm)
 		return err
 	})

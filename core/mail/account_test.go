@@ -215,13 +215,16 @@ func TestLimits(t *testing.T) {
 
 		s.refused("size", s.deliver(s.Stores[1], string(make([]byte, 50<<20+1))), mail.ErrTooBig)
 		var names []string
-		for i := range 64 {
+		for i := range mail.KeywordsMax {
 			names = append(names, fmt.Sprint("k", i))
 		}
 		must(inbox.Sync(s.ctx))
 		must(inbox.StoreFlags(s.ctx, uids(1, 9), mail.AddFlags, mail.FlagsOf(names...)))
 		_, err = inbox.StoreFlags(s.ctx, uids(1, 9), mail.AddFlags, "more")
 		s.refused("keywords", err, mail.ErrLimit)
+		second(a.Append(s.ctx, mail.Inbox, mail.MessageToAppend{Bytes: []byte("4"), Flags: `\Seen K1 more`}))
+		v := must(inbox.Sync(s.ctx))
+		s.want("flags of an appended message", v.Messages.At(v.Messages.Len()-1).Flags, mail.Flags(`\Seen K1`))
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/api/k2v/client"
 	"granary/core/lib/codec"
+	"granary/core/mail/mime"
 	"granary/core/rt"
 )
 
@@ -45,7 +46,11 @@ type User struct {
 	Created   time.Time
 }
 
-// canonicalAddress validates an email address and converts it to lower case. Errors: ErrInvalid.
+// NormalizeAddress returns the form in which the directory stores an email address: in lower case, and with
+// an internationalized domain in ASCII.
+func NormalizeAddress(address string) string { return mime.NormalizeAddress(address) }
+
+// canonicalAddress validates and normalizes an email address. Errors: ErrInvalid.
 func canonicalAddress(text string) (string, error) {
 	name, domain, _ := strings.Cut(text, "@")
 	if name == "" || domain == "" || strings.Contains(domain, "@") || len(text) > 254 ||
@@ -53,7 +58,11 @@ func canonicalAddress(text string) (string, error) {
 		strings.ContainsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }) {
 		return "", fmt.Errorf("%w address %.100q: expected name@domain", ErrInvalid, text)
 	}
-	return strings.ToLower(text), nil
+	text = NormalizeAddress(text)
+	if _, domain, _ = strings.Cut(text, "@"); !mime.IsASCII(domain) {
+		return "", fmt.Errorf("%w address %.100q: the domain is not a valid internationalized name", ErrInvalid, text)
+	}
+	return text, nil
 }
 
 // readAddress returns the directory entry of an email address.
@@ -113,7 +122,7 @@ func (s *server) findUser(ctx context.Context, text string) (*user, error) {
 	if s.config.Bucket != "" {
 		return s.userByBucket(s.config.Bucket), nil
 	}
-	name := strings.ToLower(text)
+	name := NormalizeAddress(text)
 	s.lock.Lock()
 	cached := s.addresses[name]
 	s.lock.Unlock()
@@ -267,7 +276,7 @@ func (s *Store) RemoveAlias(ctx context.Context, alias string) error {
 	if _, err := s.readAddress(ctx, alias); err != nil {
 		return err
 	}
-	return s.updateAddress(ctx, strings.ToLower(alias), func(a *addressEntry) error {
+	return s.updateAddress(ctx, NormalizeAddress(alias), func(a *addressEntry) error {
 		if a.Bucket != "" && !a.Alias {
 			return fmt.Errorf("%w: %s is a user, not an alias", ErrInvalid, alias)
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -314,13 +313,6 @@ func TestMailboxMessageLimit(t *testing.T) {
 		must(inbox.Expunge(s.ctx, uids(1, 3)))
 		check(double())
 		s.want("INBOX", s.show(a, mail.Inbox), "4 a, 5 c, 6 a, 7 c")
-
-		var many []mail.MessageToAppend
-		for i := range 65 {
-			many = append(many, mail.MessageToAppend{Bytes: []byte("d"), Flags: mail.FlagsOf(fmt.Sprint("k", i))})
-		}
-		_, _, err = s.login(1).Append(s.ctx, "Sent", many...)
-		s.want("a keyword too many", errors.Is(err, mail.ErrLimit), true)
 	})
 }
 

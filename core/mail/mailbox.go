@@ -18,10 +18,6 @@ const (
 	viewMaxAge = 10 * time.Minute
 	// rangesMax is the maximum number of UID ranges in one log row.
 	rangesMax = 50_000
-	// keywordsMax is the maximum number of keywords in a mailbox, and keywordLenMax is the maximum length of
-	// a keyword in bytes.
-	keywordsMax   = 64
-	keywordLenMax = 100
 )
 
 // Mailbox is an open mailbox, shared by all of the user's sessions on this server. Once the mailbox is
@@ -285,12 +281,9 @@ func (a *Account) checkKeywords(id MailboxID, flags Flags) error {
 	} else if len(names) == 0 {
 		return nil
 	}
-	var have []string
-	if v := a.mailboxByID(id).View(); v != nil {
-		have = v.Keywords
-	}
-	if n := len(FlagsOf(slices.Concat(have, names)...).List()); n > max(keywordsMax, len(have)) {
-		return fmt.Errorf("%w: a mailbox can have at most %d keywords", ErrLimit, keywordsMax)
+	have := a.cachedKeywords(id)
+	if n := len(FlagsOf(slices.Concat(have, names)...).List()); n > max(KeywordsMax, len(have)) {
+		return fmt.Errorf("%w: a mailbox can have at most %d keywords", ErrLimit, KeywordsMax)
 	}
 	return nil
 }

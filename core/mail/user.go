@@ -192,8 +192,8 @@ func (s *server) findUserBySubaddress(ctx context.Context, address string) (*use
 		return u, err
 	}
 	p, err := u.recentProfile(ctx)
-	if err == nil && !strings.EqualFold(p.Address, address) &&
-		!strings.EqualFold(p.Address, name+"@"+domain) {
+	if err == nil && p.Address != NormalizeAddress(address) &&
+		p.Address != NormalizeAddress(name+"@"+domain) {
 		err = fmt.Errorf("%w: %.100q; this server serves only %s", ErrNoUser, address, p.Address)
 	}
 	return u, err

@@ -254,6 +254,9 @@ func (a *app) printMailImportResults(all []mailserver.ImportResult) error {
 		}
 		t.flush("the source has no mailboxes")
 		for _, r := range all {
+			if len(r.DroppedKeywords) > 0 {
+				a.printf("%s: these keywords exceed the limits and were not copied: %q\n", r.Source, r.DroppedKeywords)
+			}
 			for _, fault := range r.Errors {
 				a.printf("%s: %s\n", r.Source, fault)
 			}

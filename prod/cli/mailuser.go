@@ -133,8 +133,8 @@ func (c mailAliasCmd) Run(a *app) error {
 			return err
 		}
 		if !slices.ContainsFunc(users, func(u mail.User) bool {
-			return strings.EqualFold(u.Address, c.Address) &&
-				slices.Contains(u.Aliases, strings.ToLower(c.Alias))
+			return u.Address == mail.NormalizeAddress(c.Address) &&
+				slices.Contains(u.Aliases, mail.NormalizeAddress(c.Alias))
 		}) {
 			return fmt.Errorf("%s is not an alias of %s: see granary mail user list", c.Alias, c.Address)
 		}

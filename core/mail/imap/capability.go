@@ -6,11 +6,12 @@ import (
 )
 
 // baseCapabilities lists the capabilities of every session. They are also advertised before login, because
-// some clients ask only once.
+// some clients ask only once. UIDONLY (RFC 9586) must not be added: Outlook enables it wherever it is offered,
+// and then uses sequence numbers.
 const baseCapabilities = "IMAP4rev1 IMAP4rev2 BINARY CHILDREN COMPRESS=DEFLATE CONDSTORE CREATE-SPECIAL-USE ENABLE " +
 	"ESEARCH ID IDLE LIST-EXTENDED LIST-STATUS LITERAL+ MOVE MULTIAPPEND NAMESPACE OBJECTID PARTIAL " +
 	"PREVIEW QRESYNC QUOTA QUOTA=RES-STORAGE REPLACE SASL-IR SEARCHRES SPECIAL-USE STATUS=SIZE UIDBATCHES " +
-	"UIDONLY UIDPLUS UNSELECT UTF8=ACCEPT"
+	"UIDPLUS UNSELECT UTF8=ACCEPT"
 
 func (s *session) capabilityList() string {
 	list := fmt.Sprintf("%s APPENDLIMIT=%d", baseCapabilities, s.messageMax)
@@ -40,7 +41,6 @@ const (
 	qresync
 	utf8Names
 	rev2
-	uidOnly
 )
 
 // hasAny reports whether e contains at least one of the extensions in other.
@@ -55,7 +55,6 @@ var enableArguments = []struct {
 	{"QRESYNC", qresync | condStore},
 	{"UTF8=ACCEPT", utf8Names},
 	{"IMAP4rev2", rev2 | utf8Names},
-	{"UIDONLY", uidOnly},
 }
 
 // parseEnable parses the ENABLE command (RFC 5161). Unknown extension names are ignored.

@@ -38,7 +38,7 @@ func parseFetch(p *parser) commandFunc {
 	if f.vanished && !(p.uid && conditional && p.enabled.hasAny(qresync)) {
 		p.fail(statusBad("VANISHED requires ENABLE QRESYNC, UID FETCH and CHANGEDSINCE."))
 	}
-	if p.uid && !f.hasItem("UID") && !p.enabled.hasAny(uidOnly) {
+	if p.uid && !f.hasItem("UID") {
 		f.items = slices.Insert(f.items, 0, fetchItem{name: "UID"})
 	}
 	// Send the items that need no summary first, because some clients expect the UID and flags before a body.
@@ -165,7 +165,7 @@ func (f *fetchCommand) sendMessage(s *session, c *messageContent) error {
 	r, m := fetchResponse{session: s, index: c.index}, s.box.messages.At(c.index)
 	defer r.endResponse()
 	marked := f.markedSeen.Has(m.UID)
-	if marked && s.enabled.hasAny(condStore|rev2) && !s.enabled.hasAny(uidOnly) && !f.hasItem("UID") {
+	if marked && s.enabled.hasAny(condStore|rev2) && !f.hasItem("UID") {
 		r.writeUID(m)
 	}
 	for _, it := range f.items {

@@ -3,6 +3,7 @@ package imap
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -219,10 +220,8 @@ func headerFieldKey(name, text string) searchKey {
 			if !field.HasName(name) {
 				continue
 			}
-			for piece := range mime.FoldChunks(field.DecodedValue()) {
-				if strings.Contains(piece, text) {
-					return definiteMatch
-				}
+			if findSearchStrings([]string{text}, slices.Values(field.SearchValues()))[0] {
+				return definiteMatch
 			}
 		}
 		return noMatch

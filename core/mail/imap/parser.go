@@ -196,9 +196,6 @@ func (p *parser) readOptions(option func(name string) bool) {
 	})
 }
 
-// flagsMax is the maximum number of flags in a flag list.
-const flagsMax = 256
-
 // readFlags parses a flag list, with or without parentheses.
 func (p *parser) readFlags() mail.Flags {
 	var names []string
@@ -210,9 +207,7 @@ func (p *parser) readFlags() mail.Flags {
 		if name += p.readWhile("a flag", isAtomChar); name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
 			p.failUnknown("flag", name)
 		}
-		if names = append(names, name); len(names) > flagsMax {
-			p.fail(statusNo("LIMIT", "The command has too many flags."))
-		}
+		names = append(names, name)
 	}
 	if p.hasPrefix("(") {
 		p.readList(flag)

@@ -18,14 +18,9 @@ type fetchResponse struct {
 // beginItem writes an item's name, starting the response if necessary. The caller must write the value next.
 func (r *fetchResponse) beginItem(name string) *responseWriter {
 	out := &r.out
-	switch {
-	case r.started:
+	if r.started {
 		out.writeText(" ")
-	case r.enabled.hasAny(uidOnly):
-		out.writeText("* ")
-		out.writeNumber(uint64(r.box.messages.At(r.index).UID))
-		out.writeText(" UIDFETCH (")
-	default:
+	} else {
 		out.writeText("* ")
 		out.writeNumber(uint64(r.index + 1))
 		out.writeText(" FETCH (")

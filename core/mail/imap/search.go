@@ -29,9 +29,6 @@ type searchCommand struct {
 
 func parseSearch(p *parser) commandFunc {
 	c := &searchCommand{extended: p.enabled.hasAny(rev2)}
-	if !p.uid && p.enabled.hasAny(uidOnly) {
-		p.fail(errUIDRequired)
-	}
 	if p.accept(" RETURN ") {
 		c.extended = true
 		p.readOptions(func(name string) bool {

@@ -67,14 +67,14 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 	v := box.View()
 	s.box = &selectedMailbox{Mailbox: box, id: info.ID, readOnly: readOnly,
 		view: v, messages: v.Messages, uidNext: v.UIDNext, modSeq: v.HighestModSeq}
-	s.sendMailboxFlags()
+	s.sendMailboxFlags(v.Messages)
 	s.out.writeLine("* %d EXISTS", v.Messages.Len())
 	if s.enabled.hasAny(rev2) {
 		s.out.writeLine(`* LIST () "/" %s`, s.formatMailboxName(info.Name))
 	} else {
 		s.out.writeLine("* 0 RECENT")
 	}
-	if v.Unseen > 0 && !s.enabled.hasAny(rev2|uidOnly) {
+	if v.Unseen > 0 && !s.enabled.hasAny(rev2) {
 		for i := range min(v.Messages.Len(), unseenScanMax) {
 			if !v.Messages.At(i).Flags.Has(mail.Seen) {
 				s.out.writeLine("* OK [UNSEEN %d] First unseen.", i+1)

@@ -30,7 +30,7 @@ type selectedMailbox struct {
 	modSeq uint64
 	// modSeqPending is true if an expunge has been reported but the resulting HIGHESTMODSEQ has not.
 	modSeqPending bool
-	keywords      []string    // keywords reported to the client
+	keywords      mail.Flags  // keywords in the last FLAGS response
 	saved         mail.UIDSet // the saved search result, $ (RFC 5182)
 }
 
@@ -172,12 +172,14 @@ func (s *session) advanceView(v *mail.View, freezeSeqNums bool, handled func(fla
 	}
 	d := b.diffView(v, freezeSeqNums)
 	s.sendExpunges(d.expunged)
+	known, oldKeywords := b.messages, b.view.Keywords
 	b.view, b.messages, b.withheld, b.uidNext = v, d.messages, d.withheld, max(b.uidNext, v.UIDNext)
 	if !b.withheld {
 		b.modSeq = v.HighestModSeq
 	}
-	if slices.ContainsFunc(v.Keywords, func(k string) bool { return !slices.Contains(b.keywords, k) }) {
-		s.sendMailboxFlags()
+	if !slices.Equal(v.Keywords, oldKeywords) && (max(len(v.Keywords), len(oldKeywords)) >= mail.KeywordsMax ||
+		slices.ContainsFunc(v.Keywords, func(k string) bool { return !b.keywords.Has(k) })) {
+		s.sendMailboxFlags(known)
 	}
 	if d.added {
 		s.out.writeLine("* %d EXISTS", b.messages.Len())
@@ -198,7 +200,7 @@ func (s *session) advanceViewInPlace(v *mail.View, own mail.UIDSet) {
 
 func (s *session) sendExpunges(indexes []int) {
 	s.box.modSeqPending = s.box.modSeqPending || len(indexes) > 0
-	if len(indexes) > 0 && s.enabled.hasAny(qresync|uidOnly) {
+	if len(indexes) > 0 && s.enabled.hasAny(qresync) {
 		s.out.writeLine("* VANISHED %v", s.box.uidsOf(indexes))
 		return
 	}
@@ -207,13 +209,24 @@ func (s *session) sendExpunges(indexes []int) {
 	}
 }
 
-func (s *session) sendMailboxFlags() {
-	s.box.keywords = s.box.view.Keywords
-	flags := strings.Join(append(systemFlags.List(), s.box.keywords...), " ")
+// sendMailboxFlags sends FLAGS and PERMANENTFLAGS. known holds the messages as the client last saw them, whose
+// keywords must remain in FLAGS. Unused keywords are removed only once there are many.
+func (s *session) sendMailboxFlags(known mail.MessageList) {
+	b := s.box
+	earlier := b.keywords.List()
+	if len(earlier) > 2*mail.KeywordsMax {
+		earlier = known.Keywords()
+	}
+	b.keywords = mail.FlagsOf(append(earlier, b.view.Keywords...)...)
+	flags := systemFlags.Apply(mail.AddFlags, b.keywords)
 	s.out.writeLine("* FLAGS (%s)", flags)
-	if s.box.readOnly {
+	switch {
+	case b.readOnly:
 		s.out.writeLine("* OK [PERMANENTFLAGS ()] The mailbox is read-only.")
-	} else {
+	case len(b.view.Keywords) >= mail.KeywordsMax:
+		s.out.writeLine("* OK [PERMANENTFLAGS (%s %s)] No more keywords fit.", systemFlags,
+			strings.Join(b.view.Keywords, " "))
+	default:
 		s.out.writeLine(`* OK [PERMANENTFLAGS (%s \*)] Flags are kept.`, flags)
 	}
 }
@@ -222,7 +235,7 @@ func (s *session) sendMailboxFlags() {
 // CONDSTORE, where the response still carries the MODSEQ.
 func (s *session) sendFlagUpdate(i int, flags bool) {
 	r, m := fetchResponse{session: s, index: i}, s.box.messages.At(i)
-	if !s.enabled.hasAny(uidOnly) && (s.command.uid || s.enabled.hasAny(condStore|rev2)) {
+	if s.command.uid || s.enabled.hasAny(condStore|rev2) {
 		r.writeUID(m)
 	}
 	if s.enabled.hasAny(condStore) {

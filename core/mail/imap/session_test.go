@@ -66,7 +66,7 @@ func TestResponsesAreWellFormed(t *testing.T) {
 		"Content-Type: message/rfc822\r\n\r\nTo: a@b\r\n\r\ntwo\r\n--b--\r\n"
 	r := rand.New(rand.NewPCG(1, 1))
 	c := newCluster(t)
-	for _, mode := range []string{"X", "QRESYNC", "IMAP4rev2 UIDONLY"} {
+	for _, mode := range []string{"X", "QRESYNC", "IMAP4rev2"} {
 		for range *mixtures / 100 {
 			c.do(t, func(ctx context.Context) {
 				a := c.login(ctx, 0)

@@ -23,9 +23,6 @@ func (p *parser) readSequenceSet(uid bool) sequenceSet {
 	if s.saved = p.accept("$"); s.saved {
 		return s
 	}
-	if !uid && p.enabled.hasAny(uidOnly) {
-		p.fail(errUIDRequired)
-	}
 	number := func() mail.UID { // returns 0 for *
 		if p.accept("*") {
 			return 0

@@ -50,9 +50,7 @@ var (
 	errMemory         = statusNo("UNAVAILABLE", "Too many large transfers are in progress. Try again later.")
 	errReadOnly       = statusNo("READ-ONLY", "The mailbox was opened read-only with EXAMINE. Use SELECT to "+
 		"modify it.")
-	errExpunged    = statusNo("EXPUNGEISSUED", "Some of the messages were expunged.")
-	errUIDRequired = &statusResponse{"BAD", "UIDREQUIRED", "UIDONLY is enabled. Use UIDs instead of sequence " +
-		"numbers."}
+	errExpunged = statusNo("EXPUNGEISSUED", "Some of the messages were expunged.")
 )
 
 // responseCodes maps sentinel errors to IMAP response codes (RFC 5530).

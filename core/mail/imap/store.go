@@ -33,7 +33,9 @@ func parseStore(p *parser) commandFunc {
 	}
 	p.expect("FLAGS")
 	c.silent = p.accept(".SILENT")
-	c.flags = p.expectSpace().readFlags()
+	if c.flags = p.expectSpace().readFlags(); len(c.flags.List()) > mail.KeywordsMax+len(systemFlags.List()) {
+		p.fail(statusNo("LIMIT", "The command has too many flags."))
+	}
 	return c.run
 }
 

@@ -7,10 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode/utf8"
-
-	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/htmlindex"
 )
 
 // ErrUnknownEncoding means that a part has an unknown Content-Transfer-Encoding. It corresponds to the IMAP
@@ -93,28 +89,6 @@ func appendUnescaped(dst, text []byte) []byte {
 			dst, text = append(append(dst, text[:i]...), c[0]), text[i+3:]
 		}
 	}
-}
-
-// DecodeCharset converts text from the named charset to UTF-8. It reports false if the charset is unknown.
-func DecodeCharset(text, charset string) (string, bool) {
-	_, err := htmlindex.Get(charset)
-	return toUTF8([]byte(text), charset), err == nil
-}
-
-// toUTF8 converts text to UTF-8 from a charset, using the charset names of web browsers. If the charset is
-// unknown, valid UTF-8 is kept and anything else is decoded as Windows-1252.
-func toUTF8(text []byte, charset string) string {
-	encoding, err := htmlindex.Get(charset)
-	if err != nil || equalFold(charset, "us-ascii") || equalFold(charset, "utf-8") {
-		if utf8.Valid(text) || equalFold(charset, "utf-8") {
-			return strings.ToValidUTF8(string(text), "\uFFFD")
-		}
-		encoding = charmap.Windows1252
-	}
-	if decoded, err := encoding.NewDecoder().Bytes(text); err == nil {
-		text = decoded
-	}
-	return strings.ToValidUTF8(string(text), "\uFFFD")
 }
 
 // decodeEncodedWords converts a header value to UTF-8, decoding its encoded words (RFC 2047). Some mailers split a

@@ -1,11 +1,11 @@
 package mime
 
 import (
+	"html"
 	"iter"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
@@ -14,7 +14,7 @@ import (
 // FoldForSearch returns text in the canonical form that SEARCH compares: case-folded and Unicode-decomposed (RFC
 // 5051). Both the search string and the searched text must be folded.
 func FoldForSearch(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) {
+	if IsASCII(text) {
 		return strings.ToUpper(text)
 	}
 	return strings.ToTitle(norm.NFKD.String(text))
@@ -45,9 +45,10 @@ func FoldChunks(text string) iter.Seq[string] {
 	}
 }
 
-// SearchTexts yields the UTF-8 texts that SEARCH BODY examines: the decoded body of each text part. If
-// headers is true, as for SEARCH TEXT, it also yields every header field of the message and its parts as
-// "Name: value". root must be the result of Parse(message).
+// SearchTexts yields the UTF-8 texts that SEARCH BODY examines: the decoded body of each text part, and HTML
+// once more with its character references resolved. If headers is true, as for SEARCH TEXT, it also yields the
+// SearchValues of every header field of the message and its parts as "Name: value". root must be the result
+// of Parse(message).
 func SearchTexts(message []byte, root *Part, headers bool) iter.Seq[string] {
 	return func(yield func(string) bool) { root.yieldTexts(message, headers, yield) }
 }
@@ -55,8 +56,10 @@ func SearchTexts(message []byte, root *Part, headers bool) iter.Seq[string] {
 func (p *Part) yieldTexts(message []byte, headers bool, yield func(string) bool) bool {
 	if headers {
 		for f := range Fields(message[p.Header:p.Body]) {
-			if !yield(toUTF8(f.Name, "") + ": " + f.DecodedValue()) {
-				return false
+			for _, value := range f.SearchValues() {
+				if !yield(toUTF8(f.Name, "") + ": " + value) {
+					return false
+				}
 			}
 		}
 	}
@@ -68,7 +71,13 @@ func (p *Part) yieldTexts(message []byte, headers bool, yield func(string) bool)
 	m := p.contentType()
 	if len(p.Parts) == 0 && (m.matchesType("text", "") || m.matchesType("message", "") || m.matchesType("multipart",
 		"")) {
-		return yield(p.bodyText(message[p.Body:p.End]))
+		text := p.bodyText(message[p.Body:p.End])
+		if !yield(text) {
+			return false
+		}
+		if m.matchesType("text", "html") && strings.Contains(text, "&") {
+			return yield(html.UnescapeString(text))
+		}
 	}
 	return true
 }

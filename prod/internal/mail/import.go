@@ -36,6 +36,8 @@ type ImportResult struct {
 	Present  int    `json:"present"`  // number already in the destination
 	Copied   int    `json:"copied"`
 	Bytes    int64  `json:"bytes"` // total size of the copied messages
+	// DroppedKeywords lists the keywords that exceeded a limit. Their messages were copied without them.
+	DroppedKeywords []string `json:"dropped_keywords,omitempty"`
 	// Errors explains why the remaining messages were not copied.
 	Errors []string `json:"faults,omitempty"`
 }
@@ -108,7 +110,7 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 		return err
 	}
 	existing := existingMessages{account: im.To, unhashed: map[dateAndSize][]mail.BlobID{},
-		sums: map[messageFingerprint]int{}}
+		sums: map[messageFingerprint]int{}, keywords: views[0].Keywords}
 	for _, m := range views[0].Messages.All() {
 		o := dateAndSize{m.Date().Unix(), int64(m.Size)}
 		existing.unhashed[o] = append(existing.unhashed[o], m.Blob)
@@ -160,6 +162,8 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 	if len(missing) == 0 {
 		return nil
 	}
+	kept, dropped := mail.LimitKeywords(existing.keywords, missing)
+	existing.keywords, r.DroppedKeywords = kept, mail.FlagsOf(append(r.DroppedKeywords, dropped...)...).List()
 	if _, _, err := im.To.Append(ctx, r.Mailbox, missing...); err != nil {
 		return err
 	}
@@ -174,6 +178,7 @@ type existingMessages struct {
 	account  *mail.Account
 	unhashed map[dateAndSize][]mail.BlobID
 	sums     map[messageFingerprint]int // counts of the hashed messages not yet matched
+	keywords []string                   // of the mailbox, including those imported so far
 }
 
 // messageFingerprint identifies a message by its date, size and SHA-256.

@@ -19,7 +19,8 @@ import (
 func (s *Server) newLMTP() *smtp.Server {
 	server := s.newSMTP(func(c *smtp.Conn) (smtp.Session, error) {
 		via := "from " + addressLiteral(remoteIP(c.Conn())) + " by " + s.Host + " with LMTP"
-		return &lmtpSession{localTransaction: localTransaction{server: s, via: via}, conn: c.Conn()}, nil
+		return &lmtpSession{localTransaction: localTransaction{server: s, via: via},
+			conn: c.Conn().(*lmtpConn)}, nil
 	})
 	server.LMTP, server.MaxLineLength = true, int(s.Store.MessageMax())
 	return server
@@ -64,7 +65,7 @@ func addressLiteral(a netip.Addr) string {
 // room for new connections.
 type lmtpSession struct {
 	localTransaction
-	conn net.Conn
+	conn *lmtpConn
 }
 
 // Mail implements smtp.Session.
@@ -82,6 +83,11 @@ func (l *lmtpSession) Reset() {
 // LMTPData implements smtp.LMTPSession.
 func (l *lmtpSession) LMTPData(r io.Reader, status smtp.StatusCollector) error {
 	s, e := l.server, l.currentEnvelope()
+	if _, chunked := r.(*io.PipeReader); !chunked { // go-smtp passes the chunks of BDAT through a pipe
+		data := &dataReader{in: l.conn.in, remaining: s.Store.MessageMax()}
+		defer l.conn.finishData(data)
+		r = data
+	}
 	return s.toSMTPError(s.receiveMessage(limit.Client{}, r, func(ctx context.Context, message []byte) error {
 		return s.deliverToAll(ctx, e, message, func(i int, err error) { status.SetStatus(e.to[i].address, err) })
 	}))

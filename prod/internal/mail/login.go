@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -117,7 +116,7 @@ func (s *Server) loginFailureKey(ctx context.Context, address string) (user stri
 		user, err = s.Store.UserID(ctx, address)
 	}
 	if errors.Is(err, mail.ErrNoUser) {
-		return "unknown " + strings.ToLower(address[:min(len(address), addressMax)]), false, nil
+		return "unknown " + mail.NormalizeAddress(address[:min(len(address), addressMax)]), false, nil
 	}
 	return user, true, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"granary/core/lib/limit"
+	"granary/core/mail/mime"
 	"granary/prod/config"
 )
 
@@ -97,6 +98,7 @@ func (r *relayTransaction) begin(ctx context.Context, user, from string, o *smtp
 		return fmt.Errorf("relay %s: %v", r.URL.Host, err)
 	}
 	r.client.Store(&relayClient{c, release})
+	from = mime.WithASCIIDomain(from)
 	if err = c.Mail(quoteAddress(from), &smtp.MailOptions{Size: o.Size, UTF8: o.UTF8}); err != nil {
 		r.abort()
 	}
@@ -111,7 +113,7 @@ func (r *relayTransaction) addRecipient(to string) error {
 	if err := checkAddress(to); err != nil {
 		return err
 	}
-	return c.Rcpt(quoteAddress(to), nil)
+	return c.Rcpt(quoteAddress(mime.WithASCIIDomain(to)), nil)
 }
 
 func (r *relayTransaction) sendMessage(message []byte) error {

@@ -91,7 +91,7 @@ func (s *Server) Serve(protocol string, l net.Listener) {
 		l := retryListener{l, s}
 		switch protocol {
 		case config.LMTP:
-			return s.lmtp.Serve(smtpListener{lmtpAllowlistListener{l, s}, s.stopping})
+			return s.lmtp.Serve(lmtpListener{smtpListener{lmtpAllowlistListener{l, s}, s.stopping}})
 		case config.Submission:
 			return s.submission.Serve(smtpListener{l, s.stopping})
 		case config.Submissions:

@@ -20,6 +20,12 @@ import (
 
 const note = "From: " + alice + "\r\nSubject: note\r\n\r\ntext\r\n"
 
+// dateAndID holds the fields that submission adds if they are missing, and letter is a note that has them.
+const (
+	dateAndID = "Date: 1 Feb 2025 10:00 +0100\r\nMessage-ID: <1@example.org>\r\n"
+	letter    = dateAndID + note
+)
+
 func encoded(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
 func plain(user, password string) string { return "AUTH PLAIN " + encoded("\x00"+user+"\x00"+password) }
@@ -138,7 +144,7 @@ func TestSubmissionRequiresOwnAddress(t *testing.T) {
 	s.say("MAIL FROM:<"+alice+">", 250)
 	s.say("RCPT TO:<carol@example.net>", 550)
 	s.say("RSET", 250)
-	text := "From: =?koi8-r?b?4czJ08E=?= <info@example.org>\r\n\r\ntext\r\n"
+	text := dateAndID + "From: =?koi8-r?b?4czJ08E=?= <info@example.org>\r\n\r\ntext\r\n"
 	s.send("info@example.org", bob, text, 250)
 	r.wantInbox(bob, delivered("info@example.org", bob, "by test with ESMTPA", text))
 
@@ -210,14 +216,14 @@ func TestRelay(t *testing.T) {
 	s.say("RCPT TO:<nobody@example.net>", 554)
 	s.say("RCPT TO:<carol@example.net>", 250)
 	s.say("DATA", 354)
-	s.say(note+"..dot\r\n.", 250)
-	if text, want := <-got, "granary from "+alice+" to carol@example.net\n"+note+".dot\r\n"; text != want {
+	s.say(letter+"..dot\r\n.", 250)
+	if text, want := <-got, "granary from "+alice+" to carol@example.net\n"+letter+".dot\r\n"; text != want {
 		t.Errorf("the relay got %q, want %q", text, want)
 	}
 	secrets <- "secret"
 	const from, to = `"alice+a b"@example.org`, `"c>d"@example.net`
-	s.send(from, to, note, 250)
-	if text, want := <-got, "granary from alice+a b@example.org to c>d@example.net\n"+note; text != want {
+	s.send(from, to, letter, 250)
+	if text, want := <-got, "granary from alice+a b@example.org to c>d@example.net\n"+letter; text != want {
 		t.Errorf("the relay got %q, want %q", text, want)
 	}
 	other := s
@@ -246,6 +252,6 @@ func TestSubmissionRejectsForgedOriginators(t *testing.T) {
 		s.send(alice, bob, field+"\r\n"+note, 550)
 	}
 	const own, verdict = "Sender: " + alice + "\r\n", "authentication-RESULTS: test;\r\n dkim=pass\r\n"
-	s.send(alice, bob, verdict+own+verdict+note+verdict, 250)
-	r.wantInbox(bob, delivered(alice, bob, "by test with ESMTPA", own+note+verdict))
+	s.send(alice, bob, verdict+own+verdict+letter+verdict, 250)
+	r.wantInbox(bob, delivered(alice, bob, "by test with ESMTPA", own+letter+verdict))
 }

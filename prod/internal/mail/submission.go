@@ -170,7 +170,7 @@ func (u *submissionSession) Data(r io.Reader) error {
 		if err := u.checkOriginators(ctx, message); err != nil {
 			return err
 		}
-		message = dropAuthenticationResults(message)
+		message = s.completeHeader(message)
 		if u.relay.Relay != nil {
 			return u.relay.sendMessage(message)
 		}
@@ -178,19 +178,6 @@ func (u *submissionSession) Data(r io.Reader) error {
 		err := s.deliverToAll(ctx, e, message, func(i int, err error) { results[i] = err })
 		return cmp.Or(err, cmp.Or(results...))
 	}))
-}
-
-// dropAuthenticationResults removes all Authentication-Results fields, which a user could forge to claim that
-// this server verified the message (RFC 8601 §5). It modifies message in place.
-func dropAuthenticationResults(message []byte) []byte {
-	kept, read := 0, 0
-	for f := range coremime.Fields(message) {
-		if !bytes.EqualFold(f.Name, []byte("Authentication-Results")) {
-			kept += copy(message[kept:], f.Raw)
-		}
-		read += len(f.Raw)
-	}
-	return append(message[:kept], message[read:]...)
 }
 
 // checkOriginators rejects a message unless all addresses in its originatorFields belong to the user.
