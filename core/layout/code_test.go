@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/core/rt"
+	"granary/sim/sched"
 )
 
 func coded(t *testing.T, name string, partitions int) Params {
@@ -71,10 +72,22 @@ func TestCodeDoublesCapacityWithoutMoves(t *testing.T) {
 
 // TestNodeKeepsItsPosition follows random histories of role changes, splits, rebalances and changes of the code.
 func TestNodeKeepsItsPosition(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("layout: a node that stays changes its position") {
+		roles := rolesIn("abcdefab")
+		if mutant != "" {
+			roles[0].Tags = []string{mutant} // this package has no Env, so a tag enables the mutant
+		}
+		if err := checkPositionHistories(t, roles); (err != nil) != (mutant != "") {
+			t.Errorf("mutant %q: %v", mutant, err)
+		}
+	}
+}
+
+func checkPositionHistories(t *testing.T, roles []Role) error {
 	random := rand.New(rand.NewPCG(1, 2))
 	kept := 0
 	for range 30 {
-		v := assign(t, rolesIn("abcdefab"), coded(t, "2+1", 4), nil)
+		v := assign(t, roles, coded(t, "2+1", 4), nil)
 		for range 8 {
 			prev := v
 			v = changeAtRandom(t, random, prev)
@@ -89,8 +102,8 @@ func TestNodeKeepsItsPosition(t *testing.T) {
 						continue
 					}
 					if kept++; h.Position != was {
-						t.Fatalf("version %d, partition %d: node %s went from position %d to %d", v.Number, p,
-							h.Node.Short(), was, h.Position)
+						return fmt.Errorf("version %d, partition %d: node %s went from position %d to %d", v.Number,
+							p, h.Node.Short(), was, h.Position)
 					}
 				}
 			}
@@ -99,6 +112,7 @@ func TestNodeKeepsItsPosition(t *testing.T) {
 	if kept == 0 {
 		t.Error("no node stayed")
 	}
+	return nil
 }
 
 func changeAtRandom(t *testing.T, random *rand.Rand, prev *Version) *Version {

@@ -21,7 +21,11 @@ func (a *app) printLayout(l admin.Layout) {
 	if l.Version == 0 {
 		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, formatLayoutParams(l.Params))
 	} else {
-		a.printf("layout version %d: %s, usable %s\n\n", l.Version, formatLayoutParams(l.Params), formatSize(l.Usable))
+		usable := formatSize(l.Usable)
+		if l.Code != "" {
+			usable += " standard or " + formatSize(l.UsableCoded) + " erasure-coded"
+		}
+		a.printf("layout version %d: %s, usable %s\n\n", l.Version, formatLayoutParams(l.Params), usable)
 		t := a.newTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "TAGS")
 		for _, r := range l.Roles {
 			t.addRow(shortID(r.Node), r.Name, r.Zone, formatCapacity(r), r.Partitions, strings.Join(r.Tags, ","))
@@ -59,6 +63,9 @@ func formatLayoutParams(p admin.Params) string {
 	}
 	text := fmt.Sprintf("%s in %s, %s", formatCount(p.Replicas, "replica"), zones,
 		formatCount(p.Partitions, "partition"))
+	if p.Code != "" {
+		text += ", erasure code " + p.Code
+	}
 	if p.Tolerance > 0 {
 		text += ", tolerance " + roles.Tolerance(p.Tolerance).String()
 	}
@@ -130,11 +137,12 @@ type layoutParamFlags struct {
 	MinRegions *int    `placeholder:"N" help:"Minimum regions per partition; name zones region/zone."`
 	Partitions *int    `placeholder:"N" help:"Partition count: a power of two, ideally 12 or more per node."`
 	Tolerance  *string `placeholder:"SHARE" help:"Capacity to sacrifice for less data movement: 1% or 0.01."`
+	Code       *string `placeholder:"K+M" help:"Erasure code, such as 2+1, or none; sets the replicas to K+M."`
 }
 
 func (f layoutParamFlags) toParamsRequest() (admin.StageParamsRequest, error) {
 	in := admin.StageParamsRequest{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
-		Partitions: f.Partitions}
+		Partitions: f.Partitions, Code: f.Code}
 	if f.Tolerance != nil {
 		t, err := roles.ParseTolerance(*f.Tolerance)
 		if err != nil {
@@ -155,7 +163,7 @@ func (c layoutParamsCmd) Run(a *app) error {
 	}
 	if in == (admin.StageParamsRequest{}) {
 		return usageError{errors.New("no parameter specified: use --replicas, --min-zones, --min-regions, " +
-			"--partitions or --tolerance; granary layout show prints the current values")}
+			"--partitions, --tolerance or --code; granary layout show prints the current values")}
 	}
 	return stageLayoutChange(a, admin.StageParams, in)
 }

@@ -216,7 +216,10 @@ func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.L
 		return s, usageError{err}
 	}
 	maps.Copy(input.Names, f.NodeNames())
-	input.Roles, input.Params = f.Roles(), in.ApplyTo(f.Params)
+	input.Roles = f.Roles()
+	if input.Params, err = in.ApplyTo(f.Params); err != nil {
+		return s, usageError{err}
+	}
 	report, err := plan.BuildReport(input)
 	if err != nil {
 		return s, err

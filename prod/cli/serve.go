@@ -17,6 +17,8 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/core/layout"
+	"granary/core/layout/plan"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )
@@ -187,6 +189,8 @@ type initCmd struct {
 	Zones    int  `xor:"zones,from" aliases:"sites" placeholder:"N" help:"Number of zones that the nodes will span."`
 	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
+	// Code overrides Replicas.
+	Code string `placeholder:"K+M" help:"Erasure code, such as 2+1; sets the replicas to K+M."`
 	// From is a backup file to restore. If the cluster was already created from that backup, the restore
 	// resumes.
 	From    string   `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
@@ -202,18 +206,28 @@ func (c initCmd) Run(a *app) error {
 		return usageError{fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
 			c.Replicas)}
 	}
+	coded, err := layout.Params{Replicas: c.Replicas}.WithCode(c.Code)
+	if err != nil {
+		return usageError{fmt.Errorf("--code: %w", err)}
+	}
 	loaded, err := a.loadConfig(c.configFlags)
 	if err != nil {
 		return err
 	}
-	if daemon.IsDevDataDir(loaded.Config.Data.Folder) {
+	isDevStore := daemon.IsDevDataDir(loaded.Config.Data.Folder)
+	if coded.HasCode() && (isDevStore || c.From != "" ||
+		c.Replicas != coded.Replicas && c.Replicas != layout.DefaultParams().Replicas) {
+		return usageError{errors.New("--code cannot be combined with --replicas, --from or a --dev store; set the " +
+			"code later with granary layout params --code")}
+	}
+	if c.Replicas = coded.Replicas; isDevStore {
 		return c.convertDevStore(a, loaded)
 	}
 	zones, err := c.chooseMinZones(a, isTerminal(a.In) && isTerminal(a.Out) && !a.JSON)
 	if err != nil {
 		return err
 	}
-	params := admin.Params{Replicas: c.Replicas, MinZones: zones}
+	params := admin.Params{Replicas: c.Replicas, MinZones: zones, Code: coded.CodeName()}
 	var backup *admin.Backup
 	if c.From != "" {
 		if backup, err = a.readBackupFile(c.From); err != nil {
@@ -221,6 +235,9 @@ func (c initCmd) Run(a *app) error {
 		}
 		params = backup.Layout.Params
 		c.Replicas = params.Replicas
+		if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
+			c.Confirm = append(c.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
+		}
 	}
 	createCluster := func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		o.Gateway, o.Confirm = c.Gateway, c.Confirm

@@ -183,12 +183,15 @@ func (h *Handler) applyProtectedLayout(r request, c membership.Status, next *lay
 	}
 	text := fmt.Sprintf("apply layout version %d with replicas=%d on %d storage nodes (%.200s)", next.Number,
 		next.Params.Replicas, len(names), strings.Join(names, ", "))
+	if next.Params.HasCode() {
+		text += " and the erasure code " + next.Params.CodeName()
+	}
 	return h.runProtected(r, protectedOperation{text, []any{roles, paramsOf(next.Params)}}, adopt)
 }
 
 // preservesRedundancy reports whether the next layout has the same storage nodes in the same zones, the same
-// zone and region constraints, and at least as many replicas. Zones are only labels, so relabelling a node
-// can put all replicas of a partition in one physical location.
+// zone and region constraints, at least as many replicas, and no new erasure code. Zones are only labels, so
+// relabelling a node can put all replicas of a partition in one physical location.
 func preservesRedundancy(live, next *layout.Version) bool {
 	storage := func(v *layout.Version) []layout.Role {
 		return slices.DeleteFunc(slices.Clone(v.Roles), func(r layout.Role) bool { return !r.IsStorageNode() })
@@ -196,5 +199,6 @@ func preservesRedundancy(live, next *layout.Version) bool {
 	sameNodeAndZone := func(a, b layout.Role) bool { return a.Node == b.Node && a.Zone == b.Zone }
 	return next.Params.Replicas >= live.Params.Replicas && next.Params.MinZones == live.Params.MinZones &&
 		next.Params.MinRegions == live.Params.MinRegions &&
+		(next.Params.Data == live.Params.Data || !next.Params.HasCode()) &&
 		slices.EqualFunc(storage(live), storage(next), sameNodeAndZone)
 }

@@ -17,6 +17,7 @@ func (h *Handler) getLayout(r request, _ NoBody) (Layout, error) {
 		Missing: c.Missing, Warnings: h.stagedCapacityWarnings(r, c)}
 	if c.Layout != nil {
 		l.Version, l.Usable, l.Params = c.Layout.Number, c.Layout.UsableCapacity(), paramsOf(c.Layout.Params)
+		l.UsableCoded = c.Layout.CodedCapacity()
 		for _, role := range c.Layout.Roles {
 			l.Roles = append(l.Roles, roleOf(c, role))
 		}
@@ -30,7 +31,7 @@ func (h *Handler) getLayout(r request, _ NoBody) (Layout, error) {
 
 func paramsOf(p layout.Params) Params {
 	return Params{Replicas: p.Replicas, MinZones: p.MinZones, MinRegions: p.MinRegions,
-		Partitions: p.Partitions, Tolerance: p.Tolerance}
+		Partitions: p.Partitions, Tolerance: p.Tolerance, Code: p.CodeName()}
 }
 
 func roleOf(c membership.Status, r layout.Role) Role {
@@ -115,29 +116,44 @@ func (h *Handler) retireNode(r request, in RetireRequest) (Layout, error) {
 }
 
 func (h *Handler) stageParams(r request, in StageParamsRequest) (Layout, error) {
-	if _, err := h.statusForStaging(r); err != nil {
+	c, err := h.statusForStaging(r)
+	if err != nil {
 		return Layout{}, err
 	}
 	if in == (StageParamsRequest{}) {
 		e := badRequest("no parameter specified")
-		e.Hint = "specify replicas, min_zones, min_regions, partitions or tolerance; the others stay unchanged"
+		e.Hint = "specify replicas, min_zones, min_regions, partitions, tolerance or code; the others stay unchanged"
 		return Layout{}, e
 	}
-	if err := h.Cluster.StageParams(r.ctx, func(p *layout.Params) { *p = in.ApplyTo(*p) }); err != nil {
+	var invalid error
+	err = h.Cluster.StageParams(r.ctx, func(p *layout.Params) {
+		var next layout.Params
+		// The first layout is applied automatically, so nobody could confirm the risks of its code.
+		if next, invalid = in.ApplyTo(*p); invalid == nil && c.Layout == nil && next.HasCode() &&
+			(next.CodeName() != p.CodeName() || next.MinZones < p.MinZones) {
+			invalid = badRequest("an erasure code can be set only by granary init, or after the first layout")
+		}
+		if invalid == nil {
+			*p = next
+		}
+	})
+	if err := cmp.Or(invalid, err); err != nil {
 		return Layout{}, err
 	}
 	return h.getLayout(r, nil)
 }
 
 // ApplyTo returns p with the parameters that are set in the request replaced.
-func (in StageParamsRequest) ApplyTo(p layout.Params) layout.Params {
-	for _, f := range []struct{ from, to *int }{{in.Replicas, &p.Replicas}, {in.MinZones, &p.MinZones},
+//
+// Errors: the erasure code is invalid, or does not match the number of replicas.
+func (in StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
+	for _, f := range []struct{ from, to *int }{{in.MinZones, &p.MinZones},
 		{in.MinRegions, &p.MinRegions}, {in.Partitions, &p.Partitions}, {in.Tolerance, &p.Tolerance}} {
 		if f.from != nil {
 			*f.to = *f.from
 		}
 	}
-	return p
+	return withCode(p, in.Code, in.Replicas)
 }
 
 func (h *Handler) revertLayout(r request, in RevertRequest) (Layout, error) {

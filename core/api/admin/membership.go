@@ -195,6 +195,18 @@ func (h *Handler) initCluster(r request, in InitRequest) (Status, error) {
 	params := layout.Params{Replicas: cmp.Or(in.Replicas, defaults.Replicas), MinZones: in.MinZones,
 		MinRegions: in.MinRegions, Partitions: cmp.Or(in.Partitions, defaults.Partitions),
 		Tolerance: in.Tolerance}
+	if in.Code != "" {
+		var replicas *int
+		if in.Replicas != 0 {
+			replicas = &in.Replicas
+		}
+		if params, err = withCode(params, &in.Code, replicas); err != nil {
+			return Status{}, err
+		}
+	}
+	if err := checkInitialCode(params, in.Confirm); err != nil {
+		return Status{}, err
+	}
 	if err := h.Cluster.Bootstrap(r.ctx, params, role); err != nil {
 		return Status{}, err
 	}

@@ -231,7 +231,9 @@ func (h *Handler) simulateLayout(r request, in SimulateRequest) (LayoutSimulatio
 		input.Roles, input.Params = c.Layout.Roles, c.Layout.Params
 	}
 	input.Roles = slices.Clone(input.Roles)
-	input.Params = in.ApplyTo(input.Params)
+	if input.Params, err = in.ApplyTo(input.Params); err != nil {
+		return LayoutSimulation{}, err
+	}
 	for _, change := range []func(membership.Status, *plan.ReportInput, SimulateRequest) error{h.simulateRemove,
 		h.simulateResize, h.simulateAdd} {
 		if err := change(c, &input, in); err != nil {

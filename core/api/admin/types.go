@@ -434,6 +434,9 @@ type Params struct {
 	// Tolerance is the fraction of capacity that may stay unused in order to move less data, in
 	// ten-thousandths.
 	Tolerance int `json:"tolerance"`
+	// Code is the erasure code, such as "2+1": the numbers of data and parity fragments, which add up to Replicas.
+	// It is absent if there is none.
+	Code string `json:"code,omitempty"`
 }
 
 // Layout is the live layout, with the staged changes.
@@ -443,6 +446,8 @@ type Layout struct {
 	Usable  uint64       `json:"usable_bytes"`
 	Roles   []Role       `json:"roles"`  // roles in the live version
 	Staged  []RoleChange `json:"staged"` // role changes staged for the next version
+	// UsableCoded is the usable capacity if all data is erasure-coded. It is absent without a code.
+	UsableCoded uint64 `json:"usable_coded_bytes,omitempty"`
 	// StagedParams are the parameters of the next version, if they differ.
 	StagedParams *Params `json:"staged_params,omitempty"`
 	Missing      string  `json:"missing,omitempty"`
@@ -486,6 +491,8 @@ type StageParamsRequest struct {
 	MinRegions *int `json:"min_regions,omitempty"`
 	Partitions *int `json:"partitions,omitempty"`
 	Tolerance  *int `json:"tolerance,omitempty"` // ten-thousandths
+	// Code is an erasure code such as "2+1", which also sets the number of replicas, or "none" to remove the code.
+	Code *string `json:"code,omitempty"`
 }
 
 // RetireRequest is a request to stage the removal of a node's role.
@@ -675,7 +682,8 @@ type InitialRole struct {
 	// Gateway makes the node serve requests without storing data.
 	Gateway bool `json:"gateway,omitempty"`
 	// Confirm lists the codes of the confirmed warnings. A capacity far above the size of the node's disks needs
-	// capacity_above_disks.
+	// capacity_above_disks. A new cluster with an erasure code may need no_spare_fragment or
+	// zone_loss_destroys_data.
 	Confirm []string `json:"confirm,omitempty"`
 }
 

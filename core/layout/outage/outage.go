@@ -33,7 +33,7 @@ type PartitionQuorums struct {
 	Read  QuorumRequirement
 	Write []QuorumRequirement
 	// Complete lists the replicas that have all blocks, if other replicas are missing some. Reads also need
-	// one of these replicas.
+	// one of these replicas, or k of them if Read.Set has an erasure code.
 	Complete []rt.NodeID
 	// Partial lists the replicas if none of them has all blocks. Each may hold the only copy of a block, so
 	// reads need all of them.
@@ -132,13 +132,32 @@ func (c ClusterQuorums) totalOutage() FailedRequests {
 // failuresWithout returns the effect of losing nodes on a single partition.
 func (n PartitionQuorums) failuresWithout(lost func(rt.NodeID) bool) (e FailedRequests) {
 	if !n.Read.isMet(lost) || len(n.Complete) > 0 && layout.CountNodes(n.Complete, lost) == len(n.Complete) ||
-		slices.ContainsFunc(n.Partial, lost) {
+		slices.ContainsFunc(n.Partial, lost) || !n.hasEnoughFragments(lost) {
 		e.Reads = 1
 	}
 	if !n.isWritable(lost) {
 		e.Writes = 1
 	}
 	return e
+}
+
+// hasEnoughFragments reports whether erasure-coded blocks can be decoded without the lost nodes. That takes k
+// replicas that have all blocks. If there are fewer such replicas already, any replica may hold a needed fragment.
+func (n PartitionQuorums) hasEnoughFragments(lost func(rt.NodeID) bool) bool {
+	set := n.Read.Set
+	if !set.Code.Enabled() {
+		return true
+	}
+	serves := func(id rt.NodeID) bool { return n.Read.Eligible(id) && !lost(id) }
+	serving := layout.CountNodes(set.Nodes, serves)
+	switch {
+	case serving < set.Code.Data:
+		return false
+	case len(n.Complete) == 0:
+		return true
+	}
+	return layout.CountNodes(n.Complete, serves) >= set.Code.Data ||
+		serving == layout.CountNodes(set.Nodes, n.Read.Eligible)
 }
 
 // CurrentFailuresAt returns the requests that currently fail in the partition that contains prefix x.

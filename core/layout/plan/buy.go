@@ -43,6 +43,8 @@ type ExpansionPlan struct {
 	Added  uint64          `json:"added_bytes"`
 	Cost   float64         `json:"cost"`
 	Items  []NodeExpansion `json:"items"` // sorted by zone, then by node name
+	// Coded is Usable for erasure-coded data, or 0 without a code. Target is for the standard storage class.
+	Coded uint64 `json:"coded_bytes,omitempty"`
 	// Bound is a lower bound on the cost: the cost if partitions were infinitely divisible.
 	Bound float64 `json:"cost_bound"`
 

@@ -60,7 +60,8 @@ func BuildReport(in ReportInput) (*Report, error) {
 	for _, step := range []func(){m.fillUsableCapacity, m.fillNodesAndZones, m.fillWhatIf, m.fillCapacityLimit,
 		m.fillMigration,
 		m.fillMigrationDuration,
-		m.fillToleranceTradeoffs, m.fillDispersion, m.fillCapacityAfterLosses, m.fillWarnings, m.fillOptimum} {
+		m.fillToleranceTradeoffs, m.fillDispersion, m.fillCapacityAfterLosses, m.fillCodes, m.fillWarnings,
+		m.fillOptimum} {
 		if err := in.checkInterrupt(); err != nil { // the previous step may have been cut short
 			return nil, fmt.Errorf("plan: %w", err)
 		}
@@ -84,7 +85,7 @@ func newReport() *Report {
 	return &Report{
 		Refusals: []Notice{}, Warnings: []Notice{}, Number: 1,
 		Limit: CapacityLimit{Full: []string{}, Limiting: []string{}}, WhatIf: []WhatIf{},
-		Frontier: []ToleranceTradeoff{}, Losses: []CapacityAfterLoss{},
+		Frontier: []ToleranceTradeoff{}, Losses: []CapacityAfterLoss{}, Codes: []CodeOption{},
 	}
 }
 
@@ -94,12 +95,13 @@ func (m *reportBuilder) fillSettings() {
 	m.Settings = Settings{
 		Replicas: p.Replicas, MinZones: minZones(m.in.Roles, p), MinRegions: max(1, p.MinRegions),
 		Partitions: p.Partitions, PartitionsAdvised: advisedPartitions(m.in.Roles), Tolerance: p.Tolerance,
+		Code: p.CodeName(),
 	}
 	if prev := m.in.Previous; prev != nil {
 		m.Settings.MinZonesBefore = minZones(prev.Roles, prev.Params)
 		m.Settings.MinRegionsBefore = max(1, prev.Params.MinRegions)
 		m.Settings.PartitionsBefore = prev.Params.Partitions
-		m.Usable.Before = prev.UsableCapacity()
+		m.Usable.Before, m.Usable.CodedBefore = prev.UsableCapacity(), prev.CodedCapacity()
 	}
 	for _, bytes := range m.in.PartitionBytes {
 		m.Usable.Stored += bytes
@@ -148,7 +150,7 @@ func optimalUsable(roles []layout.Role, p layout.Params) uint64 {
 
 func (m *reportBuilder) fillUsableCapacity() {
 	u, p := &m.Usable, m.in.Params
-	u.After = m.Next.UsableCapacity()
+	u.After, u.CodedAfter = m.Next.UsableCapacity(), m.Next.CodedCapacity()
 	u.PartitionSize = m.Next.Size
 	u.Optimum = optimalUsable(m.in.Roles, p)
 	u.Bound = floorUint64(m.bound.Usable)

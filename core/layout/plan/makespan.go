@@ -32,6 +32,7 @@ type trafficModel struct {
 // treats them as a single transfer.
 type moveGroup struct {
 	sources []int
+	needed  int // see replicaCopy
 	zone    int
 	bytes   float64
 }
@@ -72,7 +73,7 @@ func (m *reportBuilder) buildTraffic() *trafficModel {
 	}
 	known := map[string]int{} // index into t.groups, by zone and sources
 	for _, mv := range m.moves {
-		if len(mv.sources) == 0 {
+		if len(mv.sources) < mv.needed {
 			continue
 		}
 		for _, n := range append([]int{mv.to}, mv.sources...) {
@@ -81,9 +82,9 @@ func (m *reportBuilder) buildTraffic() *trafficModel {
 			}
 		}
 		bytes, zone := float64(mv.bytes), t.zoneOf[mv.to]
-		t.in[mv.to].load += bytes
+		t.in[mv.to].load += bytes * float64(mv.needed)
 		t.bytes += bytes
-		key := binary.AppendUvarint(nil, uint64(zone))
+		key := binary.AppendUvarint([]byte{byte(mv.needed)}, uint64(zone))
 		for _, n := range mv.sources {
 			key = binary.AppendUvarint(key, uint64(n))
 		}
@@ -91,7 +92,7 @@ func (m *reportBuilder) buildTraffic() *trafficModel {
 		if !ok {
 			g = len(t.groups)
 			known[string(key)] = g
-			t.groups = append(t.groups, moveGroup{sources: mv.sources, zone: zone})
+			t.groups = append(t.groups, moveGroup{sources: mv.sources, needed: mv.needed, zone: zone})
 		}
 		t.groups[g].bytes += bytes
 	}
@@ -120,24 +121,37 @@ func (t *trafficModel) linksUsed(from, zone int) []*networkLink {
 	return links
 }
 
-// assignGreedily assigns each move to the source that would complete it soonest.
+// assignGreedily assigns each move to the sources that would complete it soonest.
 func (t *trafficModel) assignGreedily(moves []replicaCopy) {
 	for _, mv := range moves {
-		best, least := []*networkLink(nil), 0.0
-		for _, from := range mv.sources {
-			links, worst := t.linksUsed(from, t.zoneOf[mv.to]), 0.0
-			for _, l := range links {
-				worst = max(worst, (l.load+float64(mv.bytes))/l.speed)
-			}
-			if best == nil || worst < least {
-				best, least = links, worst
-			}
+		if len(mv.sources) < mv.needed {
+			continue
 		}
-		for _, l := range best {
-			l.load += float64(mv.bytes)
+		unused := slices.Clone(mv.sources)
+		for range mv.needed {
+			i := t.soonestSource(unused, mv)
+			for _, l := range t.linksUsed(unused[i], t.zoneOf[mv.to]) {
+				l.load += float64(mv.bytes)
+			}
+			unused = slices.Delete(unused, i, i+1)
 		}
 	}
 	t.findBottleneck(byGreedy)
+}
+
+// soonestSource returns the index of the source that would finish sending the move's bytes first.
+func (t *trafficModel) soonestSource(sources []int, mv replicaCopy) (best int) {
+	least := 0.0
+	for i, from := range sources {
+		worst := 0.0
+		for _, l := range t.linksUsed(from, t.zoneOf[mv.to]) {
+			worst = max(worst, (l.load+float64(mv.bytes))/l.speed)
+		}
+		if i == 0 || worst < least {
+			best, least = i, worst
+		}
+	}
+	return best
 }
 
 // findBottleneck sets the duration and the bottleneck from the slowest link. On a tie it prefers a receiving
@@ -170,6 +184,9 @@ func (t *trafficModel) optimizeSources() {
 			column := p.addColumn(0)
 			shares[g] = append(shares[g], column)
 			all = append(all, linearTerm{column, 1})
+			if group.needed > 1 { // a source has only one fragment of each block
+				p.atMost(group.bytes/t.bytes, linearTerm{column, 1})
+			}
 			for _, l := range t.linksUsed(from, group.zone) {
 				if carried[l] == nil {
 					links = append(links, l)
@@ -177,7 +194,7 @@ func (t *trafficModel) optimizeSources() {
 				carried[l] = append(carried[l], linearTerm{column, 1})
 			}
 		}
-		p.equalTo(group.bytes/t.bytes, all...)
+		p.equalTo(float64(group.needed)*group.bytes/t.bytes, all...)
 	}
 	for _, l := range links {
 		p.atMost(0, append(carried[l], linearTerm{duration, -l.speed * unit / t.bytes})...)

@@ -26,7 +26,7 @@ func TestMakespan(t *testing.T) {
 		for range rapid.IntRange(1, 12).Draw(t, "moves") {
 			to := rapid.IntRange(0, members-1).Draw(t, "to")
 			others := rapid.IntRange(0, members-1).Filter(func(n int) bool { return n != to })
-			mv := replicaCopy{to: to, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
+			mv := replicaCopy{to: to, needed: 1, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
 				sources: rapid.SliceOfNDistinct(others, 1, 3, rapid.ID).Draw(t, "sources")}
 			moves = append(moves, mv)
 			tr.groups = append(tr.groups, moveGroup{sources: mv.sources, bytes: float64(mv.bytes)})

@@ -10,6 +10,7 @@ import (
 type replicaCopy struct {
 	to      int
 	sources []int // previous holders that are online
+	needed  int   // number of sources that must each send bytes
 	bytes   uint64
 }
 
@@ -54,10 +55,30 @@ func (m *reportBuilder) listMoves() []replicaCopy {
 					mv.sources = append(mv.sources, n)
 				}
 			}
-			moves = append(moves, mv)
+			moves = append(moves, m.withFragmentSources(mv, layout.Partition(p)))
 		}
 	}
 	return moves
+}
+
+// withFragmentSources sets the number of sources that a move needs, assuming that all data is erasure-coded if the
+// live layout has a code. A fragment is copied from its former holder if possible, and otherwise computed from k
+// other fragments.
+func (m *reportBuilder) withFragmentSources(mv replicaCopy, p layout.Partition) replicaCopy {
+	prev := m.in.Previous
+	if mv.needed = max(1, prev.Params.Data); mv.needed == 1 || prev.Params.Data != m.Next.Params.Data {
+		return mv
+	}
+	first, _ := p.Range(m.Next.Params.Partitions)
+	before := prev.ErasureCode(prev.PartitionOf(first))
+	wanted, _ := m.Next.ErasureCode(p).Position(m.nodeTable.members[mv.to].id)
+	for _, from := range mv.sources {
+		if held, _ := before.Position(m.nodeTable.members[from].id); held == wanted {
+			mv.sources, mv.needed = []int{from}, 1
+			break
+		}
+	}
+	return mv
 }
 
 // scheduleRounds orders the moves into transfer rounds. If there are too many moves, it only computes the

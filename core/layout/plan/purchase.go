@@ -152,6 +152,9 @@ func (s *expansionSolver) fillExpansionPlan(o *ExpansionPlan, sold []float64) {
 	added := s.allocateToNodes(sold)
 	o.Roles = s.rolesAfter(added)
 	o.Usable = optimalUsable(o.Roles, s.Params)
+	if s.Params.HasCode() {
+		o.Coded = layout.SaturatingMul(o.Usable, uint64(s.Params.Data))
+	}
 	for i, r := range s.roles {
 		if added[i] == 0 {
 			continue

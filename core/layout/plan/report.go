@@ -37,6 +37,9 @@ type Report struct {
 	// Losses gives the usable capacity after the loss of each single zone and node. Nodes are omitted if
 	// there are too many.
 	Losses []CapacityAfterLoss `json:"losses"`
+	// Codes compares three full copies with the erasure codes that the cluster allows. It is empty if the cluster
+	// has fewer than three zones and no code.
+	Codes []CodeOption `json:"codes"`
 	// LP is the optimum of the placement linear program. Nodes holds each node's share and shadow price.
 	LP LPSummary `json:"lp"`
 
@@ -119,6 +122,20 @@ const (
 	// Clumped means that nodes share partitions unevenly, so rebuilding a lost node would burden only a few
 	// peers.
 	Clumped NoticeCode = "clumped"
+	// NoSpareFragment means that after the loss of a zone, one more fault loses erasure-coded data. It requires
+	// confirmation.
+	NoSpareFragment NoticeCode = "no_spare_fragment"
+	// ZoneLossDestroysData means that a zone holds more fragments of a block than the erasure code can lose. It
+	// requires confirmation.
+	ZoneLossDestroysData NoticeCode = "zone_loss_destroys_data"
+	// SlowRebuild means that rebuilding a full node from fragments takes more than 30 days.
+	SlowRebuild NoticeCode = "slow_rebuild"
+	// BelowThreeCopies means that the erasure code gives less usable capacity than three full copies would.
+	BelowThreeCopies NoticeCode = "below_three_copies"
+	// FragmentsExpand means that the number of data fragments changes, so fragments are replaced by full copies.
+	FragmentsExpand NoticeCode = "fragments_expand"
+	// NoRoomForCopies is like FragmentsExpand, but some nodes may lack the space. It requires confirmation.
+	NoRoomForCopies NoticeCode = "no_room_for_copies"
 	// CheckFails means that the capacity bound disagrees with the linear program. This indicates a bug but
 	// does not affect the layout.
 	CheckFails NoticeCode = "check_fails"
@@ -138,12 +155,18 @@ type Settings struct {
 	PartitionsAdvised int `json:"partitions_advised"`
 	// Tolerance is the usable capacity that may be given up to move less data, in ten-thousandths.
 	Tolerance int `json:"tolerance"`
+	// Code is the erasure code, such as "2+1", or empty if there is none.
+	Code string `json:"code,omitempty"`
 }
 
 // UsableCapacity describes the cluster's usable capacity before and after the change.
 type UsableCapacity struct {
 	Before uint64 `json:"before_bytes"` // 0 for a first layout
 	After  uint64 `json:"after_bytes"`
+	// CodedBefore and CodedAfter are the capacities if all data is erasure-coded, or 0 without a code. All other
+	// figures of a report are for the standard storage class.
+	CodedBefore uint64 `json:"coded_before_bytes,omitempty"`
+	CodedAfter  uint64 `json:"coded_after_bytes,omitempty"`
 	// Optimum is the largest usable capacity of any table with this number of partitions. After is lower if
 	// the tolerance sacrifices capacity, or if partitions were split in place and not yet reoptimized.
 	Optimum uint64 `json:"optimum_bytes"`

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"text/tabwriter"
 )
@@ -27,6 +28,7 @@ func (r *Report) Text() string {
 	w.writeWhatIf(r)
 	w.writeToleranceTradeoffs(r)
 	w.writeLosses(r)
+	w.writeCodes(r)
 	if len(r.Warnings) > 0 {
 		w.writeLine("")
 		w.writeNotices("warning", r.Warnings)
@@ -98,6 +100,13 @@ func (w *textWriter) writeSummary(r *Report) {
 		fmt.Sprintf("table\t%d replicas in %s%s; %d partitions of at most %s", s.Replicas,
 			plural(s.MinZones, "zone"), regions, s.Partitions, formatBytes(u.PartitionSize)),
 		fmt.Sprintf("limit\t%s", r.Limit.Text),
+	}
+	if s.Code != "" {
+		if now = ""; u.CodedBefore > 0 {
+			now = ", now " + formatBytes(u.CodedBefore)
+		}
+		rows = slices.Insert(rows, 1, fmt.Sprintf("coded\t%s with the code %s%s", formatBytes(u.CodedAfter), s.Code,
+			now))
 	}
 	if s.Tolerance > 0 {
 		rows = append(rows, fmt.Sprintf("tolerance\t%s, which leaves %s unused", formatTolerance(s.Tolerance),
@@ -290,6 +299,9 @@ func (o *ExpansionPlan) Text() string {
 	}
 	w.writeLine("%s usable (now %s) after adding %s of capacity at a cost of %s; the lower bound on the cost is %s",
 		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost), formatNumber(o.Bound))
+	if o.Coded > 0 {
+		w.writeLine("this holds %s of erasure-coded data", formatBytes(o.Coded))
+	}
 	w.writeLine("")
 	rows := []string{"zone\tnode\tadd\tthen\tcost"}
 	for _, i := range o.Items {

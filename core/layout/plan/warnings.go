@@ -40,6 +40,9 @@ func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 		return []Notice{{Code: code, Text: fmt.Sprintf(format, args...), Remedy: remedy}}
 	}
 	switch {
+	case errors.Is(err, layout.ErrTooFewNodes) && p.HasCode():
+		return refuse(TooFewNodes, "add nodes with capacity, or choose a code with fewer fragments",
+			"%s, %d needed for the code %s", plural(storing, "storage node"), p.Replicas, p.CodeName())
 	case errors.Is(err, layout.ErrTooFewNodes):
 		return refuse(TooFewNodes, "add nodes with capacity, or lower the number of replicas",
 			"%s, %d needed for %d replicas", plural(storing, "storage node"), p.Replicas, p.Replicas)
@@ -94,6 +97,7 @@ func (m *reportBuilder) fillWarnings() {
 		m.warnUnencrypted()
 	}
 	m.Warnings = append(m.Warnings, m.in.CheckCapacities(m.Next.Roles)...)
+	m.warnAboutCode()
 	m.warnUnusedCapacity()
 	m.warnCoarsePartitions()
 	m.warnFreeSpace()
@@ -217,11 +221,17 @@ func (m *reportBuilder) warnOfflineNodes() {
 	}
 	lost := 0
 	for _, mv := range m.moves {
-		if len(mv.sources) == 0 {
+		if len(mv.sources) < mv.needed {
 			lost++
 		}
 	}
-	if lost > 0 {
+	switch {
+	case lost == 0:
+	case m.in.Previous.Params.HasCode():
+		m.requireConfirmation(NoSource, "bring the nodes that store them back online",
+			"%s cannot be rebuilt because fewer than %d of the nodes that store their fragments are up",
+			plural(lost, "replica"), m.in.Previous.Params.Data)
+	default:
 		m.requireConfirmation(NoSource, "bring one of the nodes that store them back online",
 			"%s cannot be copied because every node that stores them is down", plural(lost, "replica"))
 	}

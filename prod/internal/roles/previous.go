@@ -78,6 +78,11 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 	v.Params = layout.Params{
 		Replicas: len(t.Table[0]), MinZones: t.MinZones, MinRegions: t.MinRegions, Partitions: len(t.Table),
 		Tolerance: t.Tolerance}
+	coded, err := v.Params.WithCode(t.Code)
+	if err != nil {
+		return nil, err
+	}
+	v.Params.Data = coded.Data
 	if v.Number > 1 {
 		v.Parent[0] = 1 // placeholder for an unknown parent
 	}
@@ -107,6 +112,9 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 				v.Params.Replicas)
 		}
 		v.Table = append(v.Table, entries...)
+		for position := 0; v.Params.HasCode() && position < len(entries); position++ {
+			v.Positions = append(v.Positions, byte(position)) // any numbering leads to the same moves
+		}
 	}
 	v.Size = uint64(layout.CapacityMax)
 	for i, load := range v.PartitionCounts() {

@@ -35,11 +35,13 @@ export default async function (params) {
     h(
       "small",
       `Version ${layout.version} · ${pluralize(layout.replicas, "replica")} of ` +
-        `${layout.partitions} partitions · ${formatSize(layout.usable_bytes)} usable`,
+        `${layout.partitions} partitions · ${formatSize(layout.usable_bytes)} usable` +
+        (layout.code ? `, or ${formatSize(layout.usable_coded_bytes)} with the erasure code ${layout.code}` : ""),
     ),
     button("Simulate…", () => openSimulationDialog(members, params)),
     hasScope("admin") && [
       button("Invite a node", inviteNode),
+      button("Erasure code…", () => stageCode(layout)),
       button("Change a role", () => stageRoleChange(members), "primary"),
     ],
   );
@@ -127,6 +129,12 @@ function planPreview(r) {
         formatSize(r.usable.after_bytes),
         "Currently: " + formatSize(r.usable.before_bytes),
       ),
+      r.settings.code &&
+        metricCard(
+          "With the erasure code " + r.settings.code,
+          formatSize(r.usable.coded_after_bytes),
+          r.usable.coded_before_bytes && "Currently: " + formatSize(r.usable.coded_before_bytes),
+        ),
       metricCard(
         "Data movement",
         pluralize(moves.replicas, "replica"),
@@ -157,6 +165,7 @@ const simulateCommand = v =>
     v.zone && ["--add", `new:${v.zone}:${v.size}`],
     v.remove && ["--remove", v.remove.slice(0, 8)],
     v.replicas && ["--replicas", v.replicas],
+    v.code && ["--code", v.code],
   ]}`;
 const nodeOptions = members => members.map(n => [n.id, `${displayName(n)} (${n.zone ?? "no role"})`]);
 
@@ -173,6 +182,7 @@ const openSimulationDialog = (members, current) =>
         min: 1,
         value: current.replicas,
       }),
+      field("Erasure code, such as 2+1 or none", "code", { required: false, value: current.code }),
     ],
     {
       submitLabel: "Simulate",
@@ -190,6 +200,7 @@ async function simulationSection(v) {
           add: v.zone ? [{ name: "new", zone: v.zone, capacity_bytes: parseSize(v.size) }] : [],
           remove: v.remove ? [v.remove] : [],
           replicas: Number(v.replicas) || undefined,
+          code: v.code || undefined,
         })
       ).report,
     );
@@ -241,6 +252,41 @@ const stageRoleChange = members =>
       },
     },
   );
+
+// describeCode summarizes one of the planner's code options.
+const describeCode = o =>
+  [
+    `${o.code === "none" ? "None (3 copies)" : o.code}: ${formatSize(o.usable_bytes)}`,
+    o.spare < 0 ? "a lost zone loses data" : `${o.spare} to spare after a lost zone`,
+    o.rebuild_seconds && "rebuild in " + formatDuration(o.rebuild_seconds),
+  ]
+    .filter(Boolean)
+    .join(", ");
+
+async function stageCode(layout) {
+  const { codes } = await get("layout/plan");
+  if (!codes.length) return (location.hash = "#layout?if&code=2%2B1");
+  formDialog(
+    "Choose an erasure code",
+    [
+      dropdown(
+        "Code",
+        "code",
+        codes.map(o => [o.code, describeCode(o)]),
+        layout.code ?? "none",
+      ),
+      h("small", "The code applies to storage classes other than STANDARD. Nothing changes until you apply the plan."),
+    ],
+    {
+      submitLabel: "Stage",
+      cliCommand: v => command`granary layout params --code ${v.code} ${[v.code === "none" && ["--replicas", "3"]]}`,
+      async run({ code }) {
+        await callAPI("POST", "layout/params", { code, replicas: code === "none" ? 3 : undefined });
+        location.hash = "#layout?plan";
+      },
+    },
+  );
+}
 
 async function planSection() {
   const r = await get("layout/plan");

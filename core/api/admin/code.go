@@ -1,0 +1,43 @@
+package admin
+
+import (
+	"net/http"
+	"slices"
+
+	"granary/core/layout"
+	"granary/core/layout/plan"
+)
+
+// withCode returns p with the requested erasure code and number of replicas. Either may be nil, which leaves it
+// unchanged. A code determines the number of replicas, so a different number is an error.
+func withCode(p layout.Params, code *string, replicas *int) (layout.Params, error) {
+	if code != nil {
+		var err error
+		if p, err = p.WithCode(*code); err != nil {
+			return p, badRequest("%v", err)
+		}
+	}
+	if replicas == nil {
+		return p, nil
+	}
+	if p.HasCode() && *replicas != p.Replicas {
+		e := badRequest("the erasure code %s needs %d replicas, not %d", p.CodeName(), p.Replicas, *replicas)
+		e.Hint = "set a different code, or remove it with the code " + layout.NoCode
+		return p, e
+	}
+	p.Replicas = *replicas
+	return p, nil
+}
+
+// checkInitialCode returns an error if the erasure code of a new cluster needs a confirmation that was not given.
+// The first layout is applied automatically, so the check assumes the fewest zones that the parameters allow.
+func checkInitialCode(p layout.Params, confirmed []string) error {
+	for _, n := range plan.CheckDurability(p, p.Replicas-max(1, p.MinZones)+1) {
+		if !slices.Contains(confirmed, string(n.Code)) {
+			notices := []plan.Notice{n}
+			return &Error{Status: http.StatusConflict, Code: "needs_confirmation", Message: formatNotices(notices),
+				Hint: "if this is intended, confirm it with --confirm " + string(n.Code), Notices: notices}
+		}
+	}
+	return nil
+}
