@@ -58,15 +58,6 @@ func (a *Account) Close() {
 // Address returns the user's primary email address.
 func (a *Account) Address() string { return a.address }
 
-// OwnsAddress reports whether address is the user's primary address or one of its aliases.
-func (a *Account) OwnsAddress(ctx context.Context, address string) (bool, error) {
-	u, err := a.findUserBySubaddress(ctx, address)
-	if errors.Is(err, ErrNoUser) {
-		return false, nil
-	}
-	return err == nil && u.name == a.name, err
-}
-
 // errStaleMailboxID means that the cached mailbox tree mapped a name to the wrong mailbox.
 var errStaleMailboxID = errors.New("the name now refers to a different mailbox")
 

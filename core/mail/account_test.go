@@ -52,7 +52,7 @@ func TestUserAndAliasLifecycle(t *testing.T) {
 			must(a.OwnsAddress(s.ctx, "b@example.org"))},
 			[]bool{true, false})
 		s.want("aliases", must(there.Users(s.ctx))[0].Aliases, []string{"al@example.org"})
-		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress), mail.ErrInvalid)
+		s.refused("a user as an alias", here.RemoveAlias(s.ctx, world.MailAddress, world.MailAddress), mail.ErrInvalid)
 
 		home := s.StartMailServer(s.Env, s.bucket())
 		s.want("at home", s.show(must(home.Login(s.ctx, world.MailAddress, world.MailPassword)), "INBOX"), "1 hello")

@@ -57,21 +57,40 @@ func (u *user) appenderFor(id MailboxID) *appender {
 	return u.appenders[id]
 }
 
-// appendMessages uploads messages and adds them to a mailbox. If confirm fails, no message is added.
+// appendMessages is like storeMessages, but first checks the size limit and the quota.
 func (u *user) appendMessages(ctx context.Context, id MailboxID, list []MessageToAppend,
 	confirm func(context.Context) error) ([]UID, error) {
-	entries, size := make([]messageEntry, len(list)), int64(0)
-	for i, m := range list {
-		if int64(len(m.Bytes)) > u.config.MessageMax {
-			return nil, fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooBig, len(m.Bytes), u.config.MessageMax)
-		} else if m.Date.IsZero() {
-			m.Date = u.env.Wall()
+	size := int64(0)
+	for _, m := range list {
+		if err := u.checkMessageSize(m.Bytes); err != nil {
+			return nil, err
 		}
-		entries[i] = messageEntry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: packDate(m.Date), Flags: m.Flags}
 		size += int64(len(m.Bytes))
 	}
 	if err := u.checkQuota(ctx, size); err != nil {
 		return nil, err
+	}
+	return u.storeMessages(ctx, id, list, confirm)
+}
+
+func (s *server) checkMessageSize(message []byte) error {
+	if int64(len(message)) > s.config.MessageMax {
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooBig, len(message), s.config.MessageMax)
+	}
+	return nil
+}
+
+// storeMessages uploads messages and adds them to a mailbox. If confirm fails, no message is added. The
+// user's profile must have been read.
+func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageToAppend,
+	confirm func(context.Context) error) ([]UID, error) {
+	entries, size := make([]messageEntry, len(list)), int64(0)
+	for i, m := range list {
+		if m.Date.IsZero() {
+			m.Date = u.env.Wall()
+		}
+		entries[i] = messageEntry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: packDate(m.Date), Flags: m.Flags}
+		size += int64(len(m.Bytes))
 	}
 	store := func(ctx context.Context) error {
 		return rt.Each(ctx, u.env, "mail blobs", 16, len(list)+1, func(ctx context.Context, i int) error {

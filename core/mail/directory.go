@@ -26,14 +26,15 @@ const addressPartition = "address"
 
 // addressEntry is the directory's value for one email address.
 type addressEntry struct {
-	Bucket   string `cbor:"1,keyasint"`
-	Alias    bool   `cbor:"2,keyasint,omitempty"`
-	Removing bool   `cbor:"3,keyasint,omitempty"` // RemoveUser has started but not finished
+	Bucket   string   `cbor:"1,keyasint"`
+	Alias    bool     `cbor:"2,keyasint,omitempty"`
+	Removing bool     `cbor:"3,keyasint,omitempty"` // RemoveUser has started but not finished
+	Others   []string `cbor:"4,keyasint,omitempty"` // buckets of the further users of a shared alias
 }
 
 type cachedAddress struct {
-	bucket string
-	until  time.Duration
+	buckets []string
+	until   time.Duration
 }
 
 // User is the unencrypted information about a mail user, which is visible to the operator.
@@ -117,17 +118,30 @@ func (s *server) addAddress(ctx context.Context, name string, row addressEntry) 
 
 // findUser returns the user who owns an address or alias. The user's profile may not be loaded yet.
 //
-// Errors: ErrNoUser.
+// Errors: ErrNoUser, also for a shared alias or a catch-all, which identify no single user.
 func (s *server) findUser(ctx context.Context, text string) (*user, error) {
+	users, err := s.findUsers(ctx, text)
+	if err != nil {
+		return nil, err
+	} else if len(users) > 1 || isCatchAll(text) {
+		return nil, fmt.Errorf("%w: %s is a shared alias or a catch-all", ErrNoUser, text)
+	}
+	return users[0], nil
+}
+
+// findUsers returns the users who have an address or alias, of which there is at least one.
+//
+// Errors: ErrNoUser.
+func (s *server) findUsers(ctx context.Context, text string) ([]*user, error) {
 	if s.config.Bucket != "" {
-		return s.userByBucket(s.config.Bucket), nil
+		return s.usersByBucket(s.config.Bucket), nil
 	}
 	name := NormalizeAddress(text)
 	s.lock.Lock()
 	cached := s.addresses[name]
 	s.lock.Unlock()
 	if s.env.Now() < cached.until {
-		return s.userByBucket(cached.bucket), nil
+		return s.usersByBucket(cached.buckets...), nil
 	}
 	until := s.env.Now() + cacheTTL
 	a, err := s.readAddress(ctx, name)
@@ -138,9 +152,16 @@ func (s *server) findUser(ctx context.Context, text string) (*user, error) {
 		return nil, err
 	}
 	s.lock.Lock()
-	s.addresses[name] = cachedAddress{a.Bucket, until}
+	s.addresses[name] = cachedAddress{a.buckets(), until}
 	s.lock.Unlock()
-	return s.userByBucket(a.Bucket), nil
+	return s.usersByBucket(a.buckets()...), nil
+}
+
+func (s *server) usersByBucket(names ...string) (users []*user) {
+	for _, name := range names {
+		users = append(users, s.userByBucket(name))
+	}
+	return users
 }
 
 // AddUser creates a user and their bucket, and returns the recovery key, which works like a password. The
@@ -151,6 +172,9 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	name, err := canonicalAddress(text)
 	if err != nil {
 		return "", err
+	}
+	if isCatchAll(name) {
+		return "", fmt.Errorf("%w address %s: a catch-all must be the alias of a user", ErrInvalid, name)
 	}
 	if _, err := s.readAddress(ctx, name); err == nil {
 		return "", fmt.Errorf("address %s %w", name, ErrExists)
@@ -206,7 +230,9 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 	aliases := map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		if a := rows[name]; a.Alias {
-			aliases[a.Bucket] = append(aliases[a.Bucket], name)
+			for _, b := range a.buckets() {
+				aliases[b] = append(aliases[b], name)
+			}
 		} else {
 			users = append(users, User{Address: name, Bucket: a.Bucket})
 		}
@@ -241,9 +267,11 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 	// setEntries updates every directory entry that still refers to the user's bucket.
 	setEntries := func(to addressEntry) {
 		for _, name := range slices.Sorted(maps.Keys(rows)) {
-			if err == nil && rows[name].Bucket == row.Bucket {
+			if err == nil && slices.Contains(rows[name].buckets(), row.Bucket) {
 				err = s.updateAddress(ctx, name, func(a *addressEntry) error {
-					if a.Bucket == row.Bucket {
+					if len(a.Others) > 0 {
+						a.removeBucket(row.Bucket)
+					} else if a.Bucket == row.Bucket {
 						a.Bucket, a.Removing = to.Bucket, to.Removing
 					}
 					return nil
@@ -256,33 +284,6 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 	}
 	setEntries(addressEntry{})
 	return err
-}
-
-// AddAlias adds an alternative address for a user. Errors: ErrNoUser, ErrExists, ErrInvalid.
-func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
-	name, err := canonicalAddress(alias)
-	if err != nil {
-		return err
-	}
-	u, err := s.findUser(ctx, text)
-	if err != nil {
-		return err
-	}
-	return s.addAddress(ctx, name, addressEntry{Bucket: u.name, Alias: true})
-}
-
-// RemoveAlias deletes an alias. Errors: ErrNoUser, or ErrInvalid if the address is not an alias.
-func (s *Store) RemoveAlias(ctx context.Context, alias string) error {
-	if _, err := s.readAddress(ctx, alias); err != nil {
-		return err
-	}
-	return s.updateAddress(ctx, NormalizeAddress(alias), func(a *addressEntry) error {
-		if a.Bucket != "" && !a.Alias {
-			return fmt.Errorf("%w: %s is a user, not an alias", ErrInvalid, alias)
-		}
-		*a = addressEntry{}
-		return nil
-	})
 }
 
 // SetQuota sets a user's storage quota in bytes. Zero means unlimited. Errors: ErrNoUser.

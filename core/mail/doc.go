@@ -21,11 +21,12 @@
 //
 // The bucket "mail" is the address directory. All other data is in one bucket per user:
 //
-//	mail     K2V address   ADDRESS     name of the user's bucket
-//	mail-ID  K2V account   user        public key, root keys encrypted by each password, quota
-//	                       tree      * mailbox names
+//	mail     K2V address   ADDRESS     names of the users' buckets
+//	mail-ID  K2V account   user        public key, root keys encrypted by each password, quota, vacation reply
+//	                       tree      * mailbox names, and unencrypted filing rules
 //	                       usage       total message size, for the quota
 //	                       swept       time of the last garbage collection
+//	         K2V receipts  HASH        time of a vacation reply, or of a partial delivery to an alias
 //	         K2V keys      ID          content key, wrapped to the public key
 //	         K2V summary/X BLOB      * header, MIME structure, key and chunk offsets of a message
 //	         K2V box/ID    m…        * UID claim, later rewritten with its messages

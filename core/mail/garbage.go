@@ -39,6 +39,9 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	if err := a.collectGarbage(ctx); err != nil {
 		return err
 	}
+	if err := a.deleteOldReceipts(ctx); err != nil {
+		return err
+	}
 	value, err := codec.Seal(kindLastGC, 1, a.env.Wall().Unix())
 	if err == nil {
 		_, err = a.insertItem(ctx, accountPartition, lastGCKey, causalityTokenOf(found[0]), value)

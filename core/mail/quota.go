@@ -3,6 +3,7 @@ package mail
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/api/k2v/client"
@@ -13,10 +14,12 @@ import (
 const usageTTL = 10 * time.Minute
 
 // usageRow is the stored, unencrypted size of an account. A server without the user's keys estimates the
-// current usage by adding the sizes of the INBOX claims from InboxNext onward.
+// current usage by adding the sizes of the INBOX claims from InboxNext onward, and likewise for the other
+// mailboxes that receive mail.
 type usageRow struct {
-	Bytes     int64 `cbor:"1,keyasint"`
-	InboxNext UID   `cbor:"2,keyasint"`
+	Bytes     int64             `cbor:"1,keyasint"`
+	InboxNext UID               `cbor:"2,keyasint"`
+	Next      map[MailboxID]UID `cbor:"3,keyasint,omitempty"` // UIDNEXT of the other mailboxes
 }
 
 // Usage returns the total size of all messages and the quota, in bytes. A zero quota means unlimited. It
@@ -40,10 +43,12 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	var row usageRow
+	row := usageRow{Next: map[MailboxID]UID{}}
 	for i, v := range views {
 		if row.Bytes += v.Bytes; boxes[i].ID == inboxID {
 			row.InboxNext = v.UIDNext
+		} else {
+			row.Next[boxes[i].ID] = v.UIDNext
 		}
 	}
 	value, err := codec.Seal(kindUsage, 1, row)
@@ -75,19 +80,25 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 			return used, nil
 		}
 	}
-	found, err := u.readBatch(ctx, itemSearch(accountPartition, usageKey))
+	found, err := u.readBatch(ctx, itemSearch(accountPartition, usageKey), itemSearch(accountPartition, treeKey))
 	if err != nil {
 		return 0, err
 	}
 	stored, err := decodeUnencrypted[usageRow](firstLiveValue(found[0]...), kindUsage)
 	if err == nil {
-		found, err = u.readBatch(ctx, client.Search{PK: mailboxPartition(inboxID), Prefix: claimPrefix,
-			Start: claimKey(stored.InboxNext, "")})
+		claimsFrom := func(id MailboxID, next UID) client.Search {
+			return client.Search{PK: mailboxPartition(id), Prefix: claimPrefix, Start: claimKey(next, "")}
+		}
+		searches := []client.Search{claimsFrom(inboxID, stored.InboxNext)}
+		for _, id := range new(splitStoredTree(firstLiveValue(found[1]...)).Filing).destinations() {
+			searches = append(searches, claimsFrom(id, stored.Next[id]))
+		}
+		found, err = u.readBatch(ctx, searches...)
 	}
 	if err != nil {
 		return 0, err
 	}
-	for _, item := range found[0] {
+	for _, item := range slices.Concat(found...) {
 		r, err := decodeRow(item)
 		if err != nil {
 			return 0, err

@@ -46,6 +46,7 @@ type mailboxTree struct {
 	Deleted      []deletedMailbox `cbor:"3,keyasint,omitempty"`
 	LastID       MailboxID        `cbor:"4,keyasint"`
 	LastValidity uint32           `cbor:"5,keyasint"`
+	Rules        []Rule           `cbor:"6,keyasint,omitempty"`
 
 	now int64 // time of the update in progress, in Unix seconds
 }
@@ -162,7 +163,7 @@ func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, e
 		return initialTree(a.created), nil
 	}
 	t := &mailboxTree{}
-	return t, a.decryptValue(ctx, treeKey, value, t)
+	return t, a.decryptValue(ctx, treeKey, splitStoredTree(value).Sealed, t)
 }
 
 // cacheTree decodes a stored mailbox tree and caches it unless a newer version is cached. It marks in-memory
@@ -177,7 +178,7 @@ func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, er
 	if a.tree != nil && t.Version <= a.tree.Version {
 		return a.tree, nil
 	}
-	a.tree = t
+	a.tree, a.filing = t, new(splitStoredTree(value).Filing)
 	live := map[MailboxID]bool{}
 	for _, i := range t.Names {
 		live[i.ID] = true
@@ -216,7 +217,7 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 			return nil, err
 		}
 		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
-		if value, err = a.encryptValue(ctx, treeKey, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
+		if value, err = a.sealTree(ctx, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
 		}
 		return value, err

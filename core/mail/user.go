@@ -29,6 +29,7 @@ type profile struct {
 	Public    []byte            `cbor:"4,keyasint"` // public key of the newest root key
 	Salt      []byte            `cbor:"5,keyasint"` // shared by all passwords, so a login derives only one key
 	Passwords map[string][]byte `cbor:"6,keyasint"` // by password name: the encrypted root keys, newest first
+	Vacation  Vacation          `cbor:"7,keyasint,omitempty"`
 }
 
 // user is a server's state for one user's bucket that needs no password. It can add encrypted mail but cannot
@@ -43,6 +44,7 @@ type user struct {
 	profileExpiry time.Duration
 	usage         int64 // estimated size of all messages, in bytes
 	usageExpiry   time.Duration
+	filing        *filingTable // the last one read; nil before the first
 	appenders     map[MailboxID]*appender
 	account       *Account // nil while the user is not logged in
 	lastActive    time.Duration
@@ -162,45 +164,20 @@ func (u *user) emptyBucket(ctx context.Context) error {
 	return u.eachObjectOlderThan(ctx, "", u.env.Wall().Add(clockSkewMax), u.deleteObject)
 }
 
-// Recipient can deliver mail to a user's INBOX but cannot read any.
-type Recipient struct{ user *user }
-
-// Recipient looks up the user who owns an address or alias. A subaddress name+detail@domain resolves to
-// name@domain unless it is registered itself.
-//
-// Errors: ErrNoUser, ErrQuota.
-func (s *Store) Recipient(ctx context.Context, address string) (*Recipient, error) {
-	u, err := s.findUserBySubaddress(ctx, address)
-	if err == nil {
-		err = u.checkQuota(ctx, 1)
-	}
-	if err != nil {
-		return nil, err
-	}
-	u.appenderFor(inboxID).startWorker() // prefetch the highest UID while the message is being received
-	return &Recipient{u}, nil
-}
-
-// findUserBySubaddress is like findUser but also accepts a subaddress of the form name+detail@domain (RFC 5233).
-func (s *server) findUserBySubaddress(ctx context.Context, address string) (*user, error) {
-	u, err := s.findUser(ctx, address)
+// findUsersBySubaddress is like findUsers but also accepts a subaddress of the form name+detail@domain (RFC 5233).
+func (s *server) findUsersBySubaddress(ctx context.Context, address string) ([]*user, error) {
+	u, err := s.findUsers(ctx, address)
 	name, domain, _ := strings.Cut(address, "@")
 	name, _, detail := strings.Cut(name, "+")
 	if detail && errors.Is(err, ErrNoUser) {
-		return s.findUser(ctx, name+"@"+domain)
+		return s.findUsers(ctx, name+"@"+domain)
 	} else if err != nil || s.config.Bucket == "" {
 		return u, err
 	}
-	p, err := u.recentProfile(ctx)
+	p, err := u[0].recentProfile(ctx)
 	if err == nil && p.Address != NormalizeAddress(address) &&
 		p.Address != NormalizeAddress(name+"@"+domain) {
 		err = fmt.Errorf("%w: %.100q; this server serves only %s", ErrNoUser, address, p.Address)
 	}
 	return u, err
-}
-
-// Deliver adds a message to INBOX, unmodified. Errors: ErrTooBig, ErrQuota; see SMTPReply.
-func (r *Recipient) Deliver(ctx context.Context, message []byte) error {
-	_, err := r.user.appendMessages(ctx, inboxID, []MessageToAppend{{Bytes: message}}, noop)
-	return err
 }

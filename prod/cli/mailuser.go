@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -116,7 +115,7 @@ func (c mailUserRemoveCmd) Run(a *app) error {
 
 type mailAliasCmd struct {
 	mailUserArgs
-	Alias  string `arg:"" help:"Alias address."`
+	Alias  string `arg:"" help:"Alias address, which users may share, or *@DOMAIN for a catch-all."`
 	Remove bool   `help:"Remove the alias."`
 }
 
@@ -127,18 +126,8 @@ func (c mailAliasCmd) Run(a *app) error {
 			return s.AddAlias(a.ctx, c.Address, c.Alias)
 		})
 	}
-	return a.updateMailStore("Mail to "+c.Alias+" is now rejected.", func(s *mail.Store) error {
-		users, err := s.Users(a.ctx)
-		if err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(users, func(u mail.User) bool {
-			return u.Address == mail.NormalizeAddress(c.Address) &&
-				slices.Contains(u.Aliases, mail.NormalizeAddress(c.Alias))
-		}) {
-			return fmt.Errorf("%s is not an alias of %s: see granary mail user list", c.Alias, c.Address)
-		}
-		return s.RemoveAlias(a.ctx, c.Alias)
+	return a.updateMailStore("Mail to "+c.Alias+" is no longer delivered to "+c.Address+".", func(s *mail.Store) error {
+		return s.RemoveAlias(a.ctx, c.Address, c.Alias)
 	})
 }
 

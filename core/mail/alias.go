@@ -1,0 +1,76 @@
+package mail
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	// catchAllPrefix starts the alias that receives mail for all otherwise unknown addresses of a domain.
+	catchAllPrefix = "*@"
+	aliasUsersMax  = 32
+)
+
+func isCatchAll(address string) bool { return strings.HasPrefix(address, catchAllPrefix) }
+
+// buckets returns the buckets of the users who receive mail for the address.
+func (a addressEntry) buckets() []string { return append([]string{a.Bucket}, a.Others...) }
+
+// removeBucket removes one user from an alias. The entry becomes absent with its last user.
+func (a *addressEntry) removeBucket(name string) {
+	rest := slices.DeleteFunc(a.buckets(), func(b string) bool { return b == name })
+	if a.Bucket, a.Others = "", nil; len(rest) > 0 {
+		a.Bucket, a.Others = rest[0], rest[1:]
+	}
+}
+
+// AddAlias makes a user receive the mail for another address. Several users may share an alias, and each gets
+// a copy. The alias *@domain is a catch-all.
+//
+// Errors: ErrNoUser, ErrExists, ErrInvalid, ErrLimit.
+func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
+	name, err := canonicalAddress(alias)
+	if err != nil {
+		return err
+	}
+	u, err := s.findUser(ctx, text)
+	if err != nil {
+		return err
+	}
+	return s.updateAddress(ctx, name, func(a *addressEntry) error {
+		switch {
+		case a.Bucket == "":
+			*a = addressEntry{Bucket: u.name, Alias: true}
+		case !a.Alias || a.Removing || slices.Contains(a.buckets(), u.name):
+			return fmt.Errorf("address %s %w", name, ErrExists)
+		case len(a.buckets()) >= aliasUsersMax:
+			return fmt.Errorf("%w: an alias can have at most %d users", ErrLimit, aliasUsersMax)
+		default:
+			a.Others = append(a.Others, u.name)
+		}
+		return nil
+	})
+}
+
+// RemoveAlias removes a user from an alias, and deletes the alias with its last user.
+//
+// Errors: ErrNoUser, or ErrInvalid if the user has no such alias.
+func (s *Store) RemoveAlias(ctx context.Context, text, alias string) error {
+	name, err := canonicalAddress(alias)
+	if err != nil {
+		return err
+	}
+	u, err := s.findUser(ctx, text)
+	if err != nil {
+		return err
+	}
+	return s.updateAddress(ctx, name, func(a *addressEntry) error {
+		if !a.Alias || !slices.Contains(a.buckets(), u.name) {
+			return fmt.Errorf("%w: %s is not an alias of %s", ErrInvalid, alias, text)
+		}
+		a.removeBucket(u.name)
+		return nil
+	})
+}
