@@ -44,15 +44,15 @@ SyncState *
 // mailCluster is a cluster that serves mail.
 type mailCluster struct {
 	*cluster.Cluster
-	folder     string
-	imap, lmtp []string // host:port of each node
+	folder          string
+	imap, lmtp, web []string // host:port of each node
 }
 
 // runMailScenario syncs one mailbox through changing nodes, of which one is killed.
 func runMailScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Mail on three nodes, of which one is killed")
 	absent := false
-	for _, program := range []string{"mbsync", "swaks"} {
+	for _, program := range []string{"mbsync", "swaks", "curl"} {
 		if _, err := exec.LookPath(program); err != nil {
 			s.skipClient(program)
 			absent = true
@@ -75,6 +75,10 @@ func runMailScenario(ctx context.Context, s *testEnv) {
 			s.runStep("the node restarts and has all changes", func() error {
 				_, err := p.Nodes[0].Restart(ctx)
 				return errors.Join(err, p.syncMaildir(ctx, 0, "desktop", messagesAfterEdits...))
+			}) &&
+			s.runStep("a user adds a rule on one node's account page, and another node files mail by it", func() error {
+				return errors.Join(p.addArchiveRule(ctx, "news"), p.deliverMessage(ctx, 1, "news"),
+					p.syncMaildir(ctx, 2, "desktop", messagesAfterEdits...), p.checkArchive(ctx, 2, "news"))
 			})
 	})
 	if p.Cluster != nil {
@@ -83,14 +87,15 @@ func runMailScenario(ctx context.Context, s *testEnv) {
 }
 
 func (p *mailCluster) start(ctx context.Context, binary string) error {
-	ports, err := cluster.FreeLoopbackAddrs(6)
+	ports, err := cluster.FreeLoopbackAddrs(9)
 	if err != nil {
 		return err
 	}
-	p.imap, p.lmtp = ports[:3], ports[3:]
+	p.imap, p.lmtp, p.web = ports[:3], ports[3:6], ports[6:]
 	node := func(i int) cluster.Options {
 		return cluster.Options{Binary: binary, Folder: p.folder,
-			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + p.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + p.lmtp[i]}}
+			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + p.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + p.lmtp[i],
+				"GRANARY_WEB_LISTEN=" + p.web[i], "GRANARY_MAIL_HOST=localhost"}}
 	}
 	if p.Cluster, err = cluster.StartFirstNode(ctx, node(0), 3); err != nil {
 		return err

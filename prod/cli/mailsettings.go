@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
-	"granary/prod/config"
 	"granary/prod/daemon"
+	mailserver "granary/prod/internal/mail"
 )
 
 type mailSettingsCmd struct {
@@ -16,35 +16,12 @@ type mailSettingsCmd struct {
 	Address string `arg:"" optional:"" help:"Email address of the user (default: demo@localhost)."`
 }
 
-// mailEndpoint is the host, port and transport security with which a mail client connects to a listener.
-type mailEndpoint struct {
-	Host     string `json:"host"`
-	Port     string `json:"port"`
-	Security string `json:"security"` // tls, starttls or none
-}
-
 // mailSettings holds the account settings for a mail client.
 type mailSettings struct {
-	Address  string        `json:"address"`
-	Password string        `json:"password,omitempty"` // set only for the demo user of a --dev store
-	IMAP     *mailEndpoint `json:"imap"`
-	SMTP     *mailEndpoint `json:"smtp,omitempty"`
-}
-
-// pickMailEndpoint returns the endpoint of the implicit-TLS listener if there is one, or else of the STARTTLS
-// listener. It returns nil if neither is configured.
-func pickMailEndpoint(m admin.MailConfig, tlsProtocol, starttlsProtocol string) *mailEndpoint {
-	addr := cmp.Or(m.Listen[tlsProtocol], m.Listen[starttlsProtocol])
-	host, port, err := net.SplitHostPort(addr)
-	switch {
-	case err != nil:
-		return nil
-	case m.Listen[tlsProtocol] != "":
-		return &mailEndpoint{m.Host, port, "tls"}
-	case !config.IsLoopback(addr):
-		return &mailEndpoint{m.Host, port, "starttls"}
-	}
-	return &mailEndpoint{host, port, "none"}
+	Address  string               `json:"address"`
+	Password string               `json:"password,omitempty"` // set only for the demo user of a --dev store
+	IMAP     *mailserver.Endpoint `json:"imap"`
+	SMTP     *mailserver.Endpoint `json:"smtp,omitempty"`
 }
 
 // Run prints the account settings for a mail client.
@@ -53,9 +30,8 @@ func (c mailSettingsCmd) Run(a *app) error {
 	if err := callAdmin(a, admin.GetMailConfig, nil, &m); err != nil {
 		return err
 	}
-	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevMailAddress),
-		IMAP: pickMailEndpoint(m, config.IMAPS, config.IMAP), SMTP: pickMailEndpoint(m, config.Submissions,
-			config.Submission)}
+	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevMailAddress)}
+	s.IMAP, s.SMTP = mailserver.PickEndpoints(m.Host, m.Listen)
 	if s.Password = a.devMailPassword(s.Address); c.Address == "" && s.Password == "" {
 		return usageError{errors.New("missing address: granary mail settings " + c.Client + " ADDRESS")}
 	}
@@ -70,7 +46,7 @@ func (s mailSettings) printThunderbird(a *app) {
 	a.printf("Add a mail account with this address and choose manual configuration.\n\n")
 	security := map[string]string{"tls": "SSL/TLS", "starttls": "STARTTLS", "none": "None"}
 	t := a.newTable("SERVER", "HOSTNAME", "PORT", "CONNECTION SECURITY", "AUTHENTICATION", "USERNAME")
-	row := func(name string, at *mailEndpoint) {
+	row := func(name string, at *mailserver.Endpoint) {
 		t.addRow(name, at.Host, at.Port, security[at.Security], "Normal password", s.Address)
 	}
 	if row("incoming, IMAP", s.IMAP); s.SMTP != nil {
@@ -86,7 +62,7 @@ func (s mailSettings) printThunderbird(a *app) {
 }
 
 // muttURL returns the endpoint as a URL in mutt's syntax.
-func (at *mailEndpoint) muttURL(scheme, user string) string {
+func muttURL(at *mailserver.Endpoint, scheme, user string) string {
 	if at.Security == "tls" {
 		scheme += "s"
 	}
@@ -98,14 +74,14 @@ func (s mailSettings) printMutt(a *app) {
 	a.printf("# mutt -F THIS-FILE\n")
 	set("from", s.Address)
 	set("imap_user", s.Address)
-	set("folder", s.IMAP.muttURL("imap", ""))
+	set("folder", muttURL(s.IMAP, "imap", ""))
 	set("spoolfile", "+INBOX")
 	set("record", "+Sent")
 	set("postponed", "+Drafts")
 	set("trash", "+Trash")
 	set("imap_idle", "yes")
 	if s.SMTP != nil {
-		set("smtp_url", s.SMTP.muttURL("smtp", s.Address+"@"))
+		set("smtp_url", muttURL(s.SMTP, "smtp", s.Address+"@"))
 	}
 	if s.IMAP.Security == "none" || s.SMTP != nil && s.SMTP.Security == "none" {
 		set("ssl_force_tls", "no")

@@ -28,7 +28,8 @@ const (
 
 // Mail configures the mail server. An empty address disables that listener.
 type Mail struct {
-	Host              string // empty: the machine's host name
+	Host              string   // empty: the machine's host name
+	Domains           []string // domains whose mail clients configure themselves from this node
 	IMAPListen        string
 	IMAPSListen       string
 	LMTPListen        string   // TCP address, or absolute path of a Unix socket
@@ -65,6 +66,17 @@ func (m *Mail) Listeners() []MailListener {
 		{Submissions, &m.SubmissionsListen, ""}}
 }
 
+// WebHosts returns the host names of the account page and of the mail clients' autoconfiguration.
+func (m *Mail) WebHosts() (hosts []string) {
+	if m.Host != "" {
+		hosts = append(hosts, m.Host)
+	}
+	for _, domain := range m.Domains {
+		hosts = append(hosts, "autoconfig."+domain, "autodiscover."+domain)
+	}
+	return hosts
+}
+
 // ParseLMTPNetworks returns the networks of the remote mail servers that may deliver over LMTP.
 //
 // Errors: the same as S3.ParseTrustedProxies.
@@ -96,6 +108,8 @@ func (m *Mail) keySpecs() []keySpec {
 	return []keySpec{
 		{"mail.host", &m.Host,
 			"Host name at which mail clients reach this node. Empty: the machine's host name."},
+		{"mail.domains", &m.Domains,
+			"Domains for whose mail clients web.listen serves settings, at autoconfig.DOMAIN and\nautodiscover.DOMAIN."},
 		{"mail.imaps_listen", &m.IMAPSListen,
 			"Listen address for IMAP with implicit TLS, usually \":993\". Empty: disabled."},
 		{"mail.imap_listen", &m.IMAPListen,
@@ -140,6 +154,7 @@ func (l *loader) validateMail(m Mail) {
 	if m.Host != "" {
 		l.checkDomains("mail.host", []string{m.Host})
 	}
+	l.checkDomains("mail.domains", m.Domains)
 	l.checkTLSPair("mail", m.TLSCert, m.TLSKey)
 	if m.TLSCert == ACME && (m.Host == "" || l.out.S3.TLSCert != ACME &&
 		(l.out.Web.TLSCert != ACME || l.out.Web.Listen == "")) {

@@ -316,8 +316,8 @@ func (d *Daemon) startServers() {
 	if d.listeners.k2v != nil {
 		d.startHTTPServer(d.listeners.k2v, d.newHTTPServer("K2V", d.node.K2V(), limits))
 	}
-	d.serveWeb()
 	d.serveMail()
+	d.serveWeb()
 	limits.HeaderMax = 64 << 10
 	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(asSecure(h.WithoutAuth())), limits))
 	if d.listeners.admin != nil {

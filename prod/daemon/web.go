@@ -23,7 +23,7 @@ const webListener = "websites"
 
 // reservedHosts returns the operator's host names, under which tenants must not serve websites.
 func reservedHosts(c config.Config) []string {
-	hosts := append([]string{"localhost", c.Mail.Host, c.Peers.Advertise}, c.Web.ReservedHosts...)
+	hosts := slices.Concat([]string{"localhost", c.Peers.Advertise}, c.Mail.WebHosts(), c.Web.ReservedHosts)
 	for _, domain := range c.S3.Domains {
 		hosts = append(hosts, domain, "*."+domain)
 	}
@@ -56,7 +56,8 @@ func (d *Daemon) serveWeb() {
 		return
 	}
 	streams := limit.NewSemaphore(d.env, int64(d.opts.Config.S3.ConnectionsMax))
-	s := d.newHTTPServer("web", limitHTTP2Streams(d.node.WebsiteHandler(), streams), d.opts.Config.S3)
+	s := d.newHTTPServer("web", limitHTTP2Streams(d.withMailPages(d.node.WebsiteHandler()), streams),
+		d.opts.Config.S3)
 	s.Protocols.SetHTTP2(true)
 	// Go's defaults let each connection buffer 2 MiB, but website requests have no body.
 	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10,
@@ -139,7 +140,7 @@ func (d *Daemon) openACME() (err error) {
 		h.Conn.SetDeadline(time.Now().Add(acmeTimeout))
 		// Serving a certificate for a bucket's S3 host name would reveal to website visitors that the bucket
 		// exists.
-		if listener == webListener && !acme.IsChallenge(h) {
+		if listener == webListener && !acme.IsChallenge(h) && !d.isMailWebHost(h.ServerName) {
 			if _, err := d.node.WebsiteHandler().BucketForHost(h.Context(), h.ServerName); errors.Is(err,
 				web.ErrNoWebsite) {
 				return nil, err
@@ -155,7 +156,7 @@ func (d *Daemon) openACME() (err error) {
 func (d *Daemon) findHostOwner(ctx context.Context, host string) (string, error) {
 	c := d.opts.Config
 	isHost := func(name string) bool { return name != "" && strings.EqualFold(host, name) }
-	if isHost(c.Mail.Host) || slices.ContainsFunc(c.S3.Domains, isHost) {
+	if slices.ContainsFunc(c.Mail.WebHosts(), isHost) || slices.ContainsFunc(c.S3.Domains, isHost) {
 		return "", nil
 	}
 	b, err := d.node.WebsiteHandler().BucketForHost(ctx, host)

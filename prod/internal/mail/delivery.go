@@ -13,6 +13,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"granary/core/mail"
+	"granary/core/mail/mime"
 	"granary/core/rt"
 )
 
@@ -112,17 +113,29 @@ func (d *localTransaction) currentEnvelope() envelope {
 	return d.current
 }
 
-// deliverToAll adds a message to each recipient's INBOX and calls report with each result. It prepends the
-// Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4) fields to each copy.
+// deliverToAll adds a message to each recipient's mailbox and calls report with each result. It prepends the
+// Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4) fields to each copy. Vacation replies follow
+// all deliveries, so that a slow relay delays none.
 func (s *Server) deliverToAll(ctx context.Context, e envelope, message []byte, report func(i int, err error)) error {
 	tasks := max(1, min(deliveryConcurrency, deliveryBytesMax/(1+len(message))))
 	received := "Received: " + e.via + ";\r\n\t" + s.Env.Wall().Format(time.RFC1123Z) + "\r\n"
-	return rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
+	traces := make([]string, len(e.to)) // empty unless delivered
+	err := rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
 		trace := "Return-Path: <" + quoteAddress(e.from) + ">\r\nDelivered-To: " + quoteAddress(e.to[i].address) +
 			"\r\n" + received
-		report(i, s.countDeliveryResult(e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))))
+		err := e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))
+		if report(i, s.countDeliveryResult(err)); err == nil {
+			traces[i] = trace
+		}
 		return nil
 	})
+	header := message[:mime.HeaderSize(message)]
+	for i, trace := range traces {
+		if trace != "" {
+			s.sendVacationReply(ctx, e.from, e.to[i], slices.Concat([]byte(trace), header))
+		}
+	}
+	return err
 }
 
 // countDeliveryResult counts a recipient's result in the delivery metric and returns the SMTP reply for it.

@@ -3,7 +3,7 @@
 //
 // A [Server] serves a store on a set of listeners. The store needs a [Vault] and, when it runs inside a node,
 // a [Gateway] that routes its requests to the node's endpoints. [Importer] copies an account from another
-// IMAP server.
+// IMAP server. [Server.WebHandler] serves the account page and the settings for mail clients.
 //
 // The tests refer to these rules by number:
 //

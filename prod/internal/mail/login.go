@@ -38,7 +38,7 @@ var errTooManyFailures = errors.New("too many failed logins: try again in a minu
 // login, the connection cannot be evicted to make room for new connections.
 //
 // Errors: mail.ErrPassword. Any other error is temporary.
-func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address, password string) (
+func (s *Server) logIn(ctx context.Context, protocol string, c remoteEnd, address, password string) (
 	*mail.Account, error) {
 	claimed := address[:min(len(address), addressMax)]
 	account, err := s.checkPassword(ctx, c, address, password)
@@ -46,7 +46,9 @@ func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address
 	switch {
 	case err == nil:
 		e.Status, e.Verified = http.StatusOK, true
-		inbound.SetIdle(c, false)
+		if conn, ok := c.(net.Conn); ok {
+			inbound.SetIdle(conn, false)
+		}
 	case errors.Is(err, mail.ErrPassword):
 		e.Status, e.Error = http.StatusUnauthorized, "WrongPassword"
 	case errors.Is(err, errTooManyFailures):
@@ -61,7 +63,7 @@ func (s *Server) logIn(ctx context.Context, protocol string, c net.Conn, address
 }
 
 // checkPassword authenticates a user, subject to the per-client and per-account limits on failed logins.
-func (s *Server) checkPassword(ctx context.Context, c net.Conn, address, password string) (
+func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, password string) (
 	account *mail.Account, err error) {
 	network := inbound.ClientNetwork(c.RemoteAddr()).String()
 	verify := func(client string) (err error) {

@@ -137,8 +137,11 @@ func (s *Server) Stop(ctx context.Context) error {
 	return nil
 }
 
+// remoteEnd is the client of a connection or of an HTTP request.
+type remoteEnd interface{ RemoteAddr() net.Addr }
+
 // remoteIP returns the client's IP address, or the zero Addr for a Unix socket.
-func remoteIP(c net.Conn) netip.Addr {
+func remoteIP(c remoteEnd) netip.Addr {
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap().WithZone("")
 	}
@@ -146,7 +149,7 @@ func remoteIP(c net.Conn) netip.Addr {
 }
 
 // isLocalConn reports whether the client is on this machine.
-func isLocalConn(c net.Conn) bool {
+func isLocalConn(c remoteEnd) bool {
 	return c.RemoteAddr().Network() == "unix" || remoteIP(c).IsLoopback()
 }
 
