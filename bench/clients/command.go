@@ -82,6 +82,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 // selects all mail clients.
 func isSelected(t trial, only string) bool {
 	_, isMail := t.(*mailClient)
+	isMail = isMail || t == trial(postfixTrial{})
 	names := strings.Split(only, ",")
 	return only == "" || slices.Contains(names, t.label()) || isMail && slices.Contains(names, "mail")
 }
@@ -118,6 +119,7 @@ func allTrials() (all []trial) {
 	for i := range mailClients {
 		all = append(all, &mailClients[i])
 	}
+	all = append(all, postfixTrial{})
 	for i := range suites {
 		all = append(all, &suites[i])
 	}
