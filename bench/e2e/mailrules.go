@@ -10,8 +10,8 @@ import (
 // addArchiveRule submits the form of the first node's account page that files a subject in Archive, which is a
 // new user's mailbox 2.
 func (p *mailCluster) addArchiveRule(ctx context.Context, subject string) error {
-	return runProgram(ctx, "curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--header", "Host: localhost",
-		"http://"+p.web[0], "--data", "address="+mailUser+"&password="+mailPassword+
+	return runProgram(ctx, "curl", "--silent", "--show-error", "--fail", "--noproxy", "*",
+		"--header", "Host: localhost", "http://"+p.web[0], "--data", "address="+mailUser+"&password="+mailPassword+
 			"&action=AddRule&field=Subject&mailbox=2&contains="+subject)
 }
 

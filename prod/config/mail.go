@@ -109,7 +109,8 @@ func (m *Mail) keySpecs() []keySpec {
 		{"mail.host", &m.Host,
 			"Host name at which mail clients reach this node. Empty: the machine's host name."},
 		{"mail.domains", &m.Domains,
-			"Domains for whose mail clients web.listen serves settings, at autoconfig.DOMAIN and\nautodiscover.DOMAIN."},
+			"Domains for whose mail clients web.listen serves settings, at autoconfig.DOMAIN and\n" +
+				"autodiscover.DOMAIN."},
 		{"mail.imaps_listen", &m.IMAPSListen,
 			"Listen address for IMAP with implicit TLS, usually \":993\". Empty: disabled."},
 		{"mail.imap_listen", &m.IMAPListen,

@@ -16,7 +16,13 @@ done
 cd $work
 trap '[ $? = 0 ] || tail -n 8 /var/log/postfix.log /var/log/rspamd/rspamd.log granary.log' EXIT
 
-await() { for _ in {1..600}; do ! "$@" >/dev/null 2>&1 || return 0 && sleep 0.2; done && echo "timed out: $*" && false; }
+await() {
+	for _ in {1..120}; do
+		! "$@" >/dev/null 2>&1 || return 0
+		sleep 1
+	done
+	echo "timed out: $*" && false
+}
 listens() { : <"/dev/tcp/127.0.0.1/$1"; }
 
 # 192.0.2.1 is mail.example.org, and 192.0.2.2 is the mail server of example.net, which stores what it receives.

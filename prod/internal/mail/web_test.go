@@ -79,9 +79,12 @@ func TestAutoconfiguration(t *testing.T) {
 	h := newRig(t, nil).server.WebHandler(mail.WebConfig{IMAP: imap, SMTP: smtp})
 	const request = `<Autodiscover><Request><EMailAddress>a&amp;b@example.org</EMailAddress></Request></Autodiscover>`
 	for path, wanted := range map[string][]string{
-		"/mail/config-v1.1.xml":                             {"<domain>example.org<", "<port>993<", "<socketType>SSL<", "<socketType>STARTTLS<"},
-		"/Autodiscover/Autodiscover.xml":                    {"<LoginName>a&amp;b@example.org<", "<Port>587<", "<Encryption>TLS<"},
-		"/mail.mobileconfig?emailaddress=a%26b@example.org": {"<integer>993<", "UseSSL</key><true/>"},
+		"/mail/config-v1.1.xml": {
+			"<domain>example.org<", "<port>993<", "<socketType>SSL<", "<socketType>STARTTLS<"},
+		"/Autodiscover/Autodiscover.xml": {
+			"<LoginName>a&amp;b@example.org<", "<Port>587<", "<Encryption>TLS<"},
+		"/mail.mobileconfig?emailaddress=a%26b@example.org": {
+			"<integer>993<", "UseSSL</key><true/>"},
 	} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("POST", "https://autoconfig.example.org"+path, strings.NewReader(request)))
