@@ -22,6 +22,8 @@ type k2vCmd struct {
 	List   k2vListCmd   `cmd:"" help:"List the items of a partition key."`
 	Index  k2vIndexCmd  `cmd:"" help:"List a bucket's partition keys with their item counts."`
 	Poll   k2vPollCmd   `cmd:"" help:"Wait for an item to change, then show it."`
+	Export k2vExportCmd `cmd:"" help:"Write all items of a bucket to a file."`
+	Import k2vImportCmd `cmd:"" help:"Write the items of an export to a bucket."`
 }
 
 // maxK2VValueSize is the most bytes read from standard input for a K2V value. The server's own limit is
