@@ -257,7 +257,8 @@ func (n *Node) createComponents(c Config) error {
 	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
 	n.replicator = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
-		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs})
+		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs, Items: n.items,
+		DialItems: remoteItemsDialer(env, c.Outbound)})
 	n.createAdminComponents(c)
 	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
 		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})

@@ -86,6 +86,7 @@ type replicationSpec struct {
 	Prefix           string `toml:"prefix"`
 	Deletions        bool   `toml:"deletions"`
 	AllowDotSegments bool   `toml:"allow_dot_segments"`
+	K2VEndpoint      string `toml:"k2v_endpoint"`
 }
 
 // settingsPlan plans the changes to the settings of one bucket.
@@ -396,7 +397,8 @@ func (p *settingsPlan) planReplication() {
 		return
 	}
 	want := admin.ReplicationTarget{Endpoint: spec.URL, Bucket: cmp.Or(spec.Bucket, p.now.Name), Region: spec.Region,
-		Key: spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments}
+		Key: spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments,
+		K2VEndpoint: spec.K2VEndpoint}
 	if now != nil && *now == want {
 		return
 	}

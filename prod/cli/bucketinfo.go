@@ -239,8 +239,12 @@ func formatReplicationTarget(to admin.ReplicationTarget) string {
 	if to.Deletions {
 		deletions = "with"
 	}
-	return fmt.Sprintf("to %s/%s/%s, %s deletions", strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix,
+	text := fmt.Sprintf("to %s/%s/%s, %s deletions", strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix,
 		deletions)
+	if to.K2VEndpoint != "" {
+		text += ", and K2V items to " + to.K2VEndpoint
+	}
+	return text
 }
 
 func describeReadThrough(b admin.Bucket) []string {

@@ -20,6 +20,8 @@ type bucketReplicateCmd struct {
 	Off       bool   `help:"Disable replication. Objects at the destination are kept."`
 
 	AllowDotSegments bool `help:"Also replicate keys with . or .. segments; read the documentation first."`
+
+	K2VEndpoint string `name:"k2v-endpoint" placeholder:"URL" help:"Also replicate K2V items, to this endpoint."`
 }
 
 // Run configures or disables bucket replication, or shows its status.
@@ -43,7 +45,8 @@ func (c bucketReplicateCmd) Run(a *app) error {
 		return err
 	}
 	in := admin.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
-		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
+		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments,
+		K2VEndpoint: c.K2VEndpoint}
 	return callAndPrint(a, admin.SetReplication.For(c.Name), in, func(to admin.ReplicationTarget) {
 		a.printReplication(c.Name, to)
 		a.printf("\nReplication starts within seconds. To show the backlog: granary bucket replicate %s\n", c.Name)
@@ -60,12 +63,23 @@ func (a *app) printReplication(name string, to admin.ReplicationTarget) {
 	a.printf("destination   %s/%s/%s, with key %s\n", strings.TrimSuffix(to.Endpoint, "/"), to.Bucket, to.Prefix,
 		to.Key)
 	a.printf("deletions     %s\n", map[bool]string{true: "replicated", false: "not replicated"}[to.Deletions])
+	if to.K2VEndpoint != "" {
+		a.printf("K2V items     %s, always with deletions\n", to.K2VEndpoint)
+	}
 	s := to.State
 	if s == nil {
 		return
 	}
 	if s.Error != "" {
 		a.printf("stopped       %s\n", s.Error)
+	}
+	if s.ItemsError != "" {
+		a.printf("K2V error     %s\n", s.ItemsError)
+	}
+	if !s.ItemsSyncedAt.IsZero() {
+		a.printf("K2V state     up to date as of %s\n", s.ItemsSyncedAt.Format(time.RFC3339))
+	} else if to.K2VEndpoint != "" {
+		a.printf("K2V state     comparing all items\n")
 	}
 	if len(s.Unsupported) > 0 {
 		a.printf("omitted       %s: not supported by the destination\n", strings.Join(s.Unsupported, ", "))

@@ -18,6 +18,8 @@ type ReplicationTarget struct {
 	Deletions bool `json:"deletions,omitempty"`
 	// AllowDotSegments also forwards object keys that contain a "." or ".." path segment.
 	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
+	// K2VEndpoint is the K2V endpoint of the target. If it is set, K2V items and their deletions are replicated.
+	K2VEndpoint string `json:"k2v_endpoint,omitempty"`
 	// State is the replication status. It is set only in responses to GET.
 	State *ReplicationStatus `json:"state,omitempty"`
 }
@@ -34,6 +36,9 @@ type ReplicationStatus struct {
 	Failed      int      `json:"failed,omitempty"`   // keys that failed and will be retried
 	Error       string   `json:"error,omitempty"`    // error that blocks all replication
 	Unsupported []string `json:"not_kept,omitempty"` // features the target or headers that the target does not keep
+	// ItemsSyncedAt is the time up to which the target has the K2V items. It is absent until the first pass ends.
+	ItemsSyncedAt time.Time `json:"items_synced_at,omitzero"`
+	ItemsError    string    `json:"items_error,omitempty"` // error of the last pass over the K2V items
 }
 
 // PendingKey is an object key that is out of date in the replication target.
@@ -48,7 +53,7 @@ func replicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 		return ReplicationTarget{}
 	}
 	return ReplicationTarget{Endpoint: c.Endpoint, Bucket: c.Bucket, Region: c.Region, Key: c.Key, Prefix: c.Prefix,
-		Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments}
+		Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments, K2VEndpoint: c.K2VEndpoint}
 }
 
 // replicationStatus returns a bucket's replication target and backlog.
@@ -64,13 +69,18 @@ func (h *Handler) replicationStatus(r request, _ NoBody) (ReplicationTarget, err
 	out := replicationTargetOf(b.Replication)
 	out.State = &ReplicationStatus{Waiting: s.Backlog, Pending: []PendingKey{}, Listing: s.Backfilling,
 		Listed: s.Backfilled,
-		Failed: s.Failed, Error: s.Error, Unsupported: s.Unsupported}
+		Failed: s.Failed, Error: s.Error, Unsupported: s.Unsupported, ItemsError: s.Items.Error}
+	if s.Items.SyncedAt > 0 {
+		out.State.ItemsSyncedAt = time.UnixMilli(s.Items.SyncedAt).UTC()
+	}
 	if s.Since > 0 {
 		out.State.Lag = max(0, h.Env.Wall().UnixMilli()-s.Since) / 1000
 	}
 	if !hasScope(r.http, ScopeKeys) { // error messages can contain object keys too
-		if s.Error != "" {
-			out.State.Error = "the error is shown only to tokens with the keys or admin scope"
+		for _, text := range []*string{&out.State.Error, &out.State.ItemsError} {
+			if *text != "" {
+				*text = "the error is shown only to tokens with the keys or admin scope"
+			}
 		}
 		return out, nil
 	}
@@ -83,7 +93,8 @@ func (h *Handler) replicationStatus(r request, _ NoBody) (ReplicationTarget, err
 
 func (h *Handler) setReplication(r request, in ReplicationTarget) (ReplicationTarget, error) {
 	to := &bucket.ReplicationTarget{Endpoint: in.Endpoint, Bucket: in.Bucket, Region: in.Region, Key: in.Key,
-		Secret: in.Secret, Prefix: in.Prefix, Deletions: in.Deletions, AllowDotSegments: in.AllowDotSegments}
+		Secret: in.Secret, Prefix: in.Prefix, Deletions: in.Deletions, AllowDotSegments: in.AllowDotSegments,
+		K2VEndpoint: in.K2VEndpoint}
 	return replicationTargetOf(to), h.updateReplication(r, to)
 }
 

@@ -51,6 +51,10 @@ type bucketReplicator struct {
 	// the keys added so far.
 	backfilling bool
 	backfilled  int64
+	items       ItemStatus
+	// itemsSince is the start of the last complete pass over the K2V items, or else of the first attempt. It is
+	// zero if items are not replicated.
+	itemsSince time.Time
 }
 
 // keyFailure is the retry state of a key that could not be replicated.
@@ -73,6 +77,7 @@ func (c *bucketReplicator) run(ctx context.Context) {
 		_ = c.w.Env.Sleep(ctx, takeoverDelay)
 	}
 	var from []byte
+	itemsStarted := false
 	var scanStarted time.Duration // when the feed was last read from its start
 	for tries := 0; ctx.Err() == nil; {
 		if now := c.w.Env.Now(); from == nil || now-scanStarted > rescanInterval {
@@ -81,6 +86,10 @@ func (c *bucketReplicator) run(ctx context.Context) {
 		b, err := c.refreshSettings(ctx)
 		if b == nil && err == nil {
 			return
+		}
+		if err == nil && b.Replication.K2VEndpoint != "" && !itemsStarted {
+			itemsStarted = true
+			tasks.Go("copy items", c.replicateItems)
 		}
 		var idle bool
 		if err == nil {
@@ -358,7 +367,7 @@ func (c *bucketReplicator) setError(err error) {
 func (c *bucketReplicator) jobError() error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if c.err != nil {
+	if c.err != nil || c.items.Error != "" {
 		return fmt.Errorf("bucket %q: replication has stopped: see granary bucket replicate %[1]s", c.name)
 	}
 	if n := len(c.failed); n > 0 {

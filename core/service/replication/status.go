@@ -28,7 +28,8 @@ type Status struct {
 	Error       string `cbor:"7,keyasint,omitempty"` // error that blocks the whole bucket
 	// Unsupported lists the features that the destination does not preserve: "versions", "locks", "tags",
 	// "user metadata" or the name of a standard header.
-	Unsupported []string `cbor:"8,keyasint,omitempty"`
+	Unsupported []string   `cbor:"8,keyasint,omitempty"`
+	Items       ItemStatus `cbor:"9,keyasint,omitzero"`
 }
 
 // PendingKey is a key whose current state has not been replicated yet.
@@ -99,7 +100,7 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 func (c *bucketReplicator) localStatus() *Status {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	s := &Status{Backfilling: c.backfilling, Backfilled: c.backfilled, Failed: len(c.failed)}
+	s := &Status{Backfilling: c.backfilling, Backfilled: c.backfilled, Failed: len(c.failed), Items: c.items}
 	if c.err != nil {
 		s.Error = c.err.Error()
 	}
@@ -171,6 +172,9 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 		lag := assignment.Lag{Bucket: c.name, Consumer: "replication", Stopped: c.err != nil}
 		if !c.oldest.IsZero() {
 			lag.Age = w.Env.Wall().Sub(c.oldest)
+		}
+		if !c.itemsSince.IsZero() {
+			lag.Age = max(lag.Age, w.Env.Wall().Sub(c.itemsSince))
 		}
 		c.lock.Unlock()
 		if lag.Stopped || lag.Age >= assignment.LagThreshold {

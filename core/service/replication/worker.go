@@ -13,6 +13,8 @@
 // The comparison covers the whole state of an object: content, headers, tags and lock. Anything that the
 // destination cannot store is reported, either as a failed key or in Status.Unsupported.
 //
+// K2V items are replicated too if the destination has a K2V endpoint; see items.go.
+//
 // This package is not public API, and may change at any time.
 package replication
 
@@ -29,6 +31,7 @@ import (
 	"granary/core/rt/outbound"
 	"granary/core/service/assignment"
 	"granary/core/store/bucket"
+	"granary/core/store/k2v"
 	"granary/core/store/object"
 )
 
@@ -55,6 +58,9 @@ type Config struct {
 	Endpoint *rpc.Endpoint
 	HTTP     outbound.Client
 	Jobs     *job.Registry
+	Items    *k2v.Store
+	// DialItems returns a client for the K2V endpoint of a destination, without making a request.
+	DialItems func(bucket.ReplicationTarget) RemoteItems
 }
 
 // Worker replicates the buckets assigned to one node.
@@ -95,7 +101,11 @@ func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket
 		if err := to.Validate(b.Name); err != nil {
 			return err
 		}
-		if err := w.checkDestination(ctx, &b, *to); err != nil {
+		err := w.checkDestination(ctx, &b, *to)
+		if err == nil {
+			err = w.checkItemDestination(ctx, &b, *to)
+		}
+		if err != nil {
 			return fmt.Errorf("%w: %s cannot be used: %v", bucket.ErrInvalidReplication, to, err)
 		}
 	}

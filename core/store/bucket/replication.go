@@ -20,6 +20,8 @@ type ReplicationTarget struct {
 	Deletions bool `cbor:"7,keyasint,omitempty"`
 	// AllowDotSegments permits forwarding keys that contain a "." or ".." path segment.
 	AllowDotSegments bool `cbor:"8,keyasint,omitempty"`
+	// K2VEndpoint is the K2V endpoint of the same store. If it is empty, K2V items are not replicated.
+	K2VEndpoint string `cbor:"9,keyasint,omitempty"`
 }
 
 // String returns the destination's URL, without credentials.
@@ -51,6 +53,13 @@ func (c *ReplicationTarget) Validate(bucket string) error {
 	case c.Prefix != "" && c.Bucket == bucket:
 		return fmt.Errorf("%w: with a prefix, the destination bucket must have a different name, to prevent a "+
 			"replication loop", ErrInvalidReplication)
+	case c.K2VEndpoint == "":
+		return nil
+	case c.Prefix != "":
+		return fmt.Errorf("%w: K2V items cannot be replicated with a prefix", ErrInvalidReplication)
+	}
+	if u, err := outbound.ParseURL(c.K2VEndpoint); err != nil || u.RawQuery != "" {
+		return fmt.Errorf("%w: the K2V endpoint must be an HTTP URL without a query string", ErrInvalidReplication)
 	}
 	return nil
 }

@@ -272,6 +272,7 @@ const describeBacklog = s => [
           )
         : badge("good", "Up to date"),
   hasScope("keys") && s.late.filter(k => k.error).slice(0, 3).map(k => h("small", `${k.key}: ${k.error}`)),
+  s.items_error && badge("warn", "K2V items: " + s.items_error),
   s.not_kept && h("small", "The destination does not keep: " + s.not_kept.join(", ")),
 ];
 
@@ -288,6 +289,7 @@ const editReplication = (b, to) =>
         field("Secret access key", "secret", { type: "password", autocomplete: "new-password" }),
       ),
       optionalField("Prefix to add to all keys", "prefix", to.prefix),
+      optionalField("K2V endpoint, to replicate items too", "k2v_endpoint", to.k2v_endpoint, { type: "url" }),
       checkbox("Replicate deletions", "deletions", { checked: to.deletions }),
       checkbox("Replicate keys with . or .. segments", "dots", { checked: to.allow_dot_segments }),
     ],
@@ -296,6 +298,7 @@ const editReplication = (b, to) =>
       cliCommand: v =>
         command`granary bucket replicate ${b.name} ${v.endpoint || "URL"} ${[
           ["bucket", "key", "region", "prefix"].map(name => flag(name, v[name])),
+          flag("k2v-endpoint", v.k2v_endpoint),
           v.deletions && "--deletions",
           v.dots && "--allow-dot-segments",
         ]}`,

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"granary/core/api/k2v/client"
+	"granary/core/rt"
+	"granary/core/rt/outbound"
+	"granary/core/s3/auth"
+	"granary/core/service/replication"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
+)
+
+// remoteItemsTimeout bounds the transfer of one page of items, which has up to about 8 MiB.
+const remoteItemsTimeout = 5 * time.Minute
+
+// remoteItems implements replication.RemoteItems with the K2V client, which is in a higher layer than
+// replication.
+type remoteItems struct {
+	env    rt.Env
+	client client.Client
+}
+
+func remoteItemsDialer(env rt.Env, http outbound.Client) func(bucket.ReplicationTarget) replication.RemoteItems {
+	return func(to bucket.ReplicationTarget) replication.RemoteItems {
+		return &remoteItems{env, client.Client{HTTP: http, Endpoint: to.K2VEndpoint, Bucket: to.Bucket,
+			Region: cmp.Or(to.Region, "us-east-1"), Key: auth.KeyID(to.Key), Secret: auth.Secret(to.Secret),
+			Now: env.Wall}}
+	}
+}
+
+// Replace implements replication.RemoteItems.
+func (r *remoteItems) Replace(ctx context.Context, pk string, items []k2v.Item) error {
+	ctx, cancel := r.env.WithTimeout(ctx, remoteItemsTimeout)
+	defer cancel()
+	entries := make([]client.Entry, len(items))
+	for i, item := range items {
+		entries[i] = client.Entry{PK: pk, SK: item.SortKey}
+		for _, v := range item.Values {
+			entries[i].Values = append(entries[i].Values, v.Bytes) // nil for a tombstone
+		}
+	}
+	return r.client.Replace(ctx, entries)
+}
+
+// ListSortKeys implements replication.RemoteItems.
+func (r *remoteItems) ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error) {
+	ctx, cancel := r.env.WithTimeout(ctx, remoteItemsTimeout)
+	defer cancel()
+	items, next, err := r.client.ReadPage(ctx, pk, start)
+	for _, item := range items {
+		keys = append(keys, item.SortKey)
+	}
+	return keys, next, err
+}

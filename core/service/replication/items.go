@@ -1,0 +1,224 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/k2v"
+	"granary/core/store/object"
+)
+
+// K2V has no change feed. The replicator instead watches the versions in the bucket's index, and polls each
+// partition key whose version has changed. Its progress is kept only in memory, so it starts by comparing all
+// items with the destination.
+
+const (
+	// itemCompareInterval is how often all items are compared again, which repairs changes made at the
+	// destination and delayed writes of a node that replicated the bucket earlier.
+	itemCompareInterval = 24 * time.Hour
+	itemPageSize        = 500
+)
+
+// RemoteItems is the K2V API of a destination bucket. Its methods have their own timeouts.
+type RemoteItems interface {
+	// Replace gives items exactly the given live values, and deletes those that have none.
+	Replace(ctx context.Context, pk string, items []k2v.Item) error
+	// ListSortKeys returns a page of the live items' keys from start on, and the start of the next page or "".
+	ListSortKeys(ctx context.Context, pk, start string) (keys []string, next string, err error)
+}
+
+// ItemStatus reports the replication of a bucket's K2V items.
+type ItemStatus struct {
+	// SyncedAt is the start of the last complete pass, in ms since the Unix epoch, or 0 if this node has made
+	// none. The destination has all writes that the index showed at that time.
+	SyncedAt int64  `cbor:"1,keyasint,omitempty"`
+	Error    string `cbor:"2,keyasint,omitempty"` // error of the last pass
+}
+
+// partitionProgress is the replication state of one partition key.
+type partitionProgress struct {
+	version [32]byte // the version that the destination has
+	marker  string   // poll marker of the replicated writes; empty if all items must be compared
+}
+
+// replicateItems makes a pass over the bucket's K2V items every pollInterval, until ctx ends.
+func (c *bucketReplicator) replicateItems(ctx context.Context) error {
+	var target bucket.ReplicationTarget
+	var progress map[string]*partitionProgress
+	var compareAt time.Duration
+	for pause, failures := time.Duration(0), 0; c.w.Env.Sleep(ctx, pause) == nil; {
+		c.lock.Lock()
+		to := c.b.Replication
+		if to == nil || *to != target {
+			c.items, c.itemsSince = ItemStatus{}, time.Time{}
+		}
+		if to != nil && to.K2VEndpoint != "" && c.itemsSince.IsZero() {
+			c.itemsSince = c.w.Env.Wall()
+		}
+		c.lock.Unlock()
+		if pause = pollInterval; to == nil || to.K2VEndpoint == "" {
+			continue
+		}
+		if *to != target || c.w.Env.Now() > compareAt {
+			target, progress, compareAt = *to, map[string]*partitionProgress{}, c.w.Env.Now()+itemCompareInterval
+		}
+		began := c.w.Env.Wall()
+		err := c.syncChangedPartitions(ctx, c.w.DialItems(target), progress)
+		c.lock.Lock()
+		if err == nil {
+			c.items, c.itemsSince, failures = ItemStatus{SyncedAt: began.UnixMilli()}, began, 0
+		} else {
+			c.items.Error, pause = err.Error(), min(retryBackoff.Delay(failures), rescanInterval)
+			failures++
+		}
+		c.lock.Unlock()
+	}
+	return nil
+}
+
+// syncChangedPartitions replicates the partition keys whose version differs from that in progress. One that
+// fails does not block the others.
+func (c *bucketReplicator) syncChangedPartitions(ctx context.Context, dest RemoteItems,
+	progress map[string]*partitionProgress) error {
+	all, err := c.w.Items.ListPartitionVersions(ctx, c.id)
+	if err != nil {
+		return err
+	}
+	changed := slices.DeleteFunc(all, func(v k2v.PartitionVersion) bool {
+		if progress[v.PK] == nil {
+			progress[v.PK] = &partitionProgress{}
+		}
+		return progress[v.PK].version == v.Version
+	})
+	return rt.Each(ctx, c.w.Env, "copy items", 4, len(changed), func(ctx context.Context, i int) error {
+		if err := c.w.job.WaitWhilePaused(ctx); err != nil {
+			return err
+		}
+		p := progress[changed[i].PK]
+		if err := c.syncPartition(ctx, dest, changed[i].PK, p); err != nil {
+			return fmt.Errorf("partition key %.80q: %w", changed[i].PK, err)
+		}
+		p.version = changed[i].Version
+		return nil
+	})
+}
+
+// syncPartition sends the items that have changed since p.marker. Without a usable marker, it obtains a new one
+// and then compares all items.
+func (c *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, pk string, p *partitionProgress) error {
+	incremental, marker := p.marker != "", p.marker
+	for more := true; more; {
+		changes, err := c.w.Items.PollRange(ctx, c.id, pk, k2v.KeyRange{}, marker, k2v.PollNow)
+		if errors.Is(err, k2v.ErrMarkerExpired) || errors.Is(err, k2v.ErrInvalid) { // or the marker is too large
+			incremental, marker = false, ""
+			break
+		}
+		if err == nil && incremental {
+			err = c.sendItems(ctx, dest, pk, changes.Items)
+		}
+		if err != nil {
+			return err
+		}
+		marker, more = changes.Marker, changes.More
+	}
+	if !incremental {
+		if err := c.comparePartition(ctx, dest, pk); err != nil {
+			return err
+		}
+	}
+	p.marker = marker
+	return nil
+}
+
+// comparePartition sends all live items of a partition key, and then deletes the destination's other items.
+func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItems, pk string) error {
+	for page := (k2v.SearchResult{More: true}); page.More; {
+		found, err := c.w.Items.ReadBatch(ctx, c.id,
+			[]k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: page.Next, Limit: itemPageSize}}})
+		if err != nil {
+			return err
+		}
+		page = found[0]
+		if err := c.sendItems(ctx, dest, pk, page.Items); err != nil {
+			return err
+		}
+	}
+	for start, more := "", true; more; more = start != "" {
+		keys, next, err := dest.ListSortKeys(ctx, pk, start)
+		if start = next; err != nil {
+			return err
+		}
+		searches := make([]k2v.Search, len(keys))
+		for i, sk := range keys {
+			searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true}
+		}
+		found, err := c.w.Items.ReadBatch(ctx, c.id, searches)
+		if err != nil {
+			return err
+		}
+		var deleted []k2v.Item
+		for i, f := range found {
+			if len(f.Items) == 0 {
+				deleted = append(deleted, k2v.Item{SortKey: keys[i]})
+			}
+		}
+		if err := c.sendItems(ctx, dest, pk, deleted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendItems writes items to the destination, once it has the objects that were written before them. Items
+// often refer to objects, as those of mail do.
+func (c *bucketReplicator) sendItems(ctx context.Context, dest RemoteItems, pk string, items []k2v.Item) error {
+	if len(items) == 0 {
+		return nil
+	}
+	if err := c.awaitObjects(ctx, c.w.Env.Wall()); err != nil {
+		return err
+	}
+	return dest.Replace(ctx, pk, items)
+}
+
+// awaitObjects waits until the object changes up to a time have been replicated, or have failed.
+func (c *bucketReplicator) awaitObjects(ctx context.Context, until time.Time) error {
+	for {
+		page, _, err := c.w.Objects.ListChanges(ctx, c.id, bucket.Replicator, nil)
+		if err != nil || !slices.ContainsFunc(page, func(change object.Change) bool {
+			return change.Kind == object.BackfillCursor || !change.At.After(until) && c.keyError(change.Key) == ""
+		}) {
+			return err
+		}
+		if err := c.w.Env.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// checkItemDestination checks that the destination's K2V endpoint accepts writes and is not the source, with an
+// item that it then deletes.
+func (w *Worker) checkItemDestination(ctx context.Context, b *bucket.Bucket, to bucket.ReplicationTarget) error {
+	if to.K2VEndpoint == "" {
+		return nil
+	}
+	ctx, cancel := w.Env.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	dest, name := w.DialItems(to), probeName(b.ID)
+	probe := k2v.Item{SortKey: name, Values: []k2v.Value{{Bytes: []byte{1}}}}
+	if err := dest.Replace(ctx, name, []k2v.Item{probe}); err != nil {
+		return fmt.Errorf("K2V: %w", err)
+	}
+	local, err := w.Items.Read(ctx, k2v.Key{Bucket: b.ID, PK: name, SK: name})
+	if local.Live() {
+		err = errSameBucket
+	} else if errors.Is(err, k2v.ErrNoSuchItem) {
+		err = nil
+	}
+	return errors.Join(err, dest.Replace(ctx, name, []k2v.Item{{SortKey: name}}))
+}
