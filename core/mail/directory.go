@@ -28,8 +28,9 @@ const addressPartition = "address"
 type addressEntry struct {
 	Bucket   string   `cbor:"1,keyasint"`
 	Alias    bool     `cbor:"2,keyasint,omitempty"`
-	Removing bool     `cbor:"3,keyasint,omitempty"` // RemoveUser has started but not finished
-	Others   []string `cbor:"4,keyasint,omitempty"` // buckets of the further users of a shared alias
+	Removing bool     `cbor:"3,keyasint,omitempty"`  // RemoveUser has started but not finished
+	Others   []string `cbor:"4,keyasint,omitempty"`  // buckets of the further users of a shared alias
+	Attached bool     `cbor:"20,keyasint,omitempty"` // the bucket belongs to the user; see AttachUser
 }
 
 type cachedAddress struct {
@@ -253,7 +254,7 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 }
 
 // RemoveUser deletes a user together with their aliases, mail and bucket. It is safe to retry after a
-// failure.
+// failure. The bucket of an attached user is kept.
 //
 // Errors: ErrNoUser, or ErrInvalid if the address is an alias.
 func (s *Store) RemoveUser(ctx context.Context, text string) error {
@@ -279,7 +280,7 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 			}
 		}
 	}
-	if setEntries(addressEntry{Bucket: row.Bucket, Removing: true}); err == nil {
+	if setEntries(addressEntry{Bucket: row.Bucket, Removing: true}); err == nil && !row.Attached {
 		err = s.userByBucket(row.Bucket).destroyBucket(ctx)
 	}
 	setEntries(addressEntry{})

@@ -32,6 +32,7 @@
 //	         K2V box/ID    m…        * UID claim, later rewritten with its messages
 //	                       c…, u…    * change, conditional change
 //	                       s           pointer to the current checkpoint
+//	         K2V probe     RANDOM      test of conditional writes, deleted at once
 //	         S3  raw/BLOB            * message content, in chunks
 //	         S3  state/ID/N          * checkpoint: a snapshot of the mailbox
 //

@@ -68,9 +68,11 @@ type contentKey struct {
 // currentContentKey returns this server's content key for the user, creating a new key when necessary. A new
 // key is stored in K2V before it is used.
 func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
-	u.lock.Lock()
-	public := u.profile.Public
-	u.lock.Unlock()
+	p, err := u.recentProfile(ctx) // after an outage, the bucket may have been restored without the current key
+	if err != nil {
+		return nil, err
+	}
+	public := p.Public
 	if err := u.keyMutex.Lock(ctx); err != nil {
 		return nil, err
 	}

@@ -47,6 +47,7 @@ type mailboxTree struct {
 	LastID       MailboxID        `cbor:"4,keyasint"`
 	LastValidity uint32           `cbor:"5,keyasint"`
 	Rules        []Rule           `cbor:"6,keyasint,omitempty"`
+	Generation   int64            `cbor:"20,keyasint,omitempty"` // see enterGeneration
 
 	now int64 // time of the update in progress, in Unix seconds
 }
@@ -159,11 +160,19 @@ func (t *mailboxTree) unlinkMailbox(name string) {
 
 // decodeTree decrypts the stored mailbox tree. A nil value decodes to the initial tree.
 func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, error) {
-	if value == nil {
-		return initialTree(a.created), nil
-	}
 	t := &mailboxTree{}
-	return t, a.decryptValue(ctx, treeKey, splitStoredTree(value).Sealed, t)
+	if value == nil {
+		t = initialTree(a.created)
+	} else if err := a.decryptValue(ctx, treeKey, splitStoredTree(value).Sealed, t); err != nil {
+		return nil, err
+	}
+	a.lock.Lock()
+	defer a.lock.Unlock()
+	if a.retired {
+		return nil, errNewGeneration
+	}
+	t.enterGeneration(a.profile)
+	return t, nil
 }
 
 // cacheTree decodes a stored mailbox tree and caches it unless a newer version is cached. It marks in-memory
@@ -219,6 +228,8 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
 		if value, err = a.sealTree(ctx, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
+		} else if err == nil {
+			err = a.reserveMailboxIDs(ctx, t.LastID)
 		}
 		return value, err
 	})
@@ -321,7 +332,7 @@ func (a *Account) Subscribe(ctx context.Context, name string, on bool) error {
 }
 
 // ResetUIDValidity gives every mailbox a new UIDVALIDITY, which makes clients discard their caches. This is
-// required after the store is restored from a backup, because UIDs may then be reused.
+// required after the nodes are restored from copies of their disks, because UIDs may then be reused.
 func (a *Account) ResetUIDValidity(ctx context.Context) error {
 	return a.updateTree(ctx, func(t *mailboxTree) error {
 		for _, box := range t.existingMailboxes() {

@@ -30,6 +30,11 @@ type profile struct {
 	Salt      []byte            `cbor:"5,keyasint"` // shared by all passwords, so a login derives only one key
 	Passwords map[string][]byte `cbor:"6,keyasint"` // by password name: the encrypted root keys, newest first
 	Vacation  Vacation          `cbor:"7,keyasint,omitempty"`
+
+	// Generation is 0 until the account is restored or promoted, and then about the Unix time of that event.
+	Generation int64 `cbor:"20,keyasint,omitempty"`
+	// MailboxIDs bounds the mailbox IDs above mailboxIDBlock, so that a backup finds them without the tree.
+	MailboxIDs MailboxID `cbor:"21,keyasint,omitempty"`
 }
 
 // user is a server's state for one user's bucket that needs no password. It can add encrypted mail but cannot
@@ -48,6 +53,8 @@ type user struct {
 	appenders     map[MailboxID]*appender
 	account       *Account // nil while the user is not logged in
 	lastActive    time.Duration
+	generation    *int64 // of the first profile that was read
+	retired       bool   // the generation has changed; see checkGeneration
 }
 
 func (s *server) userByBucket(name string) *user {
@@ -85,6 +92,11 @@ func (u *user) cacheProfile(value []byte) (*profile, error) {
 	}
 	u.lock.Lock()
 	defer u.lock.Unlock()
+	if value != nil {
+		if err := u.checkGeneration(&p); err != nil {
+			return nil, err
+		}
+	}
 	if u.profile, u.profileExpiry = &p, u.env.Now()+cacheTTL; value == nil {
 		u.profileExpiry = 0
 		return nil, errUserRemoved

@@ -25,6 +25,7 @@ import (
 type mailCmd struct {
 	User struct {
 		Add    mailUserAddCmd    `cmd:"" help:"Add a user and print the recovery key."`
+		Attach mailAttachCmd     `cmd:"" help:"Add a user who has run mail init in their own bucket."`
 		List   mailUserListCmd   `cmd:"" help:"List users."`
 		Remove mailUserRemoveCmd `cmd:"" help:"Delete a user and all of their mail."`
 		Passwd mailPasswdCmd     `cmd:"" help:"Change a user's password, or generate a device password."`
@@ -37,6 +38,9 @@ type mailCmd struct {
 	Restore  mailRestoreCmd  `cmd:"" help:"Restore a user's deleted mail."`
 	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing or corrupt messages."`
 	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
+	Backup   mailBackupCmd   `cmd:"" help:"Back up and restore all mail, without the users' keys."`
+	Promote  mailPromoteCmd  `cmd:"" help:"Make replicated mail usable after a failover."`
+	Init     mailInitCmd     `cmd:"" help:"Create an account in your own bucket, with keys from this machine."`
 	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail locally from a remote store."`
 }
 
@@ -128,12 +132,13 @@ type mailUserArgs struct {
 // mailLoginArgs holds the arguments of mail commands that must log in as the user.
 type mailLoginArgs struct {
 	mailUserArgs
+	mailBucketFlags
 	PasswordFile string `placeholder:"FILE" help:"File with the password or recovery key (default: prompt)."`
 }
 
 // withAccount logs in as the user, calls f, and closes the account.
 func (l mailLoginArgs) withAccount(a *app, f func(*mail.Store, *mail.Account) error) error {
-	store, err := a.openMailStore()
+	store, err := l.openStore(a)
 	if err != nil {
 		return err
 	}

@@ -78,9 +78,9 @@ func TestMail(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", key[1])
 	t.Setenv("AWS_SECRET_ACCESS_KEY", key[2])
 	at := server.awaitOutput(`(?s)endpoint +(\S+).*k2v +(\S+)`)
-	serve := "mail serve --listen 127.0.0.1:0 --bucket " + bucket + " --endpoint " + at[1] +
-		" --k2v-endpoint " + at[2]
-	want(ExitFailed, "", serve, "lacks the read permission")
+	serve := "mail serve --listen 127.0.0.1:0 --submission-listen 127.0.0.1:0 --bucket " + bucket +
+		" --web-listen 127.0.0.1:0 --endpoint " + at[1] + " --k2v-endpoint " + at[2]
+	want(ExitFailed, "", serve, "lacks the write permission")
 	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
 	home := startGranary(t, dir, strings.Fields(serve)...)
 	if _, n := inbox(home.awaitOutput(`imap://(\S+)\.`)[1], "second"); n != 1 {

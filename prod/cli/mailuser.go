@@ -108,7 +108,7 @@ func (c mailUserRemoveCmd) Run(a *app) error {
 	if !c.Yes {
 		return usageError{fmt.Errorf("this permanently deletes all mail of %s: confirm with --yes", c.Address)}
 	}
-	return a.updateMailStore("Removed "+c.Address+" and all of their mail.", func(s *mail.Store) error {
+	return a.updateMailStore("Removed "+c.Address+".", func(s *mail.Store) error {
 		return s.RemoveUser(a.ctx, c.Address)
 	})
 }

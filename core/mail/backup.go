@@ -1,0 +1,294 @@
+package mail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"granary/core/api/k2v/client"
+	"granary/core/rt"
+	s3client "granary/core/s3/client"
+)
+
+// transferConcurrency is the number of messages that a backup or restore transfers, and holds in memory, at a
+// time.
+const transferConcurrency = 8
+
+// transferBackoff is the delay between the transferAttempts of one step of a backup or restore.
+var transferBackoff = rt.Backoff{Min: time.Second, Max: 4 * time.Second}
+
+const transferAttempts = 3
+
+// TransferResult is the outcome of a backup, restore or promotion for one user.
+type TransferResult struct {
+	Address, Bucket string
+	Snapshot        time.Time // the snapshot that was written or restored; zero if there is none
+	Messages        int       // messages in the snapshot, including deleted ones that are still retained
+	Copied          int       // messages that had to be transferred
+	// Problems describes the errors. If Snapshot is set, they concern only single messages or mailboxes, or the
+	// removal of old snapshots.
+	Problems []string
+}
+
+func (r *TransferResult) addProblem(err error) {
+	if err != nil {
+		r.Problems = append(r.Problems, err.Error())
+	}
+}
+
+func isDamaged(err error) bool { return errors.Is(err, ErrDamaged) }
+
+// BackUp writes a snapshot of the directory and of each user's mail to an archive, while the store is in use.
+// It needs no user's key, and transfers only the messages that the archive lacks. If keep is positive, it then
+// removes all but that many snapshots of each user. With Config.Bucket, it backs up only that user.
+//
+// A snapshot contains every message and change that was acknowledged before the call. A user whose backup
+// fails keeps the earlier snapshots, and does not hold up the others.
+//
+// Source: DESIGN.md, "Backup and restore".
+func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]TransferResult, error) {
+	at := s.env.Wall().UTC().Truncate(time.Millisecond)
+	directory, users, err := s.readDirectory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range users {
+		r := &users[i]
+		err := s.newBucket(r.Bucket).backUpUser(ctx, archive, at, r)
+		if err == nil && keep > 0 && len(r.Problems) == 0 { // an older snapshot may have what this one lacks
+			err = s.pruneSnapshots(ctx, archive, r.Bucket, keep)
+		}
+		r.addProblem(err)
+	}
+	if directory == nil {
+		return users, nil
+	}
+	name := snapshotFile(DirectoryBucket, at)
+	if err = archive.Put(ctx, name, directory.encode(name)); err == nil && keep > 0 {
+		err = s.pruneSnapshots(ctx, archive, DirectoryBucket, keep)
+	}
+	return users, err
+}
+
+// readDirectory returns all items of the directory and the users in it. With Config.Bucket, there is no
+// directory and one user.
+func (s *server) readDirectory(ctx context.Context) (*archiveFile, []TransferResult, error) {
+	if s.config.Bucket != "" {
+		return nil, []TransferResult{{Bucket: s.config.Bucket}}, nil
+	}
+	b, directory := s.newBucket(DirectoryBucket), &archiveFile{}
+	partitions, err := b.listPartitions(ctx, addressPartition)
+	if err == nil {
+		err = b.copyPartitions(ctx, directory, partitions...)
+	}
+	if isNoSuchBucket(err) {
+		return nil, nil, fmt.Errorf("mail has no users yet: %w", err)
+	} else if err != nil {
+		return nil, nil, err
+	}
+	users, err := usersOf(directory)
+	return directory, users, err
+}
+
+// usersOf returns the users in a copy of the directory, sorted by address, except those being removed.
+func usersOf(directory *archiveFile) (users []TransferResult, err error) {
+	for _, e := range directory.items {
+		if e.PK != addressPartition {
+			continue
+		}
+		a, err := decodeUnencrypted[addressEntry](e.Values[0], kindAddress)
+		if err != nil {
+			return nil, fmt.Errorf("address %s: %w", e.SK, err)
+		} else if a.Alias || a.Removing || a.Bucket == "" {
+			continue
+		} else if !isBucketName(a.Bucket) {
+			return nil, fmt.Errorf("the directory entry of %s is %w", e.SK, ErrDamaged)
+		}
+		users = append(users, TransferResult{Address: e.SK, Bucket: a.Bucket})
+	}
+	return users, nil
+}
+
+// listPartitions returns the partition keys in the index, which lags behind, and the given ones, sorted.
+func (b *bucketClient) listPartitions(ctx context.Context, known ...string) ([]string, error) {
+	ctx, cancel := b.env.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	keys, err := b.k2v.ListPartitionKeys(ctx)
+	return slices.Compact(slices.Sorted(slices.Values(append(keys, known...)))), err
+}
+
+// copyPartitions adds the items of partitions to f, reading one partition after the other.
+func (b *bucketClient) copyPartitions(ctx context.Context, f *archiveFile, partitions ...string) error {
+	for _, pk := range partitions {
+		found, err := b.readBatch(ctx, client.Search{PK: pk})
+		if err != nil {
+			return err
+		}
+		f.addItems(pk, found[0])
+	}
+	return nil
+}
+
+// backUpUser writes a snapshot of a user's bucket. Everything in the bucket is stored before anything that
+// refers to it, so the backup reads in the opposite order: mailboxes, messages, content keys, profile.
+func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.Time, r *TransferResult) error {
+	began, f := b.env.Wall().Unix(), &archiveFile{}
+	partitions, err := b.listPartitions(ctx, accountPartition)
+	if err != nil {
+		return err
+	}
+	if err := b.copyMailboxes(ctx, f, partitions, r); err != nil {
+		return err
+	}
+	if err := b.copyMessages(ctx, archive, f, r); err != nil {
+		return err
+	}
+	if elapsed := time.Duration(b.env.Wall().Unix()-began) * time.Second; elapsed > b.config.KeepDeleted {
+		return fmt.Errorf("the backup took %v, so that messages may have been garbage collected meanwhile: "+
+			"run it again, which copies only new messages", elapsed)
+	}
+	rest := &archiveFile{}
+	if err := b.copyPartitions(ctx, rest, slices.DeleteFunc(partitions, isCopiedSeparately)...); err != nil {
+		return err
+	}
+	for _, e := range rest.items {
+		if e.PK != accountPartition || e.SK != treeKey && e.SK != profileKey {
+			f.items = append(f.items, e)
+		}
+	}
+	if err := b.copyPartitions(ctx, f, keysPartition); err != nil {
+		return err
+	}
+	p, stored, err := b.readStoredProfile(ctx)
+	if err != nil {
+		return err
+	}
+	f.addItems(accountPartition, stored)
+	name := snapshotFile(b.name, at)
+	if err := b.retryTransfer(ctx, func() error { return archive.Put(ctx, name, f.encode(name)) }); err != nil {
+		return err
+	}
+	r.Address, r.Snapshot = p.Address, at
+	return nil
+}
+
+// isCopiedSeparately reports whether a backup handles a partition of a user's bucket in a step of its own, or
+// omits it because it can be rebuilt. All other partitions are copied as they are.
+func isCopiedSeparately(pk string) bool {
+	first, _, _ := strings.Cut(pk, "/")
+	return slices.Contains([]string{"box", "summary", "index", keysPartition, probePartition}, first)
+}
+
+// readStoredProfile reads the profile without caching it, and also returns its item. Errors: ErrNoUser.
+func (b *bucketClient) readStoredProfile(ctx context.Context) (p profile, stored []client.Item, err error) {
+	found, err := b.readBatch(ctx, itemSearch(accountPartition, profileKey))
+	if err != nil {
+		return p, nil, err
+	} else if firstLiveValue(found[0]...) == nil {
+		return p, nil, fmt.Errorf("%w: the bucket %s holds no mail account", ErrNoUser, b.name)
+	}
+	p, err = decodeUnencrypted[profile](firstLiveValue(found[0]...), kindProfile)
+	return p, found[0], err
+}
+
+// listMessageObjects returns the size of each message's object, by blob ID.
+func (b *bucketClient) listMessageObjects(ctx context.Context) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	for marker, more := "", true; more; more = marker != "" {
+		page, err := b.s3.List(ctx, rawPrefix, marker)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range page.Versions {
+			if blob := strings.TrimPrefix(v.Key, rawPrefix); isBlobName(blob) {
+				sizes[blob] = v.Size
+			}
+		}
+		marker = page.NextKey
+	}
+	return sizes, nil
+}
+
+// copyMessages adds all messages of the bucket to the snapshot f, and uploads those that the archive lacks.
+func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *archiveFile, r *TransferResult) error {
+	sizes, err := b.listMessageObjects(ctx)
+	if err != nil {
+		return err
+	}
+	archived, err := archive.List(ctx, b.name+messagesFolder)
+	if err != nil {
+		return err
+	}
+	for _, blob := range archived {
+		if _, ok := sizes[blob]; ok {
+			f.messages = append(f.messages, blob)
+			delete(sizes, blob)
+		}
+	}
+	missing := slices.Sorted(maps.Keys(sizes))
+	copied := make([]bool, len(missing))
+	err = b.transferEach(ctx, len(missing), func(ctx context.Context, i int) (err error) {
+		copied[i], err = b.copyMessage(ctx, archive, missing[i], sizes[missing[i]])
+		return err
+	})
+	for i, blob := range missing {
+		if copied[i] {
+			f.messages, r.Copied = append(f.messages, blob), r.Copied+1
+		}
+	}
+	slices.Sort(f.messages)
+	r.Messages = len(f.messages)
+	return err
+}
+
+// copyMessage uploads a message to the archive. It skips one whose summary or object is missing: that message
+// is still being stored or is being garbage collected, so the mailboxes that were read earlier do not have it.
+func (b *bucketClient) copyMessage(ctx context.Context, archive Archive, blob string, size int64) (bool, error) {
+	summary, err := b.readImmutable(ctx, []client.Search{itemSearch(summaryPartition(blob), blob)})
+	if err != nil || summary[0] == nil {
+		return false, err
+	}
+	content, err := b.getObjectRange(ctx, rawPrefix+blob, 0, size)
+	if hasErrorCode(err, "NoSuchKey") {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	f := archiveFile{objects: []archivedObject{{rawPrefix + blob, content}},
+		items: []client.Entry{{PK: summaryPartition(blob), SK: blob, Values: []client.Value{summary[0]}}}}
+	name := messageFile(b.name, blob)
+	err = archive.Put(ctx, name, f.encode(name))
+	return err == nil, err
+}
+
+// transferEach calls the idempotent function f for each index below n, concurrently and with retries. It
+// starts no further calls once one has failed for good.
+func (s *server) transferEach(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	var failed atomic.Bool
+	return rt.Each(ctx, s.env, "mail transfer", transferConcurrency, n, func(ctx context.Context, i int) error {
+		if failed.Load() {
+			return nil
+		}
+		err := s.retryTransfer(ctx, func() error { return f(ctx, i) })
+		if err != nil {
+			failed.Store(true)
+		}
+		return err
+	})
+}
+
+// retryTransfer repeats the idempotent function f after errors that may be temporary.
+func (s *server) retryTransfer(ctx context.Context, f func() error) error {
+	for attempt := 0; ; attempt++ {
+		err := f()
+		if err == nil || attempt+1 == transferAttempts || s3client.IsPermanentError(err) || isDamaged(err) ||
+			s.env.Sleep(ctx, transferBackoff.Delay(attempt)) != nil {
+			return err
+		}
+	}
+}

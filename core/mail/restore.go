@@ -1,0 +1,233 @@
+package mail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/api/k2v/client"
+	"granary/core/lib/codec"
+)
+
+// RestoreOptions selects what Restore restores. The zero value selects the newest snapshot of all users.
+type RestoreOptions struct {
+	At      time.Time // use the newest snapshots that are not later than this
+	Address string    // restore only the user with this primary address, without shared aliases
+}
+
+// Restore recreates users from an archive, without their keys. With Config.Bucket, it restores only that
+// bucket. Every restored mailbox has a new UIDVALIDITY, since it may reuse UIDs and MODSEQs that were issued
+// after the snapshot.
+//
+// Restore never changes an existing account or directory entry. Such an account has a result without a
+// Snapshot and without Problems. An interrupted call can be repeated; until an account is complete, nobody
+// can log in to it and deliveries fail temporarily.
+//
+// Errors: ErrNoUser if the archive has no snapshot of the directory, or that lacks the address.
+func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
+	users := []TransferResult{{Bucket: s.config.Bucket}}
+	if s.config.Bucket == "" {
+		var err error
+		if users, err = s.restoreDirectory(ctx, archive, o); err != nil {
+			return nil, err
+		}
+	}
+	for i := range users {
+		if r := &users[i]; len(r.Problems) == 0 {
+			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, r))
+		}
+	}
+	return users, nil
+}
+
+// readSnapshot returns the newest snapshot of a bucket that is not later than limit, and its time.
+func readSnapshot(ctx context.Context, archive Archive, bucket string, limit time.Time) (*archiveFile, time.Time,
+	error) {
+	times, err := ListSnapshots(ctx, archive, bucket)
+	times = slices.DeleteFunc(times, func(at time.Time) bool { return !limit.IsZero() && at.After(limit) })
+	if err != nil {
+		return nil, time.Time{}, err
+	} else if len(times) == 0 {
+		return nil, time.Time{}, fmt.Errorf("%w: the backup has no suitable snapshot of the bucket %s", ErrNoUser,
+			bucket)
+	}
+	at := times[len(times)-1]
+	f, err := readArchiveFile(ctx, archive, snapshotFile(bucket, at))
+	return f, at, err
+}
+
+// restoreDirectory adds the missing items of the directory and returns the users to restore. The directory
+// comes first because mail to an address that it lacks would bounce.
+func (s *server) restoreDirectory(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
+	f, _, err := readSnapshot(ctx, archive, DirectoryBucket, o.At)
+	if err != nil {
+		return nil, err
+	}
+	users, err := usersOf(f)
+	if err != nil {
+		return nil, err
+	}
+	if o.Address != "" {
+		users = slices.DeleteFunc(users, func(r TransferResult) bool {
+			return !strings.EqualFold(r.Address, o.Address)
+		})
+		if len(users) == 0 {
+			return nil, fmt.Errorf("%w: the snapshot does not include %s", ErrNoUser, o.Address)
+		}
+	}
+	directory := s.newBucket(DirectoryBucket)
+	if err := directory.ensureBucket(ctx); err != nil {
+		return nil, err
+	}
+	entries := slices.DeleteFunc(f.items, func(e client.Entry) bool {
+		a, _ := decodeUnencrypted[addressEntry](e.Values[0], kindAddress) // usersOf has validated the addresses
+		return a.Removing || o.Address != "" && (a.Bucket != users[0].Bucket || len(a.Others) > 0)
+	})
+	err = s.transferEach(ctx, len(entries), func(ctx context.Context, i int) error {
+		return directory.updateItem(ctx, entries[i].PK, entries[i].SK, func(old []byte) ([]byte, error) {
+			if old != nil {
+				return old, nil
+			}
+			return entries[i].Values[0], nil
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	current, err := s.allAddresses(ctx)
+	for i, r := range users {
+		if a := current[r.Address]; a.Bucket != r.Bucket || a.Removing {
+			users[i].addProblem(fmt.Errorf("the address %w in this store: remove it first", ErrExists))
+		}
+	}
+	return users, err
+}
+
+// ensureBucket creates the bucket unless it exists. An existing one may belong to the user.
+func (b *bucketClient) ensureBucket(ctx context.Context) error {
+	if _, err := b.readBatch(ctx, itemSearch(accountPartition, profileKey)); !isNoSuchBucket(err) {
+		return err
+	}
+	if err := b.s3.CreateBucket(ctx); !hasErrorCode(err, "BucketAlreadyOwnedByYou") {
+		return err
+	}
+	return nil
+}
+
+// restoreUser fills a user's bucket from a snapshot, unless it holds an account. The profile is written last,
+// which makes the account usable.
+func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit time.Time, r *TransferResult) error {
+	if p, _, err := b.readStoredProfile(ctx); err == nil {
+		r.Address = p.Address
+		return nil
+	} else if !errors.Is(err, ErrNoUser) && !isNoSuchBucket(err) {
+		return err
+	}
+	f, at, err := readSnapshot(ctx, archive, b.name, limit)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(f.items, func(e client.Entry) bool { return e.PK == accountPartition && e.SK == profileKey })
+	if i < 0 {
+		return fmt.Errorf("the snapshot is %w: it has no profile", ErrDamaged)
+	}
+	p, err := decodeUnencrypted[profile](f.items[i].Values[0], kindProfile)
+	if f.items = slices.Delete(f.items, i, i+1); err != nil {
+		return err
+	}
+	if err := b.ensureBucket(ctx); err != nil {
+		return err
+	}
+	if err := b.restoreMessages(ctx, archive, f.messages, r); err != nil {
+		return err
+	}
+	if err := b.restoreMailboxItems(ctx, f, &p); err != nil {
+		return err
+	}
+	p.markRestored(b.env.Wall())
+	value, err := codec.Seal(kindProfile, 1, p)
+	if err == nil {
+		_, err = b.compareAndSwap(ctx, accountPartition, profileKey, "", value)
+	}
+	if err == nil {
+		r.Address, r.Snapshot = p.Address, at
+	}
+	return err
+}
+
+// restoreMessages stores the messages that the bucket lacks. Damaged ones are reported in r, and skipped.
+func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blobs []string, r *TransferResult) error {
+	present, err := b.listMessageObjects(ctx)
+	if err != nil {
+		return err
+	}
+	r.Messages = len(blobs)
+	blobs = slices.DeleteFunc(blobs, func(blob string) bool { _, ok := present[blob]; return ok })
+	damage := make([]error, len(blobs))
+	err = b.transferEach(ctx, len(blobs), func(ctx context.Context, i int) error {
+		f, err := readArchiveFile(ctx, archive, messageFile(b.name, blobs[i]))
+		if isDamaged(err) {
+			damage[i] = err
+			return nil
+		} else if err != nil {
+			return err
+		}
+		return b.storeArchiveFile(ctx, f) // the object comes last, so it implies the summary
+	})
+	if err != nil {
+		return err
+	}
+	for _, err := range damage {
+		if r.addProblem(err); err == nil {
+			r.Copied++
+		}
+	}
+	return nil
+}
+
+// restoreMailboxItems stores the items and checkpoints of a snapshot. It first deletes the tree and the logs
+// that an interrupted restore of a different snapshot may have left, and raises p.MailboxIDs above all of them.
+func (b *bucketClient) restoreMailboxItems(ctx context.Context, f *archiveFile, p *profile) error {
+	partitions, err := b.listPartitions(ctx)
+	if err != nil {
+		return err
+	}
+	for _, e := range f.items {
+		partitions = append(partitions, e.PK)
+	}
+	if p.MailboxIDs, err = highestMailboxID(p, partitions); err != nil {
+		return err
+	}
+	leftovers := []client.DeleteRange{{PK: accountPartition, Start: treeKey, SingleItem: true}}
+	for id := range p.MailboxIDs {
+		leftovers = append(leftovers, client.DeleteRange{PK: mailboxPartition(id + 1)})
+	}
+	for part := range slices.Chunk(leftovers, requestConcurrency) {
+		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
+		_, err := b.k2v.DeleteBatch(request, part)
+		if cancel(); err != nil {
+			return err
+		}
+	}
+	return b.retryTransfer(ctx, func() error { return b.storeArchiveFile(ctx, f) })
+}
+
+// storeArchiveFile writes the items of f to the bucket, and then its objects.
+func (b *bucketClient) storeArchiveFile(ctx context.Context, f *archiveFile) error {
+	for part := range slices.Chunk(f.items, 500) {
+		request, cancel := b.env.WithTimeout(ctx, 4*requestTimeout)
+		err := b.k2v.Replace(request, part)
+		if cancel(); err != nil {
+			return err
+		}
+	}
+	for _, o := range f.objects {
+		if err := b.putObject(ctx, o.key, o.content); err != nil {
+			return err
+		}
+	}
+	return nil
+}
