@@ -64,6 +64,8 @@ var scenarios = []struct {
 	{"grow", runGrowthScenario},
 	{"upgrade", runUpgradeScenario},
 	{"mail", runMailScenario},
+	{"mailbackup", runMailBackupScenario},
+	{"mailown", runOwnMailScenario},
 	{"kill", runKillScenario},
 }
 

@@ -87,6 +87,13 @@ func runMailScenario(ctx context.Context, s *testEnv) {
 }
 
 func (p *mailCluster) start(ctx context.Context, binary string) error {
+	if err := p.startNodes(ctx, binary); err != nil {
+		return err
+	}
+	return p.Nodes[0].AddMailUser(ctx, mailUser, mailPassword)
+}
+
+func (p *mailCluster) startNodes(ctx context.Context, binary string) error {
 	ports, err := cluster.FreeLoopbackAddrs(9)
 	if err != nil {
 		return err
@@ -100,10 +107,7 @@ func (p *mailCluster) start(ctx context.Context, binary string) error {
 	if p.Cluster, err = cluster.StartFirstNode(ctx, node(0), 3); err != nil {
 		return err
 	}
-	if err := errors.Join(p.AddNode(ctx, node(1)), p.AddNode(ctx, node(2)), p.WaitReady(ctx)); err != nil {
-		return err
-	}
-	return p.Nodes[0].AddMailUser(ctx, mailUser, mailPassword)
+	return errors.Join(p.AddNode(ctx, node(1)), p.AddNode(ctx, node(2)), p.WaitReady(ctx))
 }
 
 func runProgram(ctx context.Context, program string, args ...string) error {
