@@ -100,21 +100,27 @@ func withIMAP(addr, password string, f func(*imapclient.Client) error) error {
 }
 
 // deliverText delivers a message to mailUser over LMTP.
-func deliverText(addr, text string) error {
+func deliverText(addr, text string) error { return sendText(addr, text, "LHLO e2e") }
+
+// sendText sends a message from and to mailUser over SMTP or LMTP, after the commands that open the session.
+func sendText(addr, text string, opening ...string) error {
 	c, err := textproto.Dial("tcp", addr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	_, err = fmt.Fprintf(c.W, "LHLO e2e\r\nMAIL FROM:<>\r\nRCPT TO:<%s>\r\nDATA\r\n", mailUser)
-	for _, code := range []int{220, 250, 250, 250, 354, 250} {
+	_, _, err = c.ReadResponse(2)
+	for _, line := range append(opening, "MAIL FROM:<"+mailUser+">", "RCPT TO:<"+mailUser+">", "DATA", text+"\r\n.") {
+		class := 2
+		if line == "DATA" {
+			class = 3
+		}
 		if err == nil {
-			_, _, err = c.ReadResponse(code)
+			err = c.PrintfLine("%s", line)
 		}
-		if err == nil && code == 354 {
-			err = c.PrintfLine("%s\r\n.", text)
+		if err == nil {
+			_, _, err = c.ReadResponse(class)
 		}
-		err = errors.Join(err, c.W.Flush())
 	}
 	return err
 }

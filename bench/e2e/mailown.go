@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/smtp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -148,8 +147,8 @@ func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
 	password := string(m.secrets["password"])
 	received := "Subject: " + m.newSecret("subject") + "\r\n\r\n" + m.newSecret("received text")
 	sent := "From: " + mailUser + "\r\n\r\n" + m.newSecret("sent text")
-	err = errors.Join(deliverText(m.lmtp[1], received), smtp.SendMail(m.listen[1],
-		smtp.PlainAuth("", mailUser, password, "127.0.0.1"), mailUser, []string{mailUser}, []byte(sent)))
+	login := "AUTH PLAIN " + base64.StdEncoding.EncodeToString([]byte("\x00"+mailUser+"\x00"+password))
+	err = errors.Join(deliverText(m.lmtp[1], received), sendText(m.listen[1], sent, "EHLO e2e", login))
 	return errors.Join(err, withIMAP(m.listen[0], password, func(c *imapclient.Client) error {
 		got, _, err := fetchMailbox(c, "INBOX")
 		if err == nil && (len(got) != 2 || !strings.Contains(got[0], received) ||
