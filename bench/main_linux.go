@@ -12,6 +12,7 @@ func init() {
 	commands = append(commands, []harness.Command{
 		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
 		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
+		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},
 	}...)
 }

@@ -49,7 +49,7 @@ func (b *benchmark) measureSetup(ctx context.Context) error {
 		{"append and fetch", b.measureAppendAndFetch}, {"select and store", b.measureSelectAndStore},
 		{"list", b.measureList},
 		{"lmtp and idle", b.measureDeliveryLatency}, {"deliveries", b.measureDeliveryRate},
-		{"memory", b.measureIdleMemory},
+		{"search", b.measureSearch}, {"memory", b.measureIdleMemory},
 	} {
 		if !strings.Contains(step.name, b.only) {
 			continue

@@ -2,7 +2,8 @@
 
 // Package mail implements "bench mail", which measures the mail server of real processes side by side with
 // Dovecot. It times SELECT of a large mailbox, STORE, FETCH, APPEND, LMTP, LIST with STATUS, and IDLE, and
-// measures the delivery rate and the memory of idle connections. It writes mail.md to the results directory.
+// measures the delivery rate, the CPU time of SEARCH and the memory of idle connections. It writes mail.md to
+// the results directory.
 //
 // It needs Debian's dovecot-imapd and dovecot-lmtpd. The "sites" setup needs root.
 //
@@ -25,6 +26,7 @@ type config struct {
 	granary, wan string // paths of the binaries
 	folder       string // parent of the data directories
 	messages     int    // size of the large mailbox; STORE changes a tenth of its messages
+	searched     int    // size of the mailbox that is searched
 	mailboxes    int
 	connections  int
 	samples      int           // samples per latency measurement
@@ -39,6 +41,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.WANFlag(&p.wan)
 	h.ResultsFlag()
 	h.Flags.IntVar(&p.messages, "messages", 100_000, "of the large mailbox")
+	h.Flags.IntVar(&p.searched, "searched", 20_000, "messages in the mailbox that is searched")
 	h.Flags.IntVar(&p.mailboxes, "mailboxes", 100, "that are listed")
 	h.Flags.IntVar(&p.connections, "connections", 200, "that idle")
 	h.Flags.IntVar(&p.samples, "n", 31, "samples of each latency")
@@ -48,7 +51,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if p.messages < 10 || min(p.mailboxes, p.connections, p.samples) < 1 {
+	if p.messages < 10 || min(p.searched, p.mailboxes, p.connections, p.samples) < 1 {
 		return errors.New("-messages must be at least 10, and the other counts at least 1")
 	}
 	p.folder = h.Dir

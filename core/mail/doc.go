@@ -35,6 +35,7 @@
 //	         K2V probe     RANDOM      test of conditional writes, deleted at once
 //	         S3  raw/BLOB            * message content, in chunks
 //	         S3  state/ID/N          * checkpoint: a snapshot of the mailbox
+//	         S3  index/ID/N          * search index: the text filters of 256 UIDs
 //
 // Values marked * are encrypted, except for the UIDs, timestamps and sizes in log rows. DESIGN.md describes
 // the protocol.

@@ -75,7 +75,7 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	return a.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)
 		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); referenced[key] ||
-			!isRaw && !strings.HasPrefix(key, statePrefix) {
+			!isRaw && !strings.HasPrefix(key, statePrefix) && !strings.HasPrefix(key, indexPrefix) {
 			return nil
 		}
 		owns := func(box MailboxInfo) bool { return path.Dir(key) == path.Dir(checkpointObjectKey(box.ID, 0)) }
@@ -106,6 +106,9 @@ func (m *Mailbox) collectReferencedObjects(ctx context.Context, referenced map[s
 		return err
 	}
 	referenced[checkpointObjectKey(m.id, m.base.id)] = true
+	for _, p := range v.Messages.pages {
+		referenced[indexObjectKey(m.id, p.messages[0].UID)] = true
+	}
 	for _, msg := range v.storedMessages() {
 		referenced[rawPrefix+msg.Blob.String()] = true
 	}

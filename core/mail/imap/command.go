@@ -73,6 +73,8 @@ var commandSpecs = map[string]commandSpec{
 	"MOVE":       {selected, hasUIDForm | writesMailbox, parseCopy(true)},
 	"REPLACE":    {selected, hasUIDForm | writesMailbox | carriesMessages, parseReplace},
 	"SEARCH":     {selected, hasUIDForm | freezesSeqNums, parseSearch},
+	"SORT":       {selected, hasUIDForm | freezesSeqNums, parseSort},
+	"THREAD":     {selected, hasUIDForm | freezesSeqNums, parseThread},
 	"STORE":      {selected, hasUIDForm | freezesSeqNums | writesMailbox, parseStore},
 	"UIDBATCHES": {selected, 0, parseUIDBatches},
 	"UNSELECT":   {selected, 0, noArguments(func(s *session) error { s.unselectMailbox(); return nil })},

@@ -41,6 +41,8 @@ type searchCandidate struct {
 	// text is the complete message and root is its MIME structure. Both are nil until the message is loaded.
 	text []byte
 	root *mime.Part
+	// filter is the message's entry in the search index, or nil.
+	filter mime.TextFilter
 	// found caches which of searchKeyParser.needles occur in the message. It is computed on first use.
 	found [2][]bool
 }
@@ -236,6 +238,8 @@ func (p *searchKeyParser) fullTextKey(kind int, text string) searchKey {
 		switch {
 		case text == "":
 			return definiteMatch
+		case c.filter.Excludes(text):
+			return noMatch
 		case c.root == nil:
 			return undecided
 		case c.found[kind] == nil:

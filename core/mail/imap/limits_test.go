@@ -51,7 +51,8 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 			{"SEARCH RETURN (COUNT) SUBJECT s64", "COUNT 16", 0},
 			{"FETCH 1:64 BODY.PEEK[]", "body 64.", 2},
 			{fetches + "CAPABILITY", "(UID 64 BODY[TEXT] {10}\r\nbody 64.", 2},
-			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 4},
+			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 7},                 // builds the index, with a first key
+			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 3},                 // uses it
 			{`STORE 1:* +FLAGS \Flagged`, `* 1024 FETCH (FLAGS (\Flagged))`, 2}, // and a first key
 			{"NOOP", "", 1},
 			{"STATUS INBOX (MESSAGES)", "MESSAGES 1024", 1},

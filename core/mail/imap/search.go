@@ -21,6 +21,9 @@ type searchCommand struct {
 	key         searchKey
 	usesModSeq  bool // a key tests MODSEQ, so the response must include it
 	usesSeqNums bool // a key refers to sequence numbers
+	usesIndex   bool // the search index can rule out one of the search strings
+	// respond sends the response, given the indexes of the matches. It is different for SORT and THREAD.
+	respond func(s *session, found []int) error
 	// extended is true if the response is ESEARCH (RFC 4731). The following fields are its return options.
 	extended                   bool
 	min, max, all, count, save bool
@@ -48,9 +51,18 @@ func parseSearch(p *parser) commandFunc {
 	if p.accept(" CHARSET ") {
 		charset = p.readAstring()
 	}
+	c.respond = c.sendSearchResult
+	return c.parseKeys(p, charset)
+}
+
+// parseKeys parses the search keys that end a SEARCH, SORT or THREAD command.
+func (c *searchCommand) parseKeys(p *parser, charset string) commandFunc {
 	keys := searchKeyParser{parser: p.expectSpace(), charset: charset}
 	c.key = keys.readSearchKeys()
 	c.usesModSeq, c.usesSeqNums = keys.usesModSeq, keys.usesSeqNums
+	c.usesIndex = slices.ContainsFunc(slices.Concat(keys.needles[:]...), func(needle string) bool {
+		return len(needle) >= mime.GramSize
+	})
 	if _, known := mime.DecodeCharset("", charset); !known {
 		return func(s *session) error {
 			c.saveResult(s, nil)
@@ -85,14 +97,22 @@ func (c *searchCommand) run(s *session) error {
 		c.saveResult(s, nil)
 		return err
 	}
+	return c.respond(s, found)
+}
+
+// highestModSeq returns the highest ModSeq of the given messages, or 0 if no key tests MODSEQ.
+func (c *searchCommand) highestModSeq(s *session, indexes []int) (highest uint64) {
+	for i := 0; c.usesModSeq && i < len(indexes); i++ {
+		highest = max(highest, s.box.messages.At(indexes[i]).ModSeq)
+	}
+	return highest
+}
+
+func (c *searchCommand) sendSearchResult(s *session, found []int) error {
 	returned := c.returnedIndexes(found)
 	c.saveResult(s, returned)
-	highest := uint64(0)
-	for i := 0; c.usesModSeq && i < len(returned); i++ {
-		highest = max(highest, s.box.messages.At(returned[i]).ModSeq)
-	}
-	if !c.extended {
-		sendSearchResponse(s, found, highest)
+	if highest := c.highestModSeq(s, returned); !c.extended {
+		sendMessageNumbers(s, "SEARCH", found, highest)
 	} else if c.wantsResponse() {
 		c.sendESearch(s, found, highest)
 	}
@@ -125,18 +145,23 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 	}
 	var pending []int // messages that the view alone cannot decide
 	n, m := s.box.messages.Len(), &searchCandidate{box: s.box}
-	for k := 0; k < n && int64(len(found)) < limit; k++ {
-		if m.index = k; c.partial.backwards {
-			m.index = n - 1 - k
+	indexAt := func(k int) int {
+		if c.partial.backwards {
+			return n - 1 - k
 		}
-		switch c.key(m) {
+		return k
+	}
+	spanOf := func(k int) mail.UID { return s.box.messages.At(indexAt(k)).UID / mail.IndexSpan }
+	for k := 0; k < n && int64(len(found)) < limit; k++ {
+		switch m.index = indexAt(k); c.key(m) {
 		case definiteMatch:
 			found = append(found, m.index)
 		case undecided:
 			pending = append(pending, m.index)
 		}
-		if len(pending) == summaryBatchSize || len(pending) > 0 && (k == n-1 || int64(len(found)) >= limit) {
-			more, err := c.matchByContent(s, pending)
+		if len(pending) > 0 && (k == n-1 || int64(len(found)) >= limit ||
+			c.usesIndex && spanOf(k) != spanOf(k+1) || !c.usesIndex && len(pending) == summaryBatchSize) {
+			more, err := c.matchWithIndex(s, pending, limit)
 			if err != nil {
 				return nil, err
 			}
@@ -147,9 +172,42 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 	return found, nil
 }
 
+// matchWithIndex returns the indexes of the given messages that match. It skips the messages that the search
+// index rules out, and adds those that it reads to the index. If it finds enough matches, it may stop early,
+// since later messages cannot be among the first matches.
+func (c *searchCommand) matchWithIndex(s *session, indexes []int, enough int64) (found []int, err error) {
+	if !c.usesIndex {
+		return c.matchByContent(s, indexes, nil)
+	}
+	index := s.box.LoadIndex(s.ctx, s.box.uidList(indexes))
+	indexes = slices.DeleteFunc(indexes, func(i int) bool {
+		return c.key(&searchCandidate{box: s.box, index: i, filter: index.Filter(s.box.messages.At(i))}) == noMatch
+	})
+	for batch := range slices.Chunk(indexes, summaryBatchSize) {
+		more, err := c.matchByContent(s, batch, index)
+		if err != nil {
+			return nil, err
+		}
+		if found = append(found, more...); int64(len(found)) >= enough {
+			break
+		}
+	}
+	index.Save(s.ctx)
+	return found, nil
+}
+
+// uidList returns the UIDs of the messages at the given indexes.
+func (b *selectedMailbox) uidList(indexes []int) (uids []mail.UID) {
+	for _, i := range indexes {
+		uids = append(uids, b.messages.At(i).UID)
+	}
+	return uids
+}
+
 // matchByContent returns the indexes of the given messages that match. It loads their summaries, and then the
-// full text of any that are still undecided. A message whose content no longer exists does not match.
-func (c *searchCommand) matchByContent(s *session, indexes []int) (found []int, err error) {
+// full text of any that are still undecided. A message whose content no longer exists does not match. index
+// may be nil.
+func (c *searchCommand) matchByContent(s *session, indexes []int, index *mail.SearchIndex) (found []int, err error) {
 	list, err := s.loadSummaries(indexes)
 	if err != nil {
 		return nil, err
@@ -161,15 +219,19 @@ func (c *searchCommand) matchByContent(s *session, indexes []int) (found []int, 
 			continue
 		}
 		header := m.summary.Header
-		verdicts[k] = c.key(&searchCandidate{box: s.box, index: m.index, hasHeader: header != nil, header: header})
-		if verdicts[k] == undecided {
+		candidate := &searchCandidate{box: s.box, index: m.index, hasHeader: header != nil, header: header}
+		if index != nil {
+			candidate.filter = index.Filter(candidate.message())
+		}
+		if verdicts[k] = c.key(candidate); verdicts[k] == undecided {
 			pending = append(pending, k)
 		}
 	}
 	reading, stop := s.env.WithCancel(s.ctx) // cancel on the first failure; the other reads would be as slow
 	defer stop()
 	read := func(ctx context.Context, i int) (err error) {
-		if verdicts[pending[i]], err = c.matchFullText(ctx, s, &list[pending[i]]); err == nil || ctx.Err() != nil {
+		verdicts[pending[i]], err = c.matchFullText(ctx, s, &list[pending[i]], index)
+		if err == nil || ctx.Err() != nil {
 			return nil
 		}
 		stop()
@@ -184,8 +246,10 @@ func (c *searchCommand) matchByContent(s *session, indexes []int) (found []int, 
 	return found, errors.Join(err, s.ctx.Err())
 }
 
-// matchFullText loads a complete message and evaluates the search key against it.
-func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messageContent) (matchResult, error) {
+// matchFullText loads a complete message and evaluates the search key against it. It adds the message to
+// index, unless that is nil.
+func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messageContent, index *mail.SearchIndex) (
+	matchResult, error) {
 	size := m.summary.Size
 	if err := ctx.Err(); err != nil {
 		return noMatch, err
@@ -205,6 +269,8 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 		return noMatch, nil
 	case err != nil:
 		return noMatch, err
+	case index != nil:
+		index.Add(s.box.messages.At(m.index), m.summary, text)
 	}
 	return c.key(&searchCandidate{box: s.box, index: m.index, hasHeader: true, header: text,
 		text: text, root: m.summary.Root}), nil
@@ -218,8 +284,9 @@ func (s *session) messageNumber(i int) uint64 {
 	return uint64(i + 1)
 }
 
-func sendSearchResponse(s *session, found []int, modSeq uint64) {
-	s.out.writeText("* SEARCH")
+// sendMessageNumbers sends a SEARCH or SORT response.
+func sendMessageNumbers(s *session, name string, found []int, modSeq uint64) {
+	s.out.writeText("* ", name)
 	for _, i := range found {
 		s.out.writeText(" ")
 		s.out.writeNumber(s.messageNumber(i))

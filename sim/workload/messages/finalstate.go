@@ -102,6 +102,7 @@ func (s *session) verifyMailbox(name string) error {
 		return err
 	}
 	s.checkHypotheticalClients(v)
+	s.verifyIndex(v.view.Messages.Slice())
 	return s.verifyContent(v.view.Messages.Slice(), true)
 }
 

@@ -60,7 +60,12 @@ func (s *session) executeSelected(r *rand.Rand, step Step) error {
 	case len(list) == 0:
 		return nil
 	case step.Kind == Sync:
-		return s.verifyContent(v.Messages.Slice()[max(0, v.Messages.Len()-3):], op.Fresh)
+		newest := v.Messages.Slice()[max(0, v.Messages.Len()-3):]
+		if err := s.verifyContent(newest, op.Fresh); err != nil || step.ID%4 != 0 {
+			return err
+		}
+		s.verifyIndex(newest)
+		return nil
 	case step.Kind == Store:
 		return s.storeFlags(r, op, list, uids)
 	case step.Kind == StoreIf:

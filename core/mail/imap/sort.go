@@ -1,0 +1,125 @@
+package imap
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"granary/core/mail/mime"
+)
+
+// sortMessagesMax is the maximum number of messages that SORT and THREAD order by their headers, because
+// their sort keys are held in memory.
+const sortMessagesMax = 250_000
+
+// sortItem holds the sort keys of a message (RFC 5256 §3).
+type sortItem struct {
+	index         int // in the selected mailbox
+	arrival, date int64
+	size          uint32
+	mime.SortKeys
+}
+
+// sortOrders maps the sort keys of RFC 5256 and RFC 5957 to their comparisons.
+var sortOrders = map[string]func(a, b *sortItem) int{
+	"ARRIVAL":     func(a, b *sortItem) int { return cmp.Compare(a.arrival, b.arrival) },
+	"CC":          func(a, b *sortItem) int { return cmp.Compare(a.Cc, b.Cc) },
+	"DATE":        func(a, b *sortItem) int { return cmp.Compare(a.date, b.date) },
+	"DISPLAYFROM": func(a, b *sortItem) int { return cmp.Compare(a.DisplayFrom, b.DisplayFrom) },
+	"DISPLAYTO":   func(a, b *sortItem) int { return cmp.Compare(a.DisplayTo, b.DisplayTo) },
+	"FROM":        func(a, b *sortItem) int { return cmp.Compare(a.From, b.From) },
+	"SIZE":        func(a, b *sortItem) int { return cmp.Compare(a.size, b.size) },
+	"SUBJECT":     func(a, b *sortItem) int { return cmp.Compare(a.Subject, b.Subject) },
+	"TO":          func(a, b *sortItem) int { return cmp.Compare(a.To, b.To) },
+}
+
+// parseSort parses the SORT command (RFC 5256).
+func parseSort(p *parser) commandFunc {
+	var names []string
+	var signs []int
+	p.expectSpace().readList(func() {
+		sign := 1
+		if p.accept("REVERSE ") {
+			sign = -1
+		}
+		if name := p.readWord(); sortOrders[name] == nil {
+			p.failUnknown("sort key", name)
+		} else if !slices.Contains(names, name) { // a repeated key cannot break a tie
+			names, signs = append(names, name), append(signs, sign)
+		}
+	})
+	if len(names) == 0 {
+		p.fail(statusBad("SORT requires at least one sort key."))
+	}
+	needsHeader := slices.ContainsFunc(names, func(name string) bool { return name != "ARRIVAL" && name != "SIZE" })
+	c := &searchCommand{}
+	c.respond = func(s *session, found []int) error {
+		items, err := s.loadSortItems(found, needsHeader, nil)
+		if err != nil {
+			return err
+		}
+		slices.SortFunc(items, func(a, b *sortItem) int {
+			for i, name := range names {
+				if order := sortOrders[name](a, b); order != 0 {
+					return signs[i] * order
+				}
+			}
+			return cmp.Compare(a.index, b.index)
+		})
+		for i, item := range items {
+			found[i] = item.index
+		}
+		sendMessageNumbers(s, "SORT", found, c.highestModSeq(s, found))
+		return nil
+	}
+	return c.parseKeys(p, p.expectSpace().readAstring())
+}
+
+// loadSortItems returns the sort keys of the messages at the given indexes. It reads their headers only if
+// needsHeader is true, and then also passes each to visit, if that is not nil. A message whose content no
+// longer exists has an empty header.
+func (s *session) loadSortItems(indexes []int, needsHeader bool, visit func(*sortItem, []byte) error) (
+	[]*sortItem, error) {
+	if needsHeader && len(indexes) > sortMessagesMax {
+		return nil, statusNo("LIMIT", fmt.Sprintf("At most %d messages can be ordered by their headers.",
+			sortMessagesMax))
+	}
+	items := make([]*sortItem, len(indexes))
+	for k, i := range indexes {
+		m := s.box.messages.At(i)
+		arrival := m.Date().Unix()
+		items[k] = &sortItem{index: i, arrival: arrival, date: arrival, size: m.Size}
+	}
+	for first := 0; needsHeader && first < len(items); first += summaryBatchSize {
+		list, err := s.loadSummaries(indexes[first:min(first+summaryBatchSize, len(items))])
+		if err != nil {
+			return nil, err
+		}
+		for k := range list {
+			header, err := s.readSortHeader(&list[k])
+			item := items[first+k]
+			item.SortKeys = mime.ParseSortKeys(header)
+			if date, ok := mime.SentDate(header); ok {
+				item.date = date.Unix()
+			}
+			if err == nil && visit != nil {
+				err = visit(item, header)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return items, nil
+}
+
+// readSortHeader returns up to prefetchMessageMax bytes of a message's header.
+func (s *session) readSortHeader(m *messageContent) ([]byte, error) {
+	switch {
+	case m.err != nil:
+		return nil, nil
+	case m.summary.Header != nil:
+		return m.summary.Header, nil
+	}
+	return s.readMessageRange(s.ctx, m.summary, byteRange{0, min(m.summary.Root.Body, prefetchMessageMax)})
+}

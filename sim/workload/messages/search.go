@@ -1,0 +1,32 @@
+package messages
+
+import (
+	"bytes"
+	"fmt"
+
+	"granary/core/mail"
+	"granary/core/mail/mime"
+	"granary/sim/check"
+)
+
+// verifyIndex checks that a search through the index of the selected mailbox finds what a full scan finds: the
+// filter of each message must be that of its content, and must pass the message's subject. Like a search, it
+// adds the missing filters.
+func (s *session) verifyIndex(list []mail.Message) {
+	var uids []mail.UID
+	for _, m := range list {
+		uids = append(uids, m.UID)
+	}
+	index := s.box.LoadIndex(s.ctx, uids)
+	for _, m := range list {
+		text := messageContent(int(m.Size))
+		root := mime.Parse(text)
+		subject := mime.FoldForSearch(fmt.Sprint(plaintextMarker, " ", m.Size))
+		if f := index.Filter(&m); f == nil {
+			index.Add(&m, &mail.Summary{Root: root}, text)
+		} else if f.Excludes(subject) || !bytes.Equal(f, mime.NewTextFilter(text, root)) {
+			s.addViolation(check.MailUnreadable, s.info.Name, "UID %d has a wrong filter in the search index", m.UID)
+		}
+	}
+	index.Save(s.ctx)
+}
