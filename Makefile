@@ -126,6 +126,7 @@ figures: ## Run the experiments and render their figures
 	$(GO) run ./experiments/consistency
 	$(GO) run ./experiments/conditions
 	$(GO) run ./experiments/k2v-conflict
+	$(GO) run ./experiments/erasure
 	$(GO) run ./sim/cmd/mutants -build
 	$(GO) run -tags mutants -overlay $(BIN)/_mutants/overlay.json ./experiments/rebalance
 	$(GO) run ./plots/cmd/plots experiments

@@ -42,6 +42,14 @@ async function checkLayoutPlanner(page) {
   await press(page, "Simulate");
   await expectText(page, "new · 150.0 MB");
   await checkScreen(page, "simulation");
+  await press(page, "Erasure code…");
+  await page.getByRole("combobox").selectOption("2+1");
+  await press(page, "Stage");
+  await expectText(page, "With the erasure code 2+1");
+  await expectText(page, "about as durable as two copies");
+  await press(page, "Discard");
+  await press(page.getByRole("dialog"), "Discard");
+  await expectText(page, "Partitions per node");
   await press(page, "Change a role");
   await page.getByLabel("Remove the node").check();
   await press(page, "Stage");

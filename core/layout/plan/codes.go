@@ -34,8 +34,8 @@ type CodeOption struct {
 	// RebuildBytes is the most data that must be transferred to rebuild one full node.
 	RebuildBytes uint64 `json:"rebuild_bytes"`
 	// RebuildSeconds is the duration of the slowest such rebuild if it gets half of the other zones' uplinks. It is
-	// nil if their bandwidth is unknown, or if there are too few zones for one replica in each.
-	RebuildSeconds *float64 `json:"rebuild_seconds"`
+	// absent if their bandwidth is unknown, or if there are too few zones for one replica in each.
+	RebuildSeconds *float64 `json:"rebuild_seconds,omitempty"`
 	Chosen         bool     `json:"chosen"` // whether the planned layout uses this option
 }
 

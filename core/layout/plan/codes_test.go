@@ -30,6 +30,9 @@ func TestListedCodes(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("codes %q, want %q", got, want)
 	}
+	if share := r.Dispersion.Rebuild; math.Abs(share-2.0/3) > 0.01 {
+		t.Errorf("each of three peers sends %g of a lost node's data, want two thirds", share)
+	}
 }
 
 // TestRebuildWaitsForSlowestNeededZone checks that a fast zone cannot send the fragments of a slow one.

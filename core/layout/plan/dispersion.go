@@ -1,6 +1,10 @@
 package plan
 
-import "granary/core/layout"
+import (
+	"slices"
+
+	"granary/core/layout"
+)
 
 // MeasureDispersion measures how evenly the nodes of a layout share partitions. The expected number of partitions
 // shared by two nodes is proportional to the product of their loads, normalized over all pairs that can
@@ -76,21 +80,21 @@ func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
 	}
 	clear(s.shared)
 	clear(s.sends)
-	rebuild := 0
+	rebuild, peers := 0, []int(nil)
 	for _, p := range s.partitionsOf[u] {
-		from := -1
+		peers = peers[:0]
 		for _, n := range s.ReplicaIndices(p) {
-			v := int(n)
-			if v == u {
-				continue
-			}
-			s.shared[v]++
-			if from < 0 || s.sends[v] < s.sends[from] {
-				from = v
+			if v := int(n); v != u {
+				s.shared[v]++
+				peers = append(peers, v)
 			}
 		}
-		s.sends[from]++
-		rebuild = max(rebuild, s.sends[from])
+		// A copy is read from the least busy peer, and a fragment is computed from the k least busy ones.
+		slices.SortStableFunc(peers, func(a, b int) int { return s.sends[a] - s.sends[b] })
+		for _, from := range peers[:max(1, s.Params.Data)] {
+			s.sends[from]++
+			rebuild = max(rebuild, s.sends[from])
+		}
 	}
 	partners, possible := 0, 0
 	for v, n := range s.shared {

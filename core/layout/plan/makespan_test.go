@@ -29,7 +29,7 @@ func TestMakespan(t *testing.T) {
 			mv := replicaCopy{to: to, needed: 1, bytes: rapid.Uint64Range(1, 1000).Draw(t, "bytes"),
 				sources: rapid.SliceOfNDistinct(others, 1, 3, rapid.ID).Draw(t, "sources")}
 			moves = append(moves, mv)
-			tr.groups = append(tr.groups, moveGroup{sources: mv.sources, bytes: float64(mv.bytes)})
+			tr.groups = append(tr.groups, moveGroup{sources: mv.sources, needed: 1, bytes: float64(mv.bytes)})
 			tr.in[to].load += float64(mv.bytes)
 			tr.bytes += float64(mv.bytes)
 		}
