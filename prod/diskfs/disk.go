@@ -147,7 +147,7 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	if len(data) > FileMax {
 		return fmt.Errorf("%w: a block of %d bytes exceeds the maximum of %d", block.ErrDisk, len(data), FileMax)
 	}
-	if err := d.checkFreeSpace(int64(len(data))); err != nil {
+	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.hasLargerFile(h, len(data)) {
 		return err
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
@@ -171,6 +171,13 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return err
 	}
 	return d.failureErr()
+}
+
+// hasLargerFile reports whether a block's file has more than size bytes. Replacing it frees space, so the write may
+// use the reserve.
+func (d *Disk) hasLargerFile(h block.Hash, size int) bool {
+	info, err := os.Stat(d.blockPath(h))
+	return err == nil && info.Size() > int64(size)
 }
 
 // writeTemp writes and syncs a temporary file.

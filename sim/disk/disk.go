@@ -76,7 +76,8 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 		return d.writeErr
 	}
 	size := allocatedBytes(len(data))
-	if d.image.used+size > d.image.capacityBytes() {
+	shrinks := len(d.image.Peek(h)) > len(data) // a real disk lends its reserve to such a write
+	if d.image.used+size > d.image.capacityBytes() && !shrinks {
 		d.env.Sometimes("disk: full", true)
 		return fmt.Errorf("%w: %d bytes in use of %d, %d more asked", block.ErrDiskFull, d.image.used,
 			d.image.capacityBytes(), size)

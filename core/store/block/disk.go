@@ -37,6 +37,8 @@ type Disk interface {
 	// Write atomically stores data under h, replacing any existing file, and returns once it is durable. A
 	// crash leaves either the complete old file or the complete new one.
 	//
+	// Replacing a file with a smaller one must succeed on a full disk, as long as its reserve lasts.
+	//
 	// Errors: ErrDiskFull, with no change; ErrDisk, after which either file may be present. A failed sync is
 	// not retried: the disk refuses all later writes.
 	Write(ctx context.Context, h Hash, data []byte) error

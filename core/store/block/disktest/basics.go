@@ -192,6 +192,7 @@ func testFullDisk(t *testing.T, m DiskHarness) {
 		}
 		return errors.Join(wantFile(ctx, d, a, testContent(1, 9000)), wantFile(ctx, d, b, testContent(2, 9000)),
 			wantFile(ctx, d, c, nil), wantListing(ctx, d, []block.Hash{a, b}, 10),
-			d.Remove(ctx, b), wantFile(ctx, d, b, nil))
+			d.Remove(ctx, b), wantFile(ctx, d, b, nil),
+			d.Write(ctx, a, testContent(3, 4000)), wantFile(ctx, d, a, testContent(3, 4000))) // a smaller file fits
 	})
 }
