@@ -45,6 +45,8 @@ type Blocks interface {
 	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
 	// this node and that another replica may hold.
 	CountRecoverable(first, last layout.Prefix) (int64, error)
+	// ReviewHoldings makes CountRecoverable reflect the newest layout.
+	ReviewHoldings(context.Context) error
 }
 
 // Config holds the dependencies of a Migrator. All fields are required.
@@ -68,6 +70,7 @@ type Migrator struct {
 	pending      migration.PendingWork
 	transferPlan map[layout.Partition]layout.Transfer // planned transfers to this node, by partition
 	planVersion  uint64                               // layout version that transferPlan was computed for
+	reviewed     uint64                               // newest layout version for which the blocks were reviewed
 	begun        time.Duration                        // when this node learned of the newest version
 	reportAt     time.Duration                        // earliest time of the next progress report
 	dropped      unassignedPartitions                 // the partitions whose rows were deleted last
@@ -149,6 +152,12 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		if err := m.Env.Sleep(ctx, wait); err != nil {
 			return err
 		}
+	}
+	if m.reviewed != pending.Newest {
+		if err := m.Blocks.ReviewHoldings(ctx); err != nil {
+			return fmt.Errorf("review the blocks for the new layout: %w", err)
+		}
+		m.reviewed = pending.Newest
 	}
 	if err := m.copyRows(ctx); err != nil {
 		return err

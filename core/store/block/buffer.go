@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/lib/erasure"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -28,6 +29,15 @@ const (
 	resyncServingMax = 8
 	// checkingMax is the number of stored blocks that a node verifies concurrently.
 	checkingMax = 4
+	// cuttingMax is the number of blocks that a coordinator sends as fragments at a time. recuttingMax is the
+	// number that trims and repairs cut at a time.
+	cuttingMax   = 16
+	recuttingMax = 2
+	// assemblingMax limits the fragments that the downloads of a node fetch at a time, not counting hedged
+	// requests. The buffers for fragments are bounded by this and by the holders of other buffers, so gatheringMax
+	// is only a backstop.
+	assemblingMax = 64
+	gatheringMax  = 256
 	// bufferTimeout is how long a request waits for a buffer before it fails as overloaded.
 	bufferTimeout = 20 * time.Second
 	// servingTimeout replaces bufferTimeout for blocks that other nodes fetch. An uplink of 5 Mbit/s needs
@@ -43,8 +53,29 @@ const (
 // trailerLen is the length of the trailer that identifies a stored block's encoding.
 const trailerLen = 1
 
-// blockMemory is large enough for the stored form of any block.
-type blockMemory [SizeMax + trailerLen]byte
+// blockMemory is large enough for the stored form of any block, and for its k data fragments.
+type blockMemory [SizeMax + erasure.DataMax*(erasure.TrailerLen+1)]byte
+
+// fragmentMemory is large enough for all fragments of a block, of which there are at most 2k.
+type fragmentMemory [2 * len(blockMemory{})]byte
+
+// freeList recycles memory of one size.
+type freeList struct {
+	get func() []byte
+	put func([]byte)
+}
+
+func newBlockFreeList(env rt.Env) freeList {
+	pool := env.NewPool()
+	return freeList{get: func() []byte { return rt.Reuse[blockMemory](pool)[:] },
+		put: func(mem []byte) { pool.Put((*blockMemory)(mem)) }}
+}
+
+func newFragmentFreeList(env rt.Env) freeList {
+	pool := env.NewPool()
+	return freeList{get: func() []byte { return rt.Reuse[fragmentMemory](pool)[:] },
+		put: func(mem []byte) { pool.Put((*fragmentMemory)(mem)) }}
+}
 
 // Buffer is reference-counted, pooled memory for one block. It starts with one reference, and every holder
 // must call Release exactly once.
@@ -103,13 +134,13 @@ type bufferPool struct {
 	timeout    time.Duration // longest wait for a buffer
 	lock       rt.Locker
 	limit      *limit.Semaphore
-	free       rt.Pool // free list of *blockMemory, shared by all pools
+	free       freeList // shared with other pools
 	stragglers []*stragglingWrite
 	waiting    int  // number of requests waiting for a buffer
 	watching   bool // watchStragglers is running
 }
 
-func newBufferPool(env rt.Env, free rt.Pool, name string, size int64) *bufferPool {
+func newBufferPool(env rt.Env, free freeList, name string, size int64) *bufferPool {
 	return &bufferPool{env: env, name: name, timeout: bufferTimeout, lock: env.NewLock(),
 		limit: limit.NewSemaphore(env, size), free: free}
 }
@@ -200,14 +231,14 @@ func (p *bufferPool) cancelIfOverdue(l *stragglingWrite) {
 func (p *bufferPool) newBuffer(c limit.Client) *Buffer {
 	b := &Buffer{pool: p, client: c}
 	b.refs.Store(1)
-	b.mem = rt.Reuse[blockMemory](p.free)[:0]
+	b.mem = p.free.get()[:0]
 	b.Data = b.mem
 	return b
 }
 
 func (p *bufferPool) release(b *Buffer) {
 	p.lock.Lock()
-	p.free.Put((*blockMemory)(b.mem[:cap(b.mem)]))
+	p.free.put(b.mem[:cap(b.mem)])
 	b.Data, b.mem = nil, nil
 	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *stragglingWrite) bool { return l.buffer == b })
 	p.lock.Unlock()

@@ -3,8 +3,6 @@ package block
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"granary/core/lib/kv"
@@ -22,8 +20,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	if len(h) != len(Hash{}) || len(value) != 8 {
-		return true, fmt.Errorf("malformed presence record: hash of %d bytes, size field of %d bytes", len(h),
+	if len(h) != len(Hash{}) || len(value) != copyRecordLen && len(value) != fragmentRecordLen {
+		return true, fmt.Errorf("malformed presence record: hash of %d bytes, value of %d bytes", len(h),
 			len(value))
 	}
 	return true, nil
@@ -89,10 +87,10 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 		if !v.isLive() || h == last {
 			return true
 		}
-		last = h
-		if c.KV.Get(presenceKey(h)) != nil {
+		if p, present := readPresence(c.KV, h); present && (p.IsCopy() || v.Coded) {
 			return true
 		}
+		last = h
 		found.Missing++
 		if queued := c.KV.Get(repairQueueKey(h)); len(queued) != 2 {
 			c.Fault("block %v: referenced, not present, and not in the repair queue", h)
@@ -153,7 +151,8 @@ func presenceKeysEnd() []byte {
 // with Content set, corrupt.
 func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte, hasFile bool,
 	found *CheckCounts) error {
-	size := int64(binary.BigEndian.Uint64(value))
+	record := decodePresence(value)
+	size := record.size
 	found.Blocks++
 	found.Bytes += size
 	if !c.isReferenced(h) {
@@ -172,13 +171,15 @@ func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte,
 	}
 	stored, err := c.Disk.Read(ctx, h, c.buf[:0])
 	c.buf = stored
-	if err == nil && int64(len(stored)) != size {
+	if held := holdingOf(stored); err == nil && !held.Covers(record.Holding) {
+		err = fmt.Errorf("block %v: the file is %v, but %v is recorded: %w", h, held, record.Holding, ErrCorrupt)
+	} else if err == nil && held == record.Holding && int64(len(stored)) != size {
 		err = fmt.Errorf("block %v: a file of %d bytes, recorded as %d: %w", h, len(stored), size, ErrCorrupt)
 	}
 	if err == nil {
 		err = c.codecs.verifyStored(ctx, stored, h)
 	}
-	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDisk) || errors.Is(err, ErrNotFound) {
+	if isDamage(err) {
 		c.Fault("%w", err)
 		return nil
 	}

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,15 +9,17 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/zeebo/blake3"
 
+	"granary/core/lib/erasure"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
 // Encodings of a block's stored form, used on disk and on the wire: the plain or compressed bytes, followed
-// by a one-byte trailer that holds one of these values.
+// by a one-byte trailer that holds one of these values. Fragments have the format of package erasure.
 const (
-	formPlain = 0
-	formZstd  = 1
+	formPlain    = 0
+	formZstd     = 1
+	formFragment = erasure.Form
 )
 
 const (
@@ -52,22 +55,27 @@ func newBlockCodec(env rt.Env, compress bool) *blockCodec {
 
 // encodeStored converts buf's content to its stored form, in place.
 func (f *blockCodec) encodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
+	return f.encodeIfAtMost(ctx, buf, SizeMax+trailerLen)
+}
+
+// encodeIfAtMost is like encodeStored, but returns nil and leaves buf unchanged if the stored form would have more
+// than limit bytes.
+func (f *blockCodec) encodeIfAtMost(ctx context.Context, buf *Buffer, limit int) ([]byte, error) {
 	if len(buf.Data) > SizeMax {
 		rt.Break("block of %d bytes, at most %d", len(buf.Data), SizeMax)
 	}
-	packed, err := f.tryCompress(ctx, buf)
-	if err != nil {
-		return nil, err
-	}
-	if packed {
+	switch packed, err := f.tryCompress(ctx, buf, limit-trailerLen); {
+	case packed:
 		return append(buf.Data, formZstd), nil
+	case err != nil || len(buf.Data)+trailerLen > limit:
+		return nil, err
 	}
 	return append(buf.Data, formPlain), nil
 }
 
-// tryCompress compresses buf's content if compression is enabled and saves at least gainMin percent, and
-// reports whether it did.
-func (f *blockCodec) tryCompress(ctx context.Context, buf *Buffer) (bool, error) {
+// tryCompress compresses buf's content if compression is enabled, saves at least gainMin percent and leaves at
+// most limit bytes. It reports whether it did.
+func (f *blockCodec) tryCompress(ctx context.Context, buf *Buffer, limit int) (bool, error) {
 	data := buf.Data
 	if !f.compress || len(data) < compressMin {
 		return false, nil
@@ -82,7 +90,7 @@ func (f *blockCodec) tryCompress(ctx context.Context, buf *Buffer) (bool, error)
 	}
 	out := e.encode(data)
 	f.env.Charge(rt.Zstd, len(data))
-	if compressionGainPercent(len(data), len(out)) < gainMin {
+	if compressionGainPercent(len(data), len(out)) < gainMin || len(out) > limit {
 		return false, nil
 	}
 	buf.Data = append(buf.mem[:0], out...)
@@ -92,18 +100,21 @@ func (f *blockCodec) tryCompress(ctx context.Context, buf *Buffer) (bool, error)
 // compressionGainPercent returns the size reduction from a to b, as a percentage of a.
 func compressionGainPercent(a, b int) int { return (a - b) * 100 / a }
 
-// verifyStored checks that stored is a valid stored form of block h.
+// verifyStored checks that stored is a valid copy or fragment of block h.
 //
 // Errors: ErrCorrupt, or the context's error.
 func (f *blockCodec) verifyStored(ctx context.Context, stored []byte, h Hash) error {
 	_, err := f.decodeAndVerify(ctx, stored, h, nil)
+	if errors.Is(err, errFragment) {
+		return nil
+	}
 	return err
 }
 
 // decodeStored verifies a stored block and returns its content. A compressed block is decompressed into dst,
 // which may overlap stored.
 //
-// Errors: as verifyStored.
+// Errors: as verifyStored; errFragment for an intact fragment.
 func (f *blockCodec) decodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
 	return f.decodeAndVerify(ctx, stored, h, dst[:0])
 }
@@ -116,6 +127,9 @@ func (f *blockCodec) decodeAndVerify(ctx context.Context, stored []byte, h Hash,
 	switch form := stored[len(body)]; form {
 	case formPlain:
 		return body, f.checkHash(body, h)
+	case formFragment:
+		_, err := parseFragment(h, stored)
+		return nil, cmp.Or(err, errFragment)
 	case formZstd:
 	default:
 		return nil, fmt.Errorf("block %v: unknown encoding %d: %w", h, form, ErrCorrupt)

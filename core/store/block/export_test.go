@@ -62,7 +62,8 @@ func (s *Store) RefRow(h Hash, o Owner) (row replica.Row, err error) {
 
 // Keep stores a block here, as a call of its coordinator does.
 func (s *Store) Keep(ctx context.Context, h Hash, data []byte, ref replica.Row, p migration.Plan) error {
-	return s.storeLocal(ctx, h, append(data, 0), func() {}, ref, p)
+	_, err := s.storeLocal(ctx, h, append(data, 0), func() {}, ref, p)
+	return err
 }
 
 // RemovalBacklog is the counted length of the delete queue.

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
-	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -38,14 +38,18 @@ func (s *Store) markFetchStart(c *fetchCall, from rt.NodeID) {
 
 // Get fetches and verifies a block, asking first the replica expected to be fastest. It tries the next
 // replica if one fails. If a buffer is free, it also sends a hedged request when a replica is unresponsive or
-// slower than usual. size is an upper bound on the content's size. The caller must release the buffer.
+// slower than usual. An erasure-coded block is decoded from the fragments of several replicas. size is an upper
+// bound on the content's size. The caller must release the buffer.
 //
-// Errors: *quorum.Error if no replica delivered the block; rpc.ErrOverloaded; the context's error.
+// Errors: *quorum.Error if no replica delivered the block, wrapping ErrTooFewFragments if some fragments were
+// found; rpc.ErrOverloaded; the context's error.
 func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
-	view, err := s.topology.View(layout.PrefixOf(h[:]))
-	if err != nil {
-		return nil, err
-	}
+	return s.Read(ctx, h, size, ReadOptions{})
+}
+
+// readCopy reads a block from one replica, as described at Get. It returns errFragment as soon as a replica sends a
+// fragment.
+func (s *Store) readCopy(ctx context.Context, view migration.View, h Hash, size int64) (_ *Buffer, err error) {
 	nodes := s.orderForRead(view.Targets())
 	calls := make([]fetchCall, len(nodes))
 	if calls[0].buf, err = s.reading.acquire(ctx); err != nil {
@@ -77,8 +81,8 @@ func (s *Store) Get(ctx context.Context, h Hash, size int64) (*Buffer, error) {
 			return nil, e
 		case err != nil:
 			return nil, err
-		case reply.Err == nil:
-			return reply.Value, nil
+		case reply.Err == nil || errors.Is(reply.Err, errFragment):
+			return reply.Value, reply.Err
 		default:
 			e.Causes = append(e.Causes, quorum.ReplicaCause{Node: s.topology.Describe(reply.Node), Err: reply.Err})
 			if asked == len(nodes) {
@@ -132,20 +136,12 @@ func (s *Store) fetchInto(ctx context.Context, h Hash, from rt.NodeID, size int6
 			buf.Release()
 		}
 	}()
-	var stored []byte
-	var err error
-	if from == s.env.Self() {
-		stored, err = s.readStored(ctx, h, buf.Data[:0])
-	} else {
-		stored, err = s.receiveStored(ctx, h, from, size, buf, &source.received)
-	}
+	stored, err := s.readStoredFrom(ctx, h, from, size, buf, source)
 	if err == nil {
 		buf.Data, err = s.codecs.decodeStored(ctx, stored, h, buf.mem)
 	}
 	if errors.Is(err, ErrCorrupt) {
-		s.env.Error("a replica returned a corrupt block", "node", s.topology.Describe(from), "err", err)
-		s.env.Count("block_damaged_total", 1)
-		s.env.Sometimes("replica delivered a damaged block", true)
+		s.logCorruptReply(from, err)
 	}
 	if err != nil {
 		if from == s.env.Self() {
@@ -155,6 +151,21 @@ func (s *Store) fetchInto(ctx context.Context, h Hash, from rt.NodeID, size int6
 	}
 	filled = true
 	return buf, nil
+}
+
+// readStoredFrom reads a block's stored form into buf, from the local disk or from another node.
+func (s *Store) readStoredFrom(ctx context.Context, h Hash, from rt.NodeID, size int64, buf *Buffer,
+	source *sourceStats) ([]byte, error) {
+	if from == s.env.Self() {
+		return s.readStored(ctx, h, buf.Data[:0])
+	}
+	return s.receiveStored(ctx, h, from, size, buf, &source.received)
+}
+
+func (s *Store) logCorruptReply(from rt.NodeID, err error) {
+	s.env.Error("a replica returned a corrupt block", "node", s.topology.Describe(from), "err", err)
+	s.env.Count("block_damaged_total", 1)
+	s.env.Sometimes("replica delivered a damaged block", true)
 }
 
 // receiveStored fetches a block's stored form from another node. It uses a striped read if the node is

@@ -162,6 +162,9 @@ func (f *forwarder) send(ctx context.Context, c forwardedCopy) error {
 	}
 	defer buf.Release()
 	stored, err := s.disk.Read(ctx, h, buf.Data[:0])
+	if err == nil && !holdingOf(stored).IsCopy() {
+		return errFragment // the copy was trimmed, so the receiver has had the block
+	}
 	if err == nil {
 		_, err = s.sendBlock(ctx, c.to, &c.req, stored)
 	}

@@ -8,8 +8,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// VerifyLocalCopy reads this node's copy of a block from disk and verifies it against its hash. It returns nil if the
-// copy is intact and has a live reference. A corrupt or missing file is queued for repair.
+// VerifyLocalCopy reads this node's copy or fragment of a block from disk and verifies it. It returns nil if the
+// file is intact and has a live reference. A corrupt or missing file is queued for repair.
 //
 // Errors: ErrNotFound; ErrCorrupt, also for an unreadable file; errors of the context and the metadata store.
 func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
@@ -27,11 +27,15 @@ func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 		if err != nil {
 			return err
 		}
-		_, whole, err := s.readVerified(ctx, s.disk, h, buf)
-		buf.Release()
-		if whole || err != nil && !errors.Is(err, ErrNotFound) {
+		defer buf.Release()
+		recorded, _, failed := s.Holding(h)
+		stored, intact, err := s.readVerified(ctx, s.disk, h, buf)
+		if err = cmp.Or(failed, err); err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		return cmp.Or(s.recordMissing(ctx, h), err, ErrCorrupt)
+		if intact && holdingOf(stored).Covers(recorded) {
+			return nil
+		}
+		return cmp.Or(s.reconcileFiles(ctx, h, buf), err, ErrCorrupt)
 	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // keyPresent is the key prefix of presence records, which list the blocks stored on this node. The value is
-// the stored size.
+// an encoded presence.
 var keyPresent = []byte("\x02block/present/")
 
 func presenceKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...), h[:]...) }
@@ -55,8 +55,6 @@ func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error 
 	return f()
 }
 
-func encodeStoredSize(size int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(size)) }
-
 func decodeStoredSize(record []byte) int64 { return int64(binary.BigEndian.Uint64(record)) }
 
 func (s *Store) isPresent(h Hash) (ok bool, err error) {
@@ -65,48 +63,74 @@ func (s *Store) isPresent(h Hash) (ok bool, err error) {
 	return ok, err
 }
 
-// storeLocal durably stores an already verified block and its reference on this node. It checks the plan
-// against the layout fence before writing the file, and again in the transaction that stores the reference.
+// learnLayout fetches the layout from the sender of a write if its plan is newer than this node's layout. Under
+// its outdated layout, the node might otherwise drop the reference as belonging to other nodes, after its response
+// has been counted.
+//
+// Errors: migration.ErrSyncing if the layout could not be fetched.
+func (s *Store) learnLayout(ctx context.Context, from rt.NodeID, p migration.Plan) error {
+	isCurrent := func() bool {
+		view, _ := s.topology.View(0) // without a layout, the version is 0
+		return view.Layout >= p.Newest
+	}
+	if isCurrent() {
+		return nil
+	}
+	s.env.Sometimes("a replica learned the layout of a block write", true)
+	if err := s.topology.FetchDocument(ctx, from); !isCurrent() {
+		return errors.Join(fmt.Errorf("%w: it lacks layout version %d", migration.ErrSyncing, p.Newest), err)
+	}
+	return nil
+}
+
+// storeLocal durably stores an already verified copy or fragment of a block, and its reference, on this node. It
+// returns what the node then holds: a copy replaces a fragment, but a fragment replaces no intact file. It checks
+// the plan against the layout fence before writing the file, and again in the transaction that stores the
+// reference.
 //
 // It calls release exactly once, as soon as stored is no longer needed. This happens before the transaction,
 // which cannot be cancelled and would otherwise pin the caller's buffer until it commits.
 func (s *Store) storeLocal(ctx context.Context, h Hash, stored []byte, release func(), ref replica.Row,
-	p migration.Plan) error {
+	p migration.Plan) (held Holding, err error) {
 	var once sync.Once
 	defer once.Do(release)
-	err := s.withHashLock(ctx, h, func() error {
+	err = s.withHashLock(ctx, h, func() error {
 		err := s.kv.View(func(r kv.Reader) error { _, err := migration.AdmitWrite(s.env, r, p); return err })
 		if err != nil {
 			return err
 		}
-		have, err := s.isIntact(ctx, h)
-		if err != nil {
+		var have bool
+		if held, have, err = s.verifyHolding(ctx, h); err != nil {
 			return err
 		}
-		if have {
+		if have && (held.IsCopy() || !holdingOf(stored).IsCopy()) {
 			s.env.Sometimes("second copy of a block skipped", true)
 			once.Do(release)
 			s.env.Count("block_duplicates_total", 1)
-			return s.commitReference(ctx, h, -1, ref, p)
+			return s.commitReference(ctx, h, nil, ref, p)
 		}
 		if err := s.checkSpace(); err != nil {
 			return err
 		}
-		if err := s.disk.Write(ctx, h, stored); err != nil {
-			return fmt.Errorf("store block %v: %w", h, err)
+		written, err := s.writeFile(ctx, h, stored)
+		if err != nil {
+			return err
 		}
 		once.Do(release)
-		err = s.commitReference(ctx, h, len(stored), ref, p)
+		held, err = written.Holding, s.commitReference(ctx, h, &written, ref, p)
 		if errors.Is(err, ErrReferenceDeleted) || errors.Is(err, migration.ErrOldLayout) {
 			// the transaction was refused, so remove the file as well
 			err = errors.Join(err, s.removeUnrecorded(ctx, h))
+		}
+		if err != nil && have {
+			s.reportCorruption(h) // the file is now a copy, but a fragment is recorded
 		}
 		return err
 	})
 	if err != nil {
 		s.notifyWaiters(h, err)
 	}
-	return err
+	return held, err
 }
 
 // removeUnrecorded removes a block's file from disk unless the block has a presence record. The caller must
@@ -118,34 +142,34 @@ func (s *Store) removeUnrecorded(ctx context.Context, h Hash) error {
 	return s.disk.Remove(ctx, h)
 }
 
-// addReferenceLocal durably stores a reference on this node if the block is present and intact. Otherwise it returns
-// ErrNeedBody.
-func (s *Store) addReferenceLocal(ctx context.Context, h Hash, ref replica.Row, p migration.Plan) error {
-	return s.withHashLock(ctx, h, func() error {
-		have, err := s.isIntact(ctx, h)
-		if err != nil {
+// addReferenceLocal durably stores a reference on this node, and returns what the node holds. It returns
+// ErrNeedBody unless the node has an intact copy or, for a coded reference, an intact fragment.
+func (s *Store) addReferenceLocal(ctx context.Context, req *putRequest) (held Holding, err error) {
+	h := req.Hash
+	err = s.withHashLock(ctx, h, func() (err error) {
+		var have bool
+		if held, have, err = s.verifyHolding(ctx, h); err != nil {
 			return err
 		}
-		if !have {
+		if !have || !held.IsCopy() && !req.Coded {
 			return fmt.Errorf("block %v: %w", h, ErrNeedBody)
 		}
-		return s.commitReference(ctx, h, -1, ref, p)
+		return s.commitReference(ctx, h, nil, req.Ref, req.Plan)
 	})
+	return held, err
 }
 
-// commitReference commits the block's presence record, unless size is negative, and the reference in one
+// commitReference commits the block's presence record, unless written is nil, and the reference in one
 // transaction. Presence is written first so that merging the reference does not queue a repair.
-func (s *Store) commitReference(ctx context.Context, h Hash, size int, ref replica.Row, p migration.Plan) error {
-	was := false
+func (s *Store) commitReference(ctx context.Context, h Hash, written *presence, ref replica.Row,
+	p migration.Plan) error {
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		if _, err := migration.AdmitWrite(s.env, tx.Records(), p); err != nil {
 			return err
 		}
-		if size >= 0 {
-			var why repairCause
-			was, why = unqueueRepair(tx.Records(), h)
-			if err := s.recordPresent(tx, h, size, why); err != nil {
+		if written != nil {
+			if _, err := s.recordPresent(tx, h, *written); err != nil {
 				return err
 			}
 		}
@@ -153,9 +177,6 @@ func (s *Store) commitReference(ctx context.Context, h Hash, size int, ref repli
 	})
 	if err == nil {
 		s.notifyWaiters(h, nil)
-		if was {
-			s.resync.countDequeued()
-		}
 	}
 	refusal := (*replica.Refusal)(nil)
 	if errors.As(err, &refusal) && refusal.Code == RefDeleted || errors.Is(err, quorum.ErrTooOld) {
@@ -164,30 +185,36 @@ func (s *Store) commitReference(ctx context.Context, h Hash, size int, ref repli
 	return err
 }
 
-// isIntact reports whether the block is recorded as present and its file matches its hash.
-func (s *Store) isIntact(ctx context.Context, h Hash) (bool, error) {
-	here, err := s.isPresent(h)
+// verifyHolding returns what this node has recorded for a block. ok is false unless the block is present and its
+// file is intact and covers the record.
+func (s *Store) verifyHolding(ctx context.Context, h Hash) (held Holding, ok bool, err error) {
+	held, here, err := s.Holding(h)
 	if err != nil || !here {
-		return false, err
+		return held, false, err
 	}
 	buf, err := s.checking.acquire(ctx)
 	if err != nil {
-		return false, err
+		return held, false, err
 	}
 	defer buf.Release()
 	stored, err := s.disk.Read(ctx, h, buf.Data[:0])
 	if err == nil {
 		err = s.codecs.verifyStored(ctx, stored, h)
 	}
-	switch {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk):
-		s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
-		s.env.Count("block_damaged_total", 1)
-		s.reportCorruption(h) // in case the write carries only a reference
-		s.env.Sometimes("stored block found damaged before a write", true)
-		return false, nil
+	if found := holdingOf(stored); err == nil && !found.Covers(held) {
+		err = fmt.Errorf("the file is %v, but %v is recorded: %w", found, held, ErrCorrupt)
 	}
-	return false, err
+	if !isDamage(err) {
+		return held, err == nil, err
+	}
+	s.env.Warn("a stored block is corrupt and will be rewritten", "block", h, "err", err)
+	s.env.Count("block_damaged_total", 1)
+	s.reportCorruption(h) // in case the write carries only a reference
+	s.env.Sometimes("stored block found damaged before a write", true)
+	return held, false, nil
+}
+
+// isDamage reports whether an error from reading and verifying a recorded file means that the file is unusable.
+func isDamage(err error) bool {
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk)
 }

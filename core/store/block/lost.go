@@ -88,7 +88,8 @@ func (s *Store) ListLost(after Hash) ([]LostBlock, error) {
 // entry per block: nil, or the reason why the block was not marked.
 //
 // A block is marked only if every member that is not itself marked lost has searched all its disks and found
-// no intact copy, because an unresponsive member or an offline disk may hold the last one.
+// no intact copy, because an unresponsive member or an offline disk may hold the last one. Fragments prevent the
+// mark only if they suffice to restore the block.
 //
 // Errors: members did not respond, or the marks did not reach a write quorum. Any subset of the blocks may
 // then be marked, and the call can be repeated.
@@ -146,7 +147,7 @@ func (s *Store) refsWithLostMark(h Hash) (rows []replica.Row, err error) {
 }
 
 // searchAllMembers asks every cluster member to search its disks for the blocks. For each block it returns an
-// error naming a member that has a copy, or nil.
+// error if a member has a copy or the members together have enough fragments, and otherwise nil.
 func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, error) {
 	members := s.topology.DataHolders()
 	req := &presenceQuery{}
@@ -171,11 +172,17 @@ func (s *Store) searchAllMembers(ctx context.Context, hashes []Hash) ([]error, e
 		return nil, err
 	}
 	rejections := make([]error, len(hashes))
-	for i, resp := range have {
-		for n, has := range resp.Have {
-			if has != 0 {
+	for n := range hashes {
+		var found []Holding
+		for i, resp := range have {
+			if held, ok := resp.holding(n); ok && held.IsCopy() {
 				rejections[n] = fmt.Errorf("%s has a copy", s.topology.Describe(members[i]))
+			} else if ok {
+				found = append(found, held)
 			}
+		}
+		if redundancy(found) > 0 {
+			rejections[n] = errors.New("the nodes have enough fragments to restore the block")
 		}
 	}
 	return rejections, nil
@@ -198,9 +205,9 @@ func (s *Store) handleSearchDisks(ctx context.Context, _ rt.NodeID, req *presenc
 	resp := &presenceResponse{Have: make([]byte, len(hashes))}
 	for i, h := range hashes {
 		err := s.withHashLock(ctx, h, func() error {
-			whole, err := s.searchDisks(ctx, h)
-			if whole {
-				resp.Have[i] = 1
+			held, intact, err := s.searchDisks(ctx, h)
+			if intact {
+				resp.setHolding(i, held)
 			}
 			return err
 		})
@@ -215,10 +222,10 @@ func (s *Store) handleSearchDisks(ctx context.Context, _ rt.NodeID, req *presenc
 // corrupt one. The caller must hold the hash lock.
 //
 // Errors: disk errors, since the disk may still return the block later.
-func (s *Store) searchDisks(ctx context.Context, h Hash) (whole bool, err error) {
+func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact bool, err error) {
 	buf, err := s.checking.acquire(ctx)
 	if err != nil {
-		return false, err
+		return held, false, err
 	}
 	defer buf.Release()
 	stored, err := s.disk.Read(ctx, h, buf.mem[:0])
@@ -226,13 +233,13 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (whole bool, err error)
 		err = s.codecs.verifyStored(ctx, stored, h)
 	}
 	if err == nil || ctx.Err() != nil {
-		return err == nil, err
+		return holdingOf(stored), err == nil, err
 	}
 	s.reportUnreadable(h, err)
 	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt) {
-		return false, nil
+		return held, false, nil
 	}
-	return false, err
+	return held, false, err
 }
 
 // markLostRequest carries reference rows that have the lost mark set.
@@ -269,7 +276,7 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 		return nil, fmt.Errorf("%d rows for %d blocks: %w", len(req.Rows), len(hashes), rpc.ErrMalformed)
 	}
 	return nil, s.updateRefsIfPlanCurrent(ctx, hashes, req.Plan, func(tx *replica.Tx, i int) error {
-		if tx.Records().Get(presenceKey(hashes[i])) != nil {
+		if hasCopy(tx.Records(), hashes[i]) {
 			return fmt.Errorf("block %v: %w", hashes[i], errBlockPresent)
 		}
 		if err := tx.ApplyRows(req.Rows[i : i+1]); err != nil {
@@ -279,11 +286,22 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 	})
 }
 
-// readStored reads a block's stored form from the local disk.
+// readStored reads a block's stored form from the local disk. A fragment is verified here, since that is cheap, and
+// a block has few fragments to spare. A missing fragment, or one that the record does not name, is
+// reported to the scrub.
 //
-// Errors: as Disk.Read, but ErrLost instead of ErrNotFound for a block marked lost.
+// Errors: as Disk.Read, but ErrLost instead of ErrNotFound for a block marked lost; ErrCorrupt.
 func (s *Store) readStored(ctx context.Context, h Hash, dst []byte) ([]byte, error) {
 	stored, err := s.disk.Read(ctx, h, dst)
+	found := holdingOf(stored)
+	if err == nil && !found.IsCopy() {
+		_, err = parseFragment(h, stored)
+	}
+	if isDamage(err) || !found.IsCopy() {
+		if recorded, present, _ := s.Holding(h); present && recorded != found {
+			s.reportCorruption(h)
+		}
+	}
 	if errors.Is(err, ErrNotFound) && s.isMarkedLost(h) {
 		err = fmt.Errorf("block %v: %w", h, ErrLost)
 	}

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -165,9 +166,10 @@ func (s *Store) notifyWaiters(h Hash, err error) {
 	}
 }
 
-// isDurable reports whether a block and its owner's reference are durable on this node.
+// isDurable reports whether a copy of a block and its owner's reference are durable on this node.
 //
-// Errors: ErrReferenceDeleted; migration.ErrOldLayout if the plan is outdated.
+// Errors: ErrReferenceDeleted; migration.ErrOldLayout if the plan is outdated; table.ErrPrecondition if the
+// node has only a fragment.
 func (s *Store) isDurable(h Hash, owner Owner, p migration.Plan) (held bool, err error) {
 	err = s.kv.View(func(r kv.Reader) error {
 		if _, err := migration.AdmitWrite(s.env, r, p); err != nil {
@@ -177,7 +179,10 @@ func (s *Store) isDurable(h Hash, owner Owner, p migration.Plan) (held bool, err
 		if err == nil && ok && !ref.isLive() {
 			err = fmt.Errorf("block %v: %w", h, ErrReferenceDeleted)
 		}
-		held = ok && r.Get(presenceKey(h)) != nil
+		record, present := readPresence(r, h)
+		if held = ok && present; held && !record.IsCopy() {
+			held, err = false, cmp.Or(err, table.ErrPrecondition)
+		}
 		return err
 	})
 	return held, err

@@ -35,7 +35,7 @@ func inSim(t testing.TB, f func(ctx context.Context, env *sched.Env)) *sched.Sch
 // retains few buffers (invariants 1 and 2).
 func TestPoolIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newBufferPool(env, env.NewPool(), "test", 4)
+		p := newBufferPool(env, newBlockFreeList(env), "test", 4)
 		var held []*Buffer
 		for range 4 {
 			b, err := p.acquire(ctx)
@@ -84,7 +84,7 @@ func TestPoolIsBounded(t *testing.T) {
 // TestDoubleReleasePanics: a negative reference count stops the node.
 func TestDoubleReleasePanics(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		b, err := newBufferPool(env, env.NewPool(), "test", 1).acquire(ctx)
+		b, err := newBufferPool(env, newBlockFreeList(env), "test", 1).acquire(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +105,7 @@ func TestDoubleReleasePanics(t *testing.T) {
 // unresponsive (invariant 3).
 func TestStragglersYieldBuffers(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
-		p := newBufferPool(env, env.NewPool(), "test", 2)
+		p := newBufferPool(env, newBlockFreeList(env), "test", 2)
 		stopped, stuck := 0, false
 		lag := func() {
 			b, err := p.acquire(ctx)
@@ -161,7 +161,7 @@ func TestStoredFormRoundTrip(t *testing.T) {
 	rand.NewChaCha8([32]byte{}).Read(random)
 	for _, compress := range []bool{false, true} {
 		inSim(t, func(ctx context.Context, env *sched.Env) {
-			p, f := newBufferPool(env, env.NewPool(), "test", 2), newBlockCodec(env, compress)
+			p, f := newBufferPool(env, newBlockFreeList(env), "test", 2), newBlockCodec(env, compress)
 			for name, data := range map[string][]byte{
 				"empty": nil, "byte": {7}, "small": bytes.Repeat([]byte("ab"), 300), "random": random,
 				"zeros": make([]byte, SizeMax), "half": append(bytes.Clone(random[:SizeMax/2]),
@@ -253,7 +253,7 @@ func BenchmarkForm(b *testing.B) {
 	for name, compress := range map[string]bool{"plain": false, "zstd": true} {
 		b.Run(name, func(b *testing.B) {
 			inSim(b, func(ctx context.Context, env *sched.Env) {
-				p, f := newBufferPool(env, env.NewPool(), "test", 2), newBlockCodec(env, compress)
+				p, f := newBufferPool(env, newBlockFreeList(env), "test", 2), newBlockCodec(env, compress)
 				b.SetBytes(SizeMax)
 				b.ReportAllocs()
 				for range b.N {

@@ -18,8 +18,8 @@ import (
 //	\x02block/unwanted/ | wall time in ms, 8 bytes | hash -> empty
 //	\x02block/unknown/  | hash                            -> wall time in ms when first seen, 8 bytes
 //
-// A block is in the repair queue if it has a live reference on this node but is not present. Resync fetches
-// blocks in rank order.
+// A block is in the repair queue if it has a live reference on this node that the node's file, if any, does
+// not satisfy. Resync fetches blocks in rank order.
 var (
 	keyRepair  = []byte("\x02block/wanted/")
 	keyRank    = []byte("\x02block/rank/")
@@ -138,7 +138,7 @@ func checkQueueRecord(key, value []byte) (known bool, err error) {
 	for _, q := range []struct {
 		prefix      []byte
 		key, values int // expected lengths of the key between prefix and hash, and of the value
-	}{{keyRepair, 2, 2}, {keyRank, 1, 0}, {keyDelete, 8, 0}, {keyUnknown, 0, 8}} {
+	}{{keyRepair, 2, 2}, {keyRank, 1, 0}, {keyDelete, 8, 0}, {keyUnknown, 0, 8}, {keyTrim, 0, trimEntryLen}} {
 		rest, matches := bytes.CutPrefix(key, q.prefix)
 		if !matches {
 			continue

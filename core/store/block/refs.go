@@ -26,6 +26,9 @@ type Ref struct {
 	// owner still exists.
 	Upload [16]byte
 	Part   int // part number within Upload, or 0 for none
+	// Coded allows the block to be stored as erasure-coded fragments. That happens only while all of its live
+	// references are coded; any other reference is called standard.
+	Coded bool
 	// Created is the reference's timestamp. Put and AddReference set it.
 	Created hlc.Stamp
 }
@@ -44,6 +47,8 @@ type refRow struct {
 	// Lost is a counter that is odd while the block is marked lost, and becomes even again when a copy
 	// reappears.
 	Lost uint32 `cbor:"7,keyasint,omitempty"`
+	// Coded is Ref.Coded. It can be set later, but never cleared.
+	Coded bool `cbor:"8,keyasint,omitempty"`
 }
 
 // isLive reports whether the reference has not been deleted, and therefore keeps its block.
@@ -54,12 +59,13 @@ func (r refRow) newestStamp() hlc.Stamp { return max(r.Created, r.Deleted) }
 // isMarkedLost reports whether the reference carries the lost mark.
 func (r refRow) isMarkedLost() bool { return r.Lost%2 == 1 }
 
-// Join implements crdt.Lattice. Only a reference's deletion time and lost mark ever change.
+// Join implements crdt.Lattice. Only a reference's deletion time, lost mark and Coded flag ever change.
 func (r refRow) Join(o refRow) refRow {
 	if string(o.Key) > string(r.Key) {
 		r, o = o, r
 	}
 	r.Created, r.Deleted, r.Lost = max(r.Created, o.Created), max(r.Deleted, o.Deleted), max(r.Lost, o.Lost)
+	r.Coded = r.Coded || o.Coded
 	return r
 }
 
@@ -140,11 +146,13 @@ func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error 
 		return err
 	}
 	if live {
+		r.store.queueTrimIfCoded(tx, h) // the last standard reference may be gone
 		return r.updateMarkedLost(tx, at)
 	}
 	if was, _ := unqueueRepair(w, h); was {
 		tx.AfterCommit(r.store.resync.countDequeued)
 	}
+	r.store.unqueueTrim(tx, h)
 	if w.Get(presenceKey(h)) != nil {
 		w.Put(deleteQueueKey(r.store.wallMillis(r.store.currentRemoveDelay()), h), []byte{})
 		tx.AfterCommit(r.store.removal.countEnqueued)
@@ -152,30 +160,47 @@ func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error 
 	return nil
 }
 
-// onMerge updates the queues in the transaction that merges a reference, regardless of its origin. The first
-// live reference to an absent block queues its repair, and the deletion of the last live reference queues its
-// removal.
+// onMerge updates the queues in the transaction that merges a reference, regardless of its origin. A live
+// reference that this node's file does not satisfy queues a repair, a coded reference to a copy queues a trim, and
+// the deletion of the last live reference queues the block's removal.
 func (r *RefTable) onMerge(tx *replica.Tx, at replica.Address, old *refRow, _, joined refRow) error {
 	h, w := Hash(at.PK), tx.Records()
 	switch {
 	case r.store == nil:
 	case !joined.isLive() && (old == nil || old.isLive()):
 		return r.onReferenceRemoved(tx, at)
-	case !joined.isLive() || old != nil && old.isMarkedLost() == joined.isMarkedLost():
-	case w.Get(presenceKey(h)) != nil:
+	case !joined.isLive() || old != nil && old.isMarkedLost() == joined.isMarkedLost() && old.Coded == joined.Coded:
+	case hasCopy(w, h):
+		if joined.Coded {
+			r.store.queueTrimIfCoded(tx, h)
+		}
 		if joined.isMarkedLost() {
 			return r.refs.Merge(tx, at.Sort, joined.clearLost())
 		}
 	default:
-		if old == nil && queueRepair(w, h, reasonNew) {
-			tx.AfterCommit(r.store.resync.countEnqueued)
-			if r.store.clock.Wall() < joined.Created.Add(recentRefAge) {
-				r.store.transit.expect(h, surveyGrace)
-			}
+		if old == nil || old.Coded != joined.Coded {
+			r.repairIfUnsatisfied(tx, h, joined)
 		}
 		return r.updateMarkedLost(tx, at)
 	}
 	return nil
+}
+
+// repairIfUnsatisfied queues the repair of a block of which this node has no copy, unless its fragment satisfies a
+// new reference.
+func (r *RefTable) repairIfUnsatisfied(tx *replica.Tx, h Hash, ref refRow) {
+	s, w := r.store, tx.Records()
+	if p, present := readPresence(w, h); present && ref.Coded && !s.isMisplaced(w, h, p.Holding) {
+		return
+	}
+	if queueRepair(w, h, reasonNew) {
+		tx.AfterCommit(s.resync.countEnqueued)
+		if s.clock.Wall() < ref.Created.Add(recentRefAge) {
+			s.transit.expect(h, surveyGrace)
+		}
+	} else if ref.Coded && w.Get(repairRankKey(rankConfirmedMissing, h)) != nil {
+		s.requestRepair(tx, h) // the earlier survey may have asked only the replicas
+	}
 }
 
 // clearLost returns the reference with its lost mark cleared. The mark must be set.
@@ -244,13 +269,14 @@ func (r *RefTable) tombstoneRow(o Owner, at hlc.Stamp) (replica.Row, error) {
 
 // toRef converts the row of the given owner to a Ref.
 func (r refRow) toRef(owner []byte) Ref {
-	ref := Ref{Owner: Owner(owner), Bucket: r.Bucket, Key: string(r.Key), Part: r.Part, Created: r.Created}
+	ref := Ref{Owner: Owner(owner), Bucket: r.Bucket, Key: string(r.Key), Part: r.Part, Created: r.Created,
+		Coded: r.Coded}
 	copy(ref.Upload[:], r.Upload)
 	return ref
 }
 
 func (r *RefTable) encodeRef(ref Ref) (replica.Row, error) {
-	row := refRow{Bucket: ref.Bucket, Key: []byte(ref.Key), Part: ref.Part, Created: ref.Created}
+	row := refRow{Bucket: ref.Bucket, Key: []byte(ref.Key), Part: ref.Part, Created: ref.Created, Coded: ref.Coded}
 	if ref.Upload != [16]byte{} {
 		row.Upload = ref.Upload[:]
 	}

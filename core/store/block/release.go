@@ -159,3 +159,53 @@ func (s *Store) updateRefsIfPlanCurrent(ctx context.Context, hashes []Hash, p mi
 		return nil
 	})
 }
+
+// markCodedRequest asks a replica to mark an owner's references to some blocks as coded.
+type markCodedRequest struct {
+	Owner  Owner          `cbor:"1,keyasint"`
+	Hashes [][]byte       `cbor:"2,keyasint"`
+	Plan   migration.Plan `cbor:"3,keyasint,omitzero"`
+}
+
+type markCodedResponse struct{}
+
+// methodMarkCoded is sent to the replicas of blocks whose owner has moved to an erasure-coded storage class.
+var methodMarkCoded = rpc.NewMethod[markCodedRequest, markCodedResponse]("block.mark_coded", rpc.Meta)
+
+// MarkCoded sets Ref.Coded in an owner's references to the given blocks, which the trim job then replaces with
+// fragments. It changes only references that exist, so it cannot revive the blocks of a deleted owner. It returns
+// once a write quorum of every live replica set of each block has responded, and is idempotent.
+//
+// Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been marked.
+// Cost: 1 round trip per 256 hashes.
+func (s *Store) MarkCoded(ctx context.Context, owner Owner, hashes []Hash) error {
+	for page := range slices.Chunk(hashes, releaseBatchMax) {
+		err := s.updateReferences(ctx, page, func(ctx context.Context, to replicaBatch) error {
+			req := &markCodedRequest{Owner: owner, Plan: to.plan}
+			for _, at := range to.indexes {
+				req.Hashes = append(req.Hashes, page[at][:])
+			}
+			_, err := methodMarkCoded.Call(ctx, s.endpoint, to.node, req)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) handleMarkCoded(ctx context.Context, _ rt.NodeID, req *markCodedRequest) (*markCodedResponse, error) {
+	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
+	if err != nil {
+		return nil, err
+	}
+	return nil, s.updateRefsIfPlanCurrent(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
+		ref, exists, err := s.rows.refs.Get(&tx.Reader, req.Owner[:])
+		if err != nil || !exists || !ref.isLive() || ref.Coded {
+			return err
+		}
+		ref.Coded = true
+		return s.rows.refs.Merge(tx, req.Owner[:], ref)
+	})
+}

@@ -34,13 +34,16 @@ type replicatedWrite struct {
 	hash  Hash
 	owner Owner
 	row   replica.Row // the encoded reference
+	coded bool        // the reference is coded
 	// raw is the block's stored form, backed by buf. Each call to a replica retains buf. Both are nil if only
 	// the reference is sent.
 	raw []byte
 	buf *Buffer
+	// fragments, if not nil, replaces raw: each replica is sent the fragment of its position.
+	fragments [][]byte
 	// pending is the callback described at Store.Put, or nil.
 	pending func(PendingBlock)
-	// hasFallback is set if the caller sends the block when the reference alone does not reach a quorum.
+	// hasFallback is set if the caller sends copies when this write does not reach a quorum.
 	hasFallback bool
 	// slot is the block's share of the uplink's window, or nil.
 	slot *windowSlot
@@ -52,6 +55,9 @@ type replicatedWrite struct {
 func (c *replicatedWrite) payloadSize() int64 {
 	if c.buf == nil {
 		return int64(len(c.row.Value))
+	}
+	if c.fragments != nil {
+		return int64(len(c.fragments[0]))
 	}
 	return int64(len(c.raw))
 }
@@ -80,12 +86,19 @@ type writeAttempt struct {
 
 	called    int  // number of targets called so far
 	forwarded bool // the forwarder has accepted the remaining copies
+
+	started     time.Duration
+	held        map[rt.NodeID]Holding // what the replicas that stored a coded reference hold
+	sawFragment bool                  // one of them holds a fragment
 }
 
 func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 	view migration.View) ([]quorum.ReplicaFailure, error) {
 	a := &writeAttempt{replicatedWrite: c, s: s, view: view, tally: quorum.NewTally(view, false),
 		targets: s.topology.Nearest(view.Targets()), forwarder: -1}
+	if c.coded {
+		a.started, a.held = s.env.Now(), map[rt.NodeID]Holding{}
+	}
 	if a.direct = len(a.targets); c.upload != nil {
 		a.targets, a.direct, a.forwarder = c.upload.route(view, a.targets)
 	}
@@ -100,7 +113,7 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 	a.round = quorum.StartRound(s.quorum, a.targets, a.direct, timeout, a.callReplica)
 	defer a.releaseUncalled()
 	err := a.gather(ctx)
-	if a.tally.Verdict(false) != quorum.Acked {
+	if !a.isAcked() {
 		a.round.Close()
 		if c.hasFallback {
 			return a.tally.Failures(), a.tally.QuorumError(c.hash.String(), s.topology.Describe, false)
@@ -120,21 +133,30 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 // callReplica sends the write to one replica. It runs concurrently with the other methods.
 func (a *writeAttempt) callReplica(ctx context.Context, to rt.NodeID) (putResponse, error) {
 	s, i := a.s, slices.Index(a.targets, to)
+	req := &putRequest{Hash: a.hash, Ref: a.row, Plan: a.view.Plan()}
 	if a.buf == nil {
-		return putResponse{}, s.addReferenceOnReplica(ctx, a.replicatedWrite, to, a.view.Plan())
+		req.Coded = a.coded
+		return s.addReferenceOnReplica(ctx, to, req)
 	}
 	defer s.transit.endSend(blockCopy{a.hash, to})
+	raw := a.raw
+	if a.fragments != nil {
+		assigned, _ := assignedHolding(a.view, to)
+		raw = a.fragments[assigned.Position]
+	}
 	if to == s.env.Self() {
-		return putResponse{}, s.storeLocal(ctx, a.hash, a.raw, func() { a.releaseBuffer(i) }, a.row, a.view.Plan())
+		held, err := s.storeLocal(ctx, a.hash, raw, func() { a.releaseBuffer(i) }, a.row, req.Plan)
+		return putResponse{Held: held}, err
 	}
 	defer a.releaseBuffer(i)
-	req := &putRequest{Hash: a.hash, Ref: a.row, Plan: a.view.Plan()}
 	if i == a.forwarder {
 		req.Forward = a.targets[a.direct:]
-	} else if err := s.delayExtraCopy(ctx, a.view, a.targets, to); err != nil {
-		return putResponse{}, err
+	} else if a.fragments == nil {
+		if err := s.delayExtraCopy(ctx, a.view, a.targets, to); err != nil {
+			return putResponse{}, err
+		}
 	}
-	return s.sendBlock(ctx, to, req, a.raw)
+	return s.sendBlock(ctx, to, req, raw)
 }
 
 func (a *writeAttempt) releaseBuffer(target int) {
@@ -168,7 +190,7 @@ func (a *writeAttempt) releaseUncalled() {
 // one fails, is unresponsive or is overdue. It returns an error if it stopped waiting before a verdict.
 func (a *writeAttempt) gather(ctx context.Context) error {
 	hedgedAt, wasSilent, failed := a.s.env.Now(), false, false
-	for a.tally.Verdict(false) == quorum.Waiting {
+	for !a.countsFragments() && a.tally.Verdict(false) == quorum.Waiting {
 		if a.round.Outstanding() == 0 && !a.callNext() {
 			return nil
 		}
@@ -197,18 +219,27 @@ func (a *writeAttempt) gather(ctx context.Context) error {
 			a.addReply(reply)
 		}
 	}
+	if a.countsFragments() {
+		return a.gatherFragments(ctx)
+	}
 	return nil
 }
 
 // addReply counts the reply of a replica, and updates the uplink's measurements if it completes the quorum.
 func (a *writeAttempt) addReply(reply quorum.Reply[putResponse]) {
+	if reply.Err == nil && a.coded {
+		a.held[reply.Node] = reply.Value.Held
+	}
+	if held := reply.Value.Held; reply.Err == nil && !held.IsCopy() {
+		a.sawFragment, reply.Err = true, fmt.Errorf("only %v: %w", held, ErrNeedBody) // the tally counts copies
+	}
 	a.tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	a.forwarded = a.forwarded || reply.Err == nil && reply.Value.Forwarding
 	if reply.Err != nil && a.tally.Verdict(false) == quorum.Waiting {
 		a.callNext()
 	}
 	a.notifyPending()
-	if a.slot == nil || a.tally.Verdict(false) != quorum.Acked {
+	if a.slot == nil || !a.isAcked() {
 		return
 	}
 	if a.called == a.direct && a.s.isRemote(reply.Node) {
@@ -285,19 +316,23 @@ func (s *Store) sendWhole(ctx context.Context, to rt.NodeID, req *putRequest, ra
 }
 
 // addReferenceOnReplica stores only the reference on one replica, which must already have the block.
-func (s *Store) addReferenceOnReplica(ctx context.Context, c *replicatedWrite, to rt.NodeID, p migration.Plan) error {
+func (s *Store) addReferenceOnReplica(ctx context.Context, to rt.NodeID, req *putRequest) (putResponse, error) {
 	if to == s.env.Self() {
-		return s.addReferenceLocal(ctx, c.hash, c.row, p)
+		held, err := s.addReferenceLocal(ctx, req)
+		return putResponse{Held: held}, err
 	}
-	_, err := methodRefer.Call(ctx, s.endpoint, to, &putRequest{Hash: c.hash, Ref: c.row, Plan: p})
-	return err
+	resp, err := methodRefer.Call(ctx, s.endpoint, to, req)
+	if err != nil {
+		return putResponse{}, err
+	}
+	return *resp, nil
 }
 
 // notifyPending calls the pending callback if the block is now one copy short of its quorum and all outstanding
 // replicas are distant. Only the replicas that this node has called count, never those that receive a forwarded
-// copy.
+// copy. Fragments are never pending, because no zone can see by itself that all of them are durable.
 func (a *writeAttempt) notifyPending() {
-	if a.pending == nil {
+	if a.pending == nil || a.countsFragments() {
 		return
 	}
 	if p, ok := a.s.asPendingBlock(a.hash, a.owner, a.view, a.targets[:a.called], a.tally); ok {

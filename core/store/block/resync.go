@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -51,6 +53,8 @@ type resyncJob struct {
 	fetched atomic.Int64  // blocks fetched since the last retry
 	// recheckAt is when the blocks in transit are surveyed again.
 	recheckAt time.Duration
+	// silent names the members that did not respond to the latest survey of all members.
+	silent atomic.Pointer[[]string]
 }
 
 func newResyncJob(s *Store, jobs *job.Registry) *resyncJob {
@@ -92,7 +96,11 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 	if now < q.retryAt {
 		lost, err := q.s.CountUnavailable()
 		noSpace, failed := q.s.countRank(rankNoSpace)
-		return q.retryAt - now, cmp.Or(err, failed, resyncStalledError(lost, noSpace, n-lost-noSpace))
+		stalled := resyncStalledError(lost, noSpace, n-lost-noSpace)
+		if silent := q.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
+			stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled, strings.Join(*silent, ", "))
+		}
+		return q.retryAt - now, cmp.Or(err, failed, stalled)
 	}
 	if q.fetched.Swap(0) > 0 {
 		q.backoff = 0
@@ -186,13 +194,7 @@ func (q *resyncJob) resetStalledRanks(ctx context.Context) error {
 		if err != nil || len(page) == 0 {
 			return err
 		}
-		err = q.s.kv.Update(ctx, func(w kv.Writer) error {
-			for _, h := range page {
-				setRepairRank(w, h, rankUnknown)
-			}
-			return nil
-		})
-		if err != nil {
+		if err := q.s.storeRepairRanks(ctx, page, rankUnknown); err != nil {
 			return err
 		}
 	}
@@ -207,41 +209,54 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []Hash) error {
 	}
 	return q.s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		for i, h := range page {
-			tx, copies := rows(h[:]), results[i].copies
-			if results[i].inTransit {
-				q.s.env.Sometimes("resync left a block to its sender", true)
-				q.s.transit.expect(h, transitTTL)
-				setRepairRank(tx.Records(), h, rankInTransit)
-				continue
-			}
-			if copies > 0 && q.s.hasSpaceFor(tx.Records(), h) {
-				setRepairRank(tx.Records(), h, min(repairRank(copies), rankMany))
-				continue
-			}
-			live, err := q.s.rows.hasLiveRef(&tx.Reader)
-			if err != nil {
+			if err := q.rankBlock(rows(h[:]), h, results[i]); err != nil {
 				return err
-			}
-			if live && copies > 0 {
-				setRepairRank(tx.Records(), h, rankNoSpace)
-			} else if live && results[i].unanswered {
-				setRepairRank(tx.Records(), h, rankUnavailable)
-			} else if live {
-				q.s.env.Sometimes("every replica lacks a block", true)
-				setRepairRank(tx.Records(), h, rankConfirmedMissing)
-			} else if was, _ := unqueueRepair(tx.Records(), h); was {
-				tx.AfterCommit(q.countDequeued)
 			}
 		}
 		return nil
 	})
 }
 
-// resyncBlock fetches one block from another replica and stores it. It returns only local errors; if no
-// replica delivers the block, a later retry asks again.
+// rankBlock stores the rank that follows from the survey of a queued block.
+func (q *resyncJob) rankBlock(tx *replica.Tx, h Hash, result surveyResult) error {
+	w := tx.Records()
+	if result.inTransit {
+		q.s.env.Sometimes("resync left a block to its sender", true)
+		q.s.transit.expect(h, transitTTL)
+		setRepairRank(w, h, rankInTransit)
+		return nil
+	}
+	need, err := q.s.assessRepair(&tx.Reader, h)
+	copies := result.rank(need)
+	guard, _ := migration.ReadGuard(w)
+	switch {
+	case copies > 0 && q.s.hasSpaceFor(w, h):
+		setRepairRank(w, h, min(repairRank(copies), rankMany))
+	case err != nil:
+		return err
+	case !need.needed:
+		if was, _ := unqueueRepair(w, h); was {
+			tx.AfterCommit(q.countDequeued)
+		}
+	case copies > 0:
+		setRepairRank(w, h, rankNoSpace)
+	case result.unanswered:
+		setRepairRank(w, h, rankUnavailable)
+	case need.coded && (!result.allMembers || result.layout != guard.Newest):
+		setRepairRank(w, h, rankUnknown) // the references or the layout changed during the survey
+	default:
+		q.s.env.Sometimes("every replica lacks a block", true)
+		setRepairRank(w, h, rankConfirmedMissing)
+	}
+	return nil
+}
+
+// resyncBlock fetches one block from other nodes and stores it. It returns only local errors; if the block cannot
+// be fetched, a later retry asks again.
 func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 	s := q.s
-	if needed, err := s.needsRepair(h); err != nil || !needed {
+	need, err := s.repairNeedOf(h)
+	if err != nil || !need.needed {
 		return errors.Join(err, s.withHashLock(ctx, h, func() error { return s.unqueueIfUnneeded(ctx, h) }))
 	}
 	if full, err := s.postponeIfFull(ctx, h); full || err != nil {
@@ -256,39 +271,63 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h Hash) error {
 		return err
 	}
 	defer buf.Release()
-	ctx, overloaded := rpc.WithPriority(ctx, s.repairPriority(h)), false
+	ctx = rpc.WithPriority(ctx, s.repairPriority(h))
+	stored, err := s.fetchForRepair(ctx, view, h, need, buf)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, rpc.ErrOverloaded): // a busy replica is not a lost copy, so retry after the other blocks
+		return cmp.Or(s.env.Sleep(ctx, overloadedDelay), s.storeRepairRanks(ctx, []Hash{h}, rankMany))
+	case err != nil:
+		s.env.Debug("failed to fetch a missing block", "block", h, "err", err)
+		s.env.Sometimes("resync found a block nowhere", true)
+		return s.storeRepairRanks(ctx, []Hash{h}, rankUnavailable)
+	}
+	if err = s.restoreBlock(ctx, h, stored); err != nil {
+		return err
+	}
+	q.fetched.Add(1)
+	s.env.Count("block_resync_total", 1)
+	s.env.Count("block_resync_bytes_total", float64(len(stored)))
+	s.env.Sometimes("resync brought a block", true)
+	return q.job.Throttle(ctx, int64(len(stored)))
+}
+
+// fetchForRepair returns the stored form that a repair needs, in buf. A block that is not erasure coded is fetched
+// from the nearest replica that has it, without being decompressed.
+func (s *Store) fetchForRepair(ctx context.Context, view migration.View, h Hash, need repairNeed,
+	buf *Buffer) ([]byte, error) {
+	if need.coded || need.present {
+		return s.rebuild(ctx, view, h, need.want, buf)
+	}
+	failures := []error{ErrNotFound}
 	for _, from := range s.orderForRead(view.Targets()) {
 		if from == s.env.Self() {
 			continue
 		}
 		stored, err := s.fetchStored(ctx, h, from, buf)
 		if err == nil {
-			if err = s.restoreBlock(ctx, h, stored); err != nil {
-				return err
-			}
-			q.fetched.Add(1)
-			s.env.Count("block_resync_total", 1)
-			s.env.Count("block_resync_bytes_total", float64(len(stored)))
-			s.env.Sometimes("resync brought a block", true)
-			return q.job.Throttle(ctx, int64(len(stored)))
+			err = s.codecs.verifyStored(ctx, stored, h)
 		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if overloaded = overloaded || errors.Is(err, rpc.ErrOverloaded); !errors.Is(err, ErrNotFound) {
-			s.env.Debug("failed to fetch a missing block from a replica", "block", h,
-				"node", s.topology.Describe(from), "err", err)
+		switch {
+		case err == nil && !holdingOf(stored).IsCopy():
+			return s.rebuild(ctx, view, h, need.want, buf)
+		case err == nil || ctx.Err() != nil:
+			return stored, err
+		case !errors.Is(err, ErrNotFound):
+			failures = append(failures, fmt.Errorf("%s: %w", s.topology.Describe(from), err))
 		}
 	}
-	if overloaded { // a busy replica is not a lost copy, so retry after the other blocks
-		return cmp.Or(s.env.Sleep(ctx, overloadedDelay), s.storeRepairRank(ctx, h, rankMany))
-	}
-	s.env.Sometimes("resync found a block nowhere", true)
-	return s.storeRepairRank(ctx, h, rankUnavailable)
+	return nil, errors.Join(failures...)
 }
 
-func (s *Store) storeRepairRank(ctx context.Context, h Hash, rank repairRank) error {
-	return s.kv.Update(ctx, func(w kv.Writer) error { setRepairRank(w, h, rank); return nil })
+func (s *Store) storeRepairRanks(ctx context.Context, hashes []Hash, rank repairRank) error {
+	return s.kv.Update(ctx, func(w kv.Writer) error {
+		for _, h := range hashes {
+			setRepairRank(w, h, rank)
+		}
+		return nil
+	})
 }
 
 // repairPriority returns the traffic priority for fetching a queued block. A block with one copy left keeps a
@@ -302,7 +341,7 @@ func (s *Store) repairPriority(h Hash) rpc.Priority {
 	return rpc.Background
 }
 
-// fetchStored fetches the stored form of a block from a node, and verifies it. It has no deadline, since
+// fetchStored fetches the stored form of a block from a node, without verifying it. It has no deadline, since
 // background traffic may be very slow, but fails if no byte arrives during one getTimeout.
 func (s *Store) fetchStored(ctx context.Context, h Hash, from rt.NodeID, buf *Buffer) ([]byte, error) {
 	ctx, cancel := s.env.WithCancel(ctx)
@@ -320,43 +359,32 @@ func (s *Store) fetchStored(ctx context.Context, h Hash, from rt.NodeID, buf *Bu
 		return nil, err
 	}
 	defer body.Close()
-	stored, err := readAllBounded(buf.mem[:0], byteCountingReader{body, &received})
-	if err != nil {
-		return nil, err
-	}
-	return stored, s.codecs.verifyStored(ctx, stored, h)
-}
-
-// needsRepair reports whether a block has a live reference on this node but is not present.
-func (s *Store) needsRepair(h Hash) (needed bool, err error) {
-	if here, err := s.isPresent(h); err != nil || here {
-		return false, err
-	}
-	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) error { needed, err = s.rows.hasLiveRef(r); return err })
-	return needed, err
+	return readAllBounded(buf.mem[:0], byteCountingReader{body, &received})
 }
 
 // unqueueIfUnneeded removes a block from the repair queue if it no longer needs repair. The caller must hold
 // the hash lock.
 func (s *Store) unqueueIfUnneeded(ctx context.Context, h Hash) error {
-	needed, err := s.needsRepair(h)
-	if err != nil || needed {
-		return err
-	}
-	was := false
-	err = s.kv.Update(ctx, func(w kv.Writer) error { was, _ = unqueueRepair(w, h); return nil })
-	if err == nil && was {
-		s.resync.countDequeued()
-	}
-	return err
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(h[:])
+		need, err := s.assessRepair(&tx.Reader, h)
+		if err != nil || need.needed {
+			return err
+		}
+		if was, _ := unqueueRepair(tx.Records(), h); was {
+			tx.AfterCommit(s.resync.countDequeued)
+		}
+		return nil
+	})
 }
 
-// restoreBlock stores the verified stored form of a queued block. It takes the hash lock and writes the file
+// restoreBlock stores a verified copy or fragment of a queued block. It takes the hash lock and writes the file
 // before the presence record.
 func (s *Store) restoreBlock(ctx context.Context, h Hash, stored []byte) error {
 	return s.withHashLock(ctx, h, func() error {
-		if needed, err := s.needsRepair(h); err != nil || !needed {
-			if here, _ := s.isPresent(h); here {
+		need, err := s.repairNeedOf(h)
+		if err != nil || !need.needed {
+			if need.present {
 				s.env.Count("block_duplicates_total", 1)
 			}
 			return errors.Join(err, s.unqueueIfUnneeded(ctx, h))
@@ -364,28 +392,28 @@ func (s *Store) restoreBlock(ctx context.Context, h Hash, stored []byte) error {
 		if full, err := s.postponeIfFull(ctx, h); full || err != nil {
 			return err
 		}
-		if err := s.disk.Write(ctx, h, stored); err != nil {
-			return fmt.Errorf("store block %v: %w", h, err)
+		written, err := s.writeFile(ctx, h, stored)
+		if err != nil {
+			return err
 		}
-		live, was, why := false, false, reasonNew
-		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+		s.env.Sometimes("a repair replaced a fragment with a copy", need.present && written.IsCopy())
+		keep, why := false, reasonNew
+		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			tx := rows(h[:])
-			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
+			if keep, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
 				return err
 			}
-			was, why = unqueueRepair(tx.Records(), h)
-			if !live {
-				return nil
+			if keep = keep || need.present; keep { // a recorded file is left to the removal job
+				why, err = s.recordPresent(tx, h, written)
+			} else if was, _ := unqueueRepair(tx.Records(), h); was {
+				tx.AfterCommit(s.resync.countDequeued)
 			}
-			return s.recordPresent(tx, h, len(stored), why)
+			return err
 		})
 		if err != nil {
 			return err
 		}
-		if was {
-			s.resync.countDequeued()
-		}
-		if !live {
+		if !keep {
 			return s.disk.Remove(ctx, h)
 		}
 		if why == reasonLost {
@@ -393,20 +421,4 @@ func (s *Store) restoreBlock(ctx context.Context, h Hash, stored []byte) error {
 		}
 		return nil
 	})
-}
-
-// recordPresent writes a block's presence record. why is the cause of its repair; if the block was marked
-// lost, the mark is cleared from its references.
-func (s *Store) recordPresent(tx *replica.Tx, h Hash, size int, why repairCause) error {
-	tx.Records().Put(presenceKey(h), encodeStoredSize(size))
-	s.used.add(h, int64(size))
-	if why != reasonMarkedLost {
-		return nil
-	}
-	s.env.Sometimes("a block that was given up turned up", true)
-	found, err := s.rows.clearLostRows(tx.Records(), h)
-	if err != nil {
-		return err
-	}
-	return tx.ApplyRows(found)
 }

@@ -375,6 +375,7 @@ func (s *Store) recordMissing(ctx context.Context, h Hash) error {
 			s.used.add(h, -decodeStoredSize(size))
 		}
 		tx.Records().Delete(presenceKey(h))
+		s.unqueueTrim(tx, h)
 		if live && queueRepair(tx.Records(), h, reasonLost) {
 			tx.AfterCommit(s.resync.countEnqueued)
 		}
@@ -409,7 +410,7 @@ func (c *scrubJob) checkDiskPage(ctx context.Context, part int, after Hash) (las
 func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) error {
 	var read int64
 	err := c.s.withHashLock(ctx, h, func() error {
-		here, err := c.s.isPresent(h)
+		recorded, here, err := c.s.Holding(h)
 		if err != nil {
 			return err
 		}
@@ -426,6 +427,12 @@ func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) erro
 		defer buf.Release()
 		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
+		// Before a fragment is moved, make sure that it does not overwrite a better file.
+		if found := holdingOf(stored); here && intact && (found != recorded || !found.IsCopy() && c.s.homeDisk(h) != part) {
+			if err = c.s.reconcileFiles(ctx, h, buf); err == nil {
+				stored, intact, err = c.s.readVerified(ctx, d, h, buf)
+			}
+		}
 		switch {
 		case errors.Is(err, ErrNotFound):
 			return nil // removed since the listing
@@ -434,7 +441,7 @@ func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) erro
 		case here && intact:
 			return c.handleIntactFile(ctx, part, d, h, stored)
 		case here:
-			return c.repairDamaged(ctx, part, d, h, buf)
+			return c.repairDamaged(ctx, part, h, buf)
 		}
 		return c.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
@@ -472,20 +479,11 @@ func (c *scrubJob) handleIntactFile(ctx context.Context, part int, d Disk, h Has
 	return c.moveToHomeDisk(ctx, part, d, h, stored)
 }
 
-// repairDamaged handles a corrupt file of a present block. If another disk has an intact copy, the corrupt
-// file is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
-func (c *scrubJob) repairDamaged(ctx context.Context, part int, d Disk, h Hash, buf *Buffer) error {
+// repairDamaged handles a corrupt file of a present block. If another disk has an intact file, the corrupt
+// one is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
+func (c *scrubJob) repairDamaged(ctx context.Context, part int, h Hash, buf *Buffer) error {
 	c.updateDiskResult(part, func(r *ScrubResult) { r.Bad++ })
-	_, whole, err := c.s.readVerified(ctx, c.s.disk, h, buf)
-	switch {
-	case err != nil && !errors.Is(err, ErrNotFound):
-		return err
-	case !whole:
-		return c.s.recordMissing(ctx, h)
-	case c.s.homeDisk(h) != part:
-		return d.Remove(ctx, h)
-	}
-	return nil
+	return c.s.reconcileFiles(ctx, h, buf)
 }
 
 // moveToHomeDisk moves an intact block to the disk that its hash assigns it to, unless that disk is full. The
@@ -529,7 +527,7 @@ func (c *scrubJob) queueUnreferenced(ctx context.Context, h Hash) error {
 func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
 	intact bool) error {
 	s, now := c.s, c.s.wallMillis(0)
-	old, adopted, was := false, false, false
+	old, adopted := false, false
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
@@ -539,9 +537,8 @@ func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h
 		}
 		if adopted = live && intact; adopted {
 			w.Delete(unrecordedFileKey(h))
-			var why repairCause
-			was, why = unqueueRepair(w, h)
-			return s.recordPresent(tx, h, len(stored), why)
+			_, err := s.recordPresent(tx, h, presenceOf(stored))
+			return err
 		}
 		if seen := w.Get(unrecordedFileKey(h)); seen == nil {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
@@ -552,9 +549,6 @@ func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h
 	})
 	if err != nil {
 		return err
-	}
-	if was {
-		s.resync.countDequeued()
 	}
 	c.updateDiskResult(part, func(r *ScrubResult) {
 		r.Unknown++
@@ -574,17 +568,8 @@ func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h
 
 func unrecordedFileKey(h Hash) []byte { return append(append([]byte(nil), keyUnknown...), h[:]...) }
 
-// checkReportedCorruption verifies a block that a reader reported as corrupt, and queues its repair if the report is
-// confirmed.
+// checkReportedCorruption verifies a block that a reader reported as corrupt or as different from its record, and
+// queues its repair if the report is confirmed.
 func (c *scrubJob) checkReportedCorruption(ctx context.Context, h Hash) error {
-	return c.s.withHashLock(ctx, h, func() error {
-		if here, err := c.s.isPresent(h); err != nil || !here {
-			return err
-		}
-		whole, err := c.s.isIntact(ctx, h)
-		if err != nil || whole {
-			return err
-		}
-		return c.s.recordMissing(ctx, h)
-	})
+	return c.s.withHashLock(ctx, h, func() error { return c.s.reconcile(ctx, h) })
 }

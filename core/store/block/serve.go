@@ -32,15 +32,23 @@ func (s *Store) receiveBlock(ctx context.Context, from rt.NodeID, req *putReques
 	if err := s.codecs.verifyStored(ctx, stored, req.Hash); err != nil {
 		return nil, err
 	}
-	s.recordCoordinator(req.Hash, from)
-	if err := s.storeLocal(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan); err != nil {
+	if err := s.learnLayout(ctx, from, req.Plan); err != nil {
 		return nil, err
 	}
-	return &putResponse{Forwarding: s.forwarder.accept(from, req, len(stored))}, nil
+	s.recordCoordinator(req.Hash, from)
+	held, err := s.storeLocal(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
+	if err != nil {
+		return nil, err
+	}
+	return &putResponse{Forwarding: s.forwarder.accept(from, req, len(stored)), Held: held}, nil
 }
 
-func (s *Store) handleRefer(ctx context.Context, _ rt.NodeID, req *putRequest) (*putResponse, error) {
-	return nil, s.addReferenceLocal(ctx, req.Hash, req.Ref, req.Plan)
+func (s *Store) handleRefer(ctx context.Context, from rt.NodeID, req *putRequest) (*putResponse, error) {
+	if err := s.learnLayout(ctx, from, req.Plan); err != nil {
+		return nil, err
+	}
+	held, err := s.addReferenceLocal(ctx, req)
+	return &putResponse{Held: held}, err
 }
 
 // handleGet sends a block's stored form, which the receiver verifies. For resync requests this node verifies

@@ -100,14 +100,18 @@ func (s *Store) transferStats(from rt.NodeID) (bytes int64, usual time.Duration)
 	return r.received.Load(), r.mean + 4*r.dev
 }
 
-// ReadAheadDepth returns how many blocks must be in flight from the nearest replica of h to sustain 1 Gbit/s.
-// The result is in [2, 16].
-func (s *Store) ReadAheadDepth(h Hash) int {
+// ReadAheadDepth returns how many blocks must be in flight to sustain 1 Gbit/s from the nearest replica of
+// h or, for an erasure-coded block, from the k nearest. The result is in [2, 16].
+func (s *Store) ReadAheadDepth(h Hash, opts ReadOptions) int {
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
 		return 2
 	}
-	nearest := s.topology.Nearest(view.Targets())[0]
+	replicas := s.topology.Nearest(view.Targets())
+	nearest := replicas[0]
+	if k := dataFragmentsIn(view); opts.Coded && k > 0 {
+		nearest = replicas[min(k, len(replicas))-1]
+	}
 	if s.topology.SameZone(nearest) {
 		return 2
 	}

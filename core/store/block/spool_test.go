@@ -20,7 +20,7 @@ import (
 // crowded returns a store in which other clients hold all the memory that slow clients may have.
 func crowded(env *sched.Env, spool SpoolFileFactory) *Store {
 	s := &Store{env: env, spool: spool, filling: limit.NewSemaphore(env, 1),
-		delivering: rt.NewSemaphore(env, 1), writing: newBufferPool(env, env.NewPool(), "writing", 2)}
+		delivering: rt.NewSemaphore(env, 1), writing: newBufferPool(env, newBlockFreeList(env), "writing", 2)}
 	s.filling.TryAcquire(limit.Client{})
 	s.delivering.TryAcquire(1)
 	return s
@@ -177,7 +177,7 @@ func TestNoSpool(t *testing.T) {
 func TestReadAheadIsBounded(t *testing.T) {
 	inSim(t, func(ctx context.Context, env *sched.Env) {
 		s := &Store{readAhead: rt.NewSemaphore(env, aheadMax),
-			reading: newBufferPool(env, env.NewPool(), "reading", readingMax)}
+			reading: newBufferPool(env, newBlockFreeList(env), "reading", readingMax)}
 		reserve := func(downloads int) (n int) {
 			for range downloads {
 				for own := 0; s.TryReserveReadAhead(own); own++ {

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -37,8 +38,8 @@ type Topology interface {
 	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Config holds the dependencies and settings of a Store. Jobs, RemoveDelay, Compress and CheckSpace are
-// optional.
+// Config holds the dependencies and settings of a Store. Jobs, RemoveDelay, TrimDelay, CodedSizeMin, Compress
+// and CheckSpace are optional.
 type Config struct {
 	Env      rt.Env
 	KV       kv.Store
@@ -56,6 +57,11 @@ type Config struct {
 	// RemoveDelay is how long a block is kept after its last reference is deleted. An upload of the same
 	// content within that time reuses the file. Zero means ten minutes.
 	RemoveDelay time.Duration
+	// TrimDelay is how long the copies of an erasure-coded block are kept before they are replaced by fragments,
+	// and the interval between attempts. Zero means RemoveDelay.
+	TrimDelay time.Duration
+	// CodedSizeMin is the stored size, in bytes, below which a block is never erasure coded. Zero means 128 KiB.
+	CodedSizeMin int
 	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
 	// Spool creates the temporary files that hold the content of slow clients.
@@ -87,7 +93,11 @@ type Store struct {
 	resyncing     *bufferPool // blocks that resync fetches
 	resyncServing *bufferPool // blocks being sent for other nodes' resync
 	forwarding    *bufferPool // blocks being forwarded to other replicas
+	cutting       *bufferPool // fragments that this node sends as a coordinator
+	recutting     *bufferPool // fragments that trims and repairs cut
+	gathering     *bufferPool // fragments being fetched
 	resync        *resyncJob
+	trim          *trimJob
 	removal       *removalJob
 	scrub         *scrubJob
 	transit       *transitTracker
@@ -95,17 +105,21 @@ type Store struct {
 	uplink        *uplinkWindow
 	uploadTurn    atomic.Uint64 // rotates the zone that receives an upload
 
-	removeDelay time.Duration
-	checkSpace  func() error
-	used        usedBytes
+	removeDelay  time.Duration
+	trimDelay    time.Duration
+	codedSizeMin int
+	checkSpace   func() error
+	used         usedBytes
 
 	spool      SpoolFileFactory
 	filling    *limit.Semaphore // buffers being filled by uploads
 	delivering *rt.Semaphore    // buffers being drained by downloads
 	readAhead  *rt.Semaphore    // buffers reserved for read-ahead
+	assembling *rt.Semaphore    // fragments that downloads are fetching
 
-	lock   rt.Locker
-	hashes map[Hash]*hashLock
+	lock       rt.Locker
+	hashes     map[Hash]*hashLock
+	rangeCache []cachedBlock // oldest first; guarded by lock
 
 	waiters   map[Hash]*blockWaiters // guarded by lock
 	heldCalls *rt.Semaphore
@@ -122,11 +136,15 @@ type putRequest struct {
 	Plan migration.Plan `cbor:"3,keyasint,omitzero"`
 	// Forward lists the replicas to which the receiver is asked to forward the block.
 	Forward []rt.NodeID `cbor:"4,keyasint,omitempty"`
+	// Coded is set if a fragment satisfies the reference. Only methodRefer uses it.
+	Coded bool `cbor:"5,keyasint,omitempty"`
 }
 
 type putResponse struct {
 	// Forwarding is set if the receiver has undertaken to forward the block.
 	Forwarding bool `cbor:"1,keyasint,omitempty"`
+	// Held is what the receiver now holds, which may differ from what it was sent.
+	Held Holding `cbor:"2,keyasint,omitzero"`
 }
 
 type getRequest struct {
@@ -149,7 +167,7 @@ var (
 
 // New returns a node's block store and registers its RPC handlers with the endpoint.
 func New(c Config) *Store {
-	free := c.Env.NewPool()
+	free, freeFragments := newBlockFreeList(c.Env), newFragmentFreeList(c.Env)
 	buffers := func(name string, limit int64) *bufferPool { return newBufferPool(c.Env, free, name, limit) }
 	s := &Store{env: c.Env, kv: c.KV, clock: c.Clock, disk: c.Disk, tables: c.Tables, rows: c.Rows,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, codecs: newBlockCodec(c.Env, c.Compress),
@@ -163,6 +181,9 @@ func New(c Config) *Store {
 		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}, waiters: map[Hash]*blockWaiters{},
 		heldCalls: rt.NewSemaphore(c.Env, awaitDurableCallsMax), transit: newTransitTracker(c.Env),
 		forwarding: buffers("forwarding", forwardTasks), uplink: newUplinkWindow(c.Env, c.Endpoint)}
+	s.cutting = newBufferPool(c.Env, freeFragments, "cutting", cuttingMax)
+	s.recutting = newBufferPool(c.Env, freeFragments, "recutting", recuttingMax)
+	s.gathering, s.assembling = buffers("gathering", gatheringMax), rt.NewSemaphore(c.Env, assemblingMax)
 	s.forwarder = &forwarder{s: s, lock: c.Env.NewLock()}
 	s.serving.timeout = servingTimeout
 	rpc.HandleBody(c.Endpoint, methodPut, s.handlePut)
@@ -177,6 +198,8 @@ func New(c Config) *Store {
 	c.Tables.EnableSpeculativeWrites(s.awaitPending)
 	rpc.Handle(c.Endpoint, methodSearchDisks, s.handleSearchDisks)
 	rpc.Handle(c.Endpoint, methodMarkLost, s.handleMarkLost)
+	rpc.Handle(c.Endpoint, methodMarkCoded, s.handleMarkCoded)
+	rpc.Handle(c.Endpoint, methodRecut, s.handleRecut)
 	if s.checkSpace = c.CheckSpace; s.checkSpace == nil {
 		s.checkSpace = func() error { return nil }
 	}
@@ -186,8 +209,9 @@ func New(c Config) *Store {
 	if s.removeDelay = c.RemoveDelay; s.removeDelay == 0 {
 		s.removeDelay = defaultRemoveDelay
 	}
+	s.trimDelay, s.codedSizeMin = cmp.Or(c.TrimDelay, s.removeDelay), cmp.Or(c.CodedSizeMin, defaultCodedSizeMin)
 	s.resync, s.removal = newResyncJob(s, c.Jobs), newRemovalJob(s, c.Jobs)
-	s.scrub = newScrubJob(s, c.Jobs)
+	s.scrub, s.trim = newScrubJob(s, c.Jobs), newTrimJob(s, c.Jobs)
 	c.Rows.store = s
 	return s
 }
@@ -207,10 +231,10 @@ func (s *Store) LoadJobState() error {
 	}
 	s.resync.setInitialLength(missing)
 	s.removal.setInitialLength(removals)
-	return s.scrub.loadState()
+	return errors.Join(s.scrub.loadState(), s.trim.loadState())
 }
 
-// Start launches the background jobs: resync, removal and scrub.
+// Start launches the background jobs: resync, removal, scrub and trim.
 func (s *Store) Start() {
 	if d, ok := s.disk.(MultiDisk); ok {
 		d.OnDiskFailure(s.scrub.job.Wake)
@@ -218,6 +242,7 @@ func (s *Store) Start() {
 	s.resync.job.Start(s.group, s.resync.runStep)
 	s.removal.job.Start(s.group, s.removal.removeDue)
 	s.scrub.job.Start(s.group, s.scrub.runStep)
+	s.trim.job.Start(s.group, s.trim.runStep)
 }
 
 // TryReserveReadAhead tries to reserve a buffer for one more read-ahead block of a download that already has
@@ -262,7 +287,8 @@ func (s *Store) AddReference(ctx context.Context, h Hash, ref Ref, pending func(
 	if err != nil {
 		return err
 	}
-	err = s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row, pending: pending})
+	err = s.writeToReplicas(ctx, &replicatedWrite{hash: h, owner: ref.Owner, row: row, coded: ref.Coded,
+		pending: pending})
 	if !errors.Is(err, ErrNeedBody) {
 		return err
 	}
@@ -294,7 +320,7 @@ func (s *Store) InLocalZone(h Hash) bool {
 func (s *Store) BuffersUsed() int64 {
 	n := s.readBuffersUsed()
 	for _, p := range []*bufferPool{s.writing, s.inbound, s.serving, s.checking, s.resyncing, s.resyncServing,
-		s.forwarding} {
+		s.forwarding, s.cutting, s.recutting, s.gathering} {
 		n += p.limit.UnitsInUse()
 	}
 	return n

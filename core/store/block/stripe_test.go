@@ -34,8 +34,8 @@ func stripeStore(env *sched.Env, d Disk) *Store {
 	return &Store{env: env, kv: memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}), lock: env.NewLock(),
 		codecs: newBlockCodec(env, false), disk: d,
 		group:     rt.NewGroup(env, env.Background()),
-		inbound:   newBufferPool(env, env.NewPool(), "inbound", 2),
-		serving:   newBufferPool(env, env.NewPool(), "serving", 2),
+		inbound:   newBufferPool(env, newBlockFreeList(env), "inbound", 2),
+		serving:   newBufferPool(env, newBlockFreeList(env), "serving", 2),
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{},
 		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}}
 }

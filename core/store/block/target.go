@@ -25,6 +25,8 @@ type sendTarget struct {
 	unansweredSince time.Duration
 	// probeAt is the earliest time of the next probe.
 	probeAt time.Duration
+	// avoidUntil is the time until which no write of fragments relies on the node.
+	avoidUntil time.Duration
 }
 
 func (s *Store) sendTargetFor(id rt.NodeID) *sendTarget {

@@ -171,6 +171,12 @@ func (w *uplinkWindow) addInFlight(now time.Duration, bytes int64) {
 	w.inFlight += bytes
 }
 
+func (w *uplinkWindow) bytesInFlight() int64 {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	return w.inFlight
+}
+
 // resize changes a slot to the size of the compressed block. A size of 0 releases the slot.
 func (w *uplinkWindow) resize(slot *windowSlot, size int64) {
 	now := w.env.Now()

@@ -99,7 +99,7 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 	if err != nil {
 		return err
 	}
-	c := replicatedWrite{hash: b.hash, owner: b.ref.Owner, row: row, pending: pending}
+	c := replicatedWrite{hash: b.hash, owner: b.ref.Owner, row: row, coded: b.ref.Coded, pending: pending}
 	if b.duplicate {
 		if done, err := b.putReference(ctx, c); done {
 			return err
@@ -108,8 +108,16 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 			return err
 		}
 	}
-	if c.raw, err = s.codecs.encodeStored(ctx, b.buf); err != nil {
-		return err
+	if c.coded && !b.upload.opts.SingleBlock { // a single block is sent as copies, which saves a round trip
+		var done bool
+		if c.raw, done, err = b.putFragments(ctx, c); done {
+			return err
+		}
+	}
+	if c.raw == nil {
+		if c.raw, err = s.codecs.encodeStored(ctx, b.buf); err != nil {
+			return err
+		}
 	}
 	if c.buf, c.slot = b.buf, b.slot; b.slot != nil {
 		s.uplink.resize(b.slot, int64(len(c.raw)))

@@ -208,7 +208,7 @@ func (o *Object) initialReadAhead(off int64) int {
 		}
 		hashes, _ := k.hashes.Get(o.ctx)
 		if h, ok := hashInSegment(hashes, at); ok {
-			return min(max(readAheadMin, o.s.blocks.ReadAheadDepth(h)), readAheadMax)
+			return min(max(readAheadMin, o.s.blocks.ReadAheadDepth(h, block.ReadOptions{})), readAheadMax)
 		}
 	}
 	return readAheadMin
