@@ -57,6 +57,21 @@ var awsSteps = []toolStep{
 		}
 		return nil
 	}},
+	{"lifecycle transitions", func(ctx context.Context, w *toolSession) error {
+		const rules = `{"Rules": [{"ID": "cold", "Status": "Enabled", "Filter": {"Prefix": "cold/"},
+			"Transitions": [{"Days": 0, "StorageClass": "GLACIER_IR"}],
+			"NoncurrentVersionTransitions": [{"NoncurrentDays": 1, "StorageClass": "GLACIER_IR"}]}]}`
+		_, err := w.runTool(ctx, "s3api", "put-bucket-lifecycle-configuration", "--bucket", w.bucket,
+			"--lifecycle-configuration", rules)
+		if err != nil {
+			return err
+		}
+		out, err := w.runTool(ctx, "s3api", "get-bucket-lifecycle-configuration", "--bucket", w.bucket)
+		if err != nil {
+			return err
+		}
+		return expectLineCount(out, "GLACIER_IR", 2)
+	}},
 	{"presigned GET", func(ctx context.Context, w *toolSession) error {
 		// By default this client presigns with Signature Version 2.
 		_, err := w.runTool(ctx, "configure", "set", "default.s3.signature_version", "s3v4")

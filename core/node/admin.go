@@ -50,6 +50,7 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
 	c.Tracer = n.tracer
+	c.Lifecycle, c.CodeEnabled = n.expirer, n.blocks.CodeEnabled
 	return admin.New(c)
 }
 

@@ -250,7 +250,8 @@ func (n *Node) createComponents(c Config) error {
 	env := n.Env()
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group,
-		Objects: bucketContents{n.objects, n.items}})
+		CheckStorageClasses: func() error { return n.cluster.RequireFeatureLevel(membership.LevelErasureCoding) },
+		Objects:             bucketContents{n.objects, n.items}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 
 	"granary/core/api/admin"
@@ -53,6 +54,7 @@ type bucketManifest struct {
 		Objects int64  `toml:"objects"`
 	} `toml:"quota"`
 	Consistency  *string `toml:"consistency"`
+	StorageClass *string `toml:"storage_class"`
 	OfflineReads *struct {
 		MaxAge   durationFlag `toml:"max_age"`
 		Listings bool         `toml:"listings"`
@@ -193,6 +195,9 @@ func (p *settingsPlan) planLifecycle() {
 	}
 	var want lifecycle.Rules
 	for _, s := range *p.want.Lifecycle {
+		if !p.isValid("lifecycle", s.checkTransitionClass()) {
+			return
+		}
 		want = append(want, s.applyTo(lifecycle.Rule{}))
 	}
 	if len(want) > 0 && !p.isValid("lifecycle", want.CheckAndAssignIDs()) {
@@ -409,7 +414,7 @@ func (p *settingsPlan) planReplication() {
 	addChange(p, admin.SetReplication, want, "replicate %s", formatReplicationTarget(want))
 }
 
-// planLimits plans the quota, the consistency level and offline reads.
+// planLimits plans the quota, the consistency level, the storage class and offline reads.
 func (p *settingsPlan) planLimits() {
 	if spec := p.want.Quota; spec != nil {
 		size, err := config.ParseSize(cmp.Or(spec.Size, "0"))
@@ -424,6 +429,13 @@ func (p *settingsPlan) planLimits() {
 		if p.isValid("consistency", err) && level.String() != p.now.Consistency {
 			addChange(p, admin.SetConsistency, admin.SetConsistencyRequest{Level: *want}, "set the consistency to %s",
 				*want)
+		}
+	}
+	if want := p.want.StorageClass; want != nil {
+		class := cmp.Or(strings.ToUpper(*want), lifecycle.ClassStandard)
+		if p.isValid("storage_class", bucket.CheckStorageClass(class)) && class != p.now.StorageClass {
+			addChange(p, admin.SetStorageClass, admin.SetStorageClassRequest{Class: class},
+				"set the storage class of new objects to %s", class)
 		}
 	}
 	if spec := p.want.OfflineReads; spec != nil {

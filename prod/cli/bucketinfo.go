@@ -40,7 +40,8 @@ var (
 		{"CORS", describeCORS}, notificationView, {"replication", describeReplication},
 		{"read-through", describeReadThrough},
 		{"quota", func(b admin.Bucket) []string { return lineIfSet(formatQuota(b.Quota)) }},
-		consistencyView, {"offline reads", describeOfflineReads}, encryptionView, tagsView}
+		consistencyView, {"storage class", describeStorageClass}, {"offline reads", describeOfflineReads},
+		encryptionView, tagsView}
 )
 
 // printSettings prints the given settings of a bucket.

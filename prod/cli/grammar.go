@@ -71,7 +71,8 @@ type bucketCmd struct {
 	Consistency bucketConsistencyCmd `cmd:"" help:"Set a bucket's read consistency level."`
 	Versioning  bucketVersioningCmd  `cmd:"" help:"Show, enable or suspend versioning."`
 	Lock        bucketLockCmd        `cmd:"" help:"Show or enable object lock, and set the default retention."`
-	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show or change the rules that expire objects and versions."`
+	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show or change the rules that expire or transition objects."`
+	Class       bucketClassCmd       `cmd:"" help:"Show or set the storage class of new objects, for erasure coding."`
 	Website     bucketWebsiteCmd     `cmd:"" help:"Show, enable or disable static website hosting."`
 	Tags        bucketTagsCmd        `cmd:"" help:"Show, set or remove a bucket's tags."`
 	Encryption  bucketEncryptionCmd  `cmd:"" help:"Show or set whether SSE-C uploads are accepted."`

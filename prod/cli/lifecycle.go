@@ -24,6 +24,12 @@ type lifecycleRuleSpec struct {
 	AbortUploads     *daysFlag `toml:"abort_uploads" placeholder:"DAYS" help:"Abort incomplete uploads at this age."`
 
 	ExpireDeleteMarkers *bool `toml:"expire_delete_markers" help:"Remove delete markers that hide no version."`
+
+	Transition *transitionFlag `toml:"transition" placeholder:"AGE" help:"Transition objects: now, 30d or never."`
+
+	TransitionNoncurrent *transitionFlag `toml:"transition_noncurrent" placeholder:"AGE" help:"Likewise old versions."`
+
+	TransitionClass string `toml:"transition_class" placeholder:"CLASS" help:"Their new class (default: STANDARD_IA)."`
 }
 
 func (s lifecycleRuleSpec) prefix() string { return *cmp.Or(s.Prefix, new("")) }
@@ -43,6 +49,8 @@ func (s lifecycleRuleSpec) applyTo(r lifecycle.Rule) lifecycle.Rule {
 	r.NoncurrentKept = *cmp.Or(s.KeepNoncurrent, &r.NoncurrentKept)
 	r.UploadDays = int(*cmp.Or(s.AbortUploads, new(daysFlag(r.UploadDays))))
 	r.Markers = *cmp.Or(s.ExpireDeleteMarkers, &r.Markers)
+	r.Transitions = s.Transition.applyTo(r.Transitions, s.TransitionClass)
+	r.NoncurrentTransitions = s.TransitionNoncurrent.applyTo(r.NoncurrentTransitions, s.TransitionClass)
 	return r
 }
 
@@ -50,7 +58,8 @@ type bucketLifecycleCmd struct {
 	Name string `arg:"" help:"Bucket name."`
 	lifecycleRuleSpec
 	Remove string `placeholder:"ID" help:"Remove the rule with this ID."`
-	DryRun bool   `help:"Show how much the existing rules would expire today."`
+	DryRun bool   `help:"Show how much the existing rules would expire or transition today."`
+	RunNow bool   `name:"run" help:"Apply the rules now, instead of within a day."`
 }
 
 // Run shows a bucket's lifecycle rules, changes one of them, or shows how much they would expire today.
@@ -58,7 +67,7 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 	var b admin.Bucket
 	var err error
 	switch changes := c.lifecycleRuleSpec != (lifecycleRuleSpec{}); {
-	case changes && c.Remove != "", c.DryRun && (changes || c.Remove != ""):
+	case changes && c.Remove != "", c.DryRun && (changes || c.Remove != "" || c.RunNow):
 		return usageError{errors.New("change a rule, remove one, or preview the existing rules, but only one of these")}
 	case c.DryRun:
 		return c.previewExpiration(a)
@@ -72,13 +81,28 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() { a.printLifecycleRules(b) })
+	var node admin.NodeRef
+	if c.RunNow {
+		if err := callAdmin(a, admin.RunLifecycle.For(c.Name), nil, &node); err != nil {
+			return fmt.Errorf("the rules are saved, but could not be applied now: %w", err)
+		}
+	}
+	return a.printResult(append(lifecycle.Rules{}, b.Lifecycle...), func() {
+		a.printLifecycleRules(b)
+		if c.RunNow {
+			a.printf("Node %s is applying the rules. To see what remains, run: granary bucket lifecycle %s --dry-run\n",
+				cmp.Or(node.Name, node.ID), b.Name)
+		}
+	})
 }
 
 // changeRule changes the specified actions of a rule, and removes the rule if it has none left.
 func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error) {
 	if c.lifecycleRuleSpec == (lifecycleRuleSpec{ID: c.ID, Prefix: c.Prefix}) {
 		return changed, usageError{errors.New("specify an action, such as --expire 90d or --expire-noncurrent 30d")}
+	}
+	if err := c.checkTransitionClass(); err != nil {
+		return changed, usageError{err}
 	}
 	var b admin.Bucket
 	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
@@ -113,6 +137,9 @@ func (a *app) printLifecycleRules(b admin.Bucket) {
 	t.flush("no lifecycle rules; add one with a flag such as --expire 90d or --expire-noncurrent 30d")
 	a.printf("\nMultipart uploads that match no rule are aborted %d days after their last part.\n",
 		lifecycle.DefaultUploadDays)
+	if b.Lifecycle.HasTransitions() && !b.ErasureCoding {
+		a.printf("Transitions save no space until the layout has an erasure code.\n")
+	}
 	if b.Versioning == admin.VersioningOff &&
 		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
 		a.printf("There are no noncurrent versions until you run: granary bucket versioning %s --enable\n", b.Name)
@@ -136,6 +163,8 @@ func (c bucketLifecycleCmd) previewExpiration(a *app) error {
 		}
 		all.Objects, all.Versions = all.Objects+part.Objects, all.Versions+part.Versions
 		all.Uploads, all.Bytes = all.Uploads+part.Uploads, all.Bytes+part.Bytes
+		all.Transitions += part.Transitions
+		all.TransitionBytes += part.TransitionBytes
 		if from = part.Next; from == "" {
 			break
 		}
@@ -147,5 +176,9 @@ func (c bucketLifecycleCmd) previewExpiration(a *app) error {
 		t.addRow("incomplete multipart uploads", strconv.FormatInt(all.Uploads, 10))
 		t.addRow("space freed", formatSize(all.Bytes))
 		t.flush("")
+		if all.Transitions > 0 {
+			a.printf("\nDue for a transition: %s, %s.\n", formatCount(int(all.Transitions), "version"),
+				formatSize(all.TransitionBytes))
+		}
 	})
 }

@@ -89,10 +89,13 @@ var settingCases = []settingCase{
 	{name: "max-retention", fields: []string{"MaxRetentionDays"}, path: "max-retention", info: `retention +365 days`,
 		commands: []string{"object-lock limit 1y --bucket B"}, manifest: `max_retention = "1y"`},
 	{name: "lifecycle", fields: []string{"Lifecycle"}, path: "lifecycle/rules",
-		info: `for a/\*: noncurrent versions expire after 30 days; uploads are aborted after 1 day`,
+		info: `for a/\*: objects move to GLACIER at once; ` +
+			`noncurrent versions expire after 30 days; uploads are aborted after 1 day`,
 		commands: []string{"bucket lifecycle B --prefix a/ --expire-noncurrent 30d",
-			"bucket lifecycle B --prefix a/ --abort-uploads 1d"},
-		manifest: `lifecycle = [{ prefix = "a/", expire_noncurrent = "30d", abort_uploads = "1d" }]`},
+			"bucket lifecycle B --prefix a/ --abort-uploads 1d",
+			"bucket lifecycle B --prefix a/ --transition now --transition-class GLACIER --run"},
+		manifest: `lifecycle = [{ prefix = "a/", expire_noncurrent = "30d", abort_uploads = "1d", ` +
+			`transition = "now", transition_class = "GLACIER" }]`},
 	{name: "policy", fields: []string{"Policy"}, path: "public",
 		info:     `public +anonymous reads and listings under web/`,
 		commands: []string{"bucket public B --prefix web/ --list"},
@@ -121,6 +124,8 @@ var settingCases = []settingCase{
 		commands: []string{"bucket quota B --size 5G --objects 7"}, manifest: `quota = { size = "5G", objects = 7 }`},
 	{name: "consistency", fields: []string{"Consistency"}, path: "consistency", info: `consistency +monotonic`,
 		commands: []string{"bucket consistency B monotonic"}, manifest: `consistency = "monotonic"`},
+	{name: "storage-class", fields: []string{"StorageClass"}, path: "storage-class", info: `class +GLACIER_IR .full`,
+		commands: []string{"bucket class B glacier_ir"}, manifest: `storage_class = "GLACIER_IR"`},
 	{name: "offline-reads", fields: []string{"OfflineReads"}, path: "offline-reads", info: `up to 3 days`,
 		commands: []string{"bucket offline-reads B --max-age 3d"}, manifest: `offline_reads = { max_age = "3d" }`},
 	{name: "tags", fields: []string{"Tags"}, path: "tags", info: `tags +a=1\n +b=2\n`,
@@ -238,6 +243,7 @@ func TestEverySettingCanBeSet(t *testing.T) {
 		quota = {}
 		consistency = "read-after-write"
 		offline_reads = {}
+		storage_class = "STANDARD"
 		tags = {}
 		block_sse_c = false`)
 	s.run(0, "", "bucket lock mirror --no-default-retention --yes")

@@ -117,6 +117,7 @@ func (a *app) printStatus(s admin.Status) {
 	a.printFaultTolerance(s.FaultTolerance)
 	a.printIntegritySummary(s.Integrity)
 	a.printCopyBacklog(s.Backlog)
+	a.printCoding(s.Coding)
 	a.printFreeSpace(s.Space)
 	ready := "ready"
 	if !s.Ready {

@@ -47,6 +47,10 @@ func (a *app) printFreeSpace(s *health.ClusterSpace) {
 		a.printf("; full within %s", formatCount(s.DaysLeft, "day"))
 	}
 	a.printf("\n")
+	if s.CodedUsable > 0 {
+		a.printf("           or %s%s of erasure-coded objects, out of %s\n", about, formatSize(s.CodedFree),
+			formatSize(s.CodedUsable))
+	}
 }
 
 // addUsageRow adds the space usage of a zone or a node to the table.

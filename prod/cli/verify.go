@@ -154,7 +154,15 @@ func (a *app) printVerifyReport(r *verify.Report) {
 	}
 	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), read, formatSize(r.Bytes), scope)
 	for _, c := range r.Classes {
-		a.printf("         %d with %s in %s\n", c.Objects, admin.FormatReplicas(c.Copies), formatCount(c.Zones, "zone"))
+		a.printf("         %d with %s in %s", c.Objects, admin.FormatReplicas(c.Copies), formatCount(c.Zones, "zone"))
+		if c.Needed > 0 {
+			a.printf(", erasure-coded: %d needed, %d to spare", c.Needed, c.Copies-c.Needed)
+		}
+		a.printf("\n")
+	}
+	if r.Decoded > 0 {
+		a.printf("decoded  %s, of which %d had a wrong fragment\n", formatCount(int(r.Decoded), "coded block"),
+			r.Inconsistent)
 	}
 	if r.Changed > 0 {
 		a.printf("         %d more were overwritten or deleted during verification\n", r.Changed)

@@ -113,3 +113,10 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 		}
 	}
 }
+
+// If stop-check is content with one complete replica, it lets a node stop whose fragment is needed.
+func TestStopCheckWithOneReplicaIsNoticed(t *testing.T) {
+	if first, _ := mayStopWhileFragmentIsDamaged(t, "stop-check: content with fewer than k replicas"); !first {
+		t.Error("the mutant has no effect")
+	}
+}

@@ -197,4 +197,22 @@ resource "aws_s3_bucket_lifecycle_configuration" "vault" {
     filter { object_size_greater_than = 1000000 }
     expiration { days = 365 }
   }
+  rule {
+    id     = "transitions"
+    status = "Enabled"
+    filter { prefix = "archive/" }
+    transition {
+      days          = var.revised ? 30 : 0
+      storage_class = "STANDARD_IA"
+    }
+    transition {
+      days          = 90
+      storage_class = "GLACIER"
+    }
+    noncurrent_version_transition {
+      noncurrent_days           = 1
+      newer_noncurrent_versions = 2
+      storage_class             = "GLACIER_IR"
+    }
+  }
 }

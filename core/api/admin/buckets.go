@@ -22,6 +22,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 		Lifecycle:         b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
+	h.describeStorageClass(&b, &out)
 	out.ACLs, out.PublicList = b.Ownership.EnablesACLs(), b.PublicRead && b.HonorsPublicACLs()
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
 	out.OwnerName, out.Versioning = h.Buckets.KeyName(b.Owner), versioningNames[b.Versioning]

@@ -71,6 +71,7 @@ var errorKinds = []struct {
 	{verify.ErrRunning, http.StatusConflict, "verification_running",
 		"show it with granary verify --last, or cancel it with granary verify --cancel"},
 	{cors.ErrInvalid, http.StatusBadRequest, "invalid_cors_rules", ""},
+	{bucket.ErrInvalidStorageClass, http.StatusBadRequest, "invalid_storage_class", ""},
 	{bucket.ErrInvalidOfflineReads, http.StatusBadRequest, "invalid_offline_reads", ""},
 	{table.ErrBadConsistency, http.StatusBadRequest, "bad_consistency", ""},
 	{bucket.ErrInvalidKey, http.StatusBadRequest, "invalid_key", ""},

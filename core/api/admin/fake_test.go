@@ -164,6 +164,12 @@ func (f *fakeBuckets) SetKeyQuota(_ context.Context, id bucket.KeyID, bytes int6
 	return f.keys[i], f.err
 }
 
+func (f *fakeBuckets) SetStorageClass(_ context.Context, b bucket.Bucket, class string) error {
+	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
+	f.buckets[i].StorageClass = class
+	return f.err
+}
+
 func (f *fakeBuckets) SetOfflineReads(_ context.Context, b bucket.Bucket, o bucket.OfflineReads) error {
 	i := slices.IndexFunc(f.buckets, func(x bucket.Bucket) bool { return x.Name == b.Name })
 	f.buckets[i].OfflineReads = o

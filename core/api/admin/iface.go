@@ -126,6 +126,8 @@ type Buckets interface {
 	SetCORS(context.Context, bucket.Bucket, cors.Rules) error
 	// SetPolicy replaces a bucket's policy; nil removes it.
 	SetPolicy(context.Context, bucket.Bucket, *policy.Policy) error
+	// SetStorageClass sets a bucket's default storage class.
+	SetStorageClass(context.Context, bucket.Bucket, string) error
 	// SetOfflineReads replaces a bucket's setting for offline reads.
 	SetOfflineReads(context.Context, bucket.Bucket, bucket.OfflineReads) error
 	// SetOwnership replaces a bucket's ownership controls, which enable or disable ACLs.
@@ -271,6 +273,10 @@ type Config struct {
 	Usage UsageSource
 	// Objects is the cluster's object store. If nil, lifecycle previews are empty and objects count as private.
 	Objects ObjectReader
+	// Lifecycle applies lifecycle rules on demand. If nil, such requests fail.
+	Lifecycle LifecycleRunner
+	// CodeEnabled reports whether the newest layout has an erasure code. If nil, it has none.
+	CodeEnabled func() bool
 	// S3 serves the S3 requests of operators. If nil, such requests fail.
 	S3 OperatorEndpoint
 	// Webhooks reports on event notification delivery. It may be nil.

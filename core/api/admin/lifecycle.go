@@ -10,13 +10,16 @@ import (
 	"granary/core/store/bucket"
 )
 
-// LifecyclePreview counts the data that a bucket's lifecycle rules would delete now, for one page of the
-// bucket.
+// LifecyclePreview counts the data that a bucket's lifecycle rules would delete or transition now, for one
+// page of the bucket.
 type LifecyclePreview struct {
 	Objects  int64 `json:"objects"`
 	Versions int64 `json:"versions"` // noncurrent versions and delete markers
 	Uploads  int64 `json:"uploads"`
 	Bytes    int64 `json:"bytes"` // space that would be freed
+	// Transitions counts the versions that are due for a transition, and TransitionBytes is their size.
+	Transitions     int64 `json:"transitions"`
+	TransitionBytes int64 `json:"transition_bytes"`
 	// Next is the `from` parameter for the next page, or empty on the last page.
 	Next string `json:"next,omitempty"`
 }
@@ -39,7 +42,7 @@ func (h *Handler) previewLifecycle(r request, q LifecyclePreviewQuery) (Lifecycl
 	}
 	part, err := h.Objects.PreviewExpiration(r.ctx, &b, h.Env.Wall(), from)
 	return LifecyclePreview{Objects: part.Objects, Versions: part.Versions, Uploads: part.Uploads, Bytes: part.Bytes,
-		Next: hex.EncodeToString(part.Next)}, err
+		Transitions: part.Transitions, TransitionBytes: part.TransitionBytes, Next: hex.EncodeToString(part.Next)}, err
 }
 
 // DefaultLifecycleRuleID returns the ID of a lifecycle rule for a prefix that is added without an ID.

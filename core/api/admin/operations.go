@@ -104,9 +104,14 @@ var (
 	// RemoveLifecycleRule removes one lifecycle rule.
 	RemoveLifecycleRule = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/lifecycle/remove",
 		(*Handler).removeLifecycleRule)
-	// PreviewLifecycle counts the data that a bucket's lifecycle rules would delete now.
+	// PreviewLifecycle counts the data that a bucket's lifecycle rules would delete or transition now.
 	PreviewLifecycle = newResourceOperation(ScopeRead, "GET /v1/buckets/{name}/lifecycle/preview",
 		(*Handler).previewLifecycle)
+	// RunLifecycle starts to apply a bucket's lifecycle rules now, and returns the node that does so.
+	RunLifecycle = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/lifecycle/run", (*Handler).runLifecycle)
+	// SetStorageClass sets the storage class of a bucket's new objects.
+	SetStorageClass = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/storage-class",
+		(*Handler).setStorageClass)
 	// SetConsistency sets a bucket's default consistency level.
 	SetConsistency = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/consistency", (*Handler).setConsistency)
 	// SetOfflineReads sets whether nodes that are cut off from the cluster serve reads of a bucket.

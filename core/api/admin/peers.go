@@ -96,6 +96,8 @@ const (
 	actionDenied    peerAction = "denied-requests"
 	actionPauseJob  peerAction = "pause-job"
 	actionResumeJob peerAction = "resume-job"
+
+	actionRunLifecycle peerAction = "run-lifecycle" // peerRequest.Job is the name of a bucket
 )
 
 type peerRequest struct {
@@ -164,6 +166,8 @@ func (h *Handler) servePeer(ctx context.Context, req *peerRequest) (_ *peerRespo
 		out, err = h.updateJob(req.Job, (*job.Job).Pause)
 	case actionResumeJob:
 		out, err = h.updateJob(req.Job, (*job.Job).Resume)
+	case actionRunLifecycle:
+		out, err = self, h.requestLifecycleScan(req.Job)
 	default:
 		err = badRequest("the node does not support the request %.40q: upgrade it", req.Action)
 	}

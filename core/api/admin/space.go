@@ -69,7 +69,7 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	if err != nil {
 		return err
 	}
-	to.Space, to.Integrity = s.Space(), h.describeIntegrity(s)
+	to.Space, to.Integrity, to.Coding = s.Space(), h.describeIntegrity(s), s.Coding()
 	if b := s.ForwardBacklog(); b.Blocks > 0 {
 		to.Backlog = &CopyBacklog{Blocks: b.Blocks, Bytes: b.Bytes,
 			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second)}
@@ -138,7 +138,11 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 		out.Keys[i] = owners[k.ID].withFreeBytes(out.Free)
 	}
 	for i, b := range buckets {
-		out.Buckets[i] = out.Buckets[i].withFreeBytes(owners[b.Owner].withFreeBytes(out.Free).FreeBytes)
+		free := out.Free
+		if b.StorageClass != "" {
+			free = max(free, out.CodedFree)
+		}
+		out.Buckets[i] = out.Buckets[i].withFreeBytes(owners[b.Owner].withFreeBytes(free).FreeBytes)
 	}
 	largest := func(a, b UsageEntry) int { return cmp.Compare(b.Bytes, a.Bytes) }
 	slices.SortStableFunc(out.Buckets, largest)

@@ -36,6 +36,8 @@ type Status struct {
 	// Backlog reports the block copies that are still being forwarded between zones. It is absent if there are
 	// none.
 	Backlog *CopyBacklog `json:"copy_backlog,omitempty"`
+	// Coding describes the erasure code and the trim backlog. It is absent if the layout has no code.
+	Coding *health.CodingStatus `json:"erasure_coding,omitempty"`
 	// Ready is set if S3 requests are being served. Otherwise NotReadyReason explains why not.
 	Ready          bool              `json:"ready"`
 	NotReadyReason string            `json:"missing,omitempty"`
@@ -282,6 +284,10 @@ type Bucket struct {
 	Versioning string `json:"versioning"`
 	// Consistency is the default consistency level of requests: read-after-write, monotonic or eventual.
 	Consistency string `json:"consistency"`
+	// StorageClass is the class of new objects whose request names none, or STANDARD.
+	StorageClass string `json:"storage_class"`
+	// ErasureCoding is set if the layout has an erasure code, which applies to all classes but STANDARD.
+	ErasureCoding bool `json:"erasure_coding,omitempty"`
 	// OfflineReads is absent unless nodes that are cut off may serve the bucket.
 	OfflineReads OfflineReads `json:"offline_reads,omitzero"`
 	CORS

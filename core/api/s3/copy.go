@@ -262,7 +262,7 @@ func (c *request) copySourceHeaders(info *object.Info) []object.Header {
 	if location := strings.Join(c.headers[redirectHeader], ","); location != "" {
 		headers = append(headers, object.Header{Name: redirectHeader, Value: location})
 	}
-	return headers
+	return c.withDefaultClass(headers)
 }
 
 // copySourceError rewrites the errors that concern the source of a copy so that they refer to it.

@@ -26,7 +26,7 @@ func (c *request) setExpirationHeader(info *object.Info) {
 }
 
 // headerTransitionMinimum selects the size below which S3 does not transition objects, and has one of the two
-// values below. granary has no transitions, but Terraform waits until it reads the value that it wrote.
+// values below.
 const (
 	headerTransitionMinimum = "X-Amz-Transition-Default-Minimum-Object-Size"
 	minimum128K             = "all_storage_classes_128K"
@@ -112,6 +112,8 @@ type lifecycleRule struct {
 	Abort *struct {
 		Days *string `xml:"DaysAfterInitiation"`
 	} `xml:"AbortIncompleteMultipartUpload"`
+	Transitions           []transitionElement           `xml:"Transition"`
+	NoncurrentTransitions []noncurrentTransitionElement `xml:"NoncurrentVersionTransition"`
 }
 
 // parseLifecycle parses and validates the body of a PutBucketLifecycleConfiguration request.
@@ -146,7 +148,8 @@ func (x *lifecycleRule) toRule() (r lifecycle.Rule, err error) {
 		return r, errInvalidConfig("A NoncurrentVersionExpiration needs NoncurrentDays.")
 	case x.Abort != nil && x.Abort.Days == nil:
 		return r, errInvalidConfig("An AbortIncompleteMultipartUpload needs DaysAfterInitiation.")
-	case x.Expiration == nil && x.Noncurrent == nil && x.Abort == nil:
+	case x.Expiration == nil && x.Noncurrent == nil && x.Abort == nil &&
+		len(x.Transitions)+len(x.NoncurrentTransitions) == 0:
 		return r, newError("InvalidRequest", "A rule needs at least one action.")
 	}
 	r.Filter, err = x.toFilter()
@@ -160,6 +163,9 @@ func (x *lifecycleRule) toRule() (r lifecycle.Rule, err error) {
 	}
 	if err == nil && x.Abort != nil {
 		r.UploadDays, err = parsePositiveInt("DaysAfterInitiation", x.Abort.Days)
+	}
+	if err == nil {
+		err = x.applyTransitionsTo(&r)
 	}
 	return r, err
 }
@@ -189,16 +195,25 @@ func (x *lifecycleExpiration) applyTo(r *lifecycle.Rule) (err error) {
 	if countTrue(x.Days != nil, x.Date != nil, r.Markers) > 1 || *x == (lifecycleExpiration{}) {
 		return errInvalidConfig("An Expiration needs exactly one of Days, Date and ExpiredObjectDeleteMarker.")
 	}
-	if x.Date != nil {
-		at, err := parseLifecycleDate(strings.TrimSpace(*x.Date))
-		if err != nil || at.Unix() <= 0 {
-			return invalidArgument("Date", sanitizeForMessage(*x.Date),
-				"The date must have the form 2027-01-31T00:00:00Z, and be later than 1970-01-01.")
-		}
-		r.Date = at.Unix()
+	if r.Date, err = parseDateElement(x.Date); err != nil {
+		return err
 	}
 	r.Days, err = parsePositiveInt("Days", x.Days)
 	return err
+}
+
+// parseDateElement parses an optional Date element into seconds since the Unix epoch. It returns 0 if the element
+// is absent.
+func parseDateElement(text *string) (int64, error) {
+	if text == nil {
+		return 0, nil
+	}
+	at, err := parseLifecycleDate(strings.TrimSpace(*text))
+	if err != nil || at.Unix() <= 0 {
+		return 0, invalidArgument("Date", sanitizeForMessage(*text),
+			"The date must have the form 2027-01-31T00:00:00Z, and be later than 1970-01-01.")
+	}
+	return at.Unix(), nil
 }
 
 // parsePositiveInt parses the text of an optional element. It returns 0 if the element is absent.
@@ -284,6 +299,7 @@ func (d *xmlWriter) writeLifecycle(rules lifecycle.Rules) {
 		} else {
 			d.writeText("Status", "Enabled")
 		}
+		d.writeTransitions(r)
 		d.writeLifecycleActions(r)
 		d.close("Rule")
 	}

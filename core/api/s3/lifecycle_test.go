@@ -17,6 +17,12 @@ const wholeLifecycle = `<LifecycleConfiguration xmlns="` + xmlNamespace + `">` +
 	`<Tag><Key>a</Key><Value>1</Value></Tag>` +
 	`<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan><ObjectSizeLessThan>1000</ObjectSizeLessThan></And>` +
 	`</Filter><Status>Enabled</Status><Expiration><Days>30</Days></Expiration></Rule>` +
+	`<Rule><ID>cold</ID><Filter></Filter><Status>Enabled</Status>` +
+	`<Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition>` +
+	`<Transition><Date>2027-01-01T00:00:00.000Z</Date><StorageClass>GLACIER</StorageClass></Transition>` +
+	`<NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays>` +
+	`<NewerNoncurrentVersions>2</NewerNoncurrentVersions><StorageClass>GLACIER</StorageClass>` +
+	`</NoncurrentVersionTransition></Rule>` +
 	`<Rule><ID>old</ID><Prefix></Prefix><Status>Disabled</Status>` +
 	`<Expiration><Date>2027-01-01T00:00:00.000Z</Date></Expiration></Rule>` +
 	`<Rule><ID>versions</ID><Filter><Prefix></Prefix></Filter><Status>Enabled</Status>` +
@@ -69,9 +75,13 @@ func TestBadLifecycle(t *testing.T) {
 			lifecycleXML("<Expiration><Date>20270101</Date></Expiration>")},
 		{"a date at noon", 400, "InvalidArgument",
 			lifecycleXML("<Expiration><Date>2027-01-01T12:00:00Z</Date></Expiration>")},
-		{"transition", 501, "NotImplemented", lifecycleXML(days +
-			"<Transition><Days>1</Days><StorageClass>GLACIER</StorageClass></Transition>")},
-		{"transition of versions", 501, "NotImplemented",
+		{"a transition to STANDARD", 400, "InvalidArgument",
+			lifecycleXML("<Transition><Days>1</Days><StorageClass>STANDARD</StorageClass></Transition>")},
+		{"a transition without a time", 400, "MalformedXML",
+			lifecycleXML("<Transition><StorageClass>GLACIER</StorageClass></Transition>")},
+		{"two transitions to one class", 400, "InvalidArgument", lifecycleXML(
+			strings.Repeat("<Transition><Days>0</Days><StorageClass>GLACIER</StorageClass></Transition>", 2))},
+		{"an empty transition of versions", 400, "MalformedXML",
 			lifecycleXML(days + "<NoncurrentVersionTransition/>")},
 		{"no such status", 400, "MalformedXML",
 			strings.Replace(lifecycleXML(days), "Enabled", "enabled", 1)},

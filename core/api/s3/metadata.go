@@ -26,7 +26,19 @@ const (
 
 // storedHeaders returns the request headers to store with an object: standard headers first, then user
 // metadata sorted by name. Repeated values are joined with commas.
-func (c *request) storedHeaders() ([]object.Header, error) { return extractStoredHeaders(c.headers) }
+func (c *request) storedHeaders() ([]object.Header, error) {
+	headers, err := extractStoredHeaders(c.headers)
+	return c.withDefaultClass(headers), err
+}
+
+// withDefaultClass gives headers that name no storage class that of the bucket. A request for STANDARD counts as
+// naming none, because some clients always send it.
+func (c *request) withDefaultClass(headers []object.Header) []object.Header {
+	if c.bucket.StorageClass == "" || object.StorageClassOf(headers) != object.ClassStandard {
+		return headers
+	}
+	return object.WithStorageClass(headers, c.bucket.StorageClass)
+}
 
 func extractStoredHeaders(fields http.Header) ([]object.Header, error) {
 	var out []object.Header

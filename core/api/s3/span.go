@@ -100,7 +100,7 @@ func parsePartNumber(value string) (int, error) {
 // objectGetOptions returns the options for Objects.Get, including the offset or part at which reading will
 // start.
 func (c *request) objectGetOptions(s requestedRange) object.GetOptions {
-	o := object.GetOptions{Offset: s.first, Part: s.part, SSEC: c.ssec, Version: c.version}
+	o := object.GetOptions{Offset: s.first, Part: s.part, SSEC: c.ssec, Version: c.version, Ranged: s.ranged}
 	if s.first == maxOffset {
 		o.Offset = 0
 	}

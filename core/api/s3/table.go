@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/store/object"
+	"granary/core/s3/lifecycle"
 )
 
 // supportLevel specifies whether the endpoint implements, ignores, restricts or rejects a header or
@@ -134,13 +134,14 @@ var headerRules = []supportRule{
 		[]string{"BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"}, "InvalidArgument",
 		"all values but the first enable ACLs"},
 	{"x-amz-transition-default-minimum-object-size", opsOf(opPutBucketLifecycle), fixed,
-		[]string{minimum128K, minimumVariesByClass}, "InvalidRequest", "stored and reported; there are no transitions"},
+		[]string{minimum128K, minimumVariesByClass}, "InvalidRequest",
+		"sets the size below which a rule without a size filter transitions no object"},
 	{"x-amz-bucket-object-lock-enabled", opsOf(opCreateBucket), used, nil, "",
 		"true enables object lock and versioning; the access key needs permission to enable object lock"},
 	{"x-amz-bucket-namespace", opsOf(opCreateBucket), fixed, []string{"global"}, "", ""},
-	{"x-amz-storage-class", opsStoreHeaders, fixed, []string{object.ClassStandard, "REDUCED_REDUNDANCY", "STANDARD_IA",
-		"ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"}, "InvalidStorageClass",
-		"stored and reported; all classes are stored the same way and are readable without a restore"},
+	{"x-amz-storage-class", opsStoreHeaders, fixed, lifecycle.StorageClasses(), "InvalidStorageClass",
+		"all but STANDARD are erasure-coded if the layout has a code, and are readable without a restore; " +
+			"a bucket's default class replaces STANDARD"},
 	{"x-amz-server-side-encryption-customer-algorithm", opsCustomerKey, used, nil, "", "SSE-C: AES256"},
 	{"x-amz-server-side-encryption-customer-key", opsCustomerKey, used, nil, "",
 		"requires TLS or a local client; never stored"},
@@ -230,10 +231,6 @@ var elementRules = []supportRule{
 	{"Object/LastModifiedTime", opsOf(opDeleteObjects), rejected, nil, "",
 		"S3 supports it only for directory buckets"},
 	{"Object/Size", opsOf(opDeleteObjects), rejected, nil, "", "S3 supports it only for directory buckets"},
-	{"Rule/Transition", opsOf(opPutBucketLifecycle), rejected, nil, "",
-		"all storage classes are stored the same way"},
-	{"Rule/NoncurrentVersionTransition", opsOf(opPutBucketLifecycle), rejected, nil, "",
-		"all storage classes are stored the same way"},
 	{"Expiration/ExpiredObjectAllVersions", opsOf(opPutBucketLifecycle), rejected, nil, "",
 		"it is an extension of MinIO; add a NoncurrentVersionExpiration instead"},
 	{"CreateBucketConfiguration/Bucket", opsOf(opCreateBucket), rejected, nil, "",

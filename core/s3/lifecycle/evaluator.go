@@ -1,5 +1,5 @@
 // Package lifecycle evaluates S3 lifecycle rules, which expire current objects, noncurrent versions, expired
-// delete markers and incomplete multipart uploads.
+// delete markers and incomplete multipart uploads, and which move versions to other storage classes.
 //
 // Evaluation is a pure function of the rules, the object's versions and the time. Days are counted as in S3:
 // from the time of the write, rounded up to the next midnight UTC.
@@ -63,13 +63,14 @@ const (
 // Evaluator applies lifecycle rules to the versions of one object. Call Add for each version, from newest to
 // oldest, and then CurrentAction.
 type Evaluator struct {
-	rules           Rules
-	day             DayLength
-	now             time.Time
-	key             string
-	current         Version
-	count           int
-	noncurrentSince time.Time // when the next older version became noncurrent
+	rules        Rules
+	day          DayLength
+	now          time.Time
+	key          string
+	current      Version
+	count        int
+	last         Version   // the version that was added last
+	lastReplaced time.Time // when last became noncurrent
 }
 
 // NewEvaluator returns an Evaluator for the object with the given key at the time now.
@@ -80,12 +81,13 @@ func (r Rules) NewEvaluator(day DayLength, now time.Time, key string) *Evaluator
 // Add adds the next older version, and reports whether it is an expired noncurrent version that must
 // be deleted permanently.
 func (o *Evaluator) Add(v Version) (expired bool) {
+	o.last, o.lastReplaced = v, o.last.Modified
 	if o.count == 0 {
 		o.current = v
 	} else {
-		expired = o.rules.isNoncurrentExpired(o.day, o.now, o.key, &v, o.count-1, o.noncurrentSince)
+		expired = o.rules.isNoncurrentExpired(o.day, o.now, o.key, &v, o.count-1, o.lastReplaced)
 	}
-	o.count, o.noncurrentSince = o.count+1, v.Modified
+	o.count++
 	return expired
 }
 

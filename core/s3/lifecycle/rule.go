@@ -26,7 +26,7 @@ var ErrInvalid = errors.New("invalid lifecycle rule")
 // expires it.
 type Rules []Rule
 
-// Rule is a lifecycle rule: a filter and the expiration actions for the objects that match it. An action with
+// Rule is a lifecycle rule: a filter and the actions for the objects that match it. An action with
 // a zero value is disabled.
 type Rule struct {
 	ID       string `cbor:"1,keyasint,omitempty" json:"id"`
@@ -47,15 +47,16 @@ type Rule struct {
 	NoncurrentKept int `cbor:"14,keyasint,omitempty" json:"noncurrent_kept,omitempty"`
 	// UploadDays is the number of days after initiation at which an incomplete multipart upload is aborted.
 	UploadDays int `cbor:"15,keyasint,omitempty" json:"upload_days,omitempty"`
-
-	// The remaining fields have no effect. They record how the rule was written, because clients such as
-	// Terraform compare the configuration that they read with the one that they wrote.
-
-	// MarkersOff records an ExpiredObjectDeleteMarker element with the value false.
-	MarkersOff bool `cbor:"16,keyasint,omitempty" json:"-"`
-	// MinimumVariesByClass records that the default minimum object size for transitions was
-	// varies_by_storage_class. It is the same in all rules of a bucket.
+	// Transitions apply to current versions, and NoncurrentTransitions to noncurrent ones.
+	Transitions           []Transition `cbor:"18,keyasint,omitempty" json:"transitions,omitempty"`
+	NoncurrentTransitions []Transition `cbor:"19,keyasint,omitempty" json:"noncurrent_transitions,omitempty"`
+	// MinimumVariesByClass is set if the default minimum object size for transitions is varies_by_storage_class,
+	// which exempts the archive classes from it. It is the same in all rules of a bucket.
 	MinimumVariesByClass bool `cbor:"17,keyasint,omitempty" json:"-"`
+
+	// MarkersOff records an ExpiredObjectDeleteMarker element with the value false. It has no effect, but clients
+	// such as Terraform compare the configuration that they read with the one that they wrote.
+	MarkersOff bool `cbor:"16,keyasint,omitempty" json:"-"`
 }
 
 // Filter selects the objects to which a rule applies. The zero Filter matches all objects.
@@ -128,7 +129,8 @@ func (r *Rule) validate() error {
 	switch {
 	case len(r.ID) > IDMax:
 		return fmt.Errorf("the ID has %d bytes, at most %d", len(r.ID), IDMax)
-	case r.Days == 0 && r.Date == 0 && !r.Markers && !r.MarkersOff && r.NoncurrentDays == 0 && r.UploadDays == 0:
+	case r.Days == 0 && r.Date == 0 && !r.Markers && !r.MarkersOff && r.NoncurrentDays == 0 && r.UploadDays == 0 &&
+		!r.hasTransitions():
 		return errors.New("the rule has no action")
 	case r.Date%CalendarDay.seconds() != 0:
 		return errors.New("the Date must be at midnight UTC")
@@ -146,7 +148,8 @@ func (r *Rule) validate() error {
 	case r.SizeMin < 0 || r.SizeMax < 0 || r.SizeMax != 0 && r.SizeMin > r.SizeMax:
 		return fmt.Errorf("the size range of %d to %d bytes is invalid", r.SizeMin, r.SizeMax)
 	}
-	return r.Tags.Check()
+	return errors.Join(validateTransitions(r.Transitions, false), validateTransitions(r.NoncurrentTransitions, true),
+		r.Tags.Check())
 }
 
 // String describes the rule's actions in English.
@@ -156,6 +159,12 @@ func (r Rule) String() string {
 		if set {
 			actions = append(actions, fmt.Sprintf(format, args...))
 		}
+	}
+	for _, t := range r.Transitions {
+		actions = append(actions, "objects "+t.String())
+	}
+	for _, t := range r.NoncurrentTransitions {
+		actions = append(actions, "noncurrent versions "+t.String())
 	}
 	add(r.Days > 0, "objects expire after %s", formatDays(r.Days))
 	add(r.Date != 0, "objects expire from %s on", time.Unix(r.Date, 0).UTC().Format(time.DateOnly))

@@ -1,4 +1,5 @@
-// Package expiration runs the daily background job that applies S3 lifecycle expiration rules.
+// Package expiration runs the daily background job that applies S3 lifecycle rules: expirations and
+// transitions.
 //
 // Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
 // scans its local rows page by page and deletes with conditional writes, so objects modified since the scan
@@ -49,6 +50,8 @@ type Buckets interface {
 	LocalBuckets() ([]bucket.Bucket, error)
 	// ByName looks up a bucket by its name.
 	ByName(context.Context, string) (bucket.Bucket, error)
+	// ByNameFromQuorum is like ByName, but also sees a change that was acknowledged a moment ago.
+	ByNameFromQuorum(context.Context, string) (bucket.Bucket, error)
 	// AwaitLease waits until this node has every bucket change that is more than a few seconds old.
 	AwaitLease(context.Context) error
 }
@@ -74,6 +77,9 @@ type Worker struct {
 	bucketFailed bool                     // a page of the current bucket failed, so the next pass scans it again
 	done         map[bucket.BucketID]bool // buckets finished today, since the node started
 	lastErr      error                    // last error of the current pass
+
+	lock      rt.Locker
+	requested []scanRequest // in order of arrival
 }
 
 var (
@@ -91,7 +97,8 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	return &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{}}
+	return &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{},
+		lock: c.Env.NewLock()}
 }
 
 // Start runs the job in group g.
@@ -110,6 +117,9 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	}
 	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
 		return 0, err
+	}
+	if worked, err := w.scanRequestedPage(ctx); worked {
+		return pagePause, err
 	}
 	now := w.Env.Wall()
 	today := w.Day.DaysSinceEpoch(now)
@@ -169,6 +179,10 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 }
 
 func (w *Worker) recordMetrics(page object.ExpirationStats) {
+	if page.Transitions > 0 {
+		w.Env.Count("lifecycle_transitions_total", float64(page.Transitions))
+		w.Env.Count("lifecycle_moved_bytes_total", float64(page.TransitionBytes))
+	}
 	for _, c := range []struct {
 		what string
 		n    int64

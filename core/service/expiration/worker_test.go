@@ -42,6 +42,10 @@ func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 	return bucket.Bucket{ID: bucket.BucketID{name[0] - 'a' + 1}, Name: name}, nil
 }
 
+func (w *town) ByNameFromQuorum(ctx context.Context, name string) (bucket.Bucket, error) {
+	return w.ByName(ctx, name)
+}
+
 func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
 	w.lists++
 	return []bucket.Bucket{{ID: bucket.BucketID{2}, Name: "b"}, {ID: bucket.BucketID{1}, Name: "a"}}, nil

@@ -9,6 +9,9 @@ import (
 	"granary/core/store/block"
 )
 
+// singleFailureReplicasMax is the largest number of replicas whose write quorum tolerates only one failure.
+const singleFailureReplicasMax = 4
+
 // classifyReplicas divides a partition's reachable, in-sync replicas into complete ones and partial ones,
 // which are missing blocks. lists select the partitions that count as incomplete from a node's report. A node
 // that failed to report counts as partial.
@@ -38,7 +41,8 @@ func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layou
 // any node from stopping.
 //
 // An acknowledged block that is in transit was stored by a write quorum, so any quorum that survives has a copy,
-// unless a replica has lost blocks. Only then does a replica that waits for such a block count as partial.
+// unless a replica has lost blocks. Only then does a replica that waits for such a block count as partial. Fragments
+// are only known to survive one failure, so it also does with a code whose quorums tolerate more.
 func (s ClusterSurvey) Status() membership.Status {
 	c := s.withConnections(s.cluster)
 	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)
@@ -46,7 +50,8 @@ func (s ClusterSurvey) Status() membership.Status {
 	inTransit := func(r nodeReport) []layout.Prefix { return r.InTransit }
 	for p := range c.Needs.Partitions {
 		complete, partial := s.classifyReplicas(p, recoverable)
-		if len(partial) > 0 {
+		code := c.Needs.Partitions[p].Read.Set.Code
+		if len(partial) > 0 || len(code.Holders) > singleFailureReplicasMax {
 			complete, partial = s.classifyReplicas(p, recoverable, inTransit)
 		}
 		if len(complete) == 0 {

@@ -156,6 +156,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r := m.localReport(ctx)
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.ForwardBacklog()
+	r.Trimming = m.Blocks.TrimBacklog()
 	some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0))
 	if !some && err == nil {
 		some, err = m.Blocks.HasInTransit(0, ^layout.Prefix(0))

@@ -23,6 +23,10 @@ type ClusterSpace struct {
 	// for an empty cluster with this layout.
 	Free   int64 `json:"room_bytes"`
 	Usable int64 `json:"usable_bytes"`
+	// CodedFree and CodedUsable are the same figures for erasure-coded objects. They are absent if the layout has
+	// no code.
+	CodedFree   int64 `json:"coded_room_bytes,omitempty"`
+	CodedUsable int64 `json:"coded_usable_bytes,omitempty"`
 	// LimitedBy names the node that will fill up first if new data spreads evenly.
 	LimitedBy string `json:"limited_by"`
 	// Estimated is set if the usage of some nodes was inferred from other nodes, because they did not respond
@@ -88,6 +92,8 @@ type nodeReport struct {
 	// InTransit lists the partitions, other than those in Recoverable, with a block that is on its way to the
 	// node.
 	InTransit []layout.Prefix `cbor:"13,keyasint,omitempty"`
+	// Trimming is the backlog of copies that the node will replace with fragments.
+	Trimming block.TrimBacklog `cbor:"14,keyasint,omitzero"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }
@@ -156,6 +162,9 @@ func (s ClusterSurvey) Space() *ClusterSpace {
 		}
 	}
 	out.Free = min(out.Free, out.Usable)
+	if k := int64(v.Params.Data); v.Params.HasCode() {
+		out.CodedFree, out.CodedUsable = mulDiv(out.Free, k, 1), mulDiv(out.Usable, k, 1)
+	}
 	slices.SortStableFunc(out.Nodes, func(a, b NodeSpace) int {
 		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.Name, b.Name))
 	})

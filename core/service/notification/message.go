@@ -78,6 +78,8 @@ func eventName(c *object.Change) string {
 		return bucket.EventExpiredMarker
 	case c.Cause == object.CauseExpiration:
 		return bucket.EventExpired
+	case c.Cause == object.CauseTransition:
+		return bucket.EventTransition
 	case c.Cause == object.CauseTagging:
 		return bucket.EventTagging
 	case c.Cause == object.CauseUntagging:
@@ -99,7 +101,7 @@ func newEventRecord(region, bucketName, ruleID string, c *object.Change) (r even
 	if c.Kind == object.MetadataChanged || c.Cause == object.CauseExpiration {
 		r.Version = "2.3" // as in S3
 	}
-	if c.Cause == object.CauseExpiration {
+	if c.Cause == object.CauseExpiration || c.Cause == object.CauseTransition {
 		r.User.Principal = "s3.amazonaws.com"
 	}
 	r.S3.Version, r.S3.Configuration = "1.0", cmp.Or(ruleID, "granary")

@@ -239,7 +239,7 @@ func (w *verification) tallyItem(item *inspectedItem) {
 		}
 		w.Counted, w.Report.Bytes = w.Counted+v.Bytes, w.Report.Bytes+v.Bytes
 	}
-	tally := &pendingObject{redundancy: Redundancy{w.Report.CopiesWanted, w.Report.CopiesWanted}}
+	tally := &pendingObject{redundancy: Redundancy{Copies: w.Report.CopiesWanted, Zones: w.Report.CopiesWanted}}
 	w.tallyCopies(tally, worst)
 	w.Report.addObject(ObjectRedundancy{Bucket: w.At.Name, PartitionKey: item.PK, Key: item.SK,
 		Redundancy: tally.redundancy})

@@ -60,6 +60,9 @@ type inspectResponse struct {
 type copyResult struct {
 	State   copyState            `cbor:"1,keyasint"`
 	Content object.InspectResult `cbor:"2,keyasint,omitzero"` // set only for an intact row
+	// Data and Position identify an intact fragment, as in block.Holding. Both are 0 for a full copy.
+	Data     int `cbor:"3,keyasint,omitempty"`
+	Position int `cbor:"4,keyasint,omitempty"`
 
 	node rt.NodeID
 }
@@ -79,9 +82,21 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 		resp.Copies = append(resp.Copies, copyResult{State: copyStateFromError(err), Content: content})
 	}
 	for _, h := range req.Blocks {
-		resp.Copies = append(resp.Copies, copyResult{State: copyStateFromError(v.Blocks.VerifyLocalCopy(ctx, h))})
+		resp.Copies = append(resp.Copies, v.inspectBlock(ctx, h))
 	}
 	return resp, ctx.Err()
+}
+
+// inspectBlock reads this node's copy or fragment of a block.
+func (v *Verifier) inspectBlock(ctx context.Context, h block.Hash) copyResult {
+	if err := v.Blocks.VerifyLocalCopy(ctx, h); err != nil {
+		return copyResult{State: copyStateFromError(err)}
+	}
+	held, present, err := v.Blocks.Holding(h)
+	if err == nil && !present {
+		err = block.ErrNotFound
+	}
+	return copyResult{State: copyStateFromError(err), Data: held.Data, Position: held.Position}
 }
 
 type randomKeyRequest struct {

@@ -25,7 +25,7 @@ const (
 	Intact     Verdict = "intact"     // every object that was read has all its copies
 	Degraded   Verdict = "degraded"   // some objects lack copies, but each has at least one
 	Unknown    Verdict = "unknown"    // some buckets could not be listed
-	Unreadable Verdict = "unreadable" // some objects have no intact copy on the nodes that responded
+	Unreadable Verdict = "unreadable" // some objects have no intact copy, or too few fragments, on reachable nodes
 )
 
 // Report is the result of a verification. Each version of an object counts as one object. Except in Objects, a K2V
@@ -46,6 +46,10 @@ type Report struct {
 	// Changed counts objects that clients overwrote or deleted before they were read. They are not included
 	// in Objects.
 	Changed int64 `json:"changed,omitempty"`
+	// Decoded counts the coded blocks that were decoded and encoded again, and Inconsistent those of them for which
+	// a replica holds a different fragment.
+	Decoded      int64 `json:"decoded,omitempty"`
+	Inconsistent int64 `json:"inconsistent,omitempty"`
 	// CopiesWanted is the layout's replication factor.
 	CopiesWanted int `json:"copies_wanted"`
 	// Classes counts the objects by their number of intact copies and zones, most redundant first.
@@ -64,15 +68,21 @@ type Report struct {
 }
 
 // Redundancy is the number of intact copies of an object and the number of zones that hold them. Each is the
-// minimum over the object's row and blocks.
+// minimum over the object's row and blocks. A fragment counts as a copy, unless too few remain to decode the block.
 type Redundancy struct {
 	Copies int `json:"copies"`
 	Zones  int `json:"sites"`
+	// Needed is the number of the copies that must remain if some of them are fragments. It is absent if any one
+	// is enough.
+	Needed int `json:"needed,omitempty"`
 }
 
 func (r Redundancy) compare(o Redundancy) int {
-	return cmp.Or(cmp.Compare(r.Copies, o.Copies), cmp.Compare(r.Zones, o.Zones))
+	return cmp.Or(cmp.Compare(r.spare(), o.spare()), cmp.Compare(r.Copies, o.Copies), cmp.Compare(r.Zones, o.Zones))
 }
+
+// spare returns the number of further copies that may be lost, or -1 if the object is unreadable.
+func (r Redundancy) spare() int { return r.Copies - max(1, r.Needed) }
 
 // RedundancyCount is the number of objects that have a given Redundancy.
 type RedundancyCount struct {

@@ -133,7 +133,9 @@ func (w *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, ow
 	}
 	results := w.inspectReplicas(ctx, requests)
 	for i, o := range owners {
-		w.tallyCopies(o, results.popNextPerNode(replicas[i]))
+		copies := results.popNextPerNode(replicas[i])
+		w.tallyCopies(o, copies)
+		w.sampleDecoding(ctx, o, hashes[i], copies)
 	}
 	return ctx.Err()
 }
@@ -147,7 +149,8 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 			n, zones[w.Cluster.Zone(c.node)] = n+1, true
 		}
 	}
-	o.redundancy = Redundancy{min(o.redundancy.Copies, n), min(o.redundancy.Zones, len(zones))}
+	distinct, needed := countDistinct(copies)
+	o.redundancy = o.redundancy.limitedBy(Redundancy{Copies: distinct, Zones: len(zones), Needed: needed})
 	for _, c := range copies {
 		// during a migration, the extra replicas need not have a copy
 		if c.State == copyIntact || c.State != copyCorrupt && n >= w.Report.CopiesWanted {

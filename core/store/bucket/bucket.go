@@ -73,7 +73,7 @@ type Bucket struct {
 	Website *website.Config
 	// Tags holds the bucket's tags. They do not affect the behavior of this package.
 	Tags tagging.Set
-	// Lifecycle holds the lifecycle expiration rules, or nil.
+	// Lifecycle holds the lifecycle rules, or nil.
 	Lifecycle lifecycle.Rules
 	// Versioning is the bucket's versioning state.
 	Versioning Versioning
@@ -91,6 +91,8 @@ type Bucket struct {
 	NotificationRules []NotificationRule
 	// OfflineReads allows nodes that are cut off to serve the bucket from their own copy.
 	OfflineReads OfflineReads
+	// StorageClass is the class of new objects whose request names none, or STANDARD. It is empty for STANDARD.
+	StorageClass string
 	// Quota limits the bucket's size and object count.
 	Quota Quota
 	// Replication is the destination of bucket replication, or nil if replication is disabled.

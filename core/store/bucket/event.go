@@ -18,6 +18,7 @@ const (
 	EventMarker        = "ObjectRemoved:DeleteMarkerCreated"
 	EventExpired       = "LifecycleExpiration:Delete"
 	EventExpiredMarker = "LifecycleExpiration:DeleteMarkerCreated"
+	EventTransition    = "LifecycleTransition"
 	EventTagging       = "ObjectTagging:Put"
 	EventTagsDeleted   = "ObjectTagging:Delete"
 	EventACL           = "ObjectAcl:Put"
@@ -26,11 +27,11 @@ const (
 var (
 	// events lists the event types that granary sends.
 	events = []string{EventPut, EventPost, EventCopy, EventCompleted, EventDeleted, EventMarker, EventExpired,
-		EventExpiredMarker, EventTagging, EventTagsDeleted, EventACL}
+		EventExpiredMarker, EventTransition, EventTagging, EventTagsDeleted, EventACL}
 	// impossibleEvents lists the S3 event types that report something that never happens in granary. A rule may
 	// select them, because it misses nothing.
 	impossibleEvents = []string{"ObjectRestore:Post", "ObjectRestore:Completed", "ObjectRestore:Delete",
-		"LifecycleTransition", "IntelligentTiering", "ReducedRedundancyLostObject"}
+		"IntelligentTiering", "ReducedRedundancyLostObject"}
 	// defaultEvents is used for a private webhook that specifies none. It suffices to mirror a bucket.
 	defaultEvents = []string{"ObjectCreated:*", "ObjectRemoved:*", expirationEvents}
 )

@@ -52,7 +52,7 @@ type bucketRow struct {
 	Website crdt.LWW[*website.Config] `cbor:"7,keyasint,omitzero"`
 	Quota   crdt.LWW[Quota]           `cbor:"8,keyasint,omitzero"`
 	Tags    crdt.LWW[tagging.Set]     `cbor:"10,keyasint,omitzero"`
-	// Lifecycle holds the lifecycle expiration rules.
+	// Lifecycle holds the lifecycle rules.
 	Lifecycle crdt.LWW[lifecycle.Rules] `cbor:"11,keyasint,omitzero"`
 	// Versioning uses the version number nameRecord.WriteLock in place of a timestamp.
 	Versioning crdt.LWW[Versioning] `cbor:"9,keyasint,omitzero"`
@@ -69,6 +69,8 @@ type bucketRow struct {
 	MaxRetention crdt.LWW[int] `cbor:"16,keyasint,omitzero"`
 	// OfflineReads is the zero value if offline reads are disabled.
 	OfflineReads crdt.LWW[OfflineReads] `cbor:"17,keyasint,omitzero"`
+	// StorageClass is empty for STANDARD.
+	StorageClass crdt.LWW[string] `cbor:"18,keyasint,omitzero"`
 
 	Ownership         crdt.LWW[Ownership]  `cbor:"20,keyasint,omitzero"`
 	PublicRead        crdt.LWW[bool]       `cbor:"21,keyasint,omitzero"`
@@ -115,6 +117,7 @@ func (b bucketRow) toBucket(name string, cache *policyCache) (Bucket, bool) {
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
 		PrivateWebhooks: b.PrivateWebhooks.Value.all(), NotificationRules: b.NotificationRules.Value.all(),
 		Replication: b.Replication.Value, Source: b.Source.Value}
+	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
 	out.Encryption, out.MFADeleteDisabled = b.Encryption.Value, b.MFADeleteDisabled.Value
 	for key, g := range b.Grants.All() {

@@ -29,6 +29,7 @@ var (
 	quotaSetting        = restoredSetting(func(r *bucketRow) *crdt.LWW[Quota] { return &r.Quota })
 	tagsSetting         = restoredSetting(func(r *bucketRow) *crdt.LWW[tagging.Set] { return &r.Tags })
 	lifecycleSetting    = restoredSetting(func(r *bucketRow) *crdt.LWW[lifecycle.Rules] { return &r.Lifecycle })
+	storageClassSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[string] { return &r.StorageClass })
 	maxRetentionSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[int] { return &r.MaxRetention })
 
 	ownershipSetting  = restoredSetting(func(r *bucketRow) *crdt.LWW[Ownership] { return &r.Ownership })

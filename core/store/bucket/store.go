@@ -46,6 +46,8 @@ type Config struct {
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
 	Objects   ContentStore
+	// CheckStorageClasses fails while some nodes would drop default storage classes and lifecycle transitions.
+	CheckStorageClasses func() error
 }
 
 // Store is a node's interface to buckets, access keys, grants and tokens. It is safe for concurrent use.
@@ -63,6 +65,8 @@ type Store struct {
 	running    runningRequests
 	buckets    *rowCache[bucketRow]
 	keys       *rowCache[keyRow]
+
+	checkStorageClasses func() error
 }
 
 // New returns the node's bucket store.
@@ -73,6 +77,7 @@ func New(c Config) *Store {
 		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, objects: c.Objects,
 		limiter:  limit.NewLimiter(c.Env, confirmRate, time.Second),
 		policies: &policyCache{lock: c.Env.NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}}
+	s.checkStorageClasses = c.CheckStorageClasses
 	tables.RegisterFetch("bucket", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return singleRow(rows.buckets.GetRow(r, name))
 	})
@@ -417,6 +422,11 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 	if len(rules) > 0 {
 		if err := rules.CheckAndAssignIDs(); err != nil {
 			return err
+		}
+	}
+	if rules.HasTransitions() {
+		if err := s.checkStorageClasses(); err != nil {
+			return fmt.Errorf("%w: transitions: %w", lifecycle.ErrInvalid, err)
 		}
 	}
 	return lifecycleSetting.set(ctx, s, b, rules)

@@ -27,7 +27,7 @@ const (
 	Deleted          ChangeKind = 3 // an object was deleted from an unversioned bucket
 	MarkerCreated    ChangeKind = 4 // a deletion in a versioned bucket created a delete marker
 	VersionDeleted   ChangeKind = 5 // a version was permanently deleted
-	MetadataChanged  ChangeKind = 6 // the tags or the object lock changed
+	MetadataChanged  ChangeKind = 6 // the tags, the ACL, the storage class or the object lock changed
 )
 
 // Cause identifies the request that produced a state of an object, where the state itself does not reveal it. Event
@@ -38,10 +38,11 @@ type Cause uint8
 const (
 	CauseForm       Cause = 1 // PostObject
 	CauseCopy       Cause = 2 // CopyObject
-	CauseExpiration Cause = 3 // a lifecycle rule
+	CauseExpiration Cause = 3 // a lifecycle expiration
 	CauseTagging    Cause = 4 // PutObjectTagging with at least one tag
 	CauseUntagging  Cause = 5 // the removal of all tags
 	CauseACL        Cause = 6 // PutObjectAcl
+	CauseTransition Cause = 7 // a lifecycle transition
 )
 
 // Change is an entry of a bucket's change feed: one change to an object or a version.

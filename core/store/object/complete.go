@@ -131,7 +131,7 @@ func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version
 	if o.SSEC != nil {
 		v.EncryptedSums, err = encryptChecksums(o.SSEC, v.objectScope(c.w.bucket, c.w.key), v.extractPartSums())
 	}
-	v.stampHistory = &c.stamps
+	v.stampHistory, v.Coded = &c.stamps, id.isCoded()
 	return v, err
 }
 

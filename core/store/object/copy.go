@@ -101,6 +101,7 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v vers
 	g.slots, o.nearestLists = rt.NewSemaphore(s.env, copyInFlightMax), true
 	c := &blockCopier{uploadWriter: g, source: o}
 	v.Parts, v.Began, v.stampHistory = nil, g.began, &attemptStamps{}
+	v.Coded = s.shouldCode(v.Headers)
 	for i, p := range o.version.partList() {
 		owner := block.Owner(v.ID)
 		if len(o.version.Parts) > 0 {
@@ -109,7 +110,8 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v vers
 			copied.Owner = owner
 			v.Parts = append(v.Parts, copied)
 		}
-		if err := c.copyPart(ctx, p, block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key)}); err != nil {
+		ref := block.Ref{Owner: owner, Bucket: w.bucket, Key: string(w.key), Coded: v.Coded}
+		if err := c.copyPart(ctx, p, ref); err != nil {
 			return Info{}, err
 		}
 	}
@@ -181,7 +183,7 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	}
 	defer s.copies.Release(limit.ClientFrom(ctx), 1)
 	o, err := s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
-		Version: src.Version})
+		Version: src.Version, Ranged: src.End > 0})
 	if err != nil {
 		return PartInfo{}, err
 	}

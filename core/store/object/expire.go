@@ -32,18 +32,22 @@ const (
 	previewPages = 100
 )
 
-// ExpirationStats counts the objects, versions and uploads that lifecycle rules expire in one scanned range
-// of a bucket.
+// ExpirationStats counts the objects, versions and uploads that lifecycle rules expire or transition in one
+// scanned range of a bucket.
 type ExpirationStats struct {
 	Objects  int64 `cbor:"1,keyasint,omitempty"`
 	Versions int64 `cbor:"2,keyasint,omitempty"` // includes delete markers
 	Uploads  int64 `cbor:"3,keyasint,omitempty"`
 	Bytes    int64 `cbor:"4,keyasint,omitempty"` // space freed, in bytes
+	// Transitions counts the versions that move to another storage class, and TransitionBytes is their size.
+	Transitions     int64 `cbor:"6,keyasint,omitempty"`
+	TransitionBytes int64 `cbor:"7,keyasint,omitempty"`
 	// Next is the cursor at which the scan resumes, or nil if the scan is complete.
 	Next []byte `cbor:"5,keyasint,omitempty"`
 }
 
-// expiredItem is an object, version or multipart upload that a lifecycle rule has expired.
+// expiredItem is an object, version or multipart upload that a lifecycle rule has expired, or a version that
+// is due for a transition.
 type expiredItem struct {
 	key        Key
 	name       string       // version to delete permanently; empty to delete the current object
@@ -51,7 +55,9 @@ type expiredItem struct {
 	loneMarker bool         // the version is a delete marker with no older versions
 	upload     *UploadID    // nil unless the item is a multipart upload
 	size       int64        // bytes freed by the deletion
-	skipped    bool
+	// class, if not empty, is the target of a transition of the version called name, which has size bytes.
+	class   string
+	skipped bool
 }
 
 // lifecycleScan evaluates lifecycle rules on one page of a bucket's local rows: first objects, then multipart
@@ -145,8 +151,11 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 			Modified: modifiedTime(v.Modified, v.Stamp)})
 		if due && len(w.expired) < expirePageItems && v.Lock.checkDelete(w.s.readClocks(), false) == nil {
 			w.expired = append(w.expired, expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size})
+		} else if class := evaluator.TargetClass(); class != "" && w.s.needsTransition(v, class) {
+			w.addTransition(expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size, class: class})
 		}
 	}
+	first := len(w.expired)
 	if current.Versioning == bucket.Unversioned {
 		add(current)
 	} else if err := w.forEachVersion(r, k, add); err != nil {
@@ -154,6 +163,9 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 	}
 	switch evaluator.CurrentAction() {
 	case lifecycle.Expire:
+		if len(w.expired) > first && w.expired[first].class != "" && w.expired[first].head == newest.head() {
+			w.expired = slices.Delete(w.expired, first, first+1) // expiration takes precedence over a transition
+		}
 		e := expiredItem{key: k, head: current.head()}
 		if w.b.Versioning == bucket.Unversioned {
 			e.size = current.Size
@@ -164,6 +176,13 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 			loneMarker: true})
 	}
 	return nil
+}
+
+// addTransition adds a version that is due for a transition, unless the page is full.
+func (w *lifecycleScan) addTransition(e expiredItem) {
+	if len(w.expired) < expirePageItems {
+		w.expired = append(w.expired, e)
+	}
 }
 
 // forEachVersion calls f for each version of a key, newest first. The null version is stored first regardless
@@ -234,6 +253,9 @@ func (e *ExpirationStats) addItems(due []expiredItem) {
 		switch {
 		case item.skipped:
 			continue
+		case item.class != "":
+			e.Transitions, e.TransitionBytes = e.Transitions+1, e.TransitionBytes+item.size
+			continue
 		case item.upload != nil:
 			e.Uploads++
 		case item.name != "":
@@ -246,8 +268,9 @@ func (e *ExpirationStats) addItems(due []expiredItem) {
 }
 
 // ExpirePage scans the page of a bucket that starts at cursor from and deletes the objects, versions and uploads
-// that its lifecycle rules have expired. This node must be a replica of the bucket. Items modified or
-// overwritten since the scan are skipped, and concurrent calls on different nodes are safe.
+// that its lifecycle rules have expired. It also carries out the transitions that are due. This node must be a
+// replica of the bucket. Items modified or overwritten since the scan are skipped, and concurrent calls on
+// different nodes are safe.
 //
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if this node lacks some of the bucket's rows;
 // *quorum.Error, after which some items may already be deleted.
@@ -270,11 +293,17 @@ func (s *Store) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time,
 	return done, err
 }
 
-// expireItem deletes one expired item, unless it has changed since the rules were evaluated.
+// expireItem deletes or transitions one item, unless it has changed since the rules were evaluated.
 func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem) (err error) {
-	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
+	timeout := replica.WriteTimeout
+	if e.class != "" { // a transition makes a few requests for each part
+		timeout *= time.Duration(2 + e.size/PartSizeMin/16)
+	}
+	ctx, cancel := s.env.WithTimeout(ctx, timeout)
 	defer cancel()
 	switch {
+	case e.class != "":
+		err = s.transitionVersion(ctx, b, e)
 	case e.upload != nil:
 		err = s.AbortUpload(ctx, b.ID, e.key, *e.upload)
 	case e.name != "":
@@ -284,7 +313,7 @@ func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem
 			cause: CauseExpiration}).Err
 	}
 	for _, changed := range []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked,
-		bucket.ErrClosed} {
+		ErrNoSuchVersion, ErrDeleteMarker, bucket.ErrClosed} {
 		if errors.Is(err, changed) {
 			e.skipped = true
 			return nil

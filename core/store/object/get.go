@@ -447,7 +447,7 @@ type prefetchedBlock struct {
 }
 
 // prefetchFirstBlock starts to fetch the first block of a read based on the local object row. It returns nil
-// unless the block is available without a round trip.
+// unless the block, or one of its fragments, is stored in this zone.
 func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key, opts GetOptions) *prefetchedBlock {
 	var v version
 	var segment contentRow
@@ -467,9 +467,10 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 	if !ok || !s.blocks.InLocalZone(h) {
 		return nil
 	}
-	return &prefetchedBlock{owner: at.owner, block: at.block, future: s.startBlockFetch(ctx, at.blockLen()+
-		v.cipherOverhead(),
-		func(context.Context) (block.Hash, error) { return h, nil })}
+	read := block.ReadOptions{Coded: v.Coded, Partial: opts.Ranged}
+	future := s.startBlockFetch(ctx, at.blockLen()+v.cipherOverhead(), read,
+		func(context.Context) (block.Hash, error) { return h, nil })
+	return &prefetchedBlock{owner: at.owner, block: at.block, future: future}
 }
 
 func (g *prefetchedBlock) release(s *Store) { g.future.release(s) }

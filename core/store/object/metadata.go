@@ -67,7 +67,7 @@ func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change fun
 		return err
 	}
 	_, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *version) error {
-		if v.Versioning != bucket.Unversioned || !v.exists() {
+		if v.Versioning != bucket.Unversioned || !v.exists() || !e.appliesTo(v) {
 			return errStateChanged
 		}
 		change(v)

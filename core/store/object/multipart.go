@@ -36,7 +36,7 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err := CheckKey(k); err != nil {
 		return UploadID{}, err
 	}
-	id := UploadID(s.env.Secret(len(UploadID{})))
+	id := UploadID(s.env.Secret(len(UploadID{}))).withCoding(s.shouldCode(headers))
 	stamp, err := s.clock.Now(ctx)
 	if err != nil {
 		return id, err
@@ -140,7 +140,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 		return PartInfo{}, fmt.Errorf("part of %d bytes: %w: at most %d", size, ErrTooLarge, int64(PutMax))
 	}
 	owner := block.Owner(s.newID())
-	ref := block.Ref{Owner: owner, Key: string(k), Upload: id, Part: n}
+	ref := block.Ref{Owner: owner, Key: string(k), Upload: id, Part: n, Coded: id.isCoded()}
 	key := body.SSEC()
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)

@@ -48,3 +48,10 @@ func TestForgottenCompletionLosesContent(t *testing.T) {
 		t.Error("the loss of a version's parts is not noticed")
 	}
 }
+
+// If a transition amends whichever version the row holds, it changes the class of a new object.
+func TestUncheckedTransitionChangesOverwrite(t *testing.T) {
+	if overwritesThatWereTransitioned(t, "transition: amends any version") == 0 {
+		t.Error("the transition of an overwrite is not noticed")
+	}
+}

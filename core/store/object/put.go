@@ -99,7 +99,8 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 	b, k := w.bucket, w.key
 	// Each attempt references blocks under its own ID, so that discarding one of two identical uploads does
 	// not free the other's blocks.
-	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(k)}
+	v.Coded = s.shouldCode(v.Headers)
+	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(k), Coded: v.Coded}
 	key := body.SSEC()
 	expected := size
 	if eof {

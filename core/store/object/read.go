@@ -33,8 +33,8 @@ type pendingBlock struct {
 
 // startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
 // block's hash.
-func (s *Store) startBlockFetch(ctx context.Context, size int64, hash func(context.Context) (block.Hash,
-	error)) *pendingBlock {
+func (s *Store) startBlockFetch(ctx context.Context, size int64, opts block.ReadOptions,
+	hash func(context.Context) (block.Hash, error)) *pendingBlock {
 	p := &pendingBlock{future: rt.NewFuture[*block.Buffer](s.env)}
 	s.group.Go("fetch block", func(context.Context) error {
 		defer p.future.Set(nil, errFetchAborted) // takes effect only after a panic
@@ -43,7 +43,7 @@ func (s *Store) startBlockFetch(ctx context.Context, size int64, hash func(conte
 			p.future.Set(nil, err)
 			return nil
 		}
-		p.future.Set(s.blocks.Get(ctx, h, size))
+		p.future.Set(s.blocks.Read(ctx, h, size, opts))
 		return nil
 	})
 	return p
@@ -208,7 +208,8 @@ func (o *Object) initialReadAhead(off int64) int {
 		}
 		hashes, _ := k.hashes.Get(o.ctx)
 		if h, ok := hashInSegment(hashes, at); ok {
-			return min(max(readAheadMin, o.s.blocks.ReadAheadDepth(h, block.ReadOptions{})), readAheadMax)
+			depth := o.s.blocks.ReadAheadDepth(h, block.ReadOptions{Coded: o.version.Coded})
+			return min(max(readAheadMin, depth), readAheadMax)
 		}
 	}
 	return readAheadMin
@@ -288,7 +289,8 @@ func (r *blockReader) fetchBlock(at blockPosition) *pendingBlock {
 		}
 		g.release(r.o.s)
 	}
-	return r.o.s.startBlockFetch(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), r.o.hashResolver(at))
+	opts := block.ReadOptions{Coded: r.o.version.Coded, Partial: at.offset > 0 || r.end-r.next < at.blockLen()}
+	return r.o.s.startBlockFetch(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), opts, r.o.hashResolver(at))
 }
 
 // nextBlock waits for the next block. Errors are sticky.

@@ -87,6 +87,9 @@ type version struct {
 	Pending bool `cbor:"25,keyasint,omitempty"`
 	// Modified is an explicit modification date in Unix seconds, or 0. It never orders writes; see WithModified.
 	Modified int64 `cbor:"26,keyasint,omitempty"`
+	// Coded is set if the version's block references ask for erasure coding. For readers it is only a hint: a
+	// block may still, or also, be stored as full copies.
+	Coded bool `cbor:"27,keyasint,omitempty"`
 	// Cause is the request that produced this state. Every write and amendment replaces it.
 	Cause Cause `cbor:"40,keyasint,omitempty"`
 

@@ -25,11 +25,17 @@ type versionEdit struct {
 	name   string
 	// onlyCurrent makes the edit fail with errStateChanged unless the version is the key's current version.
 	onlyCurrent bool
+	// onlyID, if not zero, makes an amendment fail with errStateChanged unless the row holds this version. A null
+	// version and an unversioned object can be replaced under the same name.
+	onlyID VersionID
 	// currentRead is a read of the object row that runs concurrently with the first round trip of decideVersionEdit.
 	currentRead *rt.Future[version]
 	// result is the version row after the edit, or the row that caused the edit to fail.
 	result versionWithContent
 }
+
+// appliesTo reports whether v satisfies e.onlyID.
+func (e *versionEdit) appliesTo(v *version) bool { return e.onlyID == VersionID{} || v.ID == e.onlyID }
 
 // startVersionEdit creates a version edit and starts its read of the object row.
 func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
@@ -125,6 +131,9 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*ve
 	err := s.decideVersionEdit(ctx, e, func(v *version) error {
 		if !v.exists() {
 			return v.notFoundError(e.key, e.name)
+		}
+		if !e.appliesTo(v) {
+			return errStateChanged
 		}
 		change(v)
 		return nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/core/s3/lifecycle"
 	"granary/core/s3/tagging"
 )
 
@@ -22,8 +23,7 @@ const (
 )
 
 // storageClasses lists the classes that granary accepts. Other stores also report names of their own.
-var storageClasses = []string{classStandard, "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA",
-	"INTELLIGENT_TIERING", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"}
+var storageClasses = lifecycle.StorageClasses()
 
 // addDate adds a version's modification date to the headers of its copy, if dates are kept.
 func (m *BucketTask) addDate(h http.Header, v *s3client.Version) http.Header {

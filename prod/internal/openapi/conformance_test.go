@@ -303,6 +303,8 @@ func TestRealResponses(t *testing.T) {
 		PUT /v1/buckets/photos/notification {"url":"http://127.0.0.1:9/"}
 		PUT /v1/buckets/photos/versioning {"enabled":true}
 		POST /v1/buckets/photos/lifecycle/rules {"noncurrent_days":30}
+		POST /v1/buckets/photos/lifecycle/run
+		PUT /v1/buckets/photos/storage-class {"class":"STANDARD_IA"}
 		POST /v1/buckets/photos/public {"prefix":"web/"}
 		POST /v1/buckets/photos/tags {"set":{"team":"a"}}
 		POST /v1/buckets/photos/explain {"action":"s3:GetObject","object":"a"}

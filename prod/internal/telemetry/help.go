@@ -58,6 +58,8 @@ var helpTexts = map[string]string{
 	"layout_taken_bytes_total":  "Bytes of rows that layout migrations copied to this node.",
 	"layout_taken_rows_total":   "Number of rows that layout migrations copied to this node.",
 
+	"lifecycle_transitions_total":     "Number of versions that lifecycle rules transitioned.",
+	"lifecycle_moved_bytes_total":     "Size of the versions that lifecycle rules transitioned.",
 	"lifecycle_expired_total":         "Number of objects, versions and uploads that lifecycle rules deleted.",
 	"mail_deliveries_total":           "Number of deliveries to local mail recipients, by reply code.",
 	"mail_logins_total":               "Number of mail logins, by protocol and status.",

@@ -194,7 +194,7 @@ function stopCheckSummary({ may_stop, nodes, stops, until, remedy }) {
   ];
 }
 
-function integritySummary({ integrity: i, survival, copy_backlog: backlog }) {
+function integritySummary({ integrity: i, survival, copy_backlog: backlog, erasure_coding: coding }) {
   if (!i) return noLayout;
   if (!survival.loss) return ["plain", "Unknown", "the node is still connecting"];
   const found = verdict => [i.last, i.last_complete].some(report => report?.verdict === verdict);
@@ -214,6 +214,10 @@ function integritySummary({ integrity: i, survival, copy_backlog: backlog }) {
     backlog &&
       `${pluralize(backlog.blocks, "block")} (${formatSize(backlog.bytes)}) on the way to the remaining replicas` +
         (backlog.seconds_left ? `; about ${formatDuration(backlog.seconds_left)} left` : ""),
+    coding && `erasure code ${coding.code}: ${coding.durability}`,
+    coding?.trim_blocks > 0 &&
+      `${pluralize(coding.trim_blocks, "block")} (${formatSize(coding.trim_bytes)}) still stored in full` +
+        (coding.trim_waiting ? "; " + coding.trim_waiting : ""),
     (i.last ? "verified " : "verified: ") + i.verified.replace(/^never.*/, "never"),
     found("degraded") && !i.degraded_partitions && !running && "verify again to confirm the repair",
     running && `a verification is running and has read ${pluralize(running.objects, "object")}`,

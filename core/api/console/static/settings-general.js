@@ -10,6 +10,7 @@ import {
   numberField,
   optionalField,
   setting,
+  transitionClasses,
   updateBucket,
 } from "./settings.js";
 import {
@@ -31,6 +32,7 @@ import {
 export const generalSettings = async b => [
   quota(b),
   consistency(b),
+  storageClass(b),
   offlineReads(b),
   await notifications(b),
   tags(b),
@@ -85,6 +87,32 @@ function consistency(b) {
       run: v => updateBucket(b, "PUT", "/consistency", v),
     });
   return setting("Consistency", "How current reads must be.", capitalize(b.consistency), action("Edit", edit));
+}
+
+// setting: storage-class
+function storageClass(b) {
+  const describe = name =>
+    `${name}: ${name !== "STANDARD" && b.erasure_coding ? "erasure-coded" : "full copies"}`;
+  const options = ["STANDARD", "REDUCED_REDUNDANCY", ...transitionClasses].map(name => [name, describe(name)]);
+  const edit = () =>
+    formDialog(
+      "Storage class of " + b.name,
+      [
+        dropdown("Class of new objects", "class", options, b.storage_class),
+        h(
+          "small",
+          b.erasure_coding
+            ? "Erasure coding saves space, but can be less durable. A lifecycle rule converts existing objects."
+            : "All classes are stored as full copies until the layout has an erasure code.",
+        ),
+      ],
+      {
+        submitLabel: "Save",
+        cliCommand: v => command`granary bucket class ${b.name} ${v.class}`,
+        run: v => updateBucket(b, "PUT", "/storage-class", v),
+      },
+    );
+  return setting("Storage class", "How new objects are stored.", describe(b.storage_class), action("Edit", edit));
 }
 
 // setting: offline-reads

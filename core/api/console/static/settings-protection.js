@@ -138,7 +138,7 @@ function lifecycle(b) {
     );
   return setting(
     "Lifecycle rules",
-    "Delete old data automatically, once a day.",
+    "Delete or erasure-code old data automatically, once a day.",
     items(
       (b.lifecycle ?? []).map(rule => [
         describeRule(rule),
@@ -161,6 +161,15 @@ function describeRule(r) {
     r.markers && "delete markers without versions",
     r.upload_days && "unfinished uploads " + after(r.upload_days),
   ];
+  const day = seconds => new Date(1000 * seconds).toISOString().slice(0, 10);
+  const move = what => t =>
+    `${what} to ${t.class} ${t.date ? `from ${day(t.date)} on` : t.days ? after(t.days) : "at once"}` +
+    (t.kept ? `, except the newest ${t.kept}` : "");
+  const moves = [
+    ...(r.transitions ?? []).map(move("objects")),
+    ...(r.noncurrent_transitions ?? []).map(move("old versions")),
+  ];
+  const deletions = actions.filter(Boolean);
   const filters = [
     r.prefix && "with the prefix " + r.prefix,
     ...(r.tags ?? []).map(t => `tagged ${t.key}=${t.value}`),
@@ -168,7 +177,9 @@ function describeRule(r) {
     r.size_max && "of at most " + formatSize(r.size_max),
   ].filter(Boolean);
   return [
-    "Deletes " + actions.filter(Boolean).join("; ") + " ",
+    [moves.length && "Moves " + moves.join("; "), deletions.length && "Deletes " + deletions.join("; ")]
+      .filter(Boolean)
+      .join(". ") + " ",
     r.disabled && badge("plain", "disabled"),
     h("small", filters.length ? "Objects " + filters.join(", ") : "All objects"),
   ];
@@ -178,6 +189,17 @@ function describeRule(r) {
 function editRule(b, rule) {
   const r = rule ?? {},
     numbers = ["days", "noncurrent_days", "noncurrent_kept", "upload_days"];
+  // The form shows the days of a rule's first transition. The transitions are replaced only if that is edited.
+  const shown = name => (r[name]?.length && !r[name][0].date ? String(r[name][0].days ?? 0) : "");
+  const transitions = (name, v) =>
+    v[name] === shown(name)
+      ? r[name]
+      : v[name] === ""
+        ? []
+        : [{ class: r[name]?.[0]?.class ?? "STANDARD_IA", kept: r[name]?.[0]?.kept, days: Number(v[name]) }];
+  const transitionFlag = (option, name, v) =>
+    v[name] !== shown(name) && flag(option, v[name] === "" ? "never" : Number(v[name]) ? v[name] + "d" : "now");
+  const transitionField = (label, name) => numberField(label, name, shown(name), { min: 0 });
   // A new rule must not replace one that has the same prefix.
   const idFor = ({ prefix }) => {
     const base = `expire ${prefix}`.trim();
@@ -193,6 +215,8 @@ function editRule(b, rule) {
         numberField("Abort uploads after (days)", "upload_days", r.upload_days),
         numberField("Delete old versions after (days)", "noncurrent_days", r.noncurrent_days),
         numberField("Old versions to keep anyway", "noncurrent_kept", r.noncurrent_kept),
+        transitionField("Erasure-code objects after (days)", "transitions"),
+        transitionField("Erasure-code old versions after (days)", "noncurrent_transitions"),
       ),
       checkbox("Remove delete markers that have no versions left", "markers", { checked: r.markers }),
       rule && checkbox("Disable this rule", "disabled", { checked: r.disabled }),
@@ -213,12 +237,16 @@ function editRule(b, rule) {
           flag("expire-noncurrent", v.noncurrent_days, "d"),
           flag("keep-noncurrent", v.noncurrent_kept),
           flag("abort-uploads", v.upload_days, "d"),
+          transitionFlag("transition", "transitions", v),
+          transitionFlag("transition-noncurrent", "noncurrent_transitions", v),
           v.markers && "--expire-delete-markers",
         ]}`,
       run: v =>
         updateBucket(b, "POST", "/lifecycle/rules", {
           ...r,
           ...Object.fromEntries(numbers.map(name => [name, Number(v[name])])),
+          transitions: transitions("transitions", v),
+          noncurrent_transitions: transitions("noncurrent_transitions", v),
           id: idFor(v),
           prefix: v.prefix,
           markers: Boolean(v.markers),

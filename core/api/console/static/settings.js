@@ -45,3 +45,13 @@ export const flag = (name, value, unit = "") => value && ["--" + name, value + u
 export const folderPrefix = name => name.trim().replace(/^\/+/, "").replace(/[^/]$/, "$&/");
 export const describePrefix = prefix => (prefix ? h("code", prefix) : "the whole bucket");
 export const splitList = text => text.split(/[\s,]+/).filter(Boolean);
+
+// transitionClasses lists the storage classes to which a lifecycle rule can move objects.
+export const transitionClasses = [
+  "STANDARD_IA",
+  "INTELLIGENT_TIERING",
+  "ONEZONE_IA",
+  "GLACIER_IR",
+  "GLACIER",
+  "DEEP_ARCHIVE",
+];

@@ -43,7 +43,11 @@ export default async function () {
     head,
     section(
       "Zones and nodes",
-      h("small", `Free space for ${formatSize(space.room_bytes)} of objects.`),
+      h(
+        "small",
+        `Free space for ${formatSize(space.room_bytes)} of objects`,
+        space.coded_usable_bytes ? `, or ${formatSize(space.coded_room_bytes ?? 0)} if they are erasure-coded.` : ".",
+      ),
       h(
         "div.cards",
         groupByZone(space.nodes).map(([zone, list]) =>

@@ -1,0 +1,234 @@
+package world
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/zeebo/blake3"
+
+	"granary/core/api/admin"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+)
+
+// classObjectSize is the size of an object with one block that is large enough to be coded.
+const classObjectSize = 160 << 10
+
+// trimTime is enough for every node to trim its copies.
+const trimTime = 25 * time.Minute
+
+func newCodedWorld(t *testing.T, seed uint64, mutants ...string) (*World, *client) {
+	t.Helper()
+	opts := threeSites(seed)
+	opts.Code = "2+1"
+	return withBucket(t, opts, mutants...)
+}
+
+// putWith writes or copies an object with the given headers.
+func (c *client) putWith(target string, body []byte, header ...string) {
+	c.t.Helper()
+	if a := c.do("PUT", target, body, header...); a.Code != 200 {
+		c.t.Fatalf("PUT %s: status %d: %s", target, a.Code, a.Body)
+	}
+}
+
+// expectStored checks the content and the storage class of an object with one block, whose content derives from
+// name, and the number of nodes that hold a fragment of it.
+func (c *client) expectStored(target, name, class string, fragments int) {
+	c.t.Helper()
+	data := unique(name, classObjectSize)
+	a := c.do("GET", "/photos/"+target, nil)
+	if got := a.Header().Get("X-Amz-Storage-Class"); !bytes.Equal(a.Body.Bytes(), data) || got != class {
+		c.t.Errorf("%s: status %d, %d bytes of class %q, want class %q", target, a.Code, a.Body.Len(), got, class)
+	}
+	got := 0
+	for _, m := range c.w.Machines {
+		held, _, err := m.Node.Blocks().Holding(blake3.Sum256(data))
+		if c.ok(err); held.Data > 0 {
+			got++
+		}
+	}
+	if got != fragments {
+		c.t.Errorf("%s: %d nodes hold a fragment, want %d", target, got, fragments)
+	}
+}
+
+// uploadOnePart writes an object as a multipart upload. partHeader can name a copy source.
+func (c *client) uploadOnePart(key, class string, body []byte, partHeader ...string) {
+	c.t.Helper()
+	a := c.do("POST", "/photos/"+key+"?uploads", nil, "X-Amz-Storage-Class", class)
+	id := regexp.MustCompile(`<UploadId>(\w+)`).FindStringSubmatch(a.Body.String())[1]
+	target := "/photos/" + key + "?uploadId=" + id
+	a = c.do("PUT", target+"&partNumber=1", body, partHeader...)
+	etag := regexp.MustCompile(`[0-9a-f]{32}`).FindString(a.Header().Get("Etag") + a.Body.String())
+	c.expect(200, "POST", target, []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"+etag+
+		"</ETag></Part></CompleteMultipartUpload>"))
+}
+
+// TestStorageClassSelectsCoding checks that each kind of write codes its blocks if, and only if, the new object has
+// a class other than STANDARD, and that operators see the code.
+func TestStorageClassSelectsCoding(t *testing.T) {
+	w, c := newCodedWorld(t, 1)
+	const class, source, ia = "X-Amz-Storage-Class", "X-Amz-Copy-Source", "STANDARD_IA"
+	put := func(key, class string) {
+		c.putWith("/photos/"+key, unique(key, classObjectSize), "X-Amz-Storage-Class", class)
+	}
+	put("standard", "STANDARD")
+	put("coded", ia)
+	put("warmed", ia)
+	c.putWith("/photos/warm-copy", nil, source, "/photos/warmed")
+	put("warmed-by-part", ia)
+	c.uploadOnePart("warm-part", "STANDARD", nil, source, "/photos/warmed-by-part")
+	c.uploadOnePart("parts", "GLACIER", unique("parts", classObjectSize))
+	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/storage-class", `{"class":"ONEZONE_IA"}`)
+	put("default", "STANDARD")
+	c.putWith("/photos/cold-copy", nil, source, "/photos/standard", class, ia)
+	w.mustRun(t, trimTime)
+	c.expectStored("standard", "standard", "", 0)
+	c.expectStored("cold-copy", "standard", ia, 0) // the standard object shares the block
+	c.expectStored("coded", "coded", ia, 3)
+	c.expectStored("warm-copy", "warmed", "", 0)
+	c.expectStored("warm-part", "warmed-by-part", "", 0)
+	c.expectStored("parts", "parts", "GLACIER", 3)
+	c.expectStored("default", "default", "ONEZONE_IA", 3)
+	if a := c.do("GET", "/photos/coded", nil, "Range", "bytes=81000-83000"); !bytes.Equal(a.Body.Bytes(),
+		unique("coded", classObjectSize)[81000:83001]) {
+		t.Errorf("a range across two fragments: status %d", a.Code)
+	}
+
+	s := answerOf[admin.Status](c, "GET", "/v1/status", "")
+	if s.Coding == nil || s.Coding.TrimBlocks != 0 || !strings.Contains(s.Coding.Durability, "one more fault") ||
+		s.Space.CodedUsable != 2*s.Space.Usable {
+		t.Errorf("status has %+v and %+v", s.Coding, s.Space)
+	}
+	r := c.verify(`{"full":true}`)
+	c.finds(r, "intact, 6 with 3 in 3, 3 with 3 in 3")
+	if r.Decoded == 0 || r.Classes[len(r.Classes)-1].Needed != 2 {
+		t.Errorf("the report has %d decoded blocks, and %+v", r.Decoded, r.Classes)
+	}
+}
+
+// TestTooFewFragments checks that clients and verifications report a block of which only one fragment is left.
+func TestTooFewFragments(t *testing.T) {
+	w, c := newCodedWorld(t, 2)
+	data := unique("a", classObjectSize)
+	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
+	w.mustRun(t, trimTime)
+	c.expectStored("a", "a", "STANDARD_IA", 3)
+	for _, m := range w.Machines[1:] {
+		m.Disk.FlipBit(blake3.Sum256(data), 9)
+	}
+	if a := c.do("GET", "/photos/a", nil); a.Code < 500 || !strings.Contains(a.Body.String(), "fragment") {
+		t.Errorf("status %d: %.500s", a.Code, a.Body)
+	}
+	if r := c.verify(`{"full":true}`); r.Verdict != "unreadable" {
+		t.Errorf("the verdict is %s", r.Verdict)
+	}
+}
+
+// TestTransition checks that a requested scan codes an object from before versioning, a noncurrent version and a
+// locked version, and changes nothing else that clients see.
+func TestTransition(t *testing.T) {
+	w, c := newCodedWorld(t, 3)
+	c.store("null", classObjectSize)
+	c.store("tiny", 100)
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		return s.SetVersioning(ctx, b, bucket.Versioned)
+	}))
+	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/object-lock", `{"mode":"compliance","days":9,"confirm":true}`)
+	write := func(name string) string {
+		data := unique(name, classObjectSize)
+		sum := md5.Sum(data)
+		return c.do("PUT", "/photos/k", data, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]),
+			"X-Amz-Tagging", "a=b").Header().Get("X-Amz-Version-Id")
+	}
+	old, _ := write("old"), write("new")
+	describe := func() string {
+		h := c.do("HEAD", "/photos/k", nil).Header()
+		return fmt.Sprint(h["Etag"], h["Last-Modified"], h["X-Amz-Version-Id"], h["X-Amz-Tagging-Count"],
+			h["X-Amz-Object-Lock-Retain-Until-Date"])
+	}
+	before := describe()
+	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules",
+		`{"transitions":[{"class":"STANDARD_IA"}],"noncurrent_transitions":[{"class":"GLACIER"}]}`)
+	w.mustRun(t, time.Second)
+	due := func() int64 {
+		return answerOf[admin.LifecyclePreview](c, "GET", "/v1/buckets/photos/lifecycle/preview", "").Transitions
+	}
+	if n := due(); n != 3 {
+		t.Errorf("%d versions are due, want 3", n)
+	}
+	answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
+	w.mustRun(t, 10*time.Second)
+	if n := due(); n != 0 {
+		t.Errorf("%d versions are still due", n)
+	}
+	w.mustRun(t, trimTime)
+	c.expectStored("null", "null", "STANDARD_IA", 3)
+	c.expectStored("k", "new", "STANDARD_IA", 3)
+	c.expectStored("k?versionId="+old, "old", "GLACIER", 3)
+	if after := describe(); after != before {
+		t.Errorf("the object was %s, and is %s", before, after)
+	}
+	if list := c.do("GET", "/photos?list-type=2", nil).Body.String(); strings.Count(list, "STANDARD_IA") != 2 {
+		t.Errorf("the listing is %s", list)
+	}
+	c.expect(403, "DELETE", "/photos/k?versionId="+old, nil)
+}
+
+// TestInterruptedTransition crashes the node that runs a transition at each of its steps, and checks that the next
+// scan finishes the work.
+func TestInterruptedTransition(t *testing.T) {
+	w, c := newCodedWorld(t, 4)
+	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", `{"transitions":[{"class":"GLACIER"}]}`)
+	run := func() *Machine {
+		node := answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
+		return w.Machines[slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID.String() == node.ID })]
+	}
+	const steps = 8
+	for i := range steps {
+		c.store(fmt.Sprint(i), classObjectSize)
+		w.mustRun(t, time.Second)
+		m := run()
+		w.mustRun(t, time.Duration(i)*2*time.Millisecond)
+		w.Crash(m)
+		w.Boot(m)
+		w.mustRun(t, 20*time.Second)
+		run()
+		w.mustRun(t, 5*time.Second)
+	}
+	w.mustRun(t, trimTime)
+	for i := range steps {
+		c.expectStored(fmt.Sprint(i), fmt.Sprint(i), "GLACIER", 3)
+	}
+}
+
+// mayStopWhileFragmentIsDamaged damages the fragment of the last node, and returns the results of stop-check for the
+// first and the last node.
+func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last bool) {
+	w, c := newCodedWorld(t, 5, mutants...)
+	data := unique("a", classObjectSize)
+	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
+	w.mustRun(t, trimTime)
+	w.Machines[2].Node.Jobs().Find(block.ResyncJob).Pause()
+	w.Machines[2].Disk.FlipBit(blake3.Sum256(data), 9)
+	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
+	w.mustRun(t, 2*time.Second)
+	return answerOf[admin.StopCheck](c, "GET", "/v1/stop-check", "").MayStop,
+		answerOf[admin.StopCheck](c.from(2), "GET", "/v1/stop-check", "").MayStop
+}
+
+// TestStopCheckNeedsKReplicas checks that a node may not stop while it holds one of the last k fragments of a block.
+func TestStopCheckNeedsKReplicas(t *testing.T) {
+	if first, last := mayStopWhileFragmentIsDamaged(t); first || !last {
+		t.Errorf("may stop: the node with a needed fragment %v, the node with the damaged one %v", first, last)
+	}
+}
