@@ -249,7 +249,7 @@ func (n *Node) createComponents(c Config) error {
 		ValueMax: c.ValueMax})
 	env := n.Env()
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
-		Registers: n.registers, Clock: n.clock, Group: n.group,
+		Registers: n.registers, Clock: n.clock, Group: n.group, Cluster: n.cluster,
 		CheckStorageClasses: func() error { return n.cluster.RequireFeatureLevel(membership.LevelErasureCoding) },
 		Objects:             bucketContents{n.objects, n.items}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})

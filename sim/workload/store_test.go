@@ -69,7 +69,7 @@ func (n *testNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path, query, _ := strings.Cut(r.RequestURI, "?")
 	ar := &auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
 		ContentLength: r.ContentLength}
-	who, err := n.verifier.Verify(ar, n.env.Wall(), func(auth.KeyID) ([]auth.Secret, error) {
+	who, err := n.verifier.Verify(ar, n.env.Wall(), func(auth.KeyID, string) ([]auth.Secret, error) {
 		return []auth.Secret{testSecret}, nil
 	})
 	if err != nil || who.Key != testKey {

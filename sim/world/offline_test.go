@@ -218,7 +218,8 @@ func TestOfflineReadIsAbortedAtMaximumAge(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		read := bucket.RequestAuthorization{Bucket: b, Allowed: func(*bucket.Bucket) bool { return true }}
+		read := bucket.RequestAuthorization{Bucket: b,
+			Allowed: func(*bucket.Caller, *bucket.Bucket) bool { return true }}
 		_ = s.RunRevocable(ctx, read, func(ctx context.Context) error {
 			return w.Machines[0].Env.Sleep(ctx, time.Hour)
 		})

@@ -49,13 +49,16 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 		return AccessDecision{}, err
 	}
 	id, err := h.resolveKeyID(in.Key)
+	var who *bucket.Caller
 	if err == nil && id != "" {
-		_, err = h.Buckets.Key(r.ctx, id)
+		who, err = h.Buckets.CallerFor(r.ctx, id, "")
 	}
-	if err != nil {
+	if errors.Is(err, bucket.ErrDenied) {
+		return AccessDecision{Rule: err.Error()}, nil
+	} else if err != nil {
 		return AccessDecision{}, err
 	}
-	req := policy.Request{Key: string(id), Action: policy.Action(in.Action), Object: in.Object, TLS: in.TLS,
+	req := policy.Request{Action: policy.Action(in.Action), Object: in.Object, TLS: in.TLS,
 		Time: h.Env.Wall()}
 	switch {
 	case req.Action.GrantedBy() == 0:
@@ -79,10 +82,10 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 		public, err = h.hasPublicReadACL(r.ctx, &b, in.Object)
 		return public
 	}
-	d := b.Authorize(req)
+	d := who.Decide(&b, req)
 	out := AccessDecision{Allowed: d.Allowed, Rule: d.Rule}
 	if err == nil && !d.Allowed {
-		out.Warning = versionAccessWarning(&b, req)
+		out.Warning = versionAccessWarning(who, &b, req)
 	}
 	if name := h.Buckets.KeyName(id); name != "" {
 		byName := strings.NewReplacer("key "+string(id), "key "+name)
@@ -93,9 +96,9 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 
 // versionAccessWarning returns a warning if a denied request would be allowed with a version ID. As in AWS,
 // versioned access is a separate action that a Deny of s3:GetObject does not cover.
-func versionAccessWarning(b *bucket.Bucket, denied policy.Request) string {
+func versionAccessWarning(who *bucket.Caller, b *bucket.Bucket, denied policy.Request) string {
 	denied.Action = denied.Action.WithVersionID()
-	d := b.Authorize(denied)
+	d := who.Decide(b, denied)
 	if !d.Allowed {
 		return ""
 	}

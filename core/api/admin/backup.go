@@ -13,17 +13,19 @@ import (
 // Backup holds the configuration needed to recreate a cluster without its objects. It contains secrets.
 type Backup struct {
 	Layout Layout `json:"layout"`
-	// Entries lists all access keys, shared webhooks, buckets and alert destinations, in this order.
+	// Entries lists all identity providers, groups, roles, users, access keys, share links, shared webhooks, buckets
+	// and alert destinations, in the order in which they must be restored.
 	Entries []BackupEntry `json:"saved"`
 }
 
-// BackupEntry is one access key, shared webhook, bucket or alert destination in a Backup, with all its settings.
+// BackupEntry is one entry of a Backup, with all its settings. Key also names users, groups, roles and share links.
 type BackupEntry struct {
-	Key     string `json:"key,omitempty"`
-	Webhook string `json:"webhook,omitempty"`
-	Bucket  string `json:"bucket,omitempty"`
-	Alert   string `json:"alert,omitempty"`
-	Row     []byte `json:"row"`
+	Provider string `json:"provider,omitempty"`
+	Key      string `json:"key,omitempty"`
+	Webhook  string `json:"webhook,omitempty"`
+	Bucket   string `json:"bucket,omitempty"`
+	Alert    string `json:"alert,omitempty"`
+	Row      []byte `json:"row"`
 }
 
 // RestoreResult is the response to restoring a BackupEntry. A restored bucket has replication disabled.
@@ -44,7 +46,8 @@ func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
 	out := Backup{Layout: l, Entries: []BackupEntry{}}
 	for _, one := range all {
 		out.Entries = append(out.Entries,
-			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row})
+			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row,
+				Provider: one.Provider})
 	}
 	alerts, err := h.backupAlertDestinations()
 	out.Entries = append(out.Entries, alerts...)
@@ -52,15 +55,16 @@ func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
 }
 
 func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, error) {
-	name := cmp.Or(in.Key, in.Webhook, in.Bucket, in.Alert)
-	if name == "" || name != in.Key+in.Webhook+in.Bucket+in.Alert {
-		return RestoreResult{}, badRequest("specify either a key, a webhook, a bucket or an alert destination")
+	name := cmp.Or(in.Key, in.Webhook, in.Bucket, in.Alert, in.Provider)
+	if name == "" || name != in.Key+in.Webhook+in.Bucket+in.Alert+in.Provider {
+		return RestoreResult{}, badRequest("specify either a key, a webhook, a bucket or an alert destination, " +
+			"or an identity provider")
 	}
 	if in.Alert != "" {
 		return RestoreResult{}, h.restoreAlertDestination(r.ctx, in)
 	}
 	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
-		Webhook: in.Webhook, Row: in.Row})
+		Webhook: in.Webhook, Provider: in.Provider, Row: in.Row})
 	if isUndecodable(err) {
 		e := badRequest("the backup entry is invalid: %v", err)
 		e.Hint = "send the entry unchanged, to the version of granary that made the backup or a later one"

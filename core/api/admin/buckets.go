@@ -1,10 +1,12 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -84,8 +86,11 @@ func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (buck
 		}
 		owner = keys[0].ID
 	}
-	_, err = h.Buckets.Key(ctx, owner)
-	return owner, err
+	k, err := h.Buckets.Key(ctx, owner)
+	if k.Kind() == bucket.KindGroup || k.Kind() == bucket.KindShareLink {
+		return "", badRequest("a %s cannot own a bucket", k.Kind())
+	}
+	return cmp.Or(k.Parent, owner), err
 }
 
 func (h *Handler) bucketInfo(r request, _ NoBody) (Bucket, error) {
@@ -314,7 +319,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 			Message: "key " + in.ID + " already exists and has expired",
 			Hint:    "set a new expiry with --expires"}
 	}
-	if k != old { // a redundant write could undo a concurrent rotation
+	if !reflect.DeepEqual(k, old) { // a redundant write could undo a concurrent rotation
 		k, err = h.Buckets.PutKey(r.ctx, k)
 	}
 	return h.keyOf(k), err
@@ -322,8 +327,8 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 
 // resolveKeyID returns the ID of the access key that text identifies, either by ID or by a unique name.
 func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
-	if text == "" {
-		return "", nil
+	if text == "" || bucket.KeyID(text).Kind() != bucket.KindAccessKey {
+		return bucket.KeyID(text), nil
 	}
 	all, err := h.Buckets.Keys()
 	var named []bucket.KeyID
@@ -351,7 +356,24 @@ func (h *Handler) findKey(ctx context.Context, id string) (bucket.Key, error) {
 	if errors.Is(err, bucket.ErrKeyExpired) {
 		err = nil
 	}
+	if k.Kind() != bucket.KindAccessKey { // the secrets of other rows are never shown
+		return bucket.Key{}, badRequest("%s is a %s, not an access key", id, k.Kind())
+	}
 	return k, err
+}
+
+// resolveAccessKey is like resolveKeyID, but refuses the IDs of users, groups, roles and share links.
+func (h *Handler) resolveAccessKey(ctx context.Context, text string) (bucket.KeyID, error) {
+	id, err := h.resolveKeyID(text)
+	if kind := id.Kind(); kind != bucket.KindAccessKey {
+		return "", badRequest("%.80s is a %s, not an access key", id, kind)
+	}
+	if err == nil && strings.HasPrefix(string(id), "GL") { // an imported access key may have this prefix too
+		if _, err = h.findKey(ctx, string(id)); errors.Is(err, bucket.ErrNoSuchKey) {
+			err = nil
+		}
+	}
+	return id, err
 }
 
 func (h *Handler) keyInfo(r request, _ NoBody) (Key, error) { return h.describeKey(r, h.keyOf) }
@@ -362,7 +384,7 @@ func (h *Handler) keySecret(r request, _ NoBody) (Key, error) {
 
 // describeKey returns the access key named in the request path, with the buckets it has grants on.
 func (h *Handler) describeKey(r request, as func(bucket.Key) Key) (Key, error) {
-	id, err := h.resolveKeyID(r.http.PathValue("id"))
+	id, err := h.resolveAccessKey(r.ctx, r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err
 	}
@@ -384,7 +406,7 @@ func (h *Handler) rotateKey(r request, in RotateKeyRequest) (Key, error) {
 	if in.OverlapSeconds < 0 || in.OverlapSeconds > validitySecondsMax {
 		return Key{}, badRequest("overlap of %d seconds: want 0 to %d", in.OverlapSeconds, int64(validitySecondsMax))
 	}
-	id, err := h.resolveKeyID(r.http.PathValue("id"))
+	id, err := h.resolveAccessKey(r.ctx, r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err
 	}
@@ -396,7 +418,7 @@ func (h *Handler) rotateKey(r request, in RotateKeyRequest) (Key, error) {
 }
 
 func (h *Handler) deleteKey(r request, _ NoBody) (EmptyResponse, error) {
-	id, err := h.resolveKeyID(r.http.PathValue("id"))
+	id, err := h.resolveAccessKey(r.ctx, r.http.PathValue("id"))
 	if err != nil {
 		return EmptyResponse{}, err
 	}

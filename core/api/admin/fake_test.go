@@ -473,3 +473,8 @@ func bucketID(name string) (id bucket.BucketID) {
 	copy(id[:], name)
 	return id
 }
+
+func (f *fakeBuckets) CallerFor(ctx context.Context, id bucket.KeyID, _ string) (*bucket.Caller, error) {
+	k, err := f.Key(ctx, id)
+	return bucket.NewCaller(k), err
+}

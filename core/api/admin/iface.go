@@ -173,6 +173,8 @@ type Buckets interface {
 	Keys() ([]bucket.Key, error)
 	// Key looks up an access key by ID.
 	Key(context.Context, bucket.KeyID) (bucket.Key, error)
+	// CallerFor returns the caller that a row would be, narrowed by a session policy unless that is empty.
+	CallerFor(ctx context.Context, id bucket.KeyID, sessionPolicy string) (*bucket.Caller, error)
 	// PutKey stores an access key as given. A key without an ID gets a random ID and secret.
 	PutKey(context.Context, bucket.Key) (bucket.Key, error)
 	// RotateKey gives an access key a new secret. The previous secret stays valid for the overlap.

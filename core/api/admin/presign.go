@@ -63,6 +63,9 @@ func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, e
 		return out, badRequest("seconds=%d: want 1 to %.0f", q.Seconds, auth.ExpiresMax.Seconds())
 	}
 	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Key))
+	if err == nil && key.Kind() != bucket.KindAccessKey {
+		err = badRequest("%s is a %s, and only access keys sign URLs", key.ID, key.Kind())
+	}
 	if err != nil {
 		return out, err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -189,7 +190,7 @@ func TestKeyImportIsIdempotent(t *testing.T) {
 	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`, nil)
 	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters","name":"new"}`, nil)
 	want.Name = "new"
-	if written := w.buckets.keys[1:]; len(written) != 1 || written[0] != want {
+	if written := w.buckets.keys[1:]; len(written) != 1 || !reflect.DeepEqual(written[0], want) {
 		t.Errorf("%d writes, want one that changes only the name", len(written))
 	}
 }

@@ -26,6 +26,16 @@ type Entry struct {
 	Received  int64  `json:"received,omitempty"` // size of the request body in bytes
 	Sent      int64  `json:"sent,omitempty"`     // size of the response body in bytes
 
+	// Principal is the user or access key that Key acts as, if that is not Key itself.
+	Principal string `json:"principal,omitempty"`
+	// Session is the ID of the temporary credentials that the request used or obtained. Key is then the access key,
+	// user or role behind them.
+	Session string `json:"session,omitempty"`
+	// SessionName is the name that the client gave the session.
+	SessionName string `json:"session_name,omitempty"`
+	// Subject is the claim sub of the token with which the request assumed a role or signed in.
+	Subject string `json:"subject,omitempty"`
+
 	// RequestID is the X-Amz-Request-Id of the response to an S3 or K2V request.
 	RequestID string `json:"request_id,omitempty"`
 	// DurationMillis is the time from the end of the header of an S3 or K2V request to the last write of its
@@ -64,7 +74,7 @@ func (e *Entry) SetAccessKey(verified auth.KeyID, r auth.Request) {
 // Truncate shortens each client-supplied field, except Policy, to at most maxBytes.
 func (e *Entry) Truncate(maxBytes int) {
 	for _, text := range [...]*string{&e.Key, &e.Operation, &e.Bucket, &e.Object, &e.Source, &e.Version,
-		&e.Name, &e.Scope, &e.Grantee} {
+		&e.Name, &e.Scope, &e.Grantee, &e.Subject} {
 		*text = strings.Clone((*text)[:min(len(*text), maxBytes)])
 	}
 }

@@ -37,7 +37,7 @@ func (c *request) idempotencyID(token string, v k2v.Value) (id crdt.WriteID, err
 	if given == "" {
 		return id, nil
 	}
-	text, err := json.Marshal([]any{given, c.verified.Key, c.itemKey(), token, v})
+	text, err := json.Marshal([]any{given, c.signer.Key.ID, c.itemKey(), token, v})
 	sum := sha256.Sum256(text)
 	copy(id[:], sum[:])
 	return id, err

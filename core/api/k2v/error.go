@@ -52,6 +52,7 @@ var errorKinds = []struct {
 	{rpc.ErrOverloaded, "SlowDown"},
 	{quorum.ErrUnavailable, "ServiceUnavailable"},
 	{bucket.ErrRevoked, "AccessDenied"},
+	{bucket.ErrDenied, "AccessDenied"},
 	{bucket.ErrNoSuchBucket, "NoSuchBucket"},
 	{bucket.ErrInvalidName, "InvalidBucketName"},
 }

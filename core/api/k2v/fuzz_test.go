@@ -104,9 +104,14 @@ func (n nothing) CORS(context.Context, string) (cors.Rules, error) {
 	return cors.Rules{{Origins: []string{"https://*"}, Methods: []string{"PUT"}}}, nil
 }
 
-// KeyWithValidSecrets implements Buckets.
-func (n nothing) KeyWithValidSecrets(context.Context, bucket.KeyID) (bucket.Key, []string, error) {
-	return bucket.Key{ID: "GK", Secret: "secret"}, []string{"secret"}, nil
+// FindSigner implements Buckets.
+func (n nothing) FindSigner(context.Context, bucket.KeyID, string) (bucket.Signer, error) {
+	return bucket.Signer{Key: bucket.Key{ID: "GK"}, Secrets: []string{"secret"}}, nil
+}
+
+// ResolveCaller implements Buckets.
+func (n nothing) ResolveCaller(_ context.Context, s bucket.Signer, _ string) (*bucket.Caller, error) {
+	return bucket.NewCaller(s.Key), nil
 }
 
 func (n nothing) RunRevocable(ctx context.Context, _ bucket.RequestAuthorization, f func(context.Context) error) error {

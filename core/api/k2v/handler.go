@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/cors"
+	"granary/core/s3/policy"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
@@ -128,7 +130,8 @@ type request struct {
 	ctx           context.Context
 	parsedRequest               // parsed operation and arguments
 	verified      auth.Verified // result of authentication
-	accessKey     bucket.Key
+	signer        bucket.Signer
+	caller        *bucket.Caller
 	bucket        bucket.Bucket
 	received      *intake.BodyReader // request body; nil if none was read
 	memory        intake.ResponseReservation
@@ -187,6 +190,7 @@ func (c *request) auditEntry() audit.Entry {
 	e := audit.Entry{API: "k2v", From: c.http.RemoteAddr, Operation: c.opName(),
 		Bucket: c.bucketName, Object: c.pk, Status: c.status, Sent: int64(c.sent), RequestID: c.id}
 	e.SetAccessKey(c.verified.Key, c.authRequest())
+	signer.Describe(&e, &c.signer)
 	if c.received != nil {
 		e.Received = c.received.Size()
 	}
@@ -218,7 +222,7 @@ func (c *request) serve() error {
 // authenticateAndAuthorize verifies the signature, looks up the bucket and checks the access key's permission on it.
 func (c *request) authenticateAndAuthorize() error {
 	r := c.authRequest()
-	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Buckets, &c.accessKey))
+	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Buckets, &c.signer))
 	switch {
 	case err != nil:
 		return err
@@ -227,7 +231,10 @@ func (c *request) authenticateAndAuthorize() error {
 			"anonymous access is not supported: sign the request for the service k2v")
 	}
 	c.verified = v
-	if c.ctx, err = c.Rates.AdmitByCredential(c.ctx, v.Credential()); err != nil {
+	if c.caller, err = c.Buckets.ResolveCaller(c.ctx, c.signer, string(v.Secret)); err != nil {
+		return err
+	}
+	if c.ctx, err = c.Rates.AdmitByCredential(c.ctx, signer.RateCredential(&v, c.caller)); err != nil {
 		return err
 	}
 	if c.bucket, err = c.Buckets.ByName(c.ctx, c.bucketName); err != nil {
@@ -236,16 +243,19 @@ func (c *request) authenticateAndAuthorize() error {
 	if !cors.HasOrigin(c.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
 		c.bucket.CORS.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
 	}
-	return c.checkPermission(&c.bucket)
+	return c.checkPermission(c.caller, &c.bucket)
 }
 
-// checkPermission checks that the access key has the read or write permission that the operation requires.
-func (c *request) checkPermission(b *bucket.Bucket) error {
-	switch g, _ := b.Grant(c.accessKey.ID); {
-	case c.op.writes && !g.Write:
-		return newError("AccessDenied", "this key lacks the write permission in bucket %s", b.Name)
-	case !c.op.writes && !g.Read:
-		return newError("AccessDenied", "this key lacks the read permission in bucket %s", b.Name)
+// checkPermission checks that a caller may read or write the bucket, as the operation requires.
+func (c *request) checkPermission(who *bucket.Caller, b *bucket.Bucket) error {
+	from, _ := netip.ParseAddrPort(c.http.RemoteAddr)
+	r := policy.Request{Action: policy.K2VRead, Peer: from.Addr().Unmap().WithZone(""), TLS: c.http.TLS != nil,
+		Time: c.Env.Wall(), Header: c.http.Header}
+	if c.op.writes {
+		r.Action = policy.K2VWrite
+	}
+	if d := who.Decide(b, r); !d.Allowed {
+		return newError("AccessDenied", "this key may not perform %s in bucket %s: %s", r.Action, b.Name, d.Rule)
 	}
 	return nil
 }
@@ -254,11 +264,10 @@ func (c *request) checkPermission(b *bucket.Bucket) error {
 func (c *request) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
-	return c.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Key: c.accessKey.ID,
-		Secret: string(c.verified.Secret),
+	return c.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: c.caller,
 		Bucket: c.bucket, Writes: c.op.writes, Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes ||
 			c.op.longPoll),
-		Allowed: func(b *bucket.Bucket) bool { return c.checkPermission(b) == nil }},
+		Allowed: func(who *bucket.Caller, b *bucket.Bucket) bool { return c.checkPermission(who, b) == nil }},
 		func(ctx context.Context) error {
 			c.memory = c.Documents.NewResponseReservation(ctx)
 			defer c.memory.Release()

@@ -25,25 +25,38 @@ func (c *request) authRequest() auth.Request {
 	}
 }
 
-// authenticate verifies the request's signature and looks up the access key that signed it.
+// authenticate verifies the request's signature and resolves the caller that signed it.
 func (c *request) authenticate() error {
 	v, err := c.verifySignature()
 	if err != nil {
-		if a, f := (*auth.Error)(nil), (*apiError)(nil); errors.As(err, &a) || errors.As(err, &f) {
-			return err
-		}
-		f := toAPIError(err, false) // the key lookup failed; do not reveal the cause to an unauthenticated client
-		f.message = ""
-		return f
+		return hideLookupFailure(err)
 	}
-	c.verified = v
-	return nil
+	if c.verified = v; !c.isAnonymous() {
+		c.caller, err = c.h.buckets.ResolveCaller(c.ctx, c.signer, string(v.Secret))
+	}
+	return err
 }
 
-// applyClientRateLimit counts the request against its access key's rate limit, and attaches the client's
+// hideLookupFailure removes the cause from the error of a failed key lookup, because the client is not
+// authenticated yet.
+func hideLookupFailure(err error) error {
+	if a, f := (*auth.Error)(nil), (*apiError)(nil); errors.As(err, &a) || errors.As(err, &f) {
+		return err
+	}
+	f := toAPIError(err, false)
+	f.message = ""
+	return f
+}
+
+// errTooManyAnonymous returns the error for an anonymous request beyond Config.UnsignedMax.
+func errTooManyAnonymous() error {
+	return newError("SlowDown", "Too many anonymous requests are in progress: retry the request.")
+}
+
+// applyClientRateLimit counts the request against its principal's rate limit, and attaches the client's
 // identity to the context so that shared resources are divided fairly.
 func (c *request) applyClientRateLimit() (err error) {
-	c.ctx, err = c.h.rates.AdmitByCredential(c.ctx, c.verified.Credential())
+	c.ctx, err = c.h.rates.AdmitByCredential(c.ctx, signer.RateCredential(&c.verified, c.caller))
 	return err
 }
 
@@ -53,7 +66,7 @@ func (c *request) verifySignature() (auth.Verified, error) {
 		return c.verifyForm()
 	}
 	r := c.authRequest()
-	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.h.buckets, &c.accessKey))
+	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.h.buckets, &c.signer))
 }
 
 // isAnonymous reports whether the request is unsigned.
@@ -85,7 +98,7 @@ func (c *request) authorizeBucket() error {
 		return err
 	}
 	c.policyTags = c.lazyTagsOf(&b, c.key, normalizeVersion(&b, c.params.get("versionId")))
-	if err := c.checkBucketAccess(&b, c.policyTags); err != nil {
+	if err := c.checkBucketAccess(c.caller, &b, c.policyTags); err != nil {
 		return err
 	}
 	if err := c.checkExpectedOwner(b, "X-Amz-Expected-Bucket-Owner"); err != nil {
@@ -104,33 +117,27 @@ func (c *request) authorizeBucket() error {
 	return c.setConsistency()
 }
 
-// checkBucketAccess checks that the bucket's grants and policy allow the request's operation.
-func (c *request) checkBucketAccess(b *bucket.Bucket, tags *lazyTags) (err error) {
+// checkBucketAccess checks that a caller may perform the request's operation in the bucket.
+func (c *request) checkBucketAccess(who *bucket.Caller, b *bucket.Bucket, tags *lazyTags) (err error) {
 	// The keys of DeleteObjects, the tags of PutObjectTagging and the lock of PutObjectRetention and
-	// PutObjectLegalHold are in the body. If the bucket has a policy, which may depend on them, these operations
+	// PutObjectLegalHold are in the body. If any policy applies, which may depend on them, these operations
 	// are authorized after the body is read.
 	inBody := c.opID == opDeleteObjects || c.opID == opPutObjectTagging ||
 		(c.opID == opPutObjectRetention || c.opID == opPutObjectLegalHold) && b.ObjectLock != nil && !c.isAnonymous()
-	if !inBody || b.Policy == nil {
+	if !inBody || b.Policy == nil && !who.HasPolicies() {
 		action := actionForVersion(c.op.action, normalizeVersion(b, c.params.get("versionId")))
-		err = c.evaluatePolicy(b, action, c.key, c.headers, tags)
+		err = c.authorizeCaller(who, b, action, c.key, c.headers, tags)
 	}
 	if err != nil && c.opID == opHeadBucket { // HeadBucket reveals no more than GetBucketLocation
-		err = c.authorizeAction(b, "s3:GetBucketLocation", "")
+		err = c.authorizeCaller(who, b, "s3:GetBucketLocation", "", c.headers, c.lazyTagsOf(b, "", ""))
 	}
 	return err
 }
 
 // authorizeWithoutBucket authorizes an operation that needs no existing bucket: ListBuckets or CreateBucket.
 func (c *request) authorizeWithoutBucket() error {
-	switch {
-	case c.isAnonymous():
-		return errAnonymousDenied()
-	case c.op.action == policy.CreateBucket && !c.accessKey.CreateBuckets:
-		return newError("AccessDenied", "This access key is not allowed to create buckets.")
-	}
 	c.bucket.Name = c.bucketName
-	return nil
+	return c.authorizeAction(&c.bucket, c.op.action, "")
 }
 
 // findBucket looks up the request's bucket. For anonymous requests it reads only local state, so that denying
@@ -206,28 +213,29 @@ func (c *request) authorizeExtraActionWithHeaders(action policy.Action, fields h
 	return nil
 }
 
-// stillAllowed reports whether a bucket's current grants and policy still allow the running request. It is
-// called from another task.
-func (c *request) stillAllowed(b *bucket.Bucket) bool {
+// stillAllowed reports whether the running request is still allowed for the current state of its caller and
+// bucket. It is called from another task.
+func (c *request) stillAllowed(who *bucket.Caller, b *bucket.Bucket) bool {
 	for n := c.requiredActions.Load(); n != nil; n = n.next {
-		if c.evaluatePolicy(b, n.action, c.key, n.fields, n.tags.snapshot()) != nil {
+		if c.authorizeCaller(who, b, n.action, c.key, n.fields, n.tags.snapshot()) != nil {
 			return false
 		}
 	}
-	return c.checkBucketAccess(b, c.policyTags.snapshot()) == nil
+	return c.checkBucketAccess(who, b, c.policyTags.snapshot()) == nil
 }
 
-// refreshPermissions reloads the bucket's grants and policy or, if there is no bucket yet, the access key's
-// permissions. Actions in a request body are authorized against these fresh values, because the client can
-// delay the end of the body arbitrarily.
+// refreshPermissions reloads the caller, and the bucket's grants and policy. Actions in a request body are
+// authorized against these fresh values, because the client can delay the end of the body arbitrarily.
 func (c *request) refreshPermissions() error {
-	if c.bucket.ID == (bucket.BucketID{}) {
-		k, _, err := c.h.buckets.KeyWithValidSecrets(c.ctx, c.accessKey.ID)
-		revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
-		if revoked || err == nil && !k.CreateBuckets {
-			return newError("AccessDenied", "This access key is no longer allowed to create buckets.")
+	if c.caller != nil {
+		who, err := c.h.buckets.RefreshCaller(c.ctx, c.caller)
+		if err != nil {
+			return err
 		}
-		return err
+		c.caller = who
+	}
+	if c.bucket.ID == (bucket.BucketID{}) {
+		return c.authorizeAction(&c.bucket, c.op.action, "")
 	}
 	b, err := c.findBucket()
 	if err == nil && b.ID == c.bucket.ID {
@@ -244,13 +252,22 @@ func (c *request) authorizeVersionAction(action policy.Action, key object.Key, v
 		c.lazyTagsOf(&c.bucket, key, version))
 }
 
-// evaluatePolicy checks an action against a bucket's grants, policy and ACLs, given the request headers and the
+// evaluatePolicy checks that the request's caller may perform an action, given the request headers and the
 // object's tags and ACL. It returns AccessDenied if the action is not allowed.
 func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key object.Key, fields http.Header,
 	tags *lazyTags) error {
-	d := b.Authorize(c.describeRequest(b, policy.Request{Key: string(c.accessKey.ID), Action: action,
-		Object: string(key), Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(), Header: fields,
-		Param: c.params.lookup, Tags: tags.get, PublicRead: tags.isPublicRead}))
+	return c.authorizeCaller(c.caller, b, action, key, fields, tags)
+}
+
+// authorizeCaller is like evaluatePolicy for a given state of the caller.
+func (c *request) authorizeCaller(who *bucket.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
+	fields http.Header, tags *lazyTags) error {
+	r := policy.Request{Action: action, Object: string(key), Peer: clientAddr(c.http), TLS: c.http.TLS != nil,
+		Time: c.h.env.Wall(), Header: fields, Param: c.params.lookup, Tags: tags.get, PublicRead: tags.isPublicRead}
+	if b.Policy != nil || who.HasPolicies() {
+		r = c.describeRequest(r)
+	}
+	d := who.Decide(b, r)
 	switch {
 	case tags.err != nil:
 		return tags.err
@@ -258,6 +275,8 @@ func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key obj
 		return nil
 	case c.isAnonymous():
 		return errAnonymousDenied()
+	case action.IsServiceAction():
+		return newError("AccessDenied", "This access key is not allowed to perform "+string(action)+": "+d.Rule+".")
 	}
 	return newError("AccessDenied",
 		"This access key is not allowed to perform "+string(action)+" on this resource in bucket "+b.Name+": "+

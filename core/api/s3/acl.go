@@ -61,7 +61,9 @@ const placeholderKey object.Key = "any"
 
 // isPublic reports whether the bucket allows anonymous requests to perform the action on the key.
 func (c *request) isPublic(action policy.Action, key object.Key) bool {
-	return c.bucket.Authorize(policy.Request{Action: action, Object: string(key), Time: c.h.env.Wall()}).Allowed
+	var anonymous *bucket.Caller
+	return anonymous.Decide(&c.bucket, policy.Request{Action: action, Object: string(key),
+		Time: c.h.env.Wall()}).Allowed
 }
 
 // isPublicRead reports whether anonymous requests may read the request's object or, if there is none, list

@@ -12,9 +12,9 @@ import (
 	"granary/core/store/bucket"
 )
 
-// listBuckets handles ListBuckets. It lists the buckets on which the access key has a grant.
+// listBuckets handles ListBuckets. It lists the buckets that the caller can see.
 func (c *request) listBuckets() error {
-	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.accessKey.ID)
+	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.caller)
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (c *request) listBuckets() error {
 	page, next := c.paginateBuckets(all, prefix, after, int(maxBuckets))
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("ListAllMyBucketsResult")
-		d.writeOwner("Owner", string(c.accessKey.ID))
+		d.writeOwner("Owner", string(c.caller.ID()))
 		d.open("Buckets")
 		for _, b := range page {
 			d.open("Bucket")
@@ -70,13 +70,13 @@ func (c *request) checkBucketLimit(inFlight int) error {
 	if c.h.bucketsMax == 0 {
 		return nil
 	}
-	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.accessKey.ID)
+	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.caller)
 	if err != nil {
 		return err
 	}
 	own := 0
 	for _, b := range all {
-		if b.Owner != c.accessKey.ID {
+		if b.Owner != c.caller.ID() {
 			continue
 		}
 		if own++; b.Name == c.bucketName {
@@ -120,7 +120,7 @@ func (c *request) createBucket() error {
 	if err != nil {
 		return err
 	}
-	owner := limit.Client{Credential: string(c.accessKey.ID)}
+	owner := limit.Client{Credential: string(c.caller.ID())}
 	c.h.creating.TryAcquire(owner)
 	defer c.h.creating.Release(owner, 1)
 	if err := c.checkBucketLimit(int(c.h.creating.UnitsHeldBy(owner) - 1)); err != nil {
@@ -131,7 +131,7 @@ func (c *request) createBucket() error {
 			return err
 		}
 	}
-	created, err := c.h.buckets.Create(c.ctx, c.bucketName, c.accessKey.ID)
+	created, err := c.h.buckets.Create(c.ctx, c.bucketName, c.caller.ID())
 	if err == nil {
 		err = c.configureNewBucket(created, &settings)
 	}

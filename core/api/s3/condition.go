@@ -160,7 +160,7 @@ func (c *request) applyWriteCondition() error {
 		}
 	}
 	if id := c.headers.Get("Amz-Sdk-Invocation-Id"); id != "" {
-		sum := sha256.Sum256([]byte(string(c.accessKey.ID) + "\x00" + id))
+		sum := sha256.Sum256([]byte(string(c.signer.Key.ID) + "\x00" + id))
 		k.RequestID = sum[:16]
 	}
 	if err := c.checkImported(&c.bucket, c.key); err != nil {

@@ -96,9 +96,10 @@ func (c *request) resolveCopySource() (src object.CopySource, use bucket.Request
 		}
 		return c.reauthorizeIfTagsChanged(&from, action, &info, tags)
 	}
-	use = bucket.RequestAuthorization{Bucket: from, Writes: true, Allowed: func(b *bucket.Bucket) bool {
-		return c.evaluatePolicy(b, action, s.key, c.headers, tags.snapshot()) == nil
-	}}
+	use = bucket.RequestAuthorization{Caller: c.caller, Bucket: from, Writes: true}
+	use.Allowed = func(who *bucket.Caller, b *bucket.Bucket) bool {
+		return c.authorizeCaller(who, b, action, s.key, c.headers, tags.snapshot()) == nil
+	}
 	return object.CopySource{Bucket: from.ID, Key: s.key, Version: version, Check: check,
 		SSEC: c.sourceSSEC}, use, nil
 }

@@ -12,8 +12,8 @@ import (
 // read the whole bucket, since the time saved then reveals nothing new. The holder of a presigned URL never
 // qualifies, whatever the signing key may do.
 func (c *request) uploadContext(ctx context.Context) context.Context {
-	if c.verified.Mechanism == auth.ByHeader && c.bucket.AllowsReadingEverything(policy.Request{
-		Key: string(c.accessKey.ID), Peer: clientAddr(c.http), TLS: c.http.TLS != nil}) {
+	if c.verified.Mechanism == auth.ByHeader &&
+		c.caller.CanReadEverything(&c.bucket, policy.Request{Peer: clientAddr(c.http), TLS: c.http.TLS != nil}) {
 		return object.WithDeduplication(ctx)
 	}
 	return ctx

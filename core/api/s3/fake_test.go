@@ -105,11 +105,11 @@ func (s *fakeStore) Delete_(_ context.Context, b bucket.Bucket) error {
 
 func (s *fakeStore) ConfirmExists(context.Context, bucket.Bucket) error { return s.again }
 
-func (s *fakeStore) BucketsVisibleTo(_ context.Context, k bucket.KeyID) ([]bucket.Bucket, error) {
+func (s *fakeStore) BucketsVisibleTo(_ context.Context, who *bucket.Caller) ([]bucket.Bucket, error) {
 	defer s.lock()()
 	var out []bucket.Bucket
 	for _, b := range s.buckets {
-		if _, ok := b.Grant(k); ok {
+		if _, ok := b.Grant(who.ID()); ok {
 			out = append(out, b)
 		}
 	}
@@ -240,16 +240,34 @@ func (s *fakeStore) SetPublicRead(_ context.Context, b *bucket.Bucket, k object.
 	return err
 }
 
-func (s *fakeStore) KeyWithValidSecrets(_ context.Context, id bucket.KeyID) (bucket.Key, []string, error) {
+func (s *fakeStore) FindSigner(_ context.Context, id bucket.KeyID, token string) (bucket.Signer, error) {
 	defer s.lock()()
 	k, ok := s.keys[id]
 	switch {
+	case token != "":
+		return bucket.Signer{}, bucket.ErrInvalidSession
 	case !ok:
-		return k, nil, bucket.ErrNoSuchKey
+		return bucket.Signer{}, bucket.ErrNoSuchKey
 	case !k.Expires.IsZero():
-		return k, nil, bucket.ErrKeyExpired
+		return bucket.Signer{}, bucket.ErrKeyExpired
 	}
-	return k, []string{k.Secret}, nil
+	return bucket.Signer{Key: k, Secrets: []string{k.Secret}}, nil
+}
+
+func (s *fakeStore) ResolveCaller(_ context.Context, signer bucket.Signer, _ string) (*bucket.Caller, error) {
+	return bucket.NewCaller(signer.Key), nil
+}
+
+func (s *fakeStore) RefreshCaller(ctx context.Context, who *bucket.Caller) (*bucket.Caller, error) {
+	signer, err := s.FindSigner(ctx, who.ID(), "")
+	if err != nil {
+		return nil, bucket.ErrDenied
+	}
+	return bucket.NewCaller(signer.Key), nil
+}
+
+func (s *fakeStore) IssueSession(bucket.Key, bucket.Session) (bucket.Credentials, error) {
+	return bucket.Credentials{}, bucket.ErrDenied
 }
 
 func (s *fakeStore) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,

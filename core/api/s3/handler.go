@@ -15,6 +15,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	"granary/core/api/internal/signer"
+	"granary/core/api/sts"
 	"granary/core/api/tracing"
 	"granary/core/lib/limit"
 	"granary/core/lib/timing"
@@ -84,6 +85,7 @@ type Handler struct {
 	host       string // HostId in responses
 	ids        *rand.Rand
 	verifier   auth.Verifier
+	sts        *sts.Service
 	bufferPool bufferPool
 	unsigned   *limit.Semaphore
 	downloads  *limit.Semaphore // limits downloads from import sources
@@ -117,6 +119,7 @@ func New(c Config) *Handler {
 		ready:      c.Ready, encrypted: c.Encrypted,
 		host: c.Env.Self().Short(), ids: c.Env.Rand("s3 request id"),
 		verifier:   auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
+		sts:        &sts.Service{Env: c.Env, Store: c.Buckets},
 		bufferPool: bufferPool{lock: c.Env.NewLock()},
 		unsigned:   limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
 		downloads:  limit.NewSemaphore(c.Env, importDownloadsMax).WithReserve(importDownloadsMax / 4),
@@ -160,7 +163,8 @@ type request struct {
 	opName     string // also set for unimplemented operations
 
 	verified        auth.Verified
-	accessKey       bucket.Key
+	signer          bucket.Signer  // the row that the request names, whether or not its signature is valid
+	caller          *bucket.Caller // nil if the request is anonymous or not authenticated yet
 	bucket          bucket.Bucket
 	policyTags      *lazyTags   // object tags that authorization was based on
 	uploadHeaders   http.Header // see policy.Request.UploadHeaders
@@ -188,7 +192,8 @@ type request struct {
 	errorCode    string // S3 error code of the response, if any
 	releaseQuota func() // releases the request's quota reservation; nil if there is none
 
-	storedPolicy string // policy stored by PutBucketPolicy, for the audit log
+	stsResponse  *sts.Response // nil unless the request is for STS
+	storedPolicy string        // policy stored by PutBucketPolicy, for the audit log
 }
 
 // errAborted indicates that the response could not be completed after its header was sent.
@@ -254,7 +259,7 @@ func (c *request) serve() error {
 	if c.isAnonymous() { // before authorization, which may read the object's tags or ACL
 		client := limit.ClientFrom(c.ctx)
 		if !c.h.unsigned.TryAcquireShare(client, 1) {
-			return newError("SlowDown", "Too many anonymous requests are in progress: retry the request.")
+			return errTooManyAnonymous()
 		}
 		defer c.h.unsigned.Release(client, 1)
 	}
@@ -281,8 +286,7 @@ func (c *request) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
 	defer c.releaseQuotaReservation()
-	return c.h.buckets.RunRevocable(outer, bucket.RequestAuthorization{Key: c.accessKey.ID,
-		Secret: string(c.verified.Secret),
+	return c.h.buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: c.caller,
 		Bucket: c.bucket, Writes: c.op.writes, Allowed: c.stillAllowed,
 		Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes)},
 		func(ctx context.Context) error {
@@ -329,7 +333,12 @@ func (c *request) auditEntry() audit.Entry {
 		Status: c.status, Error: c.errorCode, Sent: c.sent, RequestID: c.id}
 	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.requestsGovernanceBypass(), c.storedPolicy
 	e.SetAccessKey(c.verified.Key, c.authRequest())
-	e.Key = cmp.Or(e.Key, string(c.accessKey.ID)) // the access key named in a POST form
+	signer.Describe(&e, &c.signer)
+	if r := c.stsResponse; r != nil {
+		if e.Subject = r.Subject; r.Issued != "" {
+			e.Key, e.Verified, e.Session, e.SessionName = string(r.Key), true, string(r.Issued), r.SessionName
+		}
+	}
 	if c.body != nil {
 		e.Received = c.body.read
 	}

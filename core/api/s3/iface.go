@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"granary/core/api/internal/signer"
+	"granary/core/api/sts"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
@@ -146,9 +146,11 @@ type Buckets interface {
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
-	// BucketsVisibleTo returns the buckets on which an access key has a grant, ordered by name.
-	BucketsVisibleTo(ctx context.Context, k bucket.KeyID) ([]bucket.Bucket, error)
+	// BucketsVisibleTo returns the buckets that a caller can see, ordered by name.
+	BucketsVisibleTo(ctx context.Context, who *bucket.Caller) ([]bucket.Bucket, error)
 	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
-	signer.KeyStore
+	// RefreshCaller resolves the caller of a running request again.
+	RefreshCaller(ctx context.Context, who *bucket.Caller) (*bucket.Caller, error)
+	sts.Store
 }

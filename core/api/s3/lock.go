@@ -165,9 +165,11 @@ func (c *request) putObjectLock() error {
 // checkCanEnableObjectLock checks that the access key may enable object lock. It looks the key up again, because
 // the client can delay the end of the request body arbitrarily.
 func (c *request) checkCanEnableObjectLock() error {
-	k, _, err := c.h.buckets.KeyWithValidSecrets(c.ctx, c.accessKey.ID)
-	revoked := errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired)
-	if revoked || err == nil && !k.EnableObjectLock {
+	who, err := c.caller, error(nil)
+	if who != nil {
+		who, err = c.h.buckets.RefreshCaller(c.ctx, who)
+	}
+	if err == nil && (who == nil || !who.Principal.EnableObjectLock) {
 		return newError("AccessDenied",
 			"This access key is not allowed to enable object lock. Use a key that was created with "+
 				"--enable-object-lock.")

@@ -20,7 +20,7 @@ func (c *request) readModifiedDate() error {
 	if len(values) == 0 {
 		return nil
 	}
-	if !c.accessKey.SetDates || c.verified.Mechanism != auth.ByHeader {
+	if c.verified.Mechanism != auth.ByHeader || !c.caller.Principal.SetDates {
 		return newError("AccessDenied", "This request is not allowed to set a modification date. Sign it in the "+
 			"Authorization header, with a key that was created with --set-dates.")
 	}

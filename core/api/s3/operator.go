@@ -63,13 +63,31 @@ func withOperatorGrant(b bucket.Bucket, as signer.Operator) bucket.Bucket {
 	return b
 }
 
-// KeyWithValidSecrets returns the operator's key. It does not find stored keys.
-func (operatorBuckets) KeyWithValidSecrets(ctx context.Context, id bucket.KeyID) (bucket.Key, []string, error) {
+// FindSigner returns the operator's key. It does not find stored keys.
+func (operatorBuckets) FindSigner(ctx context.Context, id bucket.KeyID, _ string) (bucket.Signer, error) {
 	if as := operatorOf(ctx); id == "" || id != as.ID || as.Revoked() {
-		return bucket.Key{}, nil, fmt.Errorf("access key %.40q: %w", id, bucket.ErrNoSuchKey)
+		return bucket.Signer{}, fmt.Errorf("access key %.40q: %w", id, bucket.ErrNoSuchKey)
 	}
-	return bucket.Key{ID: id, Secret: operatorSecret, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
-		[]string{operatorSecret}, nil
+	return bucket.Signer{Key: bucket.Key{ID: id, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
+		Secrets: []string{operatorSecret}}, nil
+}
+
+// ResolveCaller returns the operator as a caller.
+func (operatorBuckets) ResolveCaller(_ context.Context, s bucket.Signer, _ string) (*bucket.Caller, error) {
+	return bucket.NewCaller(s.Key), nil
+}
+
+// RefreshCaller fails if the operator's token was revoked.
+func (operatorBuckets) RefreshCaller(ctx context.Context, who *bucket.Caller) (*bucket.Caller, error) {
+	if operatorOf(ctx).Revoked() {
+		return nil, bucket.ErrRevoked
+	}
+	return who, nil
+}
+
+// IssueSession refuses, because an operator has no row from which a session could be derived.
+func (operatorBuckets) IssueSession(bucket.Key, bucket.Session) (bucket.Credentials, error) {
+	return bucket.Credentials{}, newError("AccessDenied", "Operators have no temporary credentials: use an access key.")
 }
 
 // ByName looks up a bucket, and adds the operator's grant.
@@ -79,7 +97,7 @@ func (o operatorBuckets) ByName(ctx context.Context, name string) (bucket.Bucket
 }
 
 // BucketsVisibleTo refuses to list buckets, which the admin API does.
-func (operatorBuckets) BucketsVisibleTo(context.Context, bucket.KeyID) ([]bucket.Bucket, error) {
+func (operatorBuckets) BucketsVisibleTo(context.Context, *bucket.Caller) ([]bucket.Bucket, error) {
 	return nil, newError("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
 }
 
@@ -101,11 +119,11 @@ func (o operatorBuckets) Create(ctx context.Context, name string, _ bucket.KeyID
 // RunRevocable cancels f if the operator's token is revoked, or a policy begins to deny the request.
 func (o operatorBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,
 	f func(context.Context) error) error {
-	as, allowed := operatorOf(ctx), u.Allowed
-	u.Key, u.Secret = "", ""
-	u.Allowed = func(b *bucket.Bucket) bool {
+	as, who, allowed := operatorOf(ctx), u.Caller, u.Allowed
+	u.Caller = nil // it has no row to check
+	u.Allowed = func(_ *bucket.Caller, b *bucket.Bucket) bool {
 		granted := withOperatorGrant(*b, as)
-		return !as.Revoked() && allowed(&granted)
+		return !as.Revoked() && allowed(who, &granted)
 	}
 	return o.Buckets.RunRevocable(ctx, u, f)
 }

@@ -12,12 +12,8 @@ import (
 	"granary/core/store/object"
 )
 
-// describeRequest adds to r the properties of the request that are the same for each of its actions. It does so
-// only if the bucket has a policy that could test them.
-func (c *request) describeRequest(b *bucket.Bucket, r policy.Request) policy.Request {
-	if b.Policy == nil {
-		return r
-	}
+// describeRequest adds to r the properties of the request that are the same for each of its actions.
+func (c *request) describeRequest(r policy.Request) policy.Request {
 	r.UploadHeaders, r.Signature = c.uploadHeaders, c.describeSignature()
 	r.PreparesUpload = c.opID == opCreateMultipartUpload || opsPart.has(c.opID)
 	const tls10 = 0x0301 // the wire value of TLS 1.0; a trusted proxy does not report the version
@@ -74,11 +70,11 @@ func (c *request) withUploadRequest(headers []object.Header) []object.Header {
 	return append(headers, object.Header{Name: object.HeaderUploadRequest, Value: values.Encode()})
 }
 
-// loadUploadHeaders reads the headers that withUploadRequest stored, if the request continues an upload and the
-// bucket's policy depends on them. A missing upload has none, so that a client cannot learn whether it exists
+// loadUploadHeaders reads the headers that withUploadRequest stored, if the request continues an upload and a
+// policy depends on them. A missing upload has none, so that a client cannot learn whether it exists
 // before it is authorized.
 func (c *request) loadUploadHeaders(b *bucket.Bucket) error {
-	if !opsPart.has(c.opID) && c.opID != opCompleteMultipartUpload || !b.Policy.NeedsUploadHeaders() {
+	if !opsPart.has(c.opID) && c.opID != opCompleteMultipartUpload || !c.caller.NeedsUploadHeaders(b) {
 		return nil
 	}
 	c.uploadHeaders = http.Header{}

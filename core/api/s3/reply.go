@@ -164,7 +164,7 @@ func (c *request) logFailure(f *apiError, err error, truncated bool) {
 		return
 	}
 	write("request failed", "request", c.id, "operation", c.opName, "status", f.status, "code", f.name,
-		"bucket", c.bucketName, "key", sanitizeForMessage(string(c.key)), "signer", string(c.accessKey.ID),
+		"bucket", c.bucketName, "key", sanitizeForMessage(string(c.key)), "signer", string(c.signer.Key.ID),
 		"cut_off", truncated, "error", redactedErrorText(err))
 }
 

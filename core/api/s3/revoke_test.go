@@ -69,7 +69,7 @@ func TestRevokingAnyActionCancelsUpload(t *testing.T) {
 		}
 		for _, denied := range []string{action, "s3:DeleteObject"} {
 			w.setPolicy(allowed("Deny", adminKey, denied, "/*"))
-			if b = w.store.buckets["bucket"]; w.store.use.Allowed(&b) != (denied != action) {
+			if b = w.store.buckets["bucket"]; w.store.use.Allowed(w.store.use.Caller, &b) != (denied != action) {
 				t.Errorf("an upload that needs %s, after %s is denied: allowed %v", action, denied, denied == action)
 			}
 		}
@@ -81,8 +81,8 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 	const createXML = "<CreateBucketConfiguration></CreateBucketConfiguration>"
 	w := newWorld(t)
 	resp := w.do(ask{method: "PUT", target: "/another"})
-	if u := w.store.use; resp.StatusCode != http.StatusOK || u.Key != adminKey || !u.Writes {
-		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Key)
+	if u := w.store.use; resp.StatusCode != http.StatusOK || u.Caller.ID() != adminKey || !u.Writes {
+		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Caller.ID())
 	}
 	k := w.store.keys[adminKey]
 	for name, revoke := range map[string]func(){
@@ -113,7 +113,7 @@ func TestCopyKeepsItsTags(t *testing.T) {
 		headers: []string{"X-Amz-Copy-Source: bucket/a"}})
 	for value, want := range map[string]bool{"yes": true, "no": false} {
 		allow(value)
-		if b := w.store.buckets["bucket"]; w.store.use.Allowed(&b) != want {
+		if b := w.store.buckets["bucket"]; w.store.use.Allowed(w.store.use.Caller, &b) != want {
 			t.Errorf("the policy wants public=%s: allowed %v", value, !want)
 		}
 	}

@@ -1,112 +1,55 @@
 package s3
 
 import (
-	"crypto/sha256"
+	"errors"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 
-	"granary/core/api/internal/signer"
+	"granary/core/api/sts"
+	"granary/core/lib/limit"
 	"granary/core/s3/auth"
+	"granary/core/store/bucket"
 )
 
 // This file serves the requests for two other AWS services, which SDKs send to the S3 endpoint when
 // AWS_ENDPOINT_URL is set: the Security Token Service (STS) and S3 Control.
 
-const (
-	stsNamespace = "https://sts.amazonaws.com/doc/2011-06-15/"
-	// accountID is the AWS account of all access keys.
-	accountID = "000000000000"
-	// stsBodyMax limits the form in the body of an STS request, in bytes.
-	stsBodyMax = 64 << 10
-)
-
-// The error codes of STS that S3 does not have.
-var (
-	stsInvalidAction = s3ErrorCode{"InvalidAction", 400, "The only supported STS action is GetCallerIdentity. " +
-		"There are no roles or temporary credentials: use an access key."}
-	stsValidationError = s3ErrorCode{"ValidationError", 400, "A parameter is malformed or repeated."}
-	stsInvalidKey      = s3ErrorCode{"InvalidClientTokenId", 403, "The access key is not valid."}
-	stsUnsigned        = s3ErrorCode{"MissingAuthenticationToken", 403, "The request must be signed."}
-)
-
-// serveSTS handles a POST to the service, which S3 does not define and STS uses for all actions. The only
-// supported action is GetCallerIdentity, with which tools such as Terraform check their credentials.
-//
-// Source: "GetCallerIdentity" in the STS API reference.
+// serveSTS handles a POST to the service, which S3 does not define and STS uses for all actions.
 func (c *request) serveSTS() error {
 	c.wrapsErrors = true
 	c.received = c.h.documents.NewBodyReader(c.ctx, c.rawBody())
-	form, err := io.ReadAll(io.LimitReader(c.received, stsBodyMax+1))
+	form, err := io.ReadAll(io.LimitReader(c.received, sts.FormMax+1))
 	if err != nil {
 		return bodyReadError(err)
 	}
-	action, err := c.parseSTSAction(form)
-	if err != nil {
-		return err
-	}
-	if action != "GetCallerIdentity" {
-		return &apiError{s3ErrorCode: &stsInvalidAction}
-	}
-	c.opName = action
-	if err := c.authenticateSTS(form); err != nil {
-		return err
-	}
-	if err := c.applyClientRateLimit(); err != nil {
-		return err
-	}
-	d := xmlWriter{b: []byte(xmlDeclaration + `<GetCallerIdentityResponse xmlns="` + stsNamespace + `">`)}
-	d.open("GetCallerIdentityResult")
-	d.writeText("Arn", "arn:aws:iam::"+accountID+":user/"+string(c.accessKey.ID))
-	d.writeText("UserId", string(c.accessKey.ID))
-	d.writeText("Account", accountID)
-	d.close("GetCallerIdentityResult")
-	d.open("ResponseMetadata")
-	d.writeText("RequestId", c.id)
-	d.close("ResponseMetadata")
-	d.close("GetCallerIdentityResponse")
-	return c.sendXML(http.StatusOK, &d)
-}
-
-// parseSTSAction returns the Action parameter, which clients send either in the form or in the query.
-func (c *request) parseSTSAction(form []byte) (string, error) {
-	if len(form) > stsBodyMax {
-		return "", &apiError{s3ErrorCode: &stsValidationError, message: "The request body is too large."}
-	}
-	params, err := parseParams(string(form))
-	if err != nil {
-		return "", &apiError{s3ErrorCode: &stsValidationError, cause: err}
-	}
-	params = append(params, c.params...)
-	for i, p := range params {
-		if slices.ContainsFunc(params[:i], func(q queryParam) bool { return q.name == p.name }) {
-			return "", &apiError{s3ErrorCode: &stsValidationError}
+	release := func() {}
+	defer func() { release() }()
+	admit := func(who *bucket.Caller, v auth.Verified) (err error) {
+		if c.caller, c.verified = who, v; who != nil {
+			c.signer = bucket.Signer{Key: who.Key, Session: who.Session}
 		}
-	}
-	return params.get("Action"), nil
-}
-
-// authenticateSTS verifies the signature of an STS request. It accepts any region, because STS is a global
-// service for which clients choose the region independently of that of S3.
-func (c *request) authenticateSTS(form []byte) (err error) {
-	r := c.authRequest()
-	r.PayloadHash = auth.PayloadHash(auth.Hashed, sha256.Sum256(form))
-	verifier := auth.Verifier{AnyRegion: true, Service: "sts"}
-	c.verified, err = verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.h.buckets, &c.accessKey))
-	if err == nil {
-		if c.isAnonymous() {
-			return &apiError{s3ErrorCode: &stsUnsigned}
+		if err = c.applyClientRateLimit(); err != nil || who != nil {
+			return err
 		}
+		client := limit.ClientFrom(c.ctx)
+		if !c.h.unsigned.TryAcquireShare(client, 1) {
+			return errTooManyAnonymous()
+		}
+		release = func() { c.h.unsigned.Release(client, 1) }
 		return nil
 	}
-	f := toAPIError(err, false)
-	if f.status >= 500 {
-		f.message = "" // the key lookup failed; do not reveal the cause to an unauthenticated client
-	} else if f.name == "InvalidAccessKeyId" || f.name == "InvalidToken" {
-		f.s3ErrorCode = &stsInvalidKey
+	response, err := c.h.sts.Handle(c.ctx, &sts.Request{Request: c.authRequest(), Form: form, ID: c.id, Admit: admit})
+	if c.stsResponse = &response; response.Action != "" {
+		c.opName = response.Action
 	}
-	return f
+	if e, ok := errors.AsType[*sts.Error](err); ok {
+		return &apiError{s3ErrorCode: &s3ErrorCode{e.Code, e.Status(), e.Message}}
+	} else if err != nil {
+		return hideLookupFailure(err)
+	}
+	c.setHeader("Cache-Control", "no-store")
+	return c.sendXML(http.StatusOK, &xmlWriter{b: append([]byte(xmlDeclaration), response.Body...)})
 }
 
 // rejectS3Control rejects a request for the S3 Control API. Terraform's AWS provider manages bucket tags with
@@ -126,7 +69,7 @@ func (c *request) writeErrorResponse(d *xmlWriter, f *apiError) {
 	if f.status >= 500 {
 		fault = "Receiver"
 	}
-	d.b = append(d.b, xmlDeclaration+`<ErrorResponse xmlns="`+stsNamespace+`">`...)
+	d.b = append(d.b, xmlDeclaration+`<ErrorResponse xmlns="`+sts.Namespace+`">`...)
 	d.open("Error")
 	d.writeText("Type", fault)
 	d.writeText("Code", f.name)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
+
+	"granary/core/api/sts"
 )
 
 const callerIdentityForm = "Action=GetCallerIdentity&Version=2011-06-15"
@@ -26,9 +28,9 @@ func TestSTS(t *testing.T) {
 		{"changed form", "", callerIdentityForm, "a=b", guestKey, "guest-secret", region, 403, "SignatureDoesNotMatch"},
 		{"unknown key", "", callerIdentityForm, "", "GKNOBODY", "other", region, 403, "InvalidClientTokenId"},
 		{"unsigned", "", callerIdentityForm, "", "", "", region, 403, "MissingAuthenticationToken"},
-		{"other action", "", "Action=AssumeRole", "", guestKey, "guest-secret", region, 400, "InvalidAction"},
+		{"other action", "", "Action=GetSessionToken", "", guestKey, "guest-secret", region, 400, "InvalidAction"},
 		{"repeated", "Action=x", callerIdentityForm, "", guestKey, "guest-secret", region, 400, "ValidationError"},
-		{"too large", "", strings.Repeat("a", stsBodyMax+1), "", "", "", region, 400, "ValidationError"},
+		{"too large", "", strings.Repeat("a", sts.FormMax+1), "", "", "", region, 400, "ValidationError"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)
@@ -52,8 +54,9 @@ func TestSTS(t *testing.T) {
 
 // TestS3Control checks that S3 Control requests get the error after which Terraform uses the S3 operations.
 func TestS3Control(t *testing.T) {
-	body := newWorld(t).refused(405, "MethodNotAllowed", ask{method: "GET", host: accountID + ".s3.example.org",
-		target: "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket", headers: []string{"X-Amz-Account-Id: " + accountID}})
+	body := newWorld(t).refused(405, "MethodNotAllowed", ask{method: "GET", host: sts.AccountID + ".s3.example.org",
+		target:  "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket",
+		headers: []string{"X-Amz-Account-Id: " + sts.AccountID}})
 	if !strings.Contains(body, "<ErrorResponse ") {
 		t.Error(body)
 	}

@@ -50,8 +50,8 @@ var headerRules = []supportRule{
 	{"Expect", everyOp, used, nil, "", "100-continue is sent when the body is read, after all other checks"},
 	{"x-amz-date", everyOp, used, nil, "", ""},
 	{"x-amz-content-sha256", everyOp, used, nil, "", "every mode of Signature Version 4"},
-	{"x-amz-security-token", everyOp, rejected, nil, "InvalidToken", "temporary credentials are not supported"},
-	{"x-amz-s3session-token", everyOp, rejected, nil, "InvalidToken", "sessions are not supported"},
+	{"x-amz-security-token", everyOp, used, nil, "", "session token of temporary credentials"},
+	{"x-amz-s3session-token", everyOp, rejected, nil, "InvalidToken", "directory buckets are not supported"},
 
 	{"Content-MD5", opsContent | opsDocument | opsOf(opCompleteMultipartUpload), used, nil, "", "checked"},
 	{"x-amz-decoded-content-length", everyOp, used, nil, "", "length of a chunked body"},

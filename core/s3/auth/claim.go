@@ -65,6 +65,7 @@ func (s credentialScope) append(dst []byte) []byte {
 type authClaim struct {
 	mechanism     Mechanism
 	key           KeyID
+	token         string // session token, or empty
 	scope         credentialScope
 	signedHeaders []string // lower-case, sorted, unique
 	signature     [32]byte

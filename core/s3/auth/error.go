@@ -10,7 +10,8 @@ const (
 	ErrMalformedAuthorization Kind = iota + 1 // unparsable credentials, or the wrong scope
 	ErrTwoMechanisms                          // both a header and a query signature, or a repeated one
 	ErrUnsupportedMechanism                   // SigV2Mode, SigV4A, Bearer and the like
-	ErrSessionToken                           // temporary credentials, which are not supported
+	ErrSessionToken                           // a session token that is not valid
+	ErrSessionExpired                         // temporary credentials that have expired
 	ErrUnknownKey                             // no such access key
 	ErrKeyExpired                             // the access key has expired
 	ErrMissingDate                            // neither X-Amz-Date nor Date
@@ -50,7 +51,8 @@ var kinds = [...]struct{ code, text string }{
 	ErrMalformedAuthorization: {"AuthorizationHeaderMalformed", "the credentials are malformed"},
 	ErrTwoMechanisms:          {"InvalidArgument", "only one authentication mechanism is allowed"},
 	ErrUnsupportedMechanism:   {"InvalidRequest", "the authorization mechanism is not supported"},
-	ErrSessionToken:           {"InvalidToken", "session tokens are not supported"},
+	ErrSessionToken:           {"InvalidToken", "the session token is malformed or not valid"},
+	ErrSessionExpired:         {"ExpiredToken", "the session token has expired"},
 	ErrUnknownKey:             {"InvalidAccessKeyId", "the access key does not exist"},
 	ErrKeyExpired:             {"InvalidAccessKeyId", "the access key has expired"},
 	ErrMissingDate:            {"AccessDenied", "a signed request needs x-amz-date or Date"},

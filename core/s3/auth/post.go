@@ -87,7 +87,7 @@ func (v *Verifier) verifyForm(f Form, lookup SecretLookup) (Verified, string, er
 		document, nil
 }
 
-// checkFormFields rejects duplicate fields and session tokens. It also rejects non-ASCII field names, for which
+// checkFormFields rejects duplicate fields. It also rejects non-ASCII field names, for which
 // case-insensitive comparison is ambiguous.
 func checkFormFields(f Form) error {
 	for i, field := range f {
@@ -99,9 +99,6 @@ func checkFormFields(f Form) error {
 				return verifyError(ErrMalformedPolicy, field.Name, "the field must not be repeated")
 			}
 		}
-		if strings.EqualFold(field.Name, "x-amz-security-token") {
-			return verifyError(ErrSessionToken, field.Name, "use a permanent access key")
-		}
 	}
 	return nil
 }
@@ -109,6 +106,7 @@ func checkFormFields(f Form) error {
 // parseForm parses a form's credentials and returns them with the policy in base64.
 func (v *Verifier) parseForm(f Form) (authClaim, string, error) {
 	c := authClaim{mechanism: ByForm}
+	c.token, _ = f.get(sessionTokenName)
 	names := [...]string{"policy", "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"}
 	var values [len(names)]string
 	for i, name := range names {

@@ -76,8 +76,8 @@ func parsePresigned(params []queryParam) (authClaim, error) {
 func (c *authClaim) presignedValues(params []queryParam) (values [paramsKnown]string, err error) {
 	var seen [paramsKnown]bool
 	for _, p := range params {
-		if p.name == "X-Amz-Security-Token" || p.name == "X-Amz-S3session-Token" {
-			return values, verifyError(ErrSessionToken, p.name, "use a permanent access key")
+		if p.name == "X-Amz-S3session-Token" {
+			return values, verifyError(ErrSessionToken, p.name, "directory buckets are not supported")
 		}
 		i := slices.Index(presignedNames[:], p.name)
 		if i < 0 {

@@ -10,14 +10,15 @@ import (
 	"time"
 )
 
-// Signer signs client requests with Signature Version 4. If Key is set, all other fields except PathTwice are
+// Signer signs client requests with Signature Version 4. If Key is set, all other fields except PathTwice and Token are
 // required.
 type Signer struct {
 	Key       KeyID
 	Secret    Secret
 	Region    string
 	Service   string
-	PathTwice bool // as in Verifier
+	PathTwice bool   // as in Verifier
+	Token     string // session token of temporary credentials
 }
 
 // PayloadHash returns the x-amz-content-sha256 value for a payload mode. sum is the body's SHA-256, used only
@@ -43,6 +44,9 @@ func (s *Signer) Sign(r *Request, now time.Time, payload string) (*ChunkSigner, 
 	r.Header["X-Amz-Content-Sha256"] = []string{payload}
 	if s.Key == "" {
 		return nil, nil
+	}
+	if s.Token != "" {
+		r.Header[sessionTokenName] = []string{s.Token}
 	}
 	c.signedHeaders = headersToSign(r)
 	var err error
@@ -79,6 +83,9 @@ func (s *Signer) Presign(r *Request, now time.Time, lifetime time.Duration) (str
 	}
 	add := func(i int, value string) {
 		c.params = append(c.params, queryParam{presignedNames[i], EscapeQuery(value)})
+	}
+	if s.Token != "" {
+		c.params = append(c.params, queryParam{sessionTokenName, EscapeQuery(s.Token)})
 	}
 	add(paramAlgorithm, algorithmV4)
 	add(paramCredential, s.formatCredential(&c))

@@ -56,6 +56,7 @@ var listingParamsV2 = []string{
 type authClaimV2 struct {
 	mechanism Mechanism
 	key       KeyID
+	token     string // session token, or empty
 	signature [sha1.Size]byte
 	date      string    // the date line of the string to sign
 	signedAt  time.Time // ByHeader only
@@ -99,6 +100,9 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 	}
 	toSign, err := appendStringToSignV2(make([]byte, 0, 512), r, &c, params)
 	if err != nil {
+		return Verified{}, err
+	}
+	if c.token, err = findSessionToken(r, params); err != nil {
 		return Verified{}, err
 	}
 	if verified.Secret, err = c.findSigningSecret(toSign, lookup); err != nil {
@@ -232,7 +236,7 @@ func (c *authClaimV2) rejectUnsignedParams(r *Request, params []queryParam) erro
 
 // findSigningSecret returns the secret of the access key that produces the claimed signature over text.
 func (c *authClaimV2) findSigningSecret(text []byte, lookup SecretLookup) (Secret, error) {
-	secrets, err := lookupSecrets(c.key, lookup)
+	secrets, err := lookupSecrets(c.key, c.token, lookup)
 	if err != nil {
 		return "", err
 	}
@@ -307,10 +311,7 @@ func amzHeadersV2(r *Request, params []queryParam) ([]queryParam, error) {
 	}
 	slices.SortFunc(out, compareParams)
 	for i, h := range out {
-		switch {
-		case h.name == "x-amz-security-token":
-			return nil, verifyError(ErrSessionToken, h.name, "use a permanent access key")
-		case i > 0 && out[i-1].name == h.name:
+		if i > 0 && out[i-1].name == h.name {
 			return nil, verifyError(ErrMalformedURI, h.name, "the header and the query parameter differ; send "+
 				"only one")
 		}
@@ -355,6 +356,7 @@ func (v *Verifier) verifyFormV2(f Form, lookup SecretLookup) (Verified, string, 
 			"the field is required and must be at most 20 KiB")
 	}
 	c := authClaimV2{mechanism: ByForm}
+	c.token, _ = f.get(sessionTokenName)
 	if err := c.setKeyAndSignature(key, signature); err != nil {
 		return Verified{}, "", err
 	}

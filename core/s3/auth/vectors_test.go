@@ -20,7 +20,10 @@ const (
 
 var docTime = time.Date(2013, 5, 24, 0, 0, 0, 0, time.UTC)
 
-func docLookup(id KeyID) ([]Secret, error) {
+func docLookup(id KeyID, token string) ([]Secret, error) {
+	if token != "" {
+		return nil, ErrSessionToken
+	}
 	if id != docKey {
 		return nil, ErrUnknownKey
 	}

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -11,7 +10,10 @@ import (
 // SecretLookup returns the valid secrets of an access key: normally one, or the new and the previous secret during
 // a rotation. It returns ErrUnknownKey or ErrKeyExpired, possibly wrapped, if the key is not valid, and any
 // other error if the lookup failed. It may block; Verify holds no lock while calling it.
-type SecretLookup func(KeyID) ([]Secret, error)
+//
+// token is the session token of temporary credentials, or empty. The verifier does not interpret it, so the
+// secrets must depend on it. The lookup returns ErrSessionToken or ErrSessionExpired if it is not valid.
+type SecretLookup func(id KeyID, token string) ([]Secret, error)
 
 // Locker guards the Verifier's cache of signing keys. It is held for tens of nanoseconds and never across a
 // SecretLookup.
@@ -111,7 +113,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 // findSigningSecret returns the secret of the access key that produces the claimed signature over text, and the
 // signing key derived from it. The secret is empty if there is no match.
 func (v *Verifier) findSigningSecret(c *authClaim, text []byte, lookup SecretLookup) (Secret, signingKey, error) {
-	secrets, err := lookupSecrets(c.key, lookup)
+	secrets, err := lookupSecrets(c.key, c.token, lookup)
 	if err != nil {
 		return "", signingKey{}, err
 	}
@@ -123,10 +125,6 @@ func (v *Verifier) findSigningSecret(c *authClaim, text []byte, lookup SecretLoo
 	}
 	return "", signingKey{}, nil
 }
-
-// Credential returns the credential that the client presented: the signature of a presigned URL or POST form,
-// or else the access key ID.
-func (v *Verified) Credential() string { return cmp.Or(v.PresignedSignature, string(v.Key)) }
 
 // ClaimedKey returns the access key ID named by a request, without verifying the signature. It returns "" if
 // there is none.
@@ -180,10 +178,9 @@ func verifyAnonymous(r *Request) (Verified, error) {
 
 // validateClaim performs all checks that need no secret: scope, dates, signed headers and payload mode.
 func (v *Verifier) validateClaim(r *Request, c *authClaim, now time.Time) (Payload, error) {
-	for _, name := range [...]string{"X-Amz-Security-Token", "X-Amz-S3session-Token"} {
-		if _, n := r.firstHeader(name); n > 0 {
-			return Payload{}, verifyError(ErrSessionToken, name, "use a permanent access key")
-		}
+	var err error
+	if c.token, err = findSessionToken(r, c.params); err != nil {
+		return Payload{}, err
 	}
 	if err := v.checkScope(c); err != nil {
 		return Payload{}, err
@@ -201,6 +198,30 @@ func (v *Verifier) validateClaim(r *Request, c *authClaim, now time.Time) (Paylo
 	}
 	return c.parsePayloadMode(r)
 }
+
+// findSessionToken returns the session token in the header or the query of a request, or "". Presigned URLs of
+// Signature Version 2 have the name in lower case.
+func findSessionToken(r *Request, params []queryParam) (token string, err error) {
+	if _, n := r.firstHeader("X-Amz-S3session-Token"); n > 0 {
+		return "", verifyError(ErrSessionToken, "X-Amz-S3session-Token", "directory buckets are not supported")
+	}
+	if token, err = r.singleHeader(sessionTokenName); err != nil {
+		return "", err
+	}
+	for _, p := range params {
+		if strings.EqualFold(p.name, sessionTokenName) {
+			value := unescapeComponent(p.value)
+			if token != "" && token != value {
+				return "", verifyError(ErrSessionToken, sessionTokenName, "send only one token")
+			}
+			token = value
+		}
+	}
+	return token, nil
+}
+
+// sessionTokenName is the name of the header, query parameter or form field that holds a session token.
+const sessionTokenName = "X-Amz-Security-Token"
 
 // checkScope compares the credential's region and service with the verifier's.
 func (v *Verifier) checkScope(c *authClaim) error {
@@ -363,9 +384,9 @@ func (v *Verifier) cachedSigningKey(id KeyID, secret Secret, s credentialScope) 
 }
 
 // lookupSecrets calls lookup and converts its errors to the errors of this package.
-func lookupSecrets(id KeyID, lookup SecretLookup) ([]Secret, error) {
-	secrets, err := lookup(id)
-	for _, kind := range [...]Kind{ErrUnknownKey, ErrKeyExpired} {
+func lookupSecrets(id KeyID, token string, lookup SecretLookup) ([]Secret, error) {
+	secrets, err := lookup(id, token)
+	for _, kind := range [...]Kind{ErrUnknownKey, ErrKeyExpired, ErrSessionToken, ErrSessionExpired} {
 		if errors.Is(err, kind) {
 			return nil, verifyError(kind, string(id), "")
 		}

@@ -231,7 +231,7 @@ func TestWrongRegionNamesTheRightOne(t *testing.T) {
 }
 
 func TestAnonymous(t *testing.T) {
-	nobody := func(KeyID) ([]Secret, error) { panic("looked up a key for an anonymous request") }
+	nobody := func(KeyID, string) ([]Secret, error) { panic("looked up a key for an anonymous request") }
 	for _, c := range []struct {
 		hash string
 		mode PayloadMode
@@ -270,7 +270,7 @@ func TestSignerWithoutKeyIsAnonymous(t *testing.T) {
 
 func TestLookupFailureIsNotClientError(t *testing.T) {
 	cause := errors.New("no quorum")
-	_, err := docVerifier().Verify(signed(t), docTime, func(KeyID) ([]Secret, error) { return nil, cause })
+	_, err := docVerifier().Verify(signed(t), docTime, func(KeyID, string) ([]Secret, error) { return nil, cause })
 	var e *Error
 	if !errors.Is(err, cause) || errors.As(err, &e) {
 		t.Fatalf("got %v", err)
@@ -310,7 +310,7 @@ func TestChangedSecretInvalidatesCache(t *testing.T) {
 	v := docVerifier()
 	v.Lock = lock
 	secret := docSecret
-	lookup := func(KeyID) ([]Secret, error) {
+	lookup := func(KeyID, string) ([]Secret, error) {
 		if lock.held != 0 {
 			t.Error("looked up under the lock")
 		}
@@ -378,7 +378,7 @@ func TestSignedVerifies(t *testing.T) {
 		}
 		other := *s
 		other.Secret = "another secret"
-		if _, err := v.Verify(r, now, func(KeyID) ([]Secret, error) {
+		if _, err := v.Verify(r, now, func(KeyID, string) ([]Secret, error) {
 			return []Secret{other.Secret}, nil
 		}); !errors.Is(err, ErrSignature) {
 			t.Fatalf("with another secret: %v", err)
@@ -444,14 +444,14 @@ func TestBothSecretsValidDuringRotation(t *testing.T) {
 	} {
 		for secrets, want := range map[[2]Secret]Secret{{"new", docSecret}: docSecret,
 			{docSecret, "old"}: docSecret, {"new", "newer"}: ""} {
-			v, err := verify(func(KeyID) ([]Secret, error) { return secrets[:], nil })
+			v, err := verify(func(KeyID, string) ([]Secret, error) { return secrets[:], nil })
 			if v.Secret != want || want == "" && !errors.Is(err, ErrSignature) || want != "" && err != nil {
 				t.Errorf("%s: signed by %q, %v", name, string(v.Secret), err)
 			}
 		}
 	}
 	_, err := docVerifier().Verify(signed(t), docTime,
-		func(KeyID) ([]Secret, error) { return nil, ErrKeyExpired })
+		func(KeyID, string) ([]Secret, error) { return nil, ErrKeyExpired })
 	if e := (*Error)(nil); !errors.As(err, &e) || e.Code() != "InvalidAccessKeyId" {
 		t.Errorf("a key that has expired: %v", err)
 	}

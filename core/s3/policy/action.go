@@ -15,6 +15,8 @@ const (
 	GetBucketPolicy    Action = "s3:GetBucketPolicy"
 	PutBucketPolicy    Action = "s3:PutBucketPolicy"
 	DeleteBucketPolicy Action = "s3:DeleteBucketPolicy"
+	K2VRead            Action = "k2v:Read"
+	K2VWrite           Action = "k2v:Write"
 )
 
 // Permission is a bit set of the permissions that a grant gives an access key on a bucket.
@@ -66,6 +68,9 @@ type actionInfo struct {
 var actionTable = []actionInfo{
 	{"s3:ListAllMyBuckets", onService, 0},
 	{"s3:CreateBucket", onService, 0},
+
+	{K2VRead, onBucket, Read},
+	{K2VWrite, onBucket, Write},
 
 	{"s3:GetObject", onObject, Read},
 	{"s3:GetObjectAcl", onObject, Any},
@@ -179,6 +184,12 @@ func (a Action) GrantedBy() Permission { return actionByName[a].grantedBy }
 // IsObjectAction reports whether the action applies to an object rather than a bucket.
 func (a Action) IsObjectAction() bool { return actionByName[a].kind == onObject }
 
+// IsServiceAction reports whether the action needs no existing bucket.
+func (a Action) IsServiceAction() bool { return a == ListAllMyBuckets || a == CreateBucket }
+
+// IsK2V reports whether the action belongs to K2V. Only identity policies can name such an action.
+func (a Action) IsK2V() bool { return a == K2VRead || a == K2VWrite }
+
 // versionActions maps each action to the action required when the request names a version ID.
 var versionActions = map[Action]Action{
 	"s3:GetObject":           "s3:GetObjectVersion",
@@ -198,10 +209,10 @@ func (a Action) WithVersionID() Action { return cmp.Or(versionActions[a], a) }
 // isListing reports whether the action lists the contents of a bucket.
 func (a Action) isListing() bool { return strings.HasPrefix(string(a), "s3:ListBucket") }
 
-// matchingActions returns the bucket and object actions that match a lower-case pattern.
+// matchingActions returns the bucket and object actions of S3 that match a lower-case pattern.
 func matchingActions(pattern string) (list []*actionInfo) {
 	for i, name := range lowerActionNames {
-		if actionTable[i].kind != onService && matchPattern(pattern, name) {
+		if actionTable[i].kind != onService && !actionTable[i].name.IsK2V() && matchPattern(pattern, name) {
 			list = append(list, &actionTable[i])
 		}
 	}

@@ -57,7 +57,7 @@ func (c *condition) evaluate(r *Request) bool {
 // operator, none of them.
 func (c *condition) matchesValue(r *Request, have string) bool {
 	return c.op.negated != slices.ContainsFunc(c.values, func(want string) bool {
-		want, ok := expandVariables(want, r.Key)
+		want, ok := expandVariables(want, r, c.op.compare == nil)
 		if !ok {
 			return false
 		}
@@ -155,8 +155,8 @@ var conditionKeys = []conditionKey{
 	{name: "aws:EpochTime", typ: dateType, value: currentTime},
 	{name: "aws:Referer", value: headerGetter("Referer")},
 	{name: "aws:UserAgent", value: headerGetter("User-Agent")},
-	{name: "aws:userid", value: accessKeyID},
-	{name: "aws:username", value: accessKeyID},
+	{name: "aws:userid", value: principalID},
+	{name: "aws:username", value: userName},
 	{name: "aws:PrincipalIsAWSService", typ: boolType, value: func(r *Request) (string, bool) {
 		return "false", r.Key != ""
 	}},
@@ -199,9 +199,6 @@ var conditionKeys = []conditionKey{
 func currentTime(r *Request) (string, bool) {
 	return strconv.FormatInt(r.Time.Unix(), 10), !r.Time.IsZero()
 }
-
-// accessKeyID returns the access key ID of a signed request.
-func accessKeyID(r *Request) (string, bool) { return r.Key, r.Key != "" }
 
 // firstValue returns the first value of a header. An empty value has no effect on a request, and counts as absent.
 func firstValue(h http.Header, name string) (string, bool) {

@@ -7,6 +7,8 @@
 //     deciding statement. An explicit Deny overrides every Allow.
 //  3. [Policy.IsPublic] reports whether the policy grants public access.
 //
+// [ParseIdentity] reads the policies of users, groups, roles and sessions, which are evaluated in the same way.
+//
 // The action table in action.go also maps each action to the grant permissions that allow it. Package bucket
 // combines grants and the policy into the final access decision.
 //

@@ -116,7 +116,7 @@ func (r *parser) checkActionsHaveResources(s *statement) {
 		return
 	}
 	about := map[resourceKind]bool{
-		onBucket: s.resources.contains(new(wildcardMatcher), arnPrefix+r.bucket, ""),
+		onBucket: s.resources.contains(new(Request), arnPrefix+r.bucket),
 		onObject: slices.ContainsFunc(s.resources.patterns,
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}

@@ -14,10 +14,13 @@ import (
 // Request holds the properties of a request that a policy can test. Missing properties are zero; conditions
 // on them are false, except with negated operators.
 type Request struct {
-	Key    string // access key ID; empty for an anonymous request
-	Action Action
-	Bucket string
-	Object string // object key, for an object action
+	Key string // ID of the principal: an access key, user/NAME or role/NAME; empty for an anonymous request
+	// Aliases holds the other IDs under which a Principal element can name the sender: those of its groups, and of
+	// the access key that acts for it.
+	Aliases []string
+	Action  Action
+	Bucket  string
+	Object  string // object key, for an object action
 
 	Peer   netip.Addr // the client's address
 	TLS    bool
@@ -72,7 +75,8 @@ const arnPrefix = "arn:aws:s3:::"
 // Evaluate returns the policy's effect on a request, and the name of the deciding statement for use in
 // messages. A nil policy returns None.
 //
-// A request is denied if matching its patterns takes more than stepsMax steps.
+// A request is denied if matching its patterns takes more than stepsMax steps, counted over all policies
+// that are evaluated with the same r.
 func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 	if p == nil {
 		return None, ""
@@ -84,10 +88,9 @@ func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 	if r.Object != "" {
 		resource += "/" + r.Object
 	}
-	r.matcher = wildcardMatcher{}
 	for i := range p.statements {
 		s := &p.statements[i]
-		if r.NamedOnly && !s.deny && !slices.Contains(s.principals.keys, r.Key) {
+		if r.NamedOnly && !s.deny && !s.principals.names(r) {
 			continue
 		}
 		if (s.deny || effect == None) && s.appliesTo(r, action, resource) {
@@ -123,8 +126,7 @@ func (s *statement) displayName(i int) string {
 
 // appliesTo reports whether a request matches the statement's principals, actions, resources and conditions.
 func (s *statement) appliesTo(r *Request, action, resource string) bool {
-	if !s.principals.contains(r.Key) || !s.actions.contains(&r.matcher, action, "") ||
-		!s.resources.contains(&r.matcher, resource, r.Key) {
+	if !s.principals.contains(r) || !s.actions.contains(r, action) || !s.resources.contains(r, resource) {
 		return false
 	}
 	for i := range s.conditions {
@@ -143,19 +145,31 @@ type principalSet struct {
 	keys     []string
 }
 
-// contains reports whether the set includes key, which is empty for an anonymous request.
-func (p *principalSet) contains(key string) bool {
-	return (p.everyone || key != "" && slices.Contains(p.keys, key)) != p.negated
-}
+// userPrefix starts the ID of a user.
+const userPrefix = "user/"
 
-// NamesAccessKey reports whether an Allow statement explicitly names the access key.
-func (p *Policy) NamesAccessKey(key string) bool {
-	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
-		return !s.deny && slices.Contains(s.principals.keys, key)
+// contains reports whether the set includes the sender of a request.
+func (p *principalSet) contains(r *Request) bool { return (p.everyone || p.names(r)) != p.negated }
+
+// names reports whether the element lists one of the sender's IDs. A name without a slash stands for both the
+// access key and the user of that name, because they have the same ARN.
+func (p *principalSet) names(r *Request) bool {
+	return r.Key != "" && slices.ContainsFunc(p.keys, func(id string) bool {
+		return id == r.Key || id == strings.TrimPrefix(r.Key, userPrefix) || slices.Contains(r.Aliases, id)
 	})
 }
 
-// AccessKeys returns the access key IDs named in the policy, sorted and without duplicates.
+// NamesSender reports whether an Allow statement explicitly names one of the IDs of the sender of r.
+func (p *Policy) NamesSender(r *Request) bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
+		return !s.deny && s.principals.names(r)
+	})
+}
+
+// NamesAccessKey reports whether an Allow statement explicitly names the access key.
+func (p *Policy) NamesAccessKey(key string) bool { return p.NamesSender(&Request{Key: key}) }
+
+// AccessKeys returns the IDs of the principals named in the policy, sorted and without duplicates.
 func (p *Policy) AccessKeys() (keys []string) {
 	if p == nil {
 		return nil

@@ -46,7 +46,9 @@ func ParseOrDenyAll(bucket, document string) *Policy {
 // Parse parses and validates the policy document of a bucket.
 //
 // Errors: ErrMalformed, listing up to 8 problems and the elements concerned.
-func Parse(bucket, document string) (*Policy, error) {
+func Parse(bucket, document string) (*Policy, error) { return parse(parser{bucket: bucket}, document) }
+
+func parse(r parser, document string) (*Policy, error) {
 	if len(document) > SizeMax {
 		return nil, fmt.Errorf("%w: %d bytes; at most %d", ErrMalformed, len(document), SizeMax)
 	}
@@ -54,7 +56,6 @@ func Parse(bucket, document string) (*Policy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	r := parser{bucket: bucket}
 	p := &Policy{document: document, statements: r.parsePolicy(root)}
 	if len(r.problems) > 0 {
 		return nil, fmt.Errorf("%w: %s", ErrMalformed, strings.Join(r.problems, "; "))
@@ -68,6 +69,7 @@ const problemsMax = 8
 // parser converts a JSON document to policy statements, collecting the problems that it finds.
 type parser struct {
 	bucket   string
+	identity bool   // the document is an identity policy, and bucket is empty
 	prefix   string // prepended to problems, such as "statement 1: "
 	problems []string
 	// allowsVariables is set for the policy version in which ${…} is a variable and not text.
@@ -117,6 +119,7 @@ func (r *parser) parsePolicy(root jsonObject) (statements []statement) {
 // parseStatement parses and validates one statement.
 func (r *parser) parseStatement(o jsonObject) (s statement) {
 	seen := map[string]bool{}
+	foreign := r.identity && isForeignStatement(o)
 	for _, m := range o {
 		stem := strings.TrimPrefix(m.name, "Not")
 		not := stem != m.name
@@ -132,6 +135,9 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 			if !s.deny && m.value != "Allow" {
 				r.addProblem("Effect: want Allow or Deny")
 			}
+		case stem == "Principal" && r.identity:
+			r.addProblem("an identity policy has no %s: it applies to its own user, group, role or key", m.name)
+		case foreign && (stem == "Resource" || m.name == "Condition"):
 		case stem == "Principal":
 			s.principals = r.parsePrincipals(m)
 			s.principals.negated = not
@@ -145,10 +151,15 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 			r.addProblem("the element %.40q is not known", m.name)
 		}
 	}
+	seen["Principal"], seen["Resource"] = seen["Principal"] || r.identity, seen["Resource"] || foreign
 	for _, stem := range [...]string{"Effect", "Principal", "Action", "Resource"} {
 		if !seen[stem] {
 			r.addProblem("there is no %s", stem)
 		}
+	}
+	if r.identity {
+		s.principals.everyone = true
+		return s
 	}
 	if s.principals.negated && !s.deny {
 		r.addProblem("NotPrincipal is allowed only with Deny, because with Allow it would grant access to " +
@@ -177,8 +188,9 @@ func (r *parser) parsePrincipals(m jsonMember) (p principalSet) {
 			switch id := principalKeyID(name); {
 			case name == "*":
 				p.everyone = true
-			case id == "" || strings.ContainsAny(id, "*?:/ "):
-				r.addProblem("%s: %.80q is not an access key: give its id, or * for everybody", m.name, name)
+			case !isPrincipalID(id):
+				r.addProblem("%s: %.80q is not an access key: give its id, user/NAME, group/NAME, role/NAME, or * "+
+					"for everybody", m.name, name)
 			default:
 				p.keys = append(p.keys, id)
 			}
@@ -187,21 +199,35 @@ func (r *parser) parsePrincipals(m jsonMember) (p principalSet) {
 	return p
 }
 
-// principalKeyID returns the access key ID of a principal, given either directly or as the user name in an
-// IAM ARN.
+// principalKeyID returns the ID of a principal, given either directly or as an IAM ARN. For the ARN of a user it
+// returns only the name, which may also be the ID of an access key.
 func principalKeyID(principal string) string {
-	if rest, ok := strings.CutPrefix(principal, "arn:aws:iam::"); ok {
-		_, user, _ := strings.Cut(rest, ":user/")
-		return user
+	rest, ok := strings.CutPrefix(principal, "arn:aws:iam::")
+	if !ok {
+		return principal
 	}
-	return principal
+	_, resource, _ := strings.Cut(rest, ":")
+	if strings.Count(resource, "/") != 1 {
+		return ""
+	}
+	return strings.TrimPrefix(resource, userPrefix)
+}
+
+// isPrincipalID reports whether id has the form of the ID of an access key, user, group or role.
+func isPrincipalID(id string) bool {
+	if kind, name, ok := strings.Cut(id, "/"); ok && (kind == "user" || kind == "group" || kind == "role") {
+		id = name
+	}
+	return id != "" && !strings.ContainsAny(id, "*?:/ ")
 }
 
 // parseActions parses an Action or NotAction element into lower-case wildcard patterns.
 func (r *parser) parseActions(m jsonMember) (patterns []string) {
 	for _, name := range r.parseStrings(m) {
 		pattern := strings.ToLower(name)
-		if len(matchingActions(pattern)) == 0 {
+		if r.identity && !isIdentityAction(pattern) {
+			r.addProblem("%s: %.80q is no action of S3 or K2V", m.name, name)
+		} else if !r.identity && len(matchingActions(pattern)) == 0 {
 			r.addProblem("%s: %.80q is no action of S3 on a bucket or an object", m.name, name)
 		}
 		patterns = append(patterns, pattern)
@@ -214,7 +240,9 @@ func (r *parser) parseResources(m jsonMember) (patterns []string) {
 	for _, name := range r.parseStrings(m) {
 		of, _, _ := strings.Cut(name, "/")
 		r.checkVariables(m.name, name)
-		if !matchPattern(of, arnPrefix+r.bucket) {
+		if r.identity && !isIdentityResource(name) {
+			r.addProblem("%s: %.80q: want *, %sBUCKET or %[3]sBUCKET/KEY", m.name, name, arnPrefix)
+		} else if !r.identity && !matchPattern(of, arnPrefix+r.bucket) {
 			r.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects", m.name, name,
 				arnPrefix, r.bucket)
 		}

@@ -44,11 +44,22 @@ func (m *wildcardMatcher) matchPrefix(pattern, s string) bool {
 		return false
 	}
 	for i := range len(pattern) {
-		if m.steps++; pattern[i] != '?' && pattern[i] != s[i] {
+		if m.steps++; pattern[i] != '?' && showWildcard(pattern[i]) != s[i] {
 			return false
 		}
 	}
 	return true
+}
+
+// showWildcard returns the character that a byte of an expanded pattern stands for.
+func showWildcard(b byte) byte {
+	switch b {
+	case literalStar[0]:
+		return '*'
+	case literalQuestion[0]:
+		return '?'
+	}
+	return b
 }
 
 // patternSet is the set of strings that match any of its patterns or, if negated, none of them.
@@ -57,10 +68,10 @@ type patternSet struct {
 	patterns []string
 }
 
-// contains reports whether s is in the set. key is the access key ID, for the variables in the patterns.
-func (t *patternSet) contains(m *wildcardMatcher, s, key string) bool {
+// contains reports whether s is in the set. r supplies the variables in the patterns, and counts the steps.
+func (t *patternSet) contains(r *Request, s string) bool {
 	for _, p := range t.patterns {
-		if p, ok := expandVariables(p, key); ok && m.match(p, s) {
+		if p, ok := expandVariables(p, r, true); ok && r.matcher.match(p, s) {
 			return !t.negated
 		}
 	}

@@ -1,6 +1,10 @@
 package bucket
 
-import "granary/core/s3/policy"
+import (
+	"slices"
+
+	"granary/core/s3/policy"
+)
 
 // AccessDecision is the result of an authorization check.
 type AccessDecision struct {
@@ -9,32 +13,136 @@ type AccessDecision struct {
 	Rule string
 }
 
-// Authorize authorizes a request against the bucket's grants, policy and ACLs. It overrides r.Bucket with the
-// bucket's name. All bucket access is decided here, except for K2V, which uses only grants.
+// Decide authorizes a request. All access to S3 and K2V is decided here. It fills in r.Key, r.Aliases and r.Bucket.
+// For CreateBucket only the name of b is used, and for ListAllMyBuckets b is empty. The first rule that applies wins:
 //
-// A request is allowed if a grant, the policy or an ACL allows it and the policy does not deny it, with three
-// exceptions. A key with the owner permission may always read, replace and delete the policy. A statement
-// with a wildcard principal never allows an action that requires the owner permission. Under
-// RestrictPublicBuckets, a public policy allows requests only from the keys that it names.
-func (b *Bucket) Authorize(r policy.Request) AccessDecision {
-	r.Bucket = b.Name
-	if r.Action.GrantedBy() == 0 {
+//  1. Each limit of the caller (of its key, its share link and its session) must allow the request.
+//  2. A Deny of an identity policy refuses.
+//  3. The owner permission allows reading, replacing and deleting the bucket policy.
+//  4. A Deny of the bucket policy refuses.
+//  5. A grant allows. So does an identity policy, except in the buckets of the mail server.
+//  6. The bucket policy or a public-read ACL allows; see decidePublicAccess.
+//
+// K2V skips rules 3, 4 and 6, so that no bucket policy opens it.
+func (c *Caller) Decide(b *Bucket, r policy.Request) AccessDecision {
+	c.identify(b, &r)
+	allowedBy, refusedBy := c.evaluateOwnPolicies(&r)
+	switch {
+	case refusedBy != "":
+		return AccessDecision{false, refusedBy}
+	case r.Action.IsServiceAction():
+		return c.decideServiceAction(r.Action, allowedBy)
+	case r.Action.GrantedBy() == 0:
 		return AccessDecision{false, string(r.Action) + " is not a bucket or object action"}
 	}
-	g, _ := b.Grant(KeyID(r.Key))
-	has := policy.Permission(g.permissionBits()) & r.Action.GrantedBy()
+	has, grantee := c.findGrant(b, r.Action.GrantedBy())
 	if has != 0 && isPolicyAction(r.Action) {
 		return AccessDecision{true, "the owner permission, which always allows managing the policy"}
 	}
-	effect, by := b.Policy.Evaluate(&r)
+	effect, by := policy.None, ""
+	if !r.Action.IsK2V() {
+		effect, by = b.Policy.Evaluate(&r)
+	}
 	switch {
 	case effect == policy.Deny:
 		return AccessDecision{false, by + " of the policy denies it"}
 	case has != 0:
-		return AccessDecision{true, "the " + has.String() + " permission of key " + r.Key}
-	case effect != policy.Allow:
-		return b.authorizeByACL(&r, AccessDecision{false, "no grant and no statement of the policy allows it"})
+		return AccessDecision{true, "the " + has.String() + " permission of " + grantee.describe()}
+	case allowedBy != "" && b.Owner != MailKey:
+		return AccessDecision{true, allowedBy}
+	case effect == policy.Allow:
+		return b.decidePublicAccess(&r, by)
 	}
+	rule := "no grant and no statement of the policy allows it"
+	switch {
+	case allowedBy != "":
+		rule = "identity policies do not apply to the buckets of the mail server"
+	case r.Action.IsK2V():
+		rule = "it lacks the " + r.Action.GrantedBy().String() + " permission, and no identity policy allows it"
+	case c.HasPolicies():
+		rule = "no grant, no identity policy and no statement of the bucket policy allows it"
+	}
+	return b.authorizeByACL(&r, AccessDecision{false, rule})
+}
+
+// identify fills in the sender and the bucket of a request.
+func (c *Caller) identify(b *Bucket, r *policy.Request) {
+	r.Bucket, r.Key, r.Aliases = b.Name, string(c.ID()), nil
+	if c != nil {
+		r.Aliases = c.aliases
+	}
+}
+
+// HasPolicies reports whether an identity policy or a limit applies to the caller.
+func (c *Caller) HasPolicies() bool { return c != nil && len(c.policies)+len(c.limits) > 0 }
+
+// NeedsUploadHeaders reports whether a policy of the caller or of b depends on policy.Request.UploadHeaders.
+func (c *Caller) NeedsUploadHeaders(b *Bucket) bool {
+	needs := func(p namedPolicy) bool { return p.NeedsUploadHeaders() }
+	return b.Policy.NeedsUploadHeaders() ||
+		c != nil && (slices.ContainsFunc(c.policies, needs) || slices.ContainsFunc(c.limits, needs))
+}
+
+// evaluateOwnPolicies evaluates the caller's limits and identity policies. It returns the rule that refuses the
+// request, or else the first statement of an identity policy that allows it, if any.
+func (c *Caller) evaluateOwnPolicies(r *policy.Request) (allowedBy, refusedBy string) {
+	if c == nil {
+		return "", ""
+	}
+	for _, p := range c.limits {
+		switch effect, by := p.Evaluate(r); effect {
+		case policy.Deny:
+			return "", by + " of " + p.name + " denies it"
+		case policy.None:
+			return "", p.name + " does not allow it"
+		}
+	}
+	for _, p := range c.policies {
+		switch effect, by := p.Evaluate(r); {
+		case effect == policy.Deny:
+			return "", by + " of " + p.name + " denies it"
+		case effect == policy.Allow && allowedBy == "":
+			allowedBy = by + " of " + p.name
+		}
+	}
+	return allowedBy, ""
+}
+
+// decideServiceAction decides a ListAllMyBuckets or CreateBucket that no policy refuses.
+func (c *Caller) decideServiceAction(action policy.Action, allowedBy string) AccessDecision {
+	switch {
+	case c == nil:
+		return AccessDecision{false, "the request is not signed"}
+	case action == policy.ListAllMyBuckets:
+		return AccessDecision{true, "the rule that every caller may list its own buckets"}
+	case c.Principal.CreateBuckets:
+		return AccessDecision{true, "the create-buckets permission of " + c.Principal.describe()}
+	case allowedBy != "":
+		return AccessDecision{true, allowedBy}
+	}
+	return AccessDecision{false, c.Principal.describe() + " lacks the create-buckets permission, and no identity " +
+		"policy allows it"}
+}
+
+// findGrant returns the first of the caller's IDs whose grant has any of the wanted permissions, and which of
+// them it has.
+func (c *Caller) findGrant(b *Bucket, wanted policy.Permission) (policy.Permission, KeyID) {
+	if c == nil {
+		return 0, ""
+	}
+	for _, g := range b.Grants {
+		has := policy.Permission(g.permissionBits()) & wanted
+		if has != 0 && (g.Key == c.Principal.ID || slices.Contains(c.aliases, string(g.Key))) {
+			return has, g.Key
+		}
+	}
+	return 0, ""
+}
+
+// decidePublicAccess decides a request that only the statement by of the bucket policy allows. A statement with
+// a wildcard principal never allows an action that requires the owner permission. Under RestrictPublicBuckets,
+// a public policy allows requests only from the principals that it names.
+func (b *Bucket) decidePublicAccess(r *policy.Request, by string) AccessDecision {
 	var restriction string
 	switch {
 	case r.Action.GrantedBy() == policy.Owner:
@@ -44,19 +152,59 @@ func (b *Bucket) Authorize(r policy.Request) AccessDecision {
 	}
 	if restriction != "" {
 		r.NamedOnly = true
-		if effect, by = b.Policy.Evaluate(&r); effect != policy.Allow {
-			return b.authorizeByACL(&r, AccessDecision{false, restriction})
+		var effect policy.Effect
+		if effect, by = b.Policy.Evaluate(r); effect != policy.Allow {
+			return b.authorizeByACL(r, AccessDecision{false, restriction})
 		}
 	}
 	return AccessDecision{true, by + " of the policy"}
 }
 
-// AllowsReadingEverything reports whether the sender of r has the read permission, and the policy cannot deny it
-// any object or version. Only r.Key, r.Peer and r.TLS are used. Access through Allow statements is not
-// considered.
-func (b *Bucket) AllowsReadingEverything(r policy.Request) bool {
-	g, _ := b.Grant(KeyID(r.Key))
-	return policy.Permission(g.permissionBits())&policy.Read != 0 && !b.Policy.MayDenyReads(&r)
+// CanReadEverything reports whether the caller has the read permission, and no policy can refuse it any object
+// or version. Only r.Peer and r.TLS are used. Access through Allow statements is not considered.
+func (c *Caller) CanReadEverything(b *Bucket, r policy.Request) bool {
+	c.identify(b, &r)
+	has, _ := c.findGrant(b, policy.Read)
+	return has != 0 && !b.Policy.MayDenyReads(&r) &&
+		!slices.ContainsFunc(c.policies, func(p namedPolicy) bool { return p.MayDenyReads(&r) }) &&
+		!slices.ContainsFunc(c.limits, func(p namedPolicy) bool { return p.MayLimitReads(&r) })
+}
+
+// IsUnlimitedOwner reports whether the caller has the owner permission, and no limit narrows it.
+func (c *Caller) IsUnlimitedOwner(b *Bucket) bool {
+	has, _ := c.findGrant(b, policy.Owner)
+	return has != 0 && len(c.limits) == 0
+}
+
+// CanSee reports whether ListBuckets shows a bucket to the caller: one of its IDs
+// has a grant or is named by the bucket policy, or an identity policy names the bucket.
+func (c *Caller) CanSee(b *Bucket) bool {
+	var r policy.Request
+	c.identify(b, &r)
+	if has, _ := c.findGrant(b, policy.Any); has != 0 || b.Policy.NamesSender(&r) {
+		return true
+	}
+	return c != nil && b.Owner != MailKey && slices.ContainsFunc(c.policies, func(p namedPolicy) bool {
+		_, named := p.Folders(&r)
+		return named
+	})
+}
+
+// Folders returns the sorted key prefixes in a bucket that the caller's identity policies and the bucket policy
+// name for it. The empty prefix stands for the whole bucket. It is a starting point for browsing, and no decision.
+func (c *Caller) Folders(b *Bucket) (prefixes []string) {
+	var r policy.Request
+	c.identify(b, &r)
+	if has, _ := c.findGrant(b, policy.Read); has != 0 {
+		return []string{""}
+	}
+	prefixes, _ = b.Policy.Folders(&r)
+	for i := 0; c != nil && b.Owner != MailKey && i < len(c.policies); i++ {
+		more, _ := c.policies[i].Folders(&r)
+		prefixes = append(prefixes, more...)
+	}
+	slices.Sort(prefixes)
+	return slices.Compact(prefixes)
 }
 
 // isPolicyAction reports whether an action reads or changes the bucket policy.

@@ -1,9 +1,11 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
@@ -11,22 +13,27 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// BackupEntry is an entry of a configuration backup: an access key or a shared webhook with its secrets, or a
-// bucket with its settings and grants. Exactly one of Key, Webhook and Bucket is set.
+// BackupEntry is an entry of a configuration backup: a row of the table of access keys, an identity provider or a
+// shared webhook with its secrets, or a bucket with its settings and grants. Exactly one of the names is set.
 type BackupEntry struct {
-	Key     KeyID
-	Webhook string
-	Bucket  string
-	Row     []byte // the encoded table row
+	Provider string // the issuer
+	Key      KeyID
+	Webhook  string
+	Bucket   string
+	Row      []byte // the encoded table row
 }
 
 // ErrKeyExists means that an access key with the same ID but a different secret already exists.
 var ErrKeyExists = errors.New("access key exists with another secret")
 
-// BackupConfig returns all access keys, shared webhooks and buckets, in this order, from this node's copy of the
-// global tables.
+// BackupConfig returns all identity providers, rows of the table of access keys, shared webhooks and buckets from this
+// node's copy, in an order in which they can be restored.
 func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
+		return nil, err
+	}
+	keys, err := s.keysInRestoreOrder()
+	if err != nil {
 		return nil, err
 	}
 	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
@@ -36,9 +43,12 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 			all = append(all, one)
 			return failed == nil
 		}
-		err := s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			return !row.State.Value.Live || add(BackupEntry{Key: KeyID(id)}, kindKey, row)
+		err := s.rows.providers.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
+			return row.State.Value == nil || add(BackupEntry{Provider: string(issuer)}, kindProvider, row)
 		})
+		for i := 0; i < len(keys) && err == nil && failed == nil; i++ {
+			add(BackupEntry{Key: keys[i].id}, kindKey, keys[i].keyRow)
+		}
 		if err == nil && failed == nil {
 			err = s.rows.webhooks.Scan(r, nil, nil, func(name []byte, row webhookRow) bool {
 				return row.State.Value.URL == "" || add(BackupEntry{Webhook: string(name)}, kindWebhook, row)
@@ -54,7 +64,41 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	return all, err
 }
 
-// RestoreEntry recreates an access key, a shared webhook or a bucket (without objects) from a backup. If the bucket
+// keysInRestoreOrder returns the live rows of the table of access keys, each after the rows that it refers to. A
+// restore resolves references by name, so those to deleted rows and removed providers are left out.
+func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
+	providers, err := s.Providers()
+	if err != nil {
+		return nil, err
+	}
+	var all, children []namedRow
+	for _, kind := range [...]Kind{KindGroup, KindRole, KindUser, KindAccessKey} {
+		rows, err := s.scanKeys(kind, "")
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			row.Groups = row.Groups.FilterMap(func(id KeyID, m crdt.LWW[*reference]) (crdt.LWW[*reference], bool) {
+				return m, m.Value != nil && !s.isDeleted(id, *m.Value)
+			})
+			row.Trust = row.Trust.FilterMap(func(_ RuleID, r crdt.LWW[*TrustRule]) (crdt.LWW[*TrustRule], bool) {
+				return r, r.Value != nil &&
+					slices.ContainsFunc(providers, func(p Provider) bool { return p.Issuer == r.Value.Issuer })
+			})
+			claimed := &row.Claimed.Value.Groups
+			*claimed = slices.DeleteFunc(*claimed,
+				func(c claimedGroup) bool { return s.isDeleted(c.Group, c.Reference) })
+			if state := row.State.Value; state.Parent == "" {
+				all = append(all, row)
+			} else if !s.isDeleted(state.Parent, state.ParentReference) {
+				children = append(children, row)
+			}
+		}
+	}
+	return append(all, children...), nil
+}
+
+// RestoreEntry recreates an entry of a backup, in the case of a bucket without its objects. If the bucket
 // already exists with the same owner, its settings are updated. Bucket replication is not restored, because
 // an empty bucket could delete objects at the destination; the saved target, if any, is returned instead.
 // RestoreEntry is idempotent.
@@ -62,6 +106,13 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 // Errors: ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
 func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
+	if entry.Provider != "" {
+		row, err := codec.Load[providerRow](entry.Row, kindProvider)
+		if err != nil || row.State.Value == nil {
+			return nil, cmp.Or(err, ErrInvalidProvider)
+		}
+		return nil, s.PutProvider(ctx, *row.State.Value)
+	}
 	if entry.Webhook != "" {
 		row, err := codec.Load[webhookRow](entry.Row, kindWebhook)
 		if err == nil {
@@ -123,6 +174,33 @@ func (s *Store) restoreKey(ctx context.Context, entry BackupEntry) error {
 	if existing, ok := now.toKey(entry.Key); ok && existing.Secret != k.Secret {
 		return fmt.Errorf("access key %.40q: %w", entry.Key, ErrKeyExists)
 	}
-	_, err = s.PutKey(ctx, k)
-	return err
+	if k.Kind() < KindUser {
+		_, err = s.PutKey(ctx, k)
+		return err
+	}
+	if _, err = s.CreateIdentity(ctx, k); err != nil && !errors.Is(err, ErrIdentityExists) {
+		return err
+	}
+	return s.restoreSignIn(ctx, k.ID, row.Claimed.Value)
+}
+
+// restoreSignIn restores the groups of a user's last sign-in, whose policies may restrict the user's keys. It
+// keeps the record of a later sign-in.
+func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord) error {
+	if record.At == 0 {
+		return nil
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil || !row.State.Value.Live || row.Claimed.Stamp != 0 {
+		return err
+	}
+	for i, claimed := range record.Groups {
+		group, err := readQuorum(ctx, s, s.rows.keys, "key", string(claimed.Group))
+		if err != nil || !group.State.Value.Live {
+			return cmp.Or(err, errMissing(claimed.Group))
+		}
+		record.Groups[i].Reference = reference{group.Generation}
+	}
+	row.Claimed = row.Claimed.Set(stamp, record)
+	return writeRow(ctx, s, s.rows.keys, string(id), row)
 }

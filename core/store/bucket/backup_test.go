@@ -3,6 +3,7 @@ package bucket_test
 import (
 	"context"
 	"errors"
+	"reflect"
 	"testing"
 	"time"
 
@@ -94,7 +95,7 @@ func TestBackup(t *testing.T) {
 			t.Errorf("enabled feeds %b, want %b: %v", enabled, want.NotificationFeeds(), err)
 		}
 		k, failed := s.Key(ctx, key.ID)
-		if k != key {
+		if !reflect.DeepEqual(k, key) {
 			t.Errorf("key %s, %v", k.ID, failed)
 		}
 		if _, err := s.RotateKey(ctx, key.ID, 0); err != nil {

@@ -7,6 +7,6 @@ import (
 
 // StampKey writes an access key as a member whose clock is ahead would.
 func (s *Store) StampKey(ctx context.Context, k Key, ahead time.Duration) error {
-	_, err := s.writeKey(ctx, k, 0, s.clock.Wall().Add(ahead))
+	_, err := s.writeKey(ctx, k, keyRow{}, s.clock.Wall().Add(ahead))
 	return err
 }

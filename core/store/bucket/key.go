@@ -6,17 +6,18 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
-	"granary/core/store/table/replica"
 )
 
-// Key is an access key. Grants, policies and bucket ownership refer to its ID, which does not change when the
-// secret is rotated.
+// Key is a row of the table of access keys: an access key, a share link, a user, a role or a group. Grants,
+// policies and bucket ownership refer to its ID, which does not change when the secret is rotated. Only the secret
+// of an access key is ever shown.
 type Key struct {
 	ID            KeyID
 	Secret        string
@@ -34,6 +35,27 @@ type Key struct {
 	EnableObjectLock bool
 	// SetDates is the permission to give new objects an explicit modification date.
 	SetDates bool
+
+	// Parent is the principal that an access key or share link acts as, or empty. It never changes, and neither
+	// do Limit and Share.
+	Parent KeyID
+	// Limit is a policy that narrows the rights of the parent for this access key, or empty.
+	Limit string
+	// Share is set for a share link.
+	Share *Share
+	// Policy is the identity policy, or empty.
+	Policy string
+	// Groups holds the groups that operators have assigned, sorted.
+	Groups []KeyID
+	// Claimed holds the groups whose trust rules a user matched at the sign-in recorded in SignedIn.
+	Claimed  []KeyID
+	SignedIn time.Time // accurate to a day; zero if the user has never signed in
+	// Trust holds the trust rules, sorted by ID.
+	Trust []TrustRule
+	// Scope is the scope in the admin API that a group gives its members, or empty.
+	Scope string
+	// Disabled refuses all requests of the row, its sessions and its children.
+	Disabled bool
 }
 
 // String returns the key ID, so that logging a Key does not reveal its secret.
@@ -71,6 +93,17 @@ type keyState struct {
 	QuotaBytes          int64  `cbor:"9,keyasint,omitempty"`
 	ObjectLock          bool   `cbor:"10,keyasint,omitempty"`
 	SetDates            bool   `cbor:"11,keyasint,omitempty"`
+
+	Parent          KeyID     `cbor:"12,keyasint,omitempty"`
+	ParentReference reference `cbor:"13,keyasint,omitzero"`
+	Limit           string    `cbor:"14,keyasint,omitempty"`
+	Share           *Share    `cbor:"15,keyasint,omitempty"`
+}
+
+// reference binds the ID of a parent or group to one incarnation of that row, so that a later row with the same
+// name inherits nothing, even if the deletion of the first was interrupted.
+type reference struct {
+	Generation uint64 `cbor:"1,keyasint,omitempty"`
 }
 
 // keyRow is a row of the access key table. Its sort key is the key ID.
@@ -79,9 +112,18 @@ type keyRow struct {
 	// Generation counts the deletions of the key. Every other update keeps the generation that it read, and
 	// so loses against a concurrent deletion regardless of timestamps.
 	Generation uint64 `cbor:"2,keyasint,omitempty"`
+
+	// These fields are merged separately, so that no change undoes a concurrent revocation in another field. A
+	// nil value in a map marks a removed entry.
+	Policy   crdt.LWW[string]                       `cbor:"3,keyasint,omitzero"`
+	Groups   crdt.Map[KeyID, crdt.LWW[*reference]]  `cbor:"4,keyasint,omitzero"`
+	Trust    crdt.Map[RuleID, crdt.LWW[*TrustRule]] `cbor:"5,keyasint,omitzero"`
+	Claimed  crdt.LWW[signInRecord]                 `cbor:"6,keyasint,omitzero"`
+	Scope    crdt.LWW[string]                       `cbor:"7,keyasint,omitzero"`
+	Disabled crdt.LWW[bool]                         `cbor:"8,keyasint,omitzero"`
 }
 
-// Join implements crdt.Lattice. The higher generation wins, and within one generation the later state.
+// Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
 func (k keyRow) Join(o keyRow) keyRow {
 	switch {
 	case k.Generation > o.Generation:
@@ -89,21 +131,53 @@ func (k keyRow) Join(o keyRow) keyRow {
 	case k.Generation < o.Generation:
 		return o
 	}
-	return keyRow{State: k.State.Join(o.State), Generation: k.Generation}
+	return keyRow{State: k.State.Join(o.State), Generation: k.Generation, Policy: k.Policy.Join(o.Policy),
+		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
+		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled)}
 }
 
-func (k keyRow) maxStamp() hlc.Stamp { return k.State.Stamp }
+func (k keyRow) maxStamp() hlc.Stamp {
+	newest := max(k.State.Stamp, k.Policy.Stamp, k.Claimed.Stamp, k.Scope.Stamp, k.Disabled.Stamp)
+	for _, m := range k.Groups.All() {
+		newest = max(newest, m.Stamp)
+	}
+	for _, r := range k.Trust.All() {
+		newest = max(newest, r.Stamp)
+	}
+	return newest
+}
+
+// precedes reports whether this copy of a row is older than the creation of the incarnation that ref names.
+func (k keyRow) precedes(ref reference) bool {
+	return k.Generation < ref.Generation || k.Generation == ref.Generation && !k.State.Value.Live
+}
 
 func (k keyRow) toKey(id KeyID) (Key, bool) {
 	s := k.State.Value
 	if !s.Live {
 		return Key{}, false
 	}
-	return Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
+	out := Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
 		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
 		PreviousSecret: s.PreviousSecret, PreviousSecretUntil: fromMillis(s.PreviousSecretUntil),
 		QuotaBytes:       s.QuotaBytes,
-		EnableObjectLock: s.ObjectLock, SetDates: s.SetDates}, true
+		EnableObjectLock: s.ObjectLock, SetDates: s.SetDates, Parent: s.Parent, Limit: s.Limit, Share: s.Share,
+		Policy: k.Policy.Value, SignedIn: fromMillis(k.Claimed.Value.At), Scope: k.Scope.Value,
+		Disabled: k.Disabled.Value}
+	for group, m := range k.Groups.All() {
+		if m.Value != nil {
+			out.Groups = append(out.Groups, group)
+		}
+	}
+	for _, c := range k.Claimed.Value.Groups {
+		out.Claimed = append(out.Claimed, c.Group)
+	}
+	for _, r := range k.Trust.All() {
+		if r.Value != nil {
+			out.Trust = append(out.Trust, *r.Value)
+		}
+	}
+	return out, true
 }
 
 // fromMillis converts Unix milliseconds to a time, mapping 0 to the zero time.
@@ -122,46 +196,38 @@ func toMillis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// Key looks up an access key. The quorum confirmation of an unknown ID is rate limited, because the request
-// is not authenticated yet.
+// Key looks up a row of any kind, even if it is disabled.
 //
 // Errors: ErrKeyExpired, returned together with the key; ErrNoSuchKey; *quorum.Error.
 func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
-	if err := s.tables.AwaitLease(ctx); err != nil {
-		return Key{}, fmt.Errorf("access key %.40q: %w", id, err)
-	}
-	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
+	row, err := s.findKeyRow(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
-	k, ok := row.toKey(id)
-	if !ok {
-		if err := s.rateLimitLookupMiss(ctx, "access key", string(id)); err != nil {
-			return Key{}, err
-		}
-		if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err != nil {
-			return Key{}, err
-		}
-		k, ok = row.toKey(id)
-	}
-	switch {
-	case !ok:
-		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
-	case hasExpired(k.Expires, s.env.Wall()):
+	k, _ := s.currentKey(id, row)
+	if hasExpired(k.Expires, s.env.Wall()) {
 		return k, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
 	}
 	return k, nil
 }
 
-// KeyWithValidSecrets looks up an access key, and also returns its currently valid secrets, newest first.
-//
-// Errors: the same as Store.Key.
-func (s *Store) KeyWithValidSecrets(ctx context.Context, id KeyID) (Key, []string, error) {
-	k, err := s.Key(ctx, id)
-	if err != nil {
-		return Key{}, nil, err
+// findKeyRow returns a live row. The quorum confirmation of an unknown ID is rate limited, because the request
+// is not authenticated yet.
+func (s *Store) findKeyRow(ctx context.Context, id KeyID) (keyRow, error) {
+	if err := s.tables.AwaitLease(ctx); err != nil {
+		return keyRow{}, fmt.Errorf("access key %.40q: %w", id, err)
 	}
-	return k, k.validSecrets(s.env.Wall()), nil
+	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
+	if err != nil || row.State.Value.Live {
+		return row, err
+	}
+	if err := s.rateLimitLookupMiss(ctx, "access key", string(id)); err != nil {
+		return keyRow{}, err
+	}
+	if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err == nil && !row.State.Value.Live {
+		return keyRow{}, errMissing(id)
+	}
+	return row, err
 }
 
 // CreateKey creates an access key with a random id and secret.
@@ -172,23 +238,44 @@ func (s *Store) CreateKey(ctx context.Context, name string, createBuckets bool) 
 // newSecret generates a random secret for an access key or a webhook.
 func (s *Store) newSecret() string { return base64.RawURLEncoding.EncodeToString(s.env.Secret(30)) }
 
-// PutKey creates or replaces an access key with the given ID and secret, for imported or preconfigured keys.
-// If the ID is empty, a random ID and secret are generated.
+// PutKey creates or replaces an access key or share link with the given ID and secret, for imported or
+// preconfigured keys. If the ID is empty, a random ID and secret are generated. Policy, Groups and Disabled are
+// stored only for a new key; see UpdateIdentity.
+//
+// Errors: ErrInvalidKey, also if the key exists with another Parent, Limit or Share; those of CreateIdentity.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if k.ID == "" {
-		k.ID, k.Secret = KeyID("GK"+hex.EncodeToString(s.env.Secret(12))), s.newSecret()
+		prefix := "GK"
+		if k.Share != nil {
+			prefix = "GL"
+		}
+		k.ID, k.Secret = KeyID(prefix+hex.EncodeToString(s.env.Secret(12))), s.newSecret()
 	}
-	if err := k.Validate(); err != nil {
+	err := errors.Join(k.Validate(), k.validateIdentity())
+	if err == nil && k.needsIdentityLevel() {
+		err = s.requireIdentityLevel()
+	}
+	if err != nil {
 		return k, err
 	}
 	row, stamp, err := s.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
 	}
+	if old, exists := row.toKey(k.ID); !exists {
+		if row, err = s.applyAttributes(ctx, row, k, stamp); err == nil && k.Parent != "" {
+			row.State.Value.ParentReference, err = s.attachToParent(ctx, k)
+		}
+	} else if old.Parent != k.Parent || old.Limit != k.Limit || old.Share.limit() != k.Share.limit() {
+		err = invalidError(old.describe() + " exists with another user or limit, which cannot change: delete it first")
+	}
+	if err != nil {
+		return k, err
+	}
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
-	return s.writeKey(ctx, k, row.Generation, stamp)
+	return s.writeKey(ctx, k, row, stamp)
 }
 
 // readKeyForChange is like readForChange, but for an access key. The returned timestamp is at least a
@@ -201,14 +288,16 @@ func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, sta
 	return row, stamp, err
 }
 
-func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hlc.Stamp) (Key, error) {
-	row := keyRow{State: crdt.LWW[keyState]{Stamp: stamp, Value: keyState{Live: true, Secret: k.Secret,
+// writeKey writes row with the state of k. It writes all fields, so that no node sees a row without the policy
+// or the status that it had at the time.
+func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp) (Key, error) {
+	row.State = crdt.LWW[keyState]{Stamp: stamp, Value: keyState{Live: true, Secret: k.Secret,
 		Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
 		Expires: toMillis(k.Expires), PreviousSecret: k.PreviousSecret,
 		PreviousSecretUntil: toMillis(k.PreviousSecretUntil),
-		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock, SetDates: k.SetDates}}}
-	row.Generation = generation
-	k, _ = row.toKey(k.ID)
+		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
+		Parent: k.Parent, ParentReference: row.State.Value.ParentReference, Limit: k.Limit, Share: k.Share}}
+	k, _ = s.currentKey(k.ID, row)
 	return k, writeRow(ctx, s, s.rows.keys, string(k.ID), row)
 }
 
@@ -217,8 +306,9 @@ func (s *Store) writeKey(ctx context.Context, k Key, generation uint64, stamp hl
 // response to the first rotation was lost.
 var ErrRotating = errors.New("its previous secret is still valid")
 
-// RotateKey gives an access key a new secret. The previous secret stays valid for overlap. A zero overlap
-// also invalidates the secret left from an earlier rotation. Only one of two concurrent rotations takes
+// RotateKey gives a row a new secret, which ends its sessions. The previous secret stays valid for overlap.
+// A zero overlap also
+// invalidates the secret left from an earlier rotation. Only one of two concurrent rotations takes
 // effect, and a concurrent deletion always wins.
 //
 // Errors: ErrNoSuchKey, ErrKeyExpired, ErrRotating; *quorum.Error.
@@ -230,7 +320,9 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 	k, ok := row.toKey(id)
 	switch {
 	case !ok:
-		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
+		return Key{}, errMissing(id)
+	case k.Kind() == KindGroup:
+		return Key{}, invalidError("a group has no secret")
 	case hasExpired(k.Expires, s.env.Wall()):
 		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
 	case overlap > 0 && len(k.validSecrets(s.env.Wall())) > 1:
@@ -241,45 +333,94 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
 	}
-	return s.writeKey(ctx, k, row.Generation, stamp)
+	return s.writeKey(ctx, k, row, stamp)
 }
 
 // keyCleanupConcurrency is the number of buckets from which a deleted key's permissions are removed in
 // parallel.
 const keyCleanupConcurrency = 8
 
-// DeleteKey revokes an access key, and removes its grants and the policy statements that apply only to it.
-// Every node stops accepting the key within table.LeaseDuration.
+// DeleteKey revokes a row of any kind. It also deletes the row's access keys and share links, its grants, and the
+// statements of bucket policies that apply only to it. Every node stops accepting the row and its children within
+// table.LeaseDuration.
 //
 // Errors: ErrNoSuchKey, after cleaning up anything left by an interrupted call; *quorum.Error, in which case
-// the key may be revoked while some grants remain, and the call should be repeated.
+// the row may be revoked while some grants remain, and the call should be repeated.
 func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return err
 	}
-	_, found := row.toKey(id)
+	found := row.State.Value.Live
+	if !found && row.Generation == 0 && id.Kind() == KindUser { // an interrupted sign-in may hold the name
+		claimant, err := s.registers.Read(ctx, string(id))
+		if err != nil {
+			return err
+		}
+		found = claimant != nil
+	}
 	if found {
-		revoked := keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1}
-		if err := writeRow(ctx, s, s.rows.keys, string(id), revoked); err != nil {
+		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1}
+	}
+	if row.Generation > 0 { // an interrupted deletion may not have reached a quorum
+		if err := writeRow(ctx, s, s.rows.keys, string(id), row); err != nil {
 			return err
 		}
 	}
-	buckets, err := s.BucketsVisibleTo(ctx, id)
-	if err != nil {
+	if err := s.deleteChildren(ctx, id, row.Generation); err != nil {
 		return err
 	}
-	err = rt.Each(ctx, s.env, "forget key", keyCleanupConcurrency, len(buckets),
-		func(ctx context.Context, i int) error { return s.removeKeyAccess(ctx, buckets[i].Name, id) })
-	if err == nil && !found {
-		err = fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
+	if err = s.removeFromBuckets(ctx, id); err == nil && !found {
+		err = errMissing(id)
 	}
 	return err
 }
 
-// removeKeyAccess removes a key's grant and policy statements from a bucket, based on a quorum read of the
-// bucket's row.
-func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID) error {
+// deleteChildren deletes the keys and links of the incarnations of a parent before the given generation.
+func (s *Store) deleteChildren(ctx context.Context, parent KeyID, generation uint64) error {
+	rows, err := s.scanKeys(KindAccessKey, string(parent))
+	for i := 0; i < len(rows) && err == nil; i++ {
+		if state := rows[i].State.Value; state.Parent == parent && state.ParentReference.Generation < generation {
+			if err = s.DeleteKey(ctx, rows[i].id); errors.Is(err, ErrNoSuchKey) {
+				err = nil
+			}
+		}
+	}
+	return err
+}
+
+// removeFromBuckets removes the grants and policy statements of a deleted row. In a policy, a bare name stands for
+// an access key and a user alike, so its statements stay while either exists.
+func (s *Store) removeFromBuckets(ctx context.Context, id KeyID) error {
+	if err := s.AwaitLease(ctx); err != nil {
+		return err
+	}
+	names, namesake := []string{string(id)}, UserID(string(id))
+	if id.Kind() == KindUser {
+		names, namesake = append(names, id.Name()), KeyID(id.Name())
+	}
+	if CheckIdentityName(namesake.Name()) == nil {
+		if row, err := readQuorum(ctx, s, s.rows.keys, "key", string(namesake)); err != nil {
+			return err
+		} else if row.State.Value.Live {
+			names = names[:len(names)-1]
+		}
+	}
+	buckets, err := s.LocalBuckets()
+	if err != nil {
+		return err
+	}
+	buckets = slices.DeleteFunc(buckets, func(b Bucket) bool {
+		_, ok := b.Grant(id)
+		return !ok && !slices.ContainsFunc(names, b.Policy.NamesAccessKey)
+	})
+	return rt.Each(ctx, s.env, "forget key", keyCleanupConcurrency, len(buckets),
+		func(ctx context.Context, i int) error { return s.removeKeyAccess(ctx, buckets[i].Name, id, names) })
+}
+
+// removeKeyAccess removes from a bucket the grant of id and the policy statements for the principals in names,
+// based on a quorum read of the bucket's row.
+func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID, names []string) error {
 	row, stamp, err := s.readBucketForChange(ctx, name)
 	if errors.Is(err, ErrNoSuchBucket) {
 		return nil // the bucket was deleted concurrently
@@ -288,9 +429,11 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID) erro
 		return err
 	}
 	b, _ := row.toBucket(name, s.policies)
-	p, err := b.Policy.WithoutAccessKey(name, string(id))
-	if err != nil {
-		return err
+	p := b.Policy
+	for _, principal := range names {
+		if p, err = p.WithoutAccessKey(name, principal); err != nil {
+			return err
+		}
 	}
 	delta := bucketRow{Incarnation: row.Incarnation}
 	if _, ok := b.Grant(id); ok {
@@ -303,14 +446,4 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID) erro
 }
 
 // Keys returns the access keys in this node's copy, sorted by ID.
-func (s *Store) Keys() (keys []Key, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
-			if k, ok := row.toKey(KeyID(id)); ok {
-				keys = append(keys, k)
-			}
-			return true
-		})
-	})
-	return keys, err
-}
+func (s *Store) Keys() ([]Key, error) { return s.Identities(KindAccessKey) }

@@ -17,8 +17,9 @@ import (
 // secrets returns the secrets that may sign for a key at a node.
 func (w *town) secrets(i int, id bucket.KeyID) (valid []string, err error) {
 	w.t.Helper()
-	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
-		_, valid, err = s.KeyWithValidSecrets(ctx, id)
+	err = w.on(i, func(ctx context.Context, s *bucket.Store) error {
+		signer, err := s.FindSigner(ctx, id, "")
+		valid = signer.Secrets
 		return err
 	})
 	return valid, err
@@ -331,9 +332,11 @@ func TestRevocationAbortsRunningRequests(t *testing.T) {
 			}
 			m, over := w.Machines[2], false
 			m.Env.Go("request", func() {
-				err = m.Node.Buckets().RunRevocable(m.Env.Background(), bucket.RequestAuthorization{Key: k.ID,
-					Secret: k.Secret,
-					Bucket: b, Allowed: func(b *bucket.Bucket) bool { g, _ := b.Grant(k.ID); return g.Read }},
+				s, ctx := m.Node.Buckets(), m.Env.Background()
+				signer, _ := s.FindSigner(ctx, k.ID, "")
+				who, _ := s.ResolveCaller(ctx, signer, k.Secret)
+				mayRead := func(_ *bucket.Caller, b *bucket.Bucket) bool { g, _ := b.Grant(k.ID); return g.Read }
+				err = s.RunRevocable(ctx, bucket.RequestAuthorization{Caller: who, Bucket: b, Allowed: mayRead},
 					func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
 				over = true
 			})

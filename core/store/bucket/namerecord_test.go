@@ -114,7 +114,7 @@ func TestSweep(t *testing.T) {
 	}
 	visible := func(i int) (n int) {
 		err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
-			list, err := s.BucketsVisibleTo(ctx, "me")
+			list, err := s.BucketsVisibleTo(ctx, callerOf("me"))
 			n = len(list)
 			return err
 		})

@@ -5,34 +5,51 @@ import (
 	"granary/core/s3/policy"
 )
 
-// policiesMax limits the number of parsed policies that a node caches. Each takes a small multiple of
-// policy.SizeMax bytes.
-const policiesMax = 256
+// policyCacheBytesMax limits the total size of the documents in a policyCache. A parsed policy takes a small
+// multiple of its document.
+const policyCacheBytesMax = 256 * policy.SizeMax
 
-// policyCache caches parsed bucket policies, because every request needs its bucket's policy. A nil cache is
-// valid and caches no entries.
+// policyCache caches parsed policies, because every request needs those of its bucket and its caller. A nil cache
+// is valid and caches no entries.
 type policyCache struct {
 	lock   rt.Locker
 	parsed map[policyCacheKey]*policy.Policy
+	bytes  int
 }
 
-// policyCacheKey holds the inputs that determine a parsed policy.
+// policyCacheKey holds the inputs that determine a parsed policy. bucket is empty for an identity policy.
 type policyCacheKey struct{ bucket, document string }
+
+func newPolicyCache(env rt.Env) *policyCache {
+	return &policyCache{lock: env.NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}
+}
+
+func (k policyCacheKey) parse() *policy.Policy {
+	if k.bucket == "" {
+		return policy.ParseIdentityOrDenyAll(k.document)
+	}
+	return policy.ParseOrDenyAll(k.bucket, k.document)
+}
+
+// loadIdentity returns the result of policy.ParseIdentityOrDenyAll, from the cache if possible.
+func (c *policyCache) loadIdentity(document string) *policy.Policy { return c.load("", document) }
 
 // load returns the result of policy.ParseOrDenyAll, from the cache if possible.
 func (c *policyCache) load(bucket, document string) *policy.Policy {
+	text := policyCacheKey{bucket, document}
 	if c == nil || document == "" {
-		return policy.ParseOrDenyAll(bucket, document)
+		return text.parse()
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	text := policyCacheKey{bucket, document}
 	p := c.parsed[text]
 	if p == nil {
-		if len(c.parsed) == policiesMax {
+		size := len(document) + cacheEntryBytes
+		if c.bytes += size; c.bytes > policyCacheBytesMax {
 			clear(c.parsed)
+			c.bytes = size
 		}
-		p = policy.ParseOrDenyAll(bucket, document)
+		p = text.parse()
 		c.parsed[text] = p
 	}
 	return p

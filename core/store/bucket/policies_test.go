@@ -23,7 +23,8 @@ func TestPolicyCache(t *testing.T) {
 	if other := c.load("b", document); other.IsPublic() || c.load("b", "") != nil {
 		t.Errorf("of another bucket: %+v", other)
 	}
-	for i := range 3 * policiesMax {
+	const policiesMax = policyCacheBytesMax / (len(document) + cacheEntryBytes)
+	for i := range policiesMax + 2 {
 		c.load(fmt.Sprint("bucket", i), document)
 		if len(c.parsed) > policiesMax {
 			t.Fatalf("%d are kept", len(c.parsed))

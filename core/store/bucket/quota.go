@@ -44,10 +44,13 @@ func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, er
 	}
 	k, ok := row.toKey(id)
 	if !ok {
-		return Key{}, fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
+		return Key{}, errMissing(id)
 	}
 	k.QuotaBytes = bytes
-	return s.writeKey(ctx, k, row.Generation, row.maxStamp()+1)
+	if err := k.validateIdentity(); err != nil {
+		return Key{}, err
+	}
+	return s.writeKey(ctx, k, row, row.State.Stamp+1)
 }
 
 // KeyQuota returns the quota of an access key and, if it has a quota, the buckets that it owns, according to

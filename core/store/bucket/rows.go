@@ -144,8 +144,8 @@ func (g Grant) permissionBits() (b uint8) {
 	return b
 }
 
-// Tables holds the replicated tables of buckets, access keys, write locks, files, admin tokens and shared
-// webhooks.
+// Tables holds the replicated tables of buckets, access keys, write locks, files, admin tokens, shared
+// webhooks and identity providers.
 type Tables struct {
 	buckets    *replica.Table[bucketRow]
 	keys       *replica.Table[keyRow]
@@ -153,6 +153,7 @@ type Tables struct {
 	files      *replica.Table[fileRow]
 	tokens     *replica.Table[tokenRow]
 	webhooks   *replica.Table[webhookRow]
+	providers  *replica.Table[providerRow]
 }
 
 // RegisterTables adds this package's tables to a node's registry.
@@ -173,6 +174,9 @@ func RegisterTables(r *replica.Registry) *Tables {
 			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
 		webhooks: replica.Register(r, replica.TableDef[webhookRow]{ID: replica.Webhook, Name: "webhook",
 			Kind: kindWebhook, Version: 1, PKLen: 1, Global: true, Join: webhookRow.Join, Stamp: webhookRow.maxStamp}),
+		providers: replica.Register(r, replica.TableDef[providerRow]{ID: replica.Provider, Name: "provider",
+			Kind: kindProvider, Version: 1, PKLen: 1, Global: true, Join: providerRow.Join,
+			Stamp: providerRow.maxStamp}),
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"granary/core/cluster/quorum"
@@ -20,12 +19,11 @@ var ErrRevoked = errors.New("authorization was revoked while the request was run
 
 // RequestAuthorization records the credentials and the bucket under which a running request was allowed.
 type RequestAuthorization struct {
-	Key    KeyID // access key that signed the request; empty if anonymous
-	Secret string
+	Caller *Caller // nil if the request is anonymous
 	Bucket Bucket
 	Writes bool
-	// Allowed reports whether the request is still allowed under the bucket's current grants and policy.
-	Allowed func(*Bucket) bool
+	// Allowed reports whether the request is still allowed for the current state of its caller and bucket.
+	Allowed func(*Caller, *Bucket) bool
 	// Abort, if not nil, interrupts the request's I/O with its client. It may be called more than once.
 	Abort func()
 }
@@ -90,7 +88,7 @@ func (s *Store) abortRevokedRequests(ctx context.Context) error {
 		leaseErr := s.tables.CheckLease(2 * revocationCheckInterval)
 		partitioned := prevLeaseErr != nil && leaseErr != nil
 		prevLeaseErr = leaseErr
-		c := revocationCheck{s: s, secrets: map[KeyID][]string{}, buckets: map[string]*Bucket{}}
+		c := revocationCheck{s: s, buckets: map[string]*Bucket{}}
 		for _, r := range all {
 			switch {
 			case r.offline && s.checkOfflineRead(r.Bucket.Name, revocationCheckInterval) != nil:
@@ -119,25 +117,18 @@ func (l *runningRequests) abortRequest(r *runningRequest, cause error) {
 	}
 }
 
-// revocationCheck is one pass over all running requests. It reads each key and bucket row only once, from
+// revocationCheck is one pass over all running requests. It reads each bucket row only once, from
 // this node's copy.
 type revocationCheck struct {
 	s       *Store
-	secrets map[KeyID][]string // a nil entry means that the key has not reached this node yet
 	buckets map[string]*Bucket // a nil entry means that the bucket has not reached this node yet
 }
 
-// isRevoked reports whether a request's secret or its permission on the bucket has been revoked.
+// isRevoked reports whether a request's caller or its permission on the bucket has been revoked.
 func (c *revocationCheck) isRevoked(r *runningRequest) bool {
-	if r.Key != "" {
-		valid, seen := c.secrets[r.Key]
-		if !seen {
-			valid = c.s.knownSecrets(r.Key)
-			c.secrets[r.Key] = valid
-		}
-		if valid != nil && !slices.Contains(valid, r.Secret) {
-			return true
-		}
+	caller, ok := c.s.recheckCaller(r.Caller)
+	if !ok {
+		return true
 	}
 	b, seen := c.buckets[r.Bucket.Name]
 	if !seen {
@@ -147,19 +138,8 @@ func (c *revocationCheck) isRevoked(r *runningRequest) bool {
 		}
 		c.buckets[r.Bucket.Name] = b
 	}
-	return b != nil && b.ID == r.Bucket.ID && !r.Allowed(b)
-}
-
-// knownSecrets returns the valid secrets of an access key from this node's copy. The result is empty but not
-// nil if the key was revoked, and nil if the key is unknown.
-func (s *Store) knownSecrets(id KeyID) []string {
-	row, err := readLocal(s, s.rows.keys, string(id))
-	if err != nil || row.State.Stamp == 0 {
-		return nil
+	if b == nil || b.ID != r.Bucket.ID { // the caller's own policies may still have changed
+		b = &r.Bucket
 	}
-	k, ok := row.toKey(id)
-	if !ok {
-		return []string{}
-	}
-	return append([]string{}, k.validSecrets(s.env.Wall())...)
+	return !r.Allowed(caller, b)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
@@ -37,6 +38,12 @@ type ContentStore interface {
 	AbortUploads(context.Context, BucketID) error
 }
 
+// FeatureGate reports which features all nodes of the cluster support. *membership.Cluster implements it.
+type FeatureGate interface {
+	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
+	RequireFeatureLevel(membership.FeatureLevel) error
+}
+
 // Config holds the dependencies of a Store. All fields are required.
 type Config struct {
 	Env       rt.Env // its wall clock determines the expiry of keys and tokens
@@ -46,6 +53,7 @@ type Config struct {
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
 	Objects   ContentStore
+	Cluster   FeatureGate
 	// CheckStorageClasses fails while some nodes would drop default storage classes and lifecycle transitions.
 	CheckStorageClasses func() error
 }
@@ -59,12 +67,15 @@ type Store struct {
 	clock      *hlc.Clock
 	group      *rt.Group
 	limiter    *limit.Limiter
+	cluster    FeatureGate
 	policies   *policyCache
+	limits     *policyCache // separate, because any client can fill it with session policies
 	objects    ContentStore
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
 	running    runningRequests
 	buckets    *rowCache[bucketRow]
 	keys       *rowCache[keyRow]
+	providers  *rowCache[providerRow]
 
 	checkStorageClasses func() error
 }
@@ -76,7 +87,8 @@ func New(c Config) *Store {
 		buckets: newRowCache[bucketRow](c.Env), keys: newRowCache[keyRow](c.Env),
 		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, objects: c.Objects,
 		limiter:  limit.NewLimiter(c.Env, confirmRate, time.Second),
-		policies: &policyCache{lock: c.Env.NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}}
+		policies: newPolicyCache(c.Env), limits: newPolicyCache(c.Env), providers: newRowCache[providerRow](c.Env),
+		cluster: c.Cluster}
 	s.checkStorageClasses = c.CheckStorageClasses
 	tables.RegisterFetch("bucket", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return singleRow(rows.buckets.GetRow(r, name))
@@ -86,6 +98,9 @@ func New(c Config) *Store {
 	})
 	tables.RegisterFetch("webhook", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return singleRow(rows.webhooks.GetRow(r, name))
+	})
+	tables.RegisterFetch("provider", func(r *replica.Reader, issuer []byte) ([]replica.Row, error) {
+		return singleRow(rows.providers.GetRow(r, issuer))
 	})
 	tables.RegisterFetch("file", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
 		return singleRow(rows.files.GetRow(r, name))
@@ -113,8 +128,9 @@ func readLocal[T any](s *Store, t *replica.Table[T], sort string) (v T, err erro
 // rowCache caches the decoded form of rows that every request reads. An entry is valid as long as the stored
 // row has the same bytes.
 type rowCache[T any] struct {
-	lock rt.Locker
-	rows map[string]cachedRow[T]
+	lock  rt.Locker
+	rows  map[string]cachedRow[T]
+	bytes int // of all entries added since the cache was last cleared
 }
 
 type cachedRow[T any] struct {
@@ -122,8 +138,12 @@ type cachedRow[T any] struct {
 	row   T // shared; must not be modified
 }
 
-// rowCacheMax limits the number of entries in a rowCache.
-const rowCacheMax = 256
+const (
+	// rowCacheBytesMax limits the size of a rowCache. It holds UsersMax typical users with an access key each.
+	rowCacheBytesMax = 16 << 20
+	// cacheEntryBytes estimates the memory of a cache entry apart from its text.
+	cacheEntryBytes = 512
+)
 
 func newRowCache[T any](env rt.Env) *rowCache[T] {
 	return &rowCache[T]{lock: env.NewLock(), rows: map[string]cachedRow[T]{}}
@@ -144,8 +164,10 @@ func (d *rowCache[T]) readLocal(s *Store, t *replica.Table[T], sort string) (v T
 			if known.row, err = t.Decode(row.Value); err != nil {
 				return err
 			}
-			if len(d.rows) == rowCacheMax {
+			size := len(row.Value) + cacheEntryBytes
+			if d.bytes += size; d.bytes > rowCacheBytesMax {
 				clear(d.rows)
+				d.bytes = size
 			}
 			known.value = bytes.Clone(row.Value)
 			d.rows[sort] = known
@@ -443,8 +465,8 @@ func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consis
 // SetPolicy replaces a bucket's policy; nil removes it. Concurrent updates are resolved by last writer wins.
 // Cost: two round trips.
 //
-// Errors: ErrPublicBlocked; policy.ErrMalformed if the policy adds a principal that is not a valid access
-// key; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
+// Errors: ErrPublicBlocked; policy.ErrMalformed if the policy adds a principal that does not
+// exist; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error {
 	if b.PublicAccessBlock != nil && b.PublicAccessBlock.BlockPublicPolicy && p.IsPublic() {
 		return fmt.Errorf("bucket %q: %w", b.Name, ErrPublicBlocked)
@@ -454,7 +476,13 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 		if slices.Contains(known, id) {
 			continue
 		}
-		if _, err := s.Key(ctx, KeyID(id)); errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrKeyExpired) {
+		_, err := s.Key(ctx, KeyID(id))
+		if errors.Is(err, ErrNoSuchKey) && CheckIdentityName(id) == nil {
+			if _, asUser := s.Key(ctx, UserID(id)); !errors.Is(asUser, ErrNoSuchKey) {
+				err = asUser
+			}
+		}
+		if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrKeyExpired) {
 			return fmt.Errorf("%w: Principal: %w", policy.ErrMalformed, err)
 		} else if err != nil {
 			return err
@@ -506,10 +534,10 @@ func (s *Store) LocalBuckets() (buckets []Bucket, err error) {
 	return buckets, err
 }
 
-// BucketsVisibleTo returns the buckets on which an access key has a grant, or whose policy names the key.
+// BucketsVisibleTo returns the buckets that a caller can see, sorted by name; see Caller.CanSee.
 //
 // Errors: *quorum.Error. Cost: no round trip while this node holds its lease.
-func (s *Store) BucketsVisibleTo(ctx context.Context, id KeyID) ([]Bucket, error) {
+func (s *Store) BucketsVisibleTo(ctx context.Context, c *Caller) ([]Bucket, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, fmt.Errorf("list of buckets: %w", err)
 	}
@@ -519,7 +547,7 @@ func (s *Store) BucketsVisibleTo(ctx context.Context, id KeyID) ([]Bucket, error
 	}
 	var visible []Bucket
 	for _, b := range all {
-		if _, ok := b.Grant(id); ok || b.Policy.NamesAccessKey(string(id)) {
+		if c.CanSee(&b) {
 			visible = append(visible, b)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -100,6 +101,14 @@ func (w *town) isolate(i int) {
 	}
 }
 
+// callerOf returns the caller for an access key ID, or the anonymous caller for an empty one.
+func callerOf[ID ~string](id ID) *bucket.Caller {
+	if id == "" {
+		return nil
+	}
+	return bucket.NewCaller(bucket.Key{ID: bucket.KeyID(id)})
+}
+
 func TestBuckets(t *testing.T) {
 	for seed := range uint64(3) {
 		w := newTown(t, seed)
@@ -140,7 +149,7 @@ func TestBuckets(t *testing.T) {
 		w.run(time.Second)
 		visible := func(i int, key bucket.KeyID) (n int) {
 			err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
-				list, err := s.BucketsVisibleTo(ctx, key)
+				list, err := s.BucketsVisibleTo(ctx, callerOf(key))
 				n = len(list)
 				return err
 			})
@@ -262,7 +271,7 @@ func TestCatchUp(t *testing.T) {
 		t.Fatalf("%d keys at the node that was down, %d at the other", len(have), len(want))
 	}
 	for i := range want {
-		if have[i] != want[i] {
+		if !reflect.DeepEqual(have[i], want[i]) {
 			t.Errorf("key %v became %v", want[i], have[i])
 		}
 	}
@@ -280,7 +289,7 @@ func TestKeys(t *testing.T) {
 	}
 	get := func(ctx context.Context, s *bucket.Store) error {
 		got, err := s.Key(ctx, key.ID)
-		if err == nil && got != key {
+		if err == nil && !reflect.DeepEqual(got, key) {
 			t.Errorf("got %#v", got)
 		}
 		return err

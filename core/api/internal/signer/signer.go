@@ -5,37 +5,59 @@
 package signer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
+	"granary/core/api/audit"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 )
 
-// KeyStore looks up access keys. *bucket.Store implements it.
+// KeyStore looks up the senders of requests. *bucket.Store implements it.
 type KeyStore interface {
-	// KeyWithValidSecrets returns an access key and its currently valid secrets.
-	KeyWithValidSecrets(context.Context, bucket.KeyID) (bucket.Key, []string, error)
+	// FindSigner returns the row behind an access key ID and an optional session token, and the valid secrets.
+	FindSigner(ctx context.Context, id bucket.KeyID, token string) (bucket.Signer, error)
+	// ResolveCaller returns the caller of a request whose signature was verified with one of those secrets.
+	ResolveCaller(ctx context.Context, s bucket.Signer, secret string) (*bucket.Caller, error)
 }
 
-// SecretLookup returns an auth.SecretLookup for signature verification that is backed by keys. It stores the access key
+// SecretLookup returns an auth.SecretLookup for signature verification that is backed by keys. It stores the signer
 // that it finds in found.
-func SecretLookup(ctx context.Context, keys KeyStore, found *bucket.Key) auth.SecretLookup {
-	return func(id auth.KeyID) ([]auth.Secret, error) {
-		k, valid, err := keys.KeyWithValidSecrets(ctx, bucket.KeyID(id))
+func SecretLookup(ctx context.Context, keys KeyStore, found *bucket.Signer) auth.SecretLookup {
+	return func(id auth.KeyID, token string) ([]auth.Secret, error) {
+		s, err := keys.FindSigner(ctx, bucket.KeyID(id), token)
 		switch {
 		case errors.Is(err, bucket.ErrNoSuchKey):
 			return nil, auth.ErrUnknownKey
 		case errors.Is(err, bucket.ErrKeyExpired):
 			return nil, auth.ErrKeyExpired
+		case errors.Is(err, bucket.ErrInvalidSession):
+			return nil, auth.ErrSessionToken
+		case errors.Is(err, bucket.ErrSessionExpired):
+			return nil, auth.ErrSessionExpired
 		case err != nil:
 			return nil, err
 		}
-		*found = k
-		secrets := make([]auth.Secret, len(valid))
-		for i, s := range valid {
-			secrets[i] = auth.Secret(s)
+		*found = s
+		secrets := make([]auth.Secret, len(s.Secrets))
+		for i, secret := range s.Secrets {
+			secrets[i] = auth.Secret(secret)
 		}
 		return secrets, nil
+	}
+}
+
+// RateCredential returns the name under which a request counts against rate limits: the signature of a presigned
+// request, or else the principal, so that more keys or sessions do not raise a principal's limit.
+func RateCredential(v *auth.Verified, who *bucket.Caller) string {
+	return cmp.Or(v.PresignedSignature, string(who.ID()))
+}
+
+// Describe adds to an audit entry the row that a request named as its signer, and its principal and session.
+func Describe(e *audit.Entry, s *bucket.Signer) {
+	e.Key, e.Principal = cmp.Or(string(s.Key.ID), e.Key), string(s.Key.Parent)
+	if s.Session != nil {
+		e.Session, e.SessionName = string(s.Session.ID()), s.Session.Name
 	}
 }

@@ -36,6 +36,7 @@ const (
 	Token     TableID = 16
 	Change    TableID = 17
 	Webhook   TableID = 20
+	Provider  TableID = 21
 )
 
 // Address identifies a row within its table by partition key and sort key.

@@ -1,0 +1,257 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/cluster/quorum"
+	"granary/core/s3/policy"
+)
+
+// Caller is the authenticated sender of a request, with all that Decide needs to know about it. A nil *Caller
+// is an anonymous sender. A Caller must not be modified.
+type Caller struct {
+	Key       Key      // the row whose secret signed the request
+	Principal Key      // the parent of Key if it has one, and otherwise Key
+	Session   *Session // nil for permanent credentials
+	Groups    []Key    // the principal's groups
+
+	aliases  []string      // the IDs of Key and Groups, where they differ from the principal's
+	policies []namedPolicy // the identity policies of the principal and its groups
+	limits   []namedPolicy // policies that must each allow a request
+	secret   string        // the secret of Key that signed the request; empty if none was presented
+	rows     []namedRow    // the rows that the caller was resolved from
+}
+
+// namedPolicy is a policy with its description for messages, such as "the policy of group/staff".
+type namedPolicy struct {
+	*policy.Policy
+	name string
+}
+
+// NewCaller returns the caller for an access key that is not stored, and has neither a parent nor groups.
+func NewCaller(k Key) *Caller {
+	c := &Caller{Key: k, Principal: k}
+	c.addPolicy(nil, &c.policies, k.Policy, "the policy of ", &k)
+	return c
+}
+
+// ID returns the ID of the principal, or "" for an anonymous sender. Ownership, quotas and rates count by it.
+func (c *Caller) ID() KeyID {
+	if c == nil {
+		return ""
+	}
+	return c.Principal.ID
+}
+
+func (c *Caller) addPolicy(cache *policyCache, list *[]namedPolicy, document, title string, of *Key) {
+	if document != "" {
+		*list = append(*list, namedPolicy{cache.loadIdentity(document), title + of.describe()})
+	}
+}
+
+// refusalError is ErrDenied with the rule that refused.
+type refusalError string
+
+// Error returns the rule.
+func (e refusalError) Error() string { return string(e) }
+
+// Unwrap returns ErrDenied.
+func (refusalError) Unwrap() error { return ErrDenied }
+
+func refusal(format string, args ...any) error { return refusalError(fmt.Sprintf(format, args...)) }
+
+// ResolveCaller returns the caller of a request whose signature was verified with one of signer.Secrets.
+//
+// Errors: ErrDenied, with the reason; *quorum.Error.
+// Cost: no round trip, unless this node's copy lacks the parent, a group or a provider.
+func (s *Store) ResolveCaller(ctx context.Context, signer Signer, secret string) (*Caller, error) {
+	at := slices.Index(signer.Secrets, secret)
+	if at < 0 {
+		return nil, refusal("the secret is not valid")
+	}
+	r := resolver{s: s, ctx: ctx}
+	return r.resolve(namedRow{signer.Key.ID, signer.row}, signer.Session, signer.rowSecrets[at])
+}
+
+// CallerFor returns the caller that a row of any kind would be, narrowed by a session policy unless that is
+// empty. It asks for no proof of identity.
+//
+// Errors: those of Store.Key, of ResolveCaller, and of IssueSession for the policy.
+func (s *Store) CallerFor(ctx context.Context, id KeyID, sessionPolicy string) (*Caller, error) {
+	row, err := s.findKeyRow(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	var session *Session
+	if sessionPolicy != "" {
+		session = &Session{Key: id, Use: UseS3}
+		if session.Policy, err = compactSessionPolicy(sessionPolicy); err != nil {
+			return nil, err
+		}
+	}
+	r := resolver{s: s, ctx: ctx}
+	return r.resolve(namedRow{id, row}, session, "")
+}
+
+// RefreshCaller resolves the caller of a running request again. As at AWS, the expiry of its session is ignored.
+//
+// Errors: as for ResolveCaller.
+func (s *Store) RefreshCaller(ctx context.Context, c *Caller) (*Caller, error) {
+	if err := s.AwaitLease(ctx); err != nil {
+		return nil, err
+	}
+	r := resolver{s: s, ctx: ctx, known: c.rows}
+	return r.refresh(c)
+}
+
+// resolver reads the rows that make up a Caller.
+type resolver struct {
+	s *Store
+	// ctx is nil in the periodic check of running requests, which must not wait for other nodes. That check
+	// ignores a group until its row arrives, which the lease bounds like any other change.
+	ctx   context.Context
+	known []namedRow // rows read earlier, which may be newer than this node's copy
+}
+
+func (r *resolver) refresh(c *Caller) (*Caller, error) {
+	row, err := r.readLocal(c.Key.ID)
+	if err != nil {
+		return nil, err
+	}
+	return r.resolve(namedRow{c.Key.ID, row}, c.Session, c.secret)
+}
+
+func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Caller, error) {
+	c := &Caller{Session: session, secret: secret, rows: []namedRow{row}}
+	var err error
+	if c.Key, err = r.usableKey(row); err != nil {
+		return nil, err
+	}
+	if secret != "" && !slices.Contains(c.Key.validSecrets(r.s.env.Wall()), secret) {
+		return nil, refusal("the secret of %s was replaced", c.Key.describe())
+	}
+	if session != nil && session.Rule != "" {
+		if ok, err := r.isRuleActive(row.keyRow, session.Rule); err != nil {
+			return nil, err
+		} else if !ok {
+			return nil, refusal("the trust rule of %s that admitted this session, or its provider, was removed", row.id)
+		}
+	}
+	if c.Principal = c.Key; c.Key.Parent != "" {
+		if row, err = r.follow(c.Key.Parent, row.State.Value.ParentReference); err != nil {
+			return nil, err
+		}
+		if c.Principal, err = r.usableKey(row); err != nil {
+			return nil, err
+		}
+		c.rows, c.aliases = append(c.rows, row), append(c.aliases, string(c.Key.ID))
+	}
+	c.addPolicy(r.s.limits, &c.limits, c.Key.Limit, "the limit of ", &c.Key)
+	c.addPolicy(r.s.limits, &c.limits, c.Key.Share.limit(), "the scope of ", &c.Key)
+	if session != nil && session.Policy != "" {
+		c.limits = append(c.limits, namedPolicy{r.s.limits.loadIdentity(session.Policy), "the session policy"})
+	}
+	c.addPolicy(r.s.policies, &c.policies, c.Principal.Policy, "the policy of ", &c.Principal)
+	if err := r.addGroups(c, row.keyRow); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// usableKey returns the key of a row that is live, enabled and not expired.
+func (r *resolver) usableKey(row namedRow) (Key, error) {
+	k, ok := row.toKey(row.id)
+	switch {
+	case !ok:
+		return k, refusal("%s was deleted", row.id.describe())
+	case k.Disabled:
+		return k, refusal("%s is disabled", k.describe())
+	case hasExpired(k.Expires, r.s.env.Wall()):
+		return k, refusal("%s has expired", k.describe())
+	}
+	return k, nil
+}
+
+// addGroups adds the groups of the principal's row to c.
+func (r *resolver) addGroups(c *Caller, principal keyRow) error {
+	var memberships []claimedGroup
+	for id, m := range principal.Groups.All() {
+		if m.Value != nil {
+			memberships = append(memberships, claimedGroup{Group: id, Reference: *m.Value})
+		}
+	}
+	for _, m := range append(memberships, principal.Claimed.Value.Groups...) {
+		row, err := r.follow(m.Group, m.Reference)
+		if err != nil {
+			return err
+		}
+		group, counts := row.toKey(row.id)
+		if counts && m.Rule != "" {
+			if counts, err = r.isRuleActive(row.keyRow, m.Rule); err != nil {
+				return err
+			}
+		}
+		if counts && !slices.Contains(c.aliases, string(row.id)) {
+			c.Groups, c.rows = append(c.Groups, group), append(c.rows, row)
+			c.aliases = append(c.aliases, string(row.id))
+			c.addPolicy(r.s.policies, &c.policies, group.Policy, "the policy of ", &group)
+		}
+	}
+	return nil
+}
+
+func (r *resolver) readLocal(id KeyID) (keyRow, error) {
+	row, err := r.s.keys.readLocal(r.s, r.s.rows.keys, string(id))
+	if at := slices.IndexFunc(r.known, func(k namedRow) bool { return k.id == id }); at >= 0 {
+		row = row.Join(r.known[at].keyRow)
+	}
+	return row, err
+}
+
+// follow returns the target of a reference. The row is empty if the target was deleted. A target that has not
+// reached this node yet is read from a quorum, and never skipped, because its policy may deny the request.
+func (r *resolver) follow(id KeyID, ref reference) (namedRow, error) {
+	row, err := r.readLocal(id)
+	if err == nil && row.precedes(ref) && r.ctx != nil {
+		row, err = readQuorum(r.ctx, r.s, r.s.rows.keys, "key", string(id))
+		if err == nil && row.precedes(ref) {
+			err = fmt.Errorf("%s has not reached a quorum yet: %w", id.describe(), quorum.ErrUnavailable)
+		}
+	}
+	if row.Generation != ref.Generation {
+		row = keyRow{}
+	}
+	return namedRow{id, row}, err
+}
+
+// isRuleActive reports whether a row still has a trust rule, and the rule's provider still exists.
+func (r *resolver) isRuleActive(row keyRow, id RuleID) (bool, error) {
+	rule := row.findRule(id)
+	if rule == nil {
+		return false, nil
+	}
+	provider, err := r.s.providers.readLocal(r.s, r.s.rows.providers, rule.Issuer)
+	if err == nil && provider.State.Stamp == 0 { // it has not reached this node yet
+		if r.ctx == nil {
+			return true, nil
+		}
+		provider, err = readQuorum(r.ctx, r.s, r.s.rows.providers, "provider", rule.Issuer)
+	}
+	return provider.State.Value != nil, err
+}
+
+// recheckCaller resolves the caller of a running request from this node's copy. ok is false if it was revoked.
+func (s *Store) recheckCaller(c *Caller) (_ *Caller, ok bool) {
+	if c == nil {
+		return nil, true
+	}
+	r := resolver{s: s, known: c.rows}
+	now, err := r.refresh(c)
+	if err != nil {
+		return c, !errors.Is(err, ErrDenied)
+	}
+	return now, true
+}

@@ -1,0 +1,363 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/store/table/replica"
+)
+
+// Limits on identities. They are checked against this node's copy, so concurrent changes through several nodes
+// can exceed them slightly.
+const (
+	UsersMax = 10_000
+	// GroupsMax is the maximum number of groups, and also of roles.
+	GroupsMax = 1_000
+	// MembershipsMax is the maximum number of groups of one user, role or access key.
+	MembershipsMax = 32
+	// TrustRulesMax is the maximum number of trust rules of one user, group or role.
+	TrustRulesMax = 16
+	// ChildrenMax is the maximum number of access keys and share links that have the same parent.
+	ChildrenMax = 100
+)
+
+// Errors related to users, groups and roles.
+var (
+	ErrIdentityExists = errors.New("already exists")
+	ErrTooMany        = errors.New("limit reached")
+)
+
+// Kind is the kind of a row in the table of access keys.
+type Kind uint8
+
+// The kinds of rows.
+const (
+	KindAccessKey Kind = iota
+	KindShareLink
+	KindUser
+	KindRole
+	KindGroup
+)
+
+// String returns the name of the kind. For users, roles and groups it is also the prefix of their IDs.
+func (k Kind) String() string {
+	return [...]string{"access key", "share link", "user", "role", "group"}[k]
+}
+
+// ID returns the ID of the user, role or group with the given name.
+func (k Kind) ID(name string) KeyID { return KeyID(k.String() + "/" + name) }
+
+// UserID returns the ID of the named user.
+func UserID(name string) KeyID { return KindUser.ID(name) }
+
+// RoleID returns the ID of the named role.
+func RoleID(name string) KeyID { return KindRole.ID(name) }
+
+// GroupID returns the ID of the named group.
+func GroupID(name string) KeyID { return KindGroup.ID(name) }
+
+// Name returns the name of a user, role or group, and any other ID unchanged.
+func (k KeyID) Name() string { return string(k[strings.IndexByte(string(k), '/')+1:]) }
+
+// Kind returns the kind of row that has the ID. It cannot tell share links from access keys; see Key.Kind.
+func (k KeyID) Kind() Kind {
+	if prefix, _, ok := strings.Cut(string(k), "/"); ok {
+		for kind := KindUser; kind <= KindGroup; kind++ {
+			if prefix == kind.String() {
+				return kind
+			}
+		}
+	}
+	return KindAccessKey
+}
+
+// Kind returns the kind of the row.
+func (k Key) Kind() Kind {
+	if k.Share != nil {
+		return KindShareLink
+	}
+	return k.ID.Kind()
+}
+
+// describe names the row in messages, such as "key GK12" or "user/anna".
+func (k Key) describe() string {
+	if k.Share != nil {
+		return "share link " + string(k.ID)
+	}
+	return k.ID.describe()
+}
+
+func (k KeyID) describe() string {
+	if k.Kind() == KindAccessKey {
+		return "key " + string(k)
+	}
+	return string(k)
+}
+
+// missingError is ErrNoSuchKey for a user, role or group.
+type missingError struct{ id KeyID }
+
+// Error names the missing identity.
+func (e missingError) Error() string {
+	return fmt.Sprintf("no such %s: %.70q", e.id.Kind(), e.id.Name())
+}
+
+// Unwrap returns ErrNoSuchKey.
+func (missingError) Unwrap() error { return ErrNoSuchKey }
+
+// errMissing returns an error that matches ErrNoSuchKey.
+func errMissing(id KeyID) error {
+	if id.Kind() != KindAccessKey {
+		return missingError{id}
+	}
+	return fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
+}
+
+// requireIdentityLevel returns an error while some node may not know users, limits and sessions.
+func (s *Store) requireIdentityLevel() error {
+	return s.cluster.RequireFeatureLevel(membership.LevelIdentity)
+}
+
+// CreateIdentity creates the user, role or group k.ID for an operator, who may also take the name of a deleted
+// user or of an access key. The secret is generated, unless k has one.
+//
+// Errors: ErrIdentityExists, ErrInvalidKey, ErrTooMany, ErrNoSuchKey for an unknown group, ErrNoSuchProvider,
+// policy.ErrMalformed, membership.ErrUpgradeUnfinished; *quorum.Error.
+func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
+	if k.Secret == "" && k.Kind() != KindGroup {
+		k.Secret = s.newSecret()
+	}
+	if k.ID.Kind() == KindAccessKey {
+		return k, fmt.Errorf("%.70q: %w: want user/NAME, role/NAME or group/NAME", k.ID, ErrInvalidKey)
+	}
+	if err := errors.Join(k.validateIdentity(), s.requireIdentityLevel()); err != nil {
+		return k, err
+	}
+	row, stamp, err := s.readKeyForChange(ctx, k.ID)
+	if err != nil {
+		return k, err
+	}
+	if row.State.Value.Live {
+		return k, fmt.Errorf("%s: %w", k.ID, ErrIdentityExists)
+	}
+	if err := s.checkIdentityCount(k.Kind()); err != nil {
+		return k, err
+	}
+	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
+		return k, err
+	}
+	if k.Kind() == KindUser && row.Generation == 0 {
+		if won, err := s.claimUserName(ctx, k.ID, operatorClaim); err != nil {
+			return k, err
+		} else if !won {
+			return k, fmt.Errorf("%s: %w: a person has taken the name by signing in; delete the user to release it",
+				k.ID, ErrIdentityExists)
+		}
+	}
+	if k.Created.IsZero() {
+		k.Created = stamp.Time()
+	}
+	return s.writeKey(ctx, k, row, stamp)
+}
+
+// UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Policy, Groups, Trust,
+// Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields, groups
+// and rules that changed get a new timestamp, so an update never undoes a concurrent revocation.
+//
+// Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
+func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil {
+		return Key{}, err
+	}
+	old, ok := s.currentKey(id, row)
+	if !ok {
+		return Key{}, errMissing(id)
+	}
+	want, _ := s.currentKey(id, row)
+	if err := change(&want); err != nil {
+		return Key{}, err
+	}
+	k := old
+	k.Policy, k.Groups, k.Trust, k.Scope, k.Disabled = want.Policy, want.Groups, want.Trust, want.Scope, want.Disabled
+	k.CreateBuckets, k.EnableObjectLock, k.SetDates = want.CreateBuckets, want.EnableObjectLock, want.SetDates
+	k.QuotaBytes = want.QuotaBytes
+	if err := errors.Join(k.validateIdentity(), s.requireIdentityLevel()); err != nil {
+		return Key{}, err
+	}
+	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
+		return Key{}, err
+	}
+	stateStamp := row.State.Stamp
+	if k.CreateBuckets != old.CreateBuckets || k.EnableObjectLock != old.EnableObjectLock ||
+		k.SetDates != old.SetDates || k.QuotaBytes != old.QuotaBytes {
+		stateStamp++ // as in SetKeyQuota
+	}
+	return s.writeKey(ctx, k, row, stateStamp)
+}
+
+// setIfChanged writes a value to a register unless it already has that value.
+func setIfChanged[T comparable](r *crdt.LWW[T], stamp hlc.Stamp, value T) {
+	if r.Value != value {
+		*r = r.Set(stamp, value)
+	}
+}
+
+// applyAttributes returns row with the policy, scope, status, groups and trust rules of k.
+func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hlc.Stamp) (keyRow, error) {
+	setIfChanged(&row.Policy, stamp, k.Policy)
+	setIfChanged(&row.Scope, stamp, k.Scope)
+	setIfChanged(&row.Disabled, stamp, k.Disabled)
+	for id, m := range row.Groups.All() {
+		if m.Value != nil && !slices.Contains(k.Groups, id) {
+			row.Groups = row.Groups.JoinKey(id, crdt.LWW[*reference]{Stamp: stamp})
+		}
+	}
+	for _, id := range k.Groups {
+		if m, _ := row.Groups.Get(id); m.Value != nil && !s.isDeleted(id, *m.Value) {
+			continue
+		}
+		group, err := readQuorum(ctx, s, s.rows.keys, "key", string(id))
+		if err != nil {
+			return row, err
+		}
+		if !group.State.Value.Live {
+			return row, errMissing(id)
+		}
+		row.Groups = row.Groups.JoinKey(id, crdt.LWW[*reference]{Stamp: stamp, Value: &reference{group.Generation}})
+	}
+	return s.applyTrust(ctx, row, k, stamp)
+}
+
+// isDeleted reports whether this node knows that the target of a reference was deleted.
+func (s *Store) isDeleted(id KeyID, ref reference) bool {
+	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
+	return err == nil && row.Generation > ref.Generation
+}
+
+// currentKey is like keyRow.toKey, but omits the memberships in deleted groups.
+func (s *Store) currentKey(id KeyID, row keyRow) (Key, bool) {
+	k, ok := row.toKey(id)
+	k.Groups = slices.DeleteFunc(k.Groups, func(group KeyID) bool {
+		m, _ := row.Groups.Get(group)
+		return s.isDeleted(group, *m.Value)
+	})
+	k.Claimed = slices.DeleteFunc(k.Claimed, func(group KeyID) bool {
+		return slices.ContainsFunc(row.Claimed.Value.Groups, func(c claimedGroup) bool {
+			return c.Group == group && s.isDeleted(group, c.Reference)
+		})
+	})
+	return k, ok
+}
+
+// namedRow is a row of the table of access keys with its ID.
+type namedRow struct {
+	id KeyID
+	keyRow
+}
+
+// keyRange returns the range of sort keys in which rows of the kind can lie.
+func (k Kind) keyRange() (start, end []byte) {
+	if k < KindUser {
+		return nil, nil
+	}
+	return []byte(k.ID("")), kv.PrefixEnd([]byte(k.ID("")))
+}
+
+// scanKeys returns the live rows in this node's copy whose ID is of the given kind, sorted by ID. It decodes
+// only rows whose encoding contains text, which makes a search among thousands of rows cheap.
+func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
+	start, end := kind.keyRange()
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) (failed error) {
+		needle := []byte(text)
+		err := s.rows.keys.ScanRows(r, start, end, func(raw replica.Row) bool {
+			if !bytes.Contains(raw.Value, needle) || KeyID(raw.Sort).Kind() != kind {
+				return true
+			}
+			row := namedRow{id: KeyID(raw.Sort)}
+			if row.keyRow, failed = s.rows.keys.Decode(raw.Value); row.State.Value.Live {
+				rows = append(rows, row)
+			}
+			return failed == nil
+		})
+		return errors.Join(err, failed)
+	})
+	return rows, err
+}
+
+// Identities returns the rows of one kind in this node's copy, sorted by ID.
+func (s *Store) Identities(kind Kind) (keys []Key, err error) {
+	idKind := kind
+	if kind == KindShareLink {
+		idKind = KindAccessKey
+	}
+	rows, err := s.scanKeys(idKind, "")
+	for _, row := range rows {
+		if k, _ := s.currentKey(row.id, row.keyRow); k.Kind() == kind {
+			keys = append(keys, k)
+		}
+	}
+	return keys, err
+}
+
+// Children returns the access keys and share links of a parent in this node's copy, sorted by ID.
+func (s *Store) Children(parent KeyID) (keys []Key, err error) {
+	rows, err := s.scanKeys(KindAccessKey, string(parent))
+	for _, row := range rows {
+		if k, _ := row.toKey(row.id); k.Parent == parent && !s.isDeleted(parent, row.State.Value.ParentReference) {
+			keys = append(keys, k)
+		}
+	}
+	return keys, err
+}
+
+// checkIdentityCount returns ErrTooMany if no further user, role or group may be created.
+func (s *Store) checkIdentityCount(kind Kind) error {
+	most, count := GroupsMax, 0
+	if kind == KindUser {
+		most = UsersMax
+	}
+	start, end := kind.keyRange()
+	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		count = len(s.rows.keys.SortKeys(r, start, end))
+		return nil
+	})
+	if err != nil || count < most {
+		return err
+	}
+	live, err := s.scanKeys(kind, "") // the count included deleted rows
+	if err == nil && len(live) >= most {
+		err = fmt.Errorf("%w: a cluster can have at most %d %ss", ErrTooMany, most, kind)
+	}
+	return err
+}
+
+// attachToParent checks that k.Parent exists and can have another key or link, and returns a reference to it.
+func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
+	row, err := readQuorum(ctx, s, s.rows.keys, "key", string(k.Parent))
+	if err != nil {
+		return reference{}, err
+	}
+	parent, ok := row.toKey(k.Parent)
+	switch {
+	case !ok:
+		return reference{}, errMissing(k.Parent)
+	case parent.Kind() != KindUser && (k.Share == nil || parent.Kind() != KindAccessKey || parent.Parent != ""):
+		return reference{}, fmt.Errorf("%w: an access key can belong only to a user, and a share link to a user "+
+			"or to an access key that has none", ErrInvalidKey)
+	}
+	children, err := s.Children(k.Parent)
+	if err == nil && len(children) >= ChildrenMax {
+		err = fmt.Errorf("%w: %s has %d access keys and share links; delete one first", ErrTooMany,
+			parent.describe(), len(children))
+	}
+	return reference{row.Generation}, err
+}

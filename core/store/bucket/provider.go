@@ -1,0 +1,169 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
+)
+
+// Limits on identity providers.
+const (
+	ProvidersMax     = 8
+	issuerBytesMax   = 512
+	providerBytesMax = 64 << 10 // of the encoded row, most of which is a fixed JWKS
+)
+
+// Errors related to identity providers.
+var (
+	ErrNoSuchProvider  = errors.New("no such identity provider")
+	ErrInvalidProvider = errors.New("invalid identity provider")
+)
+
+// Provider is an OpenID Connect provider that the cluster trusts.
+type Provider struct {
+	// Issuer is the provider's URL, exactly as it appears in tokens. It identifies the provider.
+	Issuer string `cbor:"1,keyasint"`
+	Name   string `cbor:"2,keyasint"`
+	// Audience is required in tokens that assume a role. If it is empty, the provider cannot be used for that.
+	Audience string `cbor:"3,keyasint,omitempty"`
+	// ClientID enables sign-in to the console, for at most one provider. The next three fields belong to it.
+	ClientID      string   `cbor:"4,keyasint,omitempty"`
+	ClientSecret  string   `cbor:"5,keyasint,omitempty"`
+	Scopes        []string `cbor:"6,keyasint,omitempty"`
+	UsernameClaim string   `cbor:"7,keyasint,omitempty"`
+	// JWKS holds fixed signing keys. If it is empty, nodes fetch the keys from the provider.
+	JWKS string `cbor:"8,keyasint,omitempty"`
+}
+
+// String returns the provider's name, so that logging a Provider does not reveal its secret.
+func (p Provider) String() string { return p.Name }
+
+var kindProvider = codec.Register(0x57, 1, "identity provider row")
+
+// providerRow is a row of the provider table. Its sort key is the issuer, and its value is nil after deletion.
+type providerRow struct {
+	State crdt.LWW[*Provider] `cbor:"1,keyasint"`
+}
+
+// Join implements crdt.Lattice.
+func (p providerRow) Join(o providerRow) providerRow { return providerRow{p.State.Join(o.State)} }
+
+func (p providerRow) maxStamp() hlc.Stamp { return p.State.Stamp }
+
+// validate checks a provider, also against the others of the cluster.
+func (p Provider) validate(all []Provider) error {
+	var faults []error
+	refuse := func(wrong bool, format string, args ...any) {
+		if wrong {
+			faults = append(faults, fmt.Errorf("%w: %s", ErrInvalidProvider, fmt.Sprintf(format, args...)))
+		}
+	}
+	refuse(CheckIdentityName(p.Name) != nil, "%v", CheckIdentityName(p.Name))
+	refuse(!isIssuerURL(p.Issuer), "the issuer %.100q must be an https URL without credentials, query or fragment; "+
+		"http is allowed only on a loopback address", p.Issuer)
+	refuse(p.Audience == p.ClientID, "want an audience, a client ID or both, and they must differ")
+	encoded, err := codec.Marshal(p)
+	refuse(err != nil || len(encoded) > providerBytesMax, "its fields must be text of at most %d bytes in total",
+		providerBytesMax)
+	others := 0
+	for _, o := range all {
+		if o.Issuer != p.Issuer {
+			others++
+			refuse(o.Name == p.Name, "the name %s belongs to %s", p.Name, o.Issuer)
+			refuse(o.ClientID != "" && p.ClientID != "", "people already sign in with %s", o.Name)
+		}
+	}
+	refuse(others >= ProvidersMax, "a cluster can have at most %d providers", ProvidersMax)
+	return errors.Join(faults...)
+}
+
+func isIssuerURL(issuer string) bool {
+	u, err := url.Parse(issuer)
+	if err != nil || len(issuer) > issuerBytesMax || u.Host == "" || u.User != nil || u.RawQuery != "" ||
+		u.Fragment != "" {
+		return false
+	}
+	address, _ := netip.ParseAddr(u.Hostname())
+	return u.Scheme == "https" || u.Scheme == "http" && (address.IsLoopback() || u.Hostname() == "localhost")
+}
+
+// PutProvider adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
+//
+// Errors: ErrInvalidProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
+func (s *Store) PutProvider(ctx context.Context, p Provider) error {
+	if err := errors.Join(s.requireIdentityLevel(), s.AwaitLease(ctx)); err != nil {
+		return err
+	}
+	all, err := s.Providers()
+	if err != nil {
+		return err
+	}
+	if err := p.validate(all); err != nil {
+		return err
+	}
+	_, stamp, err := readForChange(ctx, s, s.rows.providers, "provider", p.Issuer)
+	if err != nil {
+		return err
+	}
+	return writeRow(ctx, s, s.rows.providers, p.Issuer, providerRow{crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})
+}
+
+// DeleteProvider removes a provider. Within table.LeaseDuration, the sessions and group memberships that its
+// tokens established stop counting. The trust rules that name it are kept.
+//
+// Errors: ErrNoSuchProvider; *quorum.Error.
+func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
+	if err := s.requireIdentityLevel(); err != nil {
+		return err
+	}
+	row, stamp, err := readForChange(ctx, s, s.rows.providers, "provider", issuer)
+	if err != nil {
+		return err
+	}
+	if row.State.Stamp != 0 { // also completes an interrupted deletion
+		err = writeRow(ctx, s, s.rows.providers, issuer, providerRow{crdt.LWW[*Provider]{Stamp: stamp}})
+	}
+	if err == nil && row.State.Value == nil {
+		err = fmt.Errorf("provider %.100q: %w", issuer, ErrNoSuchProvider)
+	}
+	return err
+}
+
+// Provider looks up a provider in this node's copy, under the lease.
+//
+// Errors: ErrNoSuchProvider; quorum.ErrUnavailable.
+func (s *Store) Provider(ctx context.Context, issuer string) (Provider, error) {
+	if err := s.AwaitLease(ctx); err != nil {
+		return Provider{}, err
+	}
+	if len(issuer) <= issuerBytesMax {
+		row, err := readLocal(s, s.rows.providers, issuer)
+		if err != nil {
+			return Provider{}, err
+		}
+		if row.State.Value != nil {
+			return *row.State.Value, nil
+		}
+	}
+	return Provider{}, fmt.Errorf("provider %.100q: %w", issuer, ErrNoSuchProvider)
+}
+
+// Providers returns the providers in this node's copy, sorted by issuer.
+func (s *Store) Providers() (all []Provider, err error) {
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		return s.rows.providers.Scan(r, nil, nil, func(_ []byte, row providerRow) bool {
+			if row.State.Value != nil {
+				all = append(all, *row.State.Value)
+			}
+			return true
+		})
+	})
+	return all, err
+}

@@ -1,0 +1,263 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/s3/policy"
+	"granary/core/store/table"
+)
+
+// Limits on temporary credentials, in bytes.
+const (
+	// SessionPolicyMax applies to a session policy without its white space.
+	SessionPolicyMax = 4 << 10
+	// SessionTokenMax keeps a token below the 8 KiB that nginx accepts in a header.
+	SessionTokenMax = 6 << 10
+	sessionNameMax  = 64
+)
+
+// Errors related to temporary credentials.
+var (
+	ErrInvalidSession        = errors.New("the session token is not valid")
+	ErrSessionExpired        = errors.New("the session token has expired")
+	ErrSessionPolicyTooLarge = errors.New("the session policy is too large")
+)
+
+// SessionUse is the endpoint at which a session is valid.
+type SessionUse uint8
+
+// The uses of a session. UseS3 includes K2V and STS.
+const (
+	UseS3      SessionUse = 1
+	UseConsole SessionUse = 2
+)
+
+// Session is the content of a session token. A session is not stored: its secret is derived from the token and
+// the secret of a row, so a signature with that secret proves the token at any node. A session only narrows the
+// rights that the row has at the time of each request.
+type Session struct {
+	Key     KeyID // the access key, user or role; set by IssueSession
+	Use     SessionUse
+	Expires time.Time // truncated to seconds
+	Name    string    // chosen by the client, for the audit log; see IsSessionName
+	Rule    RuleID    // the trust rule that admitted a user or role; empty for an access key
+	Policy  string    // the session policy, or empty
+
+	id KeyID // the temporary access key ID
+}
+
+// ID returns the temporary access key ID of a session that was parsed from a token.
+func (s *Session) ID() KeyID { return s.id }
+
+// sessionToken is the encoding of a Session.
+type sessionToken struct {
+	Version uint8      `cbor:"1,keyasint"`
+	Key     KeyID      `cbor:"2,keyasint"`
+	Use     SessionUse `cbor:"3,keyasint"`
+	Expires int64      `cbor:"4,keyasint"` // Unix seconds
+	Name    string     `cbor:"5,keyasint,omitempty"`
+	Rule    RuleID     `cbor:"6,keyasint,omitempty"`
+	Policy  string     `cbor:"7,keyasint,omitempty"`
+	Nonce   []byte     `cbor:"8,keyasint"`
+}
+
+const sessionVersion = 1
+
+// Credentials are the temporary credentials of a session.
+type Credentials struct {
+	ID            KeyID
+	Secret, Token string
+	Expires       time.Time
+}
+
+// String returns the ID, so that logging Credentials does not reveal them.
+func (c Credentials) String() string { return string(c.ID) }
+
+// Bearer returns the bearer token of a console session.
+func (c Credentials) Bearer() string { return c.Token + "." + c.Secret }
+
+// IsConsoleBearer reports whether a bearer token has the form of Credentials.Bearer. Admin tokens do not.
+func IsConsoleBearer(bearer string) bool { return strings.Contains(bearer, ".") }
+
+// IsSessionName reports whether name is empty or a valid RoleSessionName.
+func IsSessionName(name string) bool {
+	return len(name) <= sessionNameMax && !strings.ContainsFunc(name, func(r rune) bool {
+		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') &&
+			!strings.ContainsRune("_+=,.@-", r)
+	})
+}
+
+// sessionID returns the temporary access key ID that belongs to a token.
+func sessionID(token string) KeyID {
+	sum := sha256.Sum256([]byte(token))
+	return KeyID("GT" + hex.EncodeToString(sum[:12]))
+}
+
+// sessionSecret derives the secret of a session from the secret of its row.
+func sessionSecret(rowSecret, token string) string {
+	h := hmac.New(sha256.New, []byte(rowSecret))
+	h.Write([]byte("granary session 1\n" + token))
+	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
+}
+
+// suits reports whether a row of the given kind can have the session. The holder of an access key can make
+// tokens without the cluster, so this is checked at every use.
+func (s *Session) suits(kind Kind) bool {
+	switch {
+	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax:
+		return false
+	case kind == KindAccessKey:
+		return s.Use == UseS3 && s.Rule == ""
+	case kind == KindRole:
+		return s.Use == UseS3 && s.Rule != ""
+	}
+	return kind == KindUser && s.Rule != ""
+}
+
+// IssueSession returns temporary credentials for an access key, a user or a role. It writes nothing and sends
+// no message.
+//
+// Errors: policy.ErrMalformed, ErrSessionPolicyTooLarge, ErrInvalidSession, membership.ErrUpgradeUnfinished.
+func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
+	if err := s.requireIdentityLevel(); err != nil {
+		return Credentials{}, err
+	}
+	var err error
+	if session.Policy, err = compactSessionPolicy(session.Policy); err != nil {
+		return Credentials{}, err
+	}
+	if !session.suits(k.Kind()) || k.Secret == "" {
+		return Credentials{}, fmt.Errorf("%w: %s cannot have such a session", ErrInvalidSession, k.describe())
+	}
+	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
+		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,
+		Nonce: s.env.Secret(8)})
+	if err != nil {
+		return Credentials{}, fmt.Errorf("%w: %w", ErrInvalidSession, err)
+	}
+	token := base64.RawURLEncoding.EncodeToString(encoded)
+	return Credentials{ID: sessionID(token), Secret: sessionSecret(k.Secret, token), Token: token,
+		Expires: time.Unix(session.Expires.Unix(), 0).UTC()}, nil
+}
+
+// compactSessionPolicy validates a session policy, and removes its white space.
+func compactSessionPolicy(document string) (string, error) {
+	if document == "" {
+		return "", nil
+	}
+	var compact bytes.Buffer
+	if json.Compact(&compact, []byte(document)) == nil {
+		if document = compact.String(); len(document) > SessionPolicyMax {
+			return "", fmt.Errorf("%w: %d bytes without white space; at most %d", ErrSessionPolicyTooLarge,
+				len(document), SessionPolicyMax)
+		}
+	}
+	_, err := policy.ParseIdentity(document)
+	return document, err
+}
+
+// parseSession decodes a token that has not been verified yet. It does not parse the session policy.
+func parseSession(token string) (*Session, error) {
+	if len(token) > SessionTokenMax {
+		return nil, ErrInvalidSession
+	}
+	var t sessionToken
+	encoded, err := base64.RawURLEncoding.DecodeString(token)
+	if err != nil || codec.Unmarshal(encoded, &t) != nil || t.Version != sessionVersion || t.Key == "" ||
+		len(t.Key) > KeyIDMax {
+		return nil, ErrInvalidSession
+	}
+	return &Session{Key: t.Key, Use: t.Use, Expires: time.Unix(t.Expires, 0).UTC(), Name: t.Name, Rule: t.Rule,
+		Policy: t.Policy, id: sessionID(token)}, nil
+}
+
+// Signer is the row that a request names as its signer, before the signature is verified.
+type Signer struct {
+	Key     Key
+	Session *Session // nil for permanent credentials
+	// Secrets holds the secrets with which the request may be signed, newest first.
+	Secrets []string
+
+	row        keyRow
+	rowSecrets []string // the secret of the row from which each of Secrets is derived
+}
+
+// FindSigner looks up the credentials of an S3, K2V or STS request. token is empty for permanent credentials.
+//
+// Errors: ErrNoSuchKey, ErrKeyExpired, ErrInvalidSession, ErrSessionExpired; table.ErrOffline for a session or
+// a share link in an offline read; *quorum.Error.
+// Cost: no round trip if the row is in this node's copy and the node holds its lease.
+func (s *Store) FindSigner(ctx context.Context, id KeyID, token string) (Signer, error) {
+	if token == "" {
+		if id.Kind() != KindAccessKey { // users and roles sign only with sessions
+			return Signer{}, errMissing(id)
+		}
+		return s.findSigner(ctx, id, nil, "")
+	}
+	session, err := parseSession(token)
+	if err != nil || session.id != id || session.Use != UseS3 {
+		return Signer{}, ErrInvalidSession
+	}
+	return s.findSigner(ctx, session.Key, session, token)
+}
+
+func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, token string) (Signer, error) {
+	now := s.env.Wall()
+	if session != nil && !now.Before(session.Expires) {
+		return Signer{}, ErrSessionExpired
+	}
+	row, err := s.findKeyRow(ctx, id)
+	if err != nil {
+		return Signer{}, err
+	}
+	k, _ := row.toKey(id)
+	switch {
+	case hasExpired(k.Expires, now):
+		return Signer{}, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
+	case session != nil && !session.suits(k.Kind()):
+		return Signer{}, ErrInvalidSession
+	case table.IsOffline(ctx) && (session != nil || k.Share != nil):
+		return Signer{}, fmt.Errorf("offline reads accept neither temporary credentials nor share links: %w",
+			table.ErrOffline)
+	}
+	signer := Signer{Key: k, Session: session, row: row, rowSecrets: k.validSecrets(now)}
+	if signer.Secrets = signer.rowSecrets; session != nil {
+		signer.Secrets = make([]string, len(signer.rowSecrets))
+		for i, secret := range signer.rowSecrets {
+			signer.Secrets[i] = sessionSecret(secret, token)
+		}
+	}
+	return signer, nil
+}
+
+// ConsoleCaller verifies the bearer token of a console session, and resolves its user.
+//
+// Errors: ErrInvalidSession, also if the user was deleted or signed out; ErrSessionExpired; ErrDenied;
+// *quorum.Error.
+func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, error) {
+	token, secret, _ := strings.Cut(bearer, ".")
+	session, err := parseSession(token)
+	if err != nil || session.Use != UseConsole {
+		return nil, ErrInvalidSession
+	}
+	signer, err := s.findSigner(ctx, session.Key, session, token)
+	if err != nil && !errors.Is(err, ErrNoSuchKey) && !errors.Is(err, ErrKeyExpired) {
+		return nil, err
+	}
+	if !slices.ContainsFunc(signer.Secrets, func(v string) bool { return hmac.Equal([]byte(v), []byte(secret)) }) {
+		return nil, ErrInvalidSession
+	}
+	return s.ResolveCaller(ctx, signer, secret)
+}

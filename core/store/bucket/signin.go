@@ -1,0 +1,156 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+)
+
+// operatorClaim is the value that operators propose for the register of a user name.
+const operatorClaim = "operator"
+
+// claimedRefreshInterval is the age at which a sign-in rewrites an unchanged record of the previous sign-in.
+const claimedRefreshInterval = 24 * time.Hour
+
+// signInRecord is the result of a user's latest sign-in.
+type signInRecord struct {
+	Groups []claimedGroup `cbor:"1,keyasint,omitempty"`
+	At     int64          `cbor:"2,keyasint,omitempty"` // Unix milliseconds
+}
+
+// claimedGroup is a membership that counts only while the group has the trust rule that the user matched.
+type claimedGroup struct {
+	Group     KeyID     `cbor:"1,keyasint"`
+	Reference reference `cbor:"2,keyasint"`
+	Rule      RuleID    `cbor:"3,keyasint"`
+}
+
+// claimUserName proposes a claimant for a user name that has never had a row, and reports whether it has won.
+func (s *Store) claimUserName(ctx context.Context, id KeyID, claimant string) (bool, error) {
+	winner, err := s.registers.Decide(ctx, string(id), []byte(claimant))
+	return string(winner) == claimant, err
+}
+
+// findUsers returns the users in this node's copy that have a trust rule.
+func (s *Store) findUsers(rule RuleID) ([]namedRow, error) {
+	rows, err := s.scanKeys(KindUser, string(rule))
+	return slices.DeleteFunc(rows, func(r namedRow) bool { return r.findRule(rule) == nil }), err
+}
+
+// SignIn returns the user who signs in with the verified claims of a token, and the user's trust rule for them.
+// It finds the user by issuer and subject only. If there is none and the claims match the rule of a group, it
+// creates a user with the given name. It records the groups that the claims match.
+//
+// Errors: ErrDenied, with the reason; ErrTooMany; *quorum.Error.
+func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any, name string) (Key, RuleID, error) {
+	sub, _ := claims["sub"].(string)
+	rule := TrustRule{Issuer: issuer, Claims: map[string]string{"sub": sub}}
+	if rule.findProblem(KindUser) != "" {
+		return Key{}, "", refusal("the token has no usable claim sub")
+	}
+	if _, err := s.Provider(ctx, issuer); err != nil {
+		return Key{}, "", err
+	}
+	groups, err := s.matchGroups(issuer, claims)
+	if err != nil {
+		return Key{}, "", err
+	}
+	id := UserID(name)
+	switch users, err := s.findUsers(rule.ID()); {
+	case err != nil:
+		return Key{}, "", err
+	case len(users) > 1:
+		return Key{}, "", refusal("the subject %.100q belongs to both %s and %s", sub, users[0].id, users[1].id)
+	case len(users) == 1:
+		id = users[0].id
+	case len(groups) == 0:
+		return Key{}, "", refusal("no user has the subject %.100q, and the token matches the trust rule of no group",
+			sub)
+	case CheckIdentityName(name) != nil:
+		return Key{}, "", refusal("%v", CheckIdentityName(name))
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err == nil && row.findRule(rule.ID()) == nil {
+		row, err = s.newUserRow(ctx, id, row, rule, stamp)
+	}
+	if err != nil {
+		return Key{}, "", err
+	}
+	if row.Disabled.Value {
+		return Key{}, "", refusal("%s is disabled", id)
+	}
+	now, last := s.env.Wall(), row.Claimed.Value
+	if !slices.Equal(groups, last.Groups) || now.Sub(time.UnixMilli(last.At)) >= claimedRefreshInterval {
+		row.Claimed = row.Claimed.Set(stamp, signInRecord{Groups: groups, At: now.UnixMilli()})
+		if err := writeRow(ctx, s, s.rows.keys, string(id), row); err != nil {
+			return Key{}, "", err
+		}
+	}
+	k, _ := s.currentKey(id, row)
+	return k, rule.ID(), nil
+}
+
+// matchGroups returns the groups in this node's copy that have a trust rule which the claims satisfy.
+func (s *Store) matchGroups(issuer string, claims map[string]any) (groups []claimedGroup, err error) {
+	rows, err := s.scanKeys(KindGroup, issuer)
+	for _, row := range rows {
+		if rule := row.matchRule(issuer, claims); rule != "" {
+			groups = append(groups, claimedGroup{row.id, reference{row.Generation}, rule})
+		}
+	}
+	if len(groups) > MembershipsMax {
+		return nil, refusal("the token matches %d groups; at most %d", len(groups), MembershipsMax)
+	}
+	return groups, err
+}
+
+// newUserRow wins a name for a person who signs in for the first time, and returns the row to write. A name
+// that a user or an access key has ever had is not available, because policies and home folders may refer to it.
+func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule TrustRule, stamp hlc.Stamp) (keyRow,
+	error) {
+	taken := refusal("the name %s is or was in use: ask an operator to create a user for the subject %.100q",
+		id.Name(), rule.Claims["sub"])
+	key, err := readQuorum(ctx, s, s.rows.keys, "key", id.Name())
+	if err != nil {
+		return row, err
+	}
+	if row.State.Stamp != 0 || key.State.Stamp != 0 {
+		return row, taken
+	}
+	if err := s.checkIdentityCount(KindUser); err != nil {
+		return row, err
+	}
+	if won, err := s.claimUserName(ctx, id, string(rule.ID())); err != nil {
+		return row, err
+	} else if !won {
+		return row, taken
+	}
+	// The lowest timestamp loses against every later change, should this write be delayed while another sign-in
+	// of the same person creates the user.
+	const first hlc.Stamp = 1
+	row.State = row.State.Set(first, keyState{Live: true, Secret: s.newSecret(), Created: stampMillis(stamp)})
+	row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: first, Value: &rule})
+	return row, nil
+}
+
+// MatchRole returns a role, and its trust rule that the verified claims of a token satisfy.
+//
+// Errors: ErrDenied, which does not reveal whether the role exists; *quorum.Error.
+func (s *Store) MatchRole(ctx context.Context, id KeyID, issuer string, claims map[string]any) (Key, RuleID, error) {
+	row, err := s.findKeyRow(ctx, id)
+	if err != nil && !errors.Is(err, ErrNoSuchKey) {
+		return Key{}, "", err
+	}
+	k, ok := row.toKey(id)
+	rule := row.matchRule(issuer, claims)
+	if !ok || k.Kind() != KindRole || k.Disabled || rule == "" {
+		return Key{}, "", refusal("%.80s does not exist, is disabled, or has no trust rule for the subject %.200q",
+			id, fmt.Sprint(claims["sub"]))
+	}
+	return k, rule, nil
+}

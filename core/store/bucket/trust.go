@@ -1,0 +1,155 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+)
+
+// Limits on a trust rule.
+const (
+	ruleClaimsMax = 16
+	claimBytesMax = 1024 // of a name and its value together
+)
+
+// TrustRule selects tokens of an OpenID Connect provider. It says who signs in as a user, who is a member of a
+// group, or who may assume a role.
+type TrustRule struct {
+	Issuer string `cbor:"1,keyasint"`
+	// Claims holds the required value of each claim. A value that ends in * requires only that prefix.
+	Claims map[string]string `cbor:"2,keyasint"`
+}
+
+// RuleID identifies a trust rule by its content.
+type RuleID string
+
+// Compare orders rule IDs bytewise.
+func (r RuleID) Compare(o RuleID) int { return cmp.Compare(r, o) }
+
+// ID returns the SHA-256 of the rule, in hexadecimal.
+func (t TrustRule) ID() RuleID {
+	text := strconv.AppendQuoteToASCII(nil, t.Issuer)
+	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
+		text = strconv.AppendQuoteToASCII(strconv.AppendQuoteToASCII(text, name), t.Claims[name])
+	}
+	sum := sha256.Sum256(text)
+	return RuleID(hex.EncodeToString(sum[:]))
+}
+
+// Matches reports whether the verified claims of a token satisfy the rule. Booleans and numbers are compared as
+// text. If a claim is a list, one of its elements must match.
+func (t TrustRule) Matches(issuer string, claims map[string]any) bool {
+	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
+		list, isList := claims[name].([]any)
+		if !isList {
+			list = []any{claims[name]}
+		}
+		if !slices.ContainsFunc(list, func(have any) bool { return matchesClaim(t.Claims[name], have) }) {
+			return false
+		}
+	}
+	return issuer == t.Issuer && len(t.Claims) > 0
+}
+
+func matchesClaim(want string, claim any) bool {
+	var have string
+	switch v := claim.(type) {
+	case string, bool, json.Number:
+		have = fmt.Sprint(v)
+	case float64:
+		have = strconv.FormatFloat(v, 'f', -1, 64)
+	default:
+		return false
+	}
+	if prefix, ok := strings.CutSuffix(want, "*"); ok {
+		return strings.HasPrefix(have, prefix)
+	}
+	return have == want
+}
+
+// findProblem returns the reason why the rule is not valid for a row of the given kind, or "".
+func (t TrustRule) findProblem(kind Kind) string {
+	if t.Issuer == "" || len(t.Claims) == 0 || len(t.Claims) > ruleClaimsMax {
+		return fmt.Sprintf("want a provider, and 1 to %d claims", ruleClaimsMax)
+	}
+	sub := t.Claims["sub"]
+	if kind == KindUser { // compared by its ID, so a star in the subject is an ordinary character
+		if len(t.Claims) != 1 || sub == "" || strings.HasSuffix(sub, "*") || len(sub) > claimBytesMax {
+			return "the rule of a user must be one exact value of the claim sub"
+		}
+		return ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
+		value := t.Claims[name]
+		if name == "" || value == "" || len(name)+len(value) > claimBytesMax ||
+			strings.Contains(value[:len(value)-1], "*") {
+			return fmt.Sprintf("claim %.40q: want a name and a value of at most %d bytes, with * only at its end",
+				name, claimBytesMax)
+		}
+	}
+	// A public provider, such as that of GitHub Actions, issues tokens to everybody.
+	if kind == KindRole && (sub == "" ||
+		strings.HasSuffix(sub, "*") && strings.Count(sub, ":")+strings.Count(sub, "/") < 2) {
+		return "the rule of a role needs the claim sub, with two of the characters : and / before any *, such as " +
+			"repo:OWNER/*"
+	}
+	return ""
+}
+
+// applyTrust returns row with the trust rules of k.
+func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Stamp) (keyRow, error) {
+	for id, r := range row.Trust.All() {
+		if r.Value != nil && !slices.ContainsFunc(k.Trust, func(t TrustRule) bool { return t.ID() == id }) {
+			row.Trust = row.Trust.JoinKey(id, crdt.LWW[*TrustRule]{Stamp: stamp})
+		}
+	}
+	for _, rule := range k.Trust {
+		if row.findRule(rule.ID()) != nil {
+			continue
+		}
+		provider, err := readQuorum(ctx, s, s.rows.providers, "provider", rule.Issuer)
+		if err != nil {
+			return row, err
+		}
+		if provider.State.Value == nil {
+			return row, fmt.Errorf("provider %.100q: %w", rule.Issuer, ErrNoSuchProvider)
+		}
+		if k.Kind() == KindUser {
+			others, err := s.findUsers(rule.ID())
+			if err != nil {
+				return row, err
+			}
+			if at := slices.IndexFunc(others, func(o namedRow) bool { return o.id != k.ID }); at >= 0 {
+				return row, invalidError(fmt.Sprintf("%s: this subject already signs in as %s", k.ID, others[at].id))
+			}
+		}
+		row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: stamp, Value: &rule})
+	}
+	return row, nil
+}
+
+// findRule returns the row's trust rule with the given ID, or nil.
+func (k keyRow) findRule(id RuleID) *TrustRule {
+	r, _ := k.Trust.Get(id)
+	return r.Value
+}
+
+// matchRule returns the ID of the first of the row's trust rules that the claims satisfy, or "".
+func (k keyRow) matchRule(issuer string, claims map[string]any) RuleID {
+	for id, r := range k.Trust.All() {
+		if r.Value != nil && r.Value.Matches(issuer, claims) {
+			return id
+		}
+	}
+	return ""
+}

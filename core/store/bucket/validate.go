@@ -1,0 +1,86 @@
+package bucket
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"granary/core/s3/policy"
+)
+
+// SelfRole is the reserved role name with which an access key asks for temporary credentials of its own.
+const SelfRole = "self"
+
+var identityName = regexp.MustCompile(`^[a-z0-9][a-z0-9._@-]{0,63}$`)
+
+// CheckIdentityName validates the name of a user, role or group.
+//
+// Errors: ErrInvalidKey.
+func CheckIdentityName(name string) error {
+	if identityName.MatchString(name) {
+		return nil
+	}
+	return invalidError(fmt.Sprintf("the name %.70q is not valid: want 1 to 64 lower-case letters, digits and "+
+		"the characters . _ @ -, starting with a letter or digit", name))
+}
+
+// invalidError is ErrInvalidKey with a message that does not mention access keys.
+type invalidError string
+
+// Error returns the message.
+func (e invalidError) Error() string { return string(e) }
+
+// Unwrap returns ErrInvalidKey.
+func (invalidError) Unwrap() error { return ErrInvalidKey }
+
+// needsIdentityLevel reports whether an access key has a field that nodes below membership.LevelIdentity ignore.
+func (k Key) needsIdentityLevel() bool {
+	return k.Parent != "" || k.Limit != "" || k.Share != nil || k.Policy != "" || len(k.Groups) > 0 || k.Disabled
+}
+
+// validateIdentity checks that the fields of k suit its kind, and reports all violations together.
+func (k Key) validateIdentity() error {
+	var faults []error
+	kind := k.Kind()
+	refuse := func(wrong bool, format string, args ...any) {
+		if wrong {
+			faults = append(faults, invalidError(fmt.Sprintf("%.80s: ", k.describe())+fmt.Sprintf(format, args...)))
+		}
+	}
+	if kind >= KindUser {
+		faults = append(faults, CheckIdentityName(k.ID.Name()))
+		refuse(k.Parent != "" || !k.Expires.IsZero(), "only access keys and share links have a parent or expire")
+	}
+	hasPermissions := k.CreateBuckets || k.EnableObjectLock || k.SetDates || k.QuotaBytes != 0
+	refuse(k.ID == RoleID(SelfRole), "the name is reserved")
+	refuse(k.QuotaBytes < 0, "the quota must not be negative")
+	refuse(k.Parent != "" && (hasPermissions || k.Policy != "" || len(k.Groups) > 0),
+		"it acts as %s: set the policy, groups, permissions and quota there", k.Parent)
+	refuse(k.Limit != "" && (k.Parent == "" || kind != KindAccessKey), "only the access key of a user has a limit")
+	refuse(kind == KindGroup && (hasPermissions || len(k.Groups) > 0 || k.Disabled),
+		"a group has no permissions besides its policy and grants, cannot be disabled, and cannot join a group")
+	refuse(kind != KindGroup && k.Scope != "", "only groups have a scope")
+	refuse(kind < KindUser && len(k.Trust) > 0, "only users, groups and roles have trust rules")
+	refuse(len(k.Groups) > MembershipsMax, "%d groups; at most %d", len(k.Groups), MembershipsMax)
+	refuse(len(k.Trust) > TrustRulesMax, "%d trust rules; at most %d", len(k.Trust), TrustRulesMax)
+	refuse(slices.ContainsFunc(k.Groups, func(id KeyID) bool { return id.Kind() != KindGroup }),
+		"the ID of a group must have the form group/NAME")
+	for _, rule := range k.Trust {
+		problem := rule.findProblem(kind)
+		refuse(problem != "", "trust rule: %s", problem)
+	}
+	documents := []string{k.Policy, k.Limit}
+	if k.Share != nil {
+		refuse(k.Parent == "" || k.Expires.IsZero(), "a share link needs a parent and an expiry time")
+		refuse(k.Share.FileBytesMax < 0, "the maximum size of a file must not be negative")
+		faults, documents = append(faults, CheckName(k.Share.Bucket)), append(documents, k.Share.limit())
+	}
+	for _, document := range documents {
+		if document != "" {
+			_, err := policy.ParseIdentity(document)
+			faults = append(faults, err)
+		}
+	}
+	return errors.Join(faults...)
+}
