@@ -45,6 +45,7 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 // newAdminHandler is like Admin, but the handler has no part in the reports of the whole cluster.
 func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
+	c.Directory = n.buckets
 	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.blocks, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits

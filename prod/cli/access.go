@@ -101,12 +101,14 @@ func readPolicy(bucket, file string) (json.RawMessage, error) {
 }
 
 type accessExplainCmd struct {
-	Key    string `arg:"" help:"Access key ID or name, or - for an anonymous request."`
+	Key    string `arg:"" help:"Access key ID or name, user/NAME, role/NAME, or - for an anonymous request."`
 	Action string `arg:"" help:"Policy action, such as s3:GetObject or s3:ListBucket."`
 	Where  string `arg:"" name:"bucket/key" help:"Bucket or object to access."`
 	From   string `placeholder:"ADDRESS" help:"Source IP address of the request."`
 	TLS    bool   `name:"tls" help:"Assume that the request uses TLS."`
 	Prefix string `placeholder:"PREFIX" help:"Prefix of a list request."`
+
+	SessionPolicy string `placeholder:"FILE" help:"JSON file with the policy of temporary credentials."`
 }
 
 // Run reports whether an S3 request with the given access key, action and resource would be allowed, and
@@ -116,6 +118,10 @@ func (c accessExplainCmd) Run(a *app) error {
 	in := admin.AccessQuery{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}
 	if c.Key != "-" {
 		in.Key = c.Key
+	}
+	var err error
+	if in.SessionPolicy, err = readIdentityPolicy(c.SessionPolicy); err != nil {
+		return err
 	}
 	return callAndPrint(a, admin.ExplainAccess.For(name), in, func(d admin.AccessDecision) {
 		if d.Allowed {

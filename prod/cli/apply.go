@@ -30,7 +30,10 @@ type applyManifest struct {
 		CreateBuckets    bool `toml:"create_buckets"`
 		EnableObjectLock bool `toml:"enable_object_lock"`
 	} `toml:"keys"`
-	Buckets map[string]bucketManifest `toml:"buckets"`
+	Users   map[string]identityManifest `toml:"users"`
+	Groups  map[string]identityManifest `toml:"groups"`
+	Roles   map[string]identityManifest `toml:"roles"`
+	Buckets map[string]bucketManifest   `toml:"buckets"`
 }
 
 // maxManifestSize is the maximum size of a manifest file in bytes.
@@ -53,6 +56,9 @@ func (c applyManifestCmd) Run(a *app) error {
 		p.indexKey(k)
 	}
 	p.planKeys(d, keys)
+	if err := p.planIdentities(d); err != nil {
+		return err
+	}
 	p.planBuckets(d, buckets)
 	if len(p.problems) > 0 {
 		return usageError{fmt.Errorf("file %s: %s", c.File, strings.Join(slices.Compact(p.problems), "\n"))}
@@ -106,6 +112,9 @@ func (p *applyPlan) addProblem(format string, args ...any) {
 const ambiguousID = ""
 
 func (p *applyPlan) indexKey(k admin.Key) {
+	if k.User != "" { // people name their own keys, so only the ID counts
+		k.Name = ""
+	}
 	if _, taken := p.ids[k.Name]; taken {
 		p.ids[k.Name] = ambiguousID
 	} else if k.Name != "" {

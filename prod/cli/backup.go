@@ -52,11 +52,15 @@ type backupCounts struct {
 	Buckets  int `json:"buckets"`
 	Webhooks int `json:"webhooks,omitempty"`
 	Alerts   int `json:"alert_destinations,omitempty"`
+	// Identities counts users, groups, roles and identity providers.
+	Identities int `json:"identities,omitempty"`
 }
 
 func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 	for _, entry := range all {
 		switch {
+		case entry.Provider != "" || strings.Contains(entry.Key, "/"):
+			n.Identities++
 		case entry.Key != "":
 			n.Keys++
 		case entry.Webhook != "":
@@ -73,6 +77,9 @@ func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 // String formats the counts as text, such as "2 access keys and 1 bucket".
 func (s backupCounts) String() string {
 	text := formatCount(s.Keys, "access key")
+	if s.Identities > 0 {
+		text += ", " + formatCount(s.Identities, "identity record")
+	}
 	if s.Webhooks > 0 {
 		text += ", " + formatCount(s.Webhooks, "webhook")
 	}
@@ -170,7 +177,8 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 			err = admin.RestoreBackupEntry.Call(a.ctx, server, entry, &done)
 		}
 		if err != nil {
-			fmt.Fprintf(a.Err, "not restored: %s: %v\n", entry.Key+entry.Webhook+entry.Bucket+entry.Alert, err)
+			fmt.Fprintf(a.Err, "not restored: %s: %v\n",
+				entry.Provider+entry.Key+entry.Webhook+entry.Bucket+entry.Alert, err)
 			continue
 		}
 		restored = append(restored, entry)

@@ -171,6 +171,8 @@ type keyCreateCmd struct {
 	CreateBuckets bool       `help:"Allow the key to create buckets."`
 	Expires       expiryFlag `placeholder:"TIME" help:"Lifetime or date, such as 90d (default: unlimited)."`
 	ShowSecret    bool       `help:"Include the secret in --json output."`
+	User          string     `placeholder:"NAME" help:"User that the key acts as."`
+	Limit         string     `placeholder:"FILE" help:"JSON policy that narrows the user's rights for this key."`
 
 	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
 	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
@@ -178,9 +180,13 @@ type keyCreateCmd struct {
 
 // Run creates an access key.
 func (c keyCreateCmd) Run(a *app) error {
+	limit, err := readIdentityPolicy(c.Limit)
+	if err != nil {
+		return err
+	}
 	var k admin.Key
 	in := admin.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
-		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
+		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates, User: c.User, Limit: limit}
 	if err := callAdmin(a, admin.CreateKey, in, &k); err != nil {
 		return err
 	}
@@ -190,9 +196,12 @@ func (c keyCreateCmd) Run(a *app) error {
 	}
 	return a.printResult(shown, func() {
 		name := shellQuoteIfNeeded(formatKey(k.Name, k.ID))
+		if k.User != "" {
+			name = k.ID
+		}
 		a.printf("key id   %s\nsecret   %s\n\nTo print the settings for an S3 client: granary env --key %s\n",
 			k.ID, k.Secret, name)
-		if !k.CreateBuckets {
+		if !k.CreateBuckets && k.User == "" {
 			a.printf("To grant access to a bucket: granary bucket allow BUCKET --key %s --read --write\n", name)
 		}
 	})
@@ -273,6 +282,12 @@ func (c keyInfoCmd) Run(a *app) error {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires),
 			yesNo(k.CreateBuckets))
+		if k.User != "" {
+			a.printf("user            %s\nlimited         %s\n", k.User, yesNo(k.Limit != ""))
+		}
+		if k.Disabled {
+			a.printf("status          disabled\n")
+		}
 		if k.EnableObjectLock {
 			a.printf("object lock     can enable\n")
 		}

@@ -44,14 +44,23 @@ func (h *Handler) hasPublicReadACL(ctx context.Context, b *bucket.Bucket, key st
 
 // explainAccess reports whether an S3 request would be allowed, and which rule decides it.
 func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, error) {
-	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
-	if err != nil {
-		return AccessDecision{}, err
+	b, err := bucket.Bucket{}, error(nil)
+	switch name := r.http.PathValue("name"); policy.Action(in.Action) {
+	case policy.ListAllMyBuckets:
+	case policy.CreateBucket:
+		b.Name = name
+	default:
+		if b, err = h.Buckets.ByName(r.ctx, name); err != nil {
+			return AccessDecision{}, err
+		}
+	}
+	if in.Key == "" && in.SessionPolicy != "" {
+		return AccessDecision{}, badRequest("an anonymous request has no session policy")
 	}
 	id, err := h.resolveKeyID(in.Key)
 	var who *bucket.Caller
 	if err == nil && id != "" {
-		who, err = h.Buckets.CallerFor(r.ctx, id, "")
+		who, err = h.Buckets.CallerFor(r.ctx, id, in.SessionPolicy)
 	}
 	if errors.Is(err, bucket.ErrDenied) {
 		return AccessDecision{Rule: err.Error()}, nil
@@ -61,7 +70,7 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	req := policy.Request{Action: policy.Action(in.Action), Object: in.Object, TLS: in.TLS,
 		Time: h.Env.Wall()}
 	switch {
-	case req.Action.GrantedBy() == 0:
+	case req.Action.GrantedBy() == 0 && !req.Action.IsServiceAction():
 		e := badRequest("%.80q is not a known bucket or object action", in.Action)
 		e.Hint = "use a policy action name, such as s3:GetObject, s3:PutObject, s3:DeleteObject or s3:ListBucket"
 		return AccessDecision{}, e

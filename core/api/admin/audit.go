@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"encoding/json"
 	"net/http"
 	"strings"
 
@@ -38,6 +39,7 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	case CreateKeyRequest:
 		key, _ := out.(Key)
 		e.Name, e.Grantee = in.Name, cmp.Or(key.ID, in.ID)
+		e.Principal, e.Policy = string(in.parent()), in.Limit
 		var rights []string
 		if in.CreateBuckets {
 			rights = append(rights, "create-buckets")
@@ -65,12 +67,22 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	case PublicPrefix, MakePrivateRequest:
 		b, _ := out.(Bucket)
 		e.Policy = string(b.Policy)
+	case CreateIdentityRequest:
+		e.Grantee, e.Change = in.ID, formatJSON(in.IdentityChange)
+	case IdentityChange:
+		e.Grantee, e.Change = r.PathValue("id"), formatJSON(in)
 	case SetPolicyRequest:
 		if failure == nil {
 			e.Policy = string(in.Policy)
 		}
 	}
 	h.Audit(e)
+}
+
+// formatJSON encodes a change to an identity, which holds no secret.
+func formatJSON(in IdentityChange) string {
+	text, _ := json.Marshal(in) // strings and Booleans can always be encoded
+	return string(text)
 }
 
 // formatPermissions returns the permissions of a grant as a comma-separated list.

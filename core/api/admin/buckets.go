@@ -78,7 +78,7 @@ func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (buck
 		if err != nil {
 			return "", err
 		}
-		if len(keys) != 1 {
+		if len(keys) != 1 || keys[0].Parent != "" {
 			e := badRequest("bucket %q: no owner specified, and there are %d access keys", bucketName, len(keys))
 			e.Hint = "choose the owner with --owner KEY (see granary key list), or create a key with granary " +
 				"key create"
@@ -229,7 +229,8 @@ func isVisibleASCII(s, forbidden string) bool {
 
 func (h *Handler) keyOf(k bucket.Key) Key {
 	out := Key{ID: string(k.ID), Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created,
-		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock, SetDates: k.SetDates}
+		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
+		User: k.Parent.Name(), Limit: k.Limit, Disabled: k.Disabled}
 	if k.PreviousSecretUntil.After(h.Env.Wall()) {
 		out.FormerSecretUntil = k.PreviousSecretUntil
 	}
@@ -262,7 +263,7 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if err := h.validateNewKey(in); err != nil {
 		return Key{}, err
 	}
-	if err := h.checkKeyNameUnused(in.Name); err != nil {
+	if err := h.checkKeyNameUnused(in.Name); err != nil && in.User == "" {
 		return Key{}, err
 	}
 	expires, err := h.expiryAfter(in.ValidSeconds)
@@ -270,18 +271,27 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 		return Key{}, err
 	}
 	k, err := h.Buckets.PutKey(r.ctx, bucket.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
-		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates})
+		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates, Parent: in.parent(),
+		Limit: in.Limit, Disabled: in.Disabled})
 	if err != nil {
 		return Key{}, err
 	}
 	return h.keyWithSecret(k), nil
 }
 
+// parent returns the ID of the user that a new key belongs to, or "".
+func (in CreateKeyRequest) parent() bucket.KeyID {
+	if in.User == "" {
+		return ""
+	}
+	return bucket.UserID(strings.TrimPrefix(in.User, "user/"))
+}
+
 // checkKeyNameUnused rejects a name that would make commands ambiguous. It consults only this node's copy of the
 // keys, so simultaneous requests to different nodes can still choose the same name.
 func (h *Handler) checkKeyNameUnused(name string) error {
 	all, err := h.Buckets.Keys()
-	if name != "" && slices.ContainsFunc(all, func(k bucket.Key) bool { return k.Name == name }) {
+	if name != "" && slices.ContainsFunc(all, func(k bucket.Key) bool { return k.Name == name && k.Parent == "" }) {
 		return &Error{Status: http.StatusConflict, Code: "key_exists",
 			Message: "an access key named " + name + " already exists",
 			Hint:    "choose another name, or give that key a new secret with granary key rotate"}
@@ -312,6 +322,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 	k := old // a repeated import keeps the expiry, previous secret and quota
 	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
 	k.EnableObjectLock, k.SetDates = in.EnableObjectLock, in.SetDates
+	k.Parent, k.Limit, k.Disabled = in.parent(), in.Limit, k.Disabled || in.Disabled
 	if !expires.IsZero() {
 		k.Expires = expires
 	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {
@@ -325,7 +336,8 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 	return h.keyOf(k), err
 }
 
-// resolveKeyID returns the ID of the access key that text identifies, either by ID or by a unique name.
+// resolveKeyID returns the ID of the access key that text identifies, either by ID or by a unique name. The
+// keys of users are found only by ID. The ID of a user, group or role is returned unchanged.
 func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
 	if text == "" || bucket.KeyID(text).Kind() != bucket.KindAccessKey {
 		return bucket.KeyID(text), nil
@@ -336,7 +348,7 @@ func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
 		if string(k.ID) == text {
 			return k.ID, nil
 		}
-		if k.Name == text {
+		if k.Name == text && k.Parent == "" { // people name their own keys, and could pick an operator's name
 			named = append(named, k.ID)
 		}
 	}

@@ -262,6 +262,8 @@ type Config struct {
 	Env     rt.Env // its wall clock determines when keys and tokens expire
 	Cluster Cluster
 	Buckets Buckets
+	// Directory holds users, groups and roles. If nil, their operations fail.
+	Directory Directory
 	// ProcessInfo returns the configuration and disk state of the process that hosts the node.
 	ProcessInfo func(context.Context) ProcessInfo
 	// Ready returns nil if S3 requests are being served, and otherwise the reason. If nil, the node is always

@@ -175,6 +175,22 @@ var (
 	DeleteKey = newResourceOperation(ScopeKeys, "DELETE /v1/keys/{id}", (*Handler).deleteKey)
 )
 
+// Identities: users, groups and roles, with their policies and trust rules.
+var (
+	// ListIdentities lists users, groups and roles.
+	ListIdentities = newOperation(ScopeRead, "GET /v1/identities", (*Handler).listIdentities)
+	// CreateIdentity creates a user, group or role.
+	CreateIdentity = newOperation(ScopeKeys, "POST /v1/identities", (*Handler).createIdentity)
+	// GetIdentity returns a user, group, role or access key. The slash in an ID must be escaped as %2F.
+	GetIdentity = newResourceOperation(ScopeRead, "GET /v1/identities/{id}", (*Handler).getIdentity)
+	// UpdateIdentity changes the policy, groups, trust rules or status of a user, group, role or access key.
+	UpdateIdentity = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}", (*Handler).updateIdentity)
+	// DeleteIdentity deletes a user, group or role, with its access keys, share links and grants.
+	DeleteIdentity = newResourceOperation(ScopeKeys, "DELETE /v1/identities/{id}", (*Handler).deleteIdentity)
+	// SignOutIdentity ends the sessions of a user or role, or gives a share link a new URL.
+	SignOutIdentity = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}/sign-out", (*Handler).signOutIdentity)
+)
+
 // Object lock: the maximum retention, and the admin requests that object lock delays.
 var (
 	// GetObjectLockStatus returns the cluster's maximum retention and the delayed requests.

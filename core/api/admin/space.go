@@ -127,8 +127,14 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 	if out.Buckets, err = h.bucketUsages(r.ctx, buckets); err != nil {
 		return out, err
 	}
+	keys = slices.DeleteFunc(keys, func(k bucket.Key) bool { return k.Parent != "" }) // their users own the buckets
 	owners := map[bucket.KeyID]UsageEntry{}
 	for i, b := range buckets {
+		if _, seen := owners[b.Owner]; !seen && b.Owner.Kind() != bucket.KindAccessKey {
+			if k, err := h.Buckets.Key(r.ctx, b.Owner); err == nil {
+				keys = append(keys, k)
+			}
+		}
 		owners[b.Owner] = owners[b.Owner].addUsage(out.Buckets[i])
 	}
 	out.Keys = make([]UsageEntry, len(keys))

@@ -344,12 +344,14 @@ type SetACLsRequest struct {
 
 // AccessQuery describes a hypothetical S3 request to evaluate against a bucket's grants, policy and ACLs.
 type AccessQuery struct {
-	Key    string `json:"key,omitempty"` // empty for an anonymous request
+	Key    string `json:"key,omitempty"` // also user/NAME or role/NAME; empty for an anonymous request
 	Action string `json:"action"`        // for example s3:GetObject
 	Object string `json:"object,omitempty"`
 	From   string `json:"from,omitempty"` // client IP address
 	TLS    bool   `json:"tls,omitempty"`
 	Prefix string `json:"prefix,omitempty"` // prefix parameter of a listing
+	// SessionPolicy is the JSON text of the policy of temporary credentials.
+	SessionPolicy string `json:"session_policy,omitempty"`
 }
 
 // AccessDecision reports whether a request is allowed, and which rule decided it.
@@ -408,6 +410,11 @@ type Key struct {
 	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
 	// SetDates allows the key to set the modification dates of new objects.
 	SetDates bool `json:"set_dates,omitempty"`
+	// User is the name of the user that the key acts as.
+	User string `json:"user,omitempty"`
+	// Limit is the JSON text of a policy that narrows the user's rights for this key.
+	Limit    string `json:"limit,omitempty"`
+	Disabled bool   `json:"disabled,omitempty"`
 }
 
 // RotateKeyRequest is a request to replace the secret of an access key.
@@ -427,6 +434,12 @@ type CreateKeyRequest struct {
 	EnableObjectLock bool `json:"enable_object_lock,omitempty"`
 	// SetDates allows the key to set the modification dates of new objects.
 	SetDates bool `json:"set_dates,omitempty"`
+	// User is the name of a user that the key acts as. Such a key has no permissions of its own.
+	User string `json:"user,omitempty"`
+	// Limit is the JSON text of a policy that narrows the user's rights for this key.
+	Limit string `json:"limit,omitempty"`
+	// Disabled creates the key in the disabled state.
+	Disabled bool `json:"disabled,omitempty"`
 }
 
 // Params are the parameters of a layout.

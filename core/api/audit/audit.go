@@ -60,6 +60,8 @@ type Entry struct {
 	// Policy is the bucket policy that the request stored. It is never truncated, since that could hide a
 	// statement.
 	Policy string `json:"policy,omitempty"`
+	// Change is the requested change to a user, group or role, as JSON. It is never truncated either.
+	Change string `json:"change,omitempty"`
 }
 
 // SetAccessKey sets Key and Verified. If verified is empty, it records the unverified access key that the

@@ -103,7 +103,7 @@ func TestBadHeaderForm(t *testing.T) {
 		{"empty", head("Authorization", ""), ErrUnsupportedMechanism, "InvalidRequest"},
 		{"two headers", head("Authorization", "a", "b"), ErrTwoMechanisms, "InvalidArgument"},
 		{"query as well", query("x=1", "X-Amz-Signature=1"), ErrTwoMechanisms, "InvalidArgument"},
-		{"token", head("X-Amz-Security-Token", "t"), ErrSessionToken, "InvalidToken"},
+		{"token", head("X-Amz-Security-Token", "t"), ErrUnsignedHeader, "AccessDenied"},
 		{"unknown key", edit("AKIA", "AKIB"), ErrUnknownKey, "InvalidAccessKeyId"},
 		{"no date", func(r *Request) { delete(r.Header, "X-Amz-Date") }, ErrMissingDate, "AccessDenied"},
 		{"bad date", head("X-Amz-Date", "20130524T000000"), ErrMalformedDate, "AccessDenied"},

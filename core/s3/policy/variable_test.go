@@ -42,7 +42,7 @@ func TestUnsupportedVariablesAreRejected(t *testing.T) {
 		return `{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":"*","Action":"s3:ListBucket",` +
 			`"Resource":"*","Condition":{"StringLike":{"s3:prefix":"` + value + `"}}}}`
 	}
-	for _, document := range []string{condition("${aws:SourceIp}"), condition("${aws:userid}/${*}"),
+	for _, document := range []string{condition("${aws:SourceIp}"), condition("${aws:userid}/${jwt:sub}"),
 		condition("${x}/${aws:userid}"), condition("${aws:userid"), `{` + homeFolders + `}`,
 		`{"Version":"2008-10-17",` + homeFolders + `}`} {
 		if _, err := Parse("b", document); !errors.Is(err, ErrMalformed) {

@@ -32,6 +32,8 @@ const (
 // Errors related to users, groups and roles.
 var (
 	ErrIdentityExists = errors.New("already exists")
+	// ErrNoSuchIdentity accompanies ErrNoSuchKey if the missing row is a user, group or role.
+	ErrNoSuchIdentity = errors.New("no such user, group or role")
 	ErrTooMany        = errors.New("limit reached")
 )
 
@@ -110,8 +112,8 @@ func (e missingError) Error() string {
 	return fmt.Sprintf("no such %s: %.70q", e.id.Kind(), e.id.Name())
 }
 
-// Unwrap returns ErrNoSuchKey.
-func (missingError) Unwrap() error { return ErrNoSuchKey }
+// Unwrap returns ErrNoSuchKey and ErrNoSuchIdentity.
+func (missingError) Unwrap() []error { return []error{ErrNoSuchKey, ErrNoSuchIdentity} }
 
 // errMissing returns an error that matches ErrNoSuchKey.
 func errMissing(id KeyID) error {

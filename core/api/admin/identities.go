@@ -1,0 +1,312 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/store/bucket"
+)
+
+// Directory provides the operations on users, groups and roles. *bucket.Store implements it.
+type Directory interface {
+	// Identities lists the rows of one kind, ordered by ID.
+	Identities(bucket.Kind) ([]bucket.Key, error)
+	// Children lists the access keys and share links of a user.
+	Children(parent bucket.KeyID) ([]bucket.Key, error)
+	// CreateIdentity creates a user, group or role.
+	CreateIdentity(context.Context, bucket.Key) (bucket.Key, error)
+	// UpdateIdentity changes the policy, groups, trust rules, scope, status or permissions of a row.
+	UpdateIdentity(ctx context.Context, id bucket.KeyID, change func(*bucket.Key) error) (bucket.Key, error)
+	// Providers lists the identity providers.
+	Providers() ([]bucket.Provider, error)
+}
+
+// Identity is a user, group or role. Some operations also describe access keys and share links in this form.
+type Identity struct {
+	ID      string    `json:"id"` // user/NAME, group/NAME or role/NAME
+	Created time.Time `json:"created"`
+	// Policy is the JSON text of the identity policy.
+	Policy string `json:"policy,omitempty"`
+	// Groups lists the names of the groups that operators have assigned.
+	Groups []string `json:"groups,omitempty"`
+	// ClaimedGroups lists the names of the groups whose trust rules a user matched at the last sign-in.
+	ClaimedGroups []string `json:"claimed_groups,omitempty"`
+	// SignedIn is the time of a user's last sign-in, accurate to a day.
+	SignedIn time.Time   `json:"signed_in,omitzero"`
+	Trust    []TrustRule `json:"trust,omitempty"`
+	// Scope is the scope in the admin API that a group gives to members who sign in.
+	Scope            string `json:"scope,omitempty"`
+	Disabled         bool   `json:"disabled,omitempty"`
+	CreateBuckets    bool   `json:"create_buckets,omitempty"`
+	EnableObjectLock bool   `json:"enable_object_lock,omitempty"`
+	QuotaBytes       int64  `json:"quota_bytes,omitempty"`
+	// Keys lists the IDs of a user's access keys and share links. Only GetIdentity reports it.
+	Keys []string `json:"keys,omitempty"`
+	// Members lists the IDs of a group's members. Only GetIdentity reports it.
+	Members []string `json:"members,omitempty"`
+}
+
+// TrustRule selects the tokens of an identity provider that sign in as a user, join a group or assume a role.
+type TrustRule struct {
+	// Provider is the provider's name. The issuer URL is accepted too, and reported if the provider was removed.
+	Provider string `json:"provider"`
+	// Claims holds the required value of each claim. A value that ends in * requires only that prefix.
+	Claims map[string]string `json:"claims"`
+}
+
+// IdentityQuery selects the identities to list.
+type IdentityQuery struct {
+	Kind string `query:"kind" json:"-"` // user, group, role or link; by default all users, groups and roles
+}
+
+// IdentityChange lists changes to an identity. Absent fields stay unchanged. Changing trust rules, a scope, or
+// anything about a group that has a scope requires the scope admin.
+type IdentityChange struct {
+	// Policy is the JSON text of the identity policy. An empty string removes the policy.
+	Policy       *string     `json:"policy,omitempty"`
+	AddGroups    []string    `json:"add_groups,omitempty"`
+	RemoveGroups []string    `json:"remove_groups,omitempty"`
+	AddTrust     []TrustRule `json:"add_trust,omitempty"`
+	RemoveTrust  []TrustRule `json:"remove_trust,omitempty"`
+	// Scope is metrics, read, keys or admin. An empty string removes the scope.
+	Scope            *string `json:"scope,omitempty"`
+	Disabled         *bool   `json:"disabled,omitempty"`
+	CreateBuckets    *bool   `json:"create_buckets,omitempty"`
+	EnableObjectLock *bool   `json:"enable_object_lock,omitempty"`
+}
+
+// CreateIdentityRequest is a request to create a user, group or role.
+type CreateIdentityRequest struct {
+	ID string `json:"id"` // user/NAME, group/NAME or role/NAME
+	IdentityChange
+}
+
+func namesOf(ids []bucket.KeyID) (names []string) {
+	for _, id := range ids {
+		names = append(names, id.Name())
+	}
+	return names
+}
+
+func identityOf(k bucket.Key, providers []bucket.Provider) Identity {
+	out := Identity{ID: string(k.ID), Created: k.Created, Policy: k.Policy, Groups: namesOf(k.Groups),
+		ClaimedGroups: namesOf(k.Claimed), SignedIn: k.SignedIn, Scope: k.Scope, Disabled: k.Disabled,
+		CreateBuckets: k.CreateBuckets, EnableObjectLock: k.EnableObjectLock, QuotaBytes: k.QuotaBytes}
+	for _, rule := range k.Trust {
+		name := rule.Issuer
+		if at := slices.IndexFunc(providers, func(p bucket.Provider) bool { return p.Issuer == name }); at >= 0 {
+			name = providers[at].Name
+		}
+		out.Trust = append(out.Trust, TrustRule{name, rule.Claims})
+	}
+	return out
+}
+
+// knownProviders returns the identity providers, and fails on a node without a Directory.
+func (h *Handler) knownProviders() ([]bucket.Provider, error) {
+	if h.Directory == nil {
+		return nil, errMissingComponent("has no users")
+	}
+	return h.Directory.Providers()
+}
+
+func (h *Handler) listIdentities(_ request, in IdentityQuery) ([]Identity, error) {
+	kinds, ok := map[string][]bucket.Kind{"": {bucket.KindGroup, bucket.KindRole, bucket.KindUser},
+		"user": {bucket.KindUser}, "group": {bucket.KindGroup}, "role": {bucket.KindRole},
+		"link": {bucket.KindShareLink}}[in.Kind]
+	if !ok {
+		return nil, badRequest("invalid kind %.40q: want user, group, role or link", in.Kind)
+	}
+	providers, err := h.knownProviders()
+	list := []Identity{}
+	for i := 0; i < len(kinds) && err == nil; i++ {
+		var all []bucket.Key
+		all, err = h.Directory.Identities(kinds[i])
+		for _, k := range all {
+			list = append(list, identityOf(k, providers))
+		}
+	}
+	return list, err
+}
+
+// findIdentity returns the row of any kind that the request path names, and the providers.
+func (h *Handler) findIdentity(r request) (k bucket.Key, providers []bucket.Provider, err error) {
+	if providers, err = h.knownProviders(); err != nil {
+		return k, nil, err
+	}
+	id, err := h.resolveKeyID(r.http.PathValue("id"))
+	if err != nil {
+		return k, nil, err
+	}
+	if k, err = h.Buckets.Key(r.ctx, id); k.ID != "" { // an expired key is returned with an error
+		err = nil
+	}
+	return k, providers, err
+}
+
+func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
+	k, providers, err := h.findIdentity(r)
+	if err != nil {
+		return Identity{}, err
+	}
+	out := identityOf(k, providers)
+	if k.Kind() != bucket.KindGroup {
+		children, err := h.Directory.Children(k.ID)
+		for _, child := range children {
+			out.Keys = append(out.Keys, string(child.ID))
+		}
+		return out, err
+	}
+	for _, kind := range [...]bucket.Kind{bucket.KindUser, bucket.KindRole, bucket.KindAccessKey} {
+		all, err := h.Directory.Identities(kind)
+		if err != nil {
+			return out, err
+		}
+		for _, member := range all {
+			if slices.Contains(member.Groups, k.ID) || slices.Contains(member.Claimed, k.ID) {
+				out.Members = append(out.Members, string(member.ID))
+			}
+		}
+	}
+	return out, nil
+}
+
+func (h *Handler) createIdentity(r request, in CreateIdentityRequest) (Identity, error) {
+	providers, err := h.knownProviders()
+	k := bucket.Key{ID: bucket.KeyID(in.ID)}
+	if err == nil {
+		err = h.applyIdentityChange(r, &k, in.IdentityChange, providers)
+	}
+	if err == nil {
+		k, err = h.Directory.CreateIdentity(r.ctx, k)
+	}
+	return identityOf(k, providers), err
+}
+
+func (h *Handler) updateIdentity(r request, in IdentityChange) (Identity, error) {
+	k, providers, err := h.findIdentity(r)
+	if err == nil {
+		k, err = h.Directory.UpdateIdentity(r.ctx, k.ID,
+			func(k *bucket.Key) error { return h.applyIdentityChange(r, k, in, providers) })
+	}
+	return identityOf(k, providers), err
+}
+
+func (h *Handler) deleteIdentity(r request, _ NoBody) (EmptyResponse, error) {
+	id := bucket.KeyID(r.http.PathValue("id"))
+	if id.Kind() == bucket.KindAccessKey {
+		return EmptyResponse{}, badRequest("invalid ID %.80q: want user/NAME, group/NAME or role/NAME", id)
+	}
+	if err := h.checkScopedGroups(r, []bucket.KeyID{id}); err != nil {
+		return EmptyResponse{}, err
+	}
+	return EmptyResponse{}, h.Buckets.DeleteKey(r.ctx, id)
+}
+
+func (h *Handler) signOutIdentity(r request, _ NoBody) (EmptyResponse, error) {
+	k, _, err := h.findIdentity(r)
+	if err == nil && k.Kind() == bucket.KindAccessKey {
+		err = badRequest("the sessions of an access key end when its secret changes: use granary key rotate")
+	}
+	if err == nil && (k.Expires.IsZero() || h.Env.Wall().Before(k.Expires)) {
+		_, err = h.Buckets.RotateKey(r.ctx, k.ID, 0)
+	}
+	return EmptyResponse{}, err
+}
+
+// requireAdminScope refuses a change that decides who gets into the cluster or its admin API, unless the request
+// has the highest scope. Otherwise the scope keys could raise itself.
+func requireAdminScope(r request, change string) error {
+	if hasScope(r.http, ScopeAdmin) {
+		return nil
+	}
+	return &Error{Status: http.StatusForbidden, Code: "forbidden", Message: change + " requires the scope admin",
+		Hint: "create a token with that scope: granary token create NAME --scope admin"}
+}
+
+// checkScopedGroups requires the scope admin if any of the IDs names a group that has a scope.
+func (h *Handler) checkScopedGroups(r request, ids []bucket.KeyID) error {
+	for i := 0; i < len(ids) && !hasScope(r.http, ScopeAdmin); i++ {
+		k, err := h.Buckets.Key(r.ctx, ids[i])
+		if err != nil {
+			return err
+		}
+		if k.Scope != "" {
+			return requireAdminScope(r, "a change that concerns "+string(k.ID)+", which has a scope,")
+		}
+	}
+	return nil
+}
+
+func groupIDsOf(names []string) (ids []bucket.KeyID) {
+	for _, name := range names {
+		ids = append(ids, bucket.GroupID(strings.TrimPrefix(name, "group/")))
+	}
+	return ids
+}
+
+func assignIfSet[T any](to *T, from *T) {
+	if from != nil {
+		*to = *from
+	}
+}
+
+// applyIdentityChange checks that the request may make a change, and applies it to k.
+func (h *Handler) applyIdentityChange(r request, k *bucket.Key, in IdentityChange, providers []bucket.Provider) error {
+	if k.Scope != "" || in.Scope != nil || len(in.AddTrust)+len(in.RemoveTrust) > 0 {
+		if err := requireAdminScope(r, "changing trust rules, a scope or a group that has a scope"); err != nil {
+			return err
+		}
+	}
+	if in.Scope != nil && *in.Scope != "" {
+		if _, err := ParseScope(*in.Scope); err != nil {
+			return err
+		}
+	}
+	added, removed := groupIDsOf(in.AddGroups), groupIDsOf(in.RemoveGroups)
+	concerned := slices.Concat(added, removed)
+	if k.Disabled && in.Disabled != nil && !*in.Disabled { // enabling a user restores the scopes of the groups
+		concerned = slices.Concat(concerned, k.Groups, k.Claimed)
+	}
+	if err := h.checkScopedGroups(r, concerned); err != nil {
+		return err
+	}
+	for _, id := range removed {
+		if !slices.Contains(k.Groups, id) {
+			return badRequest("%s was not added to %.80s; a membership from a sign-in ends with the trust rule of "+
+				"the group, or at the next sign-in", k.ID, id)
+		}
+	}
+	k.Groups = slices.DeleteFunc(append(k.Groups, added...),
+		func(id bucket.KeyID) bool { return slices.Contains(removed, id) })
+	slices.Sort(k.Groups)
+	k.Groups = slices.Compact(k.Groups)
+	assignIfSet(&k.Policy, in.Policy)
+	assignIfSet(&k.Scope, in.Scope)
+	assignIfSet(&k.Disabled, in.Disabled)
+	assignIfSet(&k.CreateBuckets, in.CreateBuckets)
+	assignIfSet(&k.EnableObjectLock, in.EnableObjectLock)
+	return changeTrustRules(k, in, providers)
+}
+
+func changeTrustRules(k *bucket.Key, in IdentityChange, providers []bucket.Provider) error {
+	for i, given := range slices.Concat(in.RemoveTrust, in.AddTrust) {
+		rule := bucket.TrustRule{Issuer: given.Provider, Claims: given.Claims}
+		if at := slices.IndexFunc(providers, func(p bucket.Provider) bool { return p.Name == rule.Issuer }); at >= 0 {
+			rule.Issuer = providers[at].Issuer
+		}
+		at := slices.IndexFunc(k.Trust, func(t bucket.TrustRule) bool { return t.ID() == rule.ID() })
+		switch removes := i < len(in.RemoveTrust); {
+		case removes && at < 0:
+			return badRequest("%s has no trust rule with this provider and exactly these claims", k.ID)
+		case removes:
+			k.Trust = slices.Delete(k.Trust, at, at+1)
+		case at < 0:
+			k.Trust = append(k.Trust, rule)
+		}
+	}
+	return nil
+}

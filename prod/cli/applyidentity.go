@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/store/bucket"
+)
+
+// identityManifest declares a user, group or role. Its fields replace the current ones, so an absent field
+// removes the setting.
+type identityManifest struct {
+	Policy        string            `toml:"policy"` // file name, relative to the manifest
+	Groups        []string          `toml:"groups"`
+	Trust         []admin.TrustRule `toml:"trust"`
+	Scope         string            `toml:"scope"`
+	CreateBuckets bool              `toml:"create_buckets"`
+}
+
+// planIdentities plans the creation and the changes of the declared groups, roles and users.
+func (p *applyPlan) planIdentities(d applyManifest) error {
+	var existing []admin.Identity
+	if err := callAdmin(p.a, admin.ListIdentities, admin.IdentityQuery{}, &existing); err != nil {
+		return err
+	}
+	current := map[string]admin.Identity{}
+	for _, i := range existing {
+		current[i.ID], p.ids[i.ID] = i, i.ID
+	}
+	for at, declared := range [...]map[string]identityManifest{d.Groups, d.Roles, d.Users} {
+		kind := [...]bucket.Kind{bucket.KindGroup, bucket.KindRole, bucket.KindUser}[at]
+		for _, name := range slices.Sorted(maps.Keys(declared)) {
+			id := string(kind.ID(name))
+			if err := bucket.CheckIdentityName(name); err != nil {
+				p.addProblem("%ss.%s: %v", kind, name, err)
+			}
+			have, exists := current[id]
+			in, changed := p.diffIdentity(kind.String()+"s."+name, have, declared[name])
+			if p.ids[id] = id; !exists {
+				p.addStep(func() error {
+					return callAdmin(p.a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: id, IdentityChange: in},
+						nil)
+				}, "create %s", id)
+			} else if len(changed) > 0 {
+				p.addStep(func() error { return callAdmin(p.a, admin.UpdateIdentity.For(id), in, nil) },
+					"change %s: %s", id, strings.Join(changed, ", "))
+			}
+		}
+	}
+	return nil
+}
+
+// subtractList returns the elements of list whose text differs from that of every element of other.
+func subtractList[T any](list, other []T, text func(T) string) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool {
+		return slices.ContainsFunc(other, func(o T) bool { return text(o) == text(v) })
+	})
+}
+
+// diffIdentity returns the change from have to want, and the names of the settings that it affects.
+func (p *applyPlan) diffIdentity(section string, have admin.Identity, want identityManifest) (in admin.IdentityChange,
+	changed []string) {
+	if want.Policy != "" && !filepath.IsAbs(want.Policy) {
+		want.Policy = filepath.Join(p.dir, want.Policy)
+	}
+	document, err := readIdentityPolicy(want.Policy)
+	if err != nil {
+		p.addProblem("%s: policy: %v", section, err)
+	}
+	for _, group := range want.Groups {
+		if _, ok := p.ids[string(bucket.GroupID(group))]; !ok {
+			p.addProblem("%s: unknown group %q: declare it as [groups.%s]", section, group, group)
+		}
+	}
+	if document != have.Policy {
+		in.Policy, changed = &document, append(changed, "policy")
+	}
+	if want.Scope != have.Scope {
+		in.Scope, changed = &want.Scope, append(changed, "scope")
+	}
+	if want.CreateBuckets != have.CreateBuckets {
+		in.CreateBuckets, changed = &want.CreateBuckets, append(changed, "create_buckets")
+	}
+	in.AddGroups = subtractList(want.Groups, have.Groups, strings.Clone)
+	if in.RemoveGroups = subtractList(have.Groups, want.Groups, strings.Clone); len(in.AddGroups) > 0 ||
+		len(in.RemoveGroups) > 0 {
+		changed = append(changed, "groups")
+	}
+	in.AddTrust = subtractList(want.Trust, have.Trust, formatTrustRule)
+	if in.RemoveTrust = subtractList(have.Trust, want.Trust, formatTrustRule); len(in.AddTrust) > 0 ||
+		len(in.RemoveTrust) > 0 {
+		changed = append(changed, "trust")
+	}
+	return in, changed
+}

@@ -1,0 +1,356 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+)
+
+type userCmd struct {
+	List    identityListCmd   `cmd:"" help:"List users."`
+	Create  userCreateCmd     `cmd:"" help:"Create a user."`
+	Info    identityInfoCmd   `cmd:"" help:"Show a user's groups, keys and trust rules."`
+	Disable userDisableCmd    `cmd:"" help:"Refuse a user's keys, sessions and share links."`
+	Enable  userEnableCmd     `cmd:"" help:"Enable a disabled user."`
+	SignOut signOutCmd        `cmd:"" help:"End a user's console sessions."`
+	Delete  identityDeleteCmd `cmd:"" help:"Delete a user with all keys, share links and grants."`
+}
+
+type groupCmd struct {
+	List   identityListCmd   `cmd:"" help:"List groups."`
+	Create groupCreateCmd    `cmd:"" help:"Create a group."`
+	Info   identityInfoCmd   `cmd:"" help:"Show a group's members and trust rules."`
+	Add    groupAddCmd       `cmd:"" help:"Add a user, role or access key to a group."`
+	Remove groupRemoveCmd    `cmd:"" help:"Remove a member from a group."`
+	Delete identityDeleteCmd `cmd:"" help:"Delete a group and its grants."`
+}
+
+type roleCmd struct {
+	List    identityListCmd   `cmd:"" help:"List roles."`
+	Create  userCreateCmd     `cmd:"" help:"Create a role."`
+	Info    identityInfoCmd   `cmd:"" help:"Show a role's groups and trust rules."`
+	SignOut signOutCmd        `cmd:"" help:"End all sessions of a role."`
+	Delete  identityDeleteCmd `cmd:"" help:"Delete a role and its grants."`
+}
+
+// AfterApply selects the kind of identity for the subcommands that users, groups and roles share.
+func (c *userCmd) AfterApply() error {
+	const kind = bucket.KindUser
+	c.List.kind, c.Create.kind, c.Info.kind, c.SignOut.kind, c.Delete.kind = kind, kind, kind, kind, kind
+	c.Disable.kind, c.Enable.kind = kind, kind
+	return nil
+}
+
+// AfterApply selects the kind of identity for the shared subcommands.
+func (c *groupCmd) AfterApply() error {
+	const kind = bucket.KindGroup
+	c.List.kind, c.Create.kind, c.Info.kind, c.Delete.kind = kind, kind, kind, kind
+	return nil
+}
+
+// AfterApply selects the kind of identity for the shared subcommands.
+func (c *roleCmd) AfterApply() error {
+	const kind = bucket.KindRole
+	c.List.kind, c.Create.kind, c.Info.kind, c.SignOut.kind, c.Delete.kind = kind, kind, kind, kind, kind
+	return nil
+}
+
+// identityArg is the argument that names a user, group or role.
+type identityArg struct {
+	Name string `arg:"" help:"Name."`
+	kind bucket.Kind
+}
+
+func (c identityArg) id() string {
+	return string(c.kind.ID(strings.TrimPrefix(c.Name, c.kind.String()+"/")))
+}
+
+// readIdentityPolicy reads and validates a policy file. An empty name yields an empty policy.
+func readIdentityPolicy(file string) (string, error) {
+	if file == "" {
+		return "", nil
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return "", usageError{err}
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, policy.SizeMax+1))
+	if err == nil {
+		_, err = policy.ParseIdentity(string(text))
+	}
+	if err != nil {
+		return "", usageError{fmt.Errorf("file %s: %w", file, err)}
+	}
+	return string(text), nil
+}
+
+type identityListCmd struct{ kind bucket.Kind }
+
+// Run lists the users, groups or roles.
+func (c identityListCmd) Run(a *app) error {
+	kind := c.kind.String()
+	return callAndPrint(a, admin.ListIdentities, admin.IdentityQuery{Kind: kind}, func(list []admin.Identity) {
+		t := a.newTable(strings.ToUpper(kind), "CREATED", "POLICY", "GROUPS", "TRUST RULES", "NOTE")
+		for _, i := range list {
+			note := "-"
+			if i.Disabled {
+				note = "disabled"
+			} else if i.Scope != "" {
+				note = "scope " + i.Scope
+			}
+			t.addRow(bucket.KeyID(i.ID).Name(), formatTime(i.Created), yesNo(i.Policy != ""),
+				joinOrDash(slices.Concat(i.Groups, i.ClaimedGroups)), len(i.Trust), note)
+		}
+		t.flush("no " + kind + "s; create one with granary " + kind + " create NAME")
+	})
+}
+
+type userCreateCmd struct {
+	identityArg
+	Policy           string   `placeholder:"FILE" help:"JSON file with the identity policy."`
+	Group            []string `placeholder:"NAME" help:"Group to join. Can be repeated."`
+	CreateBuckets    bool     `help:"Allow creating buckets."`
+	EnableObjectLock bool     `help:"Allow enabling object lock on buckets."`
+}
+
+// Run creates a user or a role.
+func (c userCreateCmd) Run(a *app) error {
+	return a.createIdentity(c.id(), c.Policy, admin.IdentityChange{AddGroups: c.Group,
+		CreateBuckets: &c.CreateBuckets, EnableObjectLock: &c.EnableObjectLock})
+}
+
+type groupCreateCmd struct {
+	identityArg
+	Policy string `placeholder:"FILE" help:"JSON file with the identity policy."`
+	Scope  string `placeholder:"SCOPE" help:"Admin API scope of members who sign in: read, keys or admin."`
+}
+
+// Run creates a group.
+func (c groupCreateCmd) Run(a *app) error {
+	var in admin.IdentityChange
+	if c.Scope != "" {
+		in.Scope = &c.Scope
+	}
+	return a.createIdentity(c.id(), c.Policy, in)
+}
+
+func (a *app) createIdentity(id, policyFile string, in admin.IdentityChange) error {
+	document, err := readIdentityPolicy(policyFile)
+	if err != nil {
+		return err
+	}
+	in.Policy = &document
+	return callAndPrint(a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: id, IdentityChange: in},
+		func(i admin.Identity) { a.printf("created %s\n", i.ID) })
+}
+
+// updateIdentity applies a change, and prints the identity's ID followed by outcome.
+func (a *app) updateIdentity(id string, in admin.IdentityChange, outcome string) error {
+	return callAndPrint(a, admin.UpdateIdentity.For(id), in,
+		func(i admin.Identity) { a.printf("%s %s\n", i.ID, outcome) })
+}
+
+type identityInfoCmd struct{ identityArg }
+
+// Run shows a user, group or role.
+func (c identityInfoCmd) Run(a *app) error {
+	return callAndPrint(a, admin.GetIdentity.For(c.id()), nil, func(i admin.Identity) {
+		show := func(applies bool, label, value string) {
+			if applies {
+				a.printf("%-15s %s\n", label, escapeTerminalLine(value))
+			}
+		}
+		show(true, "id", i.ID)
+		show(true, "created", formatTime(i.Created))
+		show(i.Disabled, "status", "disabled")
+		show(i.Policy != "", "policy", "see granary policy show "+i.ID)
+		show(i.Scope != "", "scope", i.Scope)
+		show(i.CreateBuckets, "create buckets", "yes")
+		show(i.EnableObjectLock, "object lock", "can enable")
+		show(len(i.Groups) > 0, "groups", joinOrDash(i.Groups))
+		show(len(i.ClaimedGroups) > 0, "from sign-in", joinOrDash(i.ClaimedGroups))
+		show(!i.SignedIn.IsZero(), "signed in", formatTime(i.SignedIn))
+		show(len(i.Keys) > 0, "keys and links", joinOrDash(i.Keys))
+		show(len(i.Members) > 0, "members", joinOrDash(i.Members))
+		for _, rule := range i.Trust {
+			show(true, "trust", formatTrustRule(rule))
+		}
+	})
+}
+
+// formatTrustRule returns the flags of granary trust that describe a rule.
+func formatTrustRule(rule admin.TrustRule) string {
+	text := "--provider " + shellQuoteIfNeeded(rule.Provider)
+	for _, name := range slices.Sorted(maps.Keys(rule.Claims)) {
+		text += " --claim " + shellQuoteIfNeeded(name+"="+rule.Claims[name])
+	}
+	return text
+}
+
+type userDisableCmd struct{ identityArg }
+
+// Run disables a user.
+func (c userDisableCmd) Run(a *app) error {
+	return a.updateIdentity(c.id(), admin.IdentityChange{Disabled: new(true)},
+		"is disabled; all nodes refuse its keys, sessions and share links within 10 seconds")
+}
+
+type userEnableCmd struct{ identityArg }
+
+// Run enables a user.
+func (c userEnableCmd) Run(a *app) error {
+	return a.updateIdentity(c.id(), admin.IdentityChange{Disabled: new(false)}, "is enabled")
+}
+
+type signOutCmd struct{ identityArg }
+
+// Run ends the sessions of a user or role.
+func (c signOutCmd) Run(a *app) error {
+	return callAndPrintSuccess(a, admin.SignOutIdentity.For(c.id()), nil, "ended the sessions of %s\n", c.id())
+}
+
+type identityDeleteCmd struct{ identityArg }
+
+// Run deletes a user, group or role.
+func (c identityDeleteCmd) Run(a *app) error {
+	return callAndPrintSuccess(a, admin.DeleteIdentity.For(c.id()), nil, "deleted %s\n", c.id())
+}
+
+type groupAddCmd struct {
+	Group  string `arg:"" help:"Group name."`
+	Member string `arg:"" help:"user/NAME, role/NAME, or an access key ID or name."`
+}
+
+// Run adds a member to a group.
+func (c groupAddCmd) Run(a *app) error {
+	return a.updateIdentity(c.Member, admin.IdentityChange{AddGroups: []string{c.Group}}, "is in group "+c.Group)
+}
+
+type groupRemoveCmd groupAddCmd
+
+// Run removes a member from a group.
+func (c groupRemoveCmd) Run(a *app) error {
+	return a.updateIdentity(c.Member, admin.IdentityChange{RemoveGroups: []string{c.Group}}, "left group "+c.Group)
+}
+
+type identityPolicyCmd struct {
+	Show   identityPolicyShowCmd   `cmd:"" help:"Show an identity policy."`
+	Set    identityPolicySetCmd    `cmd:"" help:"Replace an identity policy."`
+	Delete identityPolicyDeleteCmd `cmd:"" help:"Delete an identity policy."`
+}
+
+type identityPolicyShowCmd struct {
+	Who string `arg:"" help:"user/NAME, group/NAME, role/NAME, or an access key ID or name."`
+}
+
+// Run prints an identity policy.
+func (c identityPolicyShowCmd) Run(a *app) error {
+	return callAndPrint(a, admin.GetIdentity.For(c.Who), nil, func(i admin.Identity) {
+		for line := range strings.Lines(cmp.Or(i.Policy, i.ID+" has no identity policy")) {
+			a.printf("%s\n", escapeTerminalLine(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "  ")))
+		}
+	})
+}
+
+type identityPolicySetCmd struct {
+	Who  string `arg:"" help:"user/NAME, group/NAME, role/NAME, or an access key ID or name."`
+	File string `arg:"" help:"JSON file with the policy."`
+}
+
+// Run replaces an identity policy.
+func (c identityPolicySetCmd) Run(a *app) error {
+	document, err := readIdentityPolicy(cmp.Or(c.File, os.DevNull)) // an empty name must not delete the policy
+	if err != nil {
+		return err
+	}
+	return a.updateIdentity(c.Who, admin.IdentityChange{Policy: &document}, "has the new policy")
+}
+
+type identityPolicyDeleteCmd identityPolicyShowCmd
+
+// Run deletes an identity policy.
+func (c identityPolicyDeleteCmd) Run(a *app) error {
+	return a.updateIdentity(c.Who, admin.IdentityChange{Policy: new("")}, "has no identity policy")
+}
+
+type trustCmd struct {
+	Add    trustAddCmd    `cmd:"" help:"Trust the tokens of a provider that have certain claims."`
+	Remove trustRemoveCmd `cmd:"" help:"Remove a trust rule, which ends its sessions."`
+}
+
+type trustAddCmd struct {
+	Who      string   `arg:"" help:"user/NAME, group/NAME or role/NAME."`
+	Provider string   `required:"" placeholder:"NAME" help:"Identity provider."`
+	Claim    []string `required:"" sep:"none" placeholder:"NAME=VALUE" help:"Required claim. Can be repeated."`
+}
+
+func (c trustAddCmd) parseRule() ([]admin.TrustRule, error) {
+	rule := admin.TrustRule{Provider: c.Provider, Claims: map[string]string{}}
+	for _, claim := range c.Claim {
+		name, value, ok := strings.Cut(claim, "=")
+		if _, repeated := rule.Claims[name]; !ok || repeated {
+			return nil, usageError{fmt.Errorf("--claim %q: want NAME=VALUE, with each name at most once", claim)}
+		}
+		rule.Claims[name] = value
+	}
+	return []admin.TrustRule{rule}, nil
+}
+
+// Run adds a trust rule.
+func (c trustAddCmd) Run(a *app) error {
+	rules, err := c.parseRule()
+	if err != nil {
+		return err
+	}
+	return a.updateIdentity(c.Who, admin.IdentityChange{AddTrust: rules}, "has the trust rule")
+}
+
+type trustRemoveCmd trustAddCmd
+
+// Run removes a trust rule.
+func (c trustRemoveCmd) Run(a *app) error {
+	rules, err := trustAddCmd(c).parseRule()
+	if err != nil {
+		return err
+	}
+	return a.updateIdentity(c.Who, admin.IdentityChange{RemoveTrust: rules}, "no longer has the trust rule")
+}
+
+type endSessionsCmd struct {
+	Yes bool `help:"End the sessions instead of only counting the identities."`
+}
+
+// Run gives every user, role and share link a new secret.
+func (c endSessionsCmd) Run(a *app) error {
+	var all []admin.Identity
+	for _, kind := range [...]string{"user", "role", "link"} {
+		var list []admin.Identity
+		if err := callAdmin(a, admin.ListIdentities, admin.IdentityQuery{Kind: kind}, &list); err != nil {
+			return err
+		}
+		all = append(all, list...)
+	}
+	for i := 0; i < len(all) && c.Yes; i++ {
+		if err := callAdmin(a, admin.SignOutIdentity.For(all[i].ID), nil, nil); err != nil {
+			return fmt.Errorf("%s: %w\n%d of %d are done; run the command again", all[i].ID, err, i, len(all))
+		}
+	}
+	return a.printResult(map[string]any{"identities": len(all), "made": c.Yes}, func() {
+		if c.Yes {
+			a.printf("Gave %d users, roles and share links a new secret. The sessions of access keys end with "+
+				"granary key rotate.\n", len(all))
+		} else {
+			a.printf("This would sign out %d users, roles and share links, and change the URL of each link. Add "+
+				"--yes to do it.\n", len(all))
+		}
+	})
+}
