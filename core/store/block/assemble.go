@@ -73,9 +73,10 @@ func (a *assembler) run(ctx context.Context, view migration.View, nodes []rt.Nod
 	s, priority := a.s, rpc.PriorityOf(ctx)
 	calls := make([]assemblyCall, len(nodes))
 	s.markFetchStart(&calls[0].fetchCall, nodes[0])
-	round := quorum.StartRound(s.quorum, nodes, 1, a.timeout, func(ctx context.Context, from rt.NodeID) (*Buffer, error) {
+	fetch := func(ctx context.Context, from rt.NodeID) (*Buffer, error) {
 		return a.fetchFrom(rpc.WithPriority(ctx, priority), from)
-	})
+	}
+	round := quorum.StartRound(s.quorum, nodes, 1, a.timeout, fetch)
 	defer s.closeFetchRound(round)
 	for asked := 1; !a.accepted && (!a.restored || a.exhaustive); {
 		for asked < len(nodes) && countActive(calls[:asked]) < a.fragmentsMissing() {
@@ -234,7 +235,7 @@ func (a *assembler) failure(replicas int) error {
 	case a.mismatch:
 		e.Got = min(have, k-1)
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node",
-			Err: fmt.Errorf("%w: no %d of %d fragments decode to the block: %w", ErrTooFewFragments, k, have, ErrCorrupt)})
+			Err: fmt.Errorf("%w: no %d of %d decode to the block: %w", ErrTooFewFragments, k, have, ErrCorrupt)})
 	case have > 0:
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node",
 			Err: fmt.Errorf("%w: found %d, and %d are needed", ErrTooFewFragments, have, k)})

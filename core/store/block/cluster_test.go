@@ -38,6 +38,8 @@ type testCluster struct {
 	commit time.Duration
 	// markers says when deleted references go, of nodes that boot from now on.
 	gc table.GCConfig
+	// compress enables compression on the nodes that boot from now on.
+	compress bool
 }
 
 // testNode is a machine of a cluster and the block store that runs on it.
@@ -51,6 +53,11 @@ type testNode struct {
 
 	// stale is the outdated view of the node, until it learns the new layout; nil: the cluster's.
 	stale *migration.View
+
+	// onFetch, if not nil, runs when the node fetches the layout.
+	onFetch func(context.Context) error
+	// full makes the node refuse new blocks, as if it had reached its capacity.
+	full bool
 
 	// failCommit, if not nil, reports whether the current commit of the metadata store fails.
 	failCommit func() bool
@@ -72,7 +79,13 @@ func (o topologyOf) View(p layout.Prefix) (migration.View, error) {
 	}
 	return o.Topology.View(p)
 }
-func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error { o.n.stale = nil; return nil }
+
+func (o topologyOf) FetchDocument(ctx context.Context, _ rt.NodeID) error {
+	if o.n.stale = nil; o.n.onFetch != nil {
+		return o.n.onFetch(ctx)
+	}
+	return nil
+}
 
 // newTestCluster starts n nodes; the mutants are on in all of them.
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
@@ -116,7 +129,13 @@ func (h *testNode) compose() {
 		Quorum: h.Quorum, Endpoint: h.Endpoint, Registry: reg, Group: h.Group, Jobs: h.Jobs, GC: h.c.gc})
 	h.store = block.New(block.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows,
 		Rows: refs, Topology: topology, Quorum: h.Quorum, Endpoint: h.Endpoint, Group: h.Group, Jobs: h.Jobs,
-		Spool: h.disk.Spool})
+		Spool: h.disk.Spool, Compress: h.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
+		CheckSpace: func() error {
+			if h.full {
+				return block.ErrDiskFull
+			}
+			return nil
+		}})
 	if err := h.store.LoadJobState(); err != nil {
 		panic(err)
 	}

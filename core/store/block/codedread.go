@@ -194,7 +194,8 @@ func (s *Store) VerifyFragments(ctx context.Context, h Hash) error {
 	}
 	wrong, err := a.correctWrongFragments(ctx)
 	for _, id := range wrong {
-		err = errors.Join(err, fmt.Errorf("block %v: %s has a wrong fragment: %w", h, s.topology.Describe(id), ErrCorrupt))
+		node := s.topology.Describe(id)
+		err = errors.Join(err, fmt.Errorf("block %v: %s has a wrong fragment: %w", h, node, ErrCorrupt))
 	}
 	return err
 }
@@ -209,7 +210,8 @@ func (a *assembler) correctWrongFragments(ctx context.Context) ([]rt.NodeID, err
 			ctx, cancel := s.env.WithTimeout(ctx, recutTimeout)
 			defer cancel()
 			if _, err := methodRecut.Call(ctx, s.endpoint, id, &recutRequest{Hash: h}); err != nil {
-				s.env.Warn("failed to replace a wrong fragment", "block", h, "node", s.topology.Describe(id), "err", err)
+				s.env.Warn("failed to replace a wrong fragment", "block", h, "node", s.topology.Describe(id),
+					"err", err)
 			}
 			return nil
 		})

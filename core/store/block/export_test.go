@@ -84,3 +84,30 @@ const ForwardMax = forwardMax
 
 // ResetZoneRotation makes the next upload choose the same zone as the first one.
 func (s *Store) ResetZoneRotation() { s.uploadTurn.Store(0) }
+
+// KeepStored stores a copy or a fragment here, as a call of its coordinator does. If stored is nil, it stores only
+// the reference, as anti-entropy does.
+func (s *Store) KeepStored(ctx context.Context, h Hash, stored []byte, ref Ref, p migration.Plan) error {
+	row, err := s.newRefRow(ctx, ref)
+	switch {
+	case err != nil:
+		return err
+	case stored == nil:
+		return s.commitReference(ctx, h, nil, row, p)
+	}
+	_, err = s.storeLocal(ctx, h, stored, func() {}, row, p)
+	return err
+}
+
+// WithHashLock runs f while all other operations on the block wait.
+func (s *Store) WithHashLock(ctx context.Context, h Hash, f func() error) error {
+	return s.withHashLock(ctx, h, f)
+}
+
+// RecordAs performs the first of the two durable steps of a trim.
+func (s *Store) RecordAs(ctx context.Context, h Hash, stored []byte) error {
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		_, err := s.recordPresent(rows(h[:]), h, presenceOf(stored))
+		return err
+	})
+}

@@ -68,7 +68,8 @@ func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (st
 	if !ok {
 		return nil, false, nil
 	}
-	if stored, err = s.codecs.encodeIfAtMost(ctx, b.buf, s.uncodedMax(len(b.buf.Data), k)); stored != nil || err != nil {
+	stored, err = s.codecs.encodeIfAtMost(ctx, b.buf, s.uncodedMax(len(b.buf.Data), k))
+	if stored != nil || err != nil {
 		return stored, err != nil, err
 	}
 	if c.buf, err = s.cutting.acquire(ctx); err != nil {

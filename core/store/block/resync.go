@@ -98,7 +98,8 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 		noSpace, failed := q.s.countRank(rankNoSpace)
 		stalled := resyncStalledError(lost, noSpace, n-lost-noSpace)
 		if silent := q.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
-			stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled, strings.Join(*silent, ", "))
+			stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled,
+				strings.Join(*silent, ", "))
 		}
 		return q.retryAt - now, cmp.Or(err, failed, stalled)
 	}

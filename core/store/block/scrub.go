@@ -428,7 +428,8 @@ func (c *scrubJob) checkFile(ctx context.Context, part int, d Disk, h Hash) erro
 		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
 		// Before a fragment is moved, make sure that it does not overwrite a better file.
-		if found := holdingOf(stored); here && intact && (found != recorded || !found.IsCopy() && c.s.homeDisk(h) != part) {
+		found := holdingOf(stored)
+		if here && intact && (found != recorded || !found.IsCopy() && c.s.homeDisk(h) != part) {
 			if err = c.s.reconcileFiles(ctx, h, buf); err == nil {
 				stored, intact, err = c.s.readVerified(ctx, d, h, buf)
 			}

@@ -32,6 +32,12 @@ func newHomeCluster(t *testing.T, mutant string, uplinks ...netsim.BitRate) *tes
 func (h *testNode) upload(opts block.UploadOptions, owner byte, blocks [][]byte) (took time.Duration,
 	holders []rt.NodeID) {
 	h.c.T.Helper()
+	return h.uploadWithRef(opts, refOf(owner), blocks)
+}
+
+func (h *testNode) uploadWithRef(opts block.UploadOptions, ref block.Ref, blocks [][]byte) (took time.Duration,
+	holders []rt.NodeID) {
+	h.c.T.Helper()
 	start := h.c.Sched.Now()
 	h.must(func(ctx context.Context, s *block.Store) error {
 		u, group := s.NewUpload(opts), rt.NewGroup(h.Env, ctx)
@@ -40,7 +46,7 @@ func (h *testNode) upload(opts block.UploadOptions, owner byte, blocks [][]byte)
 			if err != nil {
 				return err
 			}
-			b, err := u.Admit(ctx, block.HashOf(data), buf, refOf(owner))
+			b, err := u.Admit(ctx, block.HashOf(data), buf, ref)
 			if err != nil {
 				return err
 			}
