@@ -12,6 +12,7 @@ import (
 	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/testbed"
+	"granary/sim/testtier"
 )
 
 var stores = []struct {
@@ -26,9 +27,7 @@ func campaignFor(open testbed.OpenFunc) testbed.Campaign {
 // TestLinearizable runs each baseline under all faults that destroy no data, once also with values that are too
 // large to be sent with their rows.
 func TestLinearizable(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	for _, s := range stores {
 		c, answered, all := campaignFor(s.open), 0, 0
 		results := slices.Collect(c.Results(1, 8))

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/lib/golden"
 	"granary/prod/internal/encryption"
+	"granary/sim/testtier"
 )
 
 // fakeAPI is an admin API that returns canned JSON responses and records the requests.
@@ -159,6 +160,7 @@ func TestConfigKey(t *testing.T) {
 // TestGolden runs commands against a fake admin API, and compares their output and requests with the golden
 // files in testdata. The -update flag rewrites those files.
 func TestGolden(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		args    string
 		answers map[string]string

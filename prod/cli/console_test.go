@@ -7,11 +7,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"granary/sim/testtier"
 )
 
 // TestConsoleCommands checks that every command shown in the console parses, up to its first interpolated
 // value.
 func TestConsoleCommands(t *testing.T) {
+	testtier.SkipIfShort(t)
 	files, _ := filepath.Glob("../../core/api/console/static/*.js")
 	shown, seen := regexp.MustCompile("command`granary ([^`$]*)"), 0
 	for _, name := range files {

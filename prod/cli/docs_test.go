@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"granary/core/s3/policy"
+	"granary/sim/testtier"
 )
 
 var (
@@ -20,6 +21,7 @@ var (
 
 // TestPages checks that every granary command in the documentation parses.
 func TestPages(t *testing.T) {
+	testtier.SkipIfShort(t)
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)

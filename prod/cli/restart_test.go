@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
+	"granary/sim/testtier"
 )
 
 // TestRollingRestart restarts three nodes that were started by init and join, and then verifies an object. No node
@@ -115,9 +116,7 @@ func TestRestartFlags(t *testing.T) {
 
 // TestCapacityAboveDisks checks that init and layout apply need a confirmation for a capacity far above the disks.
 func TestCapacityAboveDisks(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	dir := t.TempDir()
 	run := func(wantCode int, want string, args ...string) {
 		t.Helper()

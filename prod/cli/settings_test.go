@@ -15,6 +15,7 @@ import (
 	"granary/core/api/admin"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
+	"granary/sim/testtier"
 )
 
 // testStore runs commands in this process against a server in another.
@@ -27,9 +28,7 @@ type testStore struct {
 
 // startTestStore starts a --dev store with the access key anna.
 func startTestStore(t *testing.T, flags ...string) *testStore {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	s := &testStore{t: t, dir: t.TempDir()}
 	startGranary(t, s.dir, append([]string{"server", "--dev", "--s3-listen", "127.0.0.1:0"}, flags...)...).
 		awaitOutput(`eval "\$\(granary env\)"`)

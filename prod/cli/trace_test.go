@@ -12,14 +12,13 @@ import (
 
 	"granary/core/api/audit"
 	"granary/core/api/tracing"
+	"granary/sim/testtier"
 )
 
 // TestTraceAndSlowRequestLog checks that a real server reports a request under the same ID in the live trace, the
 // slow-request log and the audit log. Its threshold makes every request slow.
 func TestTraceAndSlowRequestLog(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	dir := t.TempDir()
 	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0", "--set", "log.slow_request=1ns",
 		"--set", "audit.file=audit")

@@ -7,13 +7,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"granary/sim/testtier"
 )
 
 // A node that cannot start because its metadata is damaged names a remedy that works.
 func TestDamagedMetadataNamesRemedy(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	opts := stocked(t)
 	path := filepath.Join(opts.Config.Data.Folder, metadataName)
 	startDamaged := func(content []byte) string {

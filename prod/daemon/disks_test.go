@@ -18,6 +18,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/prod/config"
+	"granary/sim/testtier"
 )
 
 // stock is a --dev store that runs with one disk or several.
@@ -97,6 +98,7 @@ func files(t *testing.T, disk string) int {
 // A node grows from one disk to three, loses one and gets it back, and drains another. It never writes to the
 // wrong disk.
 func TestSeveralDisks(t *testing.T) {
+	testtier.SkipIfShort(t)
 	base := t.TempDir()
 	a, b, c := filepath.Join(base, "data", "blocks"), filepath.Join(base, "b"), filepath.Join(base, "c")
 	s := &stock{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}

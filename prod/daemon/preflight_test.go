@@ -9,13 +9,12 @@ import (
 	"testing"
 
 	"granary/prod/config"
+	"granary/sim/testtier"
 )
 
 // CheckConfigFiles rejects exactly the configurations with which the node fails to start.
 func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	opts, dir := stocked(t), t.TempDir()
 	missing, junk, key := filepath.Join(dir, "missing", "file"), filepath.Join(dir, "junk"), filepath.Join(dir, "key")
 	for path, text := range map[string]string{junk: "junk", key: strings.Repeat("ab", 32) + "\n"} {

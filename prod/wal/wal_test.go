@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"granary/sim/testtier"
 )
 
 // create returns an empty log in a folder of the test.
@@ -203,6 +205,7 @@ func TestModel(t *testing.T) {
 // TestPowerCut checks that earlier records survive, whichever subset of an interrupted Append's pages reaches
 // the disk.
 func TestPowerCut(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		path, l := create(t, seed+1)

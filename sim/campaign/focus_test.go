@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/sim/fault"
+	"granary/sim/testtier"
 )
 
 // Swarm testing leaves nothing out for good: some seed draws each kind of fault, and some are broad.
@@ -38,6 +39,7 @@ func TestSwarmDrawsEveryFaultKind(t *testing.T) {
 
 // A focused plan passes, and replays identically from its text, with or without the checks of liveness.
 func TestFocusedPlansReplay(t *testing.T) {
+	testtier.SkipIfShort(t)
 	t.Parallel()
 	pending := map[bool]bool{true: true, false: true} // by Config.SafetyOnly
 	for seed := uint64(0); len(pending) > 0; seed++ {

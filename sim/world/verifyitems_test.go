@@ -11,6 +11,7 @@ import (
 	"granary/core/store/bucket"
 	items "granary/core/store/k2v"
 	"granary/core/store/table/replica"
+	"granary/sim/testtier"
 )
 
 // withItemStore calls f on the client's machine with the K2V store and the ID of the bucket photos.
@@ -91,9 +92,7 @@ func TestVerifyItems(t *testing.T) {
 
 // A full verification counts each K2V item once across batches and a crash, and is not misled by writes in progress.
 func TestVerifyManyItems(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	w, c := withBucket(t, threeSites(6))
 	var sorts []string
 	for i := range 600 {

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"granary/core/layout"
+	"granary/sim/testtier"
 )
 
 // TestInterrupt checks that BuildReport polls between variants, whose number grows with the cluster, and
 // fails at the first poll after the deadline.
 func TestInterrupt(t *testing.T) {
+	testtier.SkipIfShort(t)
 	const nodes = 20
 	in := ReportInput{Params: layout.Params{Replicas: 3, Partitions: 64}}
 	for i := range nodes {

@@ -9,11 +9,13 @@ import (
 
 	"granary/core/layout"
 	"granary/core/rt"
+	"granary/sim/testtier"
 )
 
 // TestReport runs random changes through BuildReport and checks that each report is consistent with itself
 // and with package layout.
 func TestReport(t *testing.T) {
+	testtier.SkipIfShort(t)
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "before")
 		in := ReportInput{Roles: c.roles, Params: c.params}

@@ -13,6 +13,7 @@ import (
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // ways are those in which a member can bring rows and ballots to another one. lies has the rows.
@@ -73,6 +74,7 @@ func (n *testNode) asks(ctx context.Context, to *testNode, req replica.PaxosRequ
 // still write the same keys, plainly and conditionally, both while the member answers and after it is
 // removed.
 func TestFutureTimestampsCannotBlockWrites(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for _, way := range ways {
 		for name, at := range map[string]func(*hlc.Clock) hlc.Stamp{
 			"greatest":           func(*hlc.Clock) hlc.Stamp { return math.MaxUint64 },

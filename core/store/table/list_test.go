@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
+	"granary/sim/testtier"
 )
 
 // mark is the row of these tests: the greatest stamp wins, of equal ones the dead one.
@@ -314,6 +315,7 @@ func all(n int) func() []int {
 
 // For arbitrarily diverged replicas, the concatenated pages equal the folded listing of the joined rows.
 func TestListingIsTheFoldOfTheJoin(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		w := randomWorld(r, 1+r.IntN(3))
@@ -335,6 +337,7 @@ func TestListingIsTheFoldOfTheJoin(t *testing.T) {
 
 // Few rows of each group are live in the join, but many are live on individual replicas.
 func TestListingOfDivergentReplicas(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(1_500) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		w := randomWorld(r, 2+r.IntN(2))
@@ -362,6 +365,7 @@ func TestListingOfDivergentReplicas(t *testing.T) {
 // Each row's newest state is on two of three replicas. No row is missed, whichever two replicas answer a
 // round.
 func TestAnyReadQuorumListsAcknowledgedRows(t *testing.T) {
+	testtier.SkipIfShort(t)
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		w := randomWorld(r, 3)

@@ -8,6 +8,7 @@ import (
 	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/testbed"
+	"granary/sim/testtier"
 )
 
 func startCluster(t *testing.T, seed uint64, mutant string) *testbed.Cluster {
@@ -22,9 +23,7 @@ func startCluster(t *testing.T, seed uint64, mutant string) *testbed.Cluster {
 // A partitioned leader is unaware that a new leader has been elected. The ReadIndex heartbeats detect this;
 // without them its clients would read overwritten values.
 func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	for _, mutant := range sched.MutantsToTest("raftlog/read without index") {
 		stale := 0
 		for seed := range uint64(60) { // different phases of the leader's clock

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"granary/core/lib/golden"
+	"granary/sim/testtier"
 )
 
 const (
@@ -20,9 +21,7 @@ var generatedBlock = regexp.MustCompile("(?s)(<!-- (file|output): (\\S+) -->\n``
 // TestPage compares the listings, the outputs and the diagram of the tutorial with this package. After -update,
 // check that the text of the page still describes them.
 func TestPage(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+	testtier.SkipIfShort(t)
 	steps := map[string]func(*testing.T){"TestLinearizable": TestLinearizable, "TestLatency": TestLatency,
 		"TestWithoutWriteBack": func(t *testing.T) {
 			TestWithoutWriteBack(t)
