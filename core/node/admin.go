@@ -50,7 +50,7 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
-	c.Tracer = n.tracer
+	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.buckets, n.oidc
 	c.Lifecycle, c.CodeEnabled = n.expirer, n.blocks.CodeEnabled
 	return admin.New(c)
 }

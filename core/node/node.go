@@ -17,6 +17,8 @@ import (
 	"granary/core/api/intake"
 	k2vapi "granary/core/api/k2v"
 	"granary/core/api/s3"
+	"granary/core/api/share"
+	"granary/core/api/sts"
 	"granary/core/api/tracing"
 	"granary/core/api/web"
 	"granary/core/cluster/membership"
@@ -28,6 +30,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/limit"
+	"granary/core/lib/oidc"
 	"granary/core/lib/pace"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
@@ -107,7 +110,7 @@ type Config struct {
 	SlowRequest time.Duration
 	// Instruments times client requests. If nil, Env is used.
 	Instruments timing.Instruments
-	// Outbound is the HTTP client for webhooks, bucket replication and import sources.
+	// Outbound is the HTTP client for webhooks, bucket replication, import sources and OpenID providers.
 	Outbound outbound.Client
 	// AlertSender delivers alerts, and ProcessInfo supplies the part of their warnings that concerns the process.
 	AlertSender alert.Sender
@@ -157,6 +160,7 @@ type Node struct {
 	replicator *replication.Worker
 	health     *health.Monitor
 	alerts     *alert.Worker
+	oidc       *oidc.Client
 	verifier   *verify.Verifier
 	permits    *restart.Coordinator
 	adminPeers *admin.Peers
@@ -260,6 +264,7 @@ func (n *Node) createComponents(c Config) error {
 	n.replicator = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs, Items: n.items,
 		DialItems: remoteItemsDialer(env, c.Outbound)})
+	n.oidc = oidc.NewClient(env, c.Outbound)
 	n.createAdminComponents(c)
 	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
 		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})
@@ -268,9 +273,11 @@ func (n *Node) createComponents(c Config) error {
 		SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
 		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets, Tracer: n.tracer}
+	n.s3Config.WebIdentity = &sts.WebIdentity{Roles: n.buckets, OIDC: n.oidc}
 	s3Handler := s3.New(n.s3Config)
-	n.s3 = s3Handler
-	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: n.s3,
+	n.s3 = share.New(share.Config{Env: env, Buckets: n.buckets, S3: s3Handler, Region: c.Region, Domains: c.Domains,
+		Ready: n.Ready, Rates: c.Rates, Audit: c.Audit})
+	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: s3Handler,
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,

@@ -24,15 +24,17 @@ type commandGrammar struct {
 	K2V        k2vCmd        `cmd:"" name:"k2v" help:"Read and write items in the K2V key-value store."`
 	Mail       mailCmd       `cmd:"" help:"Manage mail users and their mailboxes."`
 
-	Key    keyCmd            `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
-	User   userCmd           `cmd:"" help:"Manage users."`
-	Group  groupCmd          `cmd:"" help:"Manage groups of users, roles and access keys."`
-	Role   roleCmd           `cmd:"" help:"Manage roles, which CI jobs and pods assume."`
-	Policy identityPolicyCmd `cmd:"" help:"Manage the policies of users, groups, roles and keys."`
-	Trust  trustCmd          `cmd:"" help:"Choose who signs in, joins a group or assumes a role."`
-	Token  adminTokenCmd     `cmd:"" help:"Manage admin API tokens."`
-	Access accessCmd         `cmd:"" help:"Explain why a request is allowed or denied."`
-	Apply  applyManifestCmd  `cmd:"" help:"Apply keys, buckets and settings from a TOML file."`
+	Key      keyCmd            `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
+	User     userCmd           `cmd:"" help:"Manage users."`
+	Group    groupCmd          `cmd:"" help:"Manage groups of users, roles and access keys."`
+	Role     roleCmd           `cmd:"" help:"Manage roles, which CI jobs and pods assume."`
+	Policy   identityPolicyCmd `cmd:"" help:"Manage the policies of users, groups, roles and keys."`
+	Trust    trustCmd          `cmd:"" help:"Choose who signs in, joins a group or assumes a role."`
+	Provider providerCmd       `cmd:"" help:"Manage the OpenID providers for sign-in and roles."`
+	Share    shareCmd          `cmd:"" help:"Share a folder by link, to read or to upload."`
+	Token    adminTokenCmd     `cmd:"" help:"Manage admin API tokens."`
+	Access   accessCmd         `cmd:"" help:"Explain why a request is allowed or denied."`
+	Apply    applyManifestCmd  `cmd:"" help:"Apply keys, buckets and settings from a TOML file."`
 
 	Node    nodeCmd    `cmd:"" topic:"Cluster" help:"Invite, list, restart and remove nodes."`
 	Layout  layoutCmd  `cmd:"" help:"Plan and change the placement of data on nodes."`

@@ -22,6 +22,7 @@ type userCmd struct {
 	Enable  userEnableCmd     `cmd:"" help:"Enable a disabled user."`
 	SignOut signOutCmd        `cmd:"" help:"End a user's console sessions."`
 	Delete  identityDeleteCmd `cmd:"" help:"Delete a user with all keys, share links and grants."`
+	Import  userImportCmd     `cmd:"" help:"Import users, groups, keys and policies from MinIO."`
 }
 
 type groupCmd struct {

@@ -30,8 +30,21 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	if h.Audit == nil {
 		return
 	}
-	e := auditEntry(r, true, failure)
+	e := auditEntry(r, h.scopes[r.Pattern] != ScopeNone, failure)
 	switch in := in.(type) {
+	case FinishLoginRequest:
+		s, _ := out.(LoginSession)
+		e.Key, e.Subject, e.Scope, e.Verified = s.User, s.Subject, s.Scope, failure == nil
+	case SetProviderRequest:
+		e.Name = in.Issuer
+	case CreateMyKeyRequest:
+		key, _ := out.(Key)
+		e.Name, e.Grantee = key.Name, key.ID
+	case CreateShareLinkRequest, CreateMyShareLinkRequest:
+		if link, ok := out.(ShareLink); ok {
+			e.Grantee, e.Principal, e.Bucket, e.Object = link.ID, link.Owner, link.Bucket, link.Prefix
+			e.Permissions = formatPermissions(Grant{Read: !link.Upload, Write: link.Upload})
+		}
 	case CreateTokenRequest:
 		e.Name, e.Scope = in.Name, in.Scope
 	case SignInLinkRequest:

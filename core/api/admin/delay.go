@@ -65,7 +65,8 @@ func (h *Handler) runProtected(r request, op protectedOperation, run func() erro
 		return run()
 	}
 	// a session would expire before the waiting period ends
-	if _, isSession := h.sessions.find(bearerSecret(r.http), false); isSession {
+	secret := bearerSecret(r.http)
+	if _, isSession := h.sessions.find(secret, false); isSession || bucket.IsConsoleBearer(secret) {
 		return &Error{Status: http.StatusConflict, Code: "not_local", Hint: localHint,
 			Message: "a bucket has object lock, so a console session cannot " + op.text}
 	}

@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/oidc"
 	"granary/core/lib/rpc"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -41,7 +42,8 @@ var errorKinds = []struct {
 	{bucket.ErrVersioningRequired, http.StatusConflict, "versioning_required", ""},
 	{lifecycle.ErrInvalid, http.StatusBadRequest, "invalid_lifecycle_rule", ""},
 	{tagging.ErrInvalid, http.StatusBadRequest, "invalid_tag", ""},
-	{bucket.ErrNoSuchIdentity, http.StatusNotFound, "no_such_identity", "see granary user list, group list or role list"},
+	{bucket.ErrNoSuchIdentity, http.StatusNotFound, "no_such_identity",
+		"see granary user list, group list or role list"},
 	{bucket.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
 	{bucket.ErrIdentityExists, http.StatusConflict, "identity_exists", ""},
 	{bucket.ErrTooMany, http.StatusConflict, "limit_reached", ""},
@@ -52,6 +54,13 @@ var errorKinds = []struct {
 	{bucket.ErrTokenExists, http.StatusConflict, "token_exists",
 		"choose another name, or delete it first: granary token delete"},
 	{bucket.ErrInvalidToken, http.StatusBadRequest, "invalid_token", ""},
+	{bucket.ErrDenied, http.StatusForbidden, "denied", ""},
+	{bucket.ErrNoSuchProvider, http.StatusNotFound, "no_such_provider", "see granary provider list"},
+	{bucket.ErrInvalidProvider, http.StatusBadRequest, "invalid_provider", ""},
+	{oidc.ErrProvider, http.StatusBadGateway, "provider_unusable", ""},
+	{oidc.ErrSignIn, http.StatusForbidden, "sign_in_failed", "sign in again"},
+	{oidc.ErrInvalidToken, http.StatusForbidden, "sign_in_failed", ""},
+	{oidc.ErrExpiredToken, http.StatusForbidden, "sign_in_failed", "check the clocks of this node and the provider"},
 	{membership.ErrNoCluster, http.StatusConflict, "no_cluster",
 		"create a cluster with granary init, or join one with granary join"},
 	{membership.ErrInCluster, http.StatusConflict, "in_cluster",

@@ -9,8 +9,10 @@ import (
 	"io"
 	"net/http"
 	"reflect"
+	"time"
 
 	"granary/core/api/audit"
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -20,7 +22,9 @@ type Handler struct {
 	mux    *http.ServeMux
 	scopes map[string]Scope // required scope by route pattern
 
-	sessions sessionStore
+	sessions  sessionStore
+	logins    *limit.Limiter // sign-ins by address
+	creations *limit.Limiter // keys and share links by user
 }
 
 // New returns a Handler. It panics if a required field of the Config is not set.
@@ -39,6 +43,7 @@ func New(c Config) *Handler {
 		h.Recent = audit.NewRecentRequests(c.Env)
 	}
 	h.sessions = sessionStore{env: c.Env, lock: c.Env.NewLock()}
+	h.logins, h.creations = limit.NewLimiter(c.Env, 1, loginBurst*time.Second), limit.NewLimiter(c.Env, 1, time.Hour)
 	for _, d := range Operations() {
 		h.addHandler(d.Scope, d.Pattern(), func(w http.ResponseWriter, r *http.Request) { d.serve(h, w, r) })
 	}

@@ -13,6 +13,7 @@ import (
 	"granary/core/cluster/nat"
 	"granary/core/layout"
 	"granary/core/lib/job"
+	"granary/core/lib/oidc"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -269,6 +270,10 @@ type Config struct {
 	// Ready returns nil if S3 requests are being served, and otherwise the reason. If nil, the node is always
 	// ready.
 	Ready func() error
+	// Accounts stores the users, providers and share links, and OIDC talks to the providers. Either both or neither
+	// must be nil.
+	Accounts *bucket.Store
+	OIDC     *oidc.Client
 	// Blocks is the node's block store. If nil, there are no blocks to scrub.
 	Blocks BlockMaintainer
 	// Rows is the node's metadata tables. If nil, the API cannot scrub rows or reclaim space.

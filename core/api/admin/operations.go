@@ -314,6 +314,58 @@ var (
 	SignOut = newOperation(ScopeRead, "DELETE /v1/session", (*Handler).signOut)
 )
 
+// Providers: the OpenID providers that people sign in with, and whose tokens can assume roles.
+var (
+	// ListProviders lists the OpenID providers, without their client secrets.
+	ListProviders = newOperation(ScopeRead, "GET /v1/providers", (*Handler).listProviders)
+	// SetProvider adds an OpenID provider, or replaces the settings of the one with the same issuer.
+	SetProvider = newResourceOperation(ScopeAdmin, "PUT /v1/providers/{name}", (*Handler).setProvider)
+	// RemoveProvider removes an OpenID provider, and ends the sessions that came from it.
+	RemoveProvider = newResourceOperation(ScopeAdmin, "DELETE /v1/providers/{name}", (*Handler).removeProvider)
+	// GetLoginOptions returns the name of the provider that people sign in with.
+	GetLoginOptions = newOperation(ScopeNone, "GET /v1/login", (*Handler).getLoginOptions)
+	// StartLogin returns the provider's URL at which a person signs in.
+	StartLogin = newOperation(ScopeNone, "POST /v1/login", (*Handler).startLogin)
+	// FinishLogin exchanges the provider's authorization code for a session of 12 hours.
+	FinishLogin = newOperation(ScopeNone, "POST /v1/login/finish", (*Handler).finishLogin)
+)
+
+// Sharing: links that let anybody read a folder, or upload to it.
+var (
+	// ListShareLinks lists all share links, without their URLs.
+	ListShareLinks = newOperation(ScopeRead, "GET /v1/links", (*Handler).listShareLinks)
+	// CreateShareLink creates a share link, and returns it with its URL.
+	CreateShareLink = newOperation(ScopeKeys, "POST /v1/links", (*Handler).createShareLink)
+	// DeleteShareLink revokes a share link.
+	DeleteShareLink = newResourceOperation(ScopeKeys, "DELETE /v1/links/{id}", (*Handler).deleteShareLink)
+)
+
+// Account: the files, access keys and share links of the person who has signed in.
+var (
+	// GetMyAccount returns the person's user, groups and scope.
+	GetMyAccount = newOperation(ScopeUser, "GET /v1/my/account", asPerson((*Handler).getMyAccount))
+	// EndMySessions signs the person out in all browsers. Their access keys and share links stay valid.
+	EndMySessions = newOperation(ScopeUser, "POST /v1/my/sign-out", asPerson((*Handler).endMySessions))
+	// ListMyBuckets lists the buckets and folders that the person has access to.
+	ListMyBuckets = newOperation(ScopeUser, "GET /v1/my/buckets", asPerson((*Handler).listMyBuckets))
+	// PresignMyURL returns a presigned URL with the person's permissions. It expires with the session at the latest.
+	PresignMyURL = newResourceOperation(ScopeUser, "GET /v1/my/buckets/{name}/presign",
+		asPerson((*Handler).presignMyURL))
+	// ListMyKeys lists the person's access keys, without their secrets.
+	ListMyKeys = newOperation(ScopeUser, "GET /v1/my/keys", asPerson((*Handler).listMyKeys))
+	// CreateMyKey creates an access key that acts as the person, and returns it with its secret.
+	CreateMyKey = newOperation(ScopeUser, "POST /v1/my/keys", asPerson((*Handler).createMyKey))
+	// DeleteMyKey revokes one of the person's access keys.
+	DeleteMyKey = newResourceOperation(ScopeUser, "DELETE /v1/my/keys/{id}", asPerson((*Handler).deleteMyKey))
+	// ListMyShareLinks lists the person's share links with their URLs.
+	ListMyShareLinks = newOperation(ScopeUser, "GET /v1/my/links", asPerson((*Handler).listMyShareLinks))
+	// CreateMyShareLink creates a share link for a folder that the person has access to.
+	CreateMyShareLink = newOperation(ScopeUser, "POST /v1/my/links", asPerson((*Handler).createMyShareLink))
+	// DeleteMyShareLink revokes one of the person's share links.
+	DeleteMyShareLink = newResourceOperation(ScopeUser, "DELETE /v1/my/links/{id}",
+		asPerson((*Handler).deleteMyShareLink))
+)
+
 // Monitoring: health probes, metrics and recent requests.
 var (
 	// CheckLiveness succeeds while the process is responsive.

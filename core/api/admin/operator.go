@@ -50,6 +50,11 @@ func (h *Handler) serveOperatorS3(w http.ResponseWriter, r *http.Request, q Oper
 	if h.S3 == nil {
 		return errMissingComponent("does not serve S3")
 	}
+	if bucket.IsConsoleBearer(bearerSecret(r)) { // Operator.Revoked must not block, and a person's lookup can
+		return &Error{Status: http.StatusForbidden, Code: "forbidden",
+			Message: "the session of a person cannot send S3 requests through the admin API",
+			Hint:    "use an admin token"}
+	}
 	as := signer.Operator{ID: operatorKeyID, Revoked: func() bool { return false },
 		ChooseOwner: func(ctx context.Context, name string) (bucket.KeyID, error) {
 			id, err := h.chooseOwner(ctx, name, q.Owner)

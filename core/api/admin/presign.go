@@ -50,6 +50,16 @@ type PresignedRequest struct {
 // scope can already read the key's secret. The arguments are query parameters so that they appear in the
 // audit log.
 func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, err error) {
+	return h.presignWith(r, q, func(time.Time) (auth.Signer, error) {
+		key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Key))
+		return auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret)}, err
+	})
+}
+
+// presignWith signs one S3 request to the bucket in the path. credentials returns a signer that is valid until the
+// given time.
+func (h *Handler) presignWith(r request, q PresignQuery, credentials func(time.Time) (auth.Signer, error)) (
+	out PresignedRequest, err error) {
 	name := r.http.PathValue("name")
 	if err := bucket.CheckName(name); err != nil {
 		return out, err
@@ -62,15 +72,12 @@ func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, e
 	if valid > auth.ExpiresMax {
 		return out, badRequest("seconds=%d: want 1 to %.0f", q.Seconds, auth.ExpiresMax.Seconds())
 	}
-	key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Key))
-	if err == nil && key.Kind() != bucket.KindAccessKey {
-		err = badRequest("%s is a %s, and only access keys sign URLs", key.ID, key.Kind())
-	}
+	now := h.Env.Wall()
+	signer, err := credentials(now.Add(valid))
 	if err != nil {
 		return out, err
 	}
-	signer, now := auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret),
-		Region: h.ProcessInfo(r.ctx).S3Region, Service: "s3"}, h.Env.Wall()
+	signer.Region, signer.Service = h.ProcessInfo(r.ctx).S3Region, "s3"
 	_, signed.Host, _ = strings.Cut(h.Console.S3, "://")
 	query, err := signer.Presign(&signed, now, valid)
 	out = PresignedRequest{signed.Method, ExpiringURL{h.Console.S3 + signed.Path + "?" + query, now.Add(valid)},

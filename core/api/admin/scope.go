@@ -25,13 +25,18 @@ const (
 	ScopeRead                     // all state except secrets
 	ScopeKeys                     // buckets and access keys, including secrets
 	ScopeAdmin                    // all operations
+
+	// ScopeUser is outside this order. Every person who has signed in has it, and no admin token does.
+	ScopeUser
 )
 
 // Scopes lists the names of the token scopes, from lowest to highest.
 var Scopes = []string{"metrics", "read", "keys", "admin"}
 
 // String returns the name of the scope.
-func (s Scope) String() string { return append([]string{"", "none"}, Scopes...)[s] }
+func (s Scope) String() string {
+	return slices.Concat([]string{"", "none"}, Scopes, []string{"user"})[s]
+}
 
 // ParseScope parses the name of a token's scope.
 func ParseScope(name string) (Scope, error) {
@@ -57,7 +62,9 @@ func (h *Handler) WithTokenAuth() http.Handler {
 			h.denyRequest(w, r, toError(err))
 			return
 		}
-		if r.ContentLength != 0 {
+		if needed == ScopeNone {
+			r.Body = http.MaxBytesReader(w, r.Body, openBodyMax)
+		} else if r.ContentLength != 0 {
 			r.Body = h.reauthorizeOnRead(r, needed, r.Body)
 		}
 		h.mux.ServeHTTP(w, r)
@@ -139,6 +146,9 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken,
 	if secret == "" {
 		return t, errUnauthorized()
 	}
+	if h.Accounts != nil && bucket.IsConsoleBearer(secret) {
+		return h.authorizePerson(r, needed)
+	}
 	t, isSession := h.sessions.find(secret, false)
 	if !isSession {
 		t, err = h.Buckets.Token(secret)
@@ -153,6 +163,9 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken,
 	}
 	if err != nil {
 		return t, err
+	}
+	if needed == ScopeUser {
+		return t, errNotPerson()
 	}
 	if has, err := ParseScope(t.Scope); err != nil || has < needed {
 		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",

@@ -72,6 +72,8 @@ type Config struct {
 	// Outbound is the HTTP client for read-through requests to import sources. It is required if any bucket
 	// has a source.
 	Outbound outbound.Client
+	// WebIdentity verifies the tokens of OpenID providers for STS. If nil, all are refused.
+	WebIdentity *sts.WebIdentity
 }
 
 // Handler serves the S3 API on one node.
@@ -119,7 +121,7 @@ func New(c Config) *Handler {
 		ready:      c.Ready, encrypted: c.Encrypted,
 		host: c.Env.Self().Short(), ids: c.Env.Rand("s3 request id"),
 		verifier:   auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
-		sts:        &sts.Service{Env: c.Env, Store: c.Buckets},
+		sts:        &sts.Service{Env: c.Env, Store: c.Buckets, WebIdentity: c.WebIdentity},
 		bufferPool: bufferPool{lock: c.Env.NewLock()},
 		unsigned:   limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
 		downloads:  limit.NewSemaphore(c.Env, importDownloadsMax).WithReserve(importDownloadsMax / 4),

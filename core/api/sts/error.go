@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"granary/core/cluster/membership"
+	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
@@ -41,6 +42,8 @@ var errorCodes = []struct {
 	{auth.ErrKeyExpired, "InvalidClientTokenId"},
 	{auth.ErrSessionToken, "InvalidClientTokenId"},
 	{bucket.ErrDenied, "AccessDenied"},
+	{oidc.ErrInvalidToken, "InvalidIdentityToken"},
+	{oidc.ErrExpiredToken, "ExpiredTokenException"},
 	{policy.ErrMalformed, "MalformedPolicyDocument"},
 	{bucket.ErrSessionPolicyTooLarge, "PackedPolicyTooLarge"},
 	{membership.ErrUpgradeUnfinished, "InvalidAction"},

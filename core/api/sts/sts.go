@@ -43,6 +43,8 @@ type Store interface {
 type Service struct {
 	Env   rt.Env
 	Store Store
+	// WebIdentity verifies the tokens of OpenID providers. If nil, all are refused.
+	WebIdentity *WebIdentity
 }
 
 // Request is an STS request whose body has been read.
@@ -87,6 +89,8 @@ func (s *Service) Handle(ctx context.Context, r *Request) (Response, error) {
 		run = c.getCallerIdentity
 	case "AssumeRole":
 		run = c.assumeRole
+	case "AssumeRoleWithWebIdentity":
+		run = c.assumeRoleWithWebIdentity
 	default:
 		return c.response, newError("InvalidAction",
 			"The supported STS actions are GetCallerIdentity, AssumeRole and AssumeRoleWithWebIdentity.")

@@ -139,6 +139,9 @@ func (c *Client) refresh(p Provider, e *cacheEntry) {
 		return
 	}
 	m, err := c.fetchMetadata(c.env.Background(), p)
+	if err != nil {
+		c.env.Warn("cannot fetch the keys of an identity provider", "issuer", p.Issuer, "err", err)
+	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if e.err = err; err == nil {

@@ -25,8 +25,10 @@ type fixture struct {
 }
 
 // run calls f in a simulation with one provider.
-func run(t *testing.T, f func(*fixture)) {
-	s := sched.New(sched.Options{Seed: 1})
+func run(t *testing.T, f func(*fixture)) { runMutant(t, "", f) }
+
+func runMutant(t *testing.T, mutant string, f func(*fixture)) {
+	s := sched.New(sched.Options{Seed: 1, Mutants: []string{mutant}})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "a")
 	p := &outside.Provider{Issuer: issuer, Now: env.Wall, ClientID: "console", ClientSecret: "secret"}
@@ -104,6 +106,26 @@ func TestVerifyAcceptsOnlyCurrentTokensOfTheProviderForTheAudience(t *testing.T)
 			}
 		}
 	})
+}
+
+// A token for STS does not sign anybody in to the console, even with the right nonce.
+func TestSignInChecksTheAudience(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("oidc: audience ignored") {
+		runMutant(t, mutant, func(f *fixture) {
+			verifier := strings.Repeat("a", 43)
+			f.servers["id.example"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path != "/token" {
+					f.provider.ServeHTTP(w, r)
+					return
+				}
+				w.Write([]byte(`{"id_token":"` + f.sign("nonce", hashVerifier(labelNonce, verifier)) + `"}`))
+			})
+			app := Application{Provider: Provider{Issuer: issuer}, ClientID: "console"}
+			if _, err := f.client.FinishSignIn(f.env.Background(), app, "0", verifier); (err == nil) != (mutant != "") {
+				t.Errorf("with mutant %q: %v", mutant, err)
+			}
+		})
+	}
 }
 
 func TestKeyCache(t *testing.T) {

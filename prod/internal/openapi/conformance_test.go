@@ -258,7 +258,7 @@ func (n *checkedNode) readEverything(mustSucceed bool) {
 		if d.Method != http.MethodGet || d.MediaType != admin.MediaJSON && d.MediaType != admin.MediaText {
 			continue
 		}
-		if line := "GET " + names.Replace(d.Path); mustSucceed {
+		if line := "GET " + names.Replace(d.Path); mustSucceed && d.Scope != admin.ScopeUser {
 			n.mustSend(line)
 		} else {
 			n.send(line)
@@ -312,6 +312,8 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/keys/guest/rotate {"overlap_seconds":60}
 		POST /v1/tokens {"name":"monitor","scope":"read"}
 		POST /v1/sessions {"scope":"read"}
+		PUT /v1/providers/home {"issuer":"https://id.example","client_id":"console","skip_check":true}
+		POST /v1/links {"bucket":"photos","prefix":"web/","valid_seconds":60}
 		POST /v1/nodes
 		POST /v1/verify
 		POST /v1/scrub

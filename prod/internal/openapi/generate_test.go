@@ -23,20 +23,23 @@ const overview = `The API through which the granary command and the web console 
 
 Requests over TCP need a bearer token with the scope of the operation. Each scope includes the lower ones: ` +
 	`metrics, read, keys, admin. Requests through the socket in the data directory need no token.
+The scope user stands for the session of a person who has signed in, and is not part of any other scope.
 
 Unknown query parameters and unknown fields in a request are rejected. Later versions may add fields to responses.`
 
 // pathParams describes each path parameter, together with the segment before it.
 var pathParams = map[string]string{
-	"alerts/{name}":   "Name of the alert destination.",
-	"buckets/{name}":  "Bucket name.",
-	"explain/{node}":  "Node name, ID or ID prefix.",
-	"jobs/{name}":     "Job name.",
-	"keys/{id}":       "Access key ID or name.",
-	"nodes/{node}":    "Node name, ID or ID prefix.",
-	"requests/{id}":   "ID of the delayed request.",
-	"tokens/{name}":   "Token name.",
-	"webhooks/{name}": "Name of the shared webhook.",
+	"alerts/{name}":    "Name of the alert destination.",
+	"buckets/{name}":   "Bucket name.",
+	"explain/{node}":   "Node name, ID or ID prefix.",
+	"jobs/{name}":      "Job name.",
+	"keys/{id}":        "Access key ID or name.",
+	"links/{id}":       "ID of the share link.",
+	"providers/{name}": "Name of the OpenID provider.",
+	"nodes/{node}":     "Node name, ID or ID prefix.",
+	"requests/{id}":    "ID of the delayed request.",
+	"tokens/{name}":    "Token name.",
+	"webhooks/{name}":  "Name of the shared webhook.",
 }
 
 var pathParam = regexp.MustCompile(`[\w-]+/\{(\w+)\}`)

@@ -2,8 +2,8 @@
 
 const scopes = ["read", "keys", "admin"];
 
-// session returns the stored token's secret and scope, or null if nobody is signed in. A token's scope never
-// changes, so it is cached here to save a request per page. The node still checks the token on every request.
+// session returns the stored token's secret and scope, and the user if it is a person's, or null if nobody is
+// signed in. The scope is cached here to save a request per page. The node still checks it on every request.
 export const session = () => JSON.parse(sessionStorage.session ?? localStorage.session ?? null);
 const secret = () => session()?.secret;
 
@@ -47,7 +47,29 @@ export async function signInWithToken(secret) {
   sessionStorage.session = JSON.stringify({ secret, scope });
 }
 
-export const signOut = () => callAPI("DELETE", "session").finally(clearSession);
+// startProviderSignIn leaves for the OpenID provider. Only this tab knows the verifier, so only it can finish.
+export async function startProviderSignIn() {
+  const verifier = [...crypto.getRandomValues(new Uint8Array(32))].map(b => b.toString(16).padStart(2, "0")).join("");
+  const { url, state } = await callAPI("POST", "login", { verifier }, "");
+  sessionStorage.signIn = JSON.stringify({ verifier, state });
+  location.assign(url);
+}
+
+// finishProviderSignIn takes the query parameters with which the provider has sent the browser back.
+export async function finishProviderSignIn(query) {
+  const { verifier, state } = JSON.parse(sessionStorage.signIn ?? "{}");
+  if (!state || query.get("state") !== state) throw new Error("This sign-in was not started in this tab. Try again.");
+  delete sessionStorage.signIn;
+  if (query.has("error")) {
+    throw new Error("The provider refused the sign-in: " + (query.get("error_description") ?? query.get("error")));
+  }
+  const { secret, scope, user } = await callAPI("POST", "login/finish", { code: query.get("code"), verifier }, "");
+  clearSession();
+  localStorage.session = JSON.stringify({ secret, scope, user });
+}
+
+export const signOut = () =>
+  (session()?.user ? callAPI("POST", "my/sign-out") : callAPI("DELETE", "session")).finally(clearSession);
 
 function clearSession() {
   delete sessionStorage.session;

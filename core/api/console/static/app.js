@@ -2,13 +2,23 @@
 // Each page is a module. Its default export takes the query parameters and returns DOM elements. A page that
 // exports live = true is refreshed periodically.
 
-import { session, signInWithLink, signInWithToken, signOut } from "./api.js";
+import {
+  finishProviderSignIn,
+  get,
+  hasScope,
+  session,
+  signInWithLink,
+  signInWithToken,
+  signOut,
+  startProviderSignIn,
+} from "./api.js";
 import {
   button,
   command,
   field,
   flattenChildren,
   h,
+  link,
   pageHeader,
   refresh,
   runAction,
@@ -37,15 +47,22 @@ async function loadPage() {
     history.replaceState(null, "", "#overview");
     await signInWithLink(params.code).catch(showError);
   }
-  if (!parentPages.has(name) && ![...menu.children].some(a => a.hash === "#" + name)) name = "overview";
+  const callback = new URLSearchParams(location.search);
+  if (callback.has("state")) {
+    history.replaceState(null, "", "/");
+    await finishProviderSignIn(callback).catch(showError);
+  }
+  if (!session()) return { content: await signInForm() };
+  for (const a of menu.children) a.hidden = "personal" in a.dataset ? !session().user : !hasScope("read");
+  const available = [...menu.children].filter(a => !a.hidden).map(a => a.hash.slice(1));
+  if (!available.includes(parentPages.get(name) ?? name)) name = available[0];
   for (const a of menu.children)
     a.ariaCurrent = a.hash === "#" + (parentPages.get(name) ?? name) ? "page" : null;
-  if (!session()) return { content: signInForm() };
   try {
     const page = await import(`./${name}.js`);
     return { content: await page.default(params), live: page.live };
   } catch (error) {
-    return error.status === 401 ? { content: signInForm() } : { error, live: true };
+    return error.status === 401 ? { content: await signInForm() } : { error, live: true };
   }
 }
 
@@ -90,25 +107,27 @@ function render(content, live) {
   if (live && samePage && parts.length === old.length)
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
   else setChildren(view, parts);
-  const scope = session()?.scope;
-  if (!samePage || menu.hidden === Boolean(scope)) {
+  const current = session();
+  if (!samePage || menu.hidden === Boolean(current)) {
     setChildren(
       document.getElementById("session"),
-      scope && [
+      current && [
         h("small.zone", "Times in " + timeZone),
-        h("small", "Scope: " + scope),
+        current.user && h("small", current.user.replace("user/", "")),
+        current.scope && h("small", "Scope: " + current.scope),
         button("Sign out", () => signOut().finally(refresh), "link"),
       ],
     );
   }
-  menu.hidden = !scope;
+  menu.hidden = !current;
   renderedHash = location.hash;
   document.title = view.querySelector("h1").textContent + " · granary";
   focusableElements()[samePage ? focus : 0]?.focus({ preventScroll: true });
   if (!samePage) scrollTo(0, 0);
 }
 
-function signInForm() {
+async function signInForm() {
+  const { provider, console_url } = await get("login").catch(() => ({}));
   const submit = h("button.primary", "Sign in");
   const onsubmit = event => {
     event.preventDefault();
@@ -116,6 +135,15 @@ function signInForm() {
   };
   return [
     pageHeader("Sign in"),
+    provider &&
+      h(
+        "div.card.narrow",
+        h("h2", "With your account"),
+        // The provider returns only to the configured origin, which must be the one that holds the verifier.
+        location.origin === console_url
+          ? h("div", button("Sign in with " + provider, startProviderSignIn, "primary"))
+          : h("p", `To sign in with ${provider}, open `, link(console_url, console_url), "."),
+      ),
     h(
       "div.card.narrow",
       h("h2", "With a link"),

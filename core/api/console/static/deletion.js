@@ -1,6 +1,5 @@
 // Deleting and undeleting objects and folders, and the versions of an object.
 
-import { get, path } from "./api.js";
 import { download } from "./preview.js";
 import { take } from "./s3.js";
 import {
@@ -90,7 +89,7 @@ function describeReversibility(bucket, objects) {
 // the keys are not deleted.
 export async function confirmDeletion(s3, entries) {
   const [bucket, objects] = await Promise.all([
-    get(path`buckets/${s3.bucket}`), // the settings may have changed since the page was loaded
+    s3.settings(), // the settings may have changed since the page was loaded
     collect(entries, e => (e.folder ? s3.list(e.key, { recursive: true }) : [e])),
   ]);
   const single = entries.length === 1 && !entries[0].folder,
@@ -197,7 +196,7 @@ async function undelete(s3, histories) {
 }
 
 export async function showVersions(s3, key) {
-  const [bucket, history] = await Promise.all([get(path`buckets/${s3.bucket}`), s3.history(key)]);
+  const [bucket, history] = await Promise.all([s3.settings(), s3.history(key)]);
   const thenClose = action => async () => {
     await action();
     form.parentElement.close();

@@ -62,17 +62,21 @@ const createKey = () =>
 
 export async function showSecret(key) {
   const s = await get("status?brief");
+  showCredentials(key, s.console.s3_url, s.s3.region);
+}
+
+export function showCredentials(key, endpoint, region) {
   copyDialog(
     "Access key " + displayName(key),
     "Configure S3 clients with these settings. Do not share the secret.",
     [
-      command`export AWS_ENDPOINT_URL=${s.console.s3_url}`,
-      command`export AWS_REGION=${s.s3.region}`,
+      command`export AWS_ENDPOINT_URL=${endpoint}`,
+      command`export AWS_REGION=${region}`,
       command`export AWS_ACCESS_KEY_ID=${key.id}`,
       command`export AWS_SECRET_ACCESS_KEY=${key.secret}`,
     ]
       .map(line => line.textContent)
       .join("\n"),
-    loopbackWarning(s.console.s3_url),
+    loopbackWarning(endpoint),
   );
 }

@@ -38,13 +38,15 @@ const orders = new Map([
 
 // objectBrowser renders one page of a folder. In view, sort is the name of an order, with a minus sign to reverse
 // it, and deleted includes deleted objects. from is a key in name order, and an offset in any other order.
-export async function objectBrowser(bucket, key, { prefix = "", from, sort = "name", deleted = "" }) {
+// key is the access key that signs requests, or null if s3 acts as the person who has signed in.
+export async function objectBrowser(bucket, key, params, s3 = new BucketClient(bucket.name, key.id)) {
+  const { prefix = "", from, sort = "name", deleted = "" } = params;
   const view = { prefix, sort: orders.has(sort.replace(/^-/, "")) ? sort : "name", deleted };
-  const s3 = new BucketClient(bucket.name, key.id),
+  const pageName = key ? "bucket" : "files",
     folder = prefix.slice(0, prefix.lastIndexOf("/") + 1);
   const url = changes => {
     const { prefix, sort, deleted } = { ...view, ...changes };
-    return path`#bucket?name=${bucket.name}&prefix=${prefix}&sort=${sort}&deleted=${deleted}`;
+    return path`#${pageName}?name=${bucket.name}&prefix=${prefix}&sort=${sort}&deleted=${deleted}`;
   };
   const page = await loadPage(s3, folder, view, from).catch(error => ({ error, entries: [] }));
   const onFiles = files => confirmAndUpload(s3, folder, files).catch(showError);
@@ -54,12 +56,12 @@ export async function objectBrowser(bucket, key, { prefix = "", from, sort = "na
     picker.value = "";
   };
   const isPublic = key => bucket.public_prefixes?.some(p => key.startsWith(p.prefix ?? ""));
-  const browser = { s3, folder, url, isPublic, versioned: bucket.versioning !== "off" };
+  const browser = { s3, folder, url, isPublic, versioned: bucket.versioning !== "off", roots: bucket.folders };
   return dropZone(
     onFiles,
     section(
       breadcrumbs(browser),
-      command`aws s3 ls ${s3.uri(prefix)}`,
+      key && command`aws s3 ls ${s3.uri(prefix)}`,
       h(
         "div.spread",
         searchForm("Filter by prefix", prefix.slice(folder.length), text => url({ prefix: folder + text })),
@@ -81,7 +83,11 @@ export async function objectBrowser(bucket, key, { prefix = "", from, sort = "na
         ? entryTable(browser, page.entries, view.sort)
         : h("p.empty", page.error?.message ?? "No objects."),
       pager(url(), from, page.next),
-      h("small", `Drop files or folders here to upload them. Requests are signed with key ${displayName(key)}.`),
+      h(
+        "small",
+        "Drop files or folders here to upload them.",
+        key && ` Requests are signed with key ${displayName(key)}.`,
+      ),
     ),
   );
 }
@@ -115,14 +121,13 @@ async function loadPage(s3, folder, { prefix, sort, deleted }, from) {
 
 const foldersFirst = entries => [...entries.filter(e => e.folder), ...entries.filter(e => !e.folder)];
 
-function breadcrumbs({ folder, url }) {
-  const segments = folder.split("/").slice(0, -1);
+// breadcrumbs links to the folder and its parents, but not to those above the prefixes in roots.
+function breadcrumbs({ folder, url, roots = [""] }) {
+  const segments = folder.split("/").slice(0, -1),
+    crumb = (prefix, text) => (roots.some(root => prefix.startsWith(root)) ? link(url({ prefix }), text) : text);
   return [
-    folder ? link(url({ prefix: "" }), "All objects") : "All objects",
-    segments.map((name, i) => [
-      " / ",
-      link(url({ prefix: segments.slice(0, i + 1).join("/") + "/" }), name || "(empty)"),
-    ]),
+    folder ? crumb("", "All objects") : "All objects",
+    segments.map((name, i) => [" / ", crumb(segments.slice(0, i + 1).join("/") + "/", name || "(empty)")]),
   ];
 }
 
@@ -185,7 +190,7 @@ function entryRow({ s3, folder, url, isPublic, versioned }, e, box) {
     e.time && timeLabel(e.time),
     h(
       "div.row",
-      readable && button("Share", () => shareObject(s3, e), "link"),
+      readable && s3.key && button("Share", () => shareObject(s3, e), "link"),
       versioned && !e.folder && button("Versions", () => showVersions(s3, e.key), "link"),
       e.deleted
         ? button("Undelete", () => confirmUndeletion(s3, [e]), "link")

@@ -14,10 +14,19 @@ export class BucketClient {
     return `s3://${this.bucket}/${key}`;
   }
 
+  // settings returns the bucket's current settings.
+  settings() {
+    return get(path`buckets/${this.bucket}`);
+  }
+
+  get presignPath() {
+    return path`buckets/${this.bucket}/presign?`;
+  }
+
   // sign returns the method, URL and headers of a request. Empty options are left out.
   sign(op, object, options = {}) {
     const query = Object.entries({ op, object, key: this.key, ...options }).filter(([, value]) => value);
-    return get(path`buckets/${this.bucket}/presign?` + new URLSearchParams(query));
+    return get(this.presignPath + new URLSearchParams(query));
   }
 
   // send uses XMLHttpRequest instead of fetch, because it reports upload progress and parses XML.
@@ -114,6 +123,21 @@ export class BucketClient {
       key: elementText(e, "Key"),
       message: elementText(e, "Message"),
     }));
+  }
+}
+
+// PersonalClient accesses one bucket with the permissions of the person who has signed in.
+export class PersonalClient extends BucketClient {
+  constructor(bucket) {
+    super(bucket.name);
+  }
+
+  async settings() {
+    return (await get("my/buckets")).find(b => b.name === this.bucket) ?? {};
+  }
+
+  get presignPath() {
+    return "my/" + super.presignPath;
   }
 }
 

@@ -244,14 +244,14 @@ export function dialog(heading, content, close = "Close", ...actions) {
 }
 
 // formDialog opens a form or a confirmation prompt. Both callbacks receive the field values: run performs the
-// action on submit, and cliCommand returns the equivalent command line to display. The page is refreshed even
+// action on submit, and the optional cliCommand returns the equivalent command line. The page is refreshed even
 // if the action fails, because it may have been carried out in part.
 export function formDialog(heading, content, { submitLabel, kind = "primary", cliCommand, run }) {
   const line = h("div"),
     submit = h("button." + kind, submitLabel);
   const form = dialog(heading, [content, line], "Cancel", submit);
   const values = () => Object.fromEntries(new FormData(form));
-  form.oninput = () => setChildren(line, cliCommand(values()));
+  form.oninput = () => setChildren(line, cliCommand?.(values()));
   form.oninput();
   form.onsubmit = event => {
     event.preventDefault();

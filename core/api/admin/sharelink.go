@@ -1,0 +1,187 @@
+package admin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+	"unicode"
+
+	"granary/core/api/share"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+)
+
+// ShareSettings describes what a share link gives access to.
+type ShareSettings struct {
+	Bucket string `json:"bucket"`
+	Prefix string `json:"prefix,omitempty"` // a folder, which ends with a slash; absent for the whole bucket
+	// Upload makes a link that only uploads new files. Other links only list and download.
+	Upload bool `json:"upload,omitempty"`
+	// FileBytesMax limits the size of each uploaded file. 0 means 5 GiB.
+	FileBytesMax int64 `json:"file_bytes_max,omitempty"`
+}
+
+// ShareLink is a URL that gives everybody who has it access to a folder.
+type ShareLink struct {
+	ID string `json:"id"`
+	ShareSettings
+	// Owner is the user or access key whose permissions the link uses. The link ends when its owner does.
+	Owner   string    `json:"owner"`
+	Created time.Time `json:"created"`
+	Expires time.Time `json:"expires"`
+	URL     string    `json:"url,omitempty"` // the secret link; absent from the operators' list
+}
+
+// CreateMyShareLinkRequest is a request for a share link of the person who has signed in.
+type CreateMyShareLinkRequest struct {
+	ShareSettings
+	ValidSeconds int64 `json:"valid_seconds"` // must be positive
+}
+
+// CreateShareLinkRequest is an operator's request for a share link.
+type CreateShareLinkRequest struct {
+	CreateMyShareLinkRequest
+	// Owner is a user, or an access key that belongs to no user. The default is the bucket's owner.
+	Owner string `json:"owner,omitempty"`
+}
+
+func shareLinkOf(k bucket.Key) ShareLink {
+	return ShareLink{ID: string(k.ID), Owner: string(k.Parent), Created: k.Created, Expires: k.Expires,
+		ShareSettings: ShareSettings{k.Share.Bucket, k.Share.Prefix, k.Share.Upload, k.Share.FileBytesMax}}
+}
+
+func (h *Handler) shareLinkWithURL(k bucket.Key) ShareLink {
+	out := shareLinkOf(k)
+	out.URL = share.URL(h.Console.S3, k)
+	return out
+}
+
+func (in CreateMyShareLinkRequest) validate() error {
+	switch {
+	case in.ValidSeconds <= 0:
+		return badRequest("a share link must expire: set valid_seconds")
+	case in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") || strings.ContainsFunc(in.Prefix, unicode.IsControl):
+		return badRequest("prefix %.80q: want a folder that ends with a slash, without control characters", in.Prefix)
+	case in.FileBytesMax != 0 && !in.Upload:
+		return badRequest("only a link for uploads can limit the size of files")
+	case in.FileBytesMax < 0 || in.FileBytesMax > share.FileBytesMax:
+		return badRequest("file_bytes_max=%d: want at most %d", in.FileBytesMax, int64(share.FileBytesMax))
+	}
+	return nil
+}
+
+// checkShareable refuses a link that would not work, because its owner lacks the permissions. This is only a
+// courtesy: every use of the link is authorized again.
+func (h *Handler) checkShareable(r request, owner *bucket.Caller, b *bucket.Bucket, s ShareSettings) error {
+	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
+	actions := []policy.Action{"s3:ListBucket", "s3:GetObject"}
+	if s.Upload {
+		actions = []policy.Action{"s3:PutObject"}
+	}
+	for _, action := range actions {
+		probe := policy.Request{Action: action, Object: s.Prefix + "file", Peer: from.Addr(), Time: h.Env.Wall(),
+			TLS: strings.HasPrefix(h.Console.S3, "https:")}
+		if action == "s3:ListBucket" {
+			probe.Object, probe.Param = "", func(name string) (string, bool) {
+				value, sent := map[string]string{"prefix": s.Prefix, "delimiter": "/"}[name]
+				return value, sent
+			}
+		}
+		if d := owner.Decide(b, probe); !d.Allowed {
+			return &Error{Status: http.StatusForbidden, Code: "forbidden", Message: fmt.Sprintf(
+				"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule)}
+		}
+	}
+	return nil
+}
+
+// putShareLink creates a link that uses the permissions of owner.
+func (h *Handler) putShareLink(r request, owner *bucket.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
+	expires, err := h.expiryAfter(in.ValidSeconds)
+	if err := cmp.Or(in.validate(), err); err != nil {
+		return ShareLink{}, err
+	}
+	b, err := h.Accounts.ByName(r.ctx, in.Bucket)
+	if err == nil {
+		err = h.checkShareable(r, owner, &b, in.ShareSettings)
+	}
+	if err != nil {
+		return ShareLink{}, err
+	}
+	k, err := h.Accounts.PutKey(r.ctx, bucket.Key{Parent: owner.Key.ID, Expires: expires,
+		Share: &bucket.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}})
+	if err != nil {
+		return ShareLink{}, err
+	}
+	return h.shareLinkWithURL(k), nil
+}
+
+func (h *Handler) createShareLink(r request, in CreateShareLinkRequest) (ShareLink, error) {
+	if h.Accounts == nil {
+		return ShareLink{}, errNoAccounts()
+	}
+	id, err := h.resolveKeyID(in.Owner)
+	if err == nil && id == "" {
+		var b bucket.Bucket
+		b, err = h.Accounts.ByName(r.ctx, in.Bucket)
+		id = b.Owner
+	}
+	if err != nil {
+		return ShareLink{}, err
+	}
+	owner, err := h.Accounts.CallerFor(r.ctx, id, "")
+	if err != nil {
+		return ShareLink{}, err
+	}
+	return h.putShareLink(r, owner, in.CreateMyShareLinkRequest)
+}
+
+func (h *Handler) listShareLinks(request, NoBody) (out []ShareLink, err error) {
+	if h.Accounts == nil {
+		return nil, errNoAccounts()
+	}
+	all, err := h.Accounts.Identities(bucket.KindShareLink)
+	for _, k := range all {
+		out = append(out, shareLinkOf(k))
+	}
+	return out, err
+}
+
+func (h *Handler) deleteShareLink(r request, _ NoBody) (EmptyResponse, error) {
+	if h.Accounts == nil {
+		return EmptyResponse{}, errNoAccounts()
+	}
+	id := bucket.KeyID(r.http.PathValue("id"))
+	k, err := h.Accounts.Key(r.ctx, id)
+	switch {
+	case k.Share != nil: // it may have expired
+		err = h.Accounts.DeleteKey(r.ctx, id)
+	case err == nil || errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired):
+		err = &Error{Status: http.StatusNotFound, Code: "no_such_link", Hint: "see granary share list",
+			Message: fmt.Sprintf("no such share link: %.40q", id)}
+	}
+	return EmptyResponse{}, err
+}
+
+func (h *Handler) createMyShareLink(r request, c *bucket.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
+	if err := h.admitCreation(c); err != nil {
+		return ShareLink{}, err
+	}
+	return h.putShareLink(r, c, in)
+}
+
+func (h *Handler) listMyShareLinks(_ request, c *bucket.Caller, _ NoBody) (out []ShareLink, err error) {
+	all, err := h.childrenOf(c, bucket.KindShareLink)
+	for _, k := range all {
+		out = append(out, h.shareLinkWithURL(k))
+	}
+	return out, err
+}
+
+func (h *Handler) deleteMyShareLink(r request, c *bucket.Caller, _ NoBody) (EmptyResponse, error) {
+	return h.deleteChild(r, c, bucket.KindShareLink)
+}

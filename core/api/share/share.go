@@ -1,0 +1,197 @@
+// Package share serves the page behind share links, which let anybody read a folder or upload to it.
+//
+// A link has the form S3_URL/.share#ID.CODE, where CODE derives from the secret of the link's row. Browsers do not
+// send the fragment, so it appears in no log. The page presents it as a bearer token to POST /.share, which signs
+// one S3 request with the link's secret. The S3 endpoint then authorizes that request like any other, so this
+// package decides no access. It only keeps the secret from the link's holder, who therefore cannot choose the
+// name of an upload or exceed its size limit.
+//
+// This package is not public API, and may change at any time.
+package share
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	_ "embed"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"granary/core/api/audit"
+	"granary/core/lib/limit"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+)
+
+// Path is the path of the page at the S3 endpoint. No bucket can have this name.
+const Path = "/.share"
+
+// bodyMax is the maximum size of a request body, in bytes.
+const bodyMax = 8 << 10
+
+//go:embed page.html
+var page string
+
+// URL returns the secret URL of a share link at an S3 endpoint.
+func URL(endpoint string, link bucket.Key) string {
+	return endpoint + Path + "#" + string(link.ID) + "." + linkCode(link)
+}
+
+// linkCode returns the part of a link's URL that proves its possession.
+func linkCode(link bucket.Key) string {
+	mac := hmac.New(sha256.New, []byte(link.Secret))
+	io.WriteString(mac, "granary share link 1")
+	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil)[:24])
+}
+
+// Config holds the dependencies of a Handler. Rates and Audit may be nil.
+type Config struct {
+	Env     rt.Env
+	Buckets *bucket.Store
+	// S3 serves all other requests. Region and Domains are its region and the base domains of its virtual hosts.
+	S3      http.Handler
+	Region  string
+	Domains []string
+	Ready   func() error // returns nil if the node serves requests
+	Rates   *limit.ClientRateLimiter
+	Audit   audit.Sink
+}
+
+// Handler serves share links in front of an S3 endpoint. It is safe for concurrent use.
+type Handler struct {
+	Config
+	contentPolicy string
+}
+
+// New returns a Handler.
+func New(c Config) *Handler {
+	// The origin also serves objects, so the policy names the page's script and style by hash, and not by 'self'.
+	return &Handler{c, "default-src 'none'; script-src " + inlineHash("script") + "; style-src " + inlineHash("style") +
+		"; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+		"require-trusted-types-for 'script'; trusted-types 'none'"}
+}
+
+// inlineHash returns the hash by which a content security policy allows the page's element with the given tag.
+func inlineHash(tag string) string {
+	_, rest, _ := strings.Cut(page, "<"+tag)
+	_, rest, _ = strings.Cut(rest, ">")
+	content, _, _ := strings.Cut(rest, "</"+tag+">")
+	sum := sha256.Sum256([]byte(content))
+	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
+}
+
+// namesBucket reports whether a host is that of a bucket, where Path is an object key.
+func (h *Handler) namesBucket(host string) bool {
+	host, names := strings.TrimSuffix(strings.ToLower((&url.URL{Host: host}).Hostname()), "."), false
+	for _, domain := range h.Domains {
+		if domain = strings.ToLower(strings.Trim(domain, ".")); host == domain {
+			return false
+		}
+		names = names || strings.HasSuffix(host, "."+domain)
+	}
+	return names
+}
+
+// ServeHTTP serves Path, and passes all other requests to the S3 endpoint.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL == nil || r.URL.Path != Path || h.namesBucket(r.Host) {
+		h.S3.ServeHTTP(w, r)
+		return
+	}
+	header := w.Header()
+	header.Set("Content-Security-Policy", h.contentPolicy)
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Cache-Control", "no-store")
+	switch r.Method {
+	case http.MethodGet, http.MethodHead:
+		header.Set("Content-Type", "text/html; charset=utf-8")
+		header.Set("Cross-Origin-Opener-Policy", "same-origin")
+		header.Set("Referrer-Policy", "no-referrer")
+		io.WriteString(w, page)
+	case http.MethodPost:
+		h.serveSigning(w, r)
+	default:
+		header.Set("Allow", "GET, HEAD, POST")
+		w.WriteHeader(http.StatusMethodNotAllowed)
+	}
+}
+
+// refusal is an error with its HTTP status, and a message for the holder of the link.
+type refusal struct {
+	status  int
+	code    string
+	Message string `json:"message"`
+}
+
+// Error returns the message.
+func (e *refusal) Error() string { return e.Message }
+
+func badRequest(format string, args ...any) *refusal {
+	return &refusal{http.StatusBadRequest, "InvalidRequest", fmt.Sprintf(format, args...)}
+}
+
+// errInvalidLink does not give the reason, since the holder of a link may be a stranger to its owner.
+var errInvalidLink = &refusal{http.StatusForbidden, "AccessDenied",
+	"This link is incomplete, has expired or was revoked."}
+
+// serveSigning responds with one signed S3 request.
+func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
+	entry := audit.Entry{API: "s3", From: r.RemoteAddr, Operation: "UseShareLink", Status: http.StatusOK}
+	var out any
+	err := rt.Guard(h.Env, "share request", func() error {
+		link, err := h.authenticate(limit.ContextForRequest(r), r.Header.Get("Authorization"))
+		if err != nil {
+			return err
+		}
+		entry.Key, entry.Principal, entry.Verified = string(link.ID), string(link.Parent), true
+		entry.Bucket = link.Share.Bucket
+		var in signingRequest
+		if err := json.NewDecoder(io.LimitReader(r.Body, bodyMax)).Decode(&in); err != nil {
+			return badRequest("Invalid JSON in the request body: %v.", err)
+		}
+		out, err = h.signRequest(link, r.Host, in)
+		return err
+	})
+	if err != nil {
+		e, ok := errors.AsType[*refusal](err)
+		if !ok {
+			e = &refusal{http.StatusServiceUnavailable, "ServiceUnavailable", "The server is busy. Try again later."}
+		}
+		out, entry.Status, entry.Error = e, e.status, e.code
+	}
+	if h.Audit != nil {
+		h.Audit(entry)
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(entry.Status)
+	json.NewEncoder(w).Encode(out)
+}
+
+// authenticate returns the share link that an Authorization header proves, if the link and its owner are valid.
+func (h *Handler) authenticate(ctx context.Context, authorization string) (link bucket.Key, err error) {
+	if err := errors.Join(h.Ready(), h.Rates.AdmitByAddress(ctx)); err != nil {
+		return link, err
+	}
+	id, code, ok := strings.Cut(strings.TrimPrefix(authorization, "Bearer "), ".")
+	if !ok || id == "" || len(id) > bucket.KeyIDMax {
+		return link, errInvalidLink
+	}
+	ctx, cancel := h.Env.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	c, err := h.Buckets.CallerFor(ctx, bucket.KeyID(id), "")
+	switch {
+	case errors.Is(err, bucket.ErrNoSuchKey), errors.Is(err, bucket.ErrKeyExpired), errors.Is(err, bucket.ErrDenied):
+		return link, errInvalidLink
+	case err != nil:
+		return link, err
+	case c.Key.Share == nil || !hmac.Equal([]byte(code), []byte(linkCode(c.Key))):
+		return link, errInvalidLink
+	}
+	return c.Key, nil
+}

@@ -1,0 +1,108 @@
+package share
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+)
+
+const (
+	// FileBytesMax is the size of the largest file that a link can upload.
+	FileBytesMax = 5 << 30
+	// fileNameMax is the maximum length of the name of an uploaded file, in bytes.
+	fileNameMax = 255
+	// signatureLifetime is the time within which a signed request must start.
+	signatureLifetime = time.Minute
+	// lookupTimeout limits the wait for a link's row.
+	lookupTimeout = 10 * time.Second
+)
+
+// signingRequest asks for a signed S3 request.
+type signingRequest struct {
+	Op   string `json:"op"`   // describe, list, download or upload
+	Path string `json:"path"` // a folder or an object below the link's prefix, or the name of a file to upload
+	From string `json:"from"` // the continuation token of a listing
+}
+
+// signingResponse describes a link and, except for the operation describe, holds a signed request.
+type signingResponse struct {
+	Bucket       string    `json:"bucket"`
+	Prefix       string    `json:"prefix"`
+	Upload       bool      `json:"upload"`
+	FileBytesMax int64     `json:"file_bytes_max"`
+	Expires      time.Time `json:"expires"`
+
+	URL string `json:"url,omitempty"` // relative to the S3 endpoint
+	// Fields holds the names and values of the form fields that precede the file in the POST of an upload.
+	Fields [][2]string `json:"fields,omitempty"`
+}
+
+// signRequest signs an S3 request to the given host with a link's secret.
+func (h *Handler) signRequest(link bucket.Key, host string, in signingRequest) (out signingResponse, err error) {
+	s := link.Share
+	out = signingResponse{Bucket: s.Bucket, Prefix: s.Prefix, Upload: s.Upload, Expires: link.Expires,
+		FileBytesMax: cmp.Or(s.FileBytesMax, FileBytesMax)}
+	signer := auth.Signer{Key: auth.KeyID(link.ID), Secret: auth.Secret(link.Secret), Region: h.Region, Service: "s3"}
+	r := auth.Request{Method: http.MethodGet, Host: host, Path: "/" + s.Bucket + "/"}
+	switch {
+	case in.Op == "describe":
+		return out, nil
+	case in.Op == "upload" && s.Upload:
+		out.URL = r.Path
+		out.Fields, err = h.signUpload(&signer, s, in.Path)
+		return out, err
+	case in.Op == "list" && !s.Upload:
+		r.Query = "list-type=2&encoding-type=url&delimiter=%2F&prefix=" + auth.EscapeQuery(s.Prefix+in.Path)
+		if in.From != "" {
+			r.Query += "&continuation-token=" + auth.EscapeQuery(in.From)
+		}
+	case in.Op == "download" && !s.Upload:
+		if key := s.Prefix + in.Path; key == "" || slices.ContainsFunc(strings.Split(key, "/"), isDotSegment) {
+			return out, badRequest("Browsers cannot download a file named %.80q.", in.Path)
+		}
+		// As an attachment, an HTML file cannot run scripts in the origin of the page.
+		r.Path, r.Query = r.Path+auth.EscapePath(s.Prefix+in.Path), "response-content-disposition=attachment"
+	default:
+		return out, &refusal{http.StatusForbidden, "AccessDenied", fmt.Sprintf("This link cannot %.20q.", in.Op)}
+	}
+	query, err := signer.Presign(&r, h.Env.Wall(), signatureLifetime)
+	out.URL = r.Path + "?" + query
+	return out, err
+}
+
+func isDotSegment(name string) bool { return name == "." || name == ".." }
+
+// signUpload returns the form of a POST that stores one file in a new folder, so that it replaces no object. Unlike
+// a presigned PUT, a POST policy also fixes the metadata: the file is never served as a web page.
+func (h *Handler) signUpload(signer *auth.Signer, s *bucket.Share, name string) (fields [][2]string, err error) {
+	if name == "" || len(name) > fileNameMax || isDotSegment(name) || strings.ContainsAny(name, `/\`) ||
+		strings.ContainsFunc(name, unicode.IsControl) || strings.Contains(name, "${filename}") {
+		return nil, badRequest("The file name %.80q is not allowed.", name)
+	}
+	now := h.Env.Wall()
+	fields = [][2]string{{"content-disposition", "attachment"}, {"content-type", "application/octet-stream"},
+		{"key", fmt.Sprintf("%s%s-%x/%s", s.Prefix, now.Format("20060102T150405Z"), h.Env.Secret(8), name)}}
+	conditions := []any{[]any{"content-length-range", 0, cmp.Or(s.FileBytesMax, FileBytesMax)},
+		map[string]string{"bucket": s.Bucket}}
+	for _, f := range fields {
+		conditions = append(conditions, map[string]string{f[0]: f[1]})
+	}
+	for _, name := range []string{"$x-amz-algorithm", "$x-amz-credential", "$x-amz-date"} {
+		conditions = append(conditions, []string{"starts-with", name, ""})
+	}
+	document, err := json.Marshal(map[string]any{"expiration": now.Add(signatureLifetime).Format(time.RFC3339),
+		"conditions": conditions})
+	for _, f := range signer.SignPolicy(base64.StdEncoding.EncodeToString(document), now) {
+		fields = append(fields, [2]string{f.Name, f.Value})
+	}
+	return fields, err
+}

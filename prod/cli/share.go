@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/prod/config"
+)
+
+type shareCmd struct {
+	Create shareCreateCmd `cmd:"" help:"Create a link that lets anybody read a folder, or upload to it."`
+	List   shareListCmd   `cmd:"" help:"List the share links."`
+	Delete shareDeleteCmd `cmd:"" help:"Revoke a share link."`
+}
+
+type shareCreateCmd struct {
+	Folder      string      `arg:"" help:"The folder to share: BUCKET or BUCKET/FOLDER."`
+	Expires     expiryFlag  `required:"" placeholder:"TIME" help:"Lifetime or date, such as 7d."`
+	Upload      bool        `help:"Only upload new files, instead of listing and downloading."`
+	MaxFileSize config.Size `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
+	Owner       string      `placeholder:"WHO" help:"User or key whose rights apply (default: the bucket's owner)."`
+}
+
+// Run creates a share link.
+func (c shareCreateCmd) Run(a *app) error {
+	in := admin.CreateShareLinkRequest{Owner: c.Owner}
+	in.Bucket, in.Prefix, _ = strings.Cut(strings.TrimPrefix(c.Folder, "s3://"), "/")
+	if in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
+		in.Prefix += "/"
+	}
+	in.Upload, in.FileBytesMax, in.ValidSeconds = c.Upload, int64(c.MaxFileSize), c.Expires.seconds()
+	return callAndPrint(a, admin.CreateShareLink, in, func(l admin.ShareLink) {
+		a.printf("%s\n\nAnybody with this link can %s %s/%s until %s.\nTo revoke it: granary share delete %s\n", l.URL,
+			map[bool]string{false: "read", true: "upload to"}[l.Upload], l.Bucket, l.Prefix,
+			formatTime(l.Expires), l.ID)
+	})
+}
+
+type shareListCmd struct{}
+
+// Run lists the share links.
+func (shareListCmd) Run(a *app) error {
+	return callAndPrint(a, admin.ListShareLinks, nil, func(all []admin.ShareLink) {
+		t := a.newTable("ID", "FOLDER", "ACCESS", "OWNER", "EXPIRES")
+		for _, l := range all {
+			t.addRow(l.ID, l.Bucket+"/"+l.Prefix, map[bool]string{false: "read", true: "upload"}[l.Upload], l.Owner,
+				formatTime(l.Expires))
+		}
+		t.flush("no share links; create one with granary share create BUCKET/FOLDER --expires 7d")
+	})
+}
+
+type shareDeleteCmd struct {
+	ID string `arg:"" help:"Link ID, from granary share list."`
+}
+
+// Run revokes a share link.
+func (c shareDeleteCmd) Run(a *app) error {
+	return callAndPrintSuccess(a, admin.DeleteShareLink.For(c.ID), nil, "revoked share link %s\n", c.ID)
+}

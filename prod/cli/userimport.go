@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"archive/zip"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/store/bucket"
+	"granary/prod/internal/minioiam"
+)
+
+type userImportCmd struct {
+	File string `arg:"" help:"ZIP file written by mc admin cluster iam export."`
+	Yes  bool   `help:"Import. Without this, only show what would be imported."`
+}
+
+// userImportResult is the --json output of granary user import.
+type userImportResult struct {
+	DryRun   bool                `json:"dry_run"`
+	Imported []string            `json:"imported"`
+	Omitted  []minioiam.Omission `json:"omitted"`
+}
+
+// Run imports the groups, users and service accounts of MinIO. It changes nothing that exists, and can be repeated.
+func (c userImportCmd) Run(a *app) error {
+	archive, err := zip.OpenReader(c.File)
+	if err != nil {
+		return usageError{fmt.Errorf("read %s: %w", c.File, err)}
+	}
+	defer archive.Close()
+	plan, err := minioiam.Convert(&archive.Reader, time.Now())
+	if err != nil {
+		return usageError{fmt.Errorf("read %s: %w", c.File, err)}
+	}
+	result := userImportResult{DryRun: !c.Yes, Imported: []string{},
+		Omitted: append([]minioiam.Omission{}, plan.Omitted...)}
+	imported := map[bucket.KeyID]bool{}
+	for _, k := range plan.Entries {
+		refusal := minioiam.CheckDependencies(k, imported)
+		if refusal == nil {
+			if refusal, err = c.importEntry(a, k); err != nil {
+				return fmt.Errorf("import %s: %w; repeat the command to continue", k.ID, err)
+			}
+		}
+		if imported[k.ID] = refusal == nil; refusal == nil {
+			result.Imported = append(result.Imported, string(k.ID))
+		} else {
+			result.Omitted = append(result.Omitted, minioiam.Omission{Name: string(k.ID), Reason: refusal.Error()})
+		}
+	}
+	return a.printResult(result, func() { a.printUserImport(result) })
+}
+
+func (a *app) printUserImport(r userImportResult) {
+	verb := map[bool]string{true: "would import", false: "imported"}[r.DryRun]
+	for _, id := range r.Imported {
+		a.printf("%s %s\n", verb, id)
+	}
+	for _, o := range r.Omitted {
+		a.printf("left out %s: %s\n", o.Name, o.Reason)
+	}
+	a.printf("\n%s %d, left out %d\n", verb, len(r.Imported), len(r.Omitted))
+	if r.DryRun {
+		a.printf("Nothing was changed. To import, add --yes.\n")
+	}
+}
+
+// errExistsDifferently protects an existing user, whose permissions MinIO's keys of the same name would inherit.
+var errExistsDifferently = errors.New("it exists here with other settings")
+
+// importEntry creates a group, a user or an access key, unless an equal one exists. refusal is the reason for leaving
+// the entry out, and err a failure that ends the import.
+func (c userImportCmd) importEntry(a *app, k bucket.Key) (refusal, err error) {
+	var groups []string
+	for _, id := range k.Groups {
+		groups = append(groups, id.Name())
+	}
+	var same bool
+	if k.Parent == "" {
+		var old admin.Identity
+		err = callAdmin(a, admin.GetIdentity.For(string(k.ID)), nil, &old)
+		same = old.Policy == k.Policy && slices.Equal(old.Groups, groups) && len(old.Trust) == 0 && old.Scope == ""
+	} else {
+		var old admin.Key
+		err = callAdmin(a, admin.GetKeySecret.For(string(k.ID)), nil, &old)
+		same = old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit
+	}
+	switch e, _ := errors.AsType[*admin.Error](err); {
+	case err == nil && !same:
+		return errExistsDifferently, nil
+	case e == nil || e.Status != http.StatusNotFound:
+		return nil, err
+	case !c.Yes:
+		return nil, nil
+	case k.Parent == "":
+		err = callAdmin(a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: string(k.ID),
+			IdentityChange: admin.IdentityChange{Policy: &k.Policy, AddGroups: groups, Disabled: &k.Disabled}}, nil)
+	default:
+		in := admin.CreateKeyRequest{ID: string(k.ID), Secret: k.Secret, Name: k.Name, User: k.Parent.Name(),
+			Limit: k.Limit, Disabled: k.Disabled}
+		if !k.Expires.IsZero() {
+			in.ValidSeconds = max(1, int64(time.Until(k.Expires).Seconds()))
+		}
+		err = callAdmin(a, admin.ImportKey, in, nil)
+	}
+	if e, _ := errors.AsType[*admin.Error](err); e != nil &&
+		(e.Status == http.StatusBadRequest || e.Code == "limit_reached" || e.Code == "key_exists") {
+		return errors.New(e.Message), nil
+	}
+	return nil, err
+}
