@@ -40,14 +40,11 @@ func (a *application) run(ctx context.Context, s *testEnv) (cells []string, err 
 	}
 	o := cluster.Options{Binary: s.binary, Folder: filepath.Join(w.home, "nodes"), Env: a.serverEnv}
 	if a.needsTLS {
-		cert, key := filepath.Join(w.home, "cert.pem"), filepath.Join(w.home, "key.pem")
-		out, err := exec.CommandContext(ctx, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
-			"ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost",
-			"-out", cert, "-keyout", key).CombinedOutput()
+		env, err := createCertificate(ctx, w.home)
 		if err != nil {
-			return nil, fmt.Errorf("create a certificate: %w\n%s", err, out)
+			return nil, err
 		}
-		o.Env = append([]string{"GRANARY_S3_TLS_CERT=" + cert, "GRANARY_S3_TLS_KEY=" + key}, o.Env...)
+		o.Env = append(env, o.Env...)
 	}
 	if w.store, _, err = cluster.StartDev(ctx, o); err != nil {
 		return nil, err
@@ -58,4 +55,19 @@ func (a *application) run(ctx context.Context, s *testEnv) (cells []string, err 
 		_, err = w.runStep(ctx, "roundtrip")
 	}
 	return []string{strings.TrimSpace(version), a.settingsDoc}, errors.Join(err, w.store.Close())
+}
+
+// createCertificate writes a self-signed cert.pem for localhost to a folder, and returns the environment with which
+// a node serves S3 with it.
+func createCertificate(ctx context.Context, folder string, extensions ...string) (env []string, err error) {
+	cert, key := filepath.Join(folder, "cert.pem"), filepath.Join(folder, "key.pem")
+	args := []string{"req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
+		"/CN=localhost", "-addext", "subjectAltName=DNS:localhost", "-out", cert, "-keyout", key}
+	for _, e := range extensions {
+		args = append(args, "-addext", e)
+	}
+	if out, err := exec.CommandContext(ctx, "openssl", args...).CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("create a certificate: %w\n%s", err, out)
+	}
+	return []string{"GRANARY_S3_TLS_CERT=" + cert, "GRANARY_S3_TLS_KEY=" + key}, nil
 }

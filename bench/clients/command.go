@@ -106,7 +106,7 @@ func allTrials() (all []trial) {
 	for i := range objectLockTrials {
 		all = append(all, &objectLockTrials[i])
 	}
-	all = append(all, &terraform, adminAPITrial{})
+	all = append(all, &terraform, adminAPITrial{}, webIdentityTrial{})
 	for i := range replicationTrials {
 		all = append(all, &replicationTrials[i])
 	}

@@ -8,6 +8,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings } from "./check-bucket.js";
+import { checkPeople } from "./check-people.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
 // checkOverview compares the text of the overview page with a golden file. Numbers are masked, because they
@@ -317,7 +318,12 @@ const scenes = {
   "disk-lost": checkSlowLinks,
   "layout-changing": checkJobs,
 };
-const real = { real: checkRealNode, "new-user": checkNewUser, settings: checkSettings };
+const real = {
+  real: checkRealNode,
+  "new-user": checkNewUser,
+  settings: checkSettings,
+  people: () => startNode("attic").then(checkPeople),
+};
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys({ ...real, ...scenes })) {
   console.log("==", name);
   await (real[name]?.() ?? scene(name, page => checkOverview(page, name).then(() => scenes[name]?.(page))));
