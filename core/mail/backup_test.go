@@ -66,7 +66,7 @@ func playWithMutants(t *testing.T, story func(*scene), mutants ...string) {
 					panic(p)
 				}
 			}()
-			story(&scene{w, t, ctx})
+			story(&scene{w, t, ctx, t.Errorf})
 			return nil
 		})
 		if w.Close(); (err == nil) != (mutant == "") {

@@ -55,7 +55,7 @@ func TestRulesFileMail(t *testing.T) {
 		lands("Subject: école", mail.Inbox)
 		lands("X-Spam: Yes", mail.Inbox)
 		s.want("INBOX", s.count(a, mail.Inbox), 3)
-	})
+	}, "mail: cached rules are trusted", "mail: rules outlive their mailbox")
 }
 
 // TestFiledMailCountsTowardsQuota checks that a server without the user's keys counts mail outside INBOX.
@@ -101,7 +101,7 @@ func TestSharedAliasAndCatchAll(t *testing.T) {
 		s.want("aliases", must(here.Users(s.ctx))[0].Aliases, []string{family})
 		check(here.RemoveAlias(s.ctx, bob, family))
 		s.refused("the removed alias", s.deliverTo(here, family, "x"), mail.ErrNoUser)
-	})
+	}, "mail: a retry reaches all users of an alias")
 }
 
 // TestVacationReplies checks that a person gets one reply per week from all servers together, and that
@@ -141,7 +141,7 @@ func TestVacationReplies(t *testing.T) {
 			}
 			s.want(fmt.Sprint("day ", int(day)), reply(1, bob, to) != nil, day == 8)
 		}
-	})
+	}, "mail: a vacation reply is claimed without a condition")
 }
 
 // TestUsersManagePasswords checks that only the current main password and the recovery key change passwords.

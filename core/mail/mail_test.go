@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"granary/core/mail"
+	"granary/sim/sched"
 	"granary/sim/testtier"
 	"granary/sim/world"
 )
@@ -27,6 +28,8 @@ type scene struct {
 	*world.MailWorld
 	t   *testing.T
 	ctx context.Context
+	// errorf reports an unmet expectation.
+	errorf func(format string, args ...any)
 }
 
 // failure carries an error out of a task.
@@ -45,12 +48,27 @@ func must[T any](v T, err error) T {
 
 func second[A, B any](_ A, b B, err error) B { return must(b, err) }
 
-// play runs a story.
-func play(t *testing.T, story func(*scene)) {
+// play runs a story. In a build with mutants, the story must fail with each of the given ones.
+func play(t *testing.T, story func(*scene), mutants ...string) {
 	t.Helper()
 	testtier.SkipIfShort(t, "TestChangesVisibleAcrossZones", "TestLateMessageGetsNewUID")
 	t.Parallel()
+	for _, mutant := range sched.MutantsToTest(mutants...) {
+		if mutant == "" {
+			playOnce(t, story, t.Errorf)
+			continue
+		}
+		detected := false
+		if playOnce(t, story, func(string, ...any) { detected = true }, mutant); !detected {
+			t.Errorf("the mutant %q was not detected", mutant)
+		}
+	}
+}
+
+func playOnce(t *testing.T, story func(*scene), errorf func(string, ...any), mutants ...string) {
+	t.Helper()
 	o := world.ThreeZoneOptions(1, roundTrip)
+	o.Sched.Mutants = mutants
 	o.PauseAntiEntropy = true
 	w, err := world.NewMailWorld(o)
 	if err != nil {
@@ -66,7 +84,7 @@ func play(t *testing.T, story func(*scene)) {
 				}
 			}
 		}()
-		story(&scene{w, t, ctx})
+		story(&scene{w, t, ctx, errorf})
 		return nil
 	})
 	if err != nil {
@@ -136,14 +154,14 @@ func (s *scene) names(a *mail.Account) string {
 func (s *scene) want(what string, got, want any) {
 	s.t.Helper()
 	if diff := cmp.Diff(want, got, cmpopts.EquateComparable(mail.Message{})); diff != "" {
-		s.t.Errorf("%s (-want +got):\n%.2000s", what, diff)
+		s.errorf("%s (-want +got):\n%.2000s", what, diff)
 	}
 }
 
 func (s *scene) refused(what string, err, kind error) {
 	s.t.Helper()
 	if !errors.Is(err, kind) {
-		s.t.Errorf("%s: %v, want %v", what, err, kind)
+		s.errorf("%s: %v, want %v", what, err, kind)
 	}
 }
 

@@ -31,6 +31,10 @@ const (
 	MailFlags ViolationKind = "wrong flags"
 	// MailExposed (6) means that a disk contains the user's data in plaintext.
 	MailExposed ViolationKind = "mail in clear"
+	// MailReplied means that a sender got a second vacation reply, or one for a message that must get none.
+	MailReplied ViolationKind = "vacation reply not due"
+	// MailPassword means that a password change was lost, or that no main password works.
+	MailPassword ViolationKind = "wrong passwords"
 )
 
 // mailChecker checks the operations of a MailHistory against the mail invariants and collects the violations.
@@ -48,6 +52,7 @@ func Mail(h *MailHistory) []Violation {
 	j.checkConditionalStores()
 	j.checkNoMessageLost()
 	j.checkMailboxesExist()
+	j.checkFiling()
 	for i, op := range j.ops {
 		if op.Kind == MailView {
 			j.checkNoUnexpectedMessages(i)

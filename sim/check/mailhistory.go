@@ -21,6 +21,7 @@ const (
 	MailRename  MailKind = "rename"  // applies to the mailbox Name
 	MailDelete  MailKind = "delete"  // applies to the mailbox Name
 	MailRestore MailKind = "restore" // restores all mail deleted during the run
+	MailRule    MailKind = "rule"    // files later deliveries with the same Topic in the mailbox
 )
 
 // MailMessage is a message in a mailbox.
@@ -44,6 +45,8 @@ type MailOp struct {
 	Box      uint64 // mailbox ID; 0 if unknown
 	Validity uint32 // the mailbox's UIDVALIDITY; 0 if unknown
 	Messages []MailMessage
+	// Topic is what a MailRule matches. A MailAdd with a topic is a delivery whose mailbox the rules choose.
+	Topic string
 
 	// Fresh is set if the server synchronized after Call, and so had seen every operation acknowledged before
 	// it.
@@ -71,6 +74,9 @@ func (op *MailOp) String() string {
 		fmt.Fprint(&b, op.Return)
 	}
 	fmt.Fprintf(&b, "] %s: %s %s", op.Who, op.Kind, op.Name)
+	if op.Topic != "" {
+		fmt.Fprintf(&b, " topic %s", op.Topic)
+	}
 	switch op.Kind {
 	case MailView, MailCache:
 		fmt.Fprintf(&b, " next %d modseq %d fresh %v", op.UIDNext, op.ModSeq, op.Fresh)

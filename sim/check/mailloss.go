@@ -91,6 +91,8 @@ func (j *mailChecker) checkNoMessageLost() {
 func (j *mailChecker) mayHaveDeleted(op *MailOp, text int) bool {
 	if op.Kind == MailExpunge {
 		return op.countCopies(text) > 0
+	} else if j.mayHaveDeletedFiled(op, text) {
+		return true
 	}
 	return op.Kind == MailDelete && j.anyOp(func(add *MailOp) bool {
 		return add.Kind == MailAdd && add.countCopies(text) > 0 && j.anyOp(func(o *MailOp) bool {

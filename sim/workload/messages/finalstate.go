@@ -63,6 +63,9 @@ func (r *Workload) verifyFinalState(ctx context.Context) error {
 	if err == nil {
 		err = together(len(r.clients), known, func(s *session, _ int) error { return s.recordFinalCaches(boxes) })
 	}
+	if err == nil && r.household.enabled {
+		err = together(1, reader, func(s *session, _ int) error { return s.verifyHousehold() })
+	}
 	return err
 }
 

@@ -25,6 +25,10 @@ func (s *session) executeStep(step Step) error {
 	switch step.Kind {
 	case Deliver:
 		return s.deliverMessage(drawMessageSize(r, step.ID, 0))
+	case File:
+		return s.deliverWithTopic(r, step)
+	case Password:
+		return s.changePassword(step)
 	case Logout:
 		s.logout()
 		return nil
@@ -35,6 +39,8 @@ func (s *session) executeStep(step Step) error {
 	switch step.Kind {
 	case Append:
 		return s.appendMessages(r, step)
+	case Rule:
+		return s.addRule(r, step)
 	case Status:
 		return s.recordAllViews()
 	case Create, Rename, Delete, Restore:
@@ -215,7 +221,8 @@ func (s *session) recordAllViews() error {
 func (s *session) listMailboxes() ([]mail.MailboxInfo, error) {
 	boxes, err := s.account.Mailboxes(s.ctx)
 	return slices.DeleteFunc(boxes, func(b mail.MailboxInfo) bool {
-		return b.UIDValidity == 0 || b.SpecialUse != "" && !slices.Contains(stableMailboxes, b.Name)
+		used := slices.Contains(stableMailboxes, b.Name) || b.Name == "Junk" && s.household.enabled
+		return b.UIDValidity == 0 || b.SpecialUse != "" && !used
 	}), err
 }
 

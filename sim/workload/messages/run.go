@@ -36,6 +36,7 @@ type Workload struct {
 	servers    []*server // by node
 	clients    []*client
 	views      []recordedView // in the order of the history
+	household  household
 	lastDay    int
 	healed     bool // disables request faults
 	violations []check.Violation
@@ -82,8 +83,10 @@ func (s *session) addUser() error {
 		return err
 	}
 	_, _, err := s.fetchView(mail.Inbox, false)
-	s.inbox = s.info
-	return err
+	if s.inbox = s.info; err != nil {
+		return err
+	}
+	return s.setUpHousehold()
 }
 
 // Days returns the days that have steps, ascending. Day 0 is always among them.

@@ -15,21 +15,24 @@ type Kind string
 
 // Step kinds.
 const (
-	Deliver Kind = "deliver" // to INBOX, without a login
-	Append  Kind = "append"
-	Copy    Kind = "copy"
-	Move    Kind = "move"
-	Store   Kind = "store"
-	StoreIf Kind = "store-if"
-	Expunge Kind = "expunge"
-	Sync    Kind = "sync"   // update the client's cache
-	Idle    Kind = "idle"   // follow changes for a few seconds
-	Status  Kind = "status" // fetch the status of all mailboxes
-	Logout  Kind = "leave"  // close the mailbox and log out
-	Create  Kind = "create"
-	Rename  Kind = "rename"
-	Delete  Kind = "delete"
-	Restore Kind = "restore"
+	Deliver  Kind = "deliver" // to INBOX, without a login
+	Append   Kind = "append"
+	Copy     Kind = "copy"
+	Move     Kind = "move"
+	Store    Kind = "store"
+	StoreIf  Kind = "store-if"
+	Expunge  Kind = "expunge"
+	Sync     Kind = "sync"   // update the client's cache
+	Idle     Kind = "idle"   // follow changes for a few seconds
+	Status   Kind = "status" // fetch the status of all mailboxes
+	Logout   Kind = "leave"  // close the mailbox and log out
+	Create   Kind = "create"
+	Rename   Kind = "rename"
+	Delete   Kind = "delete"
+	Restore  Kind = "restore"
+	File     Kind = "file" // deliver a message that rules may file, to an address or an alias
+	Rule     Kind = "rule"
+	Password Kind = "password" // change the main password
 )
 
 // Step is one operation of a client. Its id and the seed choose the messages and the flags, so removing one
@@ -105,7 +108,8 @@ func drawKinds(r *rand.Rand) []Kind {
 	for _, group := range [][]Kind{
 		slices.Repeat([]Kind{Store}, 10), slices.Repeat([]Kind{Deliver}, 6), {StoreIf, StoreIf, StoreIf},
 		{Expunge, Expunge, Expunge}, {Copy, Copy, Move, Move}, {Idle, Idle}, {Status}, {Logout, Logout},
-		{Create, Create, Rename, Delete}, {Restore},
+		{Create, Create, Rename, Delete}, {Restore}, {File, File, File, File, File, File, Rule, Rule},
+		{Password, Password},
 	} {
 		if r.IntN(3) > 0 {
 			kinds = append(kinds, group...)
@@ -121,7 +125,9 @@ func (s *Step) drawMailboxes(r *rand.Rand, withVolatile bool) {
 		names = slices.Concat(stableMailboxes, volatileMailboxes)
 	}
 	switch which := r.IntN(len(volatileMailboxes)); s.Kind {
-	case Deliver, Status, Logout, Restore:
+	case Deliver, Status, Logout, Restore, File, Password:
+	case Rule:
+		s.Box = names[1+r.IntN(len(names)-1)]
 	case Create, Delete:
 		s.Box = volatileMailboxes[which]
 	case Rename:

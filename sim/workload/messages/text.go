@@ -35,6 +35,6 @@ func messageContent(text int) []byte {
 	var seed [32]byte
 	copy(seed[:], fmt.Sprint(text))
 	_, _ = rand.NewChaCha8(seed).Read(b) // it never fails
-	copy(b, fmt.Sprintf("Subject: %s %d\r\n\r\n", plaintextMarker, text))
+	copy(b, fmt.Sprintf("Subject: %s %d\r\n%s\r\n", plaintextMarker, text, topicFields(text)))
 	return b
 }
