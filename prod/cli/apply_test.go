@@ -49,6 +49,12 @@ func TestApplyWebsite(t *testing.T) {
 	if err != nil || !strings.Contains(string(doc), "<Suffix>index.html") {
 		t.Errorf("%s, %v", doc, err)
 	}
+	// An invalid name is reported while planning, before any change is made.
+	writeFiles(t, dir, map[string]string{"f": "[buckets.Bad_Name]\nowner = 'dev'\n"})
+	if code, text := startGranary(t, dir, "apply", "-f", "f").awaitExit(); code == 0 ||
+		!strings.Contains(text, "buckets.Bad_Name: ") {
+		t.Errorf("an invalid bucket name: exit %d: %s", code, text)
+	}
 }
 
 // TestManifestRejectsDurationWithoutUnit checks that a bare number is not taken for nanoseconds, which would turn

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"reflect"
@@ -31,6 +32,8 @@ var durationUnits = map[string]time.Duration{
 // mean a month.
 var durationTerm = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?([a-z]+) ?`)
 
+var errDurationTooLong = errors.New("the longest duration is 292 years")
+
 // parseDuration parses a sum of terms, such as 90m, 1d12h or "2 weeks". Only 0 needs no unit.
 func parseDuration(text string) (sum time.Duration, err error) {
 	if text == "0" {
@@ -44,7 +47,7 @@ func parseDuration(text string) (sum time.Duration, err error) {
 		n, _ := strconv.ParseFloat(term[1], 64) // infinite if it is out of range
 		millis := math.Round(n * float64(durationUnits[term[2]]/time.Millisecond))
 		if millis > float64((math.MaxInt64-sum)/time.Millisecond) {
-			return 0, fmt.Errorf("%.40q: the longest duration is 292 years", text)
+			return 0, fmt.Errorf("%.40q: %w", text, errDurationTooLong)
 		}
 		sum += time.Duration(millis) * time.Millisecond
 		if rest = rest[len(term[0]):]; rest == "" {
@@ -149,7 +152,9 @@ func (f *daysFlag) UnmarshalText(text []byte) error {
 		return nil
 	}
 	d, err := parseDuration(string(text))
-	if err != nil || d%oneDay != 0 {
+	if errors.Is(err, errDurationTooLong) {
+		return err
+	} else if err != nil || d%oneDay != 0 {
 		return fmt.Errorf("%.40q: expected whole days, such as 30d, 2w or 1y", text)
 	}
 	*f = daysFlag(d / oneDay)

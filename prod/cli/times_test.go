@@ -75,3 +75,20 @@ func TestTimeFlags(t *testing.T) {
 		}
 	}
 }
+
+// TestTimeFlagsStateWhyTheyRefuse checks the messages for values that are well-formed but out of range.
+func TestTimeFlagsStateWhyTheyRefuse(t *testing.T) {
+	for _, c := range []struct {
+		parse      func([]byte) error
+		text, want string
+	}{
+		{new(daysFlag).UnmarshalText, "300y", "the longest duration is 292 years"},
+		{new(daysFlag).UnmarshalText, "36h", "expected whole days"},
+		{new(expiryFlag).UnmarshalText, "0", "not in the future"},
+		{new(expiryFlag).UnmarshalText, "0s", "not in the future"},
+	} {
+		if err := c.parse([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.text, err, c.want)
+		}
+	}
+}

@@ -242,9 +242,12 @@ func (n *checkedNode) mustSend(lines string) {
 
 // awaitReady polls until the node has a layout, which it computes in the background after init.
 func (n *checkedNode) awaitReady() {
-	for {
+	n.t.Helper()
+	for end := time.Now().Add(time.Minute); ; {
 		if _, body := n.send("GET /v1/status"); strings.Contains(body, `"ready":true`) {
 			return
+		} else if time.Now().After(end) {
+			n.t.Fatalf("the node is not ready after a minute: %s", body)
 		}
 	}
 }
