@@ -65,6 +65,8 @@ type Config struct {
 	Focused bool `json:"focused,omitempty"`
 	// Topic is the value of Options.Focus with which the plan was drawn. It does not affect the run.
 	Topic string `json:"topic,omitempty"`
+	// Credentials is not empty in plans of the identity topic, which have no other clients.
+	Credentials []Credential `json:"credentials,omitempty"`
 	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
 	// heal when all clients have finished.
 	Span time.Duration `json:"span,omitempty"`

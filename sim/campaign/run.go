@@ -181,6 +181,9 @@ func (r *simulation) runPhases() error {
 	if r.plan.Config.Mail {
 		return r.runMail()
 	}
+	if len(r.plan.Config.Credentials) > 0 {
+		return r.runIdentity()
+	}
 	var err error
 	if r.key, err = r.w.MakeBucket(bucketName); err != nil {
 		return fmt.Errorf("make the bucket: %w", err)

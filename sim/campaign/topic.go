@@ -16,7 +16,9 @@ type topic struct {
 	rareStates []string
 }
 
-var topics = []topic{}
+var topics = []topic{
+	{"identity", (*Plan).drawIdentity, identityRareStates},
+}
 
 // Topics returns the valid values of Options.Focus.
 func Topics() (names []string) {

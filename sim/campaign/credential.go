@@ -1,0 +1,216 @@
+package campaign
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/sim/check"
+	"granary/sim/workload/wire"
+)
+
+// Credential describes a credential of the identity topic. Each has a principal and a group of its own, and gets
+// its rights from that group's policy.
+type Credential struct {
+	Kind string `json:"kind"` // a name in credentialKinds
+	// SignsIn makes the user and the membership come from a sign-in, and not from an operator.
+	SignsIn    bool          `json:"signsin,omitempty"`
+	Revocation string        `json:"revocation"`
+	At         time.Duration `json:"at"` // time of the revocation, from the start of the faults
+}
+
+var (
+	anyRevocations = []string{"none", "disable", "disable", "delete principal", "rotate", "leave group", "delete group",
+		"deny"}
+	childRevocations   = append(slices.Clone(anyRevocations), "delete row")
+	sessionRevocations = append(slices.Clone(anyRevocations), "remove rule", "remove provider")
+)
+
+// credentialKinds lists the kinds of credential with the revocations that apply to them.
+var credentialKinds = []struct {
+	name        string
+	revocations []string
+}{
+	{"key", childRevocations}, {"limited key", childRevocations}, {"key session", childRevocations},
+	{"link", childRevocations}, {"user session", sessionRevocations}, {"role session", sessionRevocations},
+}
+
+// The objects that credentials try to read. Principals may read the first two, and limits allow the first and
+// the last.
+const (
+	objectInside  = "shared/inside"
+	objectOutside = "private/outside"
+	objectForeign = "shared/foreign"
+)
+
+// issuers holds the provider that stays, and the one that is removed.
+var issuers = [...]string{"https://stays.example", "https://removed.example"}
+
+// credentialHolder is the client that holds one credential.
+type credentialHolder struct {
+	*simulation
+	Credential
+	all             []*credentialHolder
+	name            string
+	principal, row  bucket.KeyID
+	rand            *rand.Rand
+	client          wire.S3Client
+	requests, steps check.CredentialHistory
+}
+
+func (h *credentialHolder) isLimited() bool { return h.Kind != "key" }
+
+func (h *credentialHolder) issuer() string {
+	if h.Revocation == "remove provider" {
+		return issuers[1]
+	}
+	return issuers[0]
+}
+
+func (h *credentialHolder) claims(extra bool) map[string]any {
+	return map[string]any{"sub": "job:" + h.name, "team": h.name, "extra": extra}
+}
+
+// issueAll stores the objects and the providers, and issues the plan's credentials through different nodes.
+func (r *simulation) issueAll(ctx context.Context, holders []*credentialHolder) error {
+	owner := r.w.S3Client(r.key, time.Minute)
+	for _, key := range []string{objectInside, objectOutside, objectForeign} {
+		err := r.retrySetup(ctx, func() error {
+			resp, body, err := owner.Fetch(0, wire.Request{Method: http.MethodPut, Target: "/" + bucketName + "/" + key,
+				Body: strings.NewReader("x"), Length: 1})
+			if err == nil && resp.Status != http.StatusOK {
+				err = fmt.Errorf("put %s: %s", key, body)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	err := r.retrySetup(ctx, func() error {
+		return r.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
+			return errors.Join(s.PutProvider(ctx, bucket.Provider{Issuer: issuers[0], Name: "stays", Audience: "sim"}),
+				s.PutProvider(ctx, bucket.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
+				ensureIdentity(ctx, s, bucket.Key{ID: bucket.GroupID("extra"),
+					Trust: []bucket.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
+		})
+	})
+	err = errors.Join(err, r.w.Env.Sleep(ctx, propagationTime))
+	for i := 0; i < len(holders) && err == nil; i++ {
+		c := r.plan.Config.Credentials[i]
+		h := &credentialHolder{simulation: r, Credential: c, all: holders, name: fmt.Sprint("p", i),
+			rand: rand.New(rand.NewPCG(r.plan.Seed, uint64(1000+i))), client: r.w.S3Client(bucket.Key{}, 3*time.Second)}
+		h.requests.Name = fmt.Sprintf("%s %+v", h.name, c)
+		h.steps.Name, holders[i] = "running request of "+h.requests.Name, h
+		err = r.retrySetup(ctx, func() error { return r.onStore(ctx, i%len(r.w.Machines), h.issue) })
+	}
+	return err
+}
+
+// retrySetup repeats a step of the setup, which Buggify can make fail before any fault has begun.
+func (r *simulation) retrySetup(ctx context.Context, step func() error) (err error) {
+	for range 20 {
+		if err = step(); err == nil || r.w.Env.Sleep(ctx, time.Second) != nil {
+			break
+		}
+	}
+	return err
+}
+
+// ensureIdentity creates a user, group or role, or completes an earlier attempt to do so.
+func ensureIdentity(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+	_, err := s.CreateIdentity(ctx, k)
+	if errors.Is(err, bucket.ErrIdentityExists) {
+		_, err = s.UpdateIdentity(ctx, k.ID, func(*bucket.Key) error { return nil })
+	}
+	return err
+}
+
+// createPrincipal creates the holder's group and its user or role, and returns the latter with its trust rule.
+func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store) (bucket.Key, bucket.RuleID, error) {
+	ruleOn := func(claim string) []bucket.TrustRule {
+		return []bucket.TrustRule{{Issuer: h.issuer(),
+			Claims: map[string]string{claim: h.claims(false)[claim].(string)}}}
+	}
+	group := bucket.Key{ID: bucket.GroupID(h.name), Policy: readPolicy("Allow", objectInside, objectOutside),
+		Trust: ruleOn("team")}
+	if err := ensureIdentity(ctx, s, group); err != nil {
+		return bucket.Key{}, "", err
+	}
+	if h.SignsIn {
+		return s.SignIn(ctx, h.issuer(), h.claims(false), h.name)
+	}
+	k := bucket.Key{ID: bucket.UserID(h.name), Groups: []bucket.KeyID{group.ID}}
+	if h.Kind == "role session" {
+		k.ID, k.Trust = bucket.RoleID(h.name), ruleOn("sub")
+	}
+	if err := ensureIdentity(ctx, s, k); err != nil || h.Kind != "role session" {
+		return k, "", err
+	}
+	return s.MatchRole(ctx, k.ID, h.issuer(), h.claims(false))
+}
+
+func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
+	k, rule, err := h.createPrincipal(ctx, s)
+	if err != nil {
+		return err
+	}
+	h.principal = k.ID
+	limit, end := readPolicy("Allow", "shared/*"), h.w.Env.Wall().Add(12*time.Hour)
+	switch h.Kind {
+	case "key", "key session":
+		k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID})
+		rule = ""
+	case "limited key":
+		k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID, Limit: limit})
+	case "link":
+		k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID, Expires: end,
+			Share: &bucket.Share{Bucket: bucketName, Prefix: "shared/"}})
+	}
+	c := bucket.Credentials{ID: k.ID, Secret: k.Secret}
+	if h.row = k.ID; err == nil && strings.HasSuffix(h.Kind, "session") {
+		c, err = s.IssueSession(k, bucket.Session{Use: bucket.UseS3, Expires: end, Rule: rule, Policy: limit})
+	}
+	signer := &h.client.Signer
+	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
+	return err
+}
+
+func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err error) {
+	update := func(id bucket.KeyID, change func(*bucket.Key)) error {
+		_, err := s.UpdateIdentity(ctx, id, func(k *bucket.Key) error { change(k); return nil })
+		return err
+	}
+	switch group := bucket.GroupID(h.name); h.Revocation {
+	case "disable":
+		return update(h.principal, func(k *bucket.Key) { k.Disabled = true })
+	case "deny":
+		return update(h.principal, func(k *bucket.Key) { k.Policy = readPolicy("Deny", "*") })
+	case "remove rule":
+		return update(h.principal, func(k *bucket.Key) { k.Trust = nil })
+	case "leave group":
+		if h.SignsIn {
+			return update(group, func(k *bucket.Key) { k.Trust = nil })
+		}
+		return update(h.principal, func(k *bucket.Key) { k.Groups = nil })
+	case "delete principal":
+		return s.DeleteKey(ctx, h.principal)
+	case "delete row":
+		return s.DeleteKey(ctx, h.row)
+	case "delete group":
+		return s.DeleteKey(ctx, group)
+	case "remove provider":
+		return s.DeleteProvider(ctx, h.issuer())
+	case "rotate":
+		_, err = s.RotateKey(ctx, h.row, 0)
+		return err
+	}
+	return fmt.Errorf("unknown revocation %q", h.Revocation)
+}
