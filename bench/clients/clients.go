@@ -18,6 +18,8 @@ const endpointEnvSetting = "`AWS_ENDPOINT_URL`"
 // execution order.
 var s3Clients = []s3Client{
 	shellClient("aws", "tools", endpointEnvSetting),
+	shellClient("aws-sts", "tools", endpointEnvSetting+", AssumeRole"),
+	pythonClient("boto3-sts", endpointEnvSetting+", AssumeRole with a policy"),
 	shellClient("s3cmd", "tools", "`host_base` and `host_bucket`, both the address"),
 	shellClient("rclone", "go", "`provider = Other`, `endpoint`"),
 	shellClient("restic", "go", "`s3:http://ADDRESS/BUCKET`"),

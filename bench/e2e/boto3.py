@@ -1,5 +1,6 @@
 """Steps of the test of boto3, with its defaults: boto3.py STEP. The bucket is python3-bucket."""
 
+import json
 import sys
 import urllib.request
 
@@ -33,6 +34,21 @@ def links():
     urllib.request.urlopen(urllib.request.Request(put, b"by a link", plain, method="PUT")).close()
     with urllib.request.urlopen(get) as answer:
         assert answer.read() == b"by a link"
+
+
+def temporary():
+    allowed = {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::python3-bucket/job/*"}
+    sts = boto3.client("sts", endpoint_url=s3.meta.endpoint_url)
+    found = sts.assume_role(
+        RoleArn="arn:aws:iam::000000000000:role/self", RoleSessionName="job", Policy=json.dumps({"Statement": allowed})
+    )["Credentials"]
+    job = boto3.Session(found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"]).client("s3")
+    job.put_object(**NAME, Key="job/a", Body=b"temporary")
+    with urllib.request.urlopen(job.generate_presigned_url("get_object", NAME | {"Key": "job/a"})) as answer:
+        assert answer.read() == b"temporary"
+    assert not job.delete_objects(**NAME, Delete={"Objects": [{"Key": "job/a"}]}).get("Errors")
+    refused = job.delete_objects(**NAME, Delete={"Objects": [{"Key": "link"}]})["Errors"][0]
+    assert "the session policy does not allow it" in refused["Message"], refused
 
 
 def empty():

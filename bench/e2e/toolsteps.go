@@ -125,6 +125,7 @@ var boto3Steps = []toolStep{
 	{"the same bytes", func(_ context.Context, w *toolSession) error { return w.compareFiles("big", "big.back") }},
 	{"small and empty objects, and copies", boto3Step("small")},
 	{"presigned PUT and GET", boto3Step("links")},
+	{"temporary credentials", boto3Step("temporary")},
 	{"1,500 keys for it to list", func(ctx context.Context, w *toolSession) error { return w.putManyKeys(ctx) }},
 	{"list them, remove everything and the bucket", boto3Step("empty")},
 }
