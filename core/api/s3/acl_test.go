@@ -172,7 +172,8 @@ func TestRevokeACLs(t *testing.T) {
 			w.must(200, ask{method: "GET", target: "/bucket/public", key: "-"})
 			running, before := w.store.use, w.store.buckets["bucket"]
 			w.must(200+4*countTrue(name == "policy"), revoke)
-			if after := w.store.buckets["bucket"]; !running.Allowed(running.Caller, &before) || running.Allowed(running.Caller, &after) {
+			if after := w.store.buckets["bucket"]; !running.Allowed(running.Caller, &before) ||
+				running.Allowed(running.Caller, &after) {
 				t.Error("the running request must be allowed before the change, and denied after it")
 			}
 			w.checkPublic("/bucket/public", false)

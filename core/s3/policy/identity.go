@@ -53,16 +53,20 @@ func isIdentityResource(pattern string) bool {
 		strings.HasPrefix(pattern, "arn:") && !strings.Contains(pattern, ":s3:")
 }
 
+// folderActions are the actions, in lower case, that give access to the content of a bucket.
+var folderActions = []string{"s3:getobject", "s3:putobject", "s3:listbucket", "k2v:read", "k2v:write"}
+
 // Folders returns the key prefixes in r.Bucket that the Allow statements for the sender of r name, each up
 // to its last slash before the first wildcard. The empty prefix stands for the whole bucket. named is set if a
-// statement names the bucket or any object in it. Actions and conditions are ignored, so the result is only
+// statement names the bucket or any object in it. Conditions are ignored, so the result is only
 // suitable for navigation.
 func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 	if p == nil {
 		return nil, false
 	}
 	for _, s := range p.statements {
-		if s.deny || !s.principals.contains(r) {
+		if s.deny || !s.principals.contains(r) || !slices.ContainsFunc(folderActions,
+			func(action string) bool { return s.actions.contains(r, action) }) {
 			continue
 		}
 		if s.resources.negated {

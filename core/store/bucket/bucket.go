@@ -7,6 +7,10 @@
 // OfflineReads setting allows. A miss is confirmed with a quorum of the voters, so that a bucket or key that
 // another node has just created is found. These confirmations are rate limited for unauthenticated requests.
 //
+// Users, groups, roles and share links are rows of the table of access keys, so grants, ownership, the lease and
+// backups treat them alike. Temporary credentials are no rows; see [Session]. [Store.ResolveCaller] collects the
+// rows behind a request, and [Caller.Decide] makes every access decision.
+//
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
 // succeeds. The decision is then published to the bucket's row.
 //

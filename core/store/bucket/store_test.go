@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -21,12 +22,13 @@ type town struct {
 	*world.World
 }
 
-func newTown(t *testing.T, seed uint64) *town {
+func newTown(t *testing.T, seed uint64, mutants ...string) *town {
 	t.Helper()
 	testtier.SkipIfShort(t)
 	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50
+	o.Sched.Mutants = slices.DeleteFunc(mutants, func(name string) bool { return name == "" })
 	w, err := world.New(o)
 	if err != nil {
 		t.Fatal(err)

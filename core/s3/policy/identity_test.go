@@ -1,0 +1,48 @@
+package policy
+
+import (
+	"errors"
+	"slices"
+	"testing"
+)
+
+// catalogPolicy has the shape of the session policies of Iceberg catalogs.
+const catalogPolicy = `{"Version":"2012-10-17","Statement":[
+	{"Effect":"Allow","Action":["s3:GetObject","s3:PutObject"],"Resource":"arn:aws:s3:::b/t${*}${$}/*"},
+	{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::b/home/${aws:username}/*"},
+	{"Effect":"Allow","Action":"s3:ListAllMyBuckets","Resource":"*"},
+	{"Effect":"Allow","Action":"kms:Decrypt","Resource":"*","Condition":{"StringLike":{"kms:ViaService":"s3.*"}}},
+	{"Effect":"Allow","Action":["admin:*"]}]}`
+
+func TestIdentityPolicy(t *testing.T) {
+	p, err := ParseIdentity(catalogPolicy)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		r    Request
+		want Effect
+	}{
+		{Request{Key: "role/ci", Action: "s3:PutObject", Bucket: "b", Object: "t*$/a"}, Allow},
+		{Request{Key: "role/ci", Action: "s3:PutObject", Bucket: "b", Object: "tx$/a"}, None},
+		{Request{Key: "user/anna", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, Allow},
+		{Request{Key: "role/anna", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, None},
+		{Request{Key: "a*", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, None},
+		{Request{Key: "role/ci", Action: ListAllMyBuckets}, Allow},
+		{Request{Key: "role/ci", Action: K2VRead, Bucket: "b"}, None},
+	} {
+		if got, _ := p.Evaluate(&c.r); got != c.want {
+			t.Errorf("%s %s %s: got %v, want %v", c.r.Key, c.r.Action, c.r.Object, got, c.want)
+		}
+	}
+	if got, _ := p.Folders(&Request{Key: "user/anna", Bucket: "b"}); !slices.Equal(got,
+		[]string{"t*$/", "home/anna/"}) {
+		t.Errorf("folders: %q", got)
+	}
+	for _, statement := range []string{`"Principal":"*","Action":"*","Resource":"*"`, `"Action":"s3:GetObject"`,
+		`"Action":"s3:GetObjet","Resource":"*"`, `"Action":"*","Resource":"b/*"`, `"NotAction":"kms:*"`} {
+		if _, err := ParseIdentity(`{"Statement":{"Effect":"Deny",` + statement + `}}`); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s: %v", statement, err)
+		}
+	}
+}

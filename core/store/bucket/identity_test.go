@@ -1,0 +1,321 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+const issuer = "https://id.example"
+
+var (
+	anna, staff = bucket.UserID("anna"), bucket.GroupID("staff")
+	annaClaims  = map[string]any{"sub": "1", "groups": []any{"other", "staff"}}
+	readHome    = policy.Request{Action: "s3:GetObject", Object: "anna/a"}
+)
+
+func statement(effect, action, resource string) string {
+	return fmt.Sprintf(`{"Version":"2012-10-17","Statement":{"Effect":%q,"Action":%q,"Resource":"arn:aws:s3:::%s"}}`,
+		effect, action, resource)
+}
+
+// office is a cluster in which anna has signed in, is a member of staff, and has an access key.
+type office struct {
+	*town
+	home      bucket.Bucket
+	user, key bucket.Key
+	rule      bucket.RuleID
+}
+
+func newOffice(t *testing.T, mutant string) *office {
+	o := &office{town: newTown(t, 0, mutant)}
+	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		errProvider := s.PutProvider(ctx, bucket.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
+		_, errGroup := s.CreateIdentity(ctx, bucket.Key{ID: staff,
+			Policy: statement("Allow", "*", "home/${aws:username}/*"),
+			Trust:  []bucket.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}}})
+		if o.user, o.rule, err = s.SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
+			o.key, err = s.PutKey(ctx, bucket.Key{Parent: anna})
+		}
+		if err == nil {
+			o.home, err = s.Create(ctx, "home", "GKowner")
+		}
+		return errors.Join(errProvider, errGroup, err)
+	})
+	o.run(time.Second)
+	return o
+}
+
+func (o *office) session(k bucket.Key, session bucket.Session) bucket.Credentials {
+	o.t.Helper()
+	session.Expires = o.Env.Wall().Add(time.Hour)
+	c, err := o.Machines[0].Node.Buckets().IssueSession(k, session)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return c
+}
+
+func permanent(k bucket.Key) bucket.Credentials {
+	return bucket.Credentials{ID: k.ID, Secret: k.Secret}
+}
+
+func authenticate(ctx context.Context, s *bucket.Store, c bucket.Credentials) (*bucket.Caller, error) {
+	signer, err := s.FindSigner(ctx, c.ID, c.Token)
+	if err != nil {
+		return nil, err
+	}
+	return s.ResolveCaller(ctx, signer, c.Secret)
+}
+
+// decide returns the decision of node 2 about a request. An error counts as a refusal.
+func (o *office) decide(c bucket.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
+	if err := o.on(2, func(ctx context.Context, s *bucket.Store) error {
+		who, err := authenticate(ctx, s, c)
+		if err == nil {
+			d = who.Decide(&b, r)
+		}
+		return err
+	}); err != nil {
+		d.Rule = err.Error()
+	}
+	return d
+}
+
+func update(ctx context.Context, s *bucket.Store, id bucket.KeyID, change func(*bucket.Key)) error {
+	_, err := s.UpdateIdentity(ctx, id, func(k *bucket.Key) error { change(k); return nil })
+	return err
+}
+
+func (o *office) change(id bucket.KeyID, change func(*bucket.Key)) {
+	o.t.Helper()
+	o.must(0, func(ctx context.Context, s *bucket.Store) error { return update(ctx, s, id, change) })
+	o.run(time.Second)
+}
+
+// Each scenario reports whether its promise holds, and is named after the mutant that breaks it.
+var identityScenarios = []struct {
+	mutant string
+	holds  func(o *office) bool
+}{
+	{"identity: limit skipped", func(o *office) bool {
+		c := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
+		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
+	}},
+	{"identity: limit after the owner's exception", func(o *office) bool {
+		c := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:GetObject", "*")})
+		o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
+		r := policy.Request{Action: policy.PutBucketPolicy}
+		return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
+	}},
+	{"identity: parent not checked", func(o *office) bool {
+		o.change(anna, func(k *bucket.Key) { k.Disabled = true })
+		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
+	}},
+	{"identity: rule not checked", func(o *office) bool {
+		c := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
+		before := o.decide(c, o.home, readHome).Allowed
+		o.change(anna, func(k *bucket.Key) { k.Trust = nil })
+		return before && !o.decide(c, o.home, readHome).Allowed
+	}},
+	{"identity: sign-in enables the user", func(o *office) bool {
+		o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+			if s == o.Machines[0].Node.Buckets() {
+				return update(ctx, s, anna, func(k *bucket.Key) { k.Disabled = true })
+			}
+			_ = o.Machines[1].Env.Sleep(ctx, 5*time.Millisecond) // its read precedes the other write
+			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
+			return err
+		})
+		o.run(time.Second)
+		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
+	}},
+	{"identity: unknown group skipped", func(o *office) bool {
+		// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
+		o.isolate(2)
+		o.must(0, func(ctx context.Context, s *bucket.Store) error {
+			banned, err := s.CreateIdentity(ctx, bucket.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
+			return errors.Join(err, update(ctx, s, anna, func(k *bucket.Key) { k.Groups = []bucket.KeyID{banned.ID} }))
+		})
+		o.must(2, func(ctx context.Context, s *bucket.Store) error {
+			return s.CopyKeyFrom(ctx, o.Machines[0].Node.Buckets(), anna)
+		})
+		return !o.decide(permanent(o.key), o.home, readHome).Allowed
+	}},
+	{"identity: name without the register", func(o *office) bool {
+		subjects := 1
+		errs := o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+			subjects++
+			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
+			return err
+		})
+		return (errs[0] == nil) != (errs[1] == nil)
+	}},
+	{"identity: running request keeps its caller", func(o *office) bool {
+		m, outcome := o.Machines[2], error(nil)
+		m.Env.Go("request", func() {
+			s, ctx := m.Node.Buckets(), m.Env.Background()
+			who, _ := authenticate(ctx, s, permanent(o.key))
+			allowed := func(who *bucket.Caller, b *bucket.Bucket) bool { return who.Decide(b, readHome).Allowed }
+			outcome = s.RunRevocable(ctx, bucket.RequestAuthorization{Caller: who, Bucket: o.home, Allowed: allowed},
+				func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
+		})
+		o.run(2 * time.Second)
+		before := outcome
+		o.change(staff, func(k *bucket.Key) { k.Policy = "" })
+		o.run(2 * time.Second)
+		return before == nil && errors.Is(outcome, bucket.ErrRevoked)
+	}},
+}
+
+func TestIdentityScenarios(t *testing.T) {
+	for _, c := range identityScenarios {
+		for _, mutant := range sched.MutantsToTest(c.mutant) {
+			if holds := c.holds(newOffice(t, mutant)); holds != (mutant == "") {
+				t.Errorf("%s, with mutant %q: the promise holds: %v", c.mutant, mutant, holds)
+			}
+		}
+	}
+}
+
+func TestDecideForUsersAndLinks(t *testing.T) {
+	o := newOffice(t, "")
+	var link bucket.Key
+	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		link, err = s.PutKey(ctx, bucket.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
+			Share: &bucket.Share{Bucket: "home", Prefix: "anna/*/"}})
+		return err
+	})
+	o.run(time.Second)
+	withPolicy := func(effect, principal string) bucket.Bucket {
+		b, err := o.home, error(nil)
+		if b.Policy, err = policy.Parse("home", `{"Statement":{"Effect":"`+effect+`","Principal":{"AWS":"`+principal+
+			`"},"Action":"*","Resource":"*"}}`); err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	mail, granted := o.home, o.home
+	mail.Owner, granted.Grants = bucket.MailKey, []bucket.Grant{{Key: staff, Read: true}}
+	get := func(key string) policy.Request { return policy.Request{Action: "s3:GetObject", Object: key} }
+	start := o.Sched.Now()
+	for i, c := range []struct {
+		who     bucket.Key
+		b       bucket.Bucket
+		r       policy.Request
+		allowed bool
+		rule    string
+	}{
+		{o.key, o.home, readHome, true, "statement 1 of the policy of group/staff"},
+		{o.key, o.home, get("ben/a"), false,
+			"no grant, no identity policy and no statement of the bucket policy allows it"},
+		{o.key, mail, readHome, false, "identity policies do not apply to the buckets of the mail server"},
+		{o.key, granted, get("ben/a"), true, "the read permission of group/staff"},
+		{o.key, granted, policy.Request{Action: policy.K2VRead}, true, "the read permission of group/staff"},
+		{o.key, withPolicy("Allow", "*"), policy.Request{Action: policy.K2VRead}, false,
+			"it lacks the read permission, and no identity policy allows it"},
+		{o.key, withPolicy("Deny", "arn:aws:iam::0:group/staff"), readHome, false,
+			"statement 1 of the policy denies it"},
+		{o.key, withPolicy("Allow", "arn:aws:iam::0:user/anna"), get("ben/a"), true, "statement 1 of the policy"},
+		{link, o.home, get("anna/*/a"), true, "statement 1 of the policy of group/staff"},
+		{link, withPolicy("Allow", "*"), get("anna/b/a"), false,
+			"the scope of share link " + string(link.ID) + " does not allow it"},
+	} {
+		if got := o.decide(permanent(c.who), c.b, c.r); got.Allowed != c.allowed || got.Rule != c.rule {
+			t.Errorf("case %d: got %+v, want %v, %q", i, got, c.allowed, c.rule)
+		}
+	}
+	if !o.decide(o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule}), o.home, readHome).Allowed {
+		t.Error("a session does not work in another zone")
+	}
+	if took := o.Sched.Now() - start; took >= 10*time.Millisecond {
+		t.Errorf("the decisions took %v, so one of them waited for another zone", took)
+	}
+}
+
+// Credentials work only where, when and for whom they were issued, and names cannot be taken over.
+func TestIdentityThreats(t *testing.T) {
+	o := newOffice(t, "")
+	console := o.session(o.user, bucket.Session{Use: bucket.UseConsole, Rule: o.rule})
+	s3 := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
+	limited := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
+	widened := o.session(o.key, bucket.Session{Use: bucket.UseS3})
+	widened.Secret = limited.Secret
+	forged := o.session(bucket.Key{ID: anna, Secret: o.key.Secret},
+		bucket.Session{Use: bucket.UseConsole, Rule: o.rule})
+	o.must(1, func(ctx context.Context, s *bucket.Store) error {
+		expect := func(name string, want error) func(any, error) {
+			return func(_ any, err error) {
+				if !errors.Is(err, want) {
+					t.Errorf("%s: got %v, want %v", name, err, want)
+				}
+			}
+		}
+		signIn := func(sub, name string) (any, error) {
+			k, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": sub, "groups": "staff"}, name)
+			return k, err
+		}
+		role := func(sub string) (any, error) {
+			return s.CreateIdentity(ctx, bucket.Key{ID: "role/ci",
+				Trust: []bucket.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}}})
+		}
+		offline := table.WithOfflineReads(ctx)
+		expect("console token at the console", nil)(s.ConsoleCaller(ctx, console.Bearer()))
+		expect("console token at S3", bucket.ErrInvalidSession)(authenticate(ctx, s, console))
+		expect("S3 token at the console", bucket.ErrInvalidSession)(s.ConsoleCaller(ctx, s3.Bearer()))
+		expect("console token made with a key", bucket.ErrInvalidSession)(s.ConsoleCaller(ctx, forged.Bearer()))
+		expect("token without its policy", bucket.ErrDenied)(authenticate(ctx, s, widened))
+		expect("user without a token", bucket.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.user)))
+		expect("offline key", nil)(authenticate(offline, s, permanent(o.key)))
+		expect("offline session", table.ErrOffline)(authenticate(offline, s, s3))
+		expect("rule for every repository", bucket.ErrInvalidKey)(role("repo:*"))
+		expect("rule for one owner", nil)(role("repo:acme/*"))
+		_, _, err := s.MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})
+		expect("another repository", bucket.ErrDenied)(nil, err)
+		expect("second subject", bucket.ErrDenied)(signIn("2", "anna"))
+		expect("wildcard in a name", bucket.ErrDenied)(signIn("2", "a*"))
+		expect("import", nil)(s.PutKey(ctx, bucket.Key{ID: "backup", Secret: "secret"}))
+		expect("name of an access key", bucket.ErrDenied)(signIn("2", "backup"))
+		expect("delete", nil)(nil, s.DeleteKey(ctx, anna))
+		expect("name of a deleted user", bucket.ErrDenied)(signIn("1", "anna"))
+		expect("operator takes the name", nil)(s.CreateIdentity(ctx, bucket.Key{ID: anna}))
+		expect("key of the former user", bucket.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.key)))
+		_, err = s.IssueSession(o.key, bucket.Session{Use: bucket.UseConsole})
+		expect("console session of a key", bucket.ErrInvalidSession)(nil, err)
+		expired, _ := s.IssueSession(o.key, bucket.Session{Use: bucket.UseS3, Expires: o.Env.Wall().Add(-time.Minute)})
+		expect("expired session", bucket.ErrSessionExpired)(authenticate(ctx, s, expired))
+		return nil
+	})
+}
+
+// A restore keeps keys, memberships and sessions, and can be repeated.
+func TestBackupOfIdentities(t *testing.T) {
+	o := newOffice(t, "")
+	session := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
+	var entries []bucket.BackupEntry
+	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		entries, err = s.BackupConfig(ctx)
+		return err
+	})
+	o.town = newTown(t, 1)
+	for _, entry := range slices.Concat(entries, entries) {
+		o.must(0, func(ctx context.Context, s *bucket.Store) error {
+			_, err := s.RestoreEntry(ctx, entry)
+			return err
+		})
+	}
+	o.run(time.Second)
+	for _, c := range []bucket.Credentials{permanent(o.key), session} {
+		if d := o.decide(c, o.home, readHome); !d.Allowed {
+			t.Errorf("%v: %s", c, d.Rule)
+		}
+	}
+}

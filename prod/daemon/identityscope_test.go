@@ -1,0 +1,49 @@
+package daemon
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/core/store/bucket"
+)
+
+// A token with the scope keys manages users, but cannot let anybody into the cluster or its admin API.
+func TestScopeKeysCannotRaiseItself(t *testing.T) {
+	opts := options(filepath.Join(t.TempDir(), "data"))
+	opts.Config.Admin.Listen = "127.0.0.1:0"
+	d := start(t, opts)
+	s := d.node.Buckets()
+	_, secret, err := s.CreateToken(t.Context(), bucket.AdminToken{Name: "helper", Scope: "keys"})
+	if err == nil {
+		_, err = s.CreateIdentity(t.Context(), bucket.Key{ID: "group/admins", Scope: "admin"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		method, path, body string
+		status             int
+	}{
+		{"POST", "", `{"id":"user/anna"}`, 200},
+		{"POST", "/user%2Fanna", `{"disabled":true}`, 200},
+		{"POST", "/user%2Fanna", `{"add_groups":["admins"]}`, 403},
+		{"POST", "/user%2Fanna", `{"add_trust":[{"provider":"p","claims":{"sub":"1"}}]}`, 403},
+		{"POST", "", `{"id":"user/ben","add_groups":["admins"]}`, 403},
+		{"POST", "", `{"id":"group/mine","scope":"admin"}`, 403},
+		{"POST", "/group%2Fadmins", `{"policy":""}`, 403},
+		{"DELETE", "/group%2Fadmins", "", 403},
+	} {
+		r := httptest.NewRequest(c.method, d.AdminURL()+"/v1/identities"+c.path, strings.NewReader(c.body))
+		r.RequestURI, r.Header["Authorization"] = "", []string{"Bearer " + secret}
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if resp.Body.Close(); resp.StatusCode != c.status {
+			t.Errorf("%s %s %s: got %s, want %d", c.method, c.path, c.body, resp.Status, c.status)
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+)
+
+const (
+	homeFolderPolicy = `{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*",` +
+		`"Resource":"arn:aws:s3:::` + DevBucket + `/${aws:username}/*"}}`
+	readOnlyPolicy = `{"Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}}`
+)
+
+// createUsers creates the users u0, u1 and so on with home folders, and returns an access key of each of the
+// first ten.
+func createUsers(t testing.TB, d *Daemon, count int) (keys []bucket.Key) {
+	s, ctx := d.node.Buckets(), context.Background()
+	group, err := s.CreateIdentity(ctx, bucket.Key{ID: bucket.GroupID("family"), Policy: homeFolderPolicy})
+	for i := 0; i < count && err == nil; i++ {
+		k := bucket.Key{ID: bucket.UserID(fmt.Sprint("u", i)), Groups: []bucket.KeyID{group.ID}}
+		if _, err = s.CreateIdentity(ctx, k); err == nil && i < 10 {
+			k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID})
+			keys = append(keys, k)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keys
+}
+
+// minio-go obtains temporary credentials, which have the rights of both the user and the session policy.
+func TestAssumeRoleWithMinioGo(t *testing.T) {
+	d := start(t, options(filepath.Join(t.TempDir(), "data")))
+	key := createUsers(t, d, 1)[0]
+	assume := func(policy string) *minio.Client {
+		creds, err := credentials.NewSTSAssumeRole(d.S3URL(),
+			credentials.STSAssumeRoleOptions{AccessKey: string(key.ID), SecretKey: key.Secret, Policy: policy})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{Creds: creds, Region: "us-east-1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	expect := func(c *minio.Client, op, object, refusal string) {
+		t.Helper()
+		if err := request(c, op, object, []byte("x")); (err == nil) != (refusal == "") ||
+			err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%s %s: got %v, want %q", op, object, err, refusal)
+		}
+	}
+	full, reader := assume(""), assume(readOnlyPolicy)
+	expect(full, "PUT", "u0/a", "")
+	expect(reader, "GET", "u0/a", "")
+	expect(reader, "PUT", "u0/a", "the session policy does not allow it")
+	expect(reader, "GET", "u1/a", "no identity policy")
+	expect(assume(`{"Statement":[]}`), "GET", "u0/a", "there is no Statement")
+	if _, err := d.node.Buckets().UpdateIdentity(t.Context(), key.Parent,
+		func(k *bucket.Key) error { k.Disabled = true; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	expect(reader, "GET", "u0/a", "user/u0 is disabled")
+}
+
+// BenchmarkIdentity compares the CPU time of a 4 KiB GET with a plain key, with its temporary credentials, and
+// with the key of a user among 10 and among 10,000 users. It calls the handler directly, which leaves out the
+// costs of the client and of HTTP that all cases share. The cases take turns, so that other load hits all.
+func BenchmarkIdentity(b *testing.B) {
+	type benchCase struct {
+		name    string
+		d       *Daemon
+		request *http.Request
+	}
+	var cases []benchCase
+	add := func(name string, d *Daemon, c bucket.Credentials) {
+		r := httptest.NewRequest("GET", "/"+DevBucket+"/u0/a", nil)
+		signer := auth.Signer{Key: auth.KeyID(c.ID), Secret: auth.Secret(c.Secret), Token: c.Token,
+			Region: "us-east-1", Service: "s3"}
+		if _, err := signer.Sign(&auth.Request{Method: "GET", Path: r.URL.Path, Host: r.Host, Header: r.Header},
+			time.Now(), "UNSIGNED-PAYLOAD"); err != nil {
+			b.Fatal(err)
+		}
+		cases = append(cases, benchCase{name, d, r})
+	}
+	for _, users := range []int{10, bucket.UsersMax} {
+		d := start(b, options(filepath.Join(b.TempDir(), "data")))
+		if err := request(s3Client(b, d), "PUT", "u0/a", make([]byte, 4<<10)); err != nil {
+			b.Fatal(err)
+		}
+		if users == 10 {
+			key := bucket.Key{ID: bucket.KeyID(d.DevCredentials().KeyID), Secret: d.DevCredentials().Secret}
+			session, err := d.node.Buckets().IssueSession(key,
+				bucket.Session{Use: bucket.UseS3, Expires: time.Now().Add(time.Hour), Policy: readOnlyPolicy})
+			if err != nil {
+				b.Fatal(err)
+			}
+			add("key", d, bucket.Credentials{ID: key.ID, Secret: key.Secret})
+			add("session", d, session)
+		}
+		key := createUsers(b, d, users)[0]
+		add(fmt.Sprint(users, "users"), d, bucket.Credentials{ID: key.ID, Secret: key.Secret})
+	}
+	const batch = 100
+	cpu := make([]float64, len(cases))
+	for b.Loop() {
+		for i, c := range cases {
+			before := cpuMicros(b)
+			for range batch {
+				w := httptest.NewRecorder()
+				if c.d.node.S3().ServeHTTP(w, c.request); w.Code != http.StatusOK {
+					text, _ := io.ReadAll(w.Body)
+					b.Fatalf("%s: %s", c.name, text)
+				}
+			}
+			cpu[i] += cpuMicros(b) - before
+		}
+	}
+	for i, c := range cases {
+		b.ReportMetric(cpu[i]/float64(b.N*batch), "cpu-µs/"+c.name)
+	}
+}
