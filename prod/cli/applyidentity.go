@@ -20,8 +20,22 @@ type identityManifest struct {
 	CreateBuckets bool              `toml:"create_buckets"`
 }
 
+// mentionsIdentities reports whether the manifest declares or refers to a user, group or role. Only then are they
+// listed, since there may be thousands.
+func (d applyManifest) mentionsIdentities() bool {
+	for _, b := range d.Buckets {
+		if strings.Contains(b.Owner+strings.Join(slices.Concat(b.Read, b.Write), ""), "/") {
+			return true
+		}
+	}
+	return len(d.Users)+len(d.Groups)+len(d.Roles) > 0
+}
+
 // planIdentities plans the creation and the changes of the declared groups, roles and users.
 func (p *applyPlan) planIdentities(d applyManifest) error {
+	if !d.mentionsIdentities() {
+		return nil
+	}
 	var existing []admin.Identity
 	if err := callAdmin(p.a, admin.ListIdentities, admin.IdentityQuery{}, &existing); err != nil {
 		return err

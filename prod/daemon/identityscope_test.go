@@ -36,7 +36,8 @@ func TestScopeKeysCannotRaiseItself(t *testing.T) {
 		{"POST", "/group%2Fadmins", `{"policy":""}`, 403},
 		{"DELETE", "/group%2Fadmins", "", 403},
 	} {
-		r := httptest.NewRequest(c.method, d.AdminURL()+"/v1/identities"+c.path, strings.NewReader(c.body))
+		r := httptest.NewRequest(c.method, "http://"+d.AdminAddr()+"/v1/identities"+c.path,
+			strings.NewReader(c.body))
 		r.RequestURI, r.Header["Authorization"] = "", []string{"Bearer " + secret}
 		resp, err := http.DefaultClient.Do(r)
 		if err != nil {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
@@ -114,7 +113,7 @@ func (r *simulation) runIdentity() (err error) {
 
 // onStore runs f on the bucket store of the node with the given index.
 func (r *simulation) onStore(ctx context.Context, i int, f func(context.Context, *bucket.Store) error) error {
-	return r.w.RunOn(ctx, r.w.Machines[i], func(ctx context.Context, n *node.Node) error { return f(ctx, n.Buckets()) })
+	return r.w.WithBucketStore(ctx, r.w.Machines[i], f)
 }
 
 // inIdentitySpan waits for d, and reports whether the phase with faults is still going on.

@@ -243,6 +243,11 @@ func (w *World) WithCluster(ctx context.Context, m *Machine,
 	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Cluster()) })
 }
 
+// WithBucketStore runs f on the buckets and identities of m's node, as an operator command would.
+func (w *World) WithBucketStore(ctx context.Context, m *Machine, f func(context.Context, *bucket.Store) error) error {
+	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error { return f(ctx, n.Buckets()) })
+}
+
 // keyWithAllRights returns a new access key that may create buckets and enable object lock.
 func keyWithAllRights(name string) bucket.Key {
 	return bucket.Key{Name: name, CreateBuckets: true, EnableObjectLock: true}
