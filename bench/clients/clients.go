@@ -46,6 +46,7 @@ var concurrencyTrials = []concurrencyTrial{
 	pythonConcurrencyTrial("pylance", endpointEnvSetting+", `AWS_ALLOW_HTTP=true`"),
 	pythonConcurrencyTrial("pyiceberg", "`s3.endpoint`"),
 	{shellClient("opentofu", "opentofu", endpointEnvSetting+", `use_path_style`, `use_lockfile`")},
+	{shellClient("terraform-backend", "terraform", endpointEnvSetting+", `use_path_style`, `use_lockfile`")},
 }
 
 // objectLockTrials lists the backup clients that are tested against an attacker with their access key.
