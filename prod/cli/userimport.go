@@ -83,7 +83,8 @@ func (c userImportCmd) importEntry(a *app, k bucket.Key) (refusal, err error) {
 	if k.Parent == "" {
 		var old admin.Identity
 		err = callAdmin(a, admin.GetIdentity.For(string(k.ID)), nil, &old)
-		same = old.Policy == k.Policy && slices.Equal(old.Groups, groups) && len(old.Trust) == 0 && old.Scope == ""
+		same = old.Policy == k.Policy && slices.Equal(old.Groups, groups) && len(old.Trust) == 0 &&
+			old.Scope == "" && !old.CreateBuckets && !old.EnableObjectLock
 	} else {
 		var old admin.Key
 		err = callAdmin(a, admin.GetKeySecret.For(string(k.ID)), nil, &old)
