@@ -44,11 +44,12 @@ func runMailBackupScenario(ctx context.Context, s *testEnv) {
 			if want, validity, err = fetchMailbox(c, "INBOX"); err != nil {
 				return err
 			}
-			return whileCheckpointing(c, func() error {
+			err = whileCheckpointing(c, func() error {
 				_, err := lost.Nodes[1].RunCommand(ctx, "mail", "backup", "create", filepath.Join(folder, "directory"),
 					"--keep", "1")
 				return errors.Join(err, remote(lost.Nodes[2], "create"))
 			})
+			return errors.Join(err, checkSnapshotHasCheckpoint(filepath.Join(folder, "directory")))
 		})
 	}) && s.runStep("all zones are lost, and a new cluster restores the backup without a password", func() error {
 		if err := errors.Join(lost.Close(), os.RemoveAll(lost.folder), fresh.startNodes(ctx, s.binary)); err != nil {
@@ -73,6 +74,20 @@ func runMailBackupScenario(ctx context.Context, s *testEnv) {
 			c.Close()
 		}
 	}
+}
+
+// checkSnapshotHasCheckpoint checks that a backup directory has one snapshot of the user, and that a checkpoint
+// had been written by then.
+func checkSnapshotHasCheckpoint(dir string) error {
+	files, _ := filepath.Glob(filepath.Join(dir, "mail-*", "snapshots", "*"))
+	if len(files) != 1 {
+		return fmt.Errorf("the snapshots are %q, want one", files)
+	}
+	data, err := os.ReadFile(files[0])
+	if err == nil && !strings.Contains(string(data), "state/") {
+		return errors.New("the snapshot has no checkpoint")
+	}
+	return err
 }
 
 // runWithInput runs a program with one line of standard input, and returns its output.
@@ -154,15 +169,17 @@ func whileCheckpointing(c *imapclient.Client, f func() error) error {
 	done := make(chan error, 1)
 	start := func() { go func() { done <- f() }() }
 	start()
+	last := false // the running call began after the checkpoints
 	for i := 0; err == nil; i++ {
 		op := []imap.StoreFlagsOp{imap.StoreFlagsAdd, imap.StoreFlagsDel}[i%2]
 		err = c.Store(allMessages, &imap.StoreFlags{Op: op, Silent: true, Flags: []imap.Flag{imap.FlagSeen}},
 			&imap.StoreOptions{}).Close()
 		select {
 		case result := <-done:
-			if result != nil || i > 130 {
+			if result != nil || last {
 				return errors.Join(err, result)
 			}
+			last = i > 130
 			start()
 		default:
 		}

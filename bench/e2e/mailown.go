@@ -12,6 +12,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -182,7 +183,7 @@ func (m *ownMachine) searchNodes() error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
-		data, err := os.ReadFile(path)
+		data, err := readWithoutZeroPages(path)
 		if d.Name() == "metadata.db" && bytes.Contains(data, []byte(mailUser)) {
 			addresses++
 		}
@@ -200,4 +201,26 @@ func (m *ownMachine) searchNodes() error {
 		found = append(found, fmt.Errorf("the search found the address on only %d nodes", addresses))
 	}
 	return errors.Join(err, errors.Join(found...))
+}
+
+// readWithoutZeroPages returns the content of a file with its long runs of zeros shortened, since most of a data
+// directory is preallocated space.
+func readWithoutZeroPages(path string) (data []byte, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	page, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	for {
+		n, err := f.Read(page)
+		if bytes.Equal(page[:n], zeros[:n]) {
+			n = min(n, 64)
+		}
+		if data = append(data, page[:n]...); errors.Is(err, io.EOF) {
+			return data, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
 }

@@ -236,6 +236,7 @@ func TestBackupLifecycle(t *testing.T) {
 		s.want("interrupted", len(must(failing.Restore(s.ctx, archive, mail.RestoreOptions{}))[0].Problems), 1)
 		code, _ := mail.SMTPReply(s.deliver(s.newServer(), "early"))
 		s.want("delivery during a restore", code, 451)
+		s.want("users during a restore", len(must(s.newServer().Users(s.ctx))), 1)
 		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
 		s.sleep(61 * time.Second)
 		s.want("the old session has ended", a.PasswordValid(world.MailPassword), false)

@@ -222,7 +222,8 @@ func (s *server) allAddresses(ctx context.Context) (map[string]addressEntry, err
 	return rows, nil
 }
 
-// Users returns all users, sorted by address. A user whose removal is incomplete is listed without passwords.
+// Users returns all users, sorted by address. A user is listed without passwords while being removed or
+// restored, and after deleting an attached bucket or revoking the access to it.
 func (s *Store) Users(ctx context.Context) (users []User, err error) {
 	rows, err := s.allAddresses(ctx)
 	if err != nil {
@@ -248,6 +249,8 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 			if err == nil {
 				u.Quota, u.Created, u.Passwords = p.Quota, time.Unix(p.Created, 0).UTC(),
 					slices.Sorted(maps.Keys(p.Passwords))
+			} else if errors.Is(err, errUserRemoved) || hasErrorCode(err, "AccessDenied") {
+				return nil
 			}
 			return err
 		})

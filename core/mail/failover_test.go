@@ -38,7 +38,8 @@ func forwardTo(to client.HTTPDoer, refuse func(*http.Request) bool) http.Handler
 
 // TestReplicationAndPromotion replicates a user's bucket. Whenever a message's log row is written to the
 // replica, the content must be there (safety). After an outage, the replica must converge to the same items
-// (liveness). A promotion must change UIDVALIDITY, and drop the rows whose key is missing.
+// (liveness). A promotion must change UIDVALIDITY, and drop the rows whose key is missing. An export of
+// the bucket must import to the same items.
 func TestReplicationAndPromotion(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		c, a := s.MailConfig(s.Env, 1, s.Key), s.login(0)
@@ -93,6 +94,16 @@ func TestReplicationAndPromotion(t *testing.T) {
 		s.sleep(20 * time.Second)
 		down = false
 		converge()
+
+		imported := source
+		imported.Bucket, objects.Name = "imported", "imported"
+		check(objects.CreateBucket(s.ctx))
+		must(imported.Insert(s.ctx, "other", "concurrent", "", client.Value("replaced")))
+		for range 2 {
+			must(imported.Import(s.ctx, strings.NewReader(export(source))))
+		}
+		s.sleep(3 * time.Second) // for the index
+		s.want("an imported export", export(imported), export(source))
 
 		down = true
 		_, before := s.readAllMail(a)
