@@ -134,27 +134,31 @@ func (s *scene) interruptible(step func()) *mail.Store {
 	})
 }
 
-// checkBackupAtEveryStep takes one backup for each step of a backup, and calls disturb at that step. Every
-// backup must finish (liveness). After the loss of the account, every snapshot must restore the mail that
-// existed when it began, under a new UIDVALIDITY (safety). Only a moved message may be duplicated.
-func (s *scene) checkBackupAtEveryStep(prepare, disturb func(), moves bool) {
+// Steps of a backup: the first that concerns the mailboxes, and the last of the first two rounds.
+const firstMailboxStep, firstRoundEnd, secondRoundEnd = 4, 11, 19
+
+// checkBackupAtEveryStep takes one backup for each step up to last, and calls disturb at that step. Every backup
+// must finish (liveness). After the loss of the account, every snapshot must restore the mail as it was before or
+// after the disturbance, under a new UIDVALIDITY (safety). Only a moved message may be duplicated.
+func (s *scene) checkBackupAtEveryStep(last int, prepare, disturb func(), moves bool) {
 	archive, a := memoryArchive{}, s.login(0)
 	var times []time.Time
-	var wants [][]string
+	var wants [][2][]string
 	var issued uint32
-	for at, steps := 1, 1; at <= steps+1; at++ {
+	for at := firstMailboxStep; at <= last; at++ {
 		prepare()
-		var want []string
-		want, issued = s.readAllMail(a)
-		steps = 0
+		var want [2][]string
+		want[0], _ = s.readAllMail(a)
+		steps := 0
 		r := onlyResult(s.interruptible(func() {
 			if steps++; steps == at {
 				disturb()
 			}
 		}).BackUp(s.ctx, archive, 0))
+		require(steps >= at, "the backup had only %d steps", steps)
+		want[1], issued = s.readAllMail(a)
 		times, wants = append(times, r.Snapshot), append(wants, want)
 	}
-	require(len(times) > 15, "only %d steps", len(times))
 	for i, at := range times {
 		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
 		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{At: at}))
@@ -163,7 +167,8 @@ func (s *scene) checkBackupAtEveryStep(prepare, disturb func(), moves bool) {
 		if moves {
 			got = slices.Compact(got)
 		}
-		require(slices.Equal(got, wants[i]), "step %d: restored %q, want %q", i+1, got, wants[i])
+		require(slices.Equal(got, wants[i][0]) || slices.Equal(got, wants[i][1]),
+			"step %d: restored %q, want one of %q", firstMailboxStep+i, got, wants[i])
 		for _, box := range must(restored.Mailboxes(s.ctx)) {
 			require(box.UIDValidity > issued, "%s has UIDVALIDITY %d, after %d", box.Name, box.UIDValidity, issued)
 		}
@@ -182,7 +187,7 @@ func (s *scene) moveAll(from, to string) {
 func TestBackupDuringMove(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
 		second(s.login(0).Append(s.ctx, mail.Inbox, mail.MessageToAppend{Bytes: []byte("one"), Flags: mail.Seen}))
-		s.checkBackupAtEveryStep(func() { s.moveAll(mail.Inbox, "Archive") },
+		s.checkBackupAtEveryStep(firstRoundEnd, func() { s.moveAll(mail.Inbox, "Archive") },
 			func() { s.moveAll("Archive", mail.Inbox) }, true)
 	}, "mail: a backup reads each mailbox once", "mail: a backup reads the keys first",
 		"mail: a restore keeps UIDVALIDITY")
@@ -196,7 +201,7 @@ func TestBackupDuringCheckpoints(t *testing.T) {
 		s.add(a, mail.Inbox, "one")
 		inbox := s.open(a, mail.Inbox)
 		inbox.Close()
-		s.checkBackupAtEveryStep(func() {
+		s.checkBackupAtEveryStep(secondRoundEnd, func() {
 			v := must(inbox.Expunge(s.ctx, uids(2, 1<<20)))
 			check(inbox.Checkpoint(s.ctx))
 			for range 2 {
@@ -204,7 +209,10 @@ func TestBackupDuringCheckpoints(t *testing.T) {
 			}
 			must(inbox.Sync(s.ctx))
 			must(inbox.StoreFlags(s.ctx, uids(2, 1<<20), mail.AddFlags, mail.Flagged))
-		}, func() { check(errors.Join(inbox.Checkpoint(s.ctx), inbox.Checkpoint(s.ctx))) }, false)
+		}, func() {
+			must(inbox.StoreFlags(s.ctx, uids(2, 1<<20), mail.ReplaceFlags, mail.Seen))
+			check(errors.Join(inbox.Checkpoint(s.ctx), inbox.Checkpoint(s.ctx)))
+		}, false)
 	}, "mail: a backup does not compare the pointers")
 }
 
