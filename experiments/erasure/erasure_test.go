@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"granary/core/lib/golden"
+	"granary/netsim"
+	"granary/sim/testtier"
 )
 
 // TestChainMatchesRAID5Formula compares the Markov chain with the textbook formula for one parity disk.
@@ -27,5 +29,17 @@ func TestPublishedTablesAreCurrent(t *testing.T) {
 			t.Fatal(err)
 		}
 		golden.Check(t, file, text)
+	}
+}
+
+// TestFullUplinkDoesNotCauseFallback checks that an upload over a saturated uplink still sends fragments.
+func TestFullUplinkDoesNotCauseFallback(t *testing.T) {
+	testtier.SkipIfShort(t)
+	r, err := measureTransfers(1, netsim.HomeTopology(1, 5*mbit, 5*mbit, 5*mbit), "STANDARD_IA", 8<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.disk > 1.55 || r.putAllLinks > 1.25 {
+		t.Errorf("the upload stored %.2f and sent %.2f times its size, want about 1.5 and 1", r.disk, r.putAllLinks)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 func main() {
 	out := flag.String("out", "experiments/erasure", "output `directory`")
+	seed := flag.Uint64("seed", 1, "`seed` of the simulator")
 	flag.Parse()
 	for _, table := range []struct {
 		file    string
@@ -18,6 +19,7 @@ func main() {
 	}{
 		{"capacity.csv", capacityCSV},
 		{"durability.csv", durabilityCSV},
+		{"transfers.csv", func() (string, error) { return transfersCSV(*seed) }},
 	} {
 		text, err := table.compute()
 		if err == nil {
