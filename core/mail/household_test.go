@@ -122,6 +122,9 @@ func TestVacationReplies(t *testing.T) {
 			{bob, to + "Content-Type: multipart/report; report-type=delivery-status"}} {
 			s.want(fmt.Sprint(c), reply(0, c[0], c[1]) == nil, true)
 		}
+		for zone := range 3 { // fill the caches, so that all servers then read the receipt at the same time
+			reply(zone, "", to)
+		}
 		var sent []string
 		check(rt.Each(s.ctx, s.Env, "reply", 3, 3, func(_ context.Context, zone int) error {
 			if r := reply(zone, bob, to+"Message-ID: <1@x>\r\nSubject: =?utf-8?q?hi=0D=0Athere?="); r != nil {
