@@ -124,6 +124,11 @@ type Config struct {
 	// RemoveDelay is how long a block is kept after its last reference is removed. 0 selects the default of
 	// block.Config.
 	RemoveDelay time.Duration
+	// BlockSize is the size in bytes of the blocks of new objects; see object.Config. Only simulations set it.
+	BlockSize int
+	// CodedSizeMin and TrimDelay are passed to block.Config. Only simulations set them.
+	CodedSizeMin int
+	TrimDelay    time.Duration
 	// OnRollback is called when peers report having seen a newer state of this node's store. By then the
 	// store has a new identity and the node no longer serves requests. The caller must stop the node and open
 	// it again. If nil, the node stays in that state.
@@ -240,12 +245,12 @@ func (n *Node) createComponents(c Config) error {
 	n.blocks = block.New(block.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables,
 		Rows: rows.blocks, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group,
 		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool,
-		CheckSpace: n.freeSpaceCheck(nil)})
+		CheckSpace: n.freeSpaceCheck(nil), CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		LifecycleDay: c.LifecycleDay})
+		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize)})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
 		Registers: n.registers, Blocks: n.blocks, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,

@@ -94,10 +94,11 @@ func (r *simulation) survivorsCanConnect() bool {
 }
 
 // isCalm reports whether the plan has no faults, and hence no layout migration. An abandoned upload counts as
-// a fault, because it can leave a reference on a replica that never receives the block.
+// a fault, because it can leave a reference on a replica that never receives the block. A plan with
+// erasure coding is never calm, because its uploads share blocks.
 func (p *Plan) isCalm() bool {
 	abandons := slices.ContainsFunc(p.Ops, func(op workload.Op) bool { return op.Kind == workload.Abandon })
-	return len(p.Faults) == 0 && !p.Config.Buggify && !p.Config.Mail && !abandons
+	return len(p.Faults) == 0 && !p.Config.Buggify && !p.Config.Mail && !abandons && !p.Config.Erasure.isEnabled()
 }
 
 // missingCopyInterval is the interval at which a calm run asks every node for missing blocks.

@@ -42,6 +42,8 @@ type Plan struct {
 	// Expiring are operations on a third bucket with lifecycle rules. That bucket is versioned if the others
 	// are.
 	Expiring []workload.Op
+	// Archive are operations on a second bucket of a plan with erasure coding.
+	Archive []workload.Op
 	// Mail are the steps of mail clients. A plan with Config.Mail has no other clients.
 	Mail []messages.Step
 }
@@ -100,6 +102,8 @@ type Config struct {
 	Webhook bool `json:"webhook,omitempty"`
 	// Replication replicates all buckets to an external store.
 	Replication bool `json:"replication,omitempty"`
+	// Erasure is the zero value unless the plan uses erasure coding.
+	Erasure Erasure `json:"erasure,omitzero"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
@@ -143,6 +147,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	if len(p.Expiring) > 0 {
 		w.LifecycleDay = shortDay
 	}
+	c.Erasure.applyTo(&w)
 	if c.SSD {
 		w.Disk = disk.SSDTiming()
 	}
@@ -207,6 +212,9 @@ func (p *Plan) Write(w io.Writer) error {
 	for _, op := range p.Expiring {
 		line("expiring", op)
 	}
+	for _, op := range p.Archive {
+		line("archive", op)
+	}
 	for _, s := range p.Mail {
 		line("mail", s)
 	}
@@ -266,11 +274,11 @@ func (p *Plan) parseLine(word, rest string) (err error) {
 		var e fault.Event
 		e, err = fault.Parse(rest)
 		p.Faults = append(p.Faults, e)
-	case "op", "late", "version", "expiring":
+	case "op", "late", "version", "expiring", "archive":
 		var op workload.Op
 		err = decodeStrict(rest, &op)
 		list := map[string]*[]workload.Op{"op": &p.Ops, "late": &p.Late, "version": &p.Versions,
-			"expiring": &p.Expiring}[word]
+			"expiring": &p.Expiring, "archive": &p.Archive}[word]
 		*list = append(*list, op)
 	case "mail":
 		var s messages.Step
@@ -313,5 +321,6 @@ func (p *Plan) clone() *Plan {
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
 	q.Config.Homes = slices.Clone(p.Config.Homes)
+	q.Archive, q.Config.Erasure.Changes = slices.Clone(p.Archive), slices.Clone(p.Config.Erasure.Changes)
 	return &q
 }

@@ -149,9 +149,12 @@ func Run(p *Plan, o Options) *Result {
 	defer w.Close()
 	run := &simulation{Result: r, w: w, plan: p}
 	r.Err = run.runPhases()
+	if run.blocks != nil { // first, because they are usually the cause of the others
+		r.Violations = append(run.blocks.Violations, r.Violations...)
+	}
 	r.Hash, r.Events, r.Virtual = w.Sched.TraceHash(), w.Sched.EventCount(), w.Sched.Now()
 	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.RareStateCounts(), w.Sched.RecordedEvents(), w.Sched.HashCheckpoints()
-	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops)
+	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops) + len(run.archive.Ops)
 	return r
 }
 
@@ -172,6 +175,10 @@ type simulation struct {
 	webhook     flakyWebhook
 	lateWebhook flakyWebhook
 	destination flakyDestination
+
+	blocks     *world.BlockWatcher // nil unless the plan uses erasure coding
+	archiveKey bucket.Key
+	archive    check.History
 }
 
 func (r *simulation) runPhases() error {
@@ -197,8 +204,14 @@ func (r *simulation) runPhases() error {
 	if err := r.configureBackgroundWork(); err != nil {
 		return fmt.Errorf("configure lifecycle rules and notifications: %w", err)
 	}
+	if err := r.configureErasure(); err != nil {
+		return fmt.Errorf("configure erasure coding: %w", err)
+	}
 	r.startedAt = r.w.Sched.Now()
 	r.faults = r.w.InjectFaults(r.plan.Faults)
+	for _, change := range r.plan.Config.Erasure.Changes {
+		r.faults.ChangeCode(change.At, change.Code)
+	}
 	if span := r.plan.Config.Span; span > 0 {
 		r.w.Sched.After(span, r.faults.HealTemporary)
 	}
@@ -342,6 +355,14 @@ func (r *simulation) runWorkload(context.Context) error {
 		}
 		return nil
 	})
+	if len(r.plan.Archive) > 0 {
+		g.Go("archive", func(context.Context) error {
+			c := r.archiveClientConfig()
+			c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
+			workload.Run(c, newWorkloadPlan(r.plan.Archive))
+			return nil
+		})
+	}
 	if len(r.plan.Expiring) > 0 {
 		g.Go("expiring", func(context.Context) error {
 			c := r.expiringClientConfig()
@@ -441,7 +462,7 @@ func (r *simulation) verifyAfterHealing() error {
 		return err
 	}
 	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitLateWebhook,
-		r.awaitReplication, r.checkRetentionsExpire}
+		r.awaitReplication, r.checkRetentionsExpire, r.awaitPlacement}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -498,6 +519,10 @@ func (r *simulation) checkHistory() error {
 	r.Violations = slices.Concat(r.Violations, verdict.Violations, check.K2VItems(r.Items))
 	r.Unknown = len(verdict.Report.Unknown)
 	if err != nil {
+		return err
+	}
+	archived, err := check.CrossCheck(&r.archive, stepBudget)
+	if r.Violations = append(r.Violations, archived.Violations...); err != nil {
 		return err
 	}
 	back, unknown, err := check.MonotonicReads(r.History, stepBudget)

@@ -28,6 +28,8 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 		},
 		Reduce: func(s *shrinker) {
 			explore.MinimizeList(s, "faults", func(p *Plan) *[]fault.Event { return &p.Faults }, nil)
+			explore.MinimizeList(s, "code changes",
+				func(p *Plan) *[]CodeChange { return &p.Config.Erasure.Changes }, nil)
 			dropOperations(s)
 			dropNodes(s)
 			simplifyConfig(s)
@@ -43,7 +45,7 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 
 // operationCount returns the number of operations of all clients.
 func (p *Plan) operationCount() int {
-	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail)
+	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail) + len(p.Archive)
 }
 
 // dropOperations removes as many client operations as it can. The pause before a removed operation is added to
@@ -58,6 +60,7 @@ func dropOperations(s *shrinker) {
 	explore.MinimizeList(s, "operations on versions", func(p *Plan) *[]workload.Op { return &p.Versions }, nil)
 	explore.MinimizeList(s, "operations under lifecycle rules",
 		func(p *Plan) *[]workload.Op { return &p.Expiring }, nil)
+	explore.MinimizeList(s, "operations on the archive", func(p *Plan) *[]workload.Op { return &p.Archive }, nil)
 	explore.MinimizeList(s, "mail steps", func(p *Plan) *[]messages.Step { return &p.Mail }, nil)
 	explore.MinimizeList(s, "late operations", func(p *Plan) *[]workload.Op { return &p.Late }, nil)
 	explore.MinimizeList(s, "operations", func(p *Plan) *[]workload.Op { return &p.Ops },
@@ -104,6 +107,7 @@ func simplifyConfig(s *shrinker) {
 		func(c *Config) { c.GCAge = 0 }, func(c *Config) { c.MailFaults = 0 },
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
 		func(c *Config) { c.Replication = false },
+		func(c *Config) { c.Erasure.ExtraDisks = 0 }, func(c *Config) { c.Erasure.Transition = false },
 		func(c *Config) { c.Homes = nil }, func(c *Config) { c.UploadMbit, c.DownloadMbit = 0, 0 },
 	} {
 		s.Try("options", func(q *Plan) bool {

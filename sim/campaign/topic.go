@@ -18,6 +18,7 @@ type topic struct {
 
 var topics = []topic{
 	{"identity", (*Plan).drawIdentity, identityRareStates},
+	{"erasure", (*Plan).drawErasure, erasureRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

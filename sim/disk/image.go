@@ -30,6 +30,8 @@ type Image struct {
 	// Interrupt, if not nil, is called once, by the next Write, between its rename and its directory sync. It
 	// is a hook for cutting the power at the worst moment.
 	Interrupt func()
+	// OnChange, if not nil, is called whenever a Write or Remove has become visible. It must not block.
+	OnChange func(block.Hash)
 
 	files    *btree.BTreeG[*dirEntry]
 	dirty    [256][]*dirEntry // files with unsynced changes, by directory, oldest change first
@@ -119,6 +121,9 @@ func (m *Image) setCachedInode(h block.Hash, to *inode) {
 	m.changes++
 	f.cached = to
 	f.pending = append(f.pending, dirChange{m.changes, to})
+	if m.OnChange != nil {
+		m.OnChange(h)
+	}
 }
 
 // syncDir makes a directory's changes durable up to sequence number upTo.

@@ -165,7 +165,7 @@ func (op *Op) onNextNode() *Op {
 // uploadParts creates a multipart upload, sends its parts and returns the request body that completes it.
 func (r *runner) uploadParts(op *Op) (id, document string, ok bool) {
 	a := request{method: http.MethodPost, key: op.Key, query: "uploads="}
-	a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)}}
+	a.header = op.setStorageClass(http.Header{idHeader: {strconv.FormatUint(op.ID, 10)}})
 	ans := r.roundTrip(op, a)
 	var x struct{ UploadId string }
 	if ans.outcome != check.OK || !decodeXML(ans.xmlBody, &x) || x.UploadId == "" {

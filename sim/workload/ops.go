@@ -51,6 +51,7 @@ func (r *runner) putObject(op *Op) {
 		v.size)
 	a.header = http.Header{idHeader: {strconv.FormatUint(op.ID, 10)},
 		"Content-Type": {"application/x-granary"}}
+	op.setStorageClass(a.header)
 	rec := op.putHistoryOp()
 	rec.Condition = r.setCondition(op, a.header)
 	if op.Kind == Abandon {
@@ -201,7 +202,7 @@ func objectSize(ans response) int64 {
 
 // copyObject copies an object, recording a read of the source and a write of the destination.
 func (r *runner) copyObject(op *Op) {
-	a := request{method: http.MethodPut, key: op.Key, header: http.Header{}}
+	a := request{method: http.MethodPut, key: op.Key, header: op.setStorageClass(http.Header{})}
 	a.header.Set("X-Amz-Copy-Source", r.c.Bucket+"/"+escapeKey(op.From))
 	to := r.beginOp(op, check.Op{Kind: check.Put, Key: op.Key, CopySource: op.From, Size: -1, Note: "copy"})
 	from := r.beginOp(op, check.Op{Kind: check.Head, Key: op.From, Size: -1, Note: "source of copy"})

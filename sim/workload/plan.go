@@ -52,6 +52,8 @@ type Op struct {
 	Delim  string                 `json:"delim,omitempty"`  // for List
 	Max    int                    `json:"max,omitempty"`    // for List: the page size
 	Level  check.ConsistencyLevel `json:"level,omitempty"`  // for reads; empty means the bucket's level
+	// Class is the storage class of the object that the operation writes; empty means none is named.
+	Class string `json:"class,omitempty"`
 	// Retain is the retention period for the version that the operation writes or locks. A negative value
 	// requests a legal hold.
 	Retain time.Duration `json:"retain,omitempty"`

@@ -30,7 +30,11 @@ func (w *World) CheckIntegrity() (all []check.Violation, err error) {
 }
 
 func (w *World) runOfflineCheck(r kv.Reader, m *Machine) (*node.CheckReport, error) {
-	stopped := node.OfflineChecker{Env: w.Env, KV: r, Disk: readOnlyDisk{Image: m.Disk}, Content: true}
+	d, err := m.openDisks(w.Env, func(image *disk.Image) (block.Disk, error) { return readOnlyDisk{Image: image}, nil })
+	if err != nil {
+		return nil, err
+	}
+	stopped := node.OfflineChecker{Env: w.Env, KV: r, Disk: d, Content: true}
 	return stopped.Check(w.Env.Background())
 }
 

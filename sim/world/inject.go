@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/layout"
@@ -43,6 +44,9 @@ func (w *World) machineOf(host *machine.Machine) *Machine {
 
 // Begin implements fault.Extension.
 func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
+	if e.Kind.Destructive() {
+		f.w.watcher.beginDamage(f.w.machineOf(host))
+	}
 	switch m := f.w.machineOf(host); e.Kind {
 	case fault.RowRot:
 		for i := range e.Amount {
@@ -64,6 +68,9 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 
 // End implements fault.Extension.
 func (f *Faults) End(e fault.Event, host *machine.Machine) {
+	if e.Kind.Destructive() {
+		f.w.watcher.endDamage(f.w.machineOf(host))
+	}
 	switch m := f.w.machineOf(host); e.Kind {
 	case fault.LostStore:
 		f.startOperatorTask(func(ctx context.Context) {
@@ -159,5 +166,34 @@ func (f *Faults) startOperatorTask(task func(ctx context.Context)) {
 	f.w.Env.Go("fault", func() {
 		task(f.w.Env.Background())
 		f.operatorTasks--
+	})
+}
+
+// codeChangeAttempts is the number of times that the operator of ChangeCode tries, a second apart.
+const codeChangeAttempts = 10
+
+// ChangeCode simulates an operator who applies a layout with another code, such as "2+1" or "none", after the
+// given delay. The operator gives up if faults or another migration prevent that for too long.
+func (f *Faults) ChangeCode(delay time.Duration, code string) {
+	r := f.w.Sched.Rand(fmt.Sprintf("code %v after %v", code, delay))
+	change := func(ctx context.Context, c *membership.Cluster) error {
+		to, err := layout.DefaultParams().WithCode(code)
+		if err == nil {
+			err = c.StageParams(ctx, func(p *layout.Params) { p.Replicas, p.Data = to.Replicas, to.Data })
+		}
+		if err == nil {
+			_, err = c.ApplyStaged(ctx)
+		}
+		return err
+	}
+	f.startOperatorTask(func(ctx context.Context) {
+		for attempt := 0; attempt < codeChangeAttempts && f.w.Env.Sleep(ctx, delay) == nil; attempt++ {
+			err := f.w.WithCluster(ctx, f.w.Machines[r.IntN(len(f.w.Machines))], change)
+			if f.w.Env.Sometimes("a code was changed under faults", err == nil); err == nil {
+				return
+			}
+			f.w.Env.Info("an operator failed to change the code", "error", err)
+			delay = time.Second
+		}
 	})
 }

@@ -90,7 +90,7 @@ func (m *Machine) storedBlocks(n *node.Node) (map[block.Hash]bool, error) {
 		}
 		for _, h := range page {
 			after = h
-			here[h] = m.Disk.Peek(h) != nil
+			here[h] = m.hasFile(h)
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
+	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/repair"
@@ -66,6 +67,11 @@ type Options struct {
 	// SlowRequest is the threshold of the slow-request log; 0 disables it. Requests are timed either way, which
 	// does not affect the schedule, but looking up a replica's name for a log line does.
 	SlowRequest time.Duration
+	// ExtraDisks is the number of block disks that each machine has besides Machine.Disk. Faults do not affect them.
+	ExtraDisks int
+	// BlockSize, CodedSizeMin and TrimDelay are passed to node.Config.
+	BlockSize, CodedSizeMin int
+	TrimDelay               time.Duration
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
@@ -87,6 +93,8 @@ type Machine struct {
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
 	SyncDelay time.Duration
+
+	extraDisks []*disk.Image
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -103,6 +111,7 @@ type World struct {
 	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
 	LostDisks map[string][]admin.Disk
 	opts      Options
+	watcher   *BlockWatcher // nil until WatchBlocks is called
 }
 
 // New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
@@ -116,6 +125,11 @@ func New(o Options) (*World, error) {
 	for _, host := range c.Machines {
 		m := &Machine{Machine: host}
 		m.Program.Level = membership.LevelMax
+		for range o.ExtraDisks {
+			image := disk.NewImage()
+			image.Timing, image.NoSync = o.Disk, o.NoSync
+			m.extraDisks = append(m.extraDisks, image)
+		}
 		m.Process = machine.Process{
 			Start:    func(env *sched.Env) error { return w.startNode(m, env) },
 			Stopping: func() { m.Node = nil },
@@ -156,13 +170,17 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := disk.Open(env, m.Disk)
+	d, err := m.openDisks(env, func(image *disk.Image) (block.Disk, error) {
+		image.OnChange = func(h block.Hash) { w.watcher.onFileChange(h) }
+		return disk.Open(env, image)
+	})
 	if err != nil {
 		return nil, err
 	}
 	var store kv.Store = memkv.Open(env, m.KV, memkv.Options{
 		Latency:   func(int, int64) time.Duration { return w.opts.CommitLatency + m.SyncDelay },
 		Sync:      m.SyncError,
+		OnCommit:  func(key []byte) { w.watcher.onCommit(m, key) },
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
 	if w.opts.wrapStore != nil {
@@ -179,6 +197,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
+		BlockSize: w.opts.BlockSize, CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
 		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m),
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
 		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})

@@ -128,6 +128,9 @@ type Options struct {
 	Sync func() error
 	// OnFailure, if not nil, is called once when the store fails; the node must then stop.
 	OnFailure func(error)
+	// OnCommit, if not nil, is called for each key that a commit has written or deleted, once the whole commit is
+	// durable. It must not block or use the store.
+	OnCommit func(key []byte)
 }
 
 // Store implements kv.Store over a DiskImage.
@@ -233,6 +236,9 @@ func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 		}
 	}
 	s.image.durable, s.image.inFlight = next, snapshot{}
+	if s.opts.OnCommit != nil {
+		writes.Each(func(w overlay.Write) { s.opts.OnCommit(w.Key) })
+	}
 	s.tx.Lock()
 	defer s.tx.Unlock()
 	s.visible = next
