@@ -6,7 +6,7 @@ SEEDS ?= 1000
 COVER_SEEDS ?= 200
 MAIL_SEEDS ?= 100
 # The features that have their own simulation plans; see "sim -focus".
-TOPICS ?= identity
+TOPICS ?= erasure identity
 TOPIC_SEEDS ?= 200
 SHARD ?= 1/1
 FIRST ?= -1
@@ -19,7 +19,7 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
 .PHONY: help run test test-short check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
-	check-console console-speed check-chart
+	check-console console-speed check-chart bench-erasure
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -98,6 +98,10 @@ bench: ## Measure throughput, CPU and memory of real processes and the simulator
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench load -granary $(BIN)/granary
 	$(GO) run ./bench k2v -granary $(BIN)/granary
+
+bench-erasure: ## Compare the erasure code 2+1 with three copies; MINIO=FILE adds MinIO
+	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
+	$(GO) run ./bench erasure -granary $(BIN)/granary $(if $(MINIO),-minio $(MINIO))
 
 hostile: ## Measure normal clients and a restart among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -17,6 +17,7 @@ import (
 	"granary/bench/console"
 	"granary/bench/crash"
 	"granary/bench/e2e"
+	"granary/bench/erasure"
 	"granary/bench/harness"
 	"granary/bench/hostile"
 	"granary/bench/importer"
@@ -34,6 +35,7 @@ var commands = []harness.Command{
 	{Name: "console", Main: console.Main, Summary: "serve the web console of a simulated cluster"},
 	{Name: "crash", Main: crash.Main, Summary: "test durability under kills, freezes, full disks and packet loss"},
 	{Name: "e2e", Main: e2e.Main, Summary: "run the end-to-end tests with real S3 and mail clients"},
+	{Name: "erasure", Main: erasure.Main, Summary: "compare the costs of the erasure code 2+1 and of three copies"},
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
 	{Name: "import", Main: importer.Main, Summary: "test an import from granary or Garage that is killed twice"},
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 
@@ -84,4 +85,39 @@ func probeWrite(ctx context.Context, client *minio.Core) error {
 		return err
 	}
 	return client.RemoveBucket(ctx, bucket)
+}
+
+// StartMinIOCluster starts three MinIO servers with one drive each and the code 2+1, and waits until they serve
+// requests. The servers talk to each other without TLS. o.Binary is the path of the minio binary.
+func StartMinIOCluster(ctx context.Context, o Options) (*Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
+	defer cancel()
+	c := &Cluster{Key: AccessKey{ID: randomHex(10), Secret: randomHex(20)}}
+	var drives []string
+	for i := range 3 {
+		n, err := newNode(o, fmt.Sprint("minio", i+1), "")
+		if err != nil {
+			return nil, err
+		}
+		// MINIO_CI_CD allows drives on the root file system.
+		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
+			"MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_STORAGE_CLASS_STANDARD=EC:1")
+		c.Nodes, drives = append(c.Nodes, n), append(drives, "http://"+n.S3+n.DataDir)
+	}
+	for _, n := range c.Nodes {
+		args := append([]string{"server", "--quiet", "--address", n.S3}, drives...)
+		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.startProcess(args...)); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+	}
+	for i, n := range c.Nodes {
+		client, err := c.S3Client(i)
+		if err == nil {
+			err = n.awaitCondition(ctx, "serve", func() error { return probeWrite(ctx, client) })
+		}
+		if err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+	}
+	return c, nil
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/bench/harness"
@@ -24,12 +25,13 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, frozen, full, alerts, network, nat or leaks (which takes 20 minutes)")
+		"run one part: kills, frozen, full, alerts, network, nat, erasure, conversion or leaks (which takes 20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	if !slices.Contains([]string{"", "kills", "frozen", "full", "alerts", "network", "nat", "leaks"}, *only) {
-		return fmt.Errorf("-only %s: want kills, frozen, full, alerts, network, nat or leaks", *only)
+	names := []string{"kills", "frozen", "full", "alerts", "network", "nat", "erasure", "conversion", "leaks"}
+	if *only != "" && !slices.Contains(names, *only) {
+		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
 	}
 	o.Folder, h.KeepOnFailure = h.Dir, true
 	o.Logf("binary %s, seed %d, folder %s", o.Binary, o.Seed, o.Folder)
@@ -43,6 +45,8 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		{"alerts", CheckAlerts},
 		{"network", NetworkFaults},
 		{"nat", NATFaults},
+		{"erasure", CheckErasureKills},
+		{"conversion", CheckConversion},
 		{"leaks", CheckBlockLeaks},
 	} {
 		if *only != part.name && (*only != "" || part.name == "leaks") {

@@ -8,7 +8,7 @@
 //
 // Other tests freeze a node, fill a disk, drop packets ([NetworkFaults]) and put nodes behind NAT
 // ([NATFaults]). Killing a process does not discard unsynced writes as a power failure does; the simulator
-// covers that case.
+// covers that case. [CheckErasureKills] and [CheckConversion] test erasure coding.
 //
 // This package is not public API, and may change at any time.
 package crash

@@ -29,6 +29,9 @@ type Load struct {
 	avoidDown atomic.Bool  // the down node is frozen and would hang connections, so clients must not use it
 	failures  atomic.Int64 // failures through nodes that were up
 
+	largeObjects bool // most objects are large enough to be erasure-coded
+	stockKeys    int  // number of keys after the workers' own, which writeStock has written
+
 	mu           sync.Mutex
 	firstFailure error
 }
@@ -148,7 +151,7 @@ func (l *Load) Verify(ctx context.Context) error {
 func (l *Load) readAllKeys(ctx context.Context) error {
 	return parallel.All(len(l.clients), func(i int) (failed error) {
 		k := &worker{Load: l, id: workers + i}
-		for key := range keyCount {
+		for key := range keyCount + l.stockKeys {
 			if err := k.get(ctx, i, keyName(key)); err != nil {
 				failed = errors.Join(failed,
 					fmt.Errorf("%s through %s: %w", keyName(key), l.cluster.Nodes[i].Name, err))

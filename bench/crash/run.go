@@ -22,6 +22,8 @@ type Options struct {
 	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults and NATFaults
 	Window    time.Duration                    // how long NetworkFaults measures under each fault
 	Logf      func(format string, args ...any) // prints a progress line
+
+	coded bool // RunKillRounds uses a coded bucket
 }
 
 // KillStats summarizes the kills performed by RunKillRounds.
@@ -52,12 +54,15 @@ const (
 // The directory of the failing cluster is kept.
 func RunKillRounds(ctx context.Context, o Options) (KillStats, error) {
 	sums := KillStats{KillsByCause: map[string]int{}}
+	env := []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s"}
+	if o.coded {
+		env = append(env, shortTrimDelay)
+	}
 	began := time.Now()
 	for round := 0; sums.Kills < o.Kills && (o.TimeLimit == 0 || sums.Took < o.TimeLimit); round++ {
 		folder := filepath.Join(o.Folder, fmt.Sprint("round", round))
 		r := rand.New(rand.NewPCG(o.Seed, uint64(round)))
-		c, err := cluster.StartThreeNodes(ctx, cluster.Options{Binary: o.Binary, Folder: folder,
-			Env: []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s"}})
+		c, err := cluster.StartThreeNodes(ctx, cluster.Options{Binary: o.Binary, Folder: folder, Env: env})
 		if err != nil {
 			return sums, fmt.Errorf("round %d: %w", round, err)
 		}
@@ -81,6 +86,11 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	if err != nil {
 		return err
 	}
+	if l.largeObjects = o.coded; o.coded {
+		if err := l.enableCode(ctx); err != nil {
+			return err
+		}
+	}
 	points := HasFailpoints(c.Nodes[0])
 	stop := l.Start(ctx)
 	defer stop()
@@ -96,6 +106,11 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	stop()
 	if err := l.Verify(ctx); err != nil {
 		return err
+	}
+	if o.coded {
+		if err := checkHasFragments(c); err != nil {
+			return err
+		}
 	}
 	o.Logf("verified: %s", l.Summary())
 	if n, first := l.Failures(); n > 0 {

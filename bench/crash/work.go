@@ -79,6 +79,10 @@ func (w *worker) chooseNode() int {
 // randomObjectSize returns a random object size that is stored inline, in one block or in several blocks.
 func (w *worker) randomObjectSize() int64 {
 	switch p := w.rand.IntN(100); {
+	case w.largeObjects && p < 30:
+		return 128<<10 + w.rand.Int64N(900<<10)
+	case w.largeObjects && p < 60:
+		return 1<<20 + w.rand.Int64N(2<<20)
 	case p < 70:
 		return content.HeaderSize + w.rand.Int64N(3000)
 	case p < 98:

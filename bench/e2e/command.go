@@ -62,6 +62,7 @@ var scenarios = []struct {
 	{"limit", runLimitScenario},
 	{"join", runJoinScenario},
 	{"grow", runGrowthScenario},
+	{"erasure", runErasureScenario},
 	{"upgrade", runUpgradeScenario},
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},

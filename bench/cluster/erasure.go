@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"granary/core/store/block"
+)
+
+// CodedClass is a storage class whose objects are erasure-coded if the layout has a code.
+const CodedClass = "STANDARD_IA"
+
+// EnableErasureCode applies a layout with the code 2+1, and waits until all nodes have migrated to it.
+func (c *Cluster) EnableErasureCode(ctx context.Context) error {
+	if err := errors.Join(c.WaitConnected(ctx), c.WaitLayoutStable(ctx)); err != nil {
+		return err
+	}
+	if _, err := c.Nodes[0].RunCommand(ctx, "layout", "params", "--code", "2+1"); err != nil {
+		return err
+	}
+	if _, err := c.Nodes[0].RunCommand(ctx, "layout", "apply", "--confirm", "no_spare_fragment"); err != nil {
+		return err
+	}
+	// The first node reports the migration until the others have taken part in it.
+	return c.WaitLayoutStable(ctx)
+}
+
+// SetCodedClass makes CodedClass the default storage class of a bucket.
+func (c *Cluster) SetCodedClass(ctx context.Context, bucket string) error {
+	_, err := c.Nodes[0].RunCommand(ctx, "bucket", "class", bucket, CodedClass)
+	return err
+}
+
+// BlockFiles returns the size in bytes of each file in the node's default block directory, by file name.
+func (n *Node) BlockFiles() (map[string]int64, error) {
+	sizes := map[string]int64{}
+	err := filepath.WalkDir(filepath.Join(n.DataDir, "blocks"), func(_ string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() {
+			var info fs.FileInfo
+			if info, err = d.Info(); err == nil {
+				sizes[d.Name()] = info.Size()
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) { // renamed or removed during the walk
+			return nil
+		}
+		return err
+	})
+	return sizes, err
+}
+
+// FullBlocks returns the hashes of the full-sized blocks of an object's content.
+func FullBlocks(content []byte) (hashes []block.Hash) {
+	for ; len(content) >= block.SizeMax; content = content[block.SizeMax:] {
+		hashes = append(hashes, block.HashOf(content[:block.SizeMax]))
+	}
+	return hashes
+}
+
+// WaitFragments waits until every node stores each of the given full-sized, incompressible blocks as a fragment of
+// the code 2+1.
+func (c *Cluster) WaitFragments(ctx context.Context, hashes []block.Hash, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return Poll(ctx, 200*time.Millisecond, func() error {
+		for _, n := range c.Nodes {
+			sizes, err := n.BlockFiles()
+			if err != nil {
+				return err
+			}
+			for _, h := range hashes {
+				if size := sizes[h.String()]; size < block.SizeMax/2 || size > block.SizeMax*51/100 {
+					return fmt.Errorf("%s has %d bytes of block %v, want a fragment", n.Name, size, h)
+				}
+			}
+		}
+		return nil
+	})
+}
