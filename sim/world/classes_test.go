@@ -134,6 +134,16 @@ func TestTooFewFragments(t *testing.T) {
 	}
 }
 
+// runLifecycle requests a scan of the bucket photos, and returns the machine that runs it.
+func (c *client) runLifecycle() *Machine {
+	c.t.Helper()
+	for i := range c.w.Machines { // a simulated node has no admin API before its first request
+		answerOf[[]admin.Job](c.from(i), "GET", "/v1/jobs", "")
+	}
+	node := answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
+	return c.w.Machines[slices.IndexFunc(c.w.Machines, func(m *Machine) bool { return m.ID.String() == node.ID })]
+}
+
 // TestTransition checks that a requested scan codes an object from before versioning, a noncurrent version and a
 // locked version, and changes nothing else that clients see.
 func TestTransition(t *testing.T) {
@@ -166,7 +176,7 @@ func TestTransition(t *testing.T) {
 	if n := due(); n != 3 {
 		t.Errorf("%d versions are due, want 3", n)
 	}
-	answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
+	c.runLifecycle()
 	w.mustRun(t, 10*time.Second)
 	if n := due(); n != 0 {
 		t.Errorf("%d versions are still due", n)
@@ -189,20 +199,17 @@ func TestTransition(t *testing.T) {
 func TestInterruptedTransition(t *testing.T) {
 	w, c := newCodedWorld(t, 4)
 	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", `{"transitions":[{"class":"GLACIER"}]}`)
-	run := func() *Machine {
-		node := answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
-		return w.Machines[slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID.String() == node.ID })]
-	}
 	const steps = 8
 	for i := range steps {
 		c.store(fmt.Sprint(i), classObjectSize)
 		w.mustRun(t, time.Second)
-		m := run()
+		m := c.runLifecycle()
 		w.mustRun(t, time.Duration(i)*2*time.Millisecond)
 		w.Crash(m)
+		w.mustRun(t, time.Second)
 		w.Boot(m)
 		w.mustRun(t, 20*time.Second)
-		run()
+		c.runLifecycle()
 		w.mustRun(t, 5*time.Second)
 	}
 	w.mustRun(t, trimTime)
