@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// commandTimeout bounds one command.
-const commandTimeout = 2 * time.Minute
+// commandTimeout bounds one command. A search of every message is slow on a busy machine.
+const commandTimeout = 10 * time.Minute
 
 // ErrRefused means that the server responded with a failure. The connection remains usable.
 var ErrRefused = errors.New("refused")
