@@ -57,7 +57,7 @@ func (c *call) assumeRole() (any, error) {
 			"arn:aws:iam::%s:role/%s, or omit it. Roles are assumed with AssumeRoleWithWebIdentity.", AccountID,
 			bucket.SelfRole)
 	}
-	issued, err := c.issueCredentials(who.Key, "")
+	issued, err := c.issueCredentials(who.SigningKey(), "")
 	return struct {
 		XMLName xml.Name `xml:"AssumeRoleResult"`
 		issuedCredentials

@@ -46,6 +46,14 @@ func (c *Caller) ID() KeyID {
 	return c.Principal.ID
 }
 
+// SigningKey returns Key with the secret that signed the request, which may be the previous one of a rotation. A
+// session issued from it ends when that secret does.
+func (c *Caller) SigningKey() Key {
+	k := c.Key
+	k.Secret = c.secret
+	return k
+}
+
 func (c *Caller) addPolicy(cache *policyCache, list *[]namedPolicy, document, title string, of *Key) {
 	if document != "" {
 		*list = append(*list, namedPolicy{cache.loadIdentity(document), title + of.describe()})

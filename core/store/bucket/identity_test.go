@@ -319,3 +319,25 @@ func TestBackupOfIdentities(t *testing.T) {
 		}
 	}
 }
+
+// TestSessionEndsWithPreviousSecret checks that the holder of a replaced secret cannot outlast the overlap of the
+// rotation by asking for a session.
+func TestSessionEndsWithPreviousSecret(t *testing.T) {
+	o := newOffice(t, "")
+	var who *bucket.Caller
+	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		if _, err = s.RotateKey(ctx, o.key.ID, 10*time.Second); err == nil {
+			who, err = authenticate(ctx, s, permanent(o.key))
+		}
+		return err
+	})
+	c := o.session(who.SigningKey(), bucket.Session{Use: bucket.UseS3})
+	o.run(time.Second)
+	if d := o.decide(c, o.home, readHome); !d.Allowed {
+		t.Errorf("refused during the overlap: %s", d.Rule)
+	}
+	o.run(10 * time.Second)
+	if o.decide(c, o.home, readHome).Allowed {
+		t.Error("allowed after the overlap")
+	}
+}
