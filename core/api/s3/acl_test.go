@@ -258,3 +258,21 @@ func TestBucketACL(t *testing.T) {
 	w.checkPublic("/fresh", true)
 	w.checkConfiguration("/fresh?ownershipControls", ownershipXML("BucketOwnerPreferred"))
 }
+
+// TestCreateBucketObeysIdentityPolicy checks that the headers of CreateBucket make no setting that the caller is
+// denied.
+func TestCreateBucketObeysIdentityPolicy(t *testing.T) {
+	const ownership = "X-Amz-Object-Ownership: BucketOwnerPreferred"
+	for action, headers := range map[string][]string{
+		"s3:PutBucketAcl":                     {publicRead, ownership},
+		"s3:PutBucketOwnershipControls":       {ownership},
+		"s3:PutBucketObjectLockConfiguration": {"X-Amz-Bucket-Object-Lock-Enabled: true"},
+	} {
+		w := newWorld(t)
+		k := w.store.keys[adminKey]
+		k.Policy = `{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"` + action + `","Resource":"*"}}`
+		w.store.keys[adminKey] = k
+		w.refused(403, "AccessDenied", putWith("/fresh", headers...))
+		w.must(200, putWith("/fresh"))
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/limit"
+	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 )
@@ -120,6 +121,9 @@ func (c *request) createBucket() error {
 	if err != nil {
 		return err
 	}
+	if err := c.authorizeInitialSettings(&settings); err != nil {
+		return err
+	}
 	owner := limit.Client{Credential: string(c.caller.ID())}
 	c.h.creating.TryAcquire(owner)
 	defer c.h.creating.Release(owner, 1)
@@ -173,6 +177,27 @@ func (c *request) parseInitialSettings(b []byte) (s initialSettings, err error) 
 		return s, err
 	}
 	return s, checkTags(s.tags, tagging.BucketMax)
+}
+
+// authorizeInitialSettings checks that the caller, as the owner of the new bucket, could also make the settings
+// afterwards. Otherwise CreateBucket would bypass its limits and the Deny statements of its identity policies.
+func (c *request) authorizeInitialSettings(s *initialSettings) error {
+	owned := bucket.Bucket{Name: c.bucketName, Grants: []bucket.Grant{{Key: c.caller.ID(), Owner: true}}}
+	for _, setting := range [...]struct {
+		requested bool
+		action    policy.Action
+	}{
+		{s.publicRead, "s3:PutBucketAcl"},
+		{s.ownership != bucket.OwnerEnforced, "s3:PutBucketOwnershipControls"},
+		{s.objectLock, "s3:PutBucketObjectLockConfiguration"},
+	} {
+		if setting.requested {
+			if err := c.authorizeAction(&owned, setting.action, ""); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // configureNewBucket applies the initial settings to a newly created bucket. On failure it deletes the bucket,
