@@ -232,6 +232,14 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact b
 	if err == nil {
 		err = s.codecs.verifyStored(ctx, stored, h)
 	}
+	if found := holdingOf(stored); err == nil && !found.IsCopy() {
+		// After an interrupted write, another disk may have the copy that was to replace this fragment.
+		best, err := s.findBestFile(ctx, h, buf)
+		if best.disk != nil {
+			found = best.Holding
+		}
+		return found, err == nil, err
+	}
 	if err == nil || ctx.Err() != nil {
 		return holdingOf(stored), err == nil, err
 	}
