@@ -118,7 +118,13 @@ func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
 		if c.hasFallback {
 			return a.tally.Failures(), a.tally.QuorumError(c.hash.String(), s.topology.Describe, false)
 		}
-		return a.tally.Failures(), s.quorumError(c.hash, a.tally, err)
+		err = s.quorumError(c.hash, a.tally, err)
+		// The error lists the causes of only one replica set, but the caller must learn of any that needs the content.
+		needsBody := func(f quorum.ReplicaFailure) bool { return errors.Is(f.Err, ErrNeedBody) }
+		if !errors.Is(err, ErrNeedBody) && slices.ContainsFunc(a.tally.Failures(), needsBody) {
+			err = errors.Join(err, ErrNeedBody)
+		}
+		return a.tally.Failures(), err
 	}
 	for !a.forwarded && a.callNext() {
 		s.env.Sometimes("a coordinator sent a copy that was not forwarded", true)
