@@ -25,7 +25,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, frozen, full, alerts, network, nat, erasure, conversion or leaks (which takes 20 minutes)")
+		"run one part: kills, frozen, full, alerts, network, nat, erasure, conversion or leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}

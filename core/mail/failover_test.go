@@ -2,7 +2,6 @@ package mail_test
 
 import (
 	"bytes"
-	"context"
 	"io"
 	"maps"
 	"net/http"
@@ -12,7 +11,7 @@ import (
 
 	"granary/core/api/k2v/client"
 	"granary/core/mail"
-	"granary/core/node"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/sim/world"
 )
@@ -59,15 +58,17 @@ func TestReplicationAndPromotion(t *testing.T) {
 		for _, value := range []string{"a", "", "b"} {
 			must(source.Insert(s.ctx, "other", "concurrent", "", client.Value(value)))
 		}
-		check(s.RunOn(s.ctx, s.Machines[0], func(ctx context.Context, n *node.Node) error {
-			b, err := n.Buckets().ByName(ctx, source.Bucket)
-			if err != nil {
-				return err
+		m, configured := s.Machines[0], rt.NewFuture[struct{}](s.Env)
+		m.Env.Go("configure replication", func() {
+			b, err := m.Node.Buckets().ByName(m.Env.Background(), source.Bucket)
+			if err == nil {
+				err = m.Node.Replicator().SetDestination(m.Env.Background(), b, &bucket.ReplicationTarget{
+					Endpoint: "http://s3.example.org", K2VEndpoint: "http://k2v.example.org", Bucket: "replica",
+					Region: world.Region, Key: string(s.Key.ID), Secret: s.Key.Secret})
 			}
-			return n.Replicator().SetDestination(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://s3.example.org",
-				K2VEndpoint: "http://k2v.example.org", Bucket: "replica", Region: world.Region, Key: string(s.Key.ID),
-				Secret: s.Key.Secret})
-		}))
+			configured.Set(struct{}{}, err)
+		})
+		must(configured.Get(s.ctx))
 		must(replica.Insert(s.ctx, "other", "only there", "", client.Value("x")))
 		export := func(c client.Client) string {
 			var b strings.Builder

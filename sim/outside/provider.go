@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -116,15 +117,17 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // redeemCode serves the token endpoint. It checks the verifier only if the authorization had a challenge.
 func (p *Provider) redeemCode(w http.ResponseWriter, r *http.Request) {
 	id, secret, _ := r.BasicAuth()
-	g, challenge := p.findGrant(r.PostFormValue("code"), "%d"), sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
+	body, _ := io.ReadAll(r.Body)
+	form, _ := url.ParseQuery(string(body)) // a malformed form names no grant
+	g, challenge := p.findGrant(form.Get("code"), "%d"), sha256.Sum256([]byte(form.Get("code_verifier")))
 	if g == nil || g.redeemed || id != p.ClientID || secret != p.ClientSecret ||
-		r.PostFormValue("redirect_uri") != g.request.Get("redirect_uri") ||
+		form.Get("redirect_uri") != g.request.Get("redirect_uri") ||
 		g.request.Has("code_challenge") && g.request.Get("code_challenge") != encode(challenge[:]) {
 		w.WriteHeader(http.StatusBadRequest)
 		w.Write(encodeJSON(map[string]string{"error": "invalid_grant"}))
 		return
 	}
 	g.redeemed = true
-	w.Write(encodeJSON(map[string]string{"access_token": r.PostFormValue("code"),
+	w.Write(encodeJSON(map[string]string{"access_token": form.Get("code"),
 		"id_token": p.Sign(map[string]any{"sub": g.claims["sub"], "aud": id, "nonce": g.request.Get("nonce")})}))
 }

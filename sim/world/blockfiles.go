@@ -59,7 +59,7 @@ func (b *blockFiles) inspectFiles(machines []*Machine) [][]block.Holding {
 }
 
 var zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
-	d, _ := zstd.NewReader(nil) // fails only for invalid options
+	d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)) // fails only for invalid options
 	return d
 })
 
@@ -106,7 +106,8 @@ func (b *blockFiles) compareFragments(fragments []*inspectedFile) {
 			err = newEncoder(k).Encode(shards)
 		}
 		f.compared = true
-		f.intact = err == nil && f.holding.Position < len(shards) && bytes.Equal(f.payload(), shards[f.holding.Position])
+		f.intact = err == nil && f.holding.Position < len(shards) &&
+			bytes.Equal(f.payload(), shards[f.holding.Position])
 	}
 }
 

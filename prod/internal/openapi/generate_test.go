@@ -32,6 +32,7 @@ var pathParams = map[string]string{
 	"alerts/{name}":    "Name of the alert destination.",
 	"buckets/{name}":   "Bucket name.",
 	"explain/{node}":   "Node name, ID or ID prefix.",
+	"identities/{id}":  "ID of the user, group or role, such as user/anna, with the slash percent-encoded.",
 	"jobs/{name}":      "Job name.",
 	"keys/{id}":        "Access key ID or name.",
 	"links/{id}":       "ID of the share link.",

@@ -14,7 +14,7 @@ var helpTexts = map[string]string{
 	"block_forwarded_total":          "Number of block copies that this node forwarded to other replicas.",
 	"block_forwards_dropped_total":   "Number of block copies that were left to resync instead of being forwarded.",
 	"block_healed_total":             "Number of damaged or missing blocks found by a scrub and fetched again.",
-	"block_coded_writes_total":       "Number of blocks that this node stored on their replicas as erasure-coded fragments.",
+	"block_coded_writes_total":       "Number of blocks that this node sent as erasure-coded fragments.",
 	"block_coded_fallbacks_total":    "Number of blocks sent as copies after their fragments missed the quorum.",
 	"block_trimmed_total":            "Number of copies that this node replaced with erasure-coded fragments.",
 	"block_hedges_total":             "Number of block reads also sent to another replica because one was slow.",
