@@ -127,12 +127,13 @@ var errorKinds = []struct {
 		"the token was not used; the inviting node must be running and have an open port at that address (see " +
 			"peers.advertise); if it is behind NAT, forward the port, or run granary init on a machine with an " +
 			"open port and join from the others"},
+	// A quorum error also matches the errors of its replicas, which must not hide an unknown outcome.
+	{quorum.ErrUnknown, http.StatusServiceUnavailable, "outcome_unknown",
+		"check whether the change took effect; it is safe to retry"},
 	{rpc.ErrUnreachable, http.StatusBadGateway, "peer_unreachable",
 		"the other node must listen for peers at an address that this node can reach: see peers.advertise"},
 	{membership.ErrNotReady, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{membership.ErrNoLayout, http.StatusServiceUnavailable, "not_ready", "see granary status"},
-	{quorum.ErrUnknown, http.StatusServiceUnavailable, "outcome_unknown",
-		"check whether the change took effect; it is safe to retry"},
 	{quorum.ErrUnavailable, http.StatusServiceUnavailable, "unavailable",
 		"see granary status for offline nodes"},
 	{context.DeadlineExceeded, http.StatusGatewayTimeout, "timeout",
