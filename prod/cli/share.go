@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 
 	"granary/core/api/admin"
@@ -14,11 +15,11 @@ type shareCmd struct {
 }
 
 type shareCreateCmd struct {
-	Folder      string      `arg:"" help:"The folder to share: BUCKET or BUCKET/FOLDER."`
-	Expires     expiryFlag  `required:"" placeholder:"TIME" help:"Lifetime or date, such as 7d."`
-	Upload      bool        `help:"Only upload new files, instead of listing and downloading."`
-	MaxFileSize config.Size `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
-	Owner       string      `placeholder:"WHO" help:"User or key whose rights apply (default: the bucket's owner)."`
+	Folder      string     `arg:"" help:"The folder to share: BUCKET or BUCKET/FOLDER."`
+	Expires     expiryFlag `required:"" placeholder:"TIME" help:"Lifetime or date, such as 7d."`
+	Upload      bool       `help:"Only upload new files, instead of listing and downloading."`
+	MaxFileSize string     `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
+	Owner       string     `placeholder:"WHO" help:"User or key whose rights apply (default: the bucket's owner)."`
 }
 
 // Run creates a share link.
@@ -28,7 +29,14 @@ func (c shareCreateCmd) Run(a *app) error {
 	if in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
 	}
-	in.Upload, in.FileBytesMax, in.ValidSeconds = c.Upload, int64(c.MaxFileSize), c.Expires.seconds()
+	in.Upload, in.ValidSeconds = c.Upload, c.Expires.seconds()
+	if c.MaxFileSize != "" {
+		size, err := config.ParseSize(c.MaxFileSize)
+		if err != nil || size <= 0 {
+			return usageError{fmt.Errorf("--max-file-size %q: want a positive size, such as 500M", c.MaxFileSize)}
+		}
+		in.FileBytesMax = int64(size)
+	}
 	return callAndPrint(a, admin.CreateShareLink, in, func(l admin.ShareLink) {
 		a.printf("%s\n\nAnybody with this link can %s %s/%s until %s.\nTo revoke it: granary share delete %s\n", l.URL,
 			map[bool]string{false: "read", true: "upload to"}[l.Upload], l.Bucket, l.Prefix,

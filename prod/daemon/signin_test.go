@@ -153,6 +153,14 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 	callExpecting(t, 200, ben, admin.GetStatus, admin.StatusQuery{})
 	callExpecting(t, 403, h.operator, admin.ListMyKeys, nil)
 
+	var refusal *admin.Error // invalid requests count too, and write nothing
+	for i := 0; i < 100 && (refusal == nil || refusal.Status == 400); i++ {
+		errors.As(admin.CreateMyShareLink.Call(t.Context(), ben, admin.CreateMyShareLinkRequest{}, nil), &refusal)
+	}
+	if refusal == nil || refusal.Status != http.StatusTooManyRequests {
+		t.Errorf("100 requests for a link at once: %v", refusal)
+	}
+
 	h.signIn(t, 200, "2", "renamed", "family") // the provider has removed ben from staff
 	callExpecting(t, 403, ben, admin.GetStatus, admin.StatusQuery{})
 	callExpecting(t, 200, anna, admin.EndMySessions, nil)
