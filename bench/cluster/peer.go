@@ -102,7 +102,13 @@ func StartMinIOCluster(ctx context.Context, o Options) (*Cluster, error) {
 		// MINIO_CI_CD allows drives on the root file system.
 		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
 			"MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_STORAGE_CLASS_STANDARD=EC:1")
-		c.Nodes, drives = append(c.Nodes, n), append(drives, "http://"+n.S3+n.DataDir)
+		address := n.S3
+		if _, err := os.Stat("/.dockerenv"); err == nil {
+			// In a container, MinIO waits forever for a drive's host to stop being a loopback address.
+			address = strings.Replace(address, "127.0.0.1", "0.0.0.0", 1)
+			n.env = append(n.env, "_MINIO_SERVER_LOCAL="+address)
+		}
+		c.Nodes, drives = append(c.Nodes, n), append(drives, "http://"+address+n.DataDir)
 	}
 	for _, n := range c.Nodes {
 		args := append([]string{"server", "--quiet", "--address", n.S3}, drives...)

@@ -153,10 +153,10 @@ func (l *Load) replaceLastNode(ctx context.Context, o cluster.Options) (lost *cl
 	return lost, err
 }
 
-// migrateAwayFrom removes a lost node from the layout, and waits until every node has its fragment of each block.
+// migrateAwayFrom declares a node lost, which stages its removal, and applies the layout. It waits until
+// every node has its fragment of each block.
 func migrateAwayFrom(ctx context.Context, c *cluster.Cluster, lost *cluster.Node, blocks []block.Hash) error {
-	for _, args := range [][]string{{"node", "accept-loss", lost.Name, "--yes"}, {"layout", "remove", lost.Name},
-		{"layout", "apply"}} {
+	for _, args := range [][]string{{"node", "accept-loss", lost.Name, "--yes"}, {"layout", "apply"}} {
 		if _, err := c.Nodes[0].RunCommand(ctx, args...); err != nil {
 			return err
 		}
