@@ -250,7 +250,7 @@ async function checkReadOnly(link, granary) {
   page.on("request", request => requested.push(...(request.url().match(/\/v1\/.*/) ?? [])));
   await page.reload();
   await expectText(page, "With a link");
-  assert.deepEqual(requested, ["/v1/cluster/jobs"]);
+  assert.deepEqual(requested, ["/v1/cluster/jobs", "/v1/login"]); // the latter is for the sign-in form
   await page.close();
 }
 

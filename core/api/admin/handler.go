@@ -24,7 +24,7 @@ type Handler struct {
 
 	sessions  sessionStore
 	logins    *limit.Limiter // sign-ins by address
-	creations *limit.Limiter // keys and share links by user
+	creations *limit.Limiter // keys, share links and sessions by user
 }
 
 // New returns a Handler. It panics if a required field of the Config is not set.

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -96,7 +98,17 @@ func (h *Handler) startLogin(r request, in StartLoginRequest) (out LoginRedirect
 	if err == nil {
 		out.URL, out.State, err = h.OIDC.StartSignIn(r.ctx, app, in.Verifier)
 	}
-	return out, err
+	return out, h.hideProviderError(err)
+}
+
+// hideProviderError logs why the provider is unusable, and returns an error without that cause. It can name internal
+// addresses, and the client is not authenticated.
+func (h *Handler) hideProviderError(err error) error {
+	if !errors.Is(err, oidc.ErrProvider) {
+		return err
+	}
+	h.Env.Warn("sign-in failed", "err", err)
+	return fmt.Errorf("%w: the node's log has the reason", oidc.ErrProvider)
 }
 
 func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSession, err error) {
@@ -110,12 +122,17 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 	}
 	claims, err := h.OIDC.FinishSignIn(r.ctx, app, in.Code, in.Verifier)
 	if err != nil {
-		return out, err
+		return out, h.hideProviderError(err)
 	}
 	user, rule, err := h.Accounts.SignIn(r.ctx, app.Issuer, claims, lowerASCII(claims.Text(usernameClaim)))
 	if err != nil {
 		h.Env.Info("sign-in refused", "issuer", app.Issuer, "subject", claims.Text("sub"), "err", err)
 		return out, err
+	}
+	// Each sign-out is a write to all nodes. It must never be refused, so the sign-ins that precede it are limited.
+	if _, ok := h.creations.Reserve("sign-in of "+string(user.ID), int(creationInterval/time.Second), 0); !ok {
+		return out, &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
+			Message: "too many sign-ins of " + string(user.ID), Hint: "try again in a minute"}
 	}
 	credentials, err := h.Accounts.IssueSession(user, bucket.Session{Use: bucket.UseConsole,
 		Expires: h.Env.Wall().Add(SessionLifetime), Rule: rule})

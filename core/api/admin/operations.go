@@ -304,13 +304,14 @@ var (
 	DeleteToken = newResourceOperation(ScopeAdmin, "DELETE /v1/tokens/{name}", (*Handler).deleteToken)
 	// CreateSignInLink creates a single-use link to the console. It is served only on the node's socket.
 	CreateSignInLink = newOperation(ScopeAdmin, "POST /v1/sessions", (*Handler).createSignInLink)
-	// SignOutAll ends all console sessions on the responding node.
+	// SignOutAll ends the sessions from the responding node's sign-in links. People who signed in through the
+	// OpenID provider stay signed in: see SignOutIdentity.
 	SignOutAll = newOperation(ScopeAdmin, "DELETE /v1/sessions", (*Handler).signOutAll)
 	// SignIn exchanges the code of a sign-in link for a console session. The code is sent as the bearer token.
 	SignIn = newRawOperation[Token](ScopeNone, "POST /v1/session", MediaJSON, (*Handler).signIn)
 	// GetSession returns the name and scope of the request's token or session.
 	GetSession = newOperation(ScopeRead, "GET /v1/session", (*Handler).currentToken)
-	// SignOut ends the request's console session.
+	// SignOut ends the request's console session. For a person, it ends all of their sessions.
 	SignOut = newOperation(ScopeRead, "DELETE /v1/session", (*Handler).signOut)
 )
 

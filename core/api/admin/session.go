@@ -125,6 +125,9 @@ func (h *Handler) currentToken(r request, _ NoBody) (Token, error) {
 }
 
 func (h *Handler) signOut(r request, _ NoBody) (EmptyResponse, error) {
+	if bucket.IsConsoleBearer(bearerSecret(r.http)) {
+		return asPerson((*Handler).endMySessions)(h, r, nil)
+	}
 	hash := sha256.Sum256([]byte(bearerSecret(r.http)))
 	h.sessions.removeIf(func(s session) bool { return s.hash == hash })
 	return EmptyResponse{}, nil
