@@ -16,6 +16,7 @@ import (
 func TestConsoleCommands(t *testing.T) {
 	testtier.SkipIfShort(t)
 	files, _ := filepath.Glob("../../core/api/console/static/*.js")
+	valueFlag := regexp.MustCompile(`--(scope|code) $`) // its value is interpolated
 	shown, seen := regexp.MustCompile("command`granary ([^`$]*)"), 0
 	for _, name := range files {
 		text, err := os.ReadFile(name)
@@ -24,7 +25,7 @@ func TestConsoleCommands(t *testing.T) {
 		}
 		for _, m := range shown.FindAllStringSubmatch(string(text), -1) {
 			seen++
-			words := strings.Fields(strings.TrimSuffix(m[1], "--scope "))
+			words := strings.Fields(valueFlag.ReplaceAllString(m[1], ""))
 			_, err := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(words)
 			if err != nil && !incomplete.MatchString(err.Error()) {
 				t.Errorf("%s: granary %s: %v", filepath.Base(name), m[1], err)
