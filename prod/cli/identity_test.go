@@ -20,6 +20,7 @@ func TestIdentities(t *testing.T) {
 		args, want string
 		fails      bool
 	}{
+		{"bucket create home", "home", false},
 		{"apply --yes -f f", "create group/family\ncreate role/ci\ncreate user/anna\n", false},
 		{"apply -f f", "No changes: ", false},
 		{"role list", "ci ", false},

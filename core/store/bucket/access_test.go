@@ -109,8 +109,9 @@ func TestDecide(t *testing.T) {
 			Rule: "the owner permission, which always allows managing the policy"}},
 		{"GK2", "s3:PutBucketPolicy", denial,
 			bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
-		{"GK1", "s3:CreateBucket", nil,
-			bucket.AccessDecision{Rule: "s3:CreateBucket is not a bucket or object action"}},
+		{"GK1", "s3:CreateBucket", nil, bucket.AccessDecision{
+			Rule: "key GK1 lacks the create-buckets permission, and no identity policy allows it"}},
+		{"GK1", "s3:Unknown", nil, bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"}},
 	} {
 		b.Policy = tt.policy
 		if got := callerOf(tt.key).Decide(&b, policy.Request{Action: tt.action, Object: "a"}); got != tt.want {
