@@ -47,7 +47,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 			return err
 		}
 		defer peer.Close()
-		stores = append(stores, &store{cluster: peer, bucket: "minio", isPeer: true})
+		stores = append(stores, &store{cluster: peer, bucket: "peer", isPeer: true})
 	}
 	for _, s := range stores {
 		if err := s.createBucket(ctx); err != nil {
