@@ -173,9 +173,12 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	return d.failureErr()
 }
 
-// hasLargerFile reports whether a block's file has more than size bytes. Replacing it frees space, so the write may
+// hasLargerFile reports whether a block's file has more than size bytes of data. Replacing it frees space, so the write may
 // use the reserve.
 func (d *Disk) hasLargerFile(h block.Hash, size int) bool {
+	if d.key != nil {
+		size += (size + pieceSize - 1) / pieceSize * encryption.Overhead
+	}
 	info, err := os.Stat(d.blockPath(h))
 	return err == nil && info.Size() > int64(size)
 }
