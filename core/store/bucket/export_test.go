@@ -25,3 +25,9 @@ func (s *Store) CopyKeyFrom(ctx context.Context, other *Store, id KeyID) error {
 	}
 	return s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row})
 }
+
+// ClaimUserName wins a name as a first sign-in does, without writing the user's row.
+func (s *Store) ClaimUserName(ctx context.Context, name, claimant string) error {
+	_, err := s.claimUserName(ctx, UserID(name), claimant)
+	return err
+}

@@ -157,7 +157,14 @@ var identityScenarios = []struct {
 			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
 			return err
 		})
-		return (errs[0] == nil) != (errs[1] == nil)
+		// Another subject has won the name carl, but has not written its row yet.
+		o.must(0, func(ctx context.Context, s *bucket.Store) error { return s.ClaimUserName(ctx, "carl", "other") })
+		var late error
+		o.must(1, func(ctx context.Context, s *bucket.Store) error {
+			_, _, late = s.SignIn(ctx, issuer, map[string]any{"sub": "late", "groups": "staff"}, "carl")
+			return nil
+		})
+		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, bucket.ErrDenied)
 	}},
 	{"identity: running request keeps its caller", func(o *office) bool {
 		m, outcome := o.Machines[2], error(nil)
