@@ -56,7 +56,10 @@ func TestFormerReplicaKeepsFragmentsUntilAllAreInSync(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.Kill(added)
-		retired := func() bool { return !former.Node.Cluster().Layouts().Migrating() }
+		retired := func() bool {
+			layouts := former.Node.Cluster().Layouts()
+			return layouts.NewestNumber() == 2 && !layouts.Migrating()
+		}
 		if err := w.Sched.RunUntil(5*time.Minute, retired); err != nil {
 			t.Fatal(w.DescribeMigration())
 		}
