@@ -173,8 +173,8 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	return d.failureErr()
 }
 
-// hasLargerFile reports whether a block's file has more than size bytes of data. Replacing it frees space, so the write may
-// use the reserve.
+// hasLargerFile reports whether a block's file has more than size bytes of data. Replacing it frees space, so the
+// write may use the reserve.
 func (d *Disk) hasLargerFile(h block.Hash, size int) bool {
 	if d.key != nil {
 		size += (size + pieceSize - 1) / pieceSize * encryption.Overhead
