@@ -81,10 +81,8 @@ func buildOverlay() (names []string, overlay string, err error) {
 		if err != nil {
 			return nil, "", err
 		}
-		for _, m := range regexp.MustCompile(`(?m)^\+.*\.Mutant\("([^"]+)"\)`).FindAllSubmatch(text, -1) {
-			if !slices.Contains(reverts, file) {
-				names = append(names, string(m[1]))
-			}
+		if !slices.Contains(reverts, file) {
+			names = append(names, mutantNames(string(text))...)
 		}
 		for _, m := range regexp.MustCompile(`(?m)^--- a/(.+)$`).FindAllSubmatch(text, -1) {
 			source := string(m[1])
@@ -110,6 +108,18 @@ func buildOverlay() (names []string, overlay string, err error) {
 	overlay = filepath.Join(overlayDir, "overlay.json")
 	slices.Sort(names)
 	return slices.Compact(names), overlay, os.WriteFile(overlay, text, 0o644)
+}
+
+// mutantNames returns the names that a patch passes to env.Mutant. A patch for a package without an Env tests for
+// the name in its first line in some other way.
+func mutantNames(patch string) (names []string) {
+	for _, m := range regexp.MustCompile(`(?m)^\+.*\.Mutant\("([^"]+)"\)`).FindAllStringSubmatch(patch, -1) {
+		names = append(names, m[1])
+	}
+	if title, body, _ := strings.Cut(patch, "\n"); names == nil && strings.Contains(body, `"`+title+`"`) {
+		return []string{title}
+	}
+	return names
 }
 
 func copyFile(from, to string) error {
