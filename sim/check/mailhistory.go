@@ -45,7 +45,7 @@ type MailOp struct {
 	Box      uint64 // mailbox ID; 0 if unknown
 	Validity uint32 // the mailbox's UIDVALIDITY; 0 if unknown
 	Messages []MailMessage
-	// Topic is what a MailRule matches. A MailAdd with a topic is a delivery whose mailbox the rules choose.
+	// Topic is the match key of a MailRule. A MailAdd with a topic is a delivery whose mailbox the rules choose.
 	Topic string
 
 	// Fresh is set if the server synchronized after Call, and so had seen every operation acknowledged before

@@ -36,8 +36,8 @@ func (s ClusterSurvey) Coding() *CodingStatus {
 	return out
 }
 
-// describeDurability compares the code of layout version v with full copies, and tells how many fragments are to
-// spare after the loss of the zone that holds the most.
+// describeDurability compares the code of layout version v with full copies, and states the number of spare
+// fragments after the loss of the zone with the most.
 func describeDurability(v *layout.Version) string {
 	perZone := 0
 	for p := range layout.Partition(v.Params.Partitions) {

@@ -7,7 +7,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Records is what a node's metadata store holds about one block.
+// Records holds the entries of one block in a node's metadata store.
 type Records struct {
 	// Present is set if the block has a presence record, and Holding is then its value.
 	Present bool

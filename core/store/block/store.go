@@ -143,7 +143,7 @@ type putRequest struct {
 type putResponse struct {
 	// Forwarding is set if the receiver has undertaken to forward the block.
 	Forwarding bool `cbor:"1,keyasint,omitempty"`
-	// Held is what the receiver now holds, which may differ from what it was sent.
+	// Held is the receiver's copy or fragment, which may differ from the one in the request.
 	Held Holding `cbor:"2,keyasint,omitzero"`
 }
 

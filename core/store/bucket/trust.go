@@ -22,8 +22,8 @@ const (
 	claimBytesMax = 1024 // of a name and its value together
 )
 
-// TrustRule selects tokens of an OpenID Connect provider. It says who signs in as a user, who is a member of a
-// group, or who may assume a role.
+// TrustRule selects tokens of an OpenID Connect provider. It identifies a user's subject, a group's members,
+// or the subjects that may assume a role.
 type TrustRule struct {
 	Issuer string `cbor:"1,keyasint"`
 	// Claims holds the required value of each claim. A value that ends in * requires only that prefix.
