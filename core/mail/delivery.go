@@ -68,30 +68,95 @@ func (r *Recipient) checkQuota(ctx context.Context, more int64) error {
 //
 // Errors: ErrTooBig, ErrQuota; see SMTPReply.
 func (r *Recipient) Deliver(ctx context.Context, message []byte) error {
-	if err := r.users[0].checkMessageSize(message); err != nil {
-		return err
+	copies := userCopies{}
+	copies.addUsers(r)
+	return r.deliverCopies(ctx, message, copies)
+}
+
+// DeliverAll delivers the message of one SMTP transaction to its recipients. A user whom several recipients
+// name gets only the copy for the first of them, and its result counts for the others too.
+//
+// message returns the copy for to[i], and report receives the result for to[i], as from Deliver. At most
+// concurrency recipients are in progress at a time.
+func (s *Store) DeliverAll(ctx context.Context, to []*Recipient, concurrency int, message func(i int) []byte,
+	report func(i int, err error)) error {
+	copies := userCopies{}
+	var disjoint, overlapping []int
+	for i, r := range to {
+		if copies.addUsers(r) {
+			disjoint = append(disjoint, i)
+		} else {
+			overlapping = append(overlapping, i)
+		}
 	}
-	if err := r.checkQuota(ctx, int64(len(message))); err != nil {
-		return err
+	deliver := func(indexes []int, concurrency int) error {
+		return rt.Each(ctx, s.env, "deliver", concurrency, len(indexes), func(ctx context.Context, k int) error {
+			i := indexes[k]
+			report(i, to[i].deliverCopies(ctx, message(i), copies))
+			return nil
+		})
 	}
-	if len(r.users) == 1 {
-		return r.users[0].fileMessage(ctx, message)
+	return cmp.Or(deliver(disjoint, concurrency), deliver(overlapping, 1))
+}
+
+// userCopies holds the state of each user's copy of one message, by bucket. Concurrent tasks may use it for
+// different users.
+type userCopies map[string]*userCopy
+
+type userCopy struct {
+	attempted bool
+	err       error // the result of the attempt
+}
+
+// addUsers adds the users of a recipient, and reports whether all of them are new.
+func (c userCopies) addUsers(r *Recipient) bool {
+	before := len(c)
+	for _, u := range r.users {
+		c[u.name] = &userCopy{}
 	}
-	return r.deliverShared(ctx, message)
+	return len(c) == before+len(r.users)
+}
+
+// deliverOnce returns the result of deliver, which it calls only the first time for a user.
+func (c userCopies) deliverOnce(u *user, deliver func() error) error {
+	state := c[u.name]
+	if !state.attempted {
+		state.attempted, state.err = true, deliver()
+	}
+	return state.err
+}
+
+// deliverCopies delivers a message to the recipient's users, except those who have been attempted already.
+func (r *Recipient) deliverCopies(ctx context.Context, message []byte, copies userCopies) error {
+	// An attempted user has passed the checks, and must not fail them now because of that very copy.
+	if !slices.ContainsFunc(r.users, func(u *user) bool { return copies[u.name].attempted }) {
+		if err := r.users[0].checkMessageSize(message); err != nil {
+			return err
+		}
+		if err := r.checkQuota(ctx, int64(len(message))); err != nil {
+			return err
+		}
+	}
+	if u := r.users[0]; len(r.users) == 1 {
+		return copies.deliverOnce(u, func() error { return u.fileMessage(ctx, message) })
+	}
+	return r.deliverShared(ctx, message, copies)
 }
 
 // deliverShared delivers a message to several users. If that fails for some, the sender retries for all, so
 // the others get a receipt that makes them skip the retries.
-func (r *Recipient) deliverShared(ctx context.Context, message []byte) error {
+func (r *Recipient) deliverShared(ctx context.Context, message []byte, copies userCopies) error {
 	id, results := deliveryID(message), make([]error, len(r.users))
 	err := rt.Each(ctx, r.users[0].env, "mail alias", 4, len(r.users), func(ctx context.Context, i int) error {
 		u := r.users[i]
-		delivered, err := u.hasReceipt(ctx, id)
-		u.env.Sometimes("mail retry skipped for a user of an alias", delivered)
-		if err == nil && !delivered {
-			err = u.fileMessage(ctx, message)
-		}
-		results[i] = err
+		results[i] = copies.deliverOnce(u, func() error {
+			delivered, err := u.hasReceipt(ctx, id)
+			u.env.Sometimes("mail retry skipped for a user of an alias", delivered)
+			if err == nil && !delivered {
+				err = u.fileMessage(ctx, message)
+			}
+			return err
+		})
 		return nil
 	})
 	if err != nil || cmp.Or(results...) == nil {

@@ -164,3 +164,35 @@ func TestUsersManagePasswords(t *testing.T) {
 		s.refused("a revoked device", s.tryLogin(s.Stores[2], address, phone), mail.ErrPassword)
 	})
 }
+
+// TestOneCopyPerUser checks that a user whom several recipients of a transaction name gets the copy for the
+// first, also if that fills the quota, and if the sender must retry an alias for another user.
+func TestOneCopyPerUser(t *testing.T) {
+	play(t, func(s *scene) {
+		const alice, bob, family = world.MailAddress, "bob@example.org", "family@example.org"
+		here := s.Stores[0]
+		must(here.AddUser(s.ctx, bob, "bob's", 20))
+		check(errors.Join(here.AddAlias(s.ctx, alice, family), here.AddAlias(s.ctx, bob, family)))
+		deliver := func(store *mail.Store, addresses ...string) []int {
+			to, codes := []*mail.Recipient(nil), make([]int, len(addresses))
+			for _, address := range addresses {
+				to = append(to, must(store.Recipient(s.ctx, address)))
+			}
+			check(store.DeliverAll(s.ctx, to, 4, func(i int) []byte { return []byte(addresses[i]) },
+				func(i int, err error) { codes[i], _ = mail.SMTPReply(err) }))
+			return codes
+		}
+		broken := must(here.UserID(s.ctx, bob))
+		flaky := s.faulty(1, func(r *http.Request) *http.Response {
+			if r.Method == "PUT" && strings.Contains(r.URL.Path, broken) {
+				return &http.Response{StatusCode: 503, Body: http.NoBody}
+			}
+			return nil
+		})
+		s.want("replies", deliver(flaky, alice, family, "alice+x@example.org", bob), []int{250, 451, 250, 451})
+		s.want("replies to the retry", deliver(here, family, bob), []int{250, 250})
+		s.want("Alice's INBOX", s.show(s.login(0), mail.Inbox), "1 "+alice)
+		all, _ := s.readAllMail(must(here.Login(s.ctx, bob, "bob's")))
+		s.want("Bob's mail", all, []string{family + " "})
+	})
+}

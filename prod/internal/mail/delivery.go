@@ -14,7 +14,6 @@ import (
 
 	"granary/core/mail"
 	"granary/core/mail/mime"
-	"granary/core/rt"
 )
 
 const (
@@ -113,26 +112,29 @@ func (d *localTransaction) currentEnvelope() envelope {
 	return d.current
 }
 
-// deliverToAll adds a message to each recipient's mailbox and calls report with each result. It prepends the
-// Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4) fields to each copy. Vacation replies follow
-// all deliveries, so that a slow relay delays none.
+// deliverToAll gives each user among the recipients one copy of a message, and calls report with each
+// recipient's result. It prepends the Return-Path, Delivered-To (RFC 9228) and Received (RFC 5321 §4.4) fields
+// to each copy. Vacation replies follow all deliveries, so that a slow relay delays none.
 func (s *Server) deliverToAll(ctx context.Context, e envelope, message []byte, report func(i int, err error)) error {
 	tasks := max(1, min(deliveryConcurrency, deliveryBytesMax/(1+len(message))))
 	received := "Received: " + e.via + ";\r\n\t" + s.Env.Wall().Format(time.RFC1123Z) + "\r\n"
-	traces := make([]string, len(e.to)) // empty unless delivered
-	err := rt.Each(ctx, s.Env, "deliver", tasks, len(e.to), func(ctx context.Context, i int) error {
-		trace := "Return-Path: <" + quoteAddress(e.from) + ">\r\nDelivered-To: " + quoteAddress(e.to[i].address) +
-			"\r\n" + received
-		err := e.to[i].user.Deliver(ctx, slices.Concat([]byte(trace), message))
-		if report(i, s.countDeliveryResult(err)); err == nil {
-			traces[i] = trace
-		}
-		return nil
-	})
+	withTrace := func(i int, text []byte) []byte {
+		return slices.Concat([]byte("Return-Path: <"+quoteAddress(e.from)+">\r\nDelivered-To: "+
+			quoteAddress(e.to[i].address)+"\r\n"+received), text)
+	}
+	users, delivered := make([]*mail.Recipient, len(e.to)), make([]bool, len(e.to))
+	for i, to := range e.to {
+		users[i] = to.user
+	}
+	err := s.Store.DeliverAll(ctx, users, tasks, func(i int) []byte { return withTrace(i, message) },
+		func(i int, err error) {
+			delivered[i] = err == nil
+			report(i, s.countDeliveryResult(err))
+		})
 	header := message[:mime.HeaderSize(message)]
-	for i, trace := range traces {
-		if trace != "" {
-			s.sendVacationReply(ctx, e.from, e.to[i], slices.Concat([]byte(trace), header))
+	for i, to := range e.to {
+		if delivered[i] {
+			s.sendVacationReply(ctx, e.from, to, withTrace(i, header))
 		}
 	}
 	return err

@@ -255,3 +255,14 @@ func TestSubmissionRejectsForgedOriginators(t *testing.T) {
 	s.send(alice, bob, verdict+own+verdict+letter+verdict, 250)
 	r.wantInbox(bob, delivered(alice, bob, "by test with ESMTPA", own+letter+verdict))
 }
+
+// TestUserAndAliasGetOneCopy checks that every recipient gets a reply, and their user only one copy.
+func TestUserAndAliasGetOneCopy(t *testing.T) {
+	r := newRig(t, nil)
+	const alias = "info@example.org"
+	if err := r.store.AddAlias(t.Context(), alice, alias); err != nil {
+		t.Fatal(err)
+	}
+	r.smtp(r.dial(config.LMTP, near), "LHLO").send("", alias+" "+alice+" "+alice, note, 250, 250, 250)
+	r.wantInbox(alice, delivered("", alias, byLMTP, note))
+}
