@@ -15,3 +15,12 @@ func (a *Account) ReplaceKey(ctx context.Context) error {
 		return err
 	})
 }
+
+// ReadTreeWithoutFiling reads the mailbox tree as a server does that predates the filing table.
+func (a *Account) ReadTreeWithoutFiling(ctx context.Context) error {
+	found, err := a.readBatch(ctx, itemSearch(accountPartition, treeKey))
+	if err != nil {
+		return err
+	}
+	return a.decryptValue(ctx, treeKey, firstLiveValue(found[0]...), &mailboxTree{})
+}

@@ -28,6 +28,9 @@ type RestoreOptions struct {
 //
 // Errors: ErrNoUser if the archive has no snapshot of the directory, or that lacks the address.
 func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
+	if err := s.requireUpgrade("restores"); err != nil {
+		return nil, err
+	}
 	users := []TransferResult{{Bucket: s.config.Bucket}}
 	if s.config.Bucket == "" {
 		var err error

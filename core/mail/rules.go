@@ -45,8 +45,8 @@ type storedTree struct {
 	Filing filingTable `cbor:"2,keyasint"`
 }
 
-// splitStoredTree decodes the K2V value of the mailbox tree without decrypting it. A value that predates
-// rules is only the encrypted tree, and files everything in INBOX.
+// splitStoredTree decodes the K2V value of the mailbox tree without decrypting it. A value that was
+// written before the upgrade to filing is only the encrypted tree, and files everything in INBOX.
 func splitStoredTree(value []byte) storedTree {
 	if value == nil {
 		return storedTree{Filing: initialTree(0).buildFilingTable()}
@@ -58,11 +58,16 @@ func splitStoredTree(value []byte) storedTree {
 	return stored
 }
 
-// sealTree returns the K2V value of a mailbox tree.
-func (a *Account) sealTree(ctx context.Context, t *mailboxTree) ([]byte, error) {
+// sealTree returns the K2V value of a mailbox tree that replaces the value old. During an upgrade it omits the
+// filing table, which older servers cannot read. If old has one, this server has merely not yet heard that the
+// upgrade is finished.
+func (a *Account) sealTree(ctx context.Context, t *mailboxTree, old []byte) ([]byte, error) {
 	sealed, err := a.encryptValue(ctx, treeKey, t)
 	if err != nil {
 		return nil, err
+	}
+	if _, err := codec.Load[storedTree](old, kindTree); err != nil && a.requireUpgrade("filing") != nil {
+		return sealed, nil
 	}
 	return codec.Seal(kindTree, 1, storedTree{sealed, t.buildFilingTable()})
 }
@@ -189,6 +194,9 @@ func (a *Account) AddRule(ctx context.Context, r Rule) error {
 		strings.ContainsFunc(r.Field, func(c rune) bool { return c <= ' ' || c > '~' || c == ':' }) {
 		return fmt.Errorf("%w rule: expected the name of a header field, such as From, and at most %d bytes of text",
 			ErrInvalid, ruleLenMax)
+	}
+	if err := a.requireUpgrade("rules"); err != nil {
+		return err
 	}
 	return a.updateTree(ctx, func(t *mailboxTree) error {
 		switch {

@@ -226,7 +226,7 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 			return nil, err
 		}
 		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
-		if value, err = a.sealTree(ctx, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
+		if value, err = a.sealTree(ctx, t, old); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
 		} else if err == nil {
 			err = a.reserveMailboxIDs(ctx, t.LastID)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"granary/core/api/admin"
+	"granary/core/cluster/membership"
 	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/config"
@@ -147,6 +148,7 @@ func (d *Daemon) serveMail() {
 	c, env := d.opts.Config.Mail, d.mail.Env
 	store := mail.NewStoreConfig(env, d.mail.Gateway)
 	store.MessageMax, store.KeepDeleted = int64(c.MessageMax), c.KeepDeleted
+	store.CheckUpgrade = func() error { return d.node.Cluster().RequireFeatureLevel(membership.LevelMailFiling) }
 	d.mail.config.Store = coremail.New(env, store)
 	d.mail.server = mail.New(d.mail.config)
 	for protocol, l := range d.listeners.mail {

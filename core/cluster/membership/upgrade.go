@@ -33,6 +33,9 @@ const (
 	// LevelIdentity adds users, groups, roles, share links and temporary credentials. An older node would treat
 	// a key that has a limiting policy as unlimited.
 	LevelIdentity FeatureLevel = 3
+	// LevelMailFiling adds filing rules, vacation replies, shared aliases, attached buckets and restored
+	// accounts to mail.
+	LevelMailFiling FeatureLevel = 3
 	// LevelMax is the highest level that this build supports.
 	LevelMax = LevelErasureCoding
 )
