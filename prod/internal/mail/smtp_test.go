@@ -1,7 +1,9 @@
 package mail_test
 
 import (
+	"crypto/tls"
 	"encoding/base64"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -136,8 +138,7 @@ func TestSubmissionRequiresOwnAddress(t *testing.T) {
 	s.say(encoded(password), 235)
 	s.say("MAIL FROM:<"+bob+">", 550)
 	for _, header := range []string{"From: " + bob, "From: " + alice + ", " + bob, "Subject: no author",
-		"From: " + alice + "\r\nFrom: " + bob, "From : " + bob + "\r\nFrom: " + alice,
-		"Subject: a\rFrom: " + bob + "\r\nFrom: " + alice, note + "a line with\ra lone CR"} {
+		"From: " + alice + "\r\nFrom: " + bob, "From : " + bob + "\r\nFrom: " + alice} {
 		s.send(alice, bob, header+"\r\n\r\ntext\r\n", 550)
 	}
 	s.send(alice, bob, strings.Repeat("Comments: a\r\n", 21_000)+note, 552)
@@ -265,4 +266,29 @@ func TestUserAndAliasGetOneCopy(t *testing.T) {
 	}
 	r.smtp(r.dial(config.LMTP, near), "LHLO").send("", alias+" "+alice+" "+alice, note, 250, 250, 250)
 	r.wantInbox(alice, delivered("", alias, byLMTP, note))
+}
+
+// TestSubmissionRejectsBareCR checks that a bare CR is rejected without waiting for the end of the message, also
+// over TLS, and that nothing after it is read as a command. The session survives one in a BDAT chunk.
+func TestSubmissionRejectsBareCR(t *testing.T) {
+	r := newRig(t, nil)
+	const text = note + "a line with\ra bare CR\r\n"
+	c := tls.Client(r.dial(config.Submissions, far), r.trust)
+	s := r.smtp(c, "EHLO")
+	s.say(plain(alice, password), 235)
+	begin := func() {
+		s.say("MAIL FROM:<"+alice+">", 250)
+		s.say("RCPT TO:<"+bob+">", 250)
+	}
+	begin()
+	s.say(fmt.Sprintf("BDAT %d LAST\r\n%s", len(text)+len("\r\n"), text), 550)
+	begin()
+	s.say("DATA", 354)
+	s.say(text, 550, 421)
+	s.say(".\r\nNOOP")
+	c.CloseWrite()
+	if line, err := s.ReadLine(); err != io.EOF {
+		t.Errorf("after the rejection: %q, %v", line, err)
+	}
+	r.wantInbox(bob)
 }

@@ -163,6 +163,15 @@ func (u *submissionSession) Rcpt(to string, o *smtp.RcptOptions) error {
 func (u *submissionSession) Data(r io.Reader) error {
 	s, e := u.server, u.local.currentEnvelope()
 	client := limit.Client{Credential: u.account.Address()}
+	if _, chunked := r.(*io.PipeReader); !chunked { // go-smtp passes the chunks of BDAT through a pipe
+		strict := &strictCRReader{in: r}
+		defer func() {
+			if strict.bareCR {
+				u.rejectAndDisconnect(errBareCR)
+			}
+		}()
+		r = strict
+	}
 	return s.toSMTPError(s.receiveMessage(client, r, func(ctx context.Context, message []byte) error {
 		if err := u.checkLogin(); err != nil {
 			return err
@@ -183,8 +192,8 @@ func (u *submissionSession) Data(r io.Reader) error {
 // checkOriginators rejects a message unless all addresses in its originatorFields belong to the user.
 // Otherwise a relay would sign a forged message.
 func (u *submissionSession) checkOriginators(ctx context.Context, message []byte) error {
-	if hasLoneCR(message) {
-		return smtpError(550, 6, 0, "the message contains a bare CR")
+	if hasBareCR(message) {
+		return errBareCR
 	}
 	if coremime.HeaderSize(message) > headerMax {
 		return smtpError(552, 3, 4, "the message header exceeds %d bytes", headerMax)
@@ -200,12 +209,6 @@ func (u *submissionSession) checkOriginators(ctx context.Context, message []byte
 		}
 	}
 	return nil
-}
-
-// hasLoneCR reports whether a message contains a CR that is not followed by LF (RFC 5321 §2.3.8). Other
-// software might treat it as a line ending and find a second From field or a second message.
-func hasLoneCR(message []byte) bool {
-	return bytes.Count(message, []byte("\r")) != bytes.Count(message, []byte("\r\n"))
 }
 
 // originatorFields lists the header fields that identify a message's author or sender (RFC 5322 §3.6.2,

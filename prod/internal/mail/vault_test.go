@@ -125,7 +125,7 @@ func FuzzAuthors(f *testing.F) {
 	f.Add("From: A <a@example.org>,\r\n b@example.org\r\nTo: c@example.org\r\n\r\nFrom: d@example.org\r\n")
 	f.Add("From : a@example.org\nFrom: b@example.org\n\n")
 	f.Fuzz(func(t *testing.T, message string) {
-		if hasLoneCR([]byte(message)) || len(originatorAddresses([]byte(message))) == 0 {
+		if hasBareCR([]byte(message)) || len(originatorAddresses([]byte(message))) == 0 {
 			return
 		}
 		header, _, _ := strings.Cut(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(message), "\n\n")
