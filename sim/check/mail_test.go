@@ -15,14 +15,16 @@ import (
 //	?               no acknowledgement
 //	overlaps        it is called before the previous operation returns
 //	stale, final, if, session
-//	next/4, validity/2, box/2, modseq/5
+//	next/4, validity/2, box/2, modseq/5, topic/club
+//
+// The mailboxes INBOX, Junk and Archive are written in full, and a delivery that rules file has the mailbox "-".
 func mailStory(t *testing.T, story string) *MailHistory {
 	h := &MailHistory{}
 	for i, line := range strings.Split(story, ";") {
 		words := strings.Fields(line)
 		op := &MailOp{Kind: MailKind(words[0]), Name: words[1], Box: uint64(words[1][0]), Validity: 1,
 			Call: int64(10*i + 10), Return: int64(10*i + 15), Fresh: true}
-		if op.Kind == MailDelete || op.Kind == MailRename || op.Kind == MailRestore {
+		if op.Kind == MailDelete || op.Kind == MailRename || op.Name == "-" {
 			op.Box, op.Validity = 0, 0
 		}
 		for _, word := range words[2:] {
@@ -47,6 +49,8 @@ func (op *MailOp) readWord(word string) (err error) {
 	switch {
 	case numbers[name] != nil:
 		_, err = fmt.Sscan(value, numbers[name])
+	case name == "topic":
+		op.Topic = value
 	case word == "?":
 		op.Return = Never
 	case word == "overlaps":
@@ -130,6 +134,21 @@ func TestMail(t *testing.T) {
 		{"", "add A 1=7; store A 1=7 +seen; store A 1=7 -seen stale; view A 1=7:seen final"},
 		{MailFlags, "add A 1=7; store A 1=7 +seen if; store A 1=7 +seen if; view A 1=7:seen final"},
 		{"", "add A 1=7; store A 1=7 +seen if ?; store A 1=7 +seen if; view A 1=7:seen final"},
+
+		{"", "add - 0=7 topic/spam; view Junk 1=7 final"},
+		{MailMisfiled, "add - 0=7 topic/spam; view INBOX 1=7 final"},
+		{MailLost, "add - 0=7 topic/spam; view Junk final"},
+		{"", "add - 0=7 topic/club; view INBOX 1=7 final"},
+		{MailMisfiled, "add - 0=7 topic/club; view Archive 1=7 final"},
+		{"", "add - 0=7 topic/club; add Archive 1=7; view INBOX 1=7 final; view Archive 1=7 final"}, // a copy
+		{"", "rule Archive topic/club; add - 0=7 topic/club; view Archive 1=7 final"},
+		{MailMisfiled, "rule Archive topic/school; add - 0=7 topic/club; view Archive 1=7 final"},
+		{MailMisfiled, "add - 0=7 topic/club; rule Archive topic/club; view Archive 1=7 final"},
+		{MailMisfiled, "rule Archive topic/club; add - 0=7 topic/club; view INBOX 1=7 final; view Archive final"},
+		{"", "rule Archive topic/club ?; add - 0=7 topic/club; view INBOX 1=7 final; view Archive final"},
+		{MailMisfiled, "rule Archive topic/club ?; add - 0=7 topic/club; view INBOX 1=7 final; view Archive 1=7 final"},
+		{"", "rule B topic/club; add - 0=7 topic/club; delete B; view INBOX final"},
+		{MailLost, "rule B topic/club; delete B; add - 0=7 topic/club; view INBOX final"},
 	} {
 		var got []ViolationKind
 		for _, v := range Mail(mailStory(t, c.story)) {
