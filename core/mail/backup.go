@@ -138,7 +138,7 @@ func (b *bucketClient) copyPartitions(ctx context.Context, f *archiveFile, parti
 // refers to it, so the backup reads in the opposite order: mailboxes, messages, content keys, profile.
 func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.Time, r *TransferResult) error {
 	began, f := b.env.Wall().Unix(), &archiveFile{}
-	partitions, err := b.listPartitions(ctx, accountPartition)
+	partitions, err := b.listPartitions(ctx, accountPartition, receiptPartition)
 	if err != nil {
 		return err
 	}

@@ -263,6 +263,29 @@ func TestBackupLifecycle(t *testing.T) {
 	})
 }
 
+// TestRestoreKeepsRulesAndVacation checks that a restored account files mail and replies as before, and not
+// again to a sender who has had the reply.
+func TestRestoreKeepsRulesAndVacation(t *testing.T) {
+	playWithMutants(t, func(s *scene) {
+		archive, a, away := memoryArchive{}, s.login(0), mail.Vacation{Subject: "Away", Text: "Back soon"}
+		rule := mail.Rule{Field: "List-Id", Mailbox: must(a.CreateMailbox(s.ctx, "Lists", "")).ID}
+		check(errors.Join(a.AddRule(s.ctx, rule), a.SetVacation(s.ctx, away)))
+		replies := func(sender string) bool {
+			r := must(s.newServer().Recipient(s.ctx, world.MailAddress))
+			return must(r.ClaimVacationReply(s.ctx, sender, []byte("To: "+world.MailAddress+"\r\n\r\n"))) != nil
+		}
+		s.want("a reply before the backup", replies("bob@example.net"), true)
+		onlyResult(s.newServer().BackUp(s.ctx, archive, 0))
+		check(s.newServer().RemoveUser(s.ctx, world.MailAddress))
+		onlyResult(s.newServer().Restore(s.ctx, archive, mail.RestoreOptions{}))
+		check(errors.Join(s.deliver(s.newServer(), "List-Id: x\r\n\r\n"), s.deliver(s.newServer(), "X-Spam: Yes")))
+		s.want("replies", []bool{replies("bob@example.net"), replies("carol@example.net")}, []bool{false, true})
+		a = s.loginAtNewServer()
+		s.want("settings", []any{must(a.Rules(s.ctx)), must(a.Vacation(s.ctx))}, []any{[]mail.Rule{rule}, away})
+		s.want("filed", []int{s.count(a, "Lists"), s.count(a, "Junk")}, []int{1, 1})
+	})
+}
+
 // TestOwnBucket checks the test of conditional writes, and that the cluster delivers to an account in the user's
 // own bucket but never deletes it.
 func TestOwnBucket(t *testing.T) {
