@@ -2,6 +2,8 @@ package cli
 
 import (
 	"net"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
+	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 )
 
@@ -19,7 +22,8 @@ func TestMail(t *testing.T) {
 	const alice = "alice@example.org"
 	dir := t.TempDir()
 	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
-	demo := server.awaitOutput(`(?s)demo@localhost, password (\w+)\s+imap://(\S+), lmtp://(\S+),.*Ctrl-C`)
+	demo := server.awaitOutput(`(?s)demo@localhost, password (\w+)\s+imap://(\S+), lmtp://(\S+), ` +
+		`submission://(\S+).*Ctrl-C`)
 	// want runs a command with one line of input, and returns the submatches of a pattern in its output.
 	want := func(code int, in, command, pattern string) []string {
 		t.Helper()
@@ -82,10 +86,24 @@ func TestMail(t *testing.T) {
 		" --web-listen 127.0.0.1:0 --endpoint " + at[1] + " --k2v-endpoint " + at[2]
 	want(ExitFailed, "", serve, "lacks the write permission")
 	want(0, "", "bucket allow "+bucket+" --key home --read --write", "")
-	home := startGranary(t, dir, strings.Fields(serve)...)
-	if _, n := inbox(home.awaitOutput(`imap://(\S+)\.`)[1], "second"); n != 1 {
+	// The relay is the store's own submission port, and the demo user the recipient.
+	home := startGranary(t, dir, strings.Fields(serve+" --relay-password-file new --relay smtp://alice%40example.org@"+
+		demo[4])...)
+	local := home.awaitOutput(`(?s)smtp://(\S+) and imap://(\S+)\..*(http://\S+)\n`)
+	if _, n := inbox(local[2], "second"); n != 1 {
 		t.Errorf("%d messages at home", n)
 	}
+	sender, err := smtp.Dial(local[1])
+	check(err)
+	check(sender.Auth(sasl.NewPlainClient("", alice, "second")))
+	check(sender.SendMail(alice, []string{"demo@localhost"}, strings.NewReader("From: "+alice+"\r\n\r\nhi\r\n")))
+	check(sender.Quit())
+	want(0, "", "mail check demo@localhost", "Checked 2 messages")
+	page, err := http.PostForm(local[3], url.Values{"address": {alice}, "password": {"second"},
+		"action": {"AddDevice"}, "device": {"laptop"}})
+	check(err)
+	check(page.Body.Close())
+	want(0, "", "mail user list", "laptop,main,recovery")
 	home.signal(syscall.SIGINT)
 	if code, text := home.awaitExit(); code != 0 {
 		t.Errorf("mail serve: exit %d: %s", code, text)

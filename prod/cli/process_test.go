@@ -173,6 +173,18 @@ func TestK2V(t *testing.T) {
 	ok(`^$`, "list", "demo", "mail")
 	ok(`deleted`, "list", "demo", "mail", "--deleted")
 	ok(`no partition keys|PARTITION KEY`, "index", "demo")
+	const item = `{"pk":"mail","sk":"c","values":["b25l","dHdv"]}` + "\n"
+	for name, text := range map[string]string{"whole": item + `{"items":1}`, "cut": item} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if code, text := startGranary(t, dir, "k2v", "import", "demo", "cut").awaitExit(); code != 1 ||
+		!strings.Contains(text, "nothing was imported") {
+		t.Errorf("import of an incomplete export: exit %d: %s", code, text)
+	}
+	ok(`Imported 1 item`, "import", "demo", "whole")
+	ok(`(?s)^"c".*"one".*"two"`, "list", "demo", "mail")
 	held := strings.Fields(ok(`^token    \S+\n$`, "insert", "demo", "locks", "l", "anna", "--if-absent"))[1]
 	ok(`^token    \S+\n$`, "insert", "demo", "locks", "l", "anna", "--if-token", held)
 	for want, args := range map[string][]string{

@@ -165,6 +165,35 @@ func TestImportMissesNothing(t *testing.T) {
 	}
 }
 
+// TestImportDropsExcessKeywords checks that keywords beyond the limits are listed, and their messages copied.
+func TestImportDropsExcessKeywords(t *testing.T) {
+	r := newRig(t, nil)
+	addr, old := oldServer(t)
+	var fitting []imap.Flag
+	for i := range coremail.KeywordsMax {
+		fitting = append(fitting, imap.Flag(fmt.Sprint("k", i)))
+	}
+	long := strings.Repeat("x", 101)
+	old.Create("INBOX", nil).Wait() // it may exist
+	for _, flags := range [][]imap.Flag{{imap.Flag(long)}, fitting, {imap.FlagSeen, "k0", "more"}, {"more"}} {
+		w := old.Append("INBOX", int64(len(note)), &imap.AppendOptions{Flags: flags})
+		io.WriteString(w, note)
+		w.Close()
+		must(w.Wait())
+	}
+	im := mail.Importer{To: must(r.store.Login(t.Context(), alice, password)), MessageMax: messageMax,
+		From: must(mail.OpenImportSource(t.Context(), must(mail.ParseImportURL("imap://"+addr)), "old", "secret"))}
+	defer im.From.Close()
+	want := []mail.ImportResult{{Source: "INBOX", Mailbox: "INBOX", Messages: 4, Copied: 4, Bytes: int64(4 * len(note)),
+		DroppedKeywords: []string{"more", long}}}
+	if diff := cmp.Diff(want, must(im.Run(t.Context()))); diff != "" {
+		t.Fatalf("receipts (-want +got):\n%s", diff)
+	}
+	if got := messagesOf(r.imap(alice), "INBOX")[2].Flags; !slices.Equal(got, []imap.Flag{imap.FlagSeen, "k0"}) {
+		t.Errorf("the third message has the flags %q", got)
+	}
+}
+
 // TestImportSpecialUse checks that a special-use mailbox maps to the local mailbox with the same attribute,
 // regardless of its name.
 func TestImportSpecialUse(t *testing.T) {
