@@ -528,7 +528,7 @@ func (c *scrubJob) queueUnreferenced(ctx context.Context, h Hash) error {
 func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
 	intact bool) error {
 	s, now := c.s, c.s.wallMillis(0)
-	old, adopted := false, false
+	old, adopted, awaitsRepair := false, false, false
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
@@ -536,6 +536,7 @@ func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h
 		if err != nil {
 			return err
 		}
+		awaitsRepair = live && !intact // a read has found the damage, and has deleted the record
 		if adopted = live && intact; adopted {
 			w.Delete(unrecordedFileKey(h))
 			_, err := s.recordPresent(tx, h, presenceOf(stored))
@@ -552,7 +553,11 @@ func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h
 		return err
 	}
 	c.updateDiskResult(part, func(r *ScrubResult) {
-		r.Unknown++
+		if awaitsRepair {
+			r.Bad++
+		} else {
+			r.Unknown++
+		}
 		if adopted {
 			r.Adopted++
 		}

@@ -167,6 +167,21 @@ func TestScrubUnknownFiles(t *testing.T) {
 	}
 }
 
+// A damaged file that has lost its record and awaits repair is reported as corrupt, not as unknown.
+func TestScrubReportsKnownDamageAsCorrupt(t *testing.T) {
+	blocks := some(2, 5000)
+	c := clusterWithBlocks(t, sched.Options{Seed: 3}, blocks)
+	a, h := c.nodes[0], block.HashOf(blocks[0])
+	a.Jobs.Find(block.ResyncJob).Pause()
+	a.disk.FlipBit(h, 9)
+	for pass := range 2 {
+		c.Run(time.Second) // passes are told apart by their start times
+		if found := a.scrubbed(false).Disks[0]; found.Bad != 1 || found.Unknown != 0 {
+			t.Errorf("pass %d found %+v", pass, found)
+		}
+	}
+}
+
 // A scrub starts on schedule, keeps its cursor across a restart, and honors the configured rate limit.
 func TestScrubResumesAfterRestart(t *testing.T) {
 	blocks := some(200, 5000)
