@@ -53,6 +53,8 @@ const (
 "partitions":0,"connected":false,
 "rtt_ms":12.34},{"id":"gggghhhhiiii","name":"old","removed":true,"connected":false,"capacity_bytes":0,
 "partitions":0}],
+"erasure_coding":{"code":"2+1","durability":"any zone may be lost","trim_blocks":3,"trim_bytes":3000000,
+"trim_waiting":"waiting for beta"},
 "warnings":["something burns"]}`
 	aloneJSON = `{"version":"v1","dev":true,"ready":true,"node":{"id":"aaaabbbbcccc","name":"alpha",
 "uptime_seconds":1},
@@ -435,8 +437,8 @@ func TestGolden(t *testing.T) {
 		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,
 			"GET /v1/blocks/lost?after=00aa": `{"blocks":[{"block":"00bb","marked_lost":true,"objects":[
 {"bucket":"photos","key":"b\n","part":7}]}]}`}, ""},
-		"block-lost-none": {"block lost", map[string]string{"GET /v1/blocks/lost": `{"blocks":[]}`},
-			""},
+		"block-lost-none": {"block lost", map[string]string{"GET /v1/blocks/lost": `{"blocks":[],
+"unreachable":[{"id":"bb","name":"beta","error":"offline"}]}`}, ""},
 		"block-mark-lost-which": {"block mark-lost --yes", nil, ""},
 		"block-mark-lost": {"block mark-lost --all --yes", map[string]string{
 			"GET /v1/blocks/lost": lostJSON, "GET /v1/blocks/lost?after=00aa": `{"blocks":[]}`,

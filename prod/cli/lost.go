@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -30,17 +31,23 @@ func (listLostBlocksCmd) Run(a *app) error {
 				t.addRow(b.Block, state, o.Bucket, key)
 			}
 		}
-		t.flush("no lost blocks: every block that this node should hold has a reachable replica")
+		t.flush("no lost blocks")
 	})
 }
 
-// listLostBlocks fetches all pages of the list of lost blocks.
+// listLostBlocks fetches all pages of the list of lost blocks, and warns about the nodes that did not report.
 func (a *app) listLostBlocks() ([]admin.LostBlock, error) {
-	list := []admin.LostBlock{}
+	list, warned := []admin.LostBlock{}, map[string]bool{}
 	for query := (admin.LostBlocksQuery{}); ; {
 		var page admin.LostBlocks
 		if err := callAdmin(a, admin.ListLostBlocks, query, &page); err != nil {
 			return nil, err
+		}
+		for _, n := range page.Unreachable {
+			if !warned[n.ID] {
+				fmt.Fprintf(a.Err, "warning: node %s did not report its lost blocks: %s\n", cmp.Or(n.Name, n.ID), n.Error)
+			}
+			warned[n.ID] = true
 		}
 		list = append(list, page.Blocks...)
 		if query.After = page.Next; query.After == "" {

@@ -84,7 +84,7 @@ func (a *app) printLastVerifications() error {
 	return callAndPrint(a, admin.GetIntegrity, nil, func(now admin.Integrity) {
 		a.printIntegritySummary(&now)
 		shown := map[string]bool{}
-		for _, r := range []*verify.Report{now.Last, now.Complete, now.Full} {
+		for _, r := range append([]*verify.Report{now.Last, now.Complete, now.Full}, now.Unresolved...) {
 			if r != nil && !shown[string(r.Signature)] {
 				shown[string(r.Signature)] = true
 				a.printf("\n")

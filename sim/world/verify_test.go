@@ -133,6 +133,31 @@ func TestVerifyFindsDamage(t *testing.T) {
 	c.finds(c.verify(""), "intact, 4 with 3 in 3")
 }
 
+// The warning about unreadable objects lasts until their bucket is verified again, whatever is verified in between.
+func TestUnreadableWarningOutlastsOtherVerifications(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	_, err := w.MakeBucket("other")
+	c.ok(err)
+	h := c.store("a", padding)
+	w.mustRun(t, time.Second)
+	for _, m := range w.Machines {
+		m.Disk.FlipBit(h, 1)
+	}
+	expect := func(request string, verdict verify.Verdict, warned bool) {
+		t.Helper()
+		r := c.verify(request)
+		w.mustRun(t, time.Second)
+		s := answerOf[admin.Status](c.from(2), "GET", "/v1/status", "")
+		if r.Verdict != verdict || strings.Contains(s.Warnings.String(), "of bucket photos had no") != warned {
+			t.Errorf("%s: verdict %s, want %s; warnings %q", request, r.Verdict, verdict, s.Warnings)
+		}
+	}
+	expect(`{"bucket":"photos"}`, verify.Unreadable, true)
+	expect(`{"bucket":"other"}`, verify.Intact, true)
+	c.expect(204, "DELETE", "/photos/a", nil)
+	expect(`{"bucket":"photos"}`, verify.Intact, false)
+}
+
 // Verification finds missed writes, which leave no local trace for a scrub to detect. An older version does
 // not count as a copy.
 func TestVerifyFindsMissedWrites(t *testing.T) {

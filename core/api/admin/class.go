@@ -53,7 +53,7 @@ func (h *Handler) runLifecycle(r request, _ NoBody) (NodeRef, error) {
 	if node == h.Env.Self() {
 		name = ""
 	}
-	return askNamedNode[NodeRef](r.ctx, h, name, peerRequest{actionRunLifecycle, b.Name})
+	return askNamedNode[NodeRef](r.ctx, h, name, peerRequest{Action: actionRunLifecycle, Job: b.Name})
 }
 
 // requestLifecycleScan starts a scan of the named bucket on this node.

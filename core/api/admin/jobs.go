@@ -57,11 +57,11 @@ type JobQuery struct {
 }
 
 func (h *Handler) pauseJob(r request, q JobQuery) (Job, error) {
-	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{actionPauseJob, r.http.PathValue("name")})
+	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{Action: actionPauseJob, Job: r.http.PathValue("name")})
 }
 
 func (h *Handler) resumeJob(r request, q JobQuery) (Job, error) {
-	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{actionResumeJob, r.http.PathValue("name")})
+	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{Action: actionResumeJob, Job: r.http.PathValue("name")})
 }
 
 func (h *Handler) setJobSpeed(r request, in SetJobSpeedRequest) (Job, error) {

@@ -2,20 +2,28 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 
+	"granary/core/cluster/membership"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 )
 
-// LostBlocks is a page of the blocks that are referenced on the responding node but held by no reachable
-// replica.
+// lostPageBytesMax bounds the object keys in one node's page of lost blocks, so that the page fits into an RPC.
+const lostPageBytesMax = 128 << 10
+
+// LostBlocks is a page of the blocks that objects reference, but that the reachable nodes cannot restore.
 type LostBlocks struct {
 	Blocks []LostBlock `json:"blocks"` // ordered by hash
 	// Next is the `after` parameter for the next page, or empty on the last page.
 	Next string `json:"next,omitempty"`
+	// Unreachable lists the members that did not report. A block that only they reference is not listed.
+	Unreachable []UnreachableNode `json:"unreachable,omitempty"`
 }
 
 // LostBlocksQuery selects a page of lost blocks.
@@ -58,20 +66,58 @@ type RefusedBlock struct {
 	Cause string `json:"cause"`
 }
 
-func (h *Handler) lostBlocks(_ request, q LostBlocksQuery) (LostBlocks, error) {
+// lostBlocks merges the lists of all nodes. A node knows only of the blocks that it lacks itself, which excludes
+// those of other partitions and those of which it holds one of the last fragments.
+func (h *Handler) lostBlocks(r request, q LostBlocksQuery) (out LostBlocks, err error) {
+	after := []string{cmp.Or(q.After, block.Hash{}.String())}
+	if _, err := parseHashes(after); err != nil {
+		return out, err
+	}
+	pages, unreachable, err := askAllNodes[LostBlocks](r.ctx, h, peerRequest{Action: actionLostBlocks, Blocks: after})
+	out = mergeLostBlocks(pages)
+	out.Unreachable = unreachable
+	return out, err
+}
+
+// mergeLostBlocks returns the union of the pages, up to the end of the one that ends first.
+func mergeLostBlocks(pages []LostBlocks) LostBlocks {
 	out := LostBlocks{Blocks: []LostBlock{}}
-	if h.Blocks == nil {
-		return out, nil
-	}
-	var after block.Hash
-	if q.After != "" {
-		list, err := parseHashes([]string{q.After})
-		if err != nil {
-			return out, err
+	for _, page := range pages {
+		if page.Next != "" {
+			out.Next = min(page.Next, cmp.Or(out.Next, page.Next))
 		}
-		after = list[0]
+		out.Blocks = append(out.Blocks, page.Blocks...)
 	}
-	list, err := h.Blocks.ListLost(after)
+	out.Blocks = slices.DeleteFunc(out.Blocks, func(b LostBlock) bool { return out.Next != "" && b.Block > out.Next })
+	slices.SortStableFunc(out.Blocks, func(a, b LostBlock) int { return strings.Compare(a.Block, b.Block) })
+	merged := out.Blocks[:0]
+	for _, b := range out.Blocks {
+		if len(merged) == 0 || merged[len(merged)-1].Block != b.Block {
+			merged = append(merged, b)
+			continue
+		}
+		last := &merged[len(merged)-1]
+		last.MarkedLost = last.MarkedLost && b.MarkedLost
+		for _, o := range b.Objects {
+			if !slices.Contains(last.Objects, o) {
+				last.Objects = append(last.Objects, o)
+			}
+		}
+	}
+	out.Blocks = merged
+	return out
+}
+
+// localLostBlocks returns a page of this node's lost blocks. It starts after the only hash in start.
+func (h *Handler) localLostBlocks(start []string) (out LostBlocks, err error) {
+	after, err := parseHashes(start)
+	if err == nil && len(after) != 1 {
+		err = badRequest("%d hashes to start after, want one", len(after))
+	}
+	if err != nil || h.Blocks == nil {
+		return out, err
+	}
+	list, err := h.Blocks.ListLost(after[0])
 	if err != nil {
 		return out, err
 	}
@@ -83,26 +129,24 @@ func (h *Handler) lostBlocks(_ request, q LostBlocksQuery) (LostBlocks, error) {
 	for _, b := range buckets {
 		names[b.ID] = b.Name
 	}
+	size := 0
 	for _, l := range list {
 		b := LostBlock{Block: l.Hash.String(), MarkedLost: l.MarkedLost, Objects: []LostObject{}}
 		for _, ref := range l.Refs {
 			name := cmp.Or(names[bucket.BucketID(ref.Bucket)], hex.EncodeToString(ref.Bucket[:]))
 			b.Objects = append(b.Objects, LostObject{Bucket: name, Key: ref.Key, Part: ref.Part})
+			size += len(name) + len(ref.Key)
 		}
-		out.Blocks = append(out.Blocks, b)
-	}
-	if len(list) == block.LostMax {
-		out.Next = list[len(list)-1].Hash.String()
+		if out.Blocks = append(out.Blocks, b); size > lostPageBytesMax || len(out.Blocks) == block.LostMax {
+			out.Next = b.Block
+			break
+		}
 	}
 	return out, nil
 }
 
 func (h *Handler) markBlocksLost(r request, in MarkLostRequest) (MarkLostResult, error) {
 	out := MarkLostResult{Marked: []string{}, Refused: []RefusedBlock{}}
-	if h.Blocks == nil {
-		return out, &Error{Status: http.StatusNotFound, Code: "no_blocks",
-			Message: "this node stores no blocks"}
-	}
 	list, err := parseHashes(in.Blocks)
 	if err != nil {
 		return out, err
@@ -117,15 +161,46 @@ func (h *Handler) markBlocksLost(r request, in MarkLostRequest) (MarkLostResult,
 		return out, e
 	}
 	op := protectedOperation{fmt.Sprintf("mark %d blocks as lost", len(list)), in.Blocks}
-	err = h.runProtected(r, op, func() error { return h.markLost(r, list, &out) })
+	err = h.runProtected(r, op, func() error { return h.markLost(r.ctx, in.Blocks, &out) })
 	return out, err
 }
 
-// markLost marks blocks as permanently lost, and records each block in out as either marked or refused.
-func (h *Handler) markLost(r request, list []block.Hash, out *MarkLostResult) error {
-	causes, err := h.Blocks.MarkLost(r.ctx, list)
+// markLost marks blocks as permanently lost, and records each block in out as either marked or refused. Only a
+// replica of a block can mark it, so the blocks to which this node has no reference are passed on to the others.
+func (h *Handler) markLost(ctx context.Context, blocks []string, out *MarkLostResult) error {
+	done, err := h.markLostLocally(ctx, blocks)
+	others := slices.DeleteFunc(slices.Clone(h.Cluster.Status().Nodes), func(n membership.NodeStatus) bool {
+		return n.ID == h.Env.Self() || !n.Connected || n.Lost || n.Removed
+	})
+	for ; err == nil; others = others[1:] {
+		out.Marked, blocks = append(out.Marked, done.Marked...), nil
+		for _, b := range done.Refused {
+			if b.Cause == block.ErrNoReference.Error() && len(others) > 0 {
+				blocks = append(blocks, b.Block)
+			} else {
+				out.Refused = append(out.Refused, b)
+			}
+		}
+		if len(blocks) == 0 {
+			break
+		}
+		done, err = askNode[MarkLostResult](ctx, h, others[0], peerRequest{Action: actionMarkLost, Blocks: blocks})
+	}
+	return err
+}
+
+// markLostLocally marks those of the blocks as lost that no node holds, and to which this node has references.
+func (h *Handler) markLostLocally(ctx context.Context, blocks []string) (out MarkLostResult, err error) {
+	list, err := parseHashes(blocks)
 	if err != nil {
-		return &Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
+		return out, err
+	}
+	if h.Blocks == nil {
+		return out, errMissingComponent("stores no blocks")
+	}
+	causes, err := h.Blocks.MarkLost(ctx, list)
+	if err != nil {
+		return out, &Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
 			Message: err.Error(), Hint: "an offline node or disk may hold the last replica: bring it back " +
 				"online, mark the node lost (granary node accept-loss), or remove the disk from data.disks"}
 	}
@@ -137,7 +212,7 @@ func (h *Handler) markLost(r request, list []block.Hash, out *MarkLostResult) er
 		h.Env.Warn("block marked lost", "block", b)
 		out.Marked = append(out.Marked, b.String())
 	}
-	return nil
+	return out, nil
 }
 
 // parseHashes parses hexadecimal block hashes.

@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"granary/core/store/block"
 )
 
 func TestLostBlocks(t *testing.T) {
 	w := newWorld()
-	h, other := block.HashOf([]byte("a")), block.HashOf([]byte("b"))
+	h, other := block.Hash{1}, block.Hash{2}
 	w.blocks.lost = []block.LostBlock{
 		{Hash: h, Refs: []block.Ref{{Bucket: bucketID("photos"), Key: "a.jpg"},
 			{Bucket: [16]byte{9}, Key: "of a bucket that is gone", Part: 3}}},
@@ -53,5 +55,19 @@ func TestLostBlocks(t *testing.T) {
 	if code != http.StatusServiceUnavailable || refused.Code != "not_marked_lost" ||
 		!strings.Contains(refused.Message, "beta") {
 		t.Errorf("%d %+v", code, refused)
+	}
+}
+
+// A merged page must end where the shortest page ends, or the next one would skip blocks of that node.
+func TestMergeLostBlocks(t *testing.T) {
+	x, y := LostObject{Key: "x"}, LostObject{Key: "y"}
+	got := mergeLostBlocks([]LostBlocks{
+		{Blocks: []LostBlock{{"02", true, []LostObject{x}}, {"09", false, nil}}, Next: "09"},
+		{Blocks: []LostBlock{{"01", true, nil}, {"02", false, []LostObject{x, y}}, {"03", false, nil}}, Next: "03"},
+		{Blocks: []LostBlock{{"04", false, nil}}}})
+	want := LostBlocks{Blocks: []LostBlock{{"01", true, nil}, {"02", false, []LostObject{x, y}}, {"03", false, nil}},
+		Next: "03"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

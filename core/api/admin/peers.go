@@ -97,12 +97,16 @@ const (
 	actionPauseJob  peerAction = "pause-job"
 	actionResumeJob peerAction = "resume-job"
 
+	actionLostBlocks peerAction = "lost-blocks" // peerRequest.Blocks has the hash after which the page starts
+	actionMarkLost   peerAction = "mark-lost"
+
 	actionRunLifecycle peerAction = "run-lifecycle" // peerRequest.Job is the name of a bucket
 )
 
 type peerRequest struct {
 	Action peerAction `cbor:"1,keyasint"`
 	Job    string     `cbor:"2,keyasint,omitempty"`
+	Blocks []string   `cbor:"3,keyasint,omitempty"` // block hashes in hexadecimal
 }
 
 // peerResponse carries the API's own JSON, which tolerates added fields, so that it needs no second schema.
@@ -122,8 +126,8 @@ func (r *peerResponse) decodeFailure() (*Error, error) {
 	return failure, json.Unmarshal(r.JSON, failure)
 }
 
-// methodPeer asks a node for its disks, jobs, traffic or denied requests, or to pause or resume a job, on behalf
-// of an operator who is signed in at the caller.
+// methodPeer asks a node for a report on itself, or for a peerAction that only it can perform, on behalf of an
+// operator who is signed in at the caller.
 var methodPeer = rpc.NewMethod[peerRequest, peerResponse]("admin.peer", rpc.Meta)
 
 // Peers connects a node's admin API to those of the other members. It sends nothing except during an
@@ -168,6 +172,10 @@ func (h *Handler) servePeer(ctx context.Context, req *peerRequest) (_ *peerRespo
 		out, err = h.updateJob(req.Job, (*job.Job).Resume)
 	case actionRunLifecycle:
 		out, err = self, h.requestLifecycleScan(req.Job)
+	case actionLostBlocks:
+		out, err = h.localLostBlocks(req.Blocks)
+	case actionMarkLost:
+		out, err = h.markLostLocally(ctx, req.Blocks)
 	default:
 		err = badRequest("the node does not support the request %.40q: upgrade it", req.Action)
 	}
@@ -228,7 +236,7 @@ func askNamedNode[T any](ctx context.Context, h *Handler, name string, req peerR
 
 // askAllNodes collects the responses of all members in the order of their names. A member that does not respond is
 // listed in unreachable.
-func askAllNodes[T any](ctx context.Context, h *Handler, action peerAction) (
+func askAllNodes[T any](ctx context.Context, h *Handler, req peerRequest) (
 	reports []T, unreachable []UnreachableNode, err error) {
 	nodes := slices.DeleteFunc(slices.Clone(h.Cluster.Status().Nodes),
 		func(n membership.NodeStatus) bool { return n.Removed })
@@ -241,7 +249,7 @@ func askAllNodes[T any](ctx context.Context, h *Handler, action peerAction) (
 	defer cancel()
 	results, failures := make([]T, len(nodes)), make([]error, len(nodes))
 	err = rt.Each(ctx, h.Env, "ask node", peerConcurrency, len(nodes), func(_ context.Context, i int) error {
-		results[i], failures[i] = askNode[T](limited, h, nodes[i], peerRequest{Action: action})
+		results[i], failures[i] = askNode[T](limited, h, nodes[i], req)
 		return nil
 	})
 	reports, unreachable = []T{}, []UnreachableNode{}
@@ -257,21 +265,21 @@ func askAllNodes[T any](ctx context.Context, h *Handler, action peerAction) (
 }
 
 func (h *Handler) getClusterNodes(r request, _ NoBody) (out ClusterNodes, err error) {
-	out.Nodes, out.Unreachable, err = askAllNodes[NodeDetails](r.ctx, h, actionDetails)
+	out.Nodes, out.Unreachable, err = askAllNodes[NodeDetails](r.ctx, h, peerRequest{Action: actionDetails})
 	return out, err
 }
 
 func (h *Handler) getClusterJobs(r request, _ NoBody) (out ClusterJobs, err error) {
-	out.Nodes, out.Unreachable, err = askAllNodes[NodeJobs](r.ctx, h, actionJobs)
+	out.Nodes, out.Unreachable, err = askAllNodes[NodeJobs](r.ctx, h, peerRequest{Action: actionJobs})
 	return out, err
 }
 
 func (h *Handler) getClusterTraffic(r request, _ NoBody) (out ClusterTraffic, err error) {
-	out.Nodes, out.Unreachable, err = askAllNodes[NodeTraffic](r.ctx, h, actionTraffic)
+	out.Nodes, out.Unreachable, err = askAllNodes[NodeTraffic](r.ctx, h, peerRequest{Action: actionTraffic})
 	return out, err
 }
 
 func (h *Handler) getClusterDeniedRequests(r request, _ NoBody) (out ClusterDeniedRequests, err error) {
-	out.Nodes, out.Unreachable, err = askAllNodes[NodeDeniedRequests](r.ctx, h, actionDenied)
+	out.Nodes, out.Unreachable, err = askAllNodes[NodeDeniedRequests](r.ctx, h, peerRequest{Action: actionDenied})
 	return out, err
 }

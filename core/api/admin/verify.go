@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -22,6 +23,9 @@ type Integrity struct {
 	// data.
 	Last     *verify.Report `json:"last,omitempty"`
 	Complete *verify.Report `json:"last_complete,omitempty"`
+	// Unresolved lists the verifications that found unreadable objects, until a later one has examined the same
+	// buckets at least as thoroughly.
+	Unresolved []*verify.Report `json:"unresolved,omitempty"`
 	// Spot and Full are the responding node's latest spot check and full verification, which may still be
 	// running.
 	Spot *verify.Report `json:"spot,omitempty"`
@@ -61,9 +65,10 @@ func (h *Handler) cancelVerification(r request, _ NoBody) (EmptyResponse, error)
 
 func (h *Handler) describeIntegrity(s health.ClusterSurvey) *Integrity {
 	last, complete, err := h.Verifier.LatestReports()
+	unresolved, failed := h.Verifier.UnresolvedReports()
 	out := &Integrity{Degraded: s.DegradedPartitions(), Text: replicaHealthText(s), Last: last, Complete: complete,
-		Verified: lastVerificationText(last, complete)}
-	if err != nil { // must not fail the status request
+		Unresolved: unresolved, Verified: lastVerificationText(last, complete)}
+	if err = cmp.Or(err, failed); err != nil { // must not fail the status request
 		out.Verified = "unknown: " + err.Error()
 	}
 	for _, n := range s.ReplicaCountHistogram() {
@@ -73,15 +78,19 @@ func (h *Handler) describeIntegrity(s health.ClusterSurvey) *Integrity {
 	return out
 }
 
-// unreadableWarnings returns a warning if a verification found unreadable objects. A later partial
-// verification does not clear the warning of a complete one.
+// unreadableWarnings returns a warning for each bucket, or for all of them, in which a verification found unreadable
+// objects.
 func (i *Integrity) unreadableWarnings() (list health.Warnings) {
-	for _, r := range []*verify.Report{i.Last, i.Complete} {
-		if r != nil && r.Verdict == verify.Unreadable {
-			list.Add("objects-unreadable", "", "on %s, %d of the objects had no intact, reachable replica: see "+
-				"granary verify --last", r.Ended.Format(time.DateOnly), r.ObjectsWithFewerCopies(1))
-			break
+	warned := map[string]bool{}
+	for _, r := range i.Unresolved {
+		where := ""
+		if r.Bucket != "" {
+			where = " of bucket " + r.Bucket
 		}
+		list.AddIf(!warned[r.Bucket], "objects-unreadable", r.Bucket, "on %s, %d of the objects%s had no intact, "+
+			"reachable replica: see granary verify --last", r.Ended.Format(time.DateOnly),
+			r.ObjectsWithFewerCopies(1), where)
+		warned[r.Bucket] = true
 	}
 	return list
 }

@@ -146,16 +146,18 @@ func (v *Verifier) LocalReports() (spot, full *Report) {
 //
 // Errors: errors of the metadata store and of ParseSignedReport.
 func (v *Verifier) LatestReports() (last, complete *Report, err error) {
-	read := func(name string) (*Report, error) {
-		raw, err := v.Buckets.LocalFile(name)
-		if raw == nil {
-			return nil, err
-		}
-		return ParseSignedReport(raw)
-	}
-	last, err = read(fileLast)
-	complete, failed := read(fileComplete)
+	last, err = v.readReport(fileLast)
+	complete, failed := v.readReport(fileComplete)
 	return last, complete, cmp.Or(err, failed)
+}
+
+// readReport returns the report in a replicated file, or nil if there is no such file.
+func (v *Verifier) readReport(name string) (*Report, error) {
+	raw, err := v.Buckets.LocalFile(name)
+	if raw == nil {
+		return nil, err
+	}
+	return ParseSignedReport(raw)
 }
 
 // finalizeReport sets a report's end time and verdict, and signs it.
@@ -170,6 +172,9 @@ func (v *Verifier) finalizeReport(r *Report) error {
 // it covers all data.
 func (v *Verifier) publishReport(ctx context.Context, r *Report) error {
 	raw, err := json.Marshal(r)
+	if err == nil {
+		err = v.updateUnresolved(ctx, r, raw)
+	}
 	if err == nil && r.CoversAllData() {
 		err = v.Buckets.WriteFile(ctx, fileComplete, raw)
 	}

@@ -26,6 +26,9 @@ const (
 // ErrLost means that an operator marked the block as lost because no cluster member had a copy.
 var ErrLost = rpc.RegisterError("block.lost", errors.New("the block is marked lost: no node has it"))
 
+// ErrNoReference means that a node cannot mark a block as lost because it has no live reference to it.
+var ErrNoReference = errors.New("no object references the block")
+
 // errBlockPresent means that a block cannot be marked lost because a replica has it.
 var errBlockPresent = rpc.RegisterError("block.here", errors.New("the block is not lost: this node has a copy"))
 
@@ -45,9 +48,13 @@ func (s *Store) CountUnavailable() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	silent, err := s.countRank(rankUnavailable)
+	silent, err := s.CountUnconfirmed()
 	return gone + silent, err
 }
+
+// CountUnconfirmed returns the number of unavailable blocks that a node which does not respond may hold. A migration
+// waits for them until that node responds or is marked lost.
+func (s *Store) CountUnconfirmed() (int64, error) { return s.countRank(rankUnavailable) }
 
 // ListLost returns up to LostMax blocks that have live references on this node and no copy on any reachable
 // replica, including blocks already marked lost. The list is in hash order and starts after the given hash.
@@ -85,7 +92,7 @@ func (s *Store) ListLost(after Hash) ([]LostBlock, error) {
 // MarkLost marks blocks that no cluster member holds as lost. They then no longer count as missing, even on a
 // node that later takes over their references. No data is deleted: objects that reference the blocks remain,
 // and reading them fails with ErrLost. A copy that reappears later is resynced as usual. The result has one
-// entry per block: nil, or the reason why the block was not marked.
+// entry per block: nil, or the reason why the block was not marked. After ErrNoReference, another node may succeed.
 //
 // A block is marked only if every member that is not itself marked lost has searched all its disks and found
 // no intact copy, because an unresponsive member or an offline disk may hold the last one. Fragments prevent the
@@ -112,7 +119,7 @@ func (s *Store) MarkLost(ctx context.Context, hashes []Hash) ([]error, error) {
 			return nil, err
 		}
 		if len(lost) == 0 {
-			rejections[i] = errors.New("this node has no reference to the block")
+			rejections[i] = ErrNoReference
 		}
 		for _, row := range lost {
 			rowHashes, rows = append(rowHashes, h), append(rows, row)
