@@ -6,17 +6,23 @@ import (
 	"crypto/md5"
 	"encoding/base64"
 	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/zeebo/blake3"
 
 	"granary/core/api/admin"
+	"granary/core/lib/erasure"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/netsim"
 )
 
 // classObjectSize is the size of an object with one block that is large enough to be coded.
@@ -91,6 +97,10 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/storage-class", `{"class":"ONEZONE_IA"}`)
 	put("default", "STANDARD")
 	c.putWith("/photos/cold-copy", nil, source, "/photos/standard", class, ia)
+	w.mustRun(t, time.Minute)
+	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); s.Coding == nil || s.Coding.TrimBlocks == 0 {
+		t.Errorf("before the trims, status has %+v", s.Coding)
+	}
 	w.mustRun(t, trimTime)
 	c.expectStored("standard", "standard", "", 0)
 	c.expectStored("cold-copy", "standard", ia, 0) // the standard object shares the block
@@ -116,14 +126,19 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 	}
 }
 
-// TestTooFewFragments checks that clients and verifications report a block of which only one fragment is left.
+// TestTooFewFragments checks that clients and verifications report a block of which only one fragment is left, and that
+// an operator can list it and mark it lost through any node.
 func TestTooFewFragments(t *testing.T) {
-	w, c := newCodedWorld(t, 2)
+	opts := threeSites(2)
+	opts.Topology.Nodes = append(opts.Topology.Nodes, netsim.Node{Name: "gateway", Zone: opts.Topology.Nodes[0].Zone})
+	opts.Code, opts.Gateways = "2+1", []string{"gateway"}
+	w, c := withBucket(t, opts)
+	c.startAdminAPIs()
 	data := unique("a", classObjectSize)
 	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
 	w.mustRun(t, trimTime)
 	c.expectStored("a", "a", "STANDARD_IA", 3)
-	for _, m := range w.Machines[1:] {
+	for _, m := range w.Machines[1:3] {
 		m.Disk.FlipBit(blake3.Sum256(data), 9)
 	}
 	if a := c.do("GET", "/photos/a", nil); a.Code < 500 || !strings.Contains(a.Body.String(), "fragment") {
@@ -132,20 +147,94 @@ func TestTooFewFragments(t *testing.T) {
 	if r := c.verify(`{"full":true}`); r.Verdict != "unreadable" {
 		t.Errorf("the verdict is %s", r.Verdict)
 	}
+	w.mustRun(t, time.Minute)
+	h := block.HashOf(data).String()
+	expectListed := func(marked bool) {
+		t.Helper()
+		want := admin.LostBlocks{Blocks: []admin.LostBlock{{Block: h, MarkedLost: marked,
+			Objects: []admin.LostObject{{Bucket: "photos", Key: "a"}}}}}
+		for i, m := range w.Machines {
+			if diff := cmp.Diff(want, answerOf[admin.LostBlocks](c.from(i), "GET", "/v1/blocks/lost", "")); diff != "" {
+				t.Errorf("lost blocks on %s (-want +got):\n%s", m.Name, diff)
+			}
+		}
+	}
+	expectListed(false)
+	unknown := block.HashOf(nil).String()
+	done := answerOf[admin.MarkLostResult](c.from(3), "POST", "/v1/blocks/mark-lost",
+		`{"blocks":["`+h+`","`+unknown+`"],"yes":true}`)
+	if diff := cmp.Diff(admin.MarkLostResult{Marked: []string{h},
+		Refused: []admin.RefusedBlock{{Block: unknown, Cause: block.ErrNoReference.Error()}}}, done); diff != "" {
+		t.Errorf("marking through the gateway (-want +got):\n%s", diff)
+	}
+	w.mustRun(t, time.Second)
+	expectListed(true)
+}
+
+// TestVerifyFindsWrongFragment checks that a verification reports a parity fragment that has a valid checksum but does
+// not belong to the block, and that the fragment is then replaced.
+func TestVerifyFindsWrongFragment(t *testing.T) {
+	w, c := newCodedWorld(t, 6)
+	data := unique("a", classObjectSize)
+	h := block.HashOf(data)
+	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
+	w.mustRun(t, trimTime)
+	wrong, err := erasure.Encode(nil, h, unique("other", classObjectSize), 2, 3)
+	c.ok(err)
+	for _, m := range w.Machines {
+		if f, _ := erasure.Peek(m.Disk.Peek(h)); f.Position == 2 {
+			copy(m.Disk.Peek(h), wrong[2])
+		}
+	}
+	if r := c.verify(`{"full":true}`); r.Verdict != "degraded" || r.Inconsistent != 1 {
+		t.Errorf("with a wrong fragment: %+v", r)
+	}
+	w.mustRun(t, time.Minute)
+	c.finds(c.verify(`{"full":true}`), "intact, 1 with 3 in 3")
+}
+
+// TestTransferOutlastsRollingRestart checks that a slow upload or download succeeds although one replica is down when
+// it starts, and another one stops before it ends.
+func TestTransferOutlastsRollingRestart(t *testing.T) {
+	data := unique("a", block.SizeMax+classObjectSize)
+	for _, method := range []string{"PUT", "GET"} {
+		w, c := newCodedWorld(t, 7)
+		c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
+		w.mustRun(t, time.Second)
+		first, second := w.Machines[2], w.Machines[1]
+		w.Kill(first)
+		w.mustRun(t, time.Second)
+		second.Disk.Timing.Seek = func(*rand.Rand) time.Duration { return time.Minute }
+		w.Sched.After(time.Second, func() { w.Boot(first) })
+		w.Sched.After(8*time.Second, func() { w.Kill(second) })
+		var body []byte
+		if method == "PUT" {
+			body = unique("b", classObjectSize)
+		}
+		if a := c.do(method, "/photos/a", body); a.Code != 200 || body == nil && !bytes.Equal(a.Body.Bytes(), data) {
+			t.Errorf("%s: status %d: %.400s", method, a.Code, a.Body)
+		}
+	}
+}
+
+// startAdminAPIs lets every node answer its peers. A simulated node has no admin API before its first request.
+func (c *client) startAdminAPIs() {
+	c.t.Helper()
+	for i := range c.w.Machines {
+		answerOf[[]admin.Job](c.from(i), "GET", "/v1/jobs", "")
+	}
 }
 
 // runLifecycle requests a scan of the bucket photos, and returns the machine that runs it.
 func (c *client) runLifecycle() *Machine {
 	c.t.Helper()
-	for i := range c.w.Machines { // a simulated node has no admin API before its first request
-		answerOf[[]admin.Job](c.from(i), "GET", "/v1/jobs", "")
-	}
+	c.startAdminAPIs()
 	node := answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
 	return c.w.Machines[slices.IndexFunc(c.w.Machines, func(m *Machine) bool { return m.ID.String() == node.ID })]
 }
 
 // TestTransition checks that a requested scan codes an object from before versioning, a noncurrent version and a
-// locked version, and changes nothing else that clients see.
+// locked version, sends an event for each, and changes nothing else that clients see.
 func TestTransition(t *testing.T) {
 	w, c := newCodedWorld(t, 3)
 	c.store("null", classObjectSize)
@@ -167,6 +256,15 @@ func TestTransition(t *testing.T) {
 			h["X-Amz-Object-Lock-Retain-Until-Date"])
 	}
 	before := describe()
+	var events strings.Builder
+	w.Outside["hook"] = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(&events, r.Body)
+	})
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		rule := bucket.NotificationRule{URL: "http://hook/", Events: []string{bucket.EventTransition}}
+		_, err := s.SetPrivateWebhook(ctx, b, rule, false)
+		return err
+	}))
 	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules",
 		`{"transitions":[{"class":"STANDARD_IA"}],"noncurrent_transitions":[{"class":"GLACIER"}]}`)
 	w.mustRun(t, time.Second)
@@ -187,6 +285,9 @@ func TestTransition(t *testing.T) {
 	c.expectStored("k?versionId="+old, "old", "GLACIER", 3)
 	if after := describe(); after != before {
 		t.Errorf("the object was %s, and is %s", before, after)
+	}
+	if n := strings.Count(events.String(), bucket.EventTransition); n != 3 {
+		t.Errorf("%d transition events, want 3: %s", n, &events)
 	}
 	if list := c.do("GET", "/photos?list-type=2", nil).Body.String(); strings.Count(list, "STANDARD_IA") != 2 {
 		t.Errorf("the listing is %s", list)

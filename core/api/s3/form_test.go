@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"granary/core/s3/auth"
+	"granary/core/store/object"
 )
 
 // formAsk is a form in the making. Fields are "name=value".
@@ -85,6 +86,7 @@ func TestForms(t *testing.T) {
 		{"no address", formAsk{fields: []string{"success_action_redirect=javascript:x"}}, 204, ""},
 		{"headers", formAsk{fields: []string{"Content-Type=text/x", "x-amz-meta-a=b", sum, "acl=private"}},
 			204, ""},
+		{"class", formAsk{fields: []string{"x-amz-storage-class=GLACIER"}}, 204, ""},
 		{"range", formAsk{conditions: `,["content-length-range",5,5]`}, 204, ""},
 		{"too small", formAsk{conditions: `,["content-length-range",6,9]`}, 400, "EntityTooSmall"},
 		{"too large", formAsk{conditions: `,["content-length-range",1,4]`}, 400, "EntityTooLarge"},
@@ -121,7 +123,8 @@ func TestForms(t *testing.T) {
 			if (o != nil) != (c.status < 400) || o != nil && string(o.data) != "hello" {
 				t.Errorf("stored: %+v", o)
 			}
-			if c.name == "headers" && len(o.info.Headers)+len(o.info.Checksums) != 3 {
+			if c.name == "class" && object.StorageClassOf(o.info.Headers) != "GLACIER" ||
+				c.name == "headers" && len(o.info.Headers)+len(o.info.Checksums) != 3 {
 				t.Errorf("%+v", o.info)
 			}
 		})

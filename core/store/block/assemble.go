@@ -35,6 +35,7 @@ type assembler struct {
 	accepted  bool // dst holds the fragment accept
 	mismatch  bool // some fragments decoded to other content
 	causes    []quorum.ReplicaCause
+	failures  []quorum.ReplicaFailure
 }
 
 // receivedFragment is a fragment whose checksum has been verified.
@@ -65,11 +66,23 @@ func (s *Store) withOtherMembers(replicas []rt.NodeID) []rt.NodeID {
 	return slices.Concat(replicas, others)
 }
 
-// run asks the nodes in order until the block is restored. It adds a node whenever a fetch fails, stalls or
-// brings a useless fragment.
+// run restores the block from the given nodes. If they fail, it once more asks those that have since come back online.
 //
 // Errors: *quorum.Error if all nodes together cannot restore the block; the context's error.
 func (a *assembler) run(ctx context.Context, view migration.View, nodes []rt.NodeID) error {
+	err := a.askInOrder(ctx, view, nodes)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	if again := a.s.reconnectedAmong(a.failures); len(again) > 0 {
+		return a.askInOrder(ctx, view, again)
+	}
+	return err
+}
+
+// askInOrder asks the nodes until the block is restored. It adds a node whenever a fetch fails, stalls or brings a
+// useless fragment.
+func (a *assembler) askInOrder(ctx context.Context, view migration.View, nodes []rt.NodeID) error {
 	s, priority := a.s, rpc.PriorityOf(ctx)
 	calls := make([]assemblyCall, len(nodes))
 	s.markFetchStart(&calls[0].fetchCall, nodes[0])
@@ -177,6 +190,7 @@ func (a *assembler) addReply(ctx context.Context, reply quorum.Reply[*Buffer], i
 	}
 	if err != nil && (isReplica || !errors.Is(err, ErrNotFound)) {
 		a.causes = append(a.causes, quorum.ReplicaCause{Node: a.s.topology.Describe(reply.Node), Err: err})
+		a.failures = append(a.failures, quorum.ReplicaFailure{Node: reply.Node, Err: err})
 	}
 	a.s.env.Sometimes("a fragment came from a former replica", err == nil && !isReplica)
 }

@@ -67,8 +67,25 @@ func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
 	view := func() (migration.View, error) { return s.topology.View(layout.PrefixOf(c.hash[:])) }
 	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(v migration.View) ([]quorum.ReplicaFailure,
 		error) {
-		return s.writeToReplicasOnce(ctx, c, v)
+		failures, err := s.writeToReplicasOnce(ctx, c, v)
+		if err != nil && ctx.Err() == nil && c.buf != nil && len(s.reconnectedAmong(failures)) > 0 {
+			s.env.Sometimes("a block was sent again to a replica that had restarted", true)
+			return s.writeToReplicasOnce(ctx, c, v)
+		}
+		return failures, err
 	})
+}
+
+// reconnectedAmong returns the nodes that failed because they were down, and are connected now. The transfer of a block
+// can take so long that one replica returns and another one stops in the meantime, as in a rolling restart.
+func (s *Store) reconnectedAmong(failures []quorum.ReplicaFailure) (nodes []rt.NodeID) {
+	for _, f := range failures {
+		wasDown := errors.Is(f.Err, rpc.ErrUnreachable) || errors.Is(f.Err, rpc.ErrBackoff)
+		if wasDown && s.endpoint.Connected(f.Node) {
+			nodes = append(nodes, f.Node)
+		}
+	}
+	return nodes
 }
 
 // writeAttempt is one attempt of a replicatedWrite under one layout view.
