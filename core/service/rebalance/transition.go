@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -45,6 +46,8 @@ type Blocks interface {
 	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
 	// this node and that another replica may hold.
 	CountRecoverable(first, last layout.Prefix) (int64, error)
+	// CountUnconfirmed returns the number of missing blocks that only an unresponsive node may hold.
+	CountUnconfirmed() (int64, error)
 	// ReviewHoldings makes CountRecoverable reflect the newest layout.
 	ReviewHoldings(context.Context) error
 }
@@ -376,10 +379,20 @@ func (m *Migrator) checkBlocksArrived() error {
 		}
 		missing += n
 	}
-	if missing > 0 {
-		return fmt.Errorf("%d blocks have not been copied yet", missing)
+	if missing == 0 {
+		return nil
 	}
-	return nil
+	var offline []string
+	for _, n := range m.Cluster.Status().Nodes {
+		if !n.Connected && !n.Lost && !n.Removed {
+			offline = append(offline, m.Cluster.Describe(n.ID))
+		}
+	}
+	if n, err := m.Blocks.CountUnconfirmed(); err == nil && n > 0 && len(offline) > 0 {
+		return fmt.Errorf("%d blocks have not been copied yet, and %d may be only on %s: bring the node back online "+
+			"or, if it is permanently lost, run granary node accept-loss", missing, n, strings.Join(offline, " or "))
+	}
+	return fmt.Errorf("%d blocks have not been copied yet", missing)
 }
 
 // countMissingBlocks returns the number of a partition's blocks that this node is missing and another replica
