@@ -40,6 +40,8 @@ type Erasure struct {
 	ExtraDisks int `json:"extradisks,omitempty"`
 	// Transition gives the main bucket a lifecycle rule that converts the objects under transitionPrefix.
 	Transition bool `json:"transition,omitempty"`
+	// Replacement is the zero value if the plan ends with a power failure of a zone instead.
+	Replacement Replacement `json:"replacement,omitzero"`
 }
 
 // CodeChange is an operator's change of the layout's code, at a time after the start of the faults.
@@ -58,10 +60,12 @@ var erasureRareStates = []string{
 	"a block was stored as fragments",
 	"a block's file was not what its record said",
 	"a copy was trimmed to a fragment",
+	"a destroyed node's fragments were rebuilt on its replacement",
 	"a fragment did not replace an intact file",
 	"a fragment moved to the new holder of its position",
 	"a fragment was rebuilt",
 	"a layout change misplaced a fragment",
+	"a node was destroyed during a migration",
 	"a read of fragments was hedged",
 	"a reader that expected a copy got a fragment",
 	"a repair replaced a fragment with a copy",
@@ -119,6 +123,7 @@ func (p *Plan) drawErasure(stream func(uint64) *rand.Rand) {
 		c.Settle = 2 * time.Minute
 	}
 	c.drawErasureSettings(r)
+	c.drawReplacement(stream(replacementStream))
 	p.drawErasureOps(stream(4))
 
 	t, err := c.buildTopology()
@@ -206,23 +211,31 @@ func (r *simulation) archiveClientConfig() workload.Config {
 	return c
 }
 
-// awaitPlacement checks that transitions, trims and repairs finish, so that every node holds exactly what the
-// layout assigns to it. It then checks that the cluster works without one of its failure domains.
-func (r *simulation) awaitPlacement() error {
+// checkErasure checks the placement of all blocks, and then that the cluster survives the loss of a failure domain.
+func (r *simulation) checkErasure() error {
 	if r.blocks == nil {
 		return nil
 	}
-	coded := 0
-	err := r.pollUntilClean(func() (left []check.Violation, err error) {
+	coded, err := r.awaitPlacement()
+	if err != nil {
+		return err
+	}
+	if r.plan.Config.Erasure.Replacement.Lost != "" {
+		return r.checkReplacement()
+	}
+	r.w.Env.Sometimes("coded blocks were read without a failure domain", coded > 0)
+	return r.checkWithoutLastDomain()
+}
+
+// awaitPlacement checks that transitions, trims and repairs finish, so that every node holds exactly what the
+// layout assigns to it. It returns the number of blocks that are stored as fragments.
+func (r *simulation) awaitPlacement() (coded int, err error) {
+	err = r.pollUntilClean(func() (left []check.Violation, err error) {
 		left, coded = r.blocks.CheckPlacement()
 		unconverted, err := r.findUnconverted()
 		return append(left, unconverted...), err
 	})
-	if err != nil {
-		return err
-	}
-	r.w.Env.Sometimes("coded blocks were read without a failure domain", coded > 0)
-	return r.checkWithoutLastDomain()
+	return coded, err
 }
 
 // findUnconverted returns a violation for each reference that the transition rule has yet to mark as coded.
@@ -239,7 +252,7 @@ func (r *simulation) findUnconverted() (left []check.Violation, err error) {
 		return nil, err
 	}
 	for _, m := range r.w.Machines {
-		for from, more := []byte(nil), true; more; more = from != nil {
+		for from, more := []byte(nil), !m.Down(); more; more = from != nil {
 			var page []block.BlockRef
 			if page, from, err = m.Node.Blocks().ListReferences(from, 1000); err != nil {
 				return nil, err
@@ -272,15 +285,16 @@ func (r *simulation) checkWithoutLastDomain() error {
 	if err := r.w.Sched.Run(outageDetectionTime); err != nil {
 		return err
 	}
+	return r.checkAllServed(survivors)
+}
+
+// checkAllServed checks that all writes through the given nodes succeed, and that all objects are readable.
+func (r *simulation) checkAllServed(survivors []int) error {
 	main, archive := r.clientConfig(), r.archiveClientConfig()
 	main.Reachable, archive.Reachable = survivors, survivors
-	late := slices.Clone(r.plan.Late)
-	for i := range late {
-		late[i].ID += firstLateOpID / 2 // they may have run before, and each write needs its own value
-	}
 	return r.w.Do(phaseTimeout, func(context.Context) error {
 		workload.ReadBackAll(main)
-		workload.Run(main, newWorkloadPlan(late))
+		workload.Run(main, newWorkloadPlan(withNewIDs(r.plan.Late)))
 		workload.ReadBackAll(main) // runPhases requires all of these operations to succeed
 		since, _ := workload.ReadBackAll(archive)
 		r.Violations = append(r.Violations, check.Durable(&r.archive, since)...)

@@ -6,6 +6,7 @@ import (
 
 	"granary/sim/fault"
 	"granary/sim/testtier"
+	"granary/sim/world"
 )
 
 func TestErasurePlansDrawEveryCodeAndFault(t *testing.T) {
@@ -16,11 +17,13 @@ func TestErasurePlansDrawEveryCodeAndFault(t *testing.T) {
 		for _, change := range p.Config.Erasure.Changes {
 			drawn["change to "+change.Code] = true
 		}
+		drawn[string(p.Config.Erasure.Replacement.How)] = true
 		for _, e := range p.Faults {
 			drawn[string(e.Kind)] = true
 		}
 	}
-	want := []string{"2+1", "2+2", "3+1", "3+2", noCode, "change to 2+1", "change to 3+1", "change to " + noCode}
+	want := []string{"2+1", "2+2", "3+1", "3+2", noCode, "change to 2+1", "change to 3+1", "change to " + noCode,
+		string(world.Unassign), string(world.RemoveNow), string(world.AcceptLoss)}
 	for _, f := range fault.Kinds() {
 		want = append(want, string(f.Kind))
 	}

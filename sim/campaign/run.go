@@ -462,7 +462,7 @@ func (r *simulation) verifyAfterHealing() error {
 		return err
 	}
 	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitLateWebhook,
-		r.awaitReplication, r.checkRetentionsExpire, r.awaitPlacement}
+		r.awaitReplication, r.checkRetentionsExpire, r.checkErasure}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err

@@ -89,7 +89,8 @@ func dropNodes(s *shrinker) {
 				}
 			}
 			q.Faults = slices.DeleteFunc(q.Faults, func(e fault.Event) bool { return e.On == name })
-			return len(q.Config.Nodes) >= 3
+			x := q.Config.Erasure.Replacement
+			return len(q.Config.Nodes) >= 3 && name != x.Lost && name != x.Spare
 		})
 	}
 }
@@ -108,6 +109,8 @@ func simplifyConfig(s *shrinker) {
 		func(c *Config) { c.ClockStart, c.StartTime = 0, 0 }, func(c *Config) { c.Webhook = false },
 		func(c *Config) { c.Replication = false },
 		func(c *Config) { c.Erasure.ExtraDisks = 0 }, func(c *Config) { c.Erasure.Transition = false },
+		func(c *Config) { c.Erasure.Replacement.Code, c.Erasure.Replacement.Resized = "", "" },
+		func(c *Config) { c.Erasure.Replacement = Replacement{} },
 		func(c *Config) { c.Homes = nil }, func(c *Config) { c.UploadMbit, c.DownloadMbit = 0, 0 },
 	} {
 		s.Try("options", func(q *Plan) bool {

@@ -78,6 +78,14 @@ func (b *BlockWatcher) endDamage(m *Machine) {
 	}
 }
 
+// ForgetDamage makes the watcher expect full redundancy again. It may be called once CheckPlacement has shown that all
+// earlier damage is repaired.
+func (b *BlockWatcher) ForgetDamage() {
+	for _, watched := range b.blocks { //det:ok the order has no effect
+		clear(watched.damaged)
+	}
+}
+
 func (b *BlockWatcher) onFileChange(h block.Hash) {
 	if b != nil {
 		b.checkBlock(h)

@@ -95,6 +95,7 @@ type Machine struct {
 	SyncDelay time.Duration
 
 	extraDisks []*disk.Image
+	destroyed  bool
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -389,10 +390,13 @@ func (w *World) allUp() bool {
 	return !slices.ContainsFunc(w.Machines, (*Machine).Down)
 }
 
-// LayoutSettled reports whether all machines are up and in sync with the same layout, with no migration in
-// progress.
+// LayoutSettled reports whether all machines that were not destroyed are up and in sync with the same layout, with no
+// migration in progress.
 func (w *World) LayoutSettled() bool {
 	for _, m := range w.Machines {
+		if m.destroyed {
+			continue
+		}
 		if !m.InSync() || m.Node.Cluster().Layouts().Migrating() ||
 			m.Node.Cluster().LayoutNumber() != w.Machines[0].Node.Cluster().LayoutNumber() {
 			return false

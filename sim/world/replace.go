@@ -1,0 +1,120 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/service/rebalance"
+)
+
+// LossProcedure is the command with which an operator takes a destroyed machine out of the layout.
+type LossProcedure string
+
+// The procedures of the recovery guide.
+const (
+	// Unassign stages the removal of the node's role, like "granary layout remove".
+	Unassign LossProcedure = "unassign"
+	// RemoveNow is "granary node remove --now".
+	RemoveNow LossProcedure = "remove-now"
+	// AcceptLoss is "granary node accept-loss".
+	AcceptLoss LossProcedure = "accept-loss"
+)
+
+// Destroy cuts a machine's power and erases its store and disks. The machine must not be booted again.
+func (w *World) Destroy(m *Machine) {
+	w.Crash(m)
+	w.watcher.beginDamage(m)
+	w.LoseStore(m)
+	m.extraDisks, m.destroyed = nil, true
+	w.watcher.endDamage(m)
+}
+
+// Resize applies a layout in which m has the given capacity in bytes. It must be called from a task outside the
+// cluster, and retries until it succeeds or ctx is done.
+func (w *World) Resize(ctx context.Context, m *Machine, capacity uint64) error {
+	role := w.initialRole(m)
+	role.Capacity = capacity
+	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
+		if err := c.StageRole(ctx, role); err != nil {
+			return err
+		}
+		_, err := c.ApplyStaged(ctx)
+		return err
+	})
+}
+
+// Replace simulates an operator who takes a destroyed machine out of the layout, and gives its capacity to spare. It
+// must be called from a task outside the cluster, and returns when the migration has finished or ctx is done.
+func (w *World) Replace(ctx context.Context, lost, spare *Machine, how LossProcedure) error {
+	err := w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) (err error) {
+		switch how {
+		case Unassign:
+			err = c.StageRoleRemoval(ctx, lost.ID)
+		case RemoveNow:
+			_, err = c.RemoveNow(ctx, lost.ID)
+		case AcceptLoss:
+			err = c.MarkNodeLost(ctx, lost.ID)
+		default:
+			w.Sched.Fail(fmt.Errorf("unknown procedure %q", how))
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", how, lost.Name, err)
+	}
+	advice, stop := w.Env.WithCancel(ctx)
+	defer stop()
+	w.Env.Go("follow advice", func() { w.acceptLossIfAdvised(advice, lost) })
+	if err := w.Resize(ctx, spare, w.opts.Capacity); err != nil {
+		return fmt.Errorf("add %s: %w", spare.Name, err)
+	}
+	for !w.LayoutSettled() {
+		if err := w.Env.Sleep(ctx, time.Second); err != nil {
+			return fmt.Errorf("wait for the migration: %w", err)
+		}
+	}
+	return nil
+}
+
+// acceptLossIfAdvised marks a machine as lost if the migration job of some node tells the operator to. It checks once a
+// minute until ctx is done.
+func (w *World) acceptLossIfAdvised(ctx context.Context, lost *Machine) {
+	advises := func(m *Machine) bool {
+		if m.Down() {
+			return false
+		}
+		text := m.Node.Jobs().Find(rebalance.JobName).State().Error
+		return strings.Contains(text, "accept-loss") && strings.Contains(text, lost.Name)
+	}
+	for w.Env.Sleep(ctx, time.Minute) == nil {
+		if slices.ContainsFunc(w.Machines, advises) {
+			w.Env.Sometimes("a migration waited for a destroyed node", true)
+			_ = w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
+				return c.MarkNodeLost(ctx, lost.ID)
+			}) // Replace fails if the migration does not finish
+			return
+		}
+	}
+}
+
+// retryCommand runs an operator's command on the first machine, once a second until it succeeds or ctx is done.
+func (w *World) retryCommand(ctx context.Context, command func(context.Context, *membership.Cluster) error) error {
+	var last error
+	for {
+		err := w.WithCluster(ctx, w.Machines[0], command)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil {
+			last = err
+		}
+		if err := w.Env.Sleep(ctx, time.Second); err != nil {
+			return errors.Join(last, err)
+		}
+	}
+}
