@@ -20,7 +20,7 @@ type userCmd struct {
 	Info    identityInfoCmd   `cmd:"" help:"Show a user's groups, keys and trust rules."`
 	Disable userDisableCmd    `cmd:"" help:"Refuse a user's keys, sessions and share links."`
 	Enable  userEnableCmd     `cmd:"" help:"Enable a disabled user."`
-	SignOut signOutCmd        `cmd:"" help:"End a user's console sessions."`
+	SignOut signOutCmd        `cmd:"" help:"End a user's console sessions and temporary credentials."`
 	Delete  identityDeleteCmd `cmd:"" help:"Delete a user with all keys, share links and grants."`
 	Import  userImportCmd     `cmd:"" help:"Import users, groups, keys and policies from MinIO."`
 }
@@ -347,8 +347,8 @@ func (c endSessionsCmd) Run(a *app) error {
 	}
 	return a.printResult(map[string]any{"identities": len(all), "made": c.Yes}, func() {
 		if c.Yes {
-			a.printf("Gave %d users, roles and share links a new secret. The sessions of access keys end with "+
-				"granary key rotate.\n", len(all))
+			a.printf("Gave %d users, roles and share links a new secret. The sessions of access keys that belong to "+
+				"no user end with granary key rotate.\n", len(all))
 		} else {
 			a.printf("This would sign out %d users, roles and share links, and change the URL of each link. Add "+
 				"--yes to do it.\n", len(all))

@@ -14,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"granary/core/api/admin"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 )
@@ -71,6 +72,10 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 	expect(reader, "PUT", "u0/a", "the session policy does not allow it")
 	expect(reader, "GET", "u1/a", "no identity policy")
 	expect(assume(`{"Statement":[]}`), "GET", "u0/a", "there is no Statement")
+	callExpecting(t, 200, bearerClient{overSocket(d), "http://admin", ""}, admin.SignOutIdentity.For("user/u0"), nil)
+	expect(reader, "GET", "u0/a", "user/u0 was signed out")
+	reader = assume(readOnlyPolicy)
+	expect(reader, "GET", "u0/a", "")
 	if _, err := d.node.Buckets().UpdateIdentity(t.Context(), key.Parent,
 		func(k *bucket.Key) error { k.Disabled = true; return nil }); err != nil {
 		t.Fatal(err)

@@ -31,6 +31,8 @@ var (
 		"deny"}
 	childRevocations   = append(slices.Clone(anyRevocations), "delete row")
 	sessionRevocations = append(slices.Clone(anyRevocations), "remove rule", "remove provider")
+
+	keySessionRevocations = append(slices.Clone(childRevocations), "sign out")
 )
 
 // credentialKinds lists the kinds of credential with the revocations that apply to them.
@@ -38,7 +40,7 @@ var credentialKinds = []struct {
 	name        string
 	revocations []string
 }{
-	{"key", childRevocations}, {"limited key", childRevocations}, {"key session", childRevocations},
+	{"key", childRevocations}, {"limited key", childRevocations}, {"key session", keySessionRevocations},
 	{"link", childRevocations}, {"user session", sessionRevocations}, {"role session", sessionRevocations},
 }
 
@@ -208,6 +210,8 @@ func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err err
 		return s.DeleteKey(ctx, group)
 	case "remove provider":
 		return s.DeleteProvider(ctx, h.issuer())
+	case "sign out":
+		return s.EndSessions(ctx, h.principal)
 	case "rotate":
 		_, err = s.RotateKey(ctx, h.row, 0)
 		return err

@@ -20,6 +20,8 @@ type Directory interface {
 	CreateIdentity(context.Context, bucket.Key) (bucket.Key, error)
 	// UpdateIdentity changes the policy, groups, trust rules, scope, status or permissions of a row.
 	UpdateIdentity(ctx context.Context, id bucket.KeyID, change func(*bucket.Key) error) (bucket.Key, error)
+	// EndSessions ends the sessions of a role, or of a user and its access keys. A share link gets a new URL.
+	EndSessions(context.Context, bucket.KeyID) error
 	// Providers lists the identity providers.
 	Providers() ([]bucket.Provider, error)
 }
@@ -212,7 +214,7 @@ func (h *Handler) signOutIdentity(r request, _ NoBody) (EmptyResponse, error) {
 		err = badRequest("the sessions of an access key end when its secret changes: use granary key rotate")
 	}
 	if err == nil && (k.Expires.IsZero() || h.Env.Wall().Before(k.Expires)) {
-		_, err = h.Buckets.RotateKey(r.ctx, k.ID, 0)
+		err = h.Directory.EndSessions(r.ctx, k.ID)
 	}
 	return EmptyResponse{}, err
 }

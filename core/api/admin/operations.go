@@ -187,7 +187,8 @@ var (
 	UpdateIdentity = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}", (*Handler).updateIdentity)
 	// DeleteIdentity deletes a user, group or role, with its access keys, share links and grants.
 	DeleteIdentity = newResourceOperation(ScopeKeys, "DELETE /v1/identities/{id}", (*Handler).deleteIdentity)
-	// SignOutIdentity ends the sessions of a user or role, or gives a share link a new URL.
+	// SignOutIdentity ends the sessions of a user or role, or gives a share link a new URL. For a user, that
+	// includes the temporary credentials that were obtained with its access keys.
 	SignOutIdentity = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}/sign-out", (*Handler).signOutIdentity)
 )
 

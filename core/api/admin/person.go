@@ -116,6 +116,8 @@ func (h *Handler) getMyAccount(r request, c *bucket.Caller, _ NoBody) (Account, 
 	return h.accountOf(r.ctx, c), nil
 }
 
+// endMySessions keeps the temporary credentials of the person's access keys, so that leaving the console does not
+// interrupt their programs.
 func (h *Handler) endMySessions(r request, c *bucket.Caller, _ NoBody) (EmptyResponse, error) {
 	_, err := h.Accounts.RotateKey(r.ctx, c.Principal.ID, 0)
 	return EmptyResponse{}, err

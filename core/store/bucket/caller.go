@@ -47,10 +47,10 @@ func (c *Caller) ID() KeyID {
 }
 
 // SigningKey returns Key with the secret that signed the request, which may be the previous one of a rotation. A
-// session issued from it ends when that secret does.
+// session issued from it ends when that secret does, or at the principal's next EndSessions.
 func (c *Caller) SigningKey() Key {
 	k := c.Key
-	k.Secret = c.secret
+	k.Secret, k.SignedOut = c.secret, c.Principal.SignedOut
 	return k
 }
 
@@ -154,6 +154,10 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 		}
 		if c.Principal, err = r.usableKey(row); err != nil {
 			return nil, err
+		}
+		// CallerFor has no secret, and its session is hypothetical.
+		if session != nil && secret != "" && session.signedOut < c.Principal.SignedOut {
+			return nil, refusal("%s was signed out after this session began", row.id)
 		}
 		c.rows, c.aliases = append(c.rows, row), append(c.aliases, string(c.Key.ID))
 	}

@@ -64,6 +64,16 @@ func (o *office) session(k bucket.Key, session bucket.Session) bucket.Credential
 	return c
 }
 
+// assumeRole returns a session of anna's access key, as STS issues it.
+func (o *office) assumeRole() bucket.Credentials {
+	var who *bucket.Caller
+	o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
+		who, err = authenticate(ctx, s, permanent(o.key))
+		return err
+	})
+	return o.session(who.SigningKey(), bucket.Session{Use: bucket.UseS3})
+}
+
 func permanent(k bucket.Key) bucket.Credentials {
 	return bucket.Credentials{ID: k.ID, Secret: k.Secret}
 }
@@ -125,6 +135,18 @@ var identityScenarios = []struct {
 		before := o.decide(c, o.home, readHome).Allowed
 		o.change(anna, func(k *bucket.Key) { k.Trust = nil })
 		return before && !o.decide(c, o.home, readHome).Allowed
+	}},
+	{"identity: sign-out spares the sessions of keys", func(o *office) bool {
+		for range 2 { // the second session begins after a sign-out
+			c := o.assumeRole()
+			before := o.decide(c, o.home, readHome).Allowed
+			o.must(0, func(ctx context.Context, s *bucket.Store) error { return s.EndSessions(ctx, anna) })
+			o.run(time.Second)
+			if !before || o.decide(c, o.home, readHome).Rule != "user/anna was signed out after this session began" {
+				return false
+			}
+		}
+		return o.decide(permanent(o.key), o.home, readHome).Allowed
 	}},
 	{"identity: sign-in enables the user", func(o *office) bool {
 		o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
@@ -303,10 +325,19 @@ func TestIdentityThreats(t *testing.T) {
 	})
 }
 
-// A restore keeps keys, memberships and sessions, and can be repeated.
+// A restore keeps keys, memberships, sessions and sign-outs, and can be repeated.
 func TestBackupOfIdentities(t *testing.T) {
 	o := newOffice(t, "")
-	session := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
+	ended := o.assumeRole()
+	o.must(0, func(ctx context.Context, s *bucket.Store) error {
+		err := s.EndSessions(ctx, anna)
+		if err == nil {
+			o.user, err = s.Key(ctx, anna)
+		}
+		return err
+	})
+	o.run(time.Second)
+	session, ofKey := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule}), o.assumeRole()
 	var entries []bucket.BackupEntry
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		entries, err = s.BackupConfig(ctx)
@@ -320,10 +351,13 @@ func TestBackupOfIdentities(t *testing.T) {
 		})
 	}
 	o.run(time.Second)
-	for _, c := range []bucket.Credentials{permanent(o.key), session} {
+	for _, c := range []bucket.Credentials{permanent(o.key), session, ofKey} {
 		if d := o.decide(c, o.home, readHome); !d.Allowed {
 			t.Errorf("%v: %s", c, d.Rule)
 		}
+	}
+	if o.decide(ended, o.home, readHome).Allowed {
+		t.Error("the restore revived a session that a sign-out had ended")
 	}
 }
 

@@ -56,6 +56,8 @@ type Key struct {
 	Scope string
 	// Disabled refuses all requests of the row, its sessions and its children.
 	Disabled bool
+	// SignedOut is the time of the latest EndSessions in Unix milliseconds, or 0. It only grows.
+	SignedOut int64
 }
 
 // String returns the key ID, so that logging a Key does not reveal its secret.
@@ -121,6 +123,8 @@ type keyRow struct {
 	Claimed  crdt.LWW[signInRecord]                 `cbor:"6,keyasint,omitzero"`
 	Scope    crdt.LWW[string]                       `cbor:"7,keyasint,omitzero"`
 	Disabled crdt.LWW[bool]                         `cbor:"8,keyasint,omitzero"`
+
+	SignedOut int64 `cbor:"9,keyasint,omitempty"` // see Key.SignedOut; the maximum wins
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -133,7 +137,7 @@ func (k keyRow) Join(o keyRow) keyRow {
 	}
 	return keyRow{State: k.State.Join(o.State), Generation: k.Generation, Policy: k.Policy.Join(o.Policy),
 		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
-		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled)}
+		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut)}
 }
 
 func (k keyRow) maxStamp() hlc.Stamp {
@@ -163,7 +167,7 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 		QuotaBytes:       s.QuotaBytes,
 		EnableObjectLock: s.ObjectLock, SetDates: s.SetDates, Parent: s.Parent, Limit: s.Limit, Share: s.Share,
 		Policy: k.Policy.Value, SignedIn: fromMillis(k.Claimed.Value.At), Scope: k.Scope.Value,
-		Disabled: k.Disabled.Value}
+		Disabled: k.Disabled.Value, SignedOut: k.SignedOut}
 	for group, m := range k.Groups.All() {
 		if m.Value != nil {
 			out.Groups = append(out.Groups, group)
@@ -297,6 +301,7 @@ func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp
 		PreviousSecretUntil: toMillis(k.PreviousSecretUntil),
 		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
 		Parent: k.Parent, ParentReference: row.State.Value.ParentReference, Limit: k.Limit, Share: k.Share}}
+	row.SignedOut = max(row.SignedOut, k.SignedOut)
 	k, _ = s.currentKey(k.ID, row)
 	return k, writeRow(ctx, s, s.rows.keys, string(k.ID), row)
 }
@@ -306,13 +311,25 @@ func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp
 // response to the first rotation was lost.
 var ErrRotating = errors.New("its previous secret is still valid")
 
-// RotateKey gives a row a new secret, which ends its sessions. The previous secret stays valid for overlap.
-// A zero overlap also
-// invalidates the secret left from an earlier rotation. Only one of two concurrent rotations takes
-// effect, and a concurrent deletion always wins.
+// RotateKey gives a row a new secret, which ends its sessions. The previous secret stays valid for overlap. A
+// zero overlap also invalidates the secret left from an earlier rotation. Only one of two concurrent rotations
+// takes effect, and a concurrent deletion always wins.
 //
 // Errors: ErrNoSuchKey, ErrKeyExpired, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
+	return s.replaceSecret(ctx, id, overlap, false)
+}
+
+// EndSessions is RotateKey without an overlap. In the same write, it also ends the sessions that were obtained
+// with a user's access keys. The keys themselves stay valid.
+//
+// Errors: those of RotateKey.
+func (s *Store) EndSessions(ctx context.Context, id KeyID) error {
+	_, err := s.replaceSecret(ctx, id, 0, id.Kind() == KindUser)
+	return err
+}
+
+func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Duration, signOut bool) (Key, error) {
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
@@ -332,6 +349,9 @@ func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) 
 	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, s.newSecret()
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
+	}
+	if signOut {
+		k.SignedOut = max(stampMillis(stamp), k.SignedOut+1)
 	}
 	return s.writeKey(ctx, k, row, stamp)
 }

@@ -56,6 +56,10 @@ type Session struct {
 	Policy  string    // the session policy, or empty
 
 	id KeyID // the temporary access key ID
+	// signedOut is Key.SignedOut of the key's user when the session began. It is no reading of the issuer's clock,
+	// so clock skew cannot make a session outlast a sign-out. The holder of the key could forge it, but may start a
+	// new session anyway.
+	signedOut int64
 }
 
 // ID returns the temporary access key ID of a session that was parsed from a token.
@@ -71,6 +75,8 @@ type sessionToken struct {
 	Rule    RuleID     `cbor:"6,keyasint,omitempty"`
 	Policy  string     `cbor:"7,keyasint,omitempty"`
 	Nonce   []byte     `cbor:"8,keyasint"`
+
+	SignedOut int64 `cbor:"9,keyasint,omitempty"`
 }
 
 const sessionVersion = 1
@@ -127,7 +133,7 @@ func (s *Session) suits(kind Kind) bool {
 }
 
 // IssueSession returns temporary credentials for an access key, a user or a role. It writes nothing and sends
-// no message.
+// no message. For the access key of a user, k must come from Caller.SigningKey.
 //
 // Errors: policy.ErrMalformed, ErrSessionPolicyTooLarge, ErrInvalidSession, membership.ErrUpgradeUnfinished.
 func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
@@ -143,7 +149,7 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 	}
 	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
 		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,
-		Nonce: s.env.Secret(8)})
+		Nonce: s.env.Secret(8), SignedOut: k.SignedOut})
 	if err != nil {
 		return Credentials{}, fmt.Errorf("%w: %w", ErrInvalidSession, err)
 	}
@@ -180,7 +186,7 @@ func parseSession(token string) (*Session, error) {
 		return nil, ErrInvalidSession
 	}
 	return &Session{Key: t.Key, Use: t.Use, Expires: time.Unix(t.Expires, 0).UTC(), Name: t.Name, Rule: t.Rule,
-		Policy: t.Policy, id: sessionID(token)}, nil
+		Policy: t.Policy, id: sessionID(token), signedOut: t.SignedOut}, nil
 }
 
 // Signer is the row that a request names as its signer, before the signature is verified.

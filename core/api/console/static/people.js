@@ -116,8 +116,10 @@ function toggleUser(user) {
   });
 }
 
+const endSessionsEffect = "This includes all temporary credentials. New sessions can still be started.";
+
 const endSessions = (i, kind) =>
-  formDialog(`End the sessions of ${nameOf(i)}?`, h("p", "New sessions can still be started."), {
+  formDialog(`End the sessions of ${nameOf(i)}?`, h("p", endSessionsEffect), {
     submitLabel: "End sessions",
     kind: "danger",
     cliCommand: () => command`granary ${kind} sign-out ${nameOf(i)}`,
