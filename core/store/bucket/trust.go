@@ -97,13 +97,25 @@ func (t TrustRule) findProblem(kind Kind) string {
 				name, claimBytesMax)
 		}
 	}
-	// A public provider, such as that of GitHub Actions, issues tokens to everybody.
-	if kind == KindRole && (sub == "" ||
-		strings.HasSuffix(sub, "*") && strings.Count(sub, ":")+strings.Count(sub, "/") < 2) {
-		return "the rule of a role needs the claim sub, with two of the characters : and / before any *, such as " +
-			"repo:OWNER/*"
+	if kind == KindRole && !namesTenant(sub) {
+		return "the rule of a role needs the claim sub, with a complete owner, namespace or host before any *, such " +
+			"as repo:OWNER/* or system:serviceaccount:NAMESPACE:*"
 	}
 	return ""
+}
+
+// namesTenant reports whether the subject of a rule is exact, or confines its wildcard to one tenant. That matters
+// because providers such as GitHub Actions issue tokens to everybody, and Kubernetes to every pod. Subjects begin
+// with a type and a tenant, as in repo:OWNER/, spiffe://DOMAIN/ and system:serviceaccount:NAMESPACE:, so both must
+// be complete: repo:acme* would also admit acme-evil.
+func namesTenant(sub string) bool {
+	prefix, isPattern := strings.CutSuffix(sub, "*")
+	if !isPattern {
+		return sub != ""
+	}
+	prefix = strings.TrimPrefix(prefix, "system:") // the types of Kubernetes have two words
+	complete := prefix[:strings.LastIndexAny(prefix, ":/")+1]
+	return len(strings.FieldsFunc(complete, func(r rune) bool { return r == ':' || r == '/' })) >= 2
 }
 
 // applyTrust returns row with the trust rules of k.
