@@ -259,20 +259,25 @@ func TestBucketACL(t *testing.T) {
 	w.checkConfiguration("/fresh?ownershipControls", ownershipXML("BucketOwnerPreferred"))
 }
 
-// TestCreateBucketObeysIdentityPolicy checks that the headers of CreateBucket make no setting that the caller is
-// denied.
+// TestCreateBucketObeysIdentityPolicy checks that CreateBucket makes no setting that the caller is denied.
 func TestCreateBucketObeysIdentityPolicy(t *testing.T) {
 	const ownership = "X-Amz-Object-Ownership: BucketOwnerPreferred"
-	for action, headers := range map[string][]string{
-		"s3:PutBucketAcl":                     {publicRead, ownership},
-		"s3:PutBucketOwnershipControls":       {ownership},
-		"s3:PutBucketObjectLockConfiguration": {"X-Amz-Bucket-Object-Lock-Enabled: true"},
+	locked := putWith("/fresh", "X-Amz-Bucket-Object-Lock-Enabled: true")
+	for action, create := range map[string]ask{
+		"s3:PutBucketAcl":                     putWith("/fresh", publicRead, ownership),
+		"s3:PutBucketOwnershipControls":       putWith("/fresh", ownership),
+		"s3:PutBucketObjectLockConfiguration": locked,
+		"s3:PutBucketVersioning":              locked,
+		"s3:PutBucketTagging": {method: "PUT", target: "/fresh", body: "<CreateBucketConfiguration><Tags><Tag>" +
+			"<Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>"},
 	} {
 		w := newWorld(t)
 		k := w.store.keys[adminKey]
 		k.Policy = `{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"` + action + `","Resource":"*"}}`
 		w.store.keys[adminKey] = k
-		w.refused(403, "AccessDenied", putWith("/fresh", headers...))
+		if body := w.refused(403, "AccessDenied", create); !strings.Contains(body, action) {
+			t.Errorf("the refusal does not name %s: %s", action, body)
+		}
 		w.must(200, putWith("/fresh"))
 	}
 }

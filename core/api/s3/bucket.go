@@ -190,6 +190,8 @@ func (c *request) authorizeInitialSettings(s *initialSettings) error {
 		{s.publicRead, "s3:PutBucketAcl"},
 		{s.ownership != bucket.OwnerEnforced, "s3:PutBucketOwnershipControls"},
 		{s.objectLock, "s3:PutBucketObjectLockConfiguration"},
+		{s.objectLock, "s3:PutBucketVersioning"},
+		{len(s.tags) > 0, "s3:PutBucketTagging"},
 	} {
 		if setting.requested {
 			if err := c.authorizeAction(&owned, setting.action, ""); err != nil {
