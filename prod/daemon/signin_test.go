@@ -172,6 +172,18 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 	callExpecting(t, 401, ben, admin.GetMyAccount, nil)
 }
 
+// The provider sends a person back to the configured console, whatever address the request claims to come from.
+func TestSignInReturnsToTheConfiguredURL(t *testing.T) {
+	h := startHousehold(t)
+	console := h.consoleURLs().URL
+	for _, header := range []string{"X-Forwarded-Host: other.example", "Referer: https://other.example/"} {
+		got := sendExpecting(t, 200, "POST", console+"/v1/login", header, `{"verifier":"`+strings.Repeat("v", 43)+`"}`)
+		if !strings.Contains(got, "redirect_uri="+url.QueryEscape(console+"/")) || strings.Contains(got, "other.") {
+			t.Errorf("with %s: %s", header, got)
+		}
+	}
+}
+
 // signedByLink is the response of the share endpoint.
 type signedByLink struct {
 	URL    string

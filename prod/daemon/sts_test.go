@@ -83,6 +83,34 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 	expect(reader, "GET", "u0/a", "user/u0 is disabled")
 }
 
+// An access key obtains only its own rights, and a session cannot prolong itself.
+func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
+	d := start(t, options(filepath.Join(t.TempDir(), "data")))
+	key := createUsers(t, d, 2)[0]
+	if _, err := d.node.Buckets().CreateIdentity(t.Context(), bucket.Key{ID: "role/deploy"}); err != nil {
+		t.Fatal(err)
+	}
+	assume := func(c credentials.Value, role string) (credentials.Value, error) {
+		sts := credentials.STSAssumeRole{STSEndpoint: d.S3URL(), Options: credentials.STSAssumeRoleOptions{
+			AccessKey: c.AccessKeyID, SecretKey: c.SecretAccessKey, SessionToken: c.SessionToken,
+			RoleARN: "arn:aws:iam::000000000000:" + role}}
+		return sts.RetrieveWithCredContext(nil)
+	}
+	permanent := credentials.Value{AccessKeyID: string(key.ID), SecretAccessKey: key.Secret}
+	for _, role := range []string{"role/deploy", "user/u1"} {
+		if _, err := assume(permanent, role); err == nil || !strings.Contains(err.Error(), "only assume its own") {
+			t.Errorf("%s: %v", role, err)
+		}
+	}
+	session, err := assume(permanent, "role/self")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := assume(session, "role/self"); err == nil || !strings.Contains(err.Error(), "permanent access key") {
+		t.Errorf("signed by a session: %v", err)
+	}
+}
+
 // BenchmarkIdentity compares the CPU time of a 4 KiB GET with a plain key, with its temporary credentials, and
 // with the key of a user among 10 and among 10,000 users. It calls the handler directly, which leaves out the
 // costs of the client and of HTTP that all cases share. The cases take turns, so that other load hits all.

@@ -181,6 +181,24 @@ func TestUnusableDiscovery(t *testing.T) {
 	})
 }
 
+// The console sends the browser to the authorization endpoint, so it must be a web address with TLS.
+func TestSignInChecksTheAuthorizationEndpoint(t *testing.T) {
+	for endpoint, want := range map[string]error{"https://id.example/auth": nil,
+		"http://id.example/auth": ErrProvider, "ftp://localhost/auth": ErrProvider} {
+		run(t, func(f *fixture) {
+			f.servers["id.example"] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Write([]byte(`{"issuer":"` + issuer + `","authorization_endpoint":"` + endpoint +
+					`","token_endpoint":"` + issuer + `/token"}`))
+			})
+			app := Application{Provider: Provider{issuer, f.provider.JWKS()}, ClientID: "console"}
+			_, _, err := f.client.StartSignIn(f.env.Background(), app, strings.Repeat("a", 43))
+			if !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", endpoint, err, want)
+			}
+		})
+	}
+}
+
 func TestSignInIsBoundToItsVerifier(t *testing.T) {
 	run(t, func(f *fixture) {
 		ctx, mine, other := f.env.Background(), strings.Repeat("a", 43), strings.Repeat("b", 43)

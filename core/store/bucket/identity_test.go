@@ -309,6 +309,12 @@ func TestIdentityThreats(t *testing.T) {
 		expect("rule for one owner", nil)(role("repo:acme/*"))
 		_, _, err := s.MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})
 		expect("another repository", bucket.ErrDenied)(nil, err)
+		provider := func(url, audience string) (any, error) {
+			return nil, s.PutProvider(ctx, bucket.Provider{Issuer: url, Name: "b", ClientID: "app", Audience: audience})
+		}
+		expect("audience equal to the client ID", bucket.ErrInvalidProvider)(provider("https://b.example", "app"))
+		expect("issuer without TLS", bucket.ErrInvalidProvider)(provider("http://b.example", "roles"))
+		expect("valid provider", nil)(provider("https://b.example", "roles"))
 		expect("second subject", bucket.ErrDenied)(signIn("2", "anna"))
 		expect("wildcard in a name", bucket.ErrDenied)(signIn("2", "a*"))
 		expect("import", nil)(s.PutKey(ctx, bucket.Key{ID: "backup", Secret: "secret"}))
