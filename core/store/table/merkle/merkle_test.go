@@ -96,6 +96,23 @@ func TestTreeEqualsARecount(t *testing.T) {
 	}
 }
 
+// Anti-entropy compares each global table every few seconds, which must not cost more as the table grows.
+func TestDigestOfAllRowsOfAGroupHashesNone(t *testing.T) {
+	inStore(t, func(store kv.Store) {
+		update(t, store, func(w kv.Writer) {
+			pk := rowkey.Append(nil, 7, 1, []byte{0}, nil)
+			for i := range 300 {
+				set(w, fmt.Append(bytes.Clone(pk), i), []byte("a"))
+			}
+			hashed := 0
+			v := View{w, func(key, stored []byte) Digest { hashed++; return hash(key, stored) }, 4}
+			if d := v.Digest(rowkey.Range{Lo: pk, Hi: kv.PrefixEnd(pk)}); d.Rows != 300 || hashed != 0 {
+				t.Errorf("a digest of %d rows, of which %d were hashed; want 300 and 0", d.Rows, hashed)
+			}
+		})
+	})
+}
+
 // checkRanges compares the digests and lists of random key ranges with the naive sum over their rows.
 func checkRanges(t *testing.T, r *rand.Rand, v View) {
 	t.Helper()

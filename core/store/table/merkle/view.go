@@ -24,21 +24,40 @@ type groupSpan struct {
 
 // Digest returns the digest of a key range.
 //
-// Cost: one record for every group in it, and a few hundred records for each end that lies inside a group.
+// Cost: one record for every group in it, and a few hundred records for each end that lies between two rows of a
+// group.
 func (v View) Digest(at rowkey.Range) (all Digest) {
-	var edges []groupSpan
+	type edge struct {
+		groupSpan
+		group Digest
+	}
+	var edges []edge
 	v.eachGroup(at, func(g groupSpan, d Digest) bool {
 		if len(g.Lo) == rowkey.GroupLen && bytes.Equal(g.Hi, g.end) {
 			all = all.Add(d)
 		} else {
-			edges = append(edges, g)
+			edges = append(edges, edge{g, d})
 		}
 		return true
 	})
 	for _, g := range edges {
-		all = all.Add(v.sumWithinGroup(levelBroad, g.Lo, g.Hi, g.end))
+		// The range of a global table is narrower than its group, but has all of the group's rows.
+		if g.group.Rows > v.ListMax && !v.hasRow(rowkey.GroupPrefix(g.Lo), g.Lo) && !v.hasRow(g.Hi, g.end) {
+			all = all.Add(g.group)
+		} else {
+			all = all.Add(v.sumWithinGroup(levelBroad, g.Lo, g.Hi, g.end))
+		}
 	}
 	return all
+}
+
+// hasRow reports whether there is a row in [lo, hi).
+func (v View) hasRow(lo, hi []byte) (found bool) {
+	v.Ascend(lo, hi, func(_, _ []byte) bool {
+		found = true
+		return false
+	})
+	return found
 }
 
 // eachGroup calls f for each group that overlaps a key range, in order, passing the overlap and the digest of
