@@ -266,22 +266,33 @@ type namedRow struct {
 	keyRow
 }
 
-// keyRange returns the range of sort keys in which rows of the kind can lie.
+// keyRange returns the range of sort keys of all users, roles or groups.
 func (k Kind) keyRange() (start, end []byte) {
-	if k < KindUser {
-		return nil, nil
-	}
 	return []byte(k.ID("")), kv.PrefixEnd([]byte(k.ID("")))
+}
+
+// keyRanges returns the starts and ends of the ranges in which rows of the kind lie, in order. Access keys and
+// share links lie around the other kinds.
+func (k Kind) keyRanges() (ranges [][2][]byte) {
+	if k >= KindUser {
+		start, end := k.keyRange()
+		return [][2][]byte{{start, end}}
+	}
+	var from []byte
+	for _, other := range [...]Kind{KindGroup, KindRole, KindUser} {
+		start, end := other.keyRange()
+		ranges, from = append(ranges, [2][]byte{from, start}), end
+	}
+	return append(ranges, [2][]byte{from, nil})
 }
 
 // scanKeys returns the live rows in this node's copy whose ID is of the given kind, sorted by ID. It decodes
 // only rows whose encoding contains text, which makes a search among thousands of rows cheap.
 func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
-	start, end := kind.keyRange()
 	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) (failed error) {
 		needle := []byte(text)
-		err := s.rows.keys.ScanRows(r, start, end, func(raw replica.Row) bool {
-			if !bytes.Contains(raw.Value, needle) || KeyID(raw.Sort).Kind() != kind {
+		visit := func(raw replica.Row) bool {
+			if !bytes.Contains(raw.Value, needle) {
 				return true
 			}
 			row := namedRow{id: KeyID(raw.Sort)}
@@ -289,8 +300,13 @@ func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
 				rows = append(rows, row)
 			}
 			return failed == nil
-		})
-		return errors.Join(err, failed)
+		}
+		for _, at := range kind.keyRanges() {
+			if err := s.rows.keys.ScanRows(r, at[0], at[1], visit); err != nil || failed != nil {
+				return errors.Join(err, failed)
+			}
+		}
+		return nil
 	})
 	return rows, err
 }

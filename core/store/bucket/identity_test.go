@@ -331,6 +331,24 @@ func TestIdentityThreats(t *testing.T) {
 	})
 }
 
+// An imported access key can have any ID, so its row can lie before, between or after those of the other kinds.
+func TestKeysAreListedAroundOtherKinds(t *testing.T) {
+	o := newOffice(t, "")
+	o.must(0, func(ctx context.Context, s *bucket.Store) error {
+		want := []bucket.KeyID{o.key.ID, "group", "group0", "role", "role0", "user", "user0"}
+		for _, id := range want[1:] {
+			if _, err := s.PutKey(ctx, bucket.Key{ID: id, Secret: "secret"}); err != nil {
+				return err
+			}
+		}
+		got, err := s.Keys()
+		if !slices.EqualFunc(got, want, func(k bucket.Key, id bucket.KeyID) bool { return k.ID == id }) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		return err
+	})
+}
+
 // A restore keeps keys, memberships, sessions and sign-outs, and can be repeated.
 func TestBackupOfIdentities(t *testing.T) {
 	o := newOffice(t, "")

@@ -87,6 +87,7 @@ func TestKeyRowLaws(t *testing.T) {
 				Value: keyState{Live: rapid.Bool().Draw(t, "live"),
 					Secret: rapid.SampledFrom([]string{"", "s", "t"}).Draw(t, "secret")}}
 			row.Generation = rapid.Uint64Range(0, 2).Draw(t, "generation")
+			row.SignedOut = rapid.Int64Range(0, 2).Draw(t, "signed out")
 		}
 		return row
 	}))
