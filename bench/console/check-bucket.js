@@ -234,3 +234,13 @@ export async function checkOtherSettings(page, granary) {
   }
   assert.deepEqual([info().public, info().policy], [undefined, undefined]);
 }
+
+// checkStorageClasses changes the class and adds a transition, on the settings page of a cluster with an erasure code.
+export async function checkStorageClasses(page) {
+  await expectText(setting(page, "Storage class"), "STANDARD: full copies");
+  const storageClass = { "Class of new objects": { option: "STANDARD_IA" } };
+  await change(page, "Storage class", "Edit", "Save", storageClass, "STANDARD_IA: erasure-coded");
+  const transition = { "Erasure-code objects after": "30" };
+  await change(page, "Lifecycle rules", "Add rule", "Save", transition, "Moves objects to STANDARD_IA after 30 days");
+  await checkScreen(page, "coded-settings");
+}

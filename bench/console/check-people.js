@@ -78,8 +78,9 @@ async function shareFolder(page, access) {
 }
 
 async function checkShareLinks(anna) {
-  const inbox = await shareFolder(anna, "upload");
-  await chooseFile(inbox, "photo ü.txt", "From a guest");
+  const inbox = await shareFolder(anna, "upload"),
+    name = "<b>photo ü+%41.txt"; // a guest's file name must stay text
+  await chooseFile(inbox, name, "From a guest");
   await expectText(inbox, /^Uploaded$/);
   await checkScreen(inbox, "share-upload");
   await inbox.close();
@@ -87,7 +88,7 @@ async function checkShareLinks(anna) {
   await expectText(guest, "diary.txt");
   await checkScreen(guest, "share-read");
   await guest.getByRole("button", { name: /^\d{8}T/ }).click();
-  const [download] = await Promise.all([guest.waitForEvent("download"), press(guest, "photo ü.txt")]);
+  const [download] = await Promise.all([guest.waitForEvent("download"), press(guest, name)]);
   assert.equal(readFileSync(await download.path(), "utf8"), "From a guest");
   await visitPage(anna, "Links");
   await checkScreen(anna, "my-links");
@@ -144,6 +145,13 @@ export async function checkPeople({ child, folder, granary, link }) {
   const operator = await open(link);
   await visitPage(operator, "People");
   await operator.getByRole("row", { name: /anna.*family/ }).waitFor();
+  await press(operator, "New user");
+  await operator.getByLabel("Name", { exact: true }).fill("carl");
+  await operator.getByRole("combobox").selectOption("family");
+  await expectText(operator, "granary user create carl --group=family");
+  await checkScreen(operator, "new-user");
+  await press(operator, "Create");
+  await operator.getByRole("row", { name: /carl.*family.*never/ }).waitFor();
   await checkScreen(operator, "people");
   await operator.close();
 

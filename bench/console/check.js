@@ -7,7 +7,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
-import { checkBackupBucket, checkOtherSettings } from "./check-bucket.js";
+import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
 import { checkPeople } from "./check-people.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
@@ -60,6 +60,20 @@ async function checkLayoutPlanner(page) {
   await checkScreen(page, "apply");
   await press(page, "Apply");
   await expectText(page, "Layout migration from");
+}
+
+// checkErasureCoding visits the pages that change when the layout has a code.
+async function checkErasureCoding(page) {
+  await expectText(page, /erasure code 2\+1: .*two copies/i);
+  await visitPage(page, "Usage");
+  await expectText(page, /, or [1-9][\d.]* MB if they are erasure-coded/);
+  await visitPage(page, "Layout");
+  await expectText(page, /, or [1-9][\d.]* MB with the erasure code 2\+1/);
+  await checkScreen(page, "coded-layout");
+  await visitPage(page, "Buckets");
+  await followLink(page, "photos");
+  await followLink(page, "Settings");
+  await checkStorageClasses(page);
 }
 
 async function checkJobs(page) {
@@ -317,6 +331,7 @@ const scenes = {
   "two-sites-down": null,
   "disk-lost": checkSlowLinks,
   "layout-changing": checkJobs,
+  coded: checkErasureCoding,
 };
 const real = {
   real: checkRealNode,

@@ -23,11 +23,17 @@ var scenarios = map[string]func() *simCluster{
 	"two-sites-down":  func() *simCluster { return clusterWithZonesDown("lyon", "lille") },
 	"disk-lost":       clusterWithLostDisk,
 	"layout-changing": clusterInMigration,
+	"coded":           codedCluster,
 	"large":           largeCluster,
 }
 
 // formCluster creates a cluster with perZone nodes in each of the given zones.
 func formCluster(perZone int, capacity uint64, zones ...string) *simCluster {
+	return formClusterWithCode("", perZone, capacity, zones...)
+}
+
+// formClusterWithCode is formCluster with an erasure code, such as "2+1", or "" for none.
+func formClusterWithCode(code string, perZone int, capacity uint64, zones ...string) *simCluster {
 	t := netsim.Topology{Name: "console"}
 	for _, zone := range zones {
 		t.Zones = append(t.Zones, netsim.Zone{Name: zone})
@@ -38,7 +44,7 @@ func formCluster(perZone int, capacity uint64, zones ...string) *simCluster {
 		}
 	}
 	o := world.DefaultOptions(1, t)
-	o.Capacity, o.Replicas = capacity, min(3, len(zones))
+	o.Capacity, o.Replicas, o.Code = capacity, min(3, len(zones)), code
 	c := &simCluster{World: must(world.New(o))}
 	fatalOnError(c.FormCluster())
 	return c
@@ -58,6 +64,13 @@ func (c *simCluster) populateBucket(name string, objects int, size int64) {
 func smallCluster() *simCluster {
 	c := formCluster(2, 100e6, "paris", "lyon", "lille")
 	c.populateBucket("photos", 60, 500e3)
+	fatalOnError(c.Sched.Run(time.Minute))
+	return c
+}
+
+func codedCluster() *simCluster {
+	c := formClusterWithCode("2+1", 1, 100e6, "paris", "lyon", "lille")
+	c.populateBucket("photos", 10, 500e3)
 	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }

@@ -7,6 +7,8 @@ import {
   button,
   command,
   dialog,
+  dropdown,
+  field,
   formDialog,
   h,
   pageHeader,
@@ -36,7 +38,11 @@ export default async function ({ kind, text = "", from }) {
     first = Number(from) || 0,
     next = first + pageSize;
   return [
-    pageHeader("People", command`granary ${kind === "link" ? "share" : kind} list`),
+    pageHeader(
+      "People",
+      command`granary ${kind === "link" ? "share" : kind} list`,
+      kind === "user" && hasScope("keys") && button("New user", createUser, "primary"),
+    ),
     tabs("People", ...[...views].map(([k, label]) => [label, path`#people?kind=${k}`, k === kind])),
     h(
       "section",
@@ -103,6 +109,24 @@ async function showIdentity({ id }, kind) {
     i.policy ? h("pre", { tabindex: 0 }, JSON.stringify(JSON.parse(i.policy), null, 2)) : h("p", "None of its own."),
     command`granary ${kind} info ${nameOf(i)}`,
   ]);
+}
+
+async function createUser() {
+  // A group with a scope makes its members operators, so only the scope admin can add to it.
+  const groups = (await get("identities?kind=group")).filter(g => !g.scope || hasScope("admin")).map(nameOf);
+  formDialog(
+    "New user",
+    [
+      field("Name", "name", { placeholder: "anna" }),
+      dropdown("Group", "group", [["", "None"], ...groups.map(name => [name, name])]),
+      h("small", "To let a person sign in as this user, add a trust rule with granary trust add."),
+    ],
+    {
+      submitLabel: "Create",
+      cliCommand: v => command`granary user create ${[v.name || "NAME", v.group && "--group=" + v.group]}`,
+      run: v => callAPI("POST", "identities", { id: "user/" + v.name, add_groups: v.group ? [v.group] : [] }),
+    },
+  );
 }
 
 function toggleUser(user) {
