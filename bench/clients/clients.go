@@ -20,6 +20,8 @@ var s3Clients = []s3Client{
 	shellClient("aws", "tools", endpointEnvSetting),
 	shellClient("aws-sts", "tools", endpointEnvSetting+", AssumeRole"),
 	pythonClient("boto3-sts", endpointEnvSetting+", AssumeRole with a policy"),
+	goClient("sdk-go", endpointEnvSetting+", `UsePathStyle`, AssumeRole with a policy"),
+	goClient("minio-go", "the address, AssumeRole with a policy"),
 	shellClient("s3cmd", "tools", "`host_base` and `host_bucket`, both the address"),
 	shellClient("rclone", "go", "`provider = Other`, `endpoint`"),
 	shellClient("restic", "go", "`s3:http://ADDRESS/BUCKET`"),
@@ -88,6 +90,10 @@ func shellClient(name, kind, setting string) s3Client {
 func pythonClient(name, setting string) s3Client {
 	command := []string{"$CACHE/python/bin/python", "-B", "$SOURCE/python/main.py", name}
 	return s3Client{name, "python", command, setting}
+}
+
+func goClient(library, setting string) s3Client {
+	return s3Client{library + "-sts", "golang", []string{"$CACHE/bin/golang", library}, setting}
 }
 
 func pythonConcurrencyTrial(library, setting string) concurrencyTrial {

@@ -106,7 +106,10 @@ func allTrials() (all []trial) {
 	for i := range objectLockTrials {
 		all = append(all, &objectLockTrials[i])
 	}
-	all = append(all, &terraform, adminAPITrial{}, webIdentityTrial{})
+	all = append(all, &terraform, adminAPITrial{})
+	for i := range webIdentityTrials {
+		all = append(all, &webIdentityTrials[i])
+	}
 	for i := range replicationTrials {
 		all = append(all, &replicationTrials[i])
 	}

@@ -106,10 +106,7 @@ func (w *clientSession) runScenario(ctx context.Context) error {
 func (w *clientSession) runStep(ctx context.Context, step ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	line := append(slices.Clone(w.command), step...)
-	for i := range line {
-		line[i] = strings.NewReplacer("$CACHE", w.cacheDir, "$SOURCE", w.sourceDir).Replace(line[i])
-	}
+	line := w.expandPaths(slices.Concat(w.command, step))
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	var out, stderr bytes.Buffer
 	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.home, &out, &stderr

@@ -56,6 +56,14 @@ func (s *testEnv) clientEnv(store *cluster.Cluster) []string {
 		"ENDPOINTS="+strings.Join(all, " "), "LC_ALL=C.UTF-8", "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir)
 }
 
+// expandPaths returns a command line in which $CACHE and $SOURCE are replaced.
+func (s *testEnv) expandPaths(line []string) (expanded []string) {
+	for _, word := range line {
+		expanded = append(expanded, strings.NewReplacer("$CACHE", s.cacheDir, "$SOURCE", s.sourceDir).Replace(word))
+	}
+	return expanded
+}
+
 // installClient runs the install script for a kind of client. It takes only seconds if the client is already
 // installed.
 func (s *testEnv) installClient(ctx context.Context, kind string) error {

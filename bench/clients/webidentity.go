@@ -19,14 +19,23 @@ import (
 	"granary/bench/cluster"
 )
 
-// webIdentityTrial has obstore assume a role with a token file, and kills the node that issued its credentials.
-type webIdentityTrial struct{}
+// webIdentityTrial has a library assume a role with a token file, and kills the node that issued its credentials.
+type webIdentityTrial struct {
+	library, installTarget string
+	command                []string // as in s3Client
+}
 
-func (webIdentityTrial) label() string { return "obstore-web-identity" }
+var webIdentityTrials = []webIdentityTrial{
+	{"obstore", "obstore", []string{"$CACHE/obstore/bin/python", "$SOURCE/webidentity/main.py"}},
+	{"sdk-go", "golang", []string{"$CACHE/bin/golang", "sdk-go", "web-identity"}},
+	{"minio-go", "golang", []string{"$CACHE/bin/golang", "minio-go", "web-identity"}},
+}
 
-func (t webIdentityTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+func (t *webIdentityTrial) label() string { return t.library + "-web-identity" }
+
+func (t *webIdentityTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	home := filepath.Join(s.runDir, t.label())
-	if err := errors.Join(s.installClient(ctx, "obstore"), os.MkdirAll(home, 0o700)); err != nil {
+	if err := errors.Join(s.installClient(ctx, t.installTarget), os.MkdirAll(home, 0o700)); err != nil {
 		return nil, err
 	}
 	// rustls refuses a server certificate that is marked as an authority.
@@ -43,13 +52,14 @@ func (t webIdentityTrial) run(ctx context.Context, s *testEnv) (cells []string, 
 	if err != nil {
 		return nil, err
 	}
-	args := []string{filepath.Join(s.sourceDir, "webidentity", "main.py"), signToken("job:a:1"), signToken("job:b:1")}
+	args := append(s.expandPaths(t.command), signToken("job:a:1"), signToken("job:b:1"))
 	for _, n := range store.Nodes {
 		args = append(args, "https://localhost"+n.S3[strings.LastIndex(n.S3, ":"):])
 	}
-	cmd := exec.CommandContext(ctx, filepath.Join(s.cacheDir, "obstore", "bin", "python"), args...)
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	var stderr strings.Builder
-	cmd.Dir, cmd.Stderr, cmd.Env = home, &stderr, []string{"SSL_CERT_FILE=" + home + "/cert.pem"}
+	cmd.Dir, cmd.Stderr = home, &stderr
+	cmd.Env = []string{"SSL_CERT_FILE=" + home + "/cert.pem", "AWS_REGION=" + cluster.Region, "HOME=" + home}
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
