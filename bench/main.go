@@ -20,6 +20,7 @@ import (
 	"granary/bench/erasure"
 	"granary/bench/harness"
 	"granary/bench/hostile"
+	"granary/bench/identity"
 	"granary/bench/importer"
 	"granary/bench/k2v"
 	"granary/bench/load"
@@ -37,6 +38,7 @@ var commands = []harness.Command{
 	{Name: "e2e", Main: e2e.Main, Summary: "run the end-to-end tests with real S3 and mail clients"},
 	{Name: "erasure", Main: erasure.Main, Summary: "compare the costs of the erasure code 2+1 and of three copies"},
 	{Name: "hostile", Main: hostile.Main, Summary: "test latency and restarts among 10,000 hostile connections"},
+	{Name: "identity", Main: identity.Main, Summary: "measure the CPU time of 10,000 users and temporary credentials"},
 	{Name: "import", Main: importer.Main, Summary: "test an import from granary or Garage that is killed twice"},
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},
 	{Name: "load", Main: load.Main, Summary: "measure S3 throughput, latency, CPU time and memory"},

@@ -226,7 +226,7 @@ func (n *Node) CheckReady(ctx context.Context) error {
 // checkConnected returns nil if the node is connected to all other nodes.
 func (n *Node) checkConnected(ctx context.Context) error {
 	var status admin.Status
-	if err := admin.GetStatus.Call(ctx, adminSocket{n}, admin.StatusQuery{}, &status); err != nil {
+	if err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), admin.StatusQuery{}, &status); err != nil {
 		return err
 	}
 	for _, other := range status.Nodes {
@@ -240,7 +240,7 @@ func (n *Node) checkConnected(ctx context.Context) error {
 // checkLayoutStable returns nil if the node reports no layout migration in progress.
 func (n *Node) checkLayoutStable(ctx context.Context) error {
 	var status admin.Status
-	err := admin.GetStatus.Call(ctx, adminSocket{n}, admin.StatusQuery{}, &status)
+	err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), admin.StatusQuery{}, &status)
 	if err == nil && status.Cluster != nil && status.Cluster.Migration != nil {
 		err = fmt.Errorf("the layout is not stable at %s: %+v", n.Name, *status.Cluster.Migration)
 	}
@@ -257,14 +257,23 @@ func (n *Node) Metrics(ctx context.Context) (string, error) {
 }
 
 // adminSocket is an admin.Client for the socket in a node's data directory.
-type adminSocket struct{ node *Node }
+type adminSocket struct {
+	node    *Node
+	timeout time.Duration
+}
+
+// pollTimeout limits the requests with which the state of a node is polled.
+const pollTimeout = 2 * time.Second
+
+// AdminClient returns a client of the node's admin API that has all rights. timeout limits each request.
+func (n *Node) AdminClient(timeout time.Duration) admin.Client { return adminSocket{n, timeout} }
 
 // String implements admin.Client.
 func (s adminSocket) String() string { return s.node.Name }
 
 // Send implements admin.Client.
 func (s adminSocket) Send(r *http.Request) (*http.Response, error) {
-	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
+	client := http.Client{Timeout: s.timeout, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", filepath.Join(s.node.DataDir, "admin.sock"))
@@ -279,7 +288,7 @@ func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64) (code 
 	if err != nil {
 		return 0, "", err
 	}
-	resp, err := adminSocket{n}.Send(req)
+	resp, err := n.AdminClient(pollTimeout).Send(req)
 	if err != nil {
 		return 0, "", err
 	}
