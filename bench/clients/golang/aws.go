@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -75,9 +76,9 @@ func (b awsBucket) list(prefix string) (keys []string, err error) {
 }
 
 func (b awsBucket) copy(from, to string) error {
-	source := url.URL{Path: *b.name + "/" + from} // the SDK leaves the encoding to its caller
-	_, err := b.client.CopyObject(ctx, &s3.CopyObjectInput{Bucket: b.name, Key: &to,
-		CopySource: new(source.EscapedPath())})
+	// The SDK leaves the encoding to its caller. url.PathEscape would keep a plus sign, which S3 reads as a space.
+	source := *b.name + "/" + strings.ReplaceAll(url.QueryEscape(from), "+", "%20")
+	_, err := b.client.CopyObject(ctx, &s3.CopyObjectInput{Bucket: b.name, Key: &to, CopySource: &source})
 	return err
 }
 
