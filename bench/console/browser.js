@@ -13,6 +13,8 @@ export const browser = await require("playwright-core").chromium.launch({
   args: ["--disable-gpu"],
 });
 
+process.setMaxListeners(0); // each child process and temporary folder adds a listener for the exit
+
 // start runs a program of bin, and returns it with the first line that it prints.
 export async function start(name, ...args) {
   const child = spawn(bin + name, args, { stdio: ["ignore", "pipe", "inherit"] });

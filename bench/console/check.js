@@ -62,9 +62,8 @@ async function checkLayoutPlanner(page) {
   await expectText(page, "Layout migration from");
 }
 
-// checkErasureCoding visits the pages that change when the layout has a code.
+// checkErasureCoding visits the pages besides the overview that change when the layout has a code.
 async function checkErasureCoding(page) {
-  await expectText(page, /erasure code 2\+1: .*two copies/i);
   await visitPage(page, "Usage");
   await expectText(page, /, or [1-9][\d.]* MB if they are erasure-coded/);
   await visitPage(page, "Layout");
