@@ -102,11 +102,15 @@ func (w *World) acceptLossIfAdvised(ctx context.Context, lost *Machine) {
 	}
 }
 
-// retryCommand runs an operator's command on the first machine, once a second until it succeeds or ctx is done.
+// retryCommand runs an operator's command on one machine after the other, once a second until it succeeds or ctx is
+// done. Some commands need a storage node.
 func (w *World) retryCommand(ctx context.Context, command func(context.Context, *membership.Cluster) error) error {
 	var last error
-	for {
-		err := w.WithCluster(ctx, w.Machines[0], command)
+	for i := 0; ; i = (i + 1) % len(w.Machines) {
+		if w.Machines[i].destroyed {
+			continue
+		}
+		err := w.WithCluster(ctx, w.Machines[i], command)
 		if err == nil {
 			return nil
 		}
