@@ -45,7 +45,8 @@ func (a *app) listLostBlocks() ([]admin.LostBlock, error) {
 		}
 		for _, n := range page.Unreachable {
 			if !warned[n.ID] {
-				fmt.Fprintf(a.Err, "warning: node %s did not report its lost blocks: %s\n", cmp.Or(n.Name, n.ID), n.Error)
+				fmt.Fprintf(a.Err, "warning: node %s did not report its lost blocks: %s\n", cmp.Or(n.Name, n.ID),
+					n.Error)
 			}
 			warned[n.ID] = true
 		}
