@@ -230,7 +230,8 @@ func (r *simulation) checkErasure() error {
 // awaitPlacement checks that transitions, trims and repairs finish, so that every node holds exactly what the
 // layout assigns to it. It returns the number of blocks that are stored as fragments.
 func (r *simulation) awaitPlacement() (coded int, err error) {
-	err = r.pollUntilClean(func() (left []check.Violation, err error) {
+	// A reference that reaches a former replica after it has dropped the partition stays until the next sweep.
+	err = r.pollUntilCleanWithin(2*livenessLimit, func() (left []check.Violation, err error) {
 		left, coded = r.blocks.CheckPlacement()
 		unconverted, err := r.findUnconverted()
 		return append(left, unconverted...), err

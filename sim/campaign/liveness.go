@@ -120,7 +120,11 @@ func (r *simulation) listContents(c workload.Config) (contents *check.BucketCont
 // pollUntilClean repeats a check until it finds no violation. After livenessLimit it records the remaining
 // violations.
 func (r *simulation) pollUntilClean(find func() ([]check.Violation, error)) error {
-	for deadline := r.w.Sched.Now() + livenessLimit; ; {
+	return r.pollUntilCleanWithin(livenessLimit, find)
+}
+
+func (r *simulation) pollUntilCleanWithin(limit time.Duration, find func() ([]check.Violation, error)) error {
+	for deadline := r.w.Sched.Now() + limit; ; {
 		left, err := find()
 		if err != nil || len(left) == 0 || r.w.Sched.Now() >= deadline {
 			r.Violations = append(r.Violations, left...)

@@ -101,6 +101,9 @@ func (r *simulation) checkReplacement() error {
 
 func (r *simulation) loseAndReplace(ctx context.Context, lost, spare *world.Machine) error {
 	x := r.plan.Config.Erasure.Replacement
+	if err := r.w.DiscardStaged(ctx); err != nil {
+		return fmt.Errorf("discard staged changes: %w", err)
+	}
 	if x.Code != "" {
 		r.faults.ChangeCode(0, x.Code)
 	} else if m := r.machineNamed(x.Resized); m != nil {

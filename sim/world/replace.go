@@ -34,6 +34,12 @@ func (w *World) Destroy(m *Machine) {
 	w.watcher.endDamage(m)
 }
 
+// DiscardStaged discards the staged layout changes, such as those that could not be applied during a fault. It must be
+// called from a task outside the cluster, and retries until it succeeds or ctx is done.
+func (w *World) DiscardStaged(ctx context.Context) error {
+	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error { return c.StageRevert(ctx, 0) })
+}
+
 // Resize applies a layout in which m has the given capacity in bytes. It must be called from a task outside the
 // cluster, and retries until it succeeds or ctx is done.
 func (w *World) Resize(ctx context.Context, m *Machine, capacity uint64) error {
