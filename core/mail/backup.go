@@ -30,9 +30,13 @@ type TransferResult struct {
 	Snapshot        time.Time // the snapshot that was written or restored; zero if there is none
 	Messages        int       // messages in the snapshot, including deleted ones that are still retained
 	Copied          int       // messages that had to be transferred
-	// Problems describes the errors. If Snapshot is set, they concern only single messages or mailboxes, or the
-	// removal of old snapshots.
+	// Problems describes the errors. If Snapshot is set, they concern only single messages, mailboxes or
+	// aliases, or the removal of old snapshots.
 	Problems []string
+	// Notes describes what a restore did and did not do for a user whose account exists.
+	Notes []string
+	// AddressRestored reports that a restore has added the user's address to the directory.
+	AddressRestored bool
 }
 
 func (r *TransferResult) addProblem(err error) {

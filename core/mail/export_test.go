@@ -24,3 +24,8 @@ func (a *Account) ReadTreeWithoutFiling(ctx context.Context) error {
 	}
 	return a.decryptValue(ctx, treeKey, firstLiveValue(found[0]...), &mailboxTree{})
 }
+
+// EmptyBucket deletes the objects and K2V items of a bucket.
+func (s *Store) EmptyBucket(ctx context.Context, name string) error {
+	return s.userByBucket(name).emptyBucket(ctx)
+}

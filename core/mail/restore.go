@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"granary/core/api/k2v/client"
@@ -15,31 +14,33 @@ import (
 // RestoreOptions selects what Restore restores. The zero value selects the newest snapshot of all users.
 type RestoreOptions struct {
 	At      time.Time // use the newest snapshots that are not later than this
-	Address string    // restore only the user with this primary address, without shared aliases
+	Address string    // restore only the user with this primary address
 }
 
 // Restore recreates users from an archive, without their keys. With Config.Bucket, it restores only that
 // bucket. Every restored mailbox has a new UIDVALIDITY, since it may reuse UIDs and MODSEQs that were issued
 // after the snapshot.
 //
-// Restore never changes an existing account or directory entry. Such an account has a result without a
-// Snapshot and without Problems. An interrupted call can be repeated; until an account is complete, nobody
-// can log in to it and deliveries fail temporarily.
+// A user whose address or account is missing gets back the aliases that the snapshot lists, except those that
+// now belong to others, which are reported as Problems. All other users keep the aliases that they have.
+//
+// Restore never changes an existing account. Such an account has a result without a Snapshot. An interrupted
+// call can be repeated; until an account is complete, nobody can log in to it and deliveries fail temporarily.
 //
 // Errors: ErrNoUser if the archive has no snapshot of the directory, or that lacks the address.
 func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
 	if err := s.requireUpgrade("restores"); err != nil {
 		return nil, err
 	}
-	users := []TransferResult{{Bucket: s.config.Bucket}}
+	users, lacksAccount := []TransferResult{{Bucket: s.config.Bucket}}, []bool{true}
 	if s.config.Bucket == "" {
 		var err error
-		if users, err = s.restoreDirectory(ctx, archive, o); err != nil {
+		if users, lacksAccount, err = s.restoreDirectory(ctx, archive, o); err != nil {
 			return nil, err
 		}
 	}
 	for i := range users {
-		if r := &users[i]; len(r.Problems) == 0 {
+		if r := &users[i]; lacksAccount[i] {
 			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, r))
 		}
 	}
@@ -60,53 +61,6 @@ func readSnapshot(ctx context.Context, archive Archive, bucket string, limit tim
 	at := times[len(times)-1]
 	f, err := readArchiveFile(ctx, archive, snapshotFile(bucket, at))
 	return f, at, err
-}
-
-// restoreDirectory adds the missing items of the directory and returns the users to restore. The directory
-// comes first because mail to an address that it lacks would bounce.
-func (s *server) restoreDirectory(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
-	f, _, err := readSnapshot(ctx, archive, DirectoryBucket, o.At)
-	if err != nil {
-		return nil, err
-	}
-	users, err := usersOf(f)
-	if err != nil {
-		return nil, err
-	}
-	if o.Address != "" {
-		users = slices.DeleteFunc(users, func(r TransferResult) bool {
-			return !strings.EqualFold(r.Address, o.Address)
-		})
-		if len(users) == 0 {
-			return nil, fmt.Errorf("%w: the snapshot does not include %s", ErrNoUser, o.Address)
-		}
-	}
-	directory := s.newBucket(DirectoryBucket)
-	if err := directory.ensureBucket(ctx); err != nil {
-		return nil, err
-	}
-	entries := slices.DeleteFunc(f.items, func(e client.Entry) bool {
-		a, _ := decodeUnencrypted[addressEntry](e.Values[0], kindAddress) // usersOf has validated the addresses
-		return a.Removing || o.Address != "" && (a.Bucket != users[0].Bucket || len(a.Others) > 0)
-	})
-	err = s.transferEach(ctx, len(entries), func(ctx context.Context, i int) error {
-		return directory.updateItem(ctx, entries[i].PK, entries[i].SK, func(old []byte) ([]byte, error) {
-			if old != nil {
-				return old, nil
-			}
-			return entries[i].Values[0], nil
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	current, err := s.allAddresses(ctx)
-	for i, r := range users {
-		if a := current[r.Address]; a.Bucket != r.Bucket || a.Removing {
-			users[i].addProblem(fmt.Errorf("the address %w in this store: remove it first", ErrExists))
-		}
-	}
-	return users, err
 }
 
 // ensureBucket creates the bucket unless it exists. An existing one may belong to the user.

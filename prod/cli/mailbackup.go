@@ -71,16 +71,28 @@ func (c mailArchiveArgs) transferMail(a *app,
 	return errors.Join(err, a.printMailTransfers(results, func() {
 		t := a.newTable("ADDRESS", "BUCKET", "SNAPSHOT", "MESSAGES", "COPIED")
 		for _, r := range results {
-			snapshot := r.Snapshot.Format(time.RFC3339Nano)
-			if r.Snapshot.IsZero() && len(r.Problems) > 0 {
-				snapshot = "failed"
-			} else if r.Snapshot.IsZero() {
-				snapshot = "skipped: the account exists"
-			}
-			t.addRow(r.Address, r.Bucket, snapshot, r.Messages, r.Copied)
+			t.addRow(r.Address, r.Bucket, describeSnapshot(r), r.Messages, r.Copied)
 		}
 		t.flush("no users")
+		for _, r := range results {
+			for _, note := range r.Notes {
+				a.printf("%s: %s\n", r.Address, note)
+			}
+		}
 	}))
+}
+
+// describeSnapshot returns the time of the snapshot that was transferred, or the reason why there is none.
+func describeSnapshot(r mail.TransferResult) string {
+	switch {
+	case !r.Snapshot.IsZero():
+		return r.Snapshot.Format(time.RFC3339Nano)
+	case r.AddressRestored:
+		return "address only"
+	case len(r.Problems) > 0:
+		return "failed"
+	}
+	return "skipped: the account exists"
 }
 
 // mailTransferJSON is the --json representation of a mail.TransferResult.
@@ -91,6 +103,9 @@ type mailTransferJSON struct {
 	Messages int       `json:"messages"`
 	Copied   int       `json:"copied"`
 	Problems []string  `json:"problems,omitempty"`
+	Notes    []string  `json:"notes,omitempty"`
+
+	AddressRestored bool `json:"address_restored,omitempty"`
 }
 
 // printMailTransfers prints the results, and returns their problems as an error.
