@@ -65,6 +65,7 @@ var erasureRareStates = []string{
 	"a fragment moved to the new holder of its position",
 	"a fragment was rebuilt",
 	"a layout change misplaced a fragment",
+	"a migration waited for a destroyed node",
 	"a node was destroyed during a migration",
 	"a read of fragments was hedged",
 	"a reader that expected a copy got a fragment",

@@ -81,6 +81,7 @@ func (b *BlockWatcher) endDamage(m *Machine) {
 // ForgetDamage makes the watcher expect full redundancy again. It may be called once CheckPlacement has shown that all
 // earlier damage is repaired.
 func (b *BlockWatcher) ForgetDamage() {
+	clear(b.damaging)
 	for _, watched := range b.blocks { //det:ok the order has no effect
 		clear(watched.damaged)
 	}
