@@ -9,6 +9,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -169,6 +171,72 @@ func TestTooFewFragments(t *testing.T) {
 	}
 	w.mustRun(t, time.Second)
 	expectListed(true)
+	if a := c.do("GET", "/photos/a", nil); a.Code != 500 || !strings.Contains(a.Body.String(), "BlockLost") {
+		t.Errorf("after the mark: status %d: %.500s", a.Code, a.Body)
+	}
+}
+
+// lostKeys returns the keys that granary block lost lists, and checks that status agrees.
+func (c *client) lostKeys() (keys []string) {
+	c.t.Helper()
+	for _, b := range answerOf[admin.LostBlocks](c, "GET", "/v1/blocks/lost", "").Blocks {
+		keys = append(keys, b.Objects[0].Key)
+	}
+	for i, m := range c.w.Machines {
+		s := answerOf[admin.Status](c.from(i), "GET", "/v1/status", "")
+		if (s.Health.State == admin.Healthy) != (keys == nil) {
+			c.t.Errorf("%s is %+v, and the lost objects are %q", m.Name, s.Health, keys)
+		}
+	}
+	return keys
+}
+
+// TestInterruptedUploadLosesNothing checks that the fragments of an upload that was never committed raise no alarm,
+// whether the client or the coordinator stopped, and that a damaged object does so until it is deleted.
+func TestInterruptedUploadLosesNothing(t *testing.T) {
+	opts := DefaultOptions(8, netsim.UniformTopology("far", 3, 1, netsim.Path{Delay: 50 * time.Millisecond},
+		netsim.Path{}))
+	opts.Code, opts.BlockSize = "2+1", classObjectSize
+	w, c := withBucket(t, opts)
+	c.startAdminAPIs()
+	put := func(key string) int {
+		return c.do("PUT", "/photos/"+key, unique(key, 3*classObjectSize), "X-Amz-Storage-Class", "STANDARD_IA").Code
+	}
+	put("kept")
+	c.hangUp = 10 * time.Millisecond
+	put("abandoned")
+	c.hangUp = 0
+	w.Sched.After(10*time.Millisecond, func() { w.Crash(w.Machines[0]) })
+	_ = w.Do(time.Second, func(ctx context.Context) error { // the request never ends
+		return c.ask(ctx, &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}, "PUT",
+			&url.URL{Path: "/photos/crashed"}, unique("crashed", 3*classObjectSize),
+			[]string{"X-Amz-Storage-Class", "STANDARD_IA"})
+	})
+	w.Boot(w.Machines[0])
+	w.mustRun(t, 5*time.Minute)
+	c.startAdminAPIs()
+	if w.Sched.RareStateCounts()["no object needed a block that cannot be restored"] == 0 {
+		t.Error("the uploads left no block with too few fragments")
+	}
+	if keys := c.lostKeys(); keys != nil {
+		t.Errorf("after interrupted uploads, %q are lost", keys)
+	}
+
+	for _, m := range w.Machines[1:] {
+		m.Disk.FlipBit(block.HashOf(unique("kept", classObjectSize)), 9)
+	}
+	c.verify(`{"full":true}`)
+	w.mustRun(t, time.Minute)
+	if keys := c.lostKeys(); !slices.Equal(keys, []string{"kept"}) {
+		t.Errorf("after the damage, %q are lost", keys)
+	}
+	c.expect(204, "DELETE", "/photos/kept", nil)
+	w.mustRun(t, 3*time.Minute)
+	c.verify(`{"full":true}`)
+	w.mustRun(t, time.Second)
+	if keys := c.lostKeys(); keys != nil {
+		t.Errorf("after the deletion, %q are lost", keys)
+	}
 }
 
 // TestVerifyFindsWrongFragment checks that a verification reports a parity fragment that has a valid checksum but does

@@ -42,13 +42,13 @@ type LostBlock struct {
 }
 
 // CountUnavailable returns the number of blocks that have live references on this node, have no copy on any
-// reachable replica, and are not marked lost.
+// reachable replica, are not marked lost, and may be needed by an object.
 func (s *Store) CountUnavailable() (int64, error) {
-	gone, err := s.countRank(rankConfirmedMissing)
+	gone, err := s.countUsedByRank(rankConfirmedMissing)
 	if err != nil {
 		return 0, err
 	}
-	silent, err := s.CountUnconfirmed()
+	silent, err := s.countUsedByRank(rankUnavailable)
 	return gone + silent, err
 }
 
@@ -57,12 +57,12 @@ func (s *Store) CountUnavailable() (int64, error) {
 func (s *Store) CountUnconfirmed() (int64, error) { return s.countRank(rankUnavailable) }
 
 // ListLost returns up to LostMax blocks that have live references on this node and no copy on any reachable
-// replica, including blocks already marked lost. The list is in hash order and starts after the given hash.
+// replica, including blocks already marked lost but no others that are unused. The list is in hash order and starts
+// after the given hash.
 func (s *Store) ListLost(after Hash) ([]LostBlock, error) {
 	var list []LostBlock
 	for _, r := range []repairRank{rankConfirmedMissing, rankMarkedLost, rankUnavailable} {
-		lo := append(repairRankKey(r, after), 0)
-		page, err := s.listRankRange(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), LostMax)
+		page, err := s.listUsedByRank(r, after, LostMax)
 		if err != nil {
 			return nil, err
 		}
@@ -73,20 +73,25 @@ func (s *Store) ListLost(after Hash) ([]LostBlock, error) {
 	slices.SortFunc(list, func(a, b LostBlock) int { return a.Hash.Compare(b.Hash) })
 	list = list[:min(len(list), LostMax)]
 	for i := range list {
-		b := &list[i]
-		err := s.tables.ViewLocal(b.Hash[:], func(r *replica.Reader) error {
-			return s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
-				if v.isLive() {
-					b.Refs = append(b.Refs, v.toRef(owner))
-				}
-				return len(b.Refs) < lostRefsMax
-			})
-		})
-		if err != nil {
+		var err error
+		if list[i].Refs, err = s.liveRefs(list[i].Hash); err != nil {
 			return nil, err
 		}
 	}
 	return list, nil
+}
+
+// liveRefs returns up to lostRefsMax of this node's live references to a block.
+func (s *Store) liveRefs(h Hash) (refs []Ref, err error) {
+	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
+		return s.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
+			if v.isLive() {
+				refs = append(refs, v.toRef(owner))
+			}
+			return len(refs) < lostRefsMax
+		})
+	})
+	return refs, err
 }
 
 // MarkLost marks blocks that no cluster member holds as lost. They then no longer count as missing, even on a
@@ -305,7 +310,7 @@ func (s *Store) handleMarkLost(ctx context.Context, _ rt.NodeID, req *markLostRe
 // a block has few fragments to spare. A missing fragment, or one that the record does not name, is
 // reported to the scrub.
 //
-// Errors: as Disk.Read, but ErrLost instead of ErrNotFound for a block marked lost; ErrCorrupt.
+// Errors: as Disk.Read, and ErrCorrupt, but ErrLost for a block that is marked lost.
 func (s *Store) readStored(ctx context.Context, h Hash, dst []byte) ([]byte, error) {
 	stored, err := s.disk.Read(ctx, h, dst)
 	found := holdingOf(stored)
@@ -317,7 +322,7 @@ func (s *Store) readStored(ctx context.Context, h Hash, dst []byte) ([]byte, err
 			s.reportCorruption(h)
 		}
 	}
-	if errors.Is(err, ErrNotFound) && s.isMarkedLost(h) {
+	if isDamage(err) && s.isMarkedLost(h) {
 		err = fmt.Errorf("block %v: %w", h, ErrLost)
 	}
 	return stored, err

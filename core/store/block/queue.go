@@ -36,6 +36,9 @@ const (
 	// reasonMarkedLost means that the block no longer counts as missing, although resync still asks replicas
 	// for it.
 	reasonMarkedLost
+	// reasonUnused means that the latest survey could not restore the block, and that no object needed it then. The
+	// block is not reported as missing, but resync and migrations treat it like any other.
+	reasonUnused
 )
 
 // repairRank is a block's priority in the repair queue; lower ranks are repaired first. A value between
@@ -173,15 +176,19 @@ func (s *Store) listRankRange(lo, hi []byte, limit int) (page []Hash, err error)
 const countMax = 10_000
 
 // CountMissing returns the number of blocks with hash prefixes from first to last that have live references on
-// this node but are not present. It excludes blocks in transit to this node, and blocks that are marked lost and
-// held by no reachable replica.
+// this node but are not present. It excludes blocks in transit to this node, and blocks that no reachable
+// replica holds and that are marked lost or unused.
 //
 // Errors: any error from the metadata store. Cost: one scan of the repair queue, in short transactions.
 func (s *Store) CountMissing(first, last layout.Prefix) (n int64, err error) {
 	lo, hi := repairRange(first, last)
-	return s.countKeys(lo, hi, func(key, record []byte) bool {
-		return repairRank(record[0]) != rankMarkedLost && !s.isInTransit(key, record)
-	})
+	return s.countKeys(lo, hi, s.countsAsMissing)
+}
+
+// countsAsMissing reports whether an entry of the repair queue is reported to the operator.
+func (s *Store) countsAsMissing(key, record []byte) bool {
+	return repairRank(record[0]) != rankMarkedLost && repairCause(record[1]) != reasonUnused &&
+		!s.isInTransit(key, record)
 }
 
 // CountRecoverable is like CountMissing, but counts the blocks that may still arrive. It includes blocks in

@@ -198,6 +198,8 @@ func (r *RefTable) repairIfUnsatisfied(tx *replica.Tx, h Hash, ref refRow) {
 		if s.clock.Wall() < ref.Created.Add(recentRefAge) {
 			s.transit.expect(h, surveyGrace)
 		}
+	} else if why, _ := repairReason(w, h); why == reasonUnused {
+		s.requestRepair(tx, h) // the new owner may be in use
 	} else if ref.Coded && w.Get(repairRankKey(rankConfirmedMissing, h)) != nil {
 		s.requestRepair(tx, h) // the earlier survey may have asked only the replicas
 	}

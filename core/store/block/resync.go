@@ -96,12 +96,13 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 	if now < q.retryAt {
 		lost, err := q.s.CountUnavailable()
 		noSpace, failed := q.s.countRank(rankNoSpace)
-		stalled := resyncStalledError(lost, noSpace, n-lost-noSpace)
+		marked, markedErr := q.s.countRank(rankMarkedLost)
+		stalled := resyncStalledError(lost, noSpace, marked)
 		if silent := q.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
 			stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled,
 				strings.Join(*silent, ", "))
 		}
-		return q.retryAt - now, cmp.Or(err, failed, stalled)
+		return q.retryAt - now, cmp.Or(err, failed, markedErr, stalled)
 	}
 	if q.fetched.Swap(0) > 0 {
 		q.backoff = 0
@@ -184,6 +185,9 @@ func resyncStalledError(lost, noSpace, markedLost int64) error {
 	if noSpace > 0 {
 		return fmt.Errorf("%d blocks do not fit within the capacity of the node: see granary usage", noSpace)
 	}
+	if markedLost == 0 {
+		return nil // no object needs the remaining blocks
+	}
 	return fmt.Errorf("%d blocks are marked lost; they will be fetched if a copy reappears", markedLost)
 }
 
@@ -221,6 +225,8 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []Hash) error {
 // rankBlock stores the rank that follows from the survey of a queued block.
 func (q *resyncJob) rankBlock(tx *replica.Tx, h Hash, result surveyResult) error {
 	w := tx.Records()
+	setUnused(w, h, result.unused)
+	q.s.env.Sometimes("no object needed a block that cannot be restored", result.unused)
 	if result.inTransit {
 		q.s.env.Sometimes("resync left a block to its sender", true)
 		q.s.transit.expect(h, transitTTL)

@@ -109,6 +109,7 @@ type Store struct {
 	trimDelay    time.Duration
 	codedSizeMin int
 	checkSpace   func() error
+	checkOwners  OwnerChecker // may be nil
 	used         usedBytes
 
 	spool      SpoolFileFactory

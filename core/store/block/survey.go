@@ -133,6 +133,7 @@ type surveyResult struct {
 	holdings   []Holding // what the other nodes hold
 	unanswered bool      // some node did not respond, and counts as having nothing
 	inTransit  bool      // some node is sending the block to this node
+	unused     bool      // the block cannot be restored, and no object needs it
 	// allMembers is set if every member was asked, and not only the replicas. A member that had not raised its
 	// fence to layout then counts as unanswered, because it may still accept writes under an older one.
 	allMembers bool
@@ -201,6 +202,9 @@ func (s *Store) surveyBlocks(ctx context.Context, page []Hash) ([]surveyResult, 
 	}
 	if err == nil {
 		err = s.surveyAllMembers(ctx, page, results)
+	}
+	if err == nil {
+		s.findUnused(ctx, page, results)
 	}
 	return results, errors.Join(err, ctx.Err())
 }

@@ -74,8 +74,8 @@ func (s *Store) HasMissing(first, last layout.Prefix) (missing, recoverable bool
 	lo, hi := repairRange(first, last)
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(lo, hi, func(key, record []byte) bool {
-			if at := repairRank(record[0]); at != rankMarkedLost && !s.isInTransit(key, record) {
-				missing, recoverable = true, at != rankConfirmedMissing
+			if s.countsAsMissing(key, record) {
+				missing, recoverable = true, repairRank(record[0]) != rankConfirmedMissing
 			}
 			return !recoverable
 		})

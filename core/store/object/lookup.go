@@ -185,15 +185,7 @@ func (r *Tables) isOrphaned(tx *replica.Tx, o ownerQuery) (bool, error) {
 	if r.hasContent(&tx.Reader, o.Key, o.Owner) {
 		return false, nil
 	}
-	open, _, err := tx.Acceptor(replica.Object, o.Key)
-	if err != nil || open.Accepted != nil { // an undecided conditional write may reference the owner
-		return false, err
-	}
-	named, err := r.referencedOwners(&tx.Reader, o.Key)
-	if err != nil || named[o.Owner] { // referenced, although its block list is missing on this replica
-		return false, err
-	}
-	if of, err := r.findVersionByOwner(&tx.Reader, o.Key, o.Owner); of != nil || err != nil {
+	if used, err := r.isUsed(&tx.Reader, o); used { // even if its block list is missing on this replica
 		return false, err
 	}
 	gc, err := tx.GCState()
