@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/bench/cluster"
@@ -56,6 +57,24 @@ func checkHasFragments(c *cluster.Cluster) error {
 		}
 	}
 	return nil
+}
+
+// falseAlarmTimeout is how long a block may still be listed as lost after the last restart. It is shorter than the time
+// after which the references of an interrupted upload are collected.
+const falseAlarmTimeout = 30 * time.Second
+
+// checkNoLostBlocks returns an error if the cluster reports lost blocks, such as those of uploads that a kill has
+// interrupted.
+func checkNoLostBlocks(ctx context.Context, c *cluster.Cluster) error {
+	limited, cancel := context.WithTimeout(ctx, falseAlarmTimeout)
+	defer cancel()
+	return cluster.Poll(limited, time.Second, func() error {
+		out, err := c.Nodes[0].RunCommand(ctx, "block", "lost", "--json")
+		if err == nil && strings.TrimSpace(out) != "[]" {
+			err = fmt.Errorf("every object is intact, but blocks are reported as lost: %s", out)
+		}
+		return err
+	})
 }
 
 // CheckConversion converts a replicated bucket to the code 2+1 while clients use it. It then loses a zone for

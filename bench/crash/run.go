@@ -108,7 +108,7 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 		return err
 	}
 	if o.coded {
-		if err := checkHasFragments(c); err != nil {
+		if err := errors.Join(checkHasFragments(c), checkNoLostBlocks(ctx, c)); err != nil {
 			return err
 		}
 	}
