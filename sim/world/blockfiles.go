@@ -10,6 +10,7 @@ import (
 	"github.com/klauspost/reedsolomon"
 
 	"granary/core/store/block"
+	"granary/sim/disk"
 )
 
 // fragmentTrailerLen is the length of a fragment's trailer: the block's size (4 bytes), k, the position, the
@@ -33,12 +34,12 @@ type inspectedFile struct {
 	compared bool // the fragment has been compared with the content
 }
 
-// inspectFiles returns the intact files on the disks of each machine.
-func (b *blockFiles) inspectFiles(machines []*Machine) [][]block.Holding {
+// inspectFiles returns the intact files on the selected disks of each machine.
+func (b *blockFiles) inspectFiles(machines []*Machine, disksOf func(*Machine) []*disk.Image) [][]block.Holding {
 	var fragments []*inspectedFile
 	byMachine := make([][]*inspectedFile, len(machines))
 	for i, m := range machines {
-		for _, d := range m.Disks() {
+		for _, d := range disksOf(m) {
 			if f := b.inspect(d.Peek(b.hash)); f != nil && f.intact {
 				if byMachine[i] = append(byMachine[i], f); f.holding.Data > 0 && !f.compared {
 					fragments = append(fragments, f)

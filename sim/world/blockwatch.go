@@ -8,6 +8,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/table/rowkey"
 	"granary/sim/check"
+	"granary/sim/disk"
 )
 
 // blockViolationsMax bounds the violations that a BlockWatcher records, since one defect affects many blocks.
@@ -131,7 +132,7 @@ func (b *BlockWatcher) scanObjects(m *Machine) {
 }
 
 func (b *BlockWatcher) checkBlock(h block.Hash) {
-	watched, state := b.track(h), b.readState(h)
+	watched, state := b.track(h), b.readState(h, (*Machine).Disks)
 	found := check.FilesMatchRecords(state)
 	needed, standard := false, false
 	for owner := range watched.acknowledged { //det:ok the order has no effect
@@ -150,9 +151,9 @@ func (b *BlockWatcher) checkBlock(h block.Hash) {
 }
 
 // readState returns what every machine holds of a block, and adds their references to its history.
-func (b *BlockWatcher) readState(h block.Hash) check.BlockState {
+func (b *BlockWatcher) readState(h block.Hash, disksOf func(*Machine) []*disk.Image) check.BlockState {
 	watched, state := b.track(h), check.BlockState{Hash: h}
-	for i, files := range watched.inspectFiles(b.w.Machines) {
+	for i, files := range watched.inspectFiles(b.w.Machines, disksOf) {
 		m := b.w.Machines[i]
 		records, err := b.reader.Read(m.KV.Reader(), h)
 		n := check.BlockOnNode{Node: m.Name, Referenced: len(records.Live) > 0, Recorded: records.Present,
@@ -213,7 +214,7 @@ func (b *BlockWatcher) CheckPlacement() (all []check.Violation, coded int) {
 	b.recordLayouts()
 	v := b.layouts[len(b.layouts)-1]
 	for _, h := range slices.SortedFunc(maps.Keys(b.blocks), block.Hash.Compare) {
-		state, set := b.readState(h), v.QuorumSet(layout.PrefixOf(h[:]))
+		state, set := b.readState(h, (*Machine).onlineDisks), v.QuorumSet(layout.PrefixOf(h[:]))
 		worthCoding := b.blocks[h].isWorthCoding(set.Code.Data, b.w.opts.CodedSizeMin)
 		assigned := map[string]block.Holding{}
 		for _, m := range b.w.Machines {

@@ -35,7 +35,7 @@ func TestBlockWatcherReportsMissingFragment(t *testing.T) {
 	m := w.Machines[1]
 	h := m.Disk.Files()[0]
 	m.Disk.FlipBit(h, 0)
-	state := watcher.readState(h)
+	state := watcher.readState(h, (*Machine).Disks)
 	watcher.onFileChange(h)
 	misplaced, _ := watcher.CheckPlacement()
 	if len(watcher.Violations) != 1 || len(misplaced) != 1 ||

@@ -13,6 +13,17 @@ import (
 // Disks returns the machine's block disks: Disk, followed by those of Options.ExtraDisks.
 func (m *Machine) Disks() []*disk.Image { return append([]*disk.Image{m.Disk}, m.extraDisks...) }
 
+// onlineDisks returns the disks that the machine's node has not taken offline. An offline disk keeps its files until the
+// node restarts.
+func (m *Machine) onlineDisks() (online []*disk.Image) {
+	for i, image := range m.Disks() {
+		if m.Down() || len(m.extraDisks) == 0 || m.Node.Blocks().MemberDisks()[i].Failed == nil {
+			online = append(online, image)
+		}
+	}
+	return online
+}
+
 // hasFile reports whether any of the machine's disks has a file of block h.
 func (m *Machine) hasFile(h block.Hash) bool {
 	return slices.ContainsFunc(m.Disks(), func(d *disk.Image) bool { return d.Peek(h) != nil })
