@@ -193,10 +193,11 @@ func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 		return fmt.Sprintf("granary node accept-loss %s lets the cluster continue without it and the data that "+
 			"only it held", displayName(n))
 	}
-	if c.Change != nil { // an interrupted upload is enough to make the migration wait for the node
-		return fmt.Sprintf("and the layout migration makes no progress, granary node accept-loss %s lets the "+
-			"migration finish without the data that only this node held", displayName(n))
-	}
-	return fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
+	remedy := fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
 		"layout apply", displayName(n))
+	if c.Change != nil { // an interrupted upload is enough to make the migration wait for the node
+		remedy += fmt.Sprintf("; if the current migration makes no progress, granary node accept-loss %s lets it "+
+			"finish without the data that only this node held", displayName(n))
+	}
+	return remedy
 }
