@@ -43,14 +43,8 @@ func (w *World) DiscardStaged(ctx context.Context) error {
 // Resize applies a layout in which m has the given capacity in bytes. It must be called from a task outside the
 // cluster, and retries until it succeeds or ctx is done.
 func (w *World) Resize(ctx context.Context, m *Machine, capacity uint64) error {
-	role := w.initialRole(m)
-	role.Capacity = capacity
 	return w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
-		if err := c.StageRole(ctx, role); err != nil {
-			return err
-		}
-		_, err := c.ApplyStaged(ctx)
-		return err
+		return w.applyCapacity(ctx, c, capacity, m)
 	})
 }
 
@@ -76,7 +70,9 @@ func (w *World) Replace(ctx context.Context, lost, spare *Machine, how LossProce
 	advice, stop := w.Env.WithCancel(ctx)
 	defer stop()
 	w.Env.Go("follow advice", func() { w.acceptLossIfAdvised(advice, lost) })
-	if err := w.Resize(ctx, spare, w.opts.Capacity); err != nil {
+	if err := w.retryCommand(ctx, func(ctx context.Context, c *membership.Cluster) error {
+		return w.addSpare(ctx, c, spare)
+	}); err != nil {
 		return fmt.Errorf("add %s: %w", spare.Name, err)
 	}
 	for !w.LayoutSettled() {
@@ -85,6 +81,30 @@ func (w *World) Replace(ctx context.Context, lost, spare *Machine, how LossProce
 		}
 	}
 	return nil
+}
+
+// addSpare applies a layout in which spare stores data. If that leaves too few storage nodes, because faults have
+// turned some into gateways, all machines store data.
+func (w *World) addSpare(ctx context.Context, c *membership.Cluster, spare *Machine) error {
+	err := w.applyCapacity(ctx, c, w.opts.Capacity, spare)
+	if errors.Is(err, membership.ErrUnsuitable) {
+		remaining := slices.DeleteFunc(slices.Clone(w.Machines), func(m *Machine) bool { return m.destroyed })
+		err = w.applyCapacity(ctx, c, w.opts.Capacity, remaining...)
+	}
+	return err
+}
+
+// applyCapacity applies a layout in which each of the machines has the given capacity in bytes.
+func (w *World) applyCapacity(ctx context.Context, c *membership.Cluster, capacity uint64, machines ...*Machine) error {
+	for _, m := range machines {
+		role := w.initialRole(m)
+		role.Capacity = capacity
+		if err := c.StageRole(ctx, role); err != nil {
+			return err
+		}
+	}
+	_, err := c.ApplyStaged(ctx)
+	return err
 }
 
 // acceptLossIfAdvised marks a machine as lost if the migration job of some node tells the operator to. It checks once a
