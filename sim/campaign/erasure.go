@@ -77,6 +77,7 @@ var erasureRareStates = []string{
 	"a trim was overtaken",
 	"a write of fragments fell back to copies",
 	"coded blocks were read without a failure domain",
+	"no object needed a block that cannot be restored",
 }
 
 // erasureCodes lists the codes for each number of zones. A code that is listed twice is drawn twice as often.
