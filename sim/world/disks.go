@@ -13,8 +13,8 @@ import (
 // Disks returns the machine's block disks: Disk, followed by those of Options.ExtraDisks.
 func (m *Machine) Disks() []*disk.Image { return append([]*disk.Image{m.Disk}, m.extraDisks...) }
 
-// onlineDisks returns the disks that the machine's node has not taken offline. An offline disk keeps its files until the
-// node restarts.
+// onlineDisks returns the disks that the machine's node has not taken offline. An offline disk keeps its files until
+// the node restarts.
 func (m *Machine) onlineDisks() (online []*disk.Image) {
 	for i, image := range m.Disks() {
 		if m.Down() || len(m.extraDisks) == 0 || m.Node.Blocks().MemberDisks()[i].Failed == nil {

@@ -15,6 +15,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
@@ -295,6 +296,10 @@ func (w *World) WithBucket(name string,
 	return w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, name)
+			if errors.Is(err, quorum.ErrUnavailable) {
+				// Just after FormCluster, the first heartbeats can take longer than one request waits for them.
+				b, err = n.Buckets().ByName(ctx, name)
+			}
 			if err != nil {
 				return err
 			}
