@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,8 +25,13 @@ import (
 // MetadataSnapshot describes a consistent copy of the metadata store in the data directory.
 type MetadataSnapshot struct {
 	Name  string
-	Time  time.Time
+	Time  time.Time // according to the node's clock, which may have been wrong
 	Bytes int64
+
+	prefix string // empty for a periodic snapshot
+	// epoch counts how often the clock was found behind the newest snapshot. Snapshots are ordered by epoch and
+	// then by time, so that a wrong date cannot make a new snapshot look like the oldest.
+	epoch int
 }
 
 const (
@@ -37,6 +44,29 @@ const (
 	upgradePrefix = "upgrade-"
 )
 
+// formatName returns the name of a snapshot: its prefix, its time, and its epoch unless that is zero.
+func (s MetadataSnapshot) formatName() string {
+	name := s.prefix + s.Time.Format(snapshotTimeFormat)
+	if s.epoch > 0 {
+		name += "_" + strconv.Itoa(s.epoch)
+	}
+	return name
+}
+
+// parseSnapshotName is the inverse of formatName. ok is false if name is not that of a snapshot.
+func parseSnapshotName(name string) (s MetadataSnapshot, ok bool) {
+	s.Name = name
+	for _, prefix := range []string{replacedPrefix, upgradePrefix} {
+		if strings.HasPrefix(name, prefix) {
+			s.prefix = prefix
+		}
+	}
+	date, epoch, _ := strings.Cut(name[len(s.prefix):], "_")
+	s.Time, _ = time.Parse(snapshotTimeFormat, date) // a malformed part fails the comparison below
+	s.epoch, _ = strconv.Atoi(epoch)
+	return s, s.formatName() == name
+}
+
 // ListSnapshots lists the snapshots in a data directory: periodic snapshots, oldest first, then stores replaced
 // by a restore, then pre-upgrade snapshots.
 func ListSnapshots(data string) ([]MetadataSnapshot, error) {
@@ -48,19 +78,22 @@ func ListSnapshots(data string) ([]MetadataSnapshot, error) {
 		return nil, err
 	}
 	var list []MetadataSnapshot
-	for _, e := range entries { // ReadDir sorts by name, which gives the documented order
+	for _, e := range entries {
 		base, ok := strings.CutSuffix(e.Name(), snapshotSuffix)
-		at, err := time.Parse(snapshotTimeFormat,
-			strings.TrimPrefix(strings.TrimPrefix(base, replacedPrefix), upgradePrefix))
-		if !ok || err != nil {
+		snap, valid := parseSnapshotName(base)
+		if !ok || !valid {
 			continue
 		}
 		info, err := e.Info()
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, MetadataSnapshot{Name: base, Time: at, Bytes: info.Size()})
+		snap.Bytes = info.Size()
+		list = append(list, snap)
 	}
+	slices.SortFunc(list, func(a, b MetadataSnapshot) int {
+		return cmp.Or(cmp.Compare(a.prefix, b.prefix), cmp.Compare(a.epoch, b.epoch), a.Time.Compare(b.Time))
+	})
 	return list, nil
 }
 
@@ -102,15 +135,30 @@ func (s *snapshotter) nextDelay() time.Duration {
 	if err != nil || len(list) == 0 {
 		return soon
 	}
-	return max(soon, s.interval-time.Since(list[len(list)-1].Time))
+	age := time.Since(list[len(list)-1].Time)
+	if age < 0 { // the clock was set back, so the true age is unknown
+		return soon
+	}
+	return max(soon, s.interval-age)
+}
+
+// nextName returns the name for a new snapshot, which is ordered after all existing ones.
+func (s *snapshotter) nextName() (string, error) {
+	next := MetadataSnapshot{prefix: s.prefix, Time: time.Now().UTC().Truncate(time.Millisecond)}
+	list, err := s.listSnapshots()
+	if len(list) > 0 {
+		newest := list[len(list)-1]
+		if next.epoch = newest.epoch; !next.Time.After(newest.Time) {
+			next.epoch++
+		}
+	}
+	return next.formatName(), err
 }
 
 // listSnapshots returns the snapshots whose names have this snapshotter's prefix.
 func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
 	list, err := ListSnapshots(s.dataDir)
-	return slices.DeleteFunc(list, func(snap MetadataSnapshot) bool {
-		return snap.Name != s.prefix+snap.Time.Format(snapshotTimeFormat)
-	}), err
+	return slices.DeleteFunc(list, func(snap MetadataSnapshot) bool { return snap.prefix != s.prefix }), err
 }
 
 // takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep.
@@ -131,8 +179,11 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	name := s.prefix + time.Now().UTC().Format(snapshotTimeFormat) + snapshotSuffix
-	if err := s.writeSnapshot(ctx, filepath.Join(dir, name)); err != nil {
+	name, err := s.nextName()
+	if err != nil {
+		return err
+	}
+	if err := s.writeSnapshot(ctx, filepath.Join(dir, name+snapshotSuffix)); err != nil {
 		return err
 	}
 	list, err := s.listSnapshots()

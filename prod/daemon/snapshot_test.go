@@ -37,6 +37,36 @@ func names(t *testing.T, data string) (names []string) {
 	return names
 }
 
+// Snapshots that are dated after the clock, because it was ahead or has restarted in 1970, neither delay the next
+// snapshot nor outlive it.
+func TestSnapshotsAfterClockWasSetBack(t *testing.T) {
+	d := start(t, options(filepath.Join(t.TempDir(), "data")))
+	s, dir := taker(d), filepath.Join(d.dir.path, snapshotsName)
+	err := createPrivateDir(dir)
+	for i := range s.keep {
+		name := time.Now().UTC().AddDate(56, 0, i).Format(snapshotTimeFormat) + snapshotSuffix
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if delay := s.nextDelay(); delay != snapshotRetry {
+		t.Errorf("the next snapshot is due in %v, want %v", delay, snapshotRetry)
+	}
+	for range s.keep + 1 {
+		before := names(t, d.dir.path)
+		if err := s.takeSnapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if after := names(t, d.dir.path); len(after) != 3 || after[0] != before[1] || after[1] != before[2] {
+			t.Fatalf("a snapshot changed %v to %v, want the first removed and a new one last", before, after)
+		}
+	}
+	if delay := s.nextDelay(); delay <= snapshotRetry || delay > s.interval {
+		t.Errorf("the next snapshot is due in %v, want about %v", delay, s.interval)
+	}
+}
+
 // TestSnapshots takes more snapshots than are kept, during concurrent writes, and verifies the remaining
 // ones.
 func TestSnapshots(t *testing.T) {

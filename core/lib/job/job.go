@@ -281,3 +281,14 @@ func (j *Job) State() State {
 	}
 	return s
 }
+
+// UntilDue returns the time until a periodic pass is due, given the wall clock times, in Unix milliseconds, of the
+// last pass and of the present. A pass is due at once if the last one is dated more than an hour in the future:
+// one of the two times is then wrong, and waiting for that date could take years.
+func UntilDue(last, now int64, interval time.Duration) time.Duration {
+	age := time.UnixMilli(now).UTC().Sub(time.UnixMilli(last).UTC())
+	if age < -time.Hour {
+		return 0
+	}
+	return interval - age
+}

@@ -240,6 +240,10 @@ type deleteQueueEntry struct {
 func (s *Store) dueDeletions(limit int) (page []deleteQueueEntry, next time.Duration, err error) {
 	now := s.wallMillis(0)
 	next = s.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
+	add := func(k, _ []byte) bool {
+		page = append(page, deleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
+		return len(page) < limit
+	}
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(keyDelete, kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
 			due := int64(binary.BigEndian.Uint64(k[len(keyDelete):]))
@@ -247,9 +251,12 @@ func (s *Store) dueDeletions(limit int) (page []deleteQueueEntry, next time.Dura
 				next = min(next, time.UnixMilli(due).UTC().Sub(time.UnixMilli(now).UTC()))
 				return false
 			}
-			page = append(page, deleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
-			return len(page) < limit
+			return add(k, nil)
 		})
+		if len(page) == 0 {
+			// Entries this far ahead were queued before the clock was set back, and might otherwise wait for years.
+			r.Ascend(deleteQueueKey(now+(s.removeDelay+time.Hour).Milliseconds(), Hash{}), kv.PrefixEnd(keyDelete), add)
+		}
 		return nil
 	})
 	return page, next, err

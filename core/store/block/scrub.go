@@ -185,7 +185,7 @@ func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	running := c.state.Current.Ended == 0 && c.state.Current.Began != 0
 	changed := !slices.Equal(used, c.state.DisksInUse)
 	requested, neverRun := c.requested, c.state.Current.Began == 0
-	due := time.UnixMilli(c.state.Last.Began).UTC().Add(scrubInterval).Sub(time.UnixMilli(now).UTC())
+	due := job.UntilDue(c.state.Last.Began, now, scrubInterval)
 	c.lock.Unlock()
 	switch {
 	case neverRun && !requested && c.state.Last.Began == 0:
@@ -542,7 +542,8 @@ func (c *scrubJob) handleUnrecordedFile(ctx context.Context, part int, d Disk, h
 			_, err := s.recordPresent(tx, h, presenceOf(stored))
 			return err
 		}
-		if seen := w.Get(unrecordedFileKey(h)); seen == nil {
+		// The grace period starts again if the clock was set back.
+		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
 		} else if old = !live && now-decodeStoredSize(seen) > scrubGrace.Milliseconds(); old {
 			w.Delete(unrecordedFileKey(h))

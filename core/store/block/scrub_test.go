@@ -167,6 +167,26 @@ func TestScrubUnknownFiles(t *testing.T) {
 	}
 }
 
+// Dates that were stored while the clock was years ahead stop neither the scrub nor the removal of unknown files.
+func TestScrubAfterClockWasAhead(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 4})
+	a, junk := c.nodes[0], block.Hash{1, 2, 3}
+	a.must(func(ctx context.Context, s *block.Store) error { return s.DiskOf().Write(ctx, junk, []byte("junk")) })
+	a.Env.SetWallOffset(50_000 * time.Hour)
+	a.scrubbed(false)
+	for _, offset := range []time.Duration{0, block.ScrubEvery} {
+		_, before := a.store.ScrubStatus()
+		a.Env.SetWallOffset(offset)
+		c.Run(2 * time.Hour)
+		if _, last := a.store.ScrubStatus(); last.Began == before.Began {
+			t.Errorf("no scrub has run %v after the clock was corrected", offset)
+		}
+	}
+	if a.disk.Peek(junk) != nil {
+		t.Error("the unknown file was not removed")
+	}
+}
+
 // A damaged file that has lost its record and awaits repair is reported as corrupt, not as unknown.
 func TestScrubReportsKnownDamageAsCorrupt(t *testing.T) {
 	blocks := some(2, 5000)

@@ -95,7 +95,7 @@ func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err erro
 	}
 	c.started = true
 	now := c.r.env.Wall().UnixMilli()
-	due := time.UnixMilli(state.Began).UTC().Add(scrubInterval).Sub(time.UnixMilli(now).UTC())
+	due := job.UntilDue(state.Began, now, scrubInterval)
 	switch asked := c.takeRequest(); {
 	case asked || state.Began != 0 && len(state.Next) == 0 && due <= 0:
 		c.progressShown = false

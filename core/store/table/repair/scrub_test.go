@@ -71,6 +71,18 @@ func TestScrubPasses(t *testing.T) {
 	})
 }
 
+// A pass that began while the clock was years ahead does not postpone the next one.
+func TestScrubAfterClockWasAhead(t *testing.T) {
+	a := newCluster(t, 1).nodes[0]
+	a.Do(func(ctx context.Context) {
+		s := newRowScrubber(a.Repairer, job.NewRegistry(a.Env))
+		s.saveState(ctx, scrubState{Began: a.Env.Wall().AddDate(5, 0, 0).UnixMilli()})
+		if rest, err := s.runStep(ctx); rest != 0 || err != nil {
+			t.Errorf("the scrub rests for %v (error: %v), want a new pass", rest, err)
+		}
+	})
+}
+
 // A node restarts after its scrub found a corrupt row but before the repair. The row may never be read
 // otherwise, so the scrub must find it again.
 func TestScrubResumes(t *testing.T) {
