@@ -179,6 +179,9 @@ func TestLimits(t *testing.T) {
 		b := c.connect(ctx, 0, true)
 		b.send(strings.Repeat("GET / HTTP/1.1\r\n", 20))
 		wantEnd(t, b.received(), "* BYE")
+		b = c.connect(ctx, 0, true)
+		b.send("POST / HTTP/1.1\r\n")
+		wantEnd(t, b.received(), "* BYE")
 
 		var last *client
 		for range 50 {

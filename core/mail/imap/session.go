@@ -2,6 +2,7 @@ package imap
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -89,6 +90,11 @@ func (s *session) handleCommand() error {
 	}
 	if err := s.checkPasswordNotRevoked(); err != nil {
 		return err
+	}
+	// A web page can post a form to any port that browsers do not block. Its body must not run as LOGIN commands,
+	// whose failures would lock the visitor out.
+	if bytes.HasPrefix(r.text, []byte("POST /")) {
+		return statusBye("", "This is not an HTTP server.")
 	}
 	c := parseCommand(r, s.currentState(), s.enabled)
 	if c.flags&selectsMailbox != 0 && s.box != nil && (c.rejection == nil || c.rejection.kind == "NO") {

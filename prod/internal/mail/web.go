@@ -129,6 +129,9 @@ func (h *webHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "The account page requires HTTPS.", http.StatusForbidden)
 		return
 	case r.Method != http.MethodPost:
+	case new(http.CrossOriginProtection).Check(r) != nil:
+		// Any page can make its visitor's browser submit wrong passwords, which would lock out their mail programs.
+		status, page.Problem = http.StatusForbidden, "The form was sent by another site: sign in here."
 	case r.ParseForm() != nil:
 		status, page.Problem = http.StatusBadRequest, "The form is too large or malformed."
 	default:
@@ -185,6 +188,14 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 		return errDevicePassword
 	}
 	action := form.Get("action")
+	if action == "ChangePassword" {
+		// The holder of an open page can guess the password here, so this check is limited and logged like a login.
+		confirmed, err := h.logIn(ctx, webProtocol, client, session.Address, form.Get("current"))
+		if err != nil {
+			return err
+		}
+		confirmed.Close()
+	}
 	if action != "" {
 		err = applyAction(ctx, account, &session, form, page)
 	}

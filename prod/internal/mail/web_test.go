@@ -98,3 +98,42 @@ func TestAutoconfiguration(t *testing.T) {
 		}
 	}
 }
+
+// TestAccountPageCountsCheckedPasswords checks that a password counts against the limit of failed logins if and only
+// if the page reveals whether it is right.
+func TestAccountPageCountsCheckedPasswords(t *testing.T) {
+	h := newRig(t, nil).server.WebHandler(mail.WebConfig{})
+	post := func(header, form string) *httptest.ResponseRecorder {
+		req := httptest.NewRequest("POST", "https://mail.example.org/", strings.NewReader(form))
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		name, value, _ := strings.Cut(header, ": ")
+		req.Header.Set(name, value)
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, req)
+		return w
+	}
+	const signIn, own, guesses = "address=" + alice + "&password=", "Origin: https://mail.example.org", 12
+
+	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site",
+		"Origin: https://other.example", "Origin: null"} {
+		if w := post(header, signIn+password); w.Code != http.StatusForbidden {
+			t.Errorf("the right password with %s: status %d", header, w.Code)
+		}
+		for range guesses {
+			post(header, signIn+"wrong")
+		}
+	}
+	session := regexp.MustCompile(`name="session" value="(.*?)"`).FindStringSubmatch(
+		post(own, signIn+password).Body.String())
+	if session == nil {
+		t.Fatal("the forms of other sites have locked the user out")
+	}
+
+	change := "action=ChangePassword&new=a-long-password&again=a-long-password&session=" + session[1] + "&current="
+	for range guesses {
+		post(own, change+"wrong")
+	}
+	if w := post(own, change+password); w.Code != http.StatusTooManyRequests {
+		t.Errorf("after %d guesses of the current password: status %d", guesses, w.Code)
+	}
+}
