@@ -19,6 +19,16 @@ const (
 	K2VWrite           Action = "k2v:Write"
 )
 
+// The actions that issue credentials. Credentials add no rights, so these need no Allow; see Policy.DeniesIssuing.
+const (
+	AssumeRole                Action = "sts:AssumeRole"
+	AssumeRoleWithWebIdentity Action = "sts:AssumeRoleWithWebIdentity"
+	TagSession                Action = "sts:TagSession"
+	SetSourceIdentity         Action = "sts:SetSourceIdentity"
+	CreateAccessKey           Action = "iam:CreateAccessKey"
+	CreateServiceAccount      Action = "admin:CreateServiceAccount" // MinIO's name for CreateAccessKey
+)
+
 // Permission is a bit set of the permissions that a grant gives an access key on a bucket.
 type Permission uint8
 
@@ -52,6 +62,7 @@ const (
 	onService resourceKind = iota // not governed by bucket policies
 	onBucket
 	onObject
+	onIdentity // the role or user for which credentials are issued
 )
 
 // actionInfo describes an action: its resource kind and the permissions that allow it.
@@ -68,6 +79,13 @@ type actionInfo struct {
 var actionTable = []actionInfo{
 	{"s3:ListAllMyBuckets", onService, 0},
 	{"s3:CreateBucket", onService, 0},
+
+	{AssumeRole, onIdentity, 0},
+	{AssumeRoleWithWebIdentity, onIdentity, 0},
+	{TagSession, onIdentity, 0},
+	{SetSourceIdentity, onIdentity, 0},
+	{CreateAccessKey, onIdentity, 0},
+	{CreateServiceAccount, onIdentity, 0},
 
 	{K2VRead, onBucket, Read},
 	{K2VWrite, onBucket, Write},
@@ -154,6 +172,7 @@ var actionTable = []actionInfo{
 	{"s3:PutLifecycleConfiguration", onBucket, Owner},
 	{"s3:PutMetricsConfiguration", onBucket, Owner},
 	{"s3:PutReplicationConfiguration", onBucket, Owner},
+	{"s3:TagResource", onBucket, Owner},
 	{"s3:DeleteBucketPolicy", onBucket, Owner},
 	{"s3:DeleteBucketWebsite", onBucket, Owner},
 }
@@ -208,13 +227,3 @@ func (a Action) WithVersionID() Action { return cmp.Or(versionActions[a], a) }
 
 // isListing reports whether the action lists the contents of a bucket.
 func (a Action) isListing() bool { return strings.HasPrefix(string(a), "s3:ListBucket") }
-
-// matchingActions returns the bucket and object actions of S3 that match a lower-case pattern.
-func matchingActions(pattern string) (list []*actionInfo) {
-	for i, name := range lowerActionNames {
-		if actionTable[i].kind != onService && !actionTable[i].name.IsK2V() && matchPattern(pattern, name) {
-			list = append(list, &actionTable[i])
-		}
-	}
-	return list
-}

@@ -121,7 +121,7 @@ func (r *parser) checkActionsHaveResources(s *statement) {
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}
 	for _, pattern := range s.actions.patterns {
-		fits := matchingActions(pattern)
+		fits := r.matchingActions(pattern)
 		if len(fits) == 0 || slices.ContainsFunc(fits, func(a *actionInfo) bool { return about[a.kind] }) {
 			continue
 		}
@@ -141,7 +141,8 @@ func (r *parser) checkListingOnlyKeys(s *statement) {
 		return
 	}
 	for _, action := range s.actions.patterns {
-		if !strings.Contains(action, "*") && !strings.HasPrefix(action, "s3:listbucket") {
+		if !strings.Contains(action, "*") && !strings.HasPrefix(action, "s3:listbucket") &&
+			len(r.matchingActions(action)) > 0 {
 			r.addProblem("Condition %s: applies only to listings: move %s to a separate statement",
 				s.conditions[at].key.name, action)
 		}

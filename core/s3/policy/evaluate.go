@@ -18,9 +18,13 @@ type Request struct {
 	// Aliases holds the other IDs under which a Principal element can name the sender: those of its groups, and of
 	// the access key that acts for it.
 	Aliases []string
-	Action  Action
-	Bucket  string
-	Object  string // object key, for an object action
+	// PossibleGroups holds the IDs of the groups to which the sender may or may not belong. They count only in the
+	// Principal element of a Deny.
+	PossibleGroups []string
+
+	Action Action
+	Bucket string
+	Object string // object key, for an object action
 
 	Peer   netip.Addr // the client's address
 	TLS    bool
@@ -72,6 +76,9 @@ const (
 // arnPrefix is the prefix of the ARNs of buckets and objects.
 const arnPrefix = "arn:aws:s3:::"
 
+// unparsableName takes the place of a statement's name if a policy denies everything because it cannot be parsed.
+const unparsableName = "the policy as a whole, which this node cannot parse,"
+
 // Evaluate returns the policy's effect on a request, and the name of the deciding statement for use in
 // messages. A nil policy returns None.
 //
@@ -82,7 +89,7 @@ func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 		return None, ""
 	}
 	if p.unparsable {
-		return Deny, "the policy as a whole, which this node cannot parse,"
+		return Deny, unparsableName
 	}
 	action, resource := strings.ToLower(string(r.Action)), arnPrefix+r.Bucket
 	if r.Object != "" {
@@ -126,7 +133,7 @@ func (s *statement) displayName(i int) string {
 
 // appliesTo reports whether a request matches the statement's principals, actions, resources and conditions.
 func (s *statement) appliesTo(r *Request, action, resource string) bool {
-	if !s.principals.contains(r) || !s.actions.contains(r, action) || !s.resources.contains(r, resource) {
+	if !s.appliesToSender(r) || !s.actions.contains(r, action) || !s.resources.contains(r, resource) {
 		return false
 	}
 	for i := range s.conditions {
@@ -135,6 +142,12 @@ func (s *statement) appliesTo(r *Request, action, resource string) bool {
 		}
 	}
 	return true
+}
+
+// appliesToSender reports whether the sender of a request is among the statement's principals.
+func (s *statement) appliesToSender(r *Request) bool {
+	return s.principals.contains(r) || s.deny && !s.principals.negated &&
+		slices.ContainsFunc(r.PossibleGroups, func(id string) bool { return slices.Contains(s.principals.keys, id) })
 }
 
 // principalSet is the set of access keys in a Principal element or, if negated, the keys not in a

@@ -8,7 +8,8 @@ import (
 // ParseIdentity parses and validates an identity policy: the policy of a user, group, role or access key, or a
 // session policy. Unlike a bucket policy it has no Principal, may name any bucket, and may use s3:CreateBucket,
 // s3:ListAllMyBuckets and the actions of K2V. Actions and resources of other services are accepted and match
-// nothing, because Iceberg catalogs and MinIO put them in their policies.
+// nothing, because Iceberg catalogs and MinIO put them in their policies. The exception is a Deny of an action that
+// issues credentials; see DeniesIssuing.
 //
 // Errors: ErrMalformed.
 func ParseIdentity(document string) (*Policy, error) { return parse(parser{identity: true}, document) }
@@ -31,20 +32,57 @@ func isForeignAction(pattern string) bool {
 	return ok && service != "" && service != "s3" && service != "k2v" && !strings.ContainsAny(service, "*? ")
 }
 
-// isForeignStatement reports whether all actions of a statement belong to other services. Such a statement
-// never applies, so it needs no Resource, and its conditions may use the keys of those services.
-func isForeignStatement(o jsonObject) bool {
+// classifyStatement reports whether the actions of a statement may apply to buckets or their content, and whether
+// they may apply to the issuing of credentials.
+func (r *parser) classifyStatement(o jsonObject) (onData, onCredentials bool) {
 	at := slices.IndexFunc(o, func(m jsonMember) bool { return m.name == "Action" })
-	return at >= 0 && !slices.ContainsFunc(asList(o[at].value), func(v any) bool {
+	if at < 0 || !r.identity {
+		return true, r.identity
+	}
+	for _, v := range asList(o[at].value) {
 		name, _ := v.(string)
-		return !isForeignAction(strings.ToLower(name))
-	})
+		for _, a := range r.matchingActions(strings.ToLower(name)) {
+			onData, onCredentials = onData || a.kind != onIdentity, onCredentials || a.kind == onIdentity
+		}
+	}
+	return onData, onCredentials
 }
 
-// isIdentityAction reports whether a lower-case action pattern is valid in an identity policy.
-func isIdentityAction(pattern string) bool {
-	return isForeignAction(pattern) ||
-		slices.ContainsFunc(lowerActionNames, func(name string) bool { return matchPattern(pattern, name) })
+// iamPrefix is the prefix of the ARNs of users and roles, which continue with an account ID.
+const iamPrefix = "arn:aws:iam::"
+
+// withoutAccount removes the account ID from the ARN of a user or role, because a cluster answers to every account
+// ID. It returns other resources unchanged.
+func withoutAccount(resource string) string {
+	if rest, ok := strings.CutPrefix(resource, iamPrefix); ok {
+		return iamPrefix + strings.TrimLeft(rest, "0123456789")
+	}
+	return resource
+}
+
+// DeniesIssuing returns the name of a statement that denies r.Action, which issues credentials for the identity
+// role/NAME or user/NAME, or "" if there is none. If always is set, statements with a condition do not count.
+//
+// AssumeRole is signed by the policy's subject, so "*" and NotAction cover it, as at AWS. For the other actions a
+// statement must name the service: a role that is denied everything except reading can still be assumed.
+func (p *Policy) DeniesIssuing(r *Request, identity string, always bool) (decidedBy string) {
+	if p.unparsable {
+		return unparsableName
+	}
+	for i := range p.statements {
+		s := &p.statements[i]
+		if !s.deny || always && len(s.conditions) > 0 {
+			continue
+		}
+		action := strings.ToLower(string(r.Action))
+		named := !s.actions.negated && slices.ContainsFunc(s.actions.patterns,
+			func(pattern string) bool { return isForeignAction(pattern) && r.matcher.match(pattern, action) })
+		if (named || r.Action == AssumeRole) && s.appliesTo(r, action, iamPrefix+":"+identity) ||
+			r.matcher.steps > stepsMax {
+			return s.displayName(i)
+		}
+	}
+	return ""
 }
 
 // isIdentityResource reports whether a resource pattern is valid in an identity policy.

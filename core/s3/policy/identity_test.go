@@ -46,3 +46,42 @@ func TestIdentityPolicy(t *testing.T) {
 		}
 	}
 }
+
+// A policy may name what granary lacks, unless its author would then rely on a restriction that is not enforced.
+func TestOnlyEnforcedRestrictionsAreAccepted(t *testing.T) {
+	for _, c := range []struct {
+		action, resource             string
+		allow, deny, allowEveryOther bool
+	}{
+		{"s3:Describe*", "*", true, true, true},
+		{"s3:ListenBucketNotification", "*", true, true, true},
+		{"s3:GetAccessPoint", "arn:aws:s3:us-east-1:1:accesspoint/*", true, true, false},
+		{"kms:Decrypt", "*", true, true, true},
+		{"sts:GetSessionToken", "*", true, true, true},
+		{"sts:AssumeRole", "arn:aws:iam::1:role/*", true, true, true},
+		{"s3:HeadBucket", "*", true, false, false},
+		{"s3:DeleteBucketCors", "*", true, false, false},
+		{"sts:GetCallerIdentity", "*", true, false, false},
+		{"s3:GetObjet", "*", false, false, false},
+		{"s4:GetObject", "*", true, false, false},
+		{"sts:AsumeRole", "*", true, false, false},
+		{"sts:AssumeRole", "arn:aws:s3:::*", true, false, true},
+		{"k2v:Write", "arn:aws:s3:::b/*", true, false, true},
+		{"s3:GetObject", "arn:aws:s3:::b", true, false, true},
+		{"s3:GetObject", "arn:aws:S3:::b/*", true, false, true},
+		{"s3:*", "arn:aws:s3:::b", true, true, true},
+	} {
+		for form, want := range map[string]bool{`"Allow","Action"`: c.allow, `"Deny","Action"`: c.deny,
+			`"Allow","NotAction"`: c.allowEveryOther} {
+			document := `{"Statement":{"Effect":` + form + `:"` + c.action + `","Resource":"` + c.resource + `"}}`
+			if _, err := ParseIdentity(document); (err == nil) != want {
+				t.Errorf("%s: %v", document, err)
+			}
+		}
+	}
+
+	p, err := Parse("b", with(`"Action":["s3:HeadBucket","s3:ListenBucketNotification"]`))
+	if effect, _ := p.Evaluate(&Request{Action: "s3:ListBucket", Bucket: "b"}); err != nil || effect != None {
+		t.Errorf("a bucket policy with actions of MinIO: effect %v, %v", effect, err)
+	}
+}

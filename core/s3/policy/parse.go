@@ -119,7 +119,11 @@ func (r *parser) parsePolicy(root jsonObject) (statements []statement) {
 // parseStatement parses and validates one statement.
 func (r *parser) parseStatement(o jsonObject) (s statement) {
 	seen := map[string]bool{}
-	foreign := r.identity && isForeignStatement(o)
+	s.deny = slices.ContainsFunc(o, func(m jsonMember) bool { return m.name == "Effect" && m.value == "Deny" })
+
+	// A statement that never decides a request may use the resources and condition keys of other services.
+	onData, onCredentials := r.classifyStatement(o)
+	foreign := !onData && !(onCredentials && s.deny)
 	for _, m := range o {
 		stem := strings.TrimPrefix(m.name, "Not")
 		not := stem != m.name
@@ -131,8 +135,7 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 		case m.name == "Sid":
 			s.sid = r.parseString(m)
 		case m.name == "Effect":
-			s.deny = r.parseString(m) == "Deny"
-			if !s.deny && m.value != "Allow" {
+			if r.parseString(m) != "Allow" && !s.deny {
 				r.addProblem("Effect: want Allow or Deny")
 			}
 		case stem == "Principal" && r.identity:
@@ -142,7 +145,7 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 			s.principals = r.parsePrincipals(m)
 			s.principals.negated = not
 		case stem == "Action":
-			s.actions = patternSet{negated: not, patterns: r.parseActions(m)}
+			s.actions = patternSet{negated: not, patterns: r.parseActions(m, s.deny)}
 		case stem == "Resource":
 			s.resources = patternSet{negated: not, patterns: r.parseResources(m)}
 		case m.name == "Condition":
@@ -151,7 +154,11 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 			r.addProblem("the element %.40q is not known", m.name)
 		}
 	}
-	seen["Principal"], seen["Resource"] = seen["Principal"] || r.identity, seen["Resource"] || foreign
+
+	if !seen["Resource"] && !onData { // MinIO's statements about its other services have none
+		seen["Resource"], s.resources.patterns = true, []string{"*"}
+	}
+	seen["Principal"] = seen["Principal"] || r.identity
 	for _, stem := range [...]string{"Effect", "Principal", "Action", "Resource"} {
 		if !seen[stem] {
 			r.addProblem("there is no %s", stem)
@@ -159,6 +166,7 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 	}
 	if r.identity {
 		s.principals.everyone = true
+		r.checkDenyHasResources(&s)
 		return s
 	}
 	if s.principals.negated && !s.deny {
@@ -202,7 +210,7 @@ func (r *parser) parsePrincipals(m jsonMember) (p principalSet) {
 // principalKeyID returns the ID of a principal, given either directly or as an IAM ARN. For the ARN of a user it
 // returns only the name, which may also be the ID of an access key.
 func principalKeyID(principal string) string {
-	rest, ok := strings.CutPrefix(principal, "arn:aws:iam::")
+	rest, ok := strings.CutPrefix(principal, iamPrefix)
 	if !ok {
 		return principal
 	}
@@ -222,15 +230,10 @@ func isPrincipalID(id string) bool {
 }
 
 // parseActions parses an Action or NotAction element into lower-case wildcard patterns.
-func (r *parser) parseActions(m jsonMember) (patterns []string) {
+func (r *parser) parseActions(m jsonMember, deny bool) (patterns []string) {
 	for _, name := range r.parseStrings(m) {
-		pattern := strings.ToLower(name)
-		if r.identity && !isIdentityAction(pattern) {
-			r.addProblem("%s: %.80q is no action of S3 or K2V", m.name, name)
-		} else if !r.identity && len(matchingActions(pattern)) == 0 {
-			r.addProblem("%s: %.80q is no action of S3 on a bucket or an object", m.name, name)
-		}
-		patterns = append(patterns, pattern)
+		r.checkAction(m.name, name, deny)
+		patterns = append(patterns, strings.ToLower(name))
 	}
 	return patterns
 }
@@ -246,7 +249,7 @@ func (r *parser) parseResources(m jsonMember) (patterns []string) {
 			r.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects", m.name, name,
 				arnPrefix, r.bucket)
 		}
-		patterns = append(patterns, name)
+		patterns = append(patterns, withoutAccount(name))
 	}
 	return patterns
 }

@@ -17,7 +17,7 @@ func (p *Policy) MayDenyReads(r *Request) bool {
 		exempts := func(c condition) bool {
 			return (c.key.name == "aws:SourceIp" || c.key.name == "aws:SecureTransport") && !c.evaluate(r)
 		}
-		return s.deny && s.principals.contains(r) && slices.ContainsFunc(readActions, reads) &&
+		return s.deny && s.appliesToSender(r) && slices.ContainsFunc(readActions, reads) &&
 			!slices.ContainsFunc(s.conditions, exempts)
 	})
 	return denies || p.unparsable || r.matcher.steps > stepsMax
