@@ -9,6 +9,8 @@ import (
 // AccessDecision is the result of an authorization check.
 type AccessDecision struct {
 	Allowed bool
+	// ExplicitDeny is set if a Deny statement refused the request, as opposed to the lack of a permission.
+	ExplicitDeny bool
 	// Rule describes the deciding rule. It is worded to follow "allowed by" or "refused:".
 	Rule string
 }
@@ -26,18 +28,18 @@ type AccessDecision struct {
 // K2V skips rules 3, 4 and 6, so that no bucket policy opens it.
 func (c *Caller) Decide(b *Bucket, r policy.Request) AccessDecision {
 	c.identify(b, &r)
-	allowedBy, refusedBy := c.evaluateOwnPolicies(&r)
+	allowedBy, refusedBy, explicit := c.evaluateOwnPolicies(&r)
 	switch {
 	case refusedBy != "":
-		return AccessDecision{false, refusedBy}
+		return AccessDecision{ExplicitDeny: explicit, Rule: refusedBy}
 	case r.Action.IsServiceAction():
 		return c.decideServiceAction(r.Action, allowedBy)
 	case r.Action.GrantedBy() == 0:
-		return AccessDecision{false, string(r.Action) + " is not a bucket or object action"}
+		return AccessDecision{Rule: string(r.Action) + " is not a bucket or object action"}
 	}
 	has, grantee := c.findGrant(b, r.Action.GrantedBy())
 	if has != 0 && isPolicyAction(r.Action) {
-		return AccessDecision{true, "the owner permission, which always allows managing the policy"}
+		return AccessDecision{Allowed: true, Rule: "the owner permission, which always allows managing the policy"}
 	}
 	effect, by := policy.None, ""
 	if !r.Action.IsK2V() {
@@ -45,11 +47,11 @@ func (c *Caller) Decide(b *Bucket, r policy.Request) AccessDecision {
 	}
 	switch {
 	case effect == policy.Deny:
-		return AccessDecision{false, by + " of the policy denies it"}
+		return AccessDecision{ExplicitDeny: true, Rule: by + " of the policy denies it"}
 	case has != 0:
-		return AccessDecision{true, "the " + has.String() + " permission of " + grantee.describe()}
+		return AccessDecision{Allowed: true, Rule: "the " + has.String() + " permission of " + grantee.describe()}
 	case allowedBy != "" && b.Owner != MailKey:
-		return AccessDecision{true, allowedBy}
+		return AccessDecision{Allowed: true, Rule: allowedBy}
 	case effect == policy.Allow:
 		return b.decidePublicAccess(&r, by)
 	}
@@ -62,14 +64,14 @@ func (c *Caller) Decide(b *Bucket, r policy.Request) AccessDecision {
 	case c.HasPolicies():
 		rule = "no grant, no identity policy and no statement of the bucket policy allows it"
 	}
-	return b.authorizeByACL(&r, AccessDecision{false, rule})
+	return b.authorizeByACL(&r, AccessDecision{Rule: rule})
 }
 
 // identify fills in the sender and the bucket of a request.
 func (c *Caller) identify(b *Bucket, r *policy.Request) {
-	r.Bucket, r.Key, r.Aliases = b.Name, string(c.ID()), nil
+	r.Bucket, r.Key, r.Aliases, r.PossibleGroups = b.Name, string(c.ID()), nil, nil
 	if c != nil {
-		r.Aliases = c.aliases
+		r.Aliases, r.PossibleGroups = c.aliases, c.possibleGroups
 	}
 }
 
@@ -85,42 +87,68 @@ func (c *Caller) NeedsUploadHeaders(b *Bucket) bool {
 
 // evaluateOwnPolicies evaluates the caller's limits and identity policies. It returns the rule that refuses the
 // request, or else the first statement of an identity policy that allows it, if any.
-func (c *Caller) evaluateOwnPolicies(r *policy.Request) (allowedBy, refusedBy string) {
+// explicit is set if the rule is a Deny statement, which takes precedence over a limit that lacks an Allow.
+func (c *Caller) evaluateOwnPolicies(r *policy.Request) (allowedBy, refusedBy string, explicit bool) {
 	if c == nil {
-		return "", ""
+		return "", "", false
 	}
 	for _, p := range c.limits {
-		switch effect, by := p.Evaluate(r); effect {
-		case policy.Deny:
-			return "", by + " of " + p.name + " denies it"
-		case policy.None:
-			return "", p.name + " does not allow it"
+		switch effect, by := p.Evaluate(r); {
+		case effect == policy.Deny:
+			return "", by + " of " + p.name + " denies it", true
+		case effect == policy.None && refusedBy == "":
+			refusedBy = p.name + " does not allow it"
 		}
 	}
 	for _, p := range c.policies {
 		switch effect, by := p.Evaluate(r); {
 		case effect == policy.Deny:
-			return "", by + " of " + p.name + " denies it"
-		case effect == policy.Allow && allowedBy == "":
+			return "", by + " of " + p.name + " denies it", true
+		case effect == policy.Allow && allowedBy == "" && !p.denyOnly:
 			allowedBy = by + " of " + p.name
 		}
 	}
-	return allowedBy, ""
+	return allowedBy, refusedBy, false
+}
+
+// CheckIssuing checks that no identity policy or limit denies any of the actions, which issue credentials for a role
+// or user. r describes the connection.
+//
+// Errors: ErrDenied, with the statement.
+func (c *Caller) CheckIssuing(r policy.Request, subject KeyID, actions ...policy.Action) (err error) {
+	for i := 0; i < len(actions) && err == nil; i++ {
+		r.Action = actions[i]
+		err = c.checkIssuing(r, subject, false)
+	}
+	return err
+}
+
+func (c *Caller) checkIssuing(r policy.Request, subject KeyID, always bool) error {
+	for _, policies := range [...][]namedPolicy{c.limits, c.policies} {
+		for _, p := range policies {
+			r := r // escapes, so callers without policies are spared the allocation
+			r.Key = string(c.ID())
+			if by := p.DeniesIssuing(&r, string(subject), always); by != "" {
+				return refusal("%s of %s denies %s", by, p.name, r.Action)
+			}
+		}
+	}
+	return nil
 }
 
 // decideServiceAction decides a ListAllMyBuckets or CreateBucket that no policy refuses.
 func (c *Caller) decideServiceAction(action policy.Action, allowedBy string) AccessDecision {
 	switch {
 	case c == nil:
-		return AccessDecision{false, "the request is not signed"}
+		return AccessDecision{Rule: "the request is not signed"}
 	case action == policy.ListAllMyBuckets:
-		return AccessDecision{true, "the rule that every caller may list its own buckets"}
+		return AccessDecision{Allowed: true, Rule: "the rule that every caller may list its own buckets"}
 	case c.Principal.CreateBuckets:
-		return AccessDecision{true, "the create-buckets permission of " + c.Principal.describe()}
+		return AccessDecision{Allowed: true, Rule: "the create-buckets permission of " + c.Principal.describe()}
 	case allowedBy != "":
-		return AccessDecision{true, allowedBy}
+		return AccessDecision{Allowed: true, Rule: allowedBy}
 	}
-	return AccessDecision{false, c.Principal.describe() + " lacks the create-buckets permission, and no identity " +
+	return AccessDecision{Rule: c.Principal.describe() + " lacks the create-buckets permission, and no identity " +
 		"policy allows it"}
 }
 
@@ -154,10 +182,10 @@ func (b *Bucket) decidePublicAccess(r *policy.Request, by string) AccessDecision
 		r.NamedOnly = true
 		var effect policy.Effect
 		if effect, by = b.Policy.Evaluate(r); effect != policy.Allow {
-			return b.authorizeByACL(r, AccessDecision{false, restriction})
+			return b.authorizeByACL(r, AccessDecision{Rule: restriction})
 		}
 	}
-	return AccessDecision{true, by + " of the policy"}
+	return AccessDecision{Allowed: true, Rule: by + " of the policy"}
 }
 
 // CanReadEverything reports whether the caller has the read permission, and no policy can refuse it any object
@@ -186,7 +214,7 @@ func (c *Caller) CanSee(b *Bucket) bool {
 	}
 	return c != nil && b.Owner != MailKey && slices.ContainsFunc(c.policies, func(p namedPolicy) bool {
 		_, named := p.Folders(&r)
-		return named
+		return named && !p.denyOnly
 	})
 }
 
@@ -201,7 +229,9 @@ func (c *Caller) Folders(b *Bucket) (prefixes []string) {
 	prefixes, _ = b.Policy.Folders(&r)
 	for i := 0; c != nil && b.Owner != MailKey && i < len(c.policies); i++ {
 		more, _ := c.policies[i].Folders(&r)
-		prefixes = append(prefixes, more...)
+		if !c.policies[i].denyOnly {
+			prefixes = append(prefixes, more...)
+		}
 	}
 	slices.Sort(prefixes)
 	return slices.Compact(prefixes)

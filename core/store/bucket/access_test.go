@@ -100,15 +100,16 @@ func TestDecide(t *testing.T) {
 		want   bucket.AccessDecision
 	}{
 		{"GK2", "s3:GetObject", nil, bucket.AccessDecision{Allowed: true, Rule: "the read permission of key GK2"}},
-		{"GK2", "s3:GetObject", denial, bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
+		{"GK2", "s3:GetObject", denial,
+			bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK2", "s3:PutObject", nil,
 			bucket.AccessDecision{Rule: "no grant and no statement of the policy allows it"}},
 		{"GK1", "s3:DeleteBucket", denial,
-			bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
+			bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK1", "s3:PutBucketPolicy", denial, bucket.AccessDecision{Allowed: true,
 			Rule: "the owner permission, which always allows managing the policy"}},
 		{"GK2", "s3:PutBucketPolicy", denial,
-			bucket.AccessDecision{Rule: "statement 1 (none) of the policy denies it"}},
+			bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
 		{"GK1", "s3:CreateBucket", nil, bucket.AccessDecision{
 			Rule: "key GK1 lacks the create-buckets permission, and no identity policy allows it"}},
 		{"GK1", "s3:Unknown", nil, bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"}},

@@ -64,9 +64,9 @@ func (b *Bucket) authorizeByACL(r *policy.Request, refusal AccessDecision) Acces
 	case !b.HonorsPublicACLs():
 		refusal.Rule += ", and the public access block (IgnorePublicAcls) disables public ACLs"
 	case onObject && r.PublicRead != nil && r.PublicRead():
-		return AccessDecision{true, "the public-read ACL of the object"}
+		return AccessDecision{Allowed: true, Rule: "the public-read ACL of the object"}
 	case !onObject && b.PublicRead:
-		return AccessDecision{true, "the public-read ACL of the bucket"}
+		return AccessDecision{Allowed: true, Rule: "the public-read ACL of the bucket"}
 	default:
 		refusal.Rule += ", and no public-read ACL applies"
 	}

@@ -21,6 +21,8 @@ type BackupEntry struct {
 	Webhook  string
 	Bucket   string
 	Row      []byte // the encoded table row
+	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
+	Deleted bool
 }
 
 // ErrKeyExists means that an access key with the same ID but a different secret already exists.
@@ -43,9 +45,16 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 			all = append(all, one)
 			return failed == nil
 		}
-		err := s.rows.providers.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
-			return row.State.Value == nil || add(BackupEntry{Provider: string(issuer)}, kindProvider, row)
+		// Deleted names come first, because people can sign in as soon as the provider and a group are restored.
+		err := s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
+			return row.State.Value.Live || !KeyID(id).reservesUserName() ||
+				add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
 		})
+		if err == nil && failed == nil {
+			err = s.rows.providers.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
+				return row.State.Value == nil || add(BackupEntry{Provider: string(issuer)}, kindProvider, row)
+			})
+		}
 		for i := 0; i < len(keys) && err == nil && failed == nil; i++ {
 			add(BackupEntry{Key: keys[i].id}, kindKey, keys[i].keyRow)
 		}
@@ -165,7 +174,7 @@ func (s *Store) restoreKey(ctx context.Context, entry BackupEntry) error {
 	}
 	k, ok := row.toKey(entry.Key)
 	if !ok {
-		return fmt.Errorf("access key %.40q: %w", entry.Key, ErrNoSuchKey)
+		return s.restoreDeletedName(ctx, entry.Key)
 	}
 	now, err := readQuorum(ctx, s, s.rows.keys, "key", string(entry.Key))
 	if err != nil {
@@ -182,6 +191,27 @@ func (s *Store) restoreKey(ctx context.Context, entry BackupEntry) error {
 		return err
 	}
 	return s.restoreSignIn(ctx, k.ID, row.Claimed.Value)
+}
+
+// reservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The
+// generated IDs of access keys and share links do not, because they contain capital letters.
+func (k KeyID) reservesUserName() bool {
+	return (k.Kind() == KindUser || k.Kind() == KindAccessKey) && CheckIdentityName(k.Name()) == nil
+}
+
+// restoreDeletedName records that a user or access key once existed, unless the cluster has a row with its ID.
+func (s *Store) restoreDeletedName(ctx context.Context, id KeyID) error {
+	if !id.reservesUserName() {
+		return errMissing(id)
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil {
+		return err
+	}
+	if row.State.Stamp == 0 {
+		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: 1}
+	}
+	return writeRow(ctx, s, s.rows.keys, string(id), row) // an earlier attempt may not have reached a quorum
 }
 
 // restoreSignIn restores the groups of a user's last sign-in, whose policies may restrict the user's keys. It

@@ -23,12 +23,15 @@ type Caller struct {
 	limits   []namedPolicy // policies that must each allow a request
 	secret   string        // the secret of Key that signed the request; empty if none was presented
 	rows     []namedRow    // the rows that the caller was resolved from
+
+	possibleGroups []string // the IDs of the groups with an undecided membership; see claimedGroup
 }
 
 // namedPolicy is a policy with its description for messages, such as "the policy of group/staff".
 type namedPolicy struct {
 	*policy.Policy
-	name string
+	name     string
+	denyOnly bool // its Allow statements do not count
 }
 
 // NewCaller returns the caller for an access key that is not stored, and has neither a parent nor groups.
@@ -56,7 +59,7 @@ func (c *Caller) SigningKey() Key {
 
 func (c *Caller) addPolicy(cache *policyCache, list *[]namedPolicy, document, title string, of *Key) {
 	if document != "" {
-		*list = append(*list, namedPolicy{cache.loadIdentity(document), title + of.describe()})
+		*list = append(*list, namedPolicy{Policy: cache.loadIdentity(document), name: title + of.describe()})
 	}
 }
 
@@ -163,12 +166,21 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 	}
 	c.addPolicy(r.s.limits, &c.limits, c.Key.Limit, "the limit of ", &c.Key)
 	c.addPolicy(r.s.limits, &c.limits, c.Key.Share.limit(), "the scope of ", &c.Key)
-	if session != nil && session.Policy != "" {
-		c.limits = append(c.limits, namedPolicy{r.s.limits.loadIdentity(session.Policy), "the session policy"})
-	}
 	c.addPolicy(r.s.policies, &c.policies, c.Principal.Policy, "the policy of ", &c.Principal)
 	if err := r.addGroups(c, row.keyRow); err != nil {
 		return nil, err
+	}
+
+	// The holder of an access key can derive a session without asking STS, so a Deny of AssumeRole is also checked at
+	// each use. Conditions are about the request to STS, and cannot be checked here.
+	if session != nil && c.Key.Kind() == KindAccessKey {
+		if err := c.checkIssuing(policy.Request{Action: policy.AssumeRole}, "role/"+SelfRole, true); err != nil {
+			return nil, err
+		}
+	}
+	if session != nil && session.Policy != "" {
+		limit := r.s.limits.loadIdentity(session.Policy)
+		c.limits = append(c.limits, namedPolicy{Policy: limit, name: "the session policy"})
 	}
 	return c, nil
 }
@@ -206,10 +218,20 @@ func (r *resolver) addGroups(c *Caller, principal keyRow) error {
 				return err
 			}
 		}
-		if counts && !slices.Contains(c.aliases, string(row.id)) {
-			c.Groups, c.rows = append(c.Groups, group), append(c.rows, row)
-			c.aliases = append(c.aliases, string(row.id))
+		if !counts || slices.Contains(c.aliases, string(row.id)) {
+			continue
+		}
+
+		c.rows = append(c.rows, row)
+		if !m.Undecided {
+			c.Groups, c.aliases = append(c.Groups, group), append(c.aliases, string(row.id))
 			c.addPolicy(r.s.policies, &c.policies, group.Policy, "the policy of ", &group)
+			continue
+		}
+		c.possibleGroups = append(c.possibleGroups, string(row.id))
+		if group.Policy != "" {
+			c.policies = append(c.policies, namedPolicy{Policy: r.s.policies.loadIdentity(group.Policy), denyOnly: true,
+				name: "the policy of " + string(row.id) + " (the last sign-in lacked the claims to rule it out)"})
 		}
 	}
 	return nil

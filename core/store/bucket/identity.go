@@ -198,12 +198,7 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return Key{}, err
 	}
-	stateStamp := row.State.Stamp
-	if k.CreateBuckets != old.CreateBuckets || k.EnableObjectLock != old.EnableObjectLock ||
-		k.SetDates != old.SetDates || k.QuotaBytes != old.QuotaBytes {
-		stateStamp++ // as in SetKeyQuota
-	}
-	return s.writeKey(ctx, k, row, stateStamp)
+	return s.writeKey(ctx, k, row, stamp)
 }
 
 // setIfChanged writes a value to a register unless it already has that value.

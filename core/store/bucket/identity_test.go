@@ -116,6 +116,8 @@ var identityScenarios = []struct {
 	mutant string
 	holds  func(o *office) bool
 }{
+	{"identity: a change rewrites every permission", concurrentChangesAllHold},
+	{"identity: a withheld claim lifts a restriction", withheldClaimsGainNothing},
 	{"identity: limit skipped", func(o *office) bool {
 		c := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
 		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"

@@ -82,7 +82,8 @@ func hasExpired(expires, now time.Time) bool { return !expires.IsZero() && !now.
 
 var kindKey = codec.Register(0x51, 1, "access key row")
 
-// keyState is the state of an access key after its latest change. Times are in ms since the Unix epoch.
+// keyState holds the secrets of a row, and the settings with which it was created. Only a change of the secret rewrites
+// it; see keySettings. Times are in ms since the Unix epoch.
 type keyState struct {
 	Live                bool   `cbor:"1,keyasint,omitempty"`
 	Secret              string `cbor:"2,keyasint,omitempty"`
@@ -100,6 +101,9 @@ type keyState struct {
 	ParentReference reference `cbor:"13,keyasint,omitzero"`
 	Limit           string    `cbor:"14,keyasint,omitempty"`
 	Share           *Share    `cbor:"15,keyasint,omitempty"`
+
+	// PreviousStamp is the timestamp of the state that PreviousSecret was taken from, or 0 if it was imported.
+	PreviousStamp hlc.Stamp `cbor:"16,keyasint,omitempty"`
 }
 
 // reference binds the ID of a parent or group to one incarnation of that row, so that a later row with the same
@@ -125,6 +129,11 @@ type keyRow struct {
 	Disabled crdt.LWW[bool]                         `cbor:"8,keyasint,omitzero"`
 
 	SignedOut int64 `cbor:"9,keyasint,omitempty"` // see Key.SignedOut; the maximum wins
+
+	Settings keySettings `cbor:"10,keyasint,omitzero"`
+	// SecretRevoked is the timestamp of the latest State whose secret was replaced without an overlap. A concurrent
+	// rotation with an overlap cannot keep that secret valid.
+	SecretRevoked hlc.Stamp `cbor:"11,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -137,11 +146,13 @@ func (k keyRow) Join(o keyRow) keyRow {
 	}
 	return keyRow{State: k.State.Join(o.State), Generation: k.Generation, Policy: k.Policy.Join(o.Policy),
 		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
-		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut)}
+		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
+		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked)}
 }
 
 func (k keyRow) maxStamp() hlc.Stamp {
-	newest := max(k.State.Stamp, k.Policy.Stamp, k.Claimed.Stamp, k.Scope.Stamp, k.Disabled.Stamp)
+	newest := max(k.State.Stamp, k.Policy.Stamp, k.Claimed.Stamp, k.Scope.Stamp, k.Disabled.Stamp,
+		k.Settings.maxStamp())
 	for _, m := range k.Groups.All() {
 		newest = max(newest, m.Stamp)
 	}
@@ -157,9 +168,12 @@ func (k keyRow) precedes(ref reference) bool {
 }
 
 func (k keyRow) toKey(id KeyID) (Key, bool) {
-	s := k.State.Value
+	s := k.Settings.applyTo(k.State.Value)
 	if !s.Live {
 		return Key{}, false
+	}
+	if s.PreviousStamp != 0 && s.PreviousStamp <= k.SecretRevoked {
+		s.PreviousSecret, s.PreviousSecretUntil = "", 0
 	}
 	out := Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
 		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
@@ -174,7 +188,9 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 		}
 	}
 	for _, c := range k.Claimed.Value.Groups {
-		out.Claimed = append(out.Claimed, c.Group)
+		if !c.Undecided {
+			out.Claimed = append(out.Claimed, c.Group)
+		}
 	}
 	for _, r := range k.Trust.All() {
 		if r.Value != nil {
@@ -246,7 +262,8 @@ func (s *Store) newSecret() string { return base64.RawURLEncoding.EncodeToString
 // preconfigured keys. If the ID is empty, a random ID and secret are generated. Policy, Groups and Disabled are
 // stored only for a new key; see UpdateIdentity.
 //
-// Errors: ErrInvalidKey, also if the key exists with another Parent, Limit or Share; those of CreateIdentity.
+// Errors: ErrInvalidKey, also if the key exists with another Parent, Limit or Share; ErrKeyExists if k is a copy of the
+// key from before a rotation; those of CreateIdentity.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if k.ID == "" {
 		prefix := "GK"
@@ -272,6 +289,8 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		}
 	} else if old.Parent != k.Parent || old.Limit != k.Limit || old.Share.limit() != k.Share.limit() {
 		err = invalidError(old.describe() + " exists with another user or limit, which cannot change: delete it first")
+	} else if k.Created.Equal(old.Created) && k.Secret != old.Secret {
+		err = fmt.Errorf("access key %.40q: %w", k.ID, ErrKeyExists)
 	}
 	if err != nil {
 		return k, err
@@ -282,25 +301,34 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	return s.writeKey(ctx, k, row, stamp)
 }
 
-// readKeyForChange is like readForChange, but for an access key. The returned timestamp is at least a
-// millisecond above the row's, even if the row is ahead of the clock, which leaves a gap for the timestamps
-// of SetKeyQuota.
-func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (row keyRow, stamp hlc.Stamp, err error) {
-	if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err == nil {
-		stamp, err = s.clock.NowAfter(ctx, row.maxStamp().Add(time.Millisecond))
-	}
-	return row, stamp, err
+// readKeyForChange is readForChange for the table of access keys.
+func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (keyRow, hlc.Stamp, error) {
+	return readForChange(ctx, s, s.rows.keys, "key", string(id))
 }
 
-// writeKey writes row with the state of k. It writes all fields, so that no node sees a row without the policy
-// or the status that it had at the time.
+// writeKey writes row with the secrets and settings of k. Only those that differ from row get the new timestamp, so
+// the write undoes no concurrent change of another. It still sends all fields, so that no node sees a row without the
+// policy or the status that it had at the time.
 func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp) (Key, error) {
-	row.State = crdt.LWW[keyState]{Stamp: stamp, Value: keyState{Live: true, Secret: k.Secret,
-		Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
-		Expires: toMillis(k.Expires), PreviousSecret: k.PreviousSecret,
-		PreviousSecretUntil: toMillis(k.PreviousSecretUntil),
-		QuotaBytes:          k.QuotaBytes, ObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
-		Parent: k.Parent, ParentReference: row.State.Value.ParentReference, Limit: k.Limit, Share: k.Share}}
+	state := row.State.Value
+	if old, exists := row.toKey(k.ID); exists {
+		row.Settings.recordChanges(old, k, stamp)
+	} else {
+		state = keyState{Live: true, Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created.UnixMilli(),
+			Expires: toMillis(k.Expires), QuotaBytes: k.QuotaBytes, ObjectLock: k.EnableObjectLock,
+			SetDates: k.SetDates, Parent: k.Parent, ParentReference: state.ParentReference, Limit: k.Limit,
+			Share: k.Share}
+	}
+
+	if k.Secret != state.Secret {
+		if state.PreviousStamp = 0; k.PreviousSecret != "" && k.PreviousSecret == state.Secret {
+			state.PreviousStamp = row.State.Stamp
+		}
+		state.Secret, state.PreviousSecret = k.Secret, k.PreviousSecret
+		state.PreviousSecretUntil = toMillis(k.PreviousSecretUntil)
+	}
+	setIfChanged(&row.State, stamp, state)
+
 	row.SignedOut = max(row.SignedOut, k.SignedOut)
 	k, _ = s.currentKey(k.ID, row)
 	return k, writeRow(ctx, s, s.rows.keys, string(k.ID), row)
@@ -313,7 +341,7 @@ var ErrRotating = errors.New("its previous secret is still valid")
 
 // RotateKey gives a row a new secret, which ends its sessions. The previous secret stays valid for overlap. A
 // zero overlap also invalidates the secret left from an earlier rotation. Only one of two concurrent rotations
-// takes effect, and a concurrent deletion always wins.
+// provides the new secret, but the old one ends if either has no overlap. A concurrent deletion always wins.
 //
 // Errors: ErrNoSuchKey, ErrKeyExpired, ErrRotating; *quorum.Error.
 func (s *Store) RotateKey(ctx context.Context, id KeyID, overlap time.Duration) (Key, error) {
@@ -349,6 +377,8 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, s.newSecret()
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
+	} else {
+		row.SecretRevoked = row.State.Stamp
 	}
 	if signOut {
 		k.SignedOut = max(stampMillis(stamp), k.SignedOut+1)
@@ -360,9 +390,9 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 // parallel.
 const keyCleanupConcurrency = 8
 
-// DeleteKey revokes a row of any kind. It also deletes the row's access keys and share links, its grants, and the
-// statements of bucket policies that apply only to it. Every node stops accepting the row and its children within
-// table.LeaseDuration.
+// DeleteKey revokes a row of any kind. It also deletes the row's access keys, share links, admin tokens and grants,
+// and the statements of bucket policies that apply only to it. Every node stops accepting the row and its children
+// within table.LeaseDuration.
 //
 // Errors: ErrNoSuchKey, after cleaning up anything left by an interrupted call; *quorum.Error, in which case
 // the row may be revoked while some grants remain, and the call should be repeated.
@@ -388,6 +418,9 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 		}
 	}
 	if err := s.deleteChildren(ctx, id, row.Generation); err != nil {
+		return err
+	}
+	if err := s.deleteTokensOf(ctx, id, row.Generation); err != nil {
 		return err
 	}
 	if err = s.removeFromBuckets(ctx, id); err == nil && !found {

@@ -29,16 +29,14 @@ func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Qu
 	return q, writeRow(ctx, s, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
 }
 
-// SetKeyQuota sets the limit on the total size of all buckets that an access key owns; 0 removes it. The
-// update uses the lowest possible timestamp, so that it loses against a concurrent rotation or deletion and
-// cannot restore a revoked secret.
+// SetKeyQuota sets the limit on the total size of all buckets that an access key owns; 0 removes it.
 //
 // Errors: ErrInvalidQuota, ErrNoSuchKey, *quorum.Error.
 func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, error) {
 	if err := (Quota{Bytes: bytes}).validate(); err != nil {
 		return Key{}, err
 	}
-	row, err := readQuorum(ctx, s, s.rows.keys, "key", string(id))
+	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err != nil {
 		return Key{}, err
 	}
@@ -50,7 +48,7 @@ func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, er
 	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}
-	return s.writeKey(ctx, k, row, row.State.Stamp+1)
+	return s.writeKey(ctx, k, row, stamp)
 }
 
 // KeyQuota returns the quota of an access key and, if it has a quota, the buckets that it owns, according to

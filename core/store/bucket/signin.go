@@ -17,6 +17,9 @@ const operatorClaim = "operator"
 // claimedRefreshInterval is the age at which a sign-in rewrites an unchanged record of the previous sign-in.
 const claimedRefreshInterval = 24 * time.Hour
 
+// undecidedGroupsMax limits the undecided memberships of a user, each of which costs every request a local read.
+const undecidedGroupsMax = 128
+
 // signInRecord is the result of a user's latest sign-in.
 type signInRecord struct {
 	Groups []claimedGroup `cbor:"1,keyasint,omitempty"`
@@ -28,6 +31,9 @@ type claimedGroup struct {
 	Group     KeyID     `cbor:"1,keyasint"`
 	Reference reference `cbor:"2,keyasint"`
 	Rule      RuleID    `cbor:"3,keyasint"`
+	// Undecided is set if the token neither satisfied nor contradicted the rule. The user then gets nothing from the
+	// group, but every Deny for the group applies, so that withholding a claim is never an advantage.
+	Undecided bool `cbor:"4,keyasint,omitempty"`
 }
 
 // claimUserName proposes a claimant for a user name that has never had a row, and reports whether it has won.
@@ -68,9 +74,11 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 		return Key{}, "", refusal("the subject %.100q belongs to both %s and %s", sub, users[0].id, users[1].id)
 	case len(users) == 1:
 		id = users[0].id
-	case len(groups) == 0:
+	case !slices.ContainsFunc(groups, func(g claimedGroup) bool { return !g.Undecided }):
 		return Key{}, "", refusal("no user has the subject %.100q, and the token matches the trust rule of no group",
 			sub)
+	case name == "":
+		return Key{}, "", refusal("the claim that names new users is missing or not verified")
 	case CheckIdentityName(name) != nil:
 		return Key{}, "", refusal("%v", CheckIdentityName(name))
 	}
@@ -95,18 +103,29 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	return k, rule.ID(), nil
 }
 
-// matchGroups returns the groups in this node's copy that have a trust rule which the claims satisfy.
-func (s *Store) matchGroups(issuer string, claims map[string]any) (groups []claimedGroup, err error) {
+// matchGroups returns the groups in this node's copy that have a trust rule which the claims satisfy or leave
+// undecided. An undecided group is recorded even if it restricts nobody yet, because a Deny may be added later.
+func (s *Store) matchGroups(issuer string, claims map[string]any) ([]claimedGroup, error) {
+	var matched, undecided []claimedGroup
 	rows, err := s.scanKeys(KindGroup, issuer)
 	for _, row := range rows {
-		if rule := row.matchRule(issuer, claims); rule != "" {
-			groups = append(groups, claimedGroup{row.id, reference{row.Generation}, rule})
+		g := claimedGroup{Group: row.id, Reference: reference{row.Generation}}
+		if g.Rule = row.matchRule(issuer, claims, ruleSatisfied); g.Rule != "" {
+			matched = append(matched, g)
+		} else if g.Rule = row.matchRule(issuer, claims, ruleUndecided); g.Rule != "" {
+			g.Undecided = true
+			undecided = append(undecided, g)
 		}
 	}
-	if len(groups) > MembershipsMax {
-		return nil, refusal("the token matches %d groups; at most %d", len(groups), MembershipsMax)
+
+	switch {
+	case len(matched) > MembershipsMax:
+		return nil, refusal("the token matches %d groups; at most %d", len(matched), MembershipsMax)
+	case len(undecided) > undecidedGroupsMax:
+		return nil, refusal("the token lacks claims that the trust rules of %d groups need, such as those of %s: "+
+			"have the provider send them", len(undecided), undecided[0].Group)
 	}
-	return groups, err
+	return append(matched, undecided...), err
 }
 
 // newUserRow wins a name for a person who signs in for the first time, and returns the row to write. A name
@@ -147,7 +166,7 @@ func (s *Store) MatchRole(ctx context.Context, id KeyID, issuer string, claims m
 		return Key{}, "", err
 	}
 	k, ok := row.toKey(id)
-	rule := row.matchRule(issuer, claims)
+	rule := row.matchRule(issuer, claims, ruleSatisfied)
 	if !ok || k.Kind() != KindRole || k.Disabled || rule == "" {
 		return Key{}, "", refusal("%.80s does not exist, is disabled, or has no trust rule for the subject %.200q",
 			id, fmt.Sprint(claims["sub"]))

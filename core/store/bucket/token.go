@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/lib/codec"
@@ -39,7 +40,22 @@ type AdminToken struct {
 	Scope   string // permissions of the token, as defined by the admin API
 	Created time.Time
 	Expires time.Time // zero means no expiry
+	Owner   TokenOwner
 }
+
+// AdminScope is the scope of the admin API that can create tokens.
+const AdminScope = "admin"
+
+// TokenOwner identifies the person who created an admin token, directly or through other tokens. The token works only
+// while that person is enabled and has AdminScope. The zero value stands for the operator of a node's machine.
+type TokenOwner struct {
+	User KeyID `cbor:"1,keyasint"`
+	// Generation tells the user from a later one with the same name.
+	Generation uint64 `cbor:"2,keyasint,omitempty"`
+}
+
+// TokenOwner returns the owner of the admin tokens that a caller from ConsoleCaller creates.
+func (c *Caller) TokenOwner() TokenOwner { return TokenOwner{c.Key.ID, c.rows[0].Generation} }
 
 var kindToken = codec.Register(0x56, 1, "token row")
 
@@ -50,6 +66,8 @@ type tokenState struct {
 	Scope   string `cbor:"3,keyasint,omitempty"`
 	Created int64  `cbor:"4,keyasint,omitempty"`
 	Expires int64  `cbor:"5,keyasint,omitempty"`
+
+	Owner TokenOwner `cbor:"6,keyasint,omitzero"`
 }
 
 // tokenRow is a row of the token table. Its sort key is the hash of the token's secret.
@@ -62,7 +80,8 @@ func (t tokenRow) Join(o tokenRow) tokenRow { return tokenRow{State: t.State.Joi
 
 func (t tokenRow) toToken() AdminToken {
 	s := t.State.Value
-	return AdminToken{Name: s.Name, Scope: s.Scope, Created: fromMillis(s.Created), Expires: fromMillis(s.Expires)}
+	return AdminToken{Name: s.Name, Scope: s.Scope, Created: fromMillis(s.Created), Expires: fromMillis(s.Expires),
+		Owner: s.Owner}
 }
 
 // hashSecret returns the SHA-256 of a token secret in hexadecimal. The secret has 256 random bits, so an
@@ -102,14 +121,14 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 		return t, "", err
 	}
 	row := tokenRow{crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
-		Scope: t.Scope, Created: stampMillis(stamp), Expires: toMillis(t.Expires)}}}
+		Scope: t.Scope, Created: stampMillis(stamp), Expires: toMillis(t.Expires), Owner: t.Owner}}}
 	return row.toToken(), secret, writeRow(ctx, s, s.rows.tokens, hashSecret(secret), row)
 }
 
 // Token looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
 // token that was revoked on another node is tolerable.
 //
-// Errors: ErrNoSuchToken, including when the token has expired; kv store errors.
+// Errors: ErrNoSuchToken, including when the token has expired or its owner is no administrator; kv store errors.
 func (s *Store) Token(secret string) (AdminToken, error) {
 	row, err := readLocal(s, s.rows.tokens, hashSecret(secret))
 	if err != nil {
@@ -119,7 +138,28 @@ func (s *Store) Token(secret string) (AdminToken, error) {
 	if !row.State.Value.Live || hasExpired(t.Expires, s.env.Wall()) {
 		return AdminToken{}, ErrNoSuchToken
 	}
+	if err := s.checkTokenOwner(t.Owner); err != nil {
+		return AdminToken{}, err
+	}
 	return t, nil
+}
+
+// checkTokenOwner returns ErrNoSuchToken unless this node's copy shows that the owner could create the token now.
+func (s *Store) checkTokenOwner(owner TokenOwner) error {
+	if owner.User == "" {
+		return nil
+	}
+	r := resolver{s: s}
+	row, err := r.follow(owner.User, reference{owner.Generation})
+	if err != nil {
+		return err
+	}
+	c, err := r.resolve(row, nil, "")
+	if errors.Is(err, ErrDenied) ||
+		err == nil && !slices.ContainsFunc(c.Groups, func(g Key) bool { return g.Scope == AdminScope }) {
+		return ErrNoSuchToken
+	}
+	return err
 }
 
 // DeleteToken revokes an admin token. Every node stops accepting it within table.LeaseDuration, except in
@@ -130,30 +170,44 @@ func (s *Store) DeleteToken(ctx context.Context, name string) error {
 	if err := s.AwaitLease(ctx); err != nil {
 		return err
 	}
+	count, err := s.deleteTokens(ctx, func(t tokenState) bool { return t.Name == name })
+	if err == nil && count == 0 {
+		err = fmt.Errorf("token %.70q: %w", name, ErrNoSuchToken)
+	}
+	return err
+}
+
+// deleteTokensOf deletes the tokens of the incarnations of a user before the given generation. They have already
+// stopped working, but still hold their names and count against TokensMax.
+func (s *Store) deleteTokensOf(ctx context.Context, user KeyID, generation uint64) error {
+	_, err := s.deleteTokens(ctx,
+		func(t tokenState) bool { return t.Owner.User == user && t.Owner.Generation < generation })
+	return err
+}
+
+// deleteTokens deletes the matching tokens in this node's copy, and returns their number.
+func (s *Store) deleteTokens(ctx context.Context, matches func(tokenState) bool) (int, error) {
 	found := map[string]hlc.Stamp{}
 	var hashes []string
 	err := s.scanTokens(func(hash string, row tokenRow) {
-		if row.State.Value.Name == name {
+		if matches(row.State.Value) {
 			hashes, found[hash] = append(hashes, hash), row.State.Stamp
 		}
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	for _, hash := range hashes {
 		stamp, err := s.clock.NowAfter(ctx, found[hash])
 		if err != nil {
-			return err
+			return 0, err
 		}
 		revoked := tokenRow{crdt.LWW[tokenState]{Stamp: stamp}}
 		if err := writeRow(ctx, s, s.rows.tokens, hash, revoked); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	if len(hashes) == 0 {
-		return fmt.Errorf("token %.70q: %w", name, ErrNoSuchToken)
-	}
-	return nil
+	return len(hashes), nil
 }
 
 // Tokens returns the admin tokens in this node's copy, including expired tokens.

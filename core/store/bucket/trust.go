@@ -46,19 +46,45 @@ func (t TrustRule) ID() RuleID {
 	return RuleID(hex.EncodeToString(sum[:]))
 }
 
-// Matches reports whether the verified claims of a token satisfy the rule. Booleans and numbers are compared as
-// text. If a claim is a list, one of its elements must match.
-func (t TrustRule) Matches(issuer string, claims map[string]any) bool {
+// ruleOutcome is the result of comparing the claims of a token with a trust rule.
+type ruleOutcome uint8
+
+const (
+	ruleContradicted ruleOutcome = iota
+	ruleUndecided                // no claim contradicts the rule, but one is missing or unverified
+	ruleSatisfied
+)
+
+// compare compares the claims of a verified token with the rule. Booleans and numbers are compared as text. If a claim
+// is a list, one of its elements must match.
+//
+// What a person controls proves nothing either way. They can withhold a claim by removing its scope from the URL of
+// the sign-in page, and they can enter any address at the provider as long as it need not be verified.
+func (t TrustRule) compare(issuer string, claims map[string]any) ruleOutcome {
+	if issuer != t.Issuer || len(t.Claims) == 0 {
+		return ruleContradicted
+	}
+	outcome := ruleSatisfied
 	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
 		list, isList := claims[name].([]any)
 		if !isList {
 			list = []any{claims[name]}
 		}
-		if !slices.ContainsFunc(list, func(have any) bool { return matchesClaim(t.Claims[name], have) }) {
-			return false
+		if claims[name] == nil || IsUnverifiedClaim(claims, strings.TrimSuffix(name, "_verified")) {
+			outcome = ruleUndecided
+		} else if !slices.ContainsFunc(list, func(have any) bool { return matchesClaim(t.Claims[name], have) }) {
+			return ruleContradicted
 		}
 	}
-	return issuer == t.Issuer && len(t.Claims) > 0
+	return outcome
+}
+
+// IsUnverifiedClaim reports whether the named claim is an email address or a phone number that the provider does not
+// state to have verified.
+//
+// Source: OpenID Connect Core 1.0, section 5.1.
+func IsUnverifiedClaim(claims map[string]any, name string) bool {
+	return (name == "email" || name == "phone_number") && !matchesClaim("true", claims[name+"_verified"])
 }
 
 func matchesClaim(want string, claim any) bool {
@@ -156,10 +182,10 @@ func (k keyRow) findRule(id RuleID) *TrustRule {
 	return r.Value
 }
 
-// matchRule returns the ID of the first of the row's trust rules that the claims satisfy, or "".
-func (k keyRow) matchRule(issuer string, claims map[string]any) RuleID {
+// matchRule returns the ID of the first of the row's trust rules that has the given outcome, or "".
+func (k keyRow) matchRule(issuer string, claims map[string]any, outcome ruleOutcome) RuleID {
 	for id, r := range k.Trust.All() {
-		if r.Value != nil && r.Value.Matches(issuer, claims) {
+		if r.Value != nil && r.Value.compare(issuer, claims) == outcome {
 			return id
 		}
 	}
