@@ -128,7 +128,8 @@ func (c *request) checkBucketAccess(who *bucket.Caller, b *bucket.Bucket, tags *
 		action := actionForVersion(c.op.action, normalizeVersion(b, c.params.get("versionId")))
 		err = c.authorizeCaller(who, b, action, c.key, c.headers, tags)
 	}
-	if err != nil && c.opID == opHeadBucket { // HeadBucket reveals no more than GetBucketLocation
+	// HeadBucket reveals no more than GetBucketLocation, and clients that are confined to a folder need it.
+	if err != nil && c.opID == opHeadBucket && !c.decide(who, b, c.op.action, "", c.headers, tags).ExplicitDeny {
 		err = c.authorizeCaller(who, b, "s3:GetBucketLocation", "", c.headers, c.lazyTagsOf(b, "", ""))
 	}
 	return err
@@ -259,15 +260,21 @@ func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key obj
 	return c.authorizeCaller(c.caller, b, action, key, fields, tags)
 }
 
-// authorizeCaller is like evaluatePolicy for a given state of the caller.
-func (c *request) authorizeCaller(who *bucket.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
-	fields http.Header, tags *lazyTags) error {
+// decide returns the decision about one action of the request. It is invalid if tags.err is set afterwards.
+func (c *request) decide(who *bucket.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
+	fields http.Header, tags *lazyTags) bucket.AccessDecision {
 	r := policy.Request{Action: action, Object: string(key), Peer: clientAddr(c.http), TLS: c.http.TLS != nil,
 		Time: c.h.env.Wall(), Header: fields, Param: c.params.lookup, Tags: tags.get, PublicRead: tags.isPublicRead}
 	if b.Policy != nil || who.HasPolicies() {
 		r = c.describeRequest(r)
 	}
-	d := who.Decide(b, r)
+	return who.Decide(b, r)
+}
+
+// authorizeCaller is like evaluatePolicy for a given state of the caller.
+func (c *request) authorizeCaller(who *bucket.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
+	fields http.Header, tags *lazyTags) error {
+	d := c.decide(who, b, action, key, fields, tags)
 	switch {
 	case tags.err != nil:
 		return tags.err

@@ -184,12 +184,18 @@ func (c *request) authorizeReadWithoutACL() error {
 		c.lazyTagsOf(&b, c.key, c.version))
 }
 
+// defaultACLs are the values of x-amz-acl that ask for the ACL that every new object has. Many clients always send
+// one, so they do not need s3:PutObjectAcl.
+var defaultACLs = []string{"", "private", "bucket-owner-full-control"}
+
 // withRequestedACL returns the headers of a new object with the canned ACL of the request. As in S3, a copy
 // never keeps the ACL of its source.
 func (c *request) withRequestedACL(headers []object.Header) ([]object.Header, error) {
 	public, err := c.parseCannedACL()
 	if err == nil && public {
 		err = c.authorizePublicRead("s3:PutObjectAcl")
+	} else if err == nil && !slices.Contains(defaultACLs, c.headers.Get(object.HeaderACL)) {
+		err = c.authorizeExtraAction("s3:PutObjectAcl")
 	}
 	return object.WithPublicRead(headers, public), err
 }

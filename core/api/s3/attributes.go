@@ -40,6 +40,11 @@ func (c *request) getObjectAttributes() error {
 	if err != nil {
 		return err
 	}
+	// An ETag or a checksum confirms a guess of the content, so S3 also requires the permission to read it.
+	read, readTags := actionForVersion("s3:GetObject", c.version), c.lazyTagsOf(&c.bucket, c.key, c.version)
+	if err := c.evaluatePolicy(&c.bucket, read, c.key, c.headers, readTags); err != nil {
+		return err
+	}
 	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions())
 	if err != nil {
 		return err
@@ -48,6 +53,9 @@ func (c *request) getObjectAttributes() error {
 	info := o.Info()
 	if err := c.reauthorizeIfTagsChanged(&c.bucket, actionForVersion(c.op.action, c.version), &info,
 		c.policyTags); err != nil {
+		return err
+	}
+	if err := c.reauthorizeIfTagsChanged(&c.bucket, read, &info, readTags); err != nil {
 		return err
 	}
 	if err := c.checkConditions(&info); err != nil {

@@ -188,9 +188,10 @@ func (c *request) authorizeInitialSettings(s *initialSettings) error {
 		action    policy.Action
 	}{
 		{s.publicRead, "s3:PutBucketAcl"},
-		{s.ownership != bucket.OwnerEnforced, "s3:PutBucketOwnershipControls"},
+		{c.headers.Get("X-Amz-Object-Ownership") != "", "s3:PutBucketOwnershipControls"},
 		{s.objectLock, "s3:PutBucketObjectLockConfiguration"},
 		{s.objectLock, "s3:PutBucketVersioning"},
+		{len(s.tags) > 0, "s3:TagResource"},
 		{len(s.tags) > 0, "s3:PutBucketTagging"},
 	} {
 		if setting.requested {

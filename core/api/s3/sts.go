@@ -9,6 +9,7 @@ import (
 	"granary/core/api/sts"
 	"granary/core/lib/limit"
 	"granary/core/s3/auth"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 )
 
@@ -39,7 +40,12 @@ func (c *request) serveSTS() error {
 		release = func() { c.h.unsigned.Release(client, 1) }
 		return nil
 	}
-	response, err := c.h.sts.Handle(c.ctx, &sts.Request{Request: c.authRequest(), Form: form, ID: c.id, Admit: admit})
+	describe := func() policy.Request {
+		return c.describeRequest(policy.Request{Peer: clientAddr(c.http), TLS: c.http.TLS != nil, Time: c.h.env.Wall(),
+			Header: c.http.Header})
+	}
+	response, err := c.h.sts.Handle(c.ctx, &sts.Request{Request: c.authRequest(), Form: form, ID: c.id, Admit: admit,
+		Describe: describe})
 	if c.stsResponse = &response; response.Action != "" {
 		c.opName = response.Action
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 )
 
@@ -57,11 +58,26 @@ func (c *call) assumeRole() (any, error) {
 			"arn:aws:iam::%s:role/%s, or omit it. Roles are assumed with AssumeRoleWithWebIdentity.", AccountID,
 			bucket.SelfRole)
 	}
+	if err := who.CheckIssuing(c.request.Describe(), bucket.RoleID(bucket.SelfRole), c.assumeActions()...); err != nil {
+		return nil, err
+	}
 	issued, err := c.issueCredentials(who.SigningKey(), "")
 	return struct {
 		XMLName xml.Name `xml:"AssumeRoleResult"`
 		issuedCredentials
 	}{issuedCredentials: issued}, err
+}
+
+// assumeActions returns the actions that AWS requires for the parameters of an AssumeRole request.
+func (c *call) assumeActions() []policy.Action {
+	actions := []policy.Action{policy.AssumeRole}
+	if c.params.Has("Tags.member.1.Key") {
+		actions = append(actions, policy.TagSession)
+	}
+	if c.params.Has("SourceIdentity") {
+		actions = append(actions, policy.SetSourceIdentity)
+	}
+	return actions
 }
 
 // issueCredentials issues a session of an access key or a role, according to the request's parameters.

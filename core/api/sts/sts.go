@@ -20,6 +20,7 @@ import (
 	"granary/core/api/internal/signer"
 	"granary/core/rt"
 	"granary/core/s3/auth"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 )
 
@@ -54,6 +55,8 @@ type Request struct {
 	ID   string // the request ID
 	// Admit applies the endpoint's limits once the caller is known. who is nil for an unsigned request.
 	Admit func(who *bucket.Caller, v auth.Verified) error
+	// Describe returns the properties of the request that conditions can test. It is called after Admit.
+	Describe func() policy.Request
 }
 
 // Response is the result of a request. Action and Subject are also set after an error, as far as they are known.

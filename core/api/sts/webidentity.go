@@ -7,6 +7,7 @@ import (
 
 	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 )
 
@@ -32,6 +33,13 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 	}
 	c.response.Subject = claims.Text("sub")
 	role, rule, err := c.WebIdentity.Roles.MatchRole(c.ctx, bucket.RoleID(name), p.Issuer, claims)
+	if err != nil {
+		return nil, err
+	}
+	who, err := c.WebIdentity.Roles.CallerFor(c.ctx, role.ID, "")
+	if err == nil {
+		err = who.CheckIssuing(c.request.Describe(), role.ID, policy.AssumeRoleWithWebIdentity)
+	}
 	if err != nil {
 		return nil, err
 	}
