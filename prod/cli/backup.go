@@ -59,6 +59,7 @@ type backupCounts struct {
 func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 	for _, entry := range all {
 		switch {
+		case entry.Deleted:
 		case entry.Provider != "" || strings.Contains(entry.Key, "/"):
 			n.Identities++
 		case entry.Key != "":

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"time"
 
 	"granary/core/api/admin"
@@ -34,9 +35,10 @@ type tokenListCmd struct{}
 // Run lists the admin API tokens.
 func (tokenListCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ListTokens, nil, func(list []admin.Token) {
-		t := a.newTable("TOKEN", "SCOPE", "CREATED", "EXPIRES")
+		t := a.newTable("TOKEN", "SCOPE", "CREATED", "EXPIRES", "OWNER")
 		for _, token := range list {
-			t.addRow(token.Name, token.Scope, formatTime(token.Created), formatExpiry(token.Expires))
+			t.addRow(token.Name, token.Scope, formatTime(token.Created), formatExpiry(token.Expires),
+				cmp.Or(token.Owner, "-"))
 		}
 		t.flush("no tokens; create one with granary token create NAME --scope SCOPE")
 	})

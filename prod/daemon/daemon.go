@@ -307,7 +307,7 @@ func (d *Daemon) nodeName() string {
 // startServers starts a server for each listener.
 func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
-		Metrics: d.meter.Handler(), Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
+		Metrics: d.meter.Handler, Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
 		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document})
 	d.registerGauges()
 	d.registerHealthGauges()

@@ -101,10 +101,14 @@ func startHousehold(t *testing.T) household {
 // signIn signs a person in, and expects the given status.
 func (h household) signIn(t *testing.T, status int, subject, name string, groups ...any) bearerClient {
 	t.Helper()
+	return h.signInWithClaims(t, status, map[string]any{"sub": subject, "preferred_username": name, "groups": groups})
+}
+
+func (h household) signInWithClaims(t *testing.T, status int, claims map[string]any) bearerClient {
+	t.Helper()
 	c, verifier := bearerClient{http.DefaultClient, h.consoleURLs().URL, ""}, strings.Repeat("v", 43)
 	start := callExpecting(t, 200, c, admin.StartLogin, admin.StartLoginRequest{Verifier: verifier})
-	code := h.provider.Authorize(start.URL, map[string]any{"sub": subject, "preferred_username": name,
-		"groups": groups})
+	code := h.provider.Authorize(start.URL, claims)
 	c.bearer = callExpecting(t, status, c, admin.FinishLogin, admin.FinishLoginRequest{Code: code,
 		Verifier: verifier}).Secret
 	return c

@@ -55,21 +55,44 @@ func (h *Handler) listAlertDestinations(request, NoBody) ([]AlertDestination, er
 }
 
 func (h *Handler) setAlertDestination(r request, in SetAlertDestinationRequest) (AlertDestination, error) {
-	if h.Alerts == nil {
-		return AlertDestination{}, errNoAlerts()
-	}
-	d, err := h.Alerts.SetDestination(r.ctx, r.http.PathValue("name"), in.URL)
+	d, err := h.putAlertDestination(r, r.http.PathValue("name"), in.URL)
 	if err != nil {
 		return AlertDestination{}, err
 	}
 	return h.describeAlertDestination(d), nil
 }
 
+// putAlertDestination adds a destination, or changes its URL. A change silences the former recipient, so it is
+// protected like a removal.
+func (h *Handler) putAlertDestination(r request, name, url string) (d alert.Destination, err error) {
+	if h.Alerts == nil {
+		return d, errNoAlerts()
+	}
+	set := func() (err error) {
+		d, err = h.Alerts.SetDestination(r.ctx, name, url)
+		return err
+	}
+	old, err := h.Alerts.ReadDestination(r.ctx, name)
+	switch {
+	case errors.Is(err, alert.ErrNoSuchDestination), err == nil && old.URL == url:
+		err = set()
+	case err == nil:
+		err = h.runProtected(r, protectedOperation{"change the URL of the alert destination " + name, url}, set)
+	}
+	return d, err
+}
+
+// removeAlertDestination is a protected operation, because a waiting period helps only if somebody hears of it.
 func (h *Handler) removeAlertDestination(r request, _ NoBody) (EmptyResponse, error) {
 	if h.Alerts == nil {
 		return EmptyResponse{}, errNoAlerts()
 	}
-	return EmptyResponse{}, h.Alerts.RemoveDestination(r.ctx, r.http.PathValue("name"))
+	d, err := h.Alerts.ReadDestination(r.ctx, r.http.PathValue("name"))
+	if err != nil {
+		return EmptyResponse{}, err
+	}
+	return EmptyResponse{}, h.runProtected(r, protectedOperation{"remove the alert destination " + d.Name, d.Added},
+		func() error { return h.Alerts.RemoveDestination(r.ctx, d.Name) })
 }
 
 func (h *Handler) testAlertDestination(r request, _ NoBody) (EmptyResponse, error) {
@@ -89,14 +112,6 @@ func (h *Handler) backupAlertDestinations() (entries []BackupEntry, err error) {
 		entries = append(entries, BackupEntry{Alert: d.Name, Row: []byte(d.URL)})
 	}
 	return entries, err
-}
-
-func (h *Handler) restoreAlertDestination(ctx context.Context, in BackupEntry) error {
-	if h.Alerts == nil {
-		return errNoAlerts()
-	}
-	_, err := h.Alerts.SetDestination(ctx, in.Alert, string(in.Row))
-	return err
 }
 
 // LocalWarnings returns the warnings of the status that rest on this node's own observation. It sends no

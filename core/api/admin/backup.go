@@ -26,6 +26,8 @@ type BackupEntry struct {
 	Bucket   string `json:"bucket,omitempty"`
 	Alert    string `json:"alert,omitempty"`
 	Row      []byte `json:"row"`
+	// Deleted marks a user or access key that was deleted. Its entry keeps sign-ins from taking the name.
+	Deleted bool `json:"deleted,omitempty"`
 }
 
 // RestoreResult is the response to restoring a BackupEntry. A restored bucket has replication disabled.
@@ -47,7 +49,7 @@ func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
 	for _, one := range all {
 		out.Entries = append(out.Entries,
 			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row,
-				Provider: one.Provider})
+				Provider: one.Provider, Deleted: one.Deleted})
 	}
 	alerts, err := h.backupAlertDestinations()
 	out.Entries = append(out.Entries, alerts...)
@@ -61,7 +63,8 @@ func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, 
 			"or an identity provider")
 	}
 	if in.Alert != "" {
-		return RestoreResult{}, h.restoreAlertDestination(r.ctx, in)
+		_, err := h.putAlertDestination(r, in.Alert, string(in.Row))
+		return RestoreResult{}, err
 	}
 	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
 		Webhook: in.Webhook, Provider: in.Provider, Row: in.Row})

@@ -435,9 +435,9 @@ func newWorld() *world {
 	w.api = New(Config{Env: w.env, Cluster: w.cluster, Buckets: w.buckets,
 		ProcessInfo: func(context.Context) ProcessInfo { return w.facts }, Ready: func() error { return w.ready },
 		Jobs: w.jobs, Blocks: w.blocks, Rows: w.rows,
-		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			io.WriteString(w, "metrics!")
-		})})
+		Metrics: func(bool) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "metrics!") })
+		}})
 	for _, scope := range Scopes {
 		w.buckets.CreateToken(context.Background(), bucket.AdminToken{Name: "for " + scope, Scope: scope})
 	}

@@ -87,7 +87,7 @@ func (h *Handler) serveMetrics(w http.ResponseWriter, r *http.Request, _ Unparse
 	if h.Metrics == nil {
 		writeText(w, http.StatusNotFound, "metrics are not enabled")
 	} else {
-		h.Metrics.ServeHTTP(w, r)
+		h.Metrics(hasScope(r, ScopeMetrics)).ServeHTTP(w, r)
 	}
 	return nil
 }

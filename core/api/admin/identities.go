@@ -202,7 +202,7 @@ func (h *Handler) deleteIdentity(r request, _ NoBody) (EmptyResponse, error) {
 	if id.Kind() == bucket.KindAccessKey {
 		return EmptyResponse{}, badRequest("invalid ID %.80q: want user/NAME, group/NAME or role/NAME", id)
 	}
-	if err := h.checkScopedGroups(r, []bucket.KeyID{id}); err != nil {
+	if err := h.checkScopeHolder(r, id); err != nil {
 		return EmptyResponse{}, err
 	}
 	return EmptyResponse{}, h.Buckets.DeleteKey(r.ctx, id)
@@ -212,6 +212,9 @@ func (h *Handler) signOutIdentity(r request, _ NoBody) (EmptyResponse, error) {
 	k, _, err := h.findIdentity(r)
 	if err == nil && k.Kind() == bucket.KindAccessKey {
 		err = badRequest("the sessions of an access key end when its secret changes: use granary key rotate")
+	}
+	if err == nil && k.Kind() == bucket.KindUser {
+		err = h.checkScopeHolder(r, k.ID)
 	}
 	if err == nil && (k.Expires.IsZero() || h.Env.Wall().Before(k.Expires)) {
 		err = h.Directory.EndSessions(r.ctx, k.ID)
@@ -227,6 +230,19 @@ func requireAdminScope(r request, change string) error {
 	}
 	return &Error{Status: http.StatusForbidden, Code: "forbidden", Message: change + " requires the scope admin",
 		Hint: "create a token with that scope: granary token create NAME --scope admin"}
+}
+
+// checkScopeHolder requires the scope admin if id names a group that has a scope, or a member of one. Otherwise the
+// scope keys could lock out the administrators who can revoke it.
+func (h *Handler) checkScopeHolder(r request, id bucket.KeyID) error {
+	if hasScope(r.http, ScopeAdmin) {
+		return nil
+	}
+	k, err := h.Buckets.Key(r.ctx, id)
+	if err != nil {
+		return err
+	}
+	return h.checkScopedGroups(r, slices.Concat([]bucket.KeyID{id}, k.Groups, k.Claimed))
 }
 
 // checkScopedGroups requires the scope admin if any of the IDs names a group that has a scope.
@@ -270,7 +286,7 @@ func (h *Handler) applyIdentityChange(r request, k *bucket.Key, in IdentityChang
 	}
 	added, removed := groupIDsOf(in.AddGroups), groupIDsOf(in.RemoveGroups)
 	concerned := slices.Concat(added, removed)
-	if k.Disabled && in.Disabled != nil && !*in.Disabled { // enabling a user restores the scopes of the groups
+	if in.Disabled != nil && *in.Disabled != k.Disabled { // this removes or restores the scopes of the groups
 		concerned = slices.Concat(concerned, k.Groups, k.Claimed)
 	}
 	if err := h.checkScopedGroups(r, concerned); err != nil {

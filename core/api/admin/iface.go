@@ -326,8 +326,9 @@ type Config struct {
 	// ObjectLockDelay is how long a token must wait for a protected operation while any bucket has object
 	// lock. Zero means DefaultObjectLockDelay.
 	ObjectLockDelay time.Duration
-	// Metrics serves /metrics. If nil, that path returns 404.
-	Metrics http.Handler
+	// Metrics returns the handler of /metrics, with or without the series that name a bucket. If nil, that path
+	// returns 404.
+	Metrics func(withBuckets bool) http.Handler
 	// OpenAPI is the document served at /v1/openapi.json. If empty, that path returns 404.
 	OpenAPI string
 }

@@ -124,7 +124,11 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 	if err != nil {
 		return out, h.hideProviderError(err)
 	}
-	user, rule, err := h.Accounts.SignIn(r.ctx, app.Issuer, claims, lowerASCII(claims.Text(usernameClaim)))
+	name := lowerASCII(claims.Text(usernameClaim))
+	if bucket.IsUnverifiedClaim(claims, usernameClaim) { // a name comes with the folders that policies give to it
+		name = ""
+	}
+	user, rule, err := h.Accounts.SignIn(r.ctx, app.Issuer, claims, name)
 	if err != nil {
 		h.Env.Info("sign-in refused", "issuer", app.Issuer, "subject", claims.Text("sub"), "err", err)
 		return out, err

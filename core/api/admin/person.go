@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 
 	"granary/core/s3/auth"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 )
 
@@ -82,7 +84,7 @@ func (h *Handler) authorizePerson(r *http.Request, needed Scope) (t bucket.Admin
 	if err != nil {
 		return t, err
 	}
-	t = bucket.AdminToken{Name: string(c.Principal.ID), Scope: groupScope(c),
+	t = bucket.AdminToken{Name: string(c.Principal.ID), Scope: groupScope(c), Owner: c.TokenOwner(),
 		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
 		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
@@ -193,7 +195,10 @@ func (h *Handler) createMyKey(r request, c *bucket.Caller, in CreateMyKeyRequest
 	if err == nil && (in.Name == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
 		err = badRequest("the key needs a name without control characters")
 	}
-	if err := cmp.Or(err, h.admitCreation(c)); err != nil {
+	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
+	denial := c.CheckIssuing(policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.http.TLS != nil,
+		Time: h.Env.Wall(), Header: r.http.Header}, c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
+	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return Key{}, err
 	}
 	k, err := h.Accounts.PutKey(r.ctx, bucket.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})

@@ -31,7 +31,7 @@ const (
 )
 
 // Scopes lists the names of the token scopes, from lowest to highest.
-var Scopes = []string{"metrics", "read", "keys", "admin"}
+var Scopes = []string{"metrics", "read", "keys", bucket.AdminScope}
 
 // String returns the name of the scope.
 func (s Scope) String() string {
@@ -52,7 +52,7 @@ func ParseScope(name string) (Scope, error) {
 func (h *Handler) WithoutAuth() http.Handler { return h.mux }
 
 // WithTokenAuth returns a handler that requires a bearer token with the scope of the route. Programs on the same
-// machine can read metrics without a token.
+// machine can read the metrics that name no bucket without a token.
 func (h *Handler) WithTokenAuth() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := h.mux.Handler(r)
@@ -139,10 +139,10 @@ func bearerSecret(r *http.Request) string {
 
 // authorize looks up the token of a request and checks that it has the required scope.
 func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken, err error) {
-	if needed == ScopeNone || needed == ScopeMetrics && isLocalRequest(r) {
+	secret := bearerSecret(r)
+	if needed == ScopeNone || needed == ScopeMetrics && secret == "" && isLocalRequest(r) {
 		return t, nil
 	}
-	secret := bearerSecret(r)
 	if secret == "" {
 		return t, errUnauthorized()
 	}

@@ -23,7 +23,7 @@ func (h *Handler) expiryAfter(seconds int64) (time.Time, error) {
 const validitySecondsMax = 100 * 366 * 24 * 3600
 
 func tokenOf(t bucket.AdminToken) Token {
-	return Token{Name: t.Name, Scope: t.Scope, Created: t.Created, Expires: t.Expires}
+	return Token{Name: t.Name, Scope: t.Scope, Created: t.Created, Expires: t.Expires, Owner: string(t.Owner.User)}
 }
 
 func (h *Handler) listTokens(request, NoBody) ([]Token, error) {
@@ -47,7 +47,7 @@ func (h *Handler) createToken(r request, in CreateTokenRequest) (Token, error) {
 		return Token{}, err
 	}
 	t, secret, err := h.Buckets.CreateToken(r.ctx, bucket.AdminToken{Name: in.Name, Scope: in.Scope,
-		Expires: expires})
+		Expires: expires, Owner: requestToken(r.http).Owner})
 	if err != nil {
 		return Token{}, err
 	}

@@ -13,6 +13,9 @@ type Token struct {
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires,omitzero"` // absent if it never expires
 	Secret  string    `json:"secret,omitempty"` // set only in the response that creates the token
+	// Owner is the user who created the token, directly or through other tokens. The token works only while that user
+	// is enabled and has the scope admin.
+	Owner string `json:"owner,omitempty"`
 }
 
 // CreateTokenRequest is a request to create an admin token.

@@ -76,8 +76,8 @@ func (w *Worker) Destinations() (all []Destination, err error) {
 	return all, nil
 }
 
-// readDestination returns the destination with the given name. A miss is confirmed with a quorum.
-func (w *Worker) readDestination(ctx context.Context, name string) (d Destination, err error) {
+// ReadDestination returns the destination with the given name. A miss is confirmed with a quorum.
+func (w *Worker) ReadDestination(ctx context.Context, name string) (d Destination, err error) {
 	if !destinationName.MatchString(name) { // the name is not quoted, because it may be a misplaced URL
 		return d, fmt.Errorf("%w: the name must consist of 1 to 64 letters, digits, hyphens and underscores",
 			ErrInvalidDestination)
@@ -103,7 +103,7 @@ func (w *Worker) SetDestination(ctx context.Context, name, url string) (Destinat
 	if _, err := w.Sender.Describe(url); err != nil {
 		return Destination{}, fmt.Errorf("%w: %w", ErrInvalidDestination, err)
 	}
-	old, err := w.readDestination(ctx, name)
+	old, err := w.ReadDestination(ctx, name)
 	if errors.Is(err, ErrNoSuchDestination) {
 		var names []string
 		if names, err = w.Files.ListFiles(filePrefix); len(names) >= destinationsMax {
@@ -128,7 +128,7 @@ func (w *Worker) SetDestination(ctx context.Context, name, url string) (Destinat
 //
 // Errors: ErrInvalidDestination; ErrNoSuchDestination; *quorum.Error.
 func (w *Worker) RemoveDestination(ctx context.Context, name string) error {
-	if _, err := w.readDestination(ctx, name); err != nil {
+	if _, err := w.ReadDestination(ctx, name); err != nil {
 		return err
 	}
 	return w.Files.WriteFile(ctx, filePrefix+name, nil)
@@ -138,7 +138,7 @@ func (w *Worker) RemoveDestination(ctx context.Context, name string) error {
 //
 // Errors: ErrInvalidDestination; ErrNoSuchDestination; ErrNotDelivered; *quorum.Error.
 func (w *Worker) SendTest(ctx context.Context, name string) error {
-	d, err := w.readDestination(ctx, name)
+	d, err := w.ReadDestination(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 func TestScrapeHasHelpTexts(t *testing.T) {
 	m, scrape := NewMeter(nil), httptest.NewRecorder()
 	m.Count("panics_total", 1, "task", "x")
-	m.Handler().ServeHTTP(scrape, httptest.NewRequest("GET", "/metrics", nil))
+	m.Handler(true).ServeHTTP(scrape, httptest.NewRequest("GET", "/metrics", nil))
 	if want := "# HELP granary_panics_total Number of recovered panics"; !strings.Contains(scrape.Body.String(), want) {
 		t.Errorf("no %q in:\n%s", want, scrape.Body)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	dto "github.com/prometheus/client_model/go"
 
 	"granary/core/rt"
 )
@@ -28,6 +29,8 @@ const prefix = "granary_"
 // Meter implements rt.Meter with a private Prometheus registry. The first use of a metric fixes its type and
 // label names. Updating an existing series does not allocate. It is safe for concurrent use.
 type Meter struct {
+	fullHandler, publicHandler http.Handler // see Handler
+
 	registry *prometheus.Registry
 	log      rt.Logger
 
@@ -64,12 +67,28 @@ func NewMeter(log rt.Logger) *Meter {
 		reported: map[string]bool{}}
 	m.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	options := promhttp.HandlerOpts{MaxRequestsInFlight: 4}
+	m.fullHandler = promhttp.HandlerFor(m.registry, options)
+	m.publicHandler = promhttp.HandlerFor(prometheus.GathererFunc(m.gatherWithoutBuckets), options)
 	return m
 }
 
-// Handler serves the metrics in the Prometheus exposition formats.
-func (m *Meter) Handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
+// Handler serves the metrics in the Prometheus exposition formats. Unless withBuckets is set, it omits those with the
+// label bucket, which reveal the names and sizes of the tenants' buckets.
+func (m *Meter) Handler(withBuckets bool) http.Handler {
+	if withBuckets {
+		return m.fullHandler
+	}
+	return m.publicHandler
+}
+
+func (m *Meter) gatherWithoutBuckets() ([]*dto.MetricFamily, error) {
+	namesBucket := func(series *dto.Metric) bool {
+		return slices.ContainsFunc(series.Label, func(l *dto.LabelPair) bool { return l.GetName() == "bucket" })
+	}
+	families, err := m.registry.Gather()
+	return slices.DeleteFunc(families,
+		func(f *dto.MetricFamily) bool { return slices.ContainsFunc(f.Metric, namesBucket) }), err
 }
 
 // RegisterGaugeFunc registers a gauge that calls f on each scrape. Registering a name twice is logged as misuse.

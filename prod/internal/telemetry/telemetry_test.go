@@ -85,7 +85,7 @@ func TestLogKindsAreBounded(t *testing.T) {
 
 func scrape(m *Meter) string {
 	w := httptest.NewRecorder()
-	m.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	m.Handler(true).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	return w.Body.String()
 }
 
