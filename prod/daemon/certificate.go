@@ -1,12 +1,15 @@
 package daemon
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/prod/internal/telemetry"
 )
 
@@ -66,4 +69,29 @@ func (c *certificateLoader) reloadIfChanged() error {
 	}
 	c.pair, c.modTimes = &pair, modTimes
 	return nil
+}
+
+// describe returns the validity of the certificate that the next client would get.
+func (c *certificateLoader) describe() admin.Certificate {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.modTimes
+	if c.reloadIfChanged() == nil && c.modTimes != before { // a failure is logged by the next handshake
+		c.log.Info("certificate reloaded", "file", c.chain)
+	}
+	return admin.Certificate{Name: c.chain, NotBefore: c.pair.Leaf.NotBefore, NotAfter: c.pair.Leaf.NotAfter}
+}
+
+// describeCertificates returns the certificates that may expire without the operator's help, ordered by name.
+func (l *listeners) describeCertificates() (list []admin.Certificate) {
+	for _, loader := range l.certificates.Range {
+		list = append(list, loader.(*certificateLoader).describe())
+	}
+	if manager := l.acmeManager.Load(); manager != nil {
+		for name, c := range manager.PendingRenewals() {
+			list = append(list, admin.Certificate{Name: name, ACME: true, NotBefore: c.NotBefore, NotAfter: c.NotAfter})
+		}
+	}
+	slices.SortFunc(list, func(a, b admin.Certificate) int { return cmp.Compare(a.Name, b.Name) })
+	return list
 }

@@ -453,6 +453,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
 	}
 	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.MailSettings(), d.metadataFaults.Load()
+	f.Certificates = d.listeners.describeCertificates()
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListenAddr()
 	}

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"granary/prod/config"
@@ -41,6 +43,10 @@ type listeners struct {
 	socket net.Listener
 	admin  net.Listener            // nil if disabled
 	mail   map[string]net.Listener // by protocol
+
+	// The node's alerts read these two fields while the daemon is still starting.
+	acmeManager  atomic.Pointer[acme.CertManager]
+	certificates sync.Map // the *certificateLoader of each certificate file, by its path
 
 	cleanup func() // removes the admin socket
 	// acme returns the certificate for a listener that uses ACME. It is set before any request is served.
@@ -143,6 +149,7 @@ func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string)
 		if err != nil {
 			return nil, fmt.Errorf("load the certificate for %s: %w", service, err)
 		}
+		l.certificates.Store(cert, files)
 		conf.GetCertificate = files.getCertificate
 	}
 	if slices.Contains(protocols, "h2") {

@@ -22,6 +22,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"granary/core/api/admin"
 	"granary/core/store/bucket"
 	"granary/prod/config"
 )
@@ -30,12 +31,18 @@ import (
 // it.
 func selfSigned(t *testing.T) (cert, key string, trust *x509.CertPool) {
 	t.Helper()
+	return selfSignedWithAge(t, time.Hour)
+}
+
+// selfSignedWithAge is like selfSigned. The certificate has the given age, and expires in an hour.
+func selfSignedWithAge(t *testing.T, age time.Duration) (cert, key string, trust *x509.CertPool) {
+	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+		NotBefore: time.Now().Add(-age), NotAfter: time.Now().Add(time.Hour),
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
@@ -186,4 +193,27 @@ func TestRenewedCertificate(t *testing.T) {
 	if d, err := Start(t.Context(), opts); err == nil || !strings.Contains(err.Error(), "chmod") {
 		t.Errorf("started with a private key that everybody can read: %v %v", d, err)
 	}
+}
+
+// A certificate near the end of its life causes one warning, which a new file clears without any handshake.
+func TestExpiringCertificateCausesAWarning(t *testing.T) {
+	cert, key, _ := selfSignedWithAge(t, 90*24*time.Hour)
+	opts := options(t.TempDir())
+	opts.Config.S3.TLSCert, opts.Config.S3.TLSKey = cert, key
+	opts.Config.Admin = config.Admin{Listen: "127.0.0.1:0", TLSCert: cert, TLSKey: key}
+	d := start(t, opts)
+	expectWarnings := func(want int) {
+		t.Helper()
+		list, err := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo}).LocalWarnings(t.Context())
+		if err != nil || strings.Count(list.String(), cert+" expires on") != want {
+			t.Errorf("warnings %q, %v; want %d about the certificate", list, err, want)
+		}
+	}
+	expectWarnings(1)
+	newCert, newKey, _ := selfSigned(t)
+	err := errors.Join(os.Rename(newCert, cert), os.Rename(newKey, key), os.Chtimes(cert, time.Time{}, time.Unix(1, 0)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	expectWarnings(0)
 }

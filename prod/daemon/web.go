@@ -136,6 +136,7 @@ func (d *Daemon) openACME() (err error) {
 	if d.acme, err = acme.New(o); err != nil {
 		return err
 	}
+	d.listeners.acmeManager.Store(d.acme)
 	d.listeners.acme = func(listener string, h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		h.Conn.SetDeadline(time.Now().Add(acmeTimeout))
 		// Serving a certificate for a bucket's S3 host name would reveal to website visitors that the bucket

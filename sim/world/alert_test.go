@@ -24,8 +24,9 @@ const alertURL = "https://receiver.test/secret-topic"
 
 // alertChecker is the receiver of a world's alerts. It compares them with the status of the nodes, which it polls.
 type alertChecker struct {
-	t *testing.T
-	w *World
+	t  *testing.T
+	w  *World
+	s3 *client
 	// fail decides whether a delivery fails, and loseResponse whether it only seems to fail. Both may be nil.
 	fail, loseResponse func(from *Machine) bool
 
@@ -43,8 +44,8 @@ func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, [
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := DefaultOptions(seed, topology)
 	o.PingInterval = 1500 * time.Millisecond
-	w, _ := withBucket(t, o, mutant)
-	c := &alertChecker{t: t, w: w, active: map[string]bool{}, shown: map[string][]time.Time{}}
+	w, s3 := withBucket(t, o, mutant)
+	c := &alertChecker{t: t, w: w, s3: s3, active: map[string]bool{}, shown: map[string][]time.Time{}}
 	w.ReceiveAlert, w.LostDisks = c.receive, map[string][]admin.Disk{}
 	c.call(0, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)
 	return c, slices.SortedFunc(slices.Values(w.Machines), func(a, b *Machine) int { return a.ID.Compare(b.ID) })

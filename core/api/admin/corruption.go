@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"strings"
 
 	"granary/core/cluster/membership"
@@ -29,6 +30,41 @@ func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list h
 		list.Add("store-unconfirmed", "", "since it started, this node has not been confirmed by %s: if its data "+
 			"directory was rolled back, it may serve stale data until they are back online",
 			strings.Join(unconfirmed, ", "))
+	}
+	return list
+}
+
+// scrubWarnings returns warnings about this node's disks that have corrupted data. Repairs hide such a disk from
+// clients, so the warnings last until a scrub finds it intact.
+func (h *Handler) scrubWarnings() (list health.Warnings) {
+	const remedy = "check the disk and its cable, and replace it if this recurs; to clear this warning, run granary " +
+		"scrub start on this node"
+	if h.Blocks != nil {
+		for _, d := range h.Blocks.CorruptDisks() {
+			disk := "the data disk of this node"
+			if d.Name != "" {
+				disk = "the disk at " + d.Name
+			}
+			list.Add("disk-corruption", d.Name, "%s has returned %s: %s", disk,
+				formatCount(d.Blocks, "corrupt block"), remedy)
+		}
+	}
+	if h.Rows != nil {
+		rows, err := h.Rows.CorruptRows()
+		list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)
+		list.AddIf(rows > 0, "metadata-corruption", "", "a scrub found %s on the metadata disk of this node: %s",
+			formatCount(rows, "corrupt row"), remedy)
+	}
+	return list
+}
+
+// peerCorruptionWarnings returns a warning for each other node that reports corrupt blocks.
+func peerCorruptionWarnings(nodes []Node) (list health.Warnings) {
+	for _, n := range nodes {
+		var reported health.Warnings
+		reported.AddIf(n.CorruptBlocks > 0 && !n.Self, "disk-corruption", "", "a disk of node %s has returned "+
+			"corrupt blocks: run granary status on that node for details", cmp.Or(n.Name, n.ID))
+		list = append(list, reported.ObservedBy(n.ID)...)
 	}
 	return list
 }

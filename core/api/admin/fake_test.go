@@ -478,3 +478,7 @@ func (f *fakeBuckets) CallerFor(ctx context.Context, id bucket.KeyID, _ string) 
 	k, err := f.Key(ctx, id)
 	return bucket.NewCaller(k), err
 }
+
+func (*fakeBlocks) CorruptDisks() []block.CorruptDisk { return nil }
+func (*fakeBlocks) TrimBacklog() block.TrimBacklog    { return block.TrimBacklog{} }
+func (*fakeRows) CorruptRows() (int64, error)         { return 0, nil }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"granary/core/api/audit"
@@ -25,6 +26,8 @@ type Handler struct {
 	sessions  sessionStore
 	logins    *limit.Limiter // sign-ins by address
 	creations *limit.Limiter // keys, share links and sessions by user
+
+	garbage atomic.Pointer[garbageSample]
 }
 
 // New returns a Handler. It panics if a required field of the Config is not set.

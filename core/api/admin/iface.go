@@ -213,6 +213,10 @@ type BlockMaintainer interface {
 	// ScrubStatus returns the current or latest scrub pass, and the last completed pass that read block
 	// contents.
 	ScrubStatus() (now, last block.ScrubPass)
+	// CorruptDisks lists the disks that have returned corrupt blocks since their last clean scrub.
+	CorruptDisks() []block.CorruptDisk
+	// TrimBacklog describes the full copies that wait to be replaced with fragments.
+	TrimBacklog() block.TrimBacklog
 	// CountUnavailable counts the referenced blocks that no reachable replica holds and that are not marked
 	// lost.
 	CountUnavailable() (int64, error)
@@ -227,6 +231,8 @@ type BlockMaintainer interface {
 type TableMaintainer interface {
 	// StartScrub starts reading all rows to detect corrupt ones.
 	StartScrub()
+	// CorruptRows returns the number of corrupt rows that the latest scrub found.
+	CorruptRows() (int64, error)
 	// ExpediteClusterGC makes all nodes reclaim the space of overwritten and deleted data within minutes.
 	ExpediteClusterGC(context.Context) error
 }
@@ -352,6 +358,9 @@ type ProcessInfo struct {
 	Mail      MailConfig
 	S3Region  string
 	S3Domains []string
+
+	// Certificates lists the TLS certificates from files, and those from ACME whose renewal has not succeeded.
+	Certificates []Certificate
 
 	PeersListen    string
 	PeersAdvertise string

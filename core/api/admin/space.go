@@ -70,6 +70,10 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 		return err
 	}
 	to.Space, to.Integrity, to.Coding = s.Space(), h.describeIntegrity(s), s.Coding()
+	corrupt := s.CorruptBlocks()
+	for i, n := range to.Nodes {
+		to.Nodes[i].CorruptBlocks = corrupt[n.ID]
+	}
 	if b := s.ForwardBacklog(); b.Blocks > 0 {
 		to.Backlog = &CopyBacklog{Blocks: b.Blocks, Bytes: b.Bytes,
 			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second)}

@@ -21,7 +21,7 @@ func (h *Handler) getStatus(r request, q StatusQuery) (Status, error) {
 			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
 		Web: f.Web, S3: S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
 		Storage: DiskUsage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
-			GarbageBytes: h.GarbageBytes(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
+			GarbageBytes: h.measureGarbage(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
 			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted},
 		Nodes: h.describeNodes(f, c),
 	}

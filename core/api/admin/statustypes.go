@@ -242,6 +242,9 @@ type Node struct {
 	Starts uint64 `json:"starts,omitempty"`
 	// Disks is the state of the node's disks: full, failed, both, or empty if they are healthy.
 	Disks string `json:"disks,omitempty"`
+	// CorruptBlocks counts the corrupt blocks on the node's disks since their last clean scrub, including repaired
+	// ones. It is set only in a status.
+	CorruptBlocks int64 `json:"corrupt_blocks,omitempty"`
 	// Version is the granary version that the node last reported. It is absent if unknown.
 	Version string `json:"version,omitempty"`
 	// Encrypted is set if the node encrypts data at rest.

@@ -8,7 +8,6 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/service/health"
-	"granary/core/store/table/gc"
 )
 
 // collectWarnings returns the warnings of a status whose nodes, space and integrity have been filled in. After an
@@ -17,7 +16,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f ProcessInfo, c membersh
 	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
 	list := slices.Concat(local, layoutWarnings(f, c), h.peerDiskWarnings(c), DuplicateNameWarnings(s.Nodes),
-		h.delayedRequestWarnings(), h.lagWarnings(ctx))
+		h.delayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(), peerCorruptionWarnings(s.Nodes))
 	if h.Alerts != nil {
 		list = append(list, h.Alerts.Warnings()...)
 	}
@@ -40,13 +39,8 @@ func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warn
 		list.AddIf(lost > 0, "blocks-unavailable", "", "%d blocks that objects need are on no reachable node: "+
 			"bring offline nodes and disks back online; see granary block lost", lost)
 	}
-	if h.Jobs != nil {
-		if j := h.Jobs.Find(gc.JobName); j != nil {
-			cause := j.State().Error
-			list.AddIf(cause != "", "gc-stalled", "",
-				"the space of overwritten and deleted data is not being reclaimed: %s", cause)
-		}
-	}
+	list = slices.Concat(list, h.scrubWarnings(), h.garbageWarnings(f, c),
+		certificateWarnings(f.Certificates, h.Env.Wall()))
 	return list.ObservedBy(h.Env.Self().String()), err
 }
 

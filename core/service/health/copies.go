@@ -96,3 +96,12 @@ func (s ClusterSurvey) ForwardBacklog() (total block.ForwardBacklog) {
 func (s ClusterSurvey) HasMissingBlocks(n membership.NodeStatus) bool {
 	return len(s.reports[n.ID].Missing) > 0
 }
+
+// CorruptBlocks returns the number of corrupt blocks that each node reports, by the text form of its ID.
+func (s ClusterSurvey) CorruptBlocks() map[string]int64 {
+	counts := map[string]int64{}
+	for _, n := range s.cluster.Nodes {
+		counts[n.ID.String()] = s.reports[n.ID].Corrupt
+	}
+	return counts
+}

@@ -157,6 +157,9 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.ForwardBacklog()
 	r.Trimming = m.Blocks.TrimBacklog()
+	for _, d := range m.Blocks.CorruptDisks() {
+		r.Corrupt += d.Blocks
+	}
 	some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0))
 	if !some && err == nil {
 		some, err = m.Blocks.HasInTransit(0, ^layout.Prefix(0))

@@ -94,6 +94,8 @@ type nodeReport struct {
 	InTransit []layout.Prefix `cbor:"13,keyasint,omitempty"`
 	// Trimming is the backlog of copies that the node will replace with fragments.
 	Trimming block.TrimBacklog `cbor:"14,keyasint,omitzero"`
+	// Corrupt counts the corrupt blocks on the node's disks since their last clean scrub.
+	Corrupt int64 `cbor:"21,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

@@ -17,6 +17,8 @@ type bestFile struct {
 	presence
 	disk   Disk   // nil if there is no intact file
 	others []Disk // the disks that have another file, intact or not
+
+	corrupt []MemberDisk // the disks whose file is not intact
 }
 
 // findBestFile reads the file of a block on every disk in use. It prefers a copy, then the recorded fragment, and
@@ -42,6 +44,9 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		}
 		if loser != nil {
 			best.others = append(best.others, loser)
+		}
+		if !intact {
+			best.corrupt = append(best.corrupt, member)
 		}
 	}
 	return best, nil
@@ -86,6 +91,11 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	best, err := s.findBestFile(ctx, h, buf)
 	if err != nil {
 		return err
+	}
+	for _, member := range best.corrupt {
+		if err := s.scrub.recordCorruption(ctx, member); err != nil {
+			return err
+		}
 	}
 	if best.disk == nil {
 		return s.recordMissing(ctx, h)

@@ -83,6 +83,8 @@ type scrubState struct {
 	DisksInUse []string `cbor:"5,keyasint"`
 	// Seen is the number of blocks checked in this pass.
 	Seen int64 `cbor:"6,keyasint"`
+	// Corrupt lists the disks with corruption since their last clean pass.
+	Corrupt []CorruptDisk `cbor:"7,keyasint,omitempty"`
 }
 
 // scrubJob verifies that every block file is intact, recorded as present and on its home disk, and that every
@@ -234,6 +236,9 @@ func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 	c.lock.Lock()
 	c.state.Current = ScrubPass{Began: c.s.wallMillis(0), Names: namesOnly, Disks: disks}
 	c.state.Part, c.state.Cursor, c.state.DisksInUse, c.state.Seen = -1, Hash{}, used, 0
+	if !namesOnly {
+		c.state.ageCorruption()
+	}
 	c.lock.Unlock()
 	c.listed = nil
 	c.s.env.Sometimes("scrub began, for the disks have changed", namesOnly)
@@ -290,6 +295,7 @@ func (c *scrubJob) endPass(ctx context.Context) error {
 	c.state.Current.Ended = c.s.wallMillis(0)
 	if pass := c.state.Current; !pass.Names {
 		c.state.Last = pass
+		c.state.forgetOldCorruption()
 	}
 	c.lock.Unlock()
 	c.job.EndPass() // the total may not have been reached: missing and removed blocks count only once

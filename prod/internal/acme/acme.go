@@ -20,6 +20,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/caddyserver/certmagic"
@@ -87,6 +88,8 @@ type CertManager struct {
 	// order rate per host name; an order costs orderInterval in seconds, refilled at one per second
 	orders  *limit.Limiter
 	tenants *tenantOrderLimiter
+
+	renewals sync.Map // the *x509.Certificate that this node last tried to renew, by host name
 }
 
 // LoadRoots reads the file of Options.Root. It returns nil, meaning the system's roots, if path is empty.
@@ -145,11 +148,38 @@ func (c *CertManager) limitOrders(ctx context.Context, event string, data map[st
 		return nil
 	}
 	name := fmt.Sprint(data["identifier"])
+	if old := c.newestCertificate(name); old != nil {
+		c.renewals.Store(name, old)
+	}
 	if wait, ok := c.orders.Reserve(name, int(orderInterval.Seconds()), 0); !ok {
 		return fmt.Errorf("too many certificate orders for %s: check that its DNS record points to this "+
 			"cluster; the next order is possible in %v, or after a restart", name, wait.Round(time.Second))
 	}
 	return c.tenants.admitOrder(ctx, c.config.Storage, name, data["renewal"] == true)
+}
+
+// newestCertificate returns the cached certificate for a host name that expires last, or nil.
+func (c *CertManager) newestCertificate(name string) (newest *x509.Certificate) {
+	for _, cert := range c.cache.AllMatchingCertificates(name) {
+		if newest == nil || cert.Leaf.NotAfter.After(newest.NotAfter) {
+			newest = cert.Leaf
+		}
+	}
+	return newest
+}
+
+// PendingRenewals returns the certificates that this node has tried to renew but still serves, by host name. The
+// age of a certificate alone indicates no fault, because it is renewed only when a client asks for it.
+func (c *CertManager) PendingRenewals() map[string]*x509.Certificate {
+	pending := map[string]*x509.Certificate{}
+	for name, old := range c.renewals.Range {
+		if current := c.newestCertificate(name.(string)); current.Equal(old.(*x509.Certificate)) {
+			pending[name.(string)] = current
+		} else {
+			c.renewals.CompareAndDelete(name, old)
+		}
+	}
+	return pending
 }
 
 // GetCertificate returns the certificate for a client's handshake or for a TLS-ALPN challenge. The first

@@ -148,3 +148,22 @@ func TestTenantOrdersAreLimited(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A renewal is pending from its first order until the old certificate is no longer served.
+func TestPendingRenewals(t *testing.T) {
+	c := newCertificates(t, func(context.Context, string) (string, error) { return "", nil })
+	server := httptest.NewTLSServer(nil) // it has a certificate for example.com
+	defer server.Close()
+	c.config.Storage = &certmagic.FileStorage{Path: t.TempDir()}
+	hash, err := c.config.CacheUnmanagedTLSCertificate(t.Context(), server.TLS.Certificates[0], nil)
+	if err != nil || len(c.PendingRenewals()) > 0 {
+		t.Fatalf("before the order: %v, %v", c.PendingRenewals(), err)
+	}
+	err = c.limitOrders(t.Context(), eventObtaining, map[string]any{"identifier": "example.com", "renewal": true})
+	if err != nil || c.PendingRenewals()["example.com"] == nil {
+		t.Errorf("after the order: %v, %v", c.PendingRenewals(), err)
+	}
+	if c.cache.Remove([]string{hash}); len(c.PendingRenewals()) > 0 {
+		t.Error("the renewal is pending without the certificate")
+	}
+}

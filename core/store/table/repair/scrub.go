@@ -47,6 +47,10 @@ type scrubState struct {
 	// Resume is the start of the first page with an unreadable row that may still be waiting for repair, or
 	// empty. The repair queue does not survive a restart, so a restarted pass continues from this key.
 	Resume []byte `cbor:"3,keyasint,omitempty"`
+	// Corrupt counts the unreadable rows that this pass has found. CorruptBefore is the result of earlier passes,
+	// which stands until this one is complete.
+	Corrupt       int64 `cbor:"4,keyasint,omitempty"`
+	CorruptBefore int64 `cbor:"5,keyasint,omitempty"`
 }
 
 // rowScrubber periodically verifies the checksums of all local rows, one page at a time.
@@ -74,6 +78,12 @@ func (r *Repairer) StartScrub() {
 	r.scrub.job.Wake()
 }
 
+// CorruptRows returns the number of unreadable rows that the latest scrub found, even if they have been repaired.
+func (r *Repairer) CorruptRows() (int64, error) {
+	state, err := r.scrub.loadState()
+	return max(state.Corrupt, state.CorruptBefore), err
+}
+
 // EnsureScrub starts a scrub pass unless a pass is already in progress, so that frequent restarts do not keep
 // the scrub from reaching the last rows.
 func (r *Repairer) EnsureScrub() error {
@@ -99,7 +109,8 @@ func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err erro
 	switch asked := c.takeRequest(); {
 	case asked || state.Began != 0 && len(state.Next) == 0 && due <= 0:
 		c.progressShown = false
-		return 0, c.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First}})
+		return 0, c.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First},
+			CorruptBefore: max(state.Corrupt, state.CorruptBefore)})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
 		return 0, c.saveState(ctx, scrubState{Began: now})
 	case len(state.Next) == 0 && len(state.Resume) > 0 && c.r.unreadable.isEmpty():
@@ -137,6 +148,7 @@ func (c *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest
 	for _, key := range bad {
 		c.r.env.Sometimes("scrub found an unreadable row", true)
 		c.r.unreadable.Add(key)
+		state.Corrupt++
 	}
 	switch {
 	case c.r.unreadable.isEmpty():
@@ -150,6 +162,7 @@ func (c *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest
 	before := prefixesBefore(state.Next)
 	if state.Next = next; next == nil {
 		c.job.AddDone(prefixCount - before)
+		state.CorruptBefore = 0
 	} else {
 		c.job.AddDone(prefixesBefore(next) - before)
 	}
