@@ -194,10 +194,15 @@ export async function checkOtherSettings(page, granary) {
   await createBucket(page, "blog");
   await followLink(page, "Settings");
   await checkSuspended(page);
+  await press(setting(page, "Lifecycle rules"), "Add rule");
+  await submit(page, "Save", { "Delete objects": "7" });
+  await expectText(dialog(page), "would delete at least");
+  assert.equal(info().lifecycle, undefined);
+  await submit(page, "Save and delete");
+  await expectText(setting(page, "Lifecycle rules"), "objects after 7 days");
   const origin = "https://example.org";
   for (const args of [
     ["Maximum retention", "Edit", "Save", { Days: "90" }, "90 days"],
-    ["Lifecycle rules", "Add rule", "Save", { "Delete objects": "7" }, "objects after 7 days"],
     ["Lifecycle rules", "Add rule", "Save", { "Abort uploads": "2" }, "uploads after 2 days"],
     ["Permissions", "Grant access", "Grant", { Folder: "drafts" }, "drafts/"],
     ["Website", "Enable", "Save", { "Error document": "404.html", "whole bucket public": true }, "404.html"],

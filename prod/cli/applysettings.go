@@ -211,9 +211,23 @@ func (p *settingsPlan) planLifecycle() {
 	}
 	for _, w := range want {
 		if !slices.ContainsFunc(p.now.Lifecycle, func(r lifecycle.Rule) bool { return sameJSON(r, w) }) {
-			addChange(p, admin.PutLifecycleRule, w, "set the lifecycle rule %s", formatLifecycleRule(w))
+			addChange(p, admin.PutLifecycleRule, w, "set the lifecycle rule %s%s", formatLifecycleRule(w),
+				p.describeDeletions(w))
 		}
 	}
+}
+
+// describeDeletions returns a further line for the plan if a lifecycle rule may delete existing objects.
+func (p *settingsPlan) describeDeletions(rule lifecycle.Rule) string {
+	if p.now.ID == "" { // the bucket has yet to be created
+		return ""
+	}
+	var effect admin.LifecycleRuleEffect
+	if err := callAdmin(p.a, admin.PreviewLifecycleRule.For(p.now.Name), rule, &effect); err != nil {
+		// A token that may only read can still list the changes.
+		effect.Warning = "cannot count the existing objects that this rule would delete: " + err.Error()
+	}
+	return choose(effect.Warning == "", "", "\n  ! "+effect.Warning)
 }
 
 // planPublicAccess plans the public access block, the policy and the ACLs.

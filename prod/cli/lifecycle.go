@@ -60,6 +60,7 @@ type bucketLifecycleCmd struct {
 	Remove string `placeholder:"ID" help:"Remove the rule with this ID."`
 	DryRun bool   `help:"Show how much the existing rules would expire or transition today."`
 	RunNow bool   `name:"run" help:"Apply the rules now, instead of within a day."`
+	Yes    bool   `help:"Confirm a rule that would delete existing objects."`
 }
 
 // Run shows a bucket's lifecycle rules, changes one of them, or shows how much they would expire today.
@@ -123,10 +124,26 @@ func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error)
 	if old.ID != "" && rule.String() == "" {
 		in := admin.RemoveLifecycleRuleRequest{ID: old.ID}
 		err = callAdmin(a, admin.RemoveLifecycleRule.For(c.Name), in, &changed)
-	} else {
+	} else if err = c.confirmDeletions(a, rule); err == nil {
 		err = callAdmin(a, admin.PutLifecycleRule.For(c.Name), rule, &changed)
 	}
 	return changed, err
+}
+
+// confirmDeletions shows how many existing objects a rule would delete. If there are any, it returns an error unless
+// the user agrees.
+func (c bucketLifecycleCmd) confirmDeletions(a *app, rule lifecycle.Rule) error {
+	var effect admin.LifecycleRuleEffect
+	switch err := callAdmin(a, admin.PreviewLifecycleRule.For(c.Name), rule, &effect); {
+	case err != nil || effect.Warning == "":
+		return err
+	case c.Yes:
+		fmt.Fprintf(a.Err, "Warning: %s.\n", escapeTerminalText(effect.Warning))
+	case !a.askToContinue(effect.Warning):
+		return &admin.Error{Code: admin.CodeConfirmationRequired, Message: effect.Warning,
+			Hint: "nothing was changed: confirm with --yes"}
+	}
+	return nil
 }
 
 func (a *app) printLifecycleRules(b admin.Bucket) {

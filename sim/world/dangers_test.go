@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin"
+	"granary/core/store/bucket"
 	"granary/sim/sched"
 )
 
@@ -67,4 +69,30 @@ func TestUnreclaimableSpaceRaisesAnAlert(t *testing.T) {
 	if c.finish(""); len(c.poll()) > 0 {
 		t.Errorf("the warnings %v remain", c.poll())
 	}
+}
+
+// The preview of a lifecycle rule deletes nothing, and predicts what the rule then deletes.
+func TestLifecycleRulePreview(t *testing.T) {
+	w, c := newBucket(t, 9)
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	w.mustRun(t, time.Second)
+	for _, key := range []string{"a", "log/a", "log/a", "log/b", "z"} {
+		c.expect(200, "PUT", "/photos/"+key, []byte("x"))
+	}
+	expectObjects := func(want int) {
+		t.Helper()
+		c.runLifecycle()
+		w.mustRun(t, 5*time.Second)
+		if list := c.do("GET", "/photos?list-type=2", nil).Body.String(); strings.Count(list, "<Key>") != want {
+			t.Errorf("want %d objects: %s", want, list)
+		}
+	}
+	const rule = `{"prefix":"log/","date":86400,"noncurrent_days":30}`
+	e := answerOf[admin.LifecycleRuleEffect](c, "POST", "/v1/buckets/photos/lifecycle/preview", rule)
+	if e.Objects != 2 || e.Versions != 1 || e.Due != 2 || e.Truncated {
+		t.Errorf("the effect is %+v", e)
+	}
+	expectObjects(4)
+	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", rule)
+	expectObjects(2)
 }

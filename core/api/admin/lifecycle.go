@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -43,6 +44,79 @@ func (h *Handler) previewLifecycle(r request, q LifecyclePreviewQuery) (Lifecycl
 	part, err := h.Objects.PreviewExpiration(r.ctx, &b, h.Env.Wall(), from)
 	return LifecyclePreview{Objects: part.Objects, Versions: part.Versions, Uploads: part.Uploads, Bytes: part.Bytes,
 		Transitions: part.Transitions, TransitionBytes: part.TransitionBytes, Next: hex.EncodeToString(part.Next)}, err
+}
+
+// LifecycleRuleEffect describes the existing data that a lifecycle rule would delete. The counts come from a scan of
+// limited size, so they are lower bounds.
+type LifecycleRuleEffect struct {
+	// Objects and Versions count the current objects and the noncurrent versions that expire sooner or later.
+	Objects  int64 `json:"objects"`
+	Versions int64 `json:"versions"`
+	// Due is the number of those that are old enough already.
+	Due int64 `json:"due"`
+	// Truncated is set if the scan did not reach the end of the rule's prefix.
+	Truncated bool `json:"truncated,omitempty"`
+	// Warning is the text that a person should confirm. It is absent if the rule puts no existing data at risk.
+	Warning string `json:"warning,omitempty"`
+}
+
+// previewLifecycleRule counts the existing data that putLifecycleRule would newly expose to deletion.
+func (h *Handler) previewLifecycleRule(r request, in lifecycle.Rule) (out LifecycleRuleEffect, err error) {
+	in.ID = cmp.Or(in.ID, DefaultLifecycleRuleID(in.Prefix))
+	if err := (lifecycle.Rules{in}).CheckAndAssignIDs(); err != nil {
+		return out, err
+	}
+	b, err := h.Buckets.ByNameFromQuorum(r.ctx, r.http.PathValue("name"))
+	if err != nil || h.Objects == nil {
+		return out, err
+	}
+	rule, expires := b.Lifecycle.AddedExpirations(in)
+	if !expires {
+		return out, nil
+	}
+
+	b.Lifecycle = lifecycle.Rules{rule}
+	due, err := h.Objects.PreviewExpiration(r.ctx, &b, h.Env.Wall(), nil)
+	if err != nil {
+		return out, err
+	}
+	all, err := h.Objects.PreviewExpiration(r.ctx, &b, rule.Horizon(h.Env.Wall()), nil)
+	if err != nil {
+		return out, err
+	}
+	if rule.NoncurrentDays == 0 { // these are only delete markers that hide nothing
+		all.Versions, due.Versions = 0, 0
+	}
+	out = LifecycleRuleEffect{Objects: all.Objects, Versions: all.Versions, Due: due.Objects + due.Versions,
+		Truncated: all.Next != nil}
+	out.Warning = out.describe(b.Versioning == bucket.Versioned)
+	return out, nil
+}
+
+func (e LifecycleRuleEffect) describe(versioned bool) string {
+	var counts []string
+	if e.Objects > 0 {
+		counts = append(counts, formatCount(e.Objects, "existing object"))
+	}
+	if e.Versions > 0 {
+		counts = append(counts, formatCount(e.Versions, "old version"))
+	}
+	switch {
+	case len(counts) == 0 && e.Truncated:
+		return "this rule may delete existing objects: the bucket is too large to count them"
+	case len(counts) == 0:
+		return ""
+	}
+
+	text := fmt.Sprintf("this rule would delete at least %s: %d within a day, and any others when they are old enough",
+		strings.Join(counts, " and "), e.Due)
+	if e.Truncated {
+		text += "; only a part of the bucket was counted"
+	}
+	if versioned && e.Objects > 0 {
+		text += "; the objects become old versions"
+	}
+	return text
 }
 
 // DefaultLifecycleRuleID returns the ID of a lifecycle rule for a prefix that is added without an ID.

@@ -107,6 +107,10 @@ var (
 	// PreviewLifecycle counts the data that a bucket's lifecycle rules would delete or transition now.
 	PreviewLifecycle = newResourceOperation(ScopeRead, "GET /v1/buckets/{name}/lifecycle/preview",
 		(*Handler).previewLifecycle)
+	// PreviewLifecycleRule counts the existing objects that PutLifecycleRule with the same input would cause to be
+	// deleted. It changes nothing.
+	PreviewLifecycleRule = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/lifecycle/preview",
+		(*Handler).previewLifecycleRule)
 	// RunLifecycle starts to apply a bucket's lifecycle rules now, and returns the node that does so.
 	RunLifecycle = newResourceOperation(ScopeKeys, "POST /v1/buckets/{name}/lifecycle/run", (*Handler).runLifecycle)
 	// SetStorageClass sets the storage class of a bucket's new objects.

@@ -125,8 +125,13 @@ func (w *lifecycleScan) endPageIfFull(kind byte, sort []byte) bool {
 func (w *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
 	w.next = []byte{scanPhaseUploads}
 	var failed error
+	// Skip the keys that no rule matches, which would use up the pages of a preview.
+	prefix := []byte(w.b.Lifecycle.CommonPrefix())
+	if bytes.Compare(from, prefix) < 0 {
+		from = prefix
+	}
 	err := w.s.rows.objects.Scan(r, from, nil, func(sort []byte, o objectRow) bool {
-		if len(w.b.Lifecycle) == 0 || w.endPageIfFull(scanPhaseObjects, sort) {
+		if len(w.b.Lifecycle) == 0 || !bytes.HasPrefix(sort, prefix) || w.endPageIfFull(scanPhaseObjects, sort) {
 			return false
 		}
 		w.rows++

@@ -185,6 +185,18 @@ function describeRule(r) {
   ];
 }
 
+// saveRule stores a rule, but first asks for confirmation if it would delete existing objects.
+async function saveRule(b, rule) {
+  const run = () => updateBucket(b, "POST", "/lifecycle/rules", rule);
+  const { warning } = await updateBucket(b, "POST", "/lifecycle/preview", rule);
+  if (!warning) return run();
+  formDialog(`Delete existing objects in ${b.name}?`, [h("p", describeRule(rule)), h("p", capitalize(warning) + ".")], {
+    submitLabel: "Save and delete",
+    kind: "danger",
+    run,
+  });
+}
+
 // editRule adds or changes a rule. It keeps the filters and the date that only S3 clients can set.
 function editRule(b, rule) {
   const r = rule ?? {},
@@ -242,7 +254,7 @@ function editRule(b, rule) {
           v.markers && "--expire-delete-markers",
         ]}`,
       run: v =>
-        updateBucket(b, "POST", "/lifecycle/rules", {
+        saveRule(b, {
           ...r,
           ...Object.fromEntries(numbers.map(name => [name, Number(v[name])])),
           transitions: transitions("transitions", v),
