@@ -513,7 +513,7 @@ func (a *app) awaitLayout(server *adminClient, s admin.Status) admin.Status {
 	for range maxLayoutPolls {
 		storageNodes := 0
 		for _, n := range s.Nodes {
-			if n.Capacity > 0 && !n.Removed {
+			if *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && !n.Removed {
 				storageNodes++
 			}
 		}
@@ -545,7 +545,7 @@ const (
 func (a *app) printNextStep(s admin.Status) error {
 	return a.printResult(s, func() {
 		unassigned := slices.ContainsFunc(s.Nodes, func(n admin.Node) bool {
-			return n.Self && n.Capacity > 0 && n.Partitions == 0
+			return n.Self && *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && n.Partitions == 0
 		})
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
 		a.printWarnings(admin.DuplicateNameWarnings(s.Nodes))

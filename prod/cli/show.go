@@ -210,10 +210,7 @@ func (a *app) printMigration(c *admin.MigrationProgress) {
 func (a *app) printNodes(list []admin.Node) {
 	t := a.newTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
 	for _, n := range list {
-		capacity, state, rtt := formatSize(n.Capacity), "offline", ""
-		if n.Capacity == 0 {
-			capacity = "gateway"
-		}
+		capacity, state, rtt := formatNodeCapacity(n), "offline", ""
 		switch {
 		case n.Removed:
 			state, capacity = "removed", ""
@@ -242,6 +239,15 @@ func (a *app) printNodes(list []admin.Node) {
 		t.addRow(shortID(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
 	}
 	t.flush("no nodes: this node is not in a cluster; see granary init and granary join")
+}
+
+// formatNodeCapacity returns a node's capacity in the live layout, followed by any staged change.
+func formatNodeCapacity(n admin.Node) string {
+	text := choose(n.Capacity > 0, formatSize(n.Capacity), choose(n.Draining, "draining", "gateway"))
+	if staged := n.StagedCapacity; staged != nil {
+		text += " (staged: " + choose(*staged > 0, formatSize(*staged), "none") + ")"
+	}
+	return text
 }
 
 type nodeListCmd struct{}

@@ -79,11 +79,27 @@ func (h *Handler) describeNodes(f ProcessInfo, c membership.Status) []Node {
 			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
 			Version: versionOf(n), Link: describeLink(n),
 		})
+		list[len(list)-1].setLiveCapacity(c, n)
 		if h.Health != nil && !n.Connected {
 			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)
 		}
 	}
 	return list
+}
+
+// setLiveCapacity separates the node's capacity in the live layout, if there is one, from its staged capacity.
+func (out *Node) setLiveCapacity(c membership.Status, n membership.NodeStatus) {
+	if c.Layout == nil {
+		return
+	}
+	live, _ := c.Layout.Role(n.ID)
+	if out.Capacity = live.Capacity; n.Capacity != live.Capacity {
+		out.StagedCapacity = &n.Capacity
+	}
+	if c.Before != nil && !live.IsStorageNode() {
+		before, _ := c.Before.Role(n.ID)
+		out.Draining = before.IsStorageNode()
+	}
 }
 
 // diskStateName returns the display name of a disk state, or "" for healthy disks.

@@ -217,10 +217,14 @@ type Node struct {
 	Name       string `json:"name,omitempty"`
 	Address    string `json:"address,omitempty"`
 	Zone       string `json:"zone,omitempty"`
-	Capacity   uint64 `json:"capacity_bytes"` // 0 for a gateway
+	Capacity   uint64 `json:"capacity_bytes"` // in the live layout, if there is one; 0 for a gateway
 	Partitions int    `json:"partitions"`
 	Self       bool   `json:"self,omitempty"`
 	Connected  bool   `json:"connected"`
+	// StagedCapacity is the capacity after the staged changes are applied. It is absent if it would not change.
+	StagedCapacity *uint64 `json:"staged_capacity_bytes,omitempty"`
+	// Draining is set if the node has no capacity, but holds data until the current migration has finished.
+	Draining bool `json:"draining,omitempty"`
 	// Connecting is set if the responding node has just started and has not connected to this node yet.
 	Connecting bool    `json:"connecting,omitempty"`
 	RTTMillis  float64 `json:"rtt_ms,omitempty"`

@@ -327,7 +327,8 @@ export async function showNodeDetails(n) {
       [
         n.zone,
         n.address,
-        n.capacity_bytes ? formatSize(n.capacity_bytes) : "gateway",
+        n.capacity_bytes ? formatSize(n.capacity_bytes) : n.draining ? "draining" : "gateway",
+        n.staged_capacity_bytes && formatSize(n.staged_capacity_bytes) + " staged",
         pluralize(n.partitions, "partition"),
         n.version && "granary " + n.version,
       ]
