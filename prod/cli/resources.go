@@ -131,13 +131,22 @@ type grantFlags struct {
 	Write  bool   `help:"Put and delete objects."`
 	Owner  bool   `help:"Delete the bucket and change its permissions."`
 	Prefix string `placeholder:"PREFIX" help:"Limit to this key prefix, using the bucket policy."`
+
+	DeleteVersions bool `help:"Delete versions permanently. Part of --write, unless it is denied."`
 }
 
 // grantOperation grants or revokes permissions on a bucket.
 type grantOperation = admin.ResourceOperation[admin.Grant, admin.Bucket]
 
 func (g grantFlags) changeGrant(a *app, op grantOperation) error {
-	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner, Prefix: g.Prefix}
+	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner, Prefix: g.Prefix,
+		DeleteVersions: g.DeleteVersions}
+	if g.DeleteVersions {
+		return callAndPrint(a, op.For(g.Name), in, func(b admin.Bucket) {
+			a.printf("the policy of bucket %s %s key %s from deleting versions\n", b.Name,
+				choose(op == admin.GrantPermissions, "no longer keeps", "keeps"), g.Key)
+		})
+	}
 	return callAndPrint(a, op.For(g.Name), in, a.printGrants)
 }
 

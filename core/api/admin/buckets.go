@@ -145,6 +145,9 @@ func (h *Handler) grantPermissions(r request, in Grant) (Bucket, error) {
 	if err != nil {
 		return Bucket{}, err
 	}
+	if in.DeleteVersions {
+		return h.changeVersionDeletion(r, id, in, true)
+	}
 	if in.Prefix != "" {
 		return h.changePrefixGrant(r, id, in, true)
 	}
@@ -157,6 +160,9 @@ func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
 	id, err := h.resolveKeyID(in.Key)
 	if err != nil {
 		return Bucket{}, err
+	}
+	if in.DeleteVersions {
+		return h.changeVersionDeletion(r, id, in, false)
 	}
 	if in.Prefix != "" {
 		return h.changePrefixGrant(r, id, in, false)

@@ -121,6 +121,9 @@ type Grant struct {
 	Owner bool   `json:"owner"`
 	// Prefix limits the read and write permissions to the keys that start with it.
 	Prefix string `json:"prefix,omitempty"`
+	// DeleteVersions is used only in requests, and without other permissions. Denying it adds a statement to the
+	// bucket policy that forbids deleting versions permanently. Allowing it removes that statement.
+	DeleteVersions bool `json:"delete_versions,omitempty"`
 	// KeyName is the name of the access key. It is set only in responses.
 	KeyName string `json:"key_name,omitempty"`
 }

@@ -188,6 +188,33 @@ func (h *Handler) changePrefixGrant(r request, id bucket.KeyID, in Grant, allow 
 	})
 }
 
+// changeVersionDeletion forbids an access key to delete versions, or lifts that ban, by editing the bucket policy.
+func (h *Handler) changeVersionDeletion(r request, id bucket.KeyID, in Grant, allow bool) (Bucket, error) {
+	if in != (Grant{Key: in.Key, DeleteVersions: true}) {
+		return Bucket{}, badRequest("the permission to delete versions cannot be combined with a prefix or with " +
+			"other permissions")
+	}
+	if _, err := h.Buckets.Key(r.ctx, id); err != nil { // a mistyped name would protect nothing
+		return Bucket{}, err
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if !allow && slices.ContainsFunc(b.Grants, func(g bucket.Grant) bool { return g.Key == id && g.Owner }) {
+			return badRequest("the key %.140q has the owner permission, so it could lift this restriction: use "+
+				"another key", in.Key)
+		}
+		ban := policy.DenyVersionDeletion(b.Name, string(id))
+		p, err := b.Policy.WithoutStatements(b.Name, ban.Sid)
+		if err == nil && !allow {
+			p, err = p.WithStatements(b.Name, ban)
+		}
+		if err == nil {
+			err = h.Buckets.SetPolicy(r.ctx, *b, p)
+		}
+		b.Policy = p
+		return err
+	})
+}
+
 // setPublicAccessBlock replaces a bucket's public access block, or removes it if no option is set.
 func (h *Handler) setPublicAccessBlock(r request, in policy.PublicAccessBlock) (Bucket, error) {
 	return h.changeBucket(r, func(b *bucket.Bucket) error {

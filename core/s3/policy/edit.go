@@ -58,6 +58,13 @@ func FolderStatement(bucket, prefix, key string, access Access) Statement {
 	return s
 }
 
+// DenyVersionDeletion returns a statement that keeps an access key from deleting versions permanently. The key can
+// still add delete markers.
+func DenyVersionDeletion(bucket, key string) Statement {
+	return Statement{Sid: key + " keeps versions", Effect: "Deny", Principal: map[string][]string{"AWS": {key}},
+		Action: []Action{"s3:DeleteObjectVersion"}, Resource: []string{arnPrefix + bucket + "/*"}}
+}
+
 // FolderSid returns the Sid of the statement that FolderStatement generates.
 func FolderSid(prefix, key string, access Access) string {
 	key = cmp.Or(key, "everybody")
