@@ -31,6 +31,13 @@ const firstVersionsOpID = 1 << 22
 // the remaining nodes must serve requests without them; see [Run]. In a third of the seeds the zones are homes,
 // and a sixth of those have no faults. With Options.Swarm, most seeds yield a focused plan instead.
 func DrawPlan(seed uint64, o Options) *Plan {
+	p := drawMainPhases(seed, o)
+	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
+	return p
+}
+
+// drawMainPhases draws all of a plan except its Disaster.
+func drawMainPhases(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
 	if o.Focus != "" {
@@ -118,7 +125,7 @@ func (o *Options) commandFlags() (s string) {
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
-		{o.Swarm, " -swarm"}, {o.Focus != "", " -focus " + o.Focus}} {
+		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {
 			s += f.text
 		}

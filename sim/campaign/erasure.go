@@ -219,7 +219,7 @@ func (r *simulation) checkErasure() error {
 		return nil
 	}
 	coded, err := r.awaitPlacement()
-	if err != nil {
+	if err != nil || r.plan.Config.Disaster.isEnabled() {
 		return err
 	}
 	if r.plan.Config.Erasure.Replacement.Lost != "" {

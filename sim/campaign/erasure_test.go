@@ -40,7 +40,8 @@ func TestErasurePlanPasses(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(0); ; seed++ {
 		drawn := DrawPlan(seed, Options{Focus: "erasure"})
-		if c := drawn.Config; len(c.Nodes) > 3 || c.SafetyOnly || len(c.Homes) > 0 || len(c.Erasure.Changes) > 0 {
+		if c := drawn.Config; len(c.Nodes) > 3 || c.SafetyOnly || len(c.Homes) > 0 || len(c.Erasure.Changes) > 0 ||
+			c.Disaster.isEnabled() {
 			continue
 		}
 		p, err := ReadPlan([]byte(drawn.String()))

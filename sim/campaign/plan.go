@@ -104,6 +104,8 @@ type Config struct {
 	Replication bool `json:"replication,omitempty"`
 	// Erasure is the zero value unless the plan uses erasure coding.
 	Erasure Erasure `json:"erasure,omitzero"`
+	// Disaster is the zero value unless the plan ends with the loss of an arbitrary subset of the nodes.
+	Disaster Disaster `json:"disaster,omitzero"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late

@@ -13,6 +13,7 @@ import (
 // disables a fault or makes a protocol step unreachable.
 var RareStates = []string{
 	"a block's lanes failed it",
+	"a cluster was rebuilt from one node",
 	"a layout was applied under faults",
 	"a look-up found references without an owner",
 	"a layout was closed in parts",

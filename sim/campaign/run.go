@@ -69,6 +69,9 @@ type Options struct {
 	// Focus, if not empty, is one of Topics. Every plan then exercises that feature, and the other options that
 	// shape plans are ignored.
 	Focus string
+	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
+	// mail and identities have none.
+	Disaster bool
 
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
 	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute
@@ -131,6 +134,8 @@ func RunSeed(seed uint64, o Options) *Result { return Run(DrawPlan(seed, o), o) 
 //     those nodes must return every acknowledged write.
 //  3. All faults heal. The replicas must converge, and all data is verified through every node. Background
 //     work must finish: expiration, garbage collection, notifications and retentions.
+//
+// Some plans then end with a [Disaster].
 //
 // The result is a pure function of the plan. Only the recording options in o are used.
 func Run(p *Plan, o Options) *Result {
@@ -241,7 +246,10 @@ func (r *simulation) runPhases() error {
 	}
 	r.checkNoDuplicates()
 	r.Violations = slices.Concat(r.Violations, check.Durable(r.History, r.since), check.OpsSucceed(r.History, r.since))
-	return r.checkHistory()
+	if err := r.checkHistory(); err != nil || len(r.Violations) > 0 {
+		return err
+	}
+	return r.checkDisaster()
 }
 
 // healAll ends all faults and waits until all nodes are in sync with the same layout.

@@ -19,6 +19,17 @@ type Inventory struct {
 	Orphans []string
 	// Usage is the usage of each bucket, recomputed from its local rows.
 	Usage map[bucket.BucketID]Usage
+	// Objects holds the current state of each key that has a local row.
+	Objects []InventoryObject
+}
+
+// InventoryObject summarizes a local object row. ETag and Owners are empty if the row records a deletion.
+type InventoryObject struct {
+	Bucket bucket.BucketID
+	Key    Key
+	Head   replica.Head
+	ETag   string
+	Owners []block.Owner
 }
 
 // scanPageRows is the number of rows that a full table scan reads per transaction.
@@ -129,7 +140,9 @@ func (h *inventoryBuilder) scanUploads() error {
 func (h *inventoryBuilder) scanObjects() error {
 	return errors.Join(
 		forEachRow(h.s, h.s.rows.objects, func(at replica.Address, o objectRow) {
+			summary := InventoryObject{Bucket: bucketOf(at.PK), Key: Key(at.Sort), Head: o.Winner.head()}
 			if v := o.Winner; v.exists() {
+				summary.ETag, summary.Owners = v.ETag.String(), v.blockOwners()
 				h.addUsage(at, Usage{Objects: 1})
 				if v.Versioning == bucket.Unversioned {
 					h.addUsage(at, Usage{Bytes: v.Size})
@@ -139,6 +152,7 @@ func (h *inventoryBuilder) scanObjects() error {
 				h.addUsage(at, Usage{Metadata: quotaBytesOf(h.s.rows.objects, at, o)})
 			}
 			h.addVersion(Key(at.Sort), o.Winner)
+			h.Objects = append(h.Objects, summary)
 		}),
 		forEachRow(h.s, h.s.rows.versions, func(at replica.Address, o objectRow) {
 			h.addVersion(objectKeyOf(at.Sort), o.Winner)

@@ -11,6 +11,7 @@
 //	sim -items …             run only K2V clients
 //	sim -mail …              run mail servers and their clients
 //	sim -homes …             put every seed on home connections, not just a third
+//	sim -disaster …          end every seed with the loss of any subset of the nodes, not just some
 //	sim -always KIND,…       enable these fault kinds in every seed
 //
 // -shrink minimizes a failing seed or plan. -out DIR writes a full report: a summary, the plan, the nodes'
@@ -62,6 +63,7 @@ type flags struct {
 	replication bool
 	homes       bool
 	swarm       bool
+	disaster    bool
 	always      string
 	focus       string
 }
@@ -92,6 +94,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
 	flag.BoolVar(&f.replication, "replication", false, "replicate every bucket to an external store")
 	flag.BoolVar(&f.homes, "homes", false, "give the zones of every seed slow uplinks, and some of them NAT")
+	flag.BoolVar(&f.disaster, "disaster", false, "end every seed with the loss of a random subset of the nodes")
 	flag.BoolVar(&f.mail, "mail", false, "run only mail servers and their clients")
 	flag.BoolVar(&f.resting, "resting", false, "pause anti-entropy until all faults are healed")
 	flag.BoolVar(&f.collect, "collect", false, "collect tombstones early in every seed")
@@ -103,7 +106,7 @@ func parseFlags() (f flags) {
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
-		Homes: f.homes, Swarm: f.swarm, Focus: f.focus}
+		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}

@@ -1,0 +1,32 @@
+package check
+
+import (
+	"testing"
+
+	"granary/core/store/table/replica"
+)
+
+func TestSurvivorsServe(t *testing.T) {
+	versions := []SurvivingRow{{replica.Head{Stamp: 2}, "new", true}, {replica.Head{Stamp: 1}, "old", true}}
+	rows := map[string][]SurvivingRow{"kept": versions, "undecided": versions, "damaged": {{ETag: "new"}}}
+	unsettled := []Op{{Kind: Put, Key: "undecided", Value: 7}}
+	for _, c := range []struct {
+		read  Op
+		legal bool
+	}{
+		{Op{Kind: Get, Key: "kept", ETag: "new", Outcome: OK}, true},
+		{Op{Kind: Get, Key: "kept", ETag: "old", Outcome: OK}, false},
+		{Op{Kind: Get, Key: "kept", Absent: true, Outcome: OK}, false},
+		{Op{Kind: Get, Key: "kept", Outcome: Failed}, false},
+		{Op{Kind: Get, Key: "gone", Absent: true, Outcome: OK}, true},
+		{Op{Kind: Get, Key: "damaged", Outcome: Failed}, true},
+		{Op{Kind: Head, Key: "damaged", Outcome: Failed}, false},
+		{Op{Kind: Get, Key: "damaged", ETag: "new", Mismatch: "byte 9", Outcome: OK}, false},
+		{Op{Kind: Get, Key: "undecided", ETag: "proposed", Value: 7, Outcome: OK}, true},
+		{Op{Kind: Get, Key: "undecided", ETag: "other", Value: 8, Outcome: OK}, false},
+	} {
+		if got := SurvivorsServe(&History{Ops: []Op{c.read}}, rows, unsettled); (len(got) == 0) != c.legal {
+			t.Errorf("%v: got the violations %v, want legal = %v", c.read, got, c.legal)
+		}
+	}
+}
