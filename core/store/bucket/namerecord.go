@@ -58,6 +58,30 @@ func (n nameRecord) equal(o nameRecord) bool {
 	return n.Stamp == o.Stamp && n.Incarnation.equal(o.Incarnation)
 }
 
+// orNewer returns the later of a register's record and a record that was published before the register was read. The
+// register is behind only if the voters that decided the published record are lost: rows reach the other nodes by
+// anti-entropy, but votes do not. Trusting the register would then let CreateBucket replace an existing bucket.
+func (n nameRecord) orNewer(published nameRecord) nameRecord {
+	if cmp.Or(cmp.Compare(published.Stamp, n.Stamp), cmp.Compare(published.WriteLock, n.WriteLock)) > 0 {
+		return published
+	}
+	return n
+}
+
+// readPublishedRecord reconstructs the record of a bucket name from this node's rows.
+func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
+	row, err := readLocal(s, s.rows.buckets, name)
+	n := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
+	b, live := row.toBucket(name, s.policies)
+	if err != nil || !live {
+		return n, err
+	}
+	lock, err := readLocal(s, s.rows.writeLocks, string(b.ID[:]))
+	n.WriteLock, n.Locked = lock.Count, lock.State != writesOpen
+	n.Versioning, n.Consumers, n.ObjectLock = lock.Versioning, lock.Consumers, b.ObjectLock != nil
+	return n, err
+}
+
 func decodeNameRecord(value []byte) (nameRecord, error) {
 	if value == nil {
 		return nameRecord{}, nil
@@ -87,13 +111,11 @@ var errStampTooOld = errors.New("timestamp too early")
 // the register, even if f rejects the change.
 func (s *Store) changeNameRecord(ctx context.Context, name string,
 	f func(now nameRecord) (bucketIncarnation, error)) (decided nameRecord, err error) {
-	row, err := readLocal(s, s.rows.buckets, name)
+	published, err := s.readPublishedRecord(name)
 	if err != nil {
 		return nameRecord{}, err
 	}
-	// the fallback if the register has never been written
-	before := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
-	decided = before
+	decided = published
 	for refused := false; ; {
 		stamp, err := s.clock.NowAfter(ctx, decided.Stamp)
 		if err != nil {
@@ -101,9 +123,7 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 		}
 		_, err = s.registers.Change(ctx, namePrefix+name, func(value []byte) ([]byte, error) {
 			now, err := decodeNameRecord(value)
-			if value == nil {
-				now = before
-			}
+			now = now.orNewer(published)
 			decided = now
 			if err != nil {
 				return nil, err

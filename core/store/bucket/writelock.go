@@ -111,7 +111,7 @@ var errLockChanged = errors.New("another node is changing the bucket")
 // Errors: the error from f; ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
 func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 	f func(now *nameRecord) error) (decided nameRecord, err error) {
-	row, err := readLocal(s, s.rows.buckets, name)
+	published, err := s.readPublishedRecord(name)
 	if err != nil {
 		return nameRecord{}, err
 	}
@@ -120,9 +120,7 @@ func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 		if err != nil {
 			return nil, err
 		}
-		if value == nil {
-			now = nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
-		}
+		now = now.orNewer(published)
 		if !now.Incarnation.Live || !bytes.Equal(now.Incarnation.ID, id[:]) {
 			return nil, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 		}

@@ -1,0 +1,64 @@
+package world
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
+	"granary/sim/sched"
+)
+
+// destroyAllButFirst destroys the other machines and declares them lost on the first one.
+func (c *client) destroyAllButFirst() {
+	c.t.Helper()
+	for _, m := range c.w.Machines[1:] {
+		c.w.Destroy(m)
+	}
+	c.w.mustRun(c.t, 15*time.Second)
+	for _, m := range c.w.Machines[1:] {
+		c.ok(c.w.operate(c.w.Machines[0], func(ctx context.Context, cluster *membership.Cluster) error {
+			return cluster.MarkNodeLost(ctx, m.ID)
+		}))
+	}
+}
+
+// A node that was offline while a bucket was created gets the bucket's rows afterwards, but not the votes on its name.
+// If only that node survives, its register still says that the name is free.
+func TestLastNodeKeepsBucketWhoseCreationItMissed(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("loss: an outdated register overrides the bucket") {
+		w, c := newBucket(t, 1, mutant)
+		last := w.Machines[0]
+		c.expect(200, "PUT", "/reused", nil)
+		c.expect(204, "DELETE", "/reused", nil)
+		w.mustRun(t, time.Second)
+
+		w.Kill(last)
+		c.from(1).expect(200, "PUT", "/reused", nil)
+		c.from(1).expect(200, "PUT", "/reused/a", []byte("content"))
+		c.ok(w.manage(w.Machines[1], func(ctx context.Context, s *bucket.Store) error {
+			b, err := s.ByName(ctx, "reused")
+			if err != nil {
+				return err
+			}
+			return s.SetVersioning(ctx, b, bucket.Versioned)
+		}))
+		w.mustRun(t, 15*time.Second)
+		w.Boot(last)
+		w.mustRun(t, time.Minute)
+		c.destroyAllButFirst()
+
+		// Many clients create their bucket before every upload. A refused deletion rewrites the versioning state.
+		c.from(0).do("PUT", "/reused", nil)
+		if got := c.do("GET", "/reused/a", nil).Code; (got == 200) != (mutant == "") {
+			t.Errorf("mutant %q: status %d after the bucket was created again", mutant, got)
+		}
+		if mutant == "" {
+			c.expect(409, "DELETE", "/reused", nil)
+			if c.expect(200, "PUT", "/reused/a", nil).Header().Get("X-Amz-Version-Id") == "" {
+				t.Error("the bucket is no longer versioned")
+			}
+		}
+	}
+}
