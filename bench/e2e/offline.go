@@ -15,7 +15,7 @@ import (
 )
 
 // runOfflineScenario checks that the last node of a cluster serves the bucket that allows offline reads, and no
-// other.
+// other until the remaining nodes are declared lost.
 func runOfflineScenario(ctx context.Context, s *testEnv) {
 	s.printHeading("Offline reads")
 	const allowed, other, key = "photos", "documents", "a"
@@ -68,6 +68,9 @@ func runOfflineScenario(ctx context.Context, s *testEnv) {
 			}
 		}
 		return nil
+	})
+	s.runStep("after a restart and accept-loss of the two others, it serves the other bucket too", func() error {
+		return checkLastNodeServes(ctx, c, client, other, key, content)
 	})
 }
 

@@ -20,6 +20,13 @@ type QuorumSet struct {
 	Read    int          // read quorum R, in the same unit
 	Zones   []ZoneQuorum // Nodes grouped by zone, sorted by name; nil if quorums count nodes
 	Code    ErasureCode  // zero if the version has no erasure code, and for the global tables
+
+	// Reduced is set if WithoutLostNodes has removed nodes.
+	Reduced bool
+	// Salvage is set if a loss has left too few nodes that are in sync. Every quorum then consists of all Nodes,
+	// each of which contributes the data that it has. StandIns is also set if no node of the set that was in sync
+	// has survived, in which case Nodes lists all surviving storage nodes.
+	Salvage, StandIns bool
 }
 
 // ZoneQuorum is the part of a QuorumSet that lies in one zone. The zone counts toward a write quorum when
@@ -141,6 +148,7 @@ func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 	if len(remaining) == 0 || len(remaining) == len(s.Nodes) {
 		return s
 	}
+	s.Reduced = true
 	if s.Zones == nil {
 		s.Nodes, s.Write, s.Read = remaining, min(s.Write, len(remaining)), min(s.Read, len(remaining))
 		return s

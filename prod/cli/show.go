@@ -291,12 +291,14 @@ func (c nodeRemoveCmd) evictNode(a *app) error {
 
 type nodeAcceptLossCmd struct {
 	Node string `arg:"" help:"Node name, ID or ID prefix."`
-	Yes  bool   `help:"Confirm the loss of any data held only by this node."`
+	Yes  bool   `help:"Confirm the loss. Recent writes, deletions and revocations may be undone."`
 }
 
 // Run declares a node's data permanently lost.
 func (c nodeAcceptLossCmd) Run(a *app) error {
 	return callAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), admin.AcceptLossRequest{Yes: c.Yes},
 		"node %s is marked as lost and is excluded from quorums\n"+
+			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
+			"The other nodes accept this within two minutes. Never start the lost node again\n"+
 			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
 }

@@ -48,6 +48,8 @@ var mutants = []mutant{
 	{"listing: one witness is enough", 0, Options{}, []check.ViolationKind{check.ListMissing}, ""},
 	{"membership: a rolled-back store serves", 24,
 		Options{Always: []fault.Kind{fault.Rollback}, Items: true, Span: time.Minute}, nil, ""},
+	{"loss: the last node waits for a witness", 0, Options{}, []check.ViolationKind{check.NotSalvaged}, ""},
+	{"loss: unsynced survivors do not serve", 0, Options{}, []check.ViolationKind{check.NotSalvaged}, ""},
 	{"k2v: the nearest replica judges", 6, Options{Items: true}, []check.ViolationKind{check.ItemUnseen}, ""},
 	{"k2v: token ignored", 6, Options{Items: true}, []check.ViolationKind{check.ItemSuperseded}, ""},
 	{"k2v: the last writer wins", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},

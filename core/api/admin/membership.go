@@ -118,7 +118,8 @@ func (h *Handler) acceptNodeLoss(r request, in AcceptLossRequest) (EmptyResponse
 		return EmptyResponse{}, err
 	}
 	if !in.Yes {
-		e := badRequest("data held only by node %s would be lost permanently: confirmation is required", displayName(n))
+		e := badRequest("data held only by node %s would be lost permanently, and recent writes, deletions and "+
+			"revocations may be undone: confirmation is required", displayName(n))
 		e.Hint = "losing one node of three does not require this: run granary layout remove, then granary " +
 			"layout apply"
 		return EmptyResponse{}, e

@@ -29,6 +29,9 @@ type Consensus interface {
 // members, updates this node's migration progress, and completes a layout decision that its proposer
 // abandoned. On the founder, it applies the first layout once enough nodes have joined.
 func (c *Cluster) runPeriodicTasks(ctx context.Context) {
+	if err := c.verifyStoreIfConfirmed(ctx); err != nil && ctx.Err() == nil {
+		c.env.Warn("the store could not be marked as verified", "err", err)
+	}
 	c.expireTokens(ctx)
 	c.disconnectRemoved()
 	if err := c.AnnounceSelf(ctx); err != nil && ctx.Err() == nil {

@@ -25,6 +25,7 @@ type derivedState struct {
 func deriveState(d document, form encodedDocument, prev *derivedState) *derivedState {
 	v := &derivedState{migration.NewRoutingState(d.Layouts, d.progressOf, prev.RoutingState), form,
 		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted()}
+	v.encrypted = v.encrypted && !slices.ContainsFunc(v.StandIns(), d.isUnencrypted)
 	roles, _ := d.effectiveStaged().DesiredRoles(d.Layout)
 	for _, r := range roles {
 		v.zones[r.Node] = r.Zone

@@ -189,6 +189,15 @@ func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerS
 	}
 	c.lock.Lock()
 	l.compared[peer] = true
+	c.lock.Unlock()
+	return c.verifyStoreIfConfirmed(ctx)
+}
+
+// verifyStoreIfConfirmed marks an unverified store as verified if enough witnesses have confirmed it. Fewer are needed
+// once nodes are marked as lost, and none on the last node, so this can become true without any response.
+func (c *Cluster) verifyStoreIfConfirmed(ctx context.Context) error {
+	c.lock.Lock()
+	l, doc := &c.incarnations, c.doc
 	n := 0
 	for _, id := range doc.rollbackWitnesses(c.env.Self()) {
 		if l.compared[id] {

@@ -92,12 +92,12 @@ func (c *Cluster) isRemovalConfirmed(ours document, node rt.NodeID, all map[rt.N
 
 // isSafeSuccessor reports whether v directly follows the current version and either retains a majority of the
 // voters or was accepted by this node as a voter. A forged layout alone therefore cannot hand the cluster to
-// other nodes.
+// other nodes, unless all voters are lost.
 func (c *Cluster) isSafeSuccessor(ours document, v *layout.Version, hash layout.Hash) bool {
 	if v.Number != ours.NewestNumber()+1 || v.Parent != ours.Layout.Hash() {
 		return false
 	}
-	if ours.votersExcept(rt.NodeID{}).HasWriteQuorum(v.IsStorageNode) {
+	if voters := ours.votersExcept(rt.NodeID{}); len(voters.Nodes) == 0 || voters.HasWriteQuorum(v.IsStorageNode) {
 		return true
 	}
 	accepted := c.acceptedVersion(ours)

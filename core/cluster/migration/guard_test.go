@@ -39,16 +39,16 @@ func TestGuardOfSteps(t *testing.T) {
 			plan         Plan
 			open, inSync bool
 		}{
-			{Plan{2, 2, 1}, true, true},
-			{Plan{2, 2, 4}, true, true},
-			{Plan{2, 2, 5}, true, mutant != ""},
-			{Plan{2, 2, 0}, true, false}, // the coordinator knows that the migration is over
-			{Plan{3, 2, 1}, true, false}, // a step of the next migration
-			{Plan{2, 1, 3}, false, true},
-			{Plan{2, 1, 4}, true, true},
-			{Plan{2, 1, 0}, false, true},
-			{Plan{1, 1, 0}, false, true}, // the coordinator does not know of the migration
-			{Plan{1, 1, 9}, false, true}, // a step of the migration before
+			{Plan{2, 2, 1, false}, true, true},
+			{Plan{2, 2, 4, false}, true, true},
+			{Plan{2, 2, 5, false}, true, mutant != ""},
+			{Plan{2, 2, 0, false}, true, false}, // the coordinator knows that the migration is over
+			{Plan{3, 2, 1, false}, true, false}, // a step of the next migration
+			{Plan{2, 1, 3, false}, false, true},
+			{Plan{2, 1, 4, false}, true, true},
+			{Plan{2, 1, 0, false}, false, true},
+			{Plan{1, 1, 0, false}, false, true}, // the coordinator does not know of the migration
+			{Plan{1, 1, 9, false}, false, true}, // a step of the migration before
 		} {
 			err := g.checkReadFence(tt.plan)
 			if (err == nil) != tt.open || err != nil && !errors.Is(err, ErrOldLayout) {
@@ -58,7 +58,7 @@ func TestGuardOfSteps(t *testing.T) {
 				t.Errorf("mutant %q: %+v: in sync: %v", mutant, tt.plan, got)
 			}
 		}
-		if g = (Guard{Newest: 2, Since: 1, Synced: 1}); g.checkReadFence(Plan{1, 1, 0}) != nil {
+		if g = (Guard{Newest: 2, Since: 1, Synced: 1}); g.checkReadFence(Plan{1, 1, 0, false}) != nil {
 			t.Error("a request is refused without a read fence")
 		}
 	}
@@ -70,7 +70,7 @@ func TestPlanMin(t *testing.T) {
 	for _, newest := range []uint64{1, 2} {
 		for anchor := max(newest, 2) - 1; anchor <= newest; anchor++ {
 			for step := range 4 {
-				plans = append(plans, Plan{newest, anchor, step})
+				plans = append(plans, Plan{newest, anchor, step, false})
 			}
 		}
 	}

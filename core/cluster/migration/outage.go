@@ -32,6 +32,9 @@ func (s *RoutingState) QuorumRequirements(reachable, hasSpace func(rt.NodeID) bo
 			nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 		}
 	}
+	for _, id := range s.StandIns() {
+		nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
+	}
 	c := outage.ClusterQuorums{Global: requirementsOf(s.Global, nodes, false), Zones: outage.NodeZones(live...)}
 	for _, view := range s.Parts {
 		c.Partitions = append(c.Partitions, requirementsOf(view, nodes, true))
@@ -44,13 +47,13 @@ func requirementsOf(v View, nodes map[rt.NodeID]*nodeAvailability, needsSpace bo
 	read := v.ReadSet()
 	n.Read = outage.QuorumRequirement{Set: read.ForReads(), Eligible: func(id rt.NodeID) bool {
 		node := nodes[id]
-		return node.reachable && node.holdsData(read.Version, v.Step)
+		return node.reachable && (read.Salvage || node.holdsData(read.Version, v.Step))
 	}}
 	for i, set := range v.Live {
 		n.Write = append(n.Write, outage.QuorumRequirement{Set: set, Eligible: func(id rt.NodeID) bool {
 			node := nodes[id]
 			stores := node.reachable && (node.hasSpace || !needsSpace)
-			return stores && (i != v.Read || node.holdsData(set.Version, v.Step))
+			return stores && (i != v.Read || set.Salvage || node.holdsData(set.Version, v.Step))
 		}})
 	}
 	return n

@@ -1,6 +1,8 @@
 package migration
 
 import (
+	"slices"
+
 	"granary/core/rt"
 )
 
@@ -38,8 +40,8 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWor
 	}
 	p.Version = wanted.Number
 	p.Sync = wanted.IsStorageNode(self) && guard.Synced < p.Version
-	p.TransferRegisters = s.Migrating() && !guard.Replacement && progress.RegistersTransferred < p.Newest &&
-		s.Before.IsStorageNode(self)
+	p.TransferRegisters = (!guard.Replacement || s.Global.Live[0].Salvage) &&
+		progress.RegistersTransferred < p.Newest && slices.Contains(s.outgoing, self)
 	return p, p.Sync || p.TransferRegisters
 }
 

@@ -56,7 +56,7 @@ func (s *RoutingState) FirstInSyncReplica(prefix layout.Prefix, reachable func(r
 	set := v.ReadSet()
 	for i := range set.Nodes {
 		id := set.Nodes[(i+int(prefix))%len(set.Nodes)]
-		if s.Node(id).holdsData(set.Version, v.Step) && reachable(id) {
+		if !set.StandIns && s.Node(id).holdsData(set.Version, v.Step) && reachable(id) {
 			return id, true
 		}
 	}
@@ -69,7 +69,7 @@ func (s *RoutingState) ReplicaHistogram(reachable func(rt.NodeID) bool) (counts 
 	for _, v := range s.Parts {
 		set := v.ReadSet()
 		n := layout.CountNodes(set.Nodes, func(id rt.NodeID) bool {
-			return s.Node(id).holdsData(set.Version, v.Step) && reachable(id)
+			return !set.StandIns && s.Node(id).holdsData(set.Version, v.Step) && reachable(id)
 		})
 		for len(counts) <= n {
 			counts = append(counts, 0)

@@ -13,7 +13,7 @@ func (s *RoutingState) highestFencedSteps() (one, two int) {
 	if !s.Migrating() {
 		return 0, 0
 	}
-	for _, id := range s.Before.StorageNodes() {
+	for _, id := range s.outgoing {
 		step := 0
 		switch n := s.Node(id); {
 		case n.ReadFenced >= s.NewestNumber():
@@ -28,9 +28,10 @@ func (s *RoutingState) highestFencedSteps() (one, two int) {
 
 // isReadFenced reports whether some node has read-fenced the previous version for the partitions in a step,
 // which implies that it found their set in the newest version readable. A single node might be lying, so its
-// fence counts only while that set really is readable.
+// fence counts only while that set really is readable. It also counts if the set has lost nodes, which may be the
+// ones that made it readable.
 func (s *RoutingState) isReadFenced(newest layout.QuorumSet, step int) bool {
-	return step <= s.fencedByTwo || step <= s.fencedByOne && s.isReadable(newest, step)
+	return step <= s.fencedByTwo || step <= s.fencedByOne && (s.isReadable(newest, step) || s.hasLostNodes(newest))
 }
 
 // isReadable reports whether a write quorum of a replica set of the newest version is in sync.
@@ -50,15 +51,14 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 	if !s.Migrating() || s.Node(self).ReadFenced >= s.NewestNumber() {
 		return 0
 	}
-	before := s.voterSet(s.Before)
 	transferred := s.progressMatches(func(n NodeProgress) bool { return n.RegistersTransferred >= s.NewestNumber() })
-	if !slices.Contains(before.Nodes, self) || !before.HasReadQuorum(transferred) {
+	if !slices.Contains(s.outgoing, self) || !s.outgoingVoters.HasReadQuorum(transferred) {
 		return 0
 	}
 	first := layout.LastStep + 1 // first step that cannot be fenced yet
 	for view := range s.allViews() {
 		if newest := view.Live[len(view.Live)-1]; view.Step < first && !s.isReadFenced(newest, view.Step) &&
-			!s.canReadFence(view, reachable, waitsFor) {
+			len(view.Live) > 1 && !s.canReadFence(view, reachable, waitsFor) {
 			first = view.Step
 		}
 	}
@@ -100,6 +100,6 @@ func (s *RoutingState) ReadsBlocked(reachable func(rt.NodeID) bool) bool {
 // partitions in a step.
 func (s *RoutingState) hasReadQuorum(set layout.QuorumSet, step int, reachable func(rt.NodeID) bool) bool {
 	return set.HasReadQuorum(func(id rt.NodeID) bool {
-		return reachable(id) && s.Node(id).holdsData(set.Version, step)
+		return reachable(id) && (set.Salvage || s.Node(id).holdsData(set.Version, step))
 	})
 }

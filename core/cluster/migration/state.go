@@ -26,6 +26,12 @@ type RoutingState struct {
 	// fencedByOne and fencedByTwo are the highest steps that at least one node, and at least two nodes, have
 	// read-fenced against the previous version.
 	fencedByOne, fencedByTwo int
+	// outgoing lists the nodes that transfer the registers of the previous version and read-fence it: its storage
+	// nodes, and their stand-ins if all of them are lost. outgoingVoters holds their quorums.
+	outgoing       []rt.NodeID
+	outgoingVoters layout.QuorumSet
+	// standIns caches the results of standInsFor by version. Only NewRoutingState adds to it.
+	standIns map[uint64][]rt.NodeID
 }
 
 // NewRoutingState computes the state for the given layouts and node progress. It reuses unchanged parts of prev, the
@@ -34,11 +40,14 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 	if prev == nil {
 		prev = &RoutingState{}
 	}
-	s := &RoutingState{Layouts: l, Node: node}
+	s := &RoutingState{Layouts: l, Node: node, standIns: map[uint64][]rt.NodeID{}}
 	if l.Layout == nil {
 		return s
 	}
 	s.steps = s.stepsOf(prev.steps)
+	if l.Migrating() {
+		s.findOutgoingNodes()
+	}
 	s.fencedByOne, s.fencedByTwo = s.highestFencedSteps()
 	s.newest = s.replicaSets(l.Layout, prev.newest)
 	partitions := l.Layout.Params.Partitions
@@ -68,27 +77,33 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 }
 
 // canReusePartitionViews reports whether the partition views of prev are still valid: no migration is
-// running, the layout
-// is the same, and no further node was lost.
+// running, the layout is the same, and none of its nodes is lost. After a loss, views depend on the nodes' progress.
 func (s *RoutingState) canReusePartitionViews(prev *RoutingState) bool {
 	return !s.Migrating() && !prev.Migrating() && s.steps.version == prev.steps.version &&
-		s.newest.version == prev.newest.version && s.newest.lost == prev.newest.lost
+		s.newest.version == prev.newest.version && s.newest.lost == 0
 }
 
 // buildView returns the view for partitions in the given step. It contains the replica set of the newest
 // version and, until it is retired, the set of the previous version.
 func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) View {
 	view := View{Layout: s.NewestNumber(), Live: newest, Step: step}
-	if len(before) == 0 {
+	if set := s.salvageIfNeeded(newest[0], step); set.Salvage {
+		view.Live = []layout.QuorumSet{set}
+	}
+	// If all new replicas are lost, no data has to move, because their stand-ins include the old replicas.
+	if len(before) == 0 || s.isEntirelyLost(newest[0]) {
 		return view
 	}
 	fenced := s.isReadFenced(newest[0], step)
 	if fenced && s.isSetRetired(before[0], step) {
 		return view
 	}
-	view.Live = []layout.QuorumSet{before[0], newest[0]}
+
+	old := s.salvageIfNeeded(before[0], step)
 	if fenced || s.allSynced(newest[0], step) {
-		view.Read = 1
+		view.Live, view.Read = []layout.QuorumSet{old, view.Live[0]}, 1
+	} else {
+		view.Live = []layout.QuorumSet{old, newest[0]} // the new replicas are not expected to be in sync yet
 	}
 	return view
 }
@@ -156,7 +171,7 @@ func (s *RoutingState) allSynced(set layout.QuorumSet, step int) bool {
 // only that version can reach neither a read nor a write quorum.
 func (s *RoutingState) isSetRetired(set layout.QuorumSet, step int) bool {
 	return !set.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool {
-		return !n.isReadFenced(s.NewestNumber(), step)
+		return !n.Lost && !n.isReadFenced(s.NewestNumber(), step)
 	}))
 }
 

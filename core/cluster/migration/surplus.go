@@ -30,8 +30,9 @@ func (s *RoutingState) DroppableRanges(self rt.NodeID) (surplus []PrefixRange, p
 }
 
 // canDropPartition reports whether a former replica may drop a partition. All nodes of the partition's only live set
-// must be in sync, and no coordinator may still be able to read from the former replica.
+// must be in sync, and no coordinator may still be able to read from the former replica. If a loss has left the
+// set with fewer nodes than a block has data fragments, the former replica's fragments are still needed.
 func (s *RoutingState) canDropPartition(v View, former rt.NodeID) bool {
-	return len(v.Live) == 1 && s.allSynced(v.Live[0], v.Step) &&
+	return len(v.Live) == 1 && len(v.Live[0].Nodes) >= v.Live[0].Code.Data && s.allSynced(v.Live[0], v.Step) &&
 		(!s.Migrating() || s.Node(former).isReadFenced(v.Layout, v.Step))
 }

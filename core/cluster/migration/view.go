@@ -23,7 +23,7 @@ func (v View) ReadSet() layout.QuorumSet { return v.Live[v.Read] }
 
 // Plan returns the Plan to send with requests based on this view, which replicas check against their guards.
 func (v View) Plan() Plan {
-	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step}
+	return Plan{Newest: v.Layout, Anchor: v.ReadSet().Version, Step: v.Step, Salvage: v.ReadSet().Salvage}
 }
 
 // Targets returns all nodes that receive a write, without duplicates: the live sets in order, followed by the

@@ -138,7 +138,7 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 }
 
 // admitVote rejects requests planned with an outdated layout, and all requests to a store that may have
-// forgotten earlier votes.
+// forgotten earlier votes, unless too few voters that remember theirs have survived.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
 func (r *Registers) admitVote(w kv.Reader, p migration.Plan) error {
@@ -146,7 +146,7 @@ func (r *Registers) admitVote(w kv.Reader, p migration.Plan) error {
 		return err
 	}
 	g, _ := migration.ReadGuard(w)
-	if g.Replacement || g.Unverified {
+	if g.Replacement && !p.Salvage || g.Unverified {
 		return migration.ErrSyncing
 	}
 	return nil

@@ -265,9 +265,11 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 		return view, err
 	}
 	view.Learners = nil
+	plan := view.Plan()
+	plan.Salvage = plan.Salvage || view.Live[0].Salvage // unlike for rows, the votes of both live sets count
 	round := quorum.StartRound(c.quorum, view.Targets(), 0, changeTimeout,
 		func(ctx context.Context, to rt.NodeID) (R, error) {
-			return call(ctx, to, view.Plan())
+			return call(ctx, to, plan)
 		})
 	defer round.FinishInBackground(bytes)
 	tally := quorum.NewTally(view, false)

@@ -14,7 +14,7 @@ const singleFailureReplicasMax = 4
 
 // classifyReplicas divides a partition's reachable, in-sync replicas into complete ones and partial ones,
 // which are missing blocks. lists select the partitions that count as incomplete from a node's report. A node
-// that failed to report counts as partial.
+// that failed to report counts as partial, and so do the nodes of a salvage set, which serve without being in sync.
 func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layout.Prefix) (complete,
 	partial []rt.NodeID) {
 	parts := s.cluster.Needs.Partitions
@@ -27,7 +27,7 @@ func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layou
 			_, found := slices.BinarySearch(list(s.reports[id]), first)
 			return found
 		})
-		if lacks || s.reports[id].failed {
+		if lacks || parts[p].Read.Set.Salvage || s.reports[id].failed {
 			partial = append(partial, id)
 		} else {
 			complete = append(complete, id)

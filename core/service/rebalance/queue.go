@@ -45,7 +45,7 @@ func (s partitionToCopy) compare(o partitionToCopy) int {
 // sourceRequirement returns the layout version and migration step that a node must have synced before the
 // partition may be copied from it.
 func (s partitionToCopy) sourceRequirement() migration.SourceRequirement {
-	return migration.SourceRequirement{Synced: s.Set.Version, Step: s.step}
+	return migration.SourceRequirement{Synced: s.Set.Version, Step: s.step, Salvage: s.Set.Salvage}
 }
 
 func (s partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {

@@ -198,7 +198,7 @@ func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error),
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		asked, wants := req, v.ReadSet().ForReads()
 		asked.Plan = v.Plan()
-		if nearestOnly {
+		if nearestOnly && !wants.Salvage { // the nearest node of a salvage set may have no rows at all
 			wants.Write, wants.Zones = 1, nil
 		}
 		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject)

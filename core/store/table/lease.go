@@ -72,8 +72,11 @@ type heartbeat struct {
 	Rows   merkle.Digest `cbor:"3,keyasint"`
 }
 
-// inSyncWith reports whether the node's store has every write that was acknowledged under a layout version.
-func (p heartbeat) inSyncWith(version uint64) bool { return p.Since <= version && version <= p.Synced }
+// countsIn reports whether the node counts toward a quorum of the voters. Its store must have every write that was
+// acknowledged under their layout version, unless too few such stores have survived.
+func (p heartbeat) countsIn(voters layout.QuorumSet) bool {
+	return voters.Salvage || p.Since <= voters.Version && voters.Version <= p.Synced
+}
 
 // localHeartbeat returns this node's heartbeat, which covers all rows that the node acknowledged before the
 // call.
@@ -133,7 +136,7 @@ func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
 		return
 	}
 	mine, err := t.localHeartbeat()
-	if err != nil || !theirs.inSyncWith(view.ReadSet().Version) || theirs.Newest > mine.Newest {
+	if err != nil || !theirs.countsIn(view.ReadSet()) || theirs.Newest > mine.Newest {
 		return // the voter may lack rows, or coordinators may no longer write to it
 	}
 	if theirs.Rows != mine.Rows {
@@ -169,7 +172,7 @@ func (l *globalLease) markSynced(voter rt.NodeID, at time.Duration, set layout.Q
 // caller to complete. The caller must hold l.lock.
 func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Duration) (renewed *rt.Future[struct{}]) {
 	at := func(id rt.NodeID) time.Duration {
-		if id == l.t.env.Self() && mine.inSyncWith(set.Version) {
+		if id == l.t.env.Self() && mine.countsIn(set) {
 			return now
 		}
 		if at, ok := l.syncedAt[id]; ok {
@@ -349,7 +352,8 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 		return err
 	}
 	start, set := l.t.env.Now(), view.ReadSet()
-	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step}
+	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step,
+		Salvage: set.Salvage}
 	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.GlobalRanges(), source,
 		func(context.Context, int) error { return nil })
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -209,7 +209,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	case Monotonic:
 		set.Write = max(set.Read, set.Write)
 	case Eventual:
-		set.Write, first, hedgeDelay = 1, 1, t.topology.HedgeDelay(nodes)
+		if !set.Salvage {
+			set.Write, first, hedgeDelay = 1, 1, t.topology.HedgeDelay(nodes)
+		}
 	default:
 		set.Write = set.Read
 	}

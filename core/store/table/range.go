@@ -313,7 +313,7 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	set, first, hedgeDelay := a.view.ReadSet().ForReads(), 0, time.Duration(0)
-	if a.nearest {
+	if a.nearest && !set.Salvage {
 		set, first, hedgeDelay = layout.QuorumSet{Nodes: set.Nodes, Write: 1}, 1, nearestHedgeDelay
 	}
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,

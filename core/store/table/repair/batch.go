@@ -90,7 +90,7 @@ func (r *Repairer) inSync(snap kv.Reader, p layout.Prefix) bool {
 	view, err := r.topology.View(p)
 	return err == nil && slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool {
 		plan := view.Plan()
-		plan.Anchor = set.Version
+		plan.Anchor, plan.Salvage = set.Version, false
 		return slices.Contains(set.Nodes, r.env.Self()) && migration.AdmitRead(r.env, snap, plan) == nil
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
+	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -23,6 +24,9 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
 	if len(others) == 0 {
 		return row, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
+	}
+	if (set.Reduced || set.Salvage) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
+		set = layout.QuorumSet{Nodes: others, Read: len(others)} // the other replicas will never return
 	}
 	table, _, _ := s.Describe()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
