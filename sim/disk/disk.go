@@ -83,7 +83,7 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 			d.image.capacityBytes(), size)
 	}
 	d.image.used += size // space of the temporary file, which is then renamed
-	n, err := d.writeTempFile(data)
+	n, err := d.writeTempFile(h, data)
 	if err != nil {
 		d.image.used -= size
 		return err
@@ -105,7 +105,7 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 }
 
 // writeTempFile writes data to a temporary file and syncs it, ready to be renamed.
-func (d *Disk) writeTempFile(data []byte) (*inode, error) {
+func (d *Disk) writeTempFile(h block.Hash, data []byte) (*inode, error) {
 	n := &inode{data: append(make([]byte, 0, len(data)), data...)}
 	if err := d.simulateIO(len(data)); err != nil { // create and write
 		return nil, err
@@ -114,6 +114,9 @@ func (d *Disk) writeTempFile(data []byte) (*inode, error) {
 	if d.image.MisdirectNext > 0 && d.image.misdirectPage(r, n) {
 		d.image.MisdirectNext--
 		d.env.Sometimes("disk: misdirected write", true)
+		if d.image.OnChange != nil {
+			d.image.OnChange(h) // the fault may be over by the time of the rename
+		}
 	}
 	if err := d.sync(); err != nil {
 		return nil, err

@@ -30,7 +30,8 @@ type Image struct {
 	// Interrupt, if not nil, is called once, by the next Write, between its rename and its directory sync. It
 	// is a hook for cutting the power at the worst moment.
 	Interrupt func()
-	// OnChange, if not nil, is called whenever a Write or Remove has become visible. It must not block.
+	// OnChange, if not nil, is called whenever a Write or Remove has become visible, and when a Write is
+	// misdirected. It must not block.
 	OnChange func(block.Hash)
 
 	files    *btree.BTreeG[*dirEntry]
