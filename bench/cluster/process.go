@@ -19,11 +19,10 @@ type process struct {
 
 // startLogged runs a command in the background with its output appended to the file log.
 func startLogged(cmd *exec.Cmd, log string) (*process, error) {
-	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	out, err := OpenLog(log)
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close() // the child has its own descriptor
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = DieWithParent()
 	if err := cmd.Start(); err != nil {

@@ -15,9 +15,14 @@ export const browser = await require("playwright-core").chromium.launch({
 
 process.setMaxListeners(0); // each child process and temporary folder adds a listener for the exit
 
-// start runs a program of bin, and returns it with the first line that it prints.
+// start runs a program of bin, and returns it with the first line that it prints. A panic in its log ends the
+// script.
 export async function start(name, ...args) {
-  const child = spawn(bin + name, args, { stdio: ["ignore", "pipe", "inherit"] });
+  const child = spawn(bin + name, args, { stdio: ["ignore", "pipe", "pipe"] });
+  createInterface(child.stderr).on("line", line => {
+    if (line.includes("level=ERROR msg=panic ")) throw new Error(line);
+    console.error(line);
+  });
   process.on("exit", () => child.kill());
   for await (const line of createInterface(child.stdout)) return { child, line };
   throw new Error(`${name} ${args.join(" ")} ended without a word`);

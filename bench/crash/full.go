@@ -48,7 +48,8 @@ func CheckFullDisk(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() {
-		if out, e := exec.Command("umount", folder).CombinedOutput(); e != nil {
+		// The unmount is lazy because the node's log stays open; see cluster.OpenLog.
+		if out, e := exec.Command("umount", "--lazy", folder).CombinedOutput(); e != nil {
 			err = errors.Join(err, fmt.Errorf("umount %s: %w: %s", folder, e, out))
 		}
 	}()

@@ -137,13 +137,17 @@ func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
 	}
 	m.server = exec.CommandContext(ctx, m.binary, "mail", "serve", "--bucket", ownBucket, "--listen", m.listen[0],
 		"--submission-listen", m.listen[1], "--web-listen", m.listen[2])
-	m.server.Env, m.server.Stderr, m.server.SysProcAttr = m.env, os.Stderr, cluster.DieWithParent()
+	log, err := cluster.OpenLog(filepath.Join(m.home, "serve.log"))
+	if err != nil {
+		return err
+	}
+	m.server.Env, m.server.Stderr, m.server.SysProcAttr = m.env, log, cluster.DieWithParent()
 	out, err := m.server.StdoutPipe()
 	if err := errors.Join(err, m.server.Start()); err != nil {
 		return err
 	}
 	if _, err := out.Read(make([]byte, 1024)); err != nil { // it prints its addresses once it listens
-		return fmt.Errorf("mail serve has ended: %w", err)
+		return fmt.Errorf("mail serve has ended: %w; see %s", err, log.Name())
 	}
 	password := string(m.secrets["password"])
 	received := "Subject: " + m.newSecret("subject") + "\r\n\r\n" + m.newSecret("received text")

@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"granary/bench/cluster"
 	"granary/bench/report"
 )
 
@@ -41,7 +42,7 @@ func (c Command) Run(args []string) error {
 		fmt.Fprintf(h.Flags.Output(), "bench %s: %s\n\nFlags:\n", c.Name, c.Summary)
 		h.Flags.PrintDefaults()
 	}
-	err := c.Main(ctx, h)
+	err := errors.Join(c.Main(ctx, h), cluster.CheckPanics())
 	if h.Dir == "" {
 		return err
 	}

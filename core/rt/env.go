@@ -106,6 +106,12 @@ type Env interface {
 	// Always asserts that cond holds. In production a violation is logged and counted; in the simulator it
 	// fails the run. If a violation must stop the node, panic with Broken instead.
 	Always(cond bool, what string)
+
+	// RecordPanic records a recovered panic. In the simulator it fails the run, unless the value is an
+	// InjectedPanic. Only this package may call it; other code uses Guard or ReportPanic.
+	RecordPanic(p *PanicError)
+	// PanicCount returns the number of panics that were recovered since the node started.
+	PanicCount() int64
 }
 
 // Work is a kind of CPU-intensive computation whose time is accounted for by Env.Charge.

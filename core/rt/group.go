@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"runtime/debug"
 	"time"
 )
 
@@ -52,14 +50,21 @@ func (g *Group) Go(name string, f func(ctx context.Context) error) {
 var restartBackoff = Backoff{Min: 100 * time.Millisecond, Max: time.Minute}
 
 // Keep starts f as a task that runs for the lifetime of the node. A panic is logged and counted as in Go, and
-// f is restarted with exponential backoff. A Broken panic stops the node.
+// f is restarted with exponential backoff, which starts over once f has run for a minute. A Broken panic stops
+// the node.
 func (g *Group) Keep(name string, f func(ctx context.Context) error) {
 	g.Go(name, func(ctx context.Context) error {
 		for retry := 0; ; retry++ {
+			began := g.env.Now()
 			err := Guard(g.env, name, func() error { return f(ctx) })
 			var panicked *PanicError
 			if !errors.As(err, &panicked) {
 				return err
+			}
+
+			// Without the reset, a few panics spread over a year would add up to the longest delay.
+			if g.env.Now()-began >= restartBackoff.Max {
+				retry = 0
 			}
 			if err := g.env.Sleep(ctx, restartBackoff.Delay(retry)); err != nil {
 				return err
@@ -148,32 +153,4 @@ func (g *Group) Live() int {
 	g.lock.Lock()
 	defer g.lock.Unlock()
 	return g.live
-}
-
-// PanicError is the error for a panic that Guard recovered.
-type PanicError struct {
-	Task  string
-	Value any
-	Stack []byte
-}
-
-func (p *PanicError) Error() string { return fmt.Sprintf("panic in %s: %v", p.Task, p.Value) }
-
-// Guard calls f and converts a panic into a PanicError, which it also logs and counts. A Broken panic is
-// propagated, because the node must stop.
-func Guard(env Env, name string, f func() error) (err error) {
-	defer func() {
-		v := recover()
-		if v == nil {
-			return
-		}
-		if b, ok := v.(Broken); ok {
-			panic(b)
-		}
-		p := &PanicError{Task: name, Value: v, Stack: debug.Stack()}
-		env.Count("panics_total", 1, "task", name)
-		env.Error("panic", "task", name, "value", fmt.Sprint(v), "stack", string(p.Stack))
-		err = p
-	}()
-	return f()
 }

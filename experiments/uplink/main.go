@@ -21,6 +21,7 @@ import (
 	"syscall"
 	"time"
 
+	"granary/bench/cluster"
 	"granary/bench/report"
 	"granary/netsim/wan"
 )
@@ -63,7 +64,7 @@ func main() {
 	e, err := parseFlags()
 	if err == nil {
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-		err = e.run(ctx)
+		err = errors.Join(e.run(ctx), cluster.CheckPanics())
 		stop()
 	}
 	if err != nil {

@@ -94,7 +94,12 @@ func (c mailServeCmd) Run(a *app) error {
 		limiter := inbound.NewConnLimiter(inbound.LimiterOptions{Listener: protocol, Max: maxLocalMailConns, Log: log})
 		server.Serve(protocol, &inbound.Listener{Listener: l, Limiter: limiter})
 	}
-	web := &http.Server{Handler: server.WebHandler(mailserver.WebConfig{}), ReadTimeout: requestTimeout}
+	pages := server.WebHandler(mailserver.WebConfig{})
+	web := &http.Server{ReadTimeout: requestTimeout,
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer inbound.AbortOnPanic(env)
+			pages.ServeHTTP(w, r)
+		})}
 	defer web.Close()
 	go web.Serve(page)
 	a.printf("Serving the mail of %q at smtp://%s and imap://%s. Passwords and keys stay on this machine.\n", address,

@@ -22,6 +22,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
 
@@ -95,6 +96,9 @@ func startGranaryWithInput(t *testing.T, dir, in string, args ...string) *proces
 	t.Cleanup(func() {
 		p.cmd.Process.Kill()
 		<-p.done
+		if err := paniclog.Check(p.output()); err != nil {
+			t.Error(err)
+		}
 	})
 	return p
 }

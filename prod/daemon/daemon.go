@@ -339,7 +339,7 @@ func asSecure(next http.Handler) http.Handler {
 func (d *Daemon) startHTTPServer(l net.Listener, s *http.Server) {
 	d.servers = append(d.servers, s)
 	go func() {
-		if err := inbound.RunHTTPServer(s, l); !errors.Is(err, http.ErrServerClosed) {
+		if err := inbound.RunHTTPServer(d.env, s, l); !errors.Is(err, http.ErrServerClosed) {
 			d.failed <- fmt.Errorf("serve at %s: %w", l.Addr(), err)
 		}
 	}()

@@ -22,6 +22,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/prod/config"
+	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
 
@@ -63,7 +64,12 @@ func start(t testing.TB, opts Options) *Daemon {
 	if err != nil {
 		t.Fatalf("%v\n%v", err, opts.Log)
 	}
-	t.Cleanup(func() { d.StopWithShortTimeout() })
+	t.Cleanup(func() {
+		d.StopWithShortTimeout()
+		if err := paniclog.Check(fmt.Sprint(opts.Log)); err != nil {
+			t.Error(err)
+		}
+	})
 	return d
 }
 

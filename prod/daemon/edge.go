@@ -32,6 +32,7 @@ const (
 // flows, so that only a stalled client is disconnected.
 func (e *clientGuardHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer e.env.ReportFatalPanic()
+	defer inbound.AbortOnPanic(e.env)
 	s := &deadlineExtendingWriter{ResponseWriter: w, control: http.NewResponseController(w),
 		stallTimeout: e.stallTimeout}
 	s.extendWriteDeadline() // the previous request's deadline may have passed

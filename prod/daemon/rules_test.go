@@ -94,7 +94,7 @@ func TestFullDiskRejectsOnlyDataWrites(t *testing.T) {
 func survives(t *testing.T, d *Daemon,
 	work func(g *rt.Group, name string, f func(context.Context) error)) error {
 	t.Helper()
-	panics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("in a request") })
+	panics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(rt.InjectedPanic("in a request")) })
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func survives(t *testing.T, d *Daemon,
 	g := rt.NewGroup(d.env, d.env.Background())
 	work(g, "worker", func(context.Context) error {
 		if runs++; runs < 3 {
-			panic("in a worker")
+			panic(rt.InjectedPanic("in a worker"))
 		}
 		return nil
 	})
@@ -123,10 +123,14 @@ func survives(t *testing.T, d *Daemon,
 	}
 	_, text := get(t, overSocket(d), "http://x/metrics")
 	for _, want := range []string{`granary_panics_total{task="worker"} 2`,
+		`granary_panics_total{task="http request"} 2`,
 		`granary_worker_restarts_total{task="worker"} 2`} {
 		if !strings.Contains(text, want) {
 			return fmt.Errorf("the metrics lack %s", want)
 		}
+	}
+	if _, status := get(t, overSocket(d), "http://x/v1/status"); !strings.Contains(status, "(panics: 4)") {
+		return fmt.Errorf("the status has no warning: %s", status)
 	}
 	return nil
 }
@@ -150,7 +154,7 @@ func TestPanicsAreContained(t *testing.T) {
 		t.Error(err)
 	}
 	g := rt.NewGroup(d.env, d.env.Background())
-	g.Go("task", func(context.Context) error { panic("a mere panic") })
+	g.Go("task", func(context.Context) error { panic(rt.InjectedPanic("a mere panic")) })
 	if err := g.Wait(); err == nil || len(codes) > 0 {
 		t.Errorf("a mere panic: %v, and %d ends of the process", err, len(codes))
 	}

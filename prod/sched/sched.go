@@ -9,6 +9,7 @@ import (
 	crand "crypto/rand"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
@@ -35,6 +36,7 @@ type Env struct {
 	tasks  sync.WaitGroup
 	idle   idleWorkers
 	fatal  func(rt.Broken)
+	panics atomic.Int64
 
 	mu      sync.Mutex
 	streams map[string]*rand.Rand
@@ -189,6 +191,12 @@ func (e *Env) Always(cond bool, what string) {
 		e.Error("invariant violated; please report this bug", "what", what)
 	}
 }
+
+// RecordPanic implements rt.Env.
+func (e *Env) RecordPanic(*rt.PanicError) { e.panics.Add(1) }
+
+// PanicCount implements rt.Env.
+func (e *Env) PanicCount() int64 { return e.panics.Load() }
 
 type waiter struct{ ch chan struct{} }
 

@@ -24,6 +24,7 @@ type Env struct {
 	paused      bool
 	deferred    []*task // runnable tasks held back while the node is paused
 	incarnation int     // number of earlier incarnations
+	panics      int64
 	root        *simCtx
 	tasks       taskList
 	coreFreeAt  []time.Duration // virtual time at which each core becomes idle
@@ -336,6 +337,17 @@ func (e *Env) Always(cond bool, what string) {
 		e.s.Fail(fmt.Errorf("node %s: always violated: %s", e.name, what))
 	}
 }
+
+// RecordPanic implements rt.Env. It fails the run unless the panic was injected.
+func (e *Env) RecordPanic(p *rt.PanicError) {
+	e.panics++
+	if _, injected := p.Value.(rt.InjectedPanic); !injected && !e.dead {
+		e.s.Fail(fmt.Errorf("node %s: %w\n%s", e.name, p, p.Stack))
+	}
+}
+
+// PanicCount implements rt.Env.
+func (e *Env) PanicCount() int64 { return e.panics }
 
 // Mutant reports whether Options.Mutants enables the deliberate bug with the given name.
 func (e *Env) Mutant(name string) bool { return e.s.mutantEnabled(name) }

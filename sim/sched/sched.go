@@ -110,7 +110,7 @@ func (s *Sched) deriveRand(name string) *rand.Rand {
 var ErrStalled = errors.New("sched: every task waits and no timer is set")
 
 // Run advances virtual time by d and runs all tasks and timers that are due. It returns the first failure of
-// the run: a panic in a task, a violated Always, or the error given to Fail.
+// the run: a panic in a task, even a recovered one, a violated Always, or the error given to Fail.
 func (s *Sched) Run(d time.Duration) error {
 	end := rt.AddDurations(s.now, d)
 	for s.step(end) {

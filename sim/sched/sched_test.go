@@ -242,6 +242,7 @@ func TestRuntimeMisusePanics(t *testing.T) {
 			}
 		}, "without waiting"},
 		{"always", func(env *Env) { env.Always(false, "water is dry") }, "water is dry"},
+		{"recovered panic", func(e *Env) { _ = rt.Guard(e, "guarded", func() error { panic("boom") }) }, "boom"},
 		{"panic", func(*Env) { panic("boom") }, "boom"},
 		{"stall", func(env *Env) { env.NewWaiter().Park(rt.Forever) }, "every task waits"},
 	}
@@ -375,5 +376,28 @@ func TestRestartDoesNotAffectOtherStreams(t *testing.T) {
 	}
 	if first(0) != first(5) {
 		t.Error("the streams of n2 depend on the restarts of n1")
+	}
+}
+
+// The delay before a task is restarted grows while it keeps panicking, and starts over after a long run.
+func TestRestartDelayResets(t *testing.T) {
+	s := New(Options{})
+	defer s.Stop()
+	env := s.NewEnv(rt.NodeID{1}, "node")
+	runs := []time.Duration{0, 0, 0, time.Hour, 0}
+	var delays []time.Duration
+	var panickedAt time.Duration
+	rt.NewGroup(env, env.Background()).Keep("worker", func(ctx context.Context) error {
+		if delays = append(delays, s.Now()-panickedAt); len(delays) > len(runs) {
+			return nil
+		}
+		_ = env.Sleep(ctx, runs[len(delays)-1])
+		panickedAt = s.Now()
+		panic(rt.InjectedPanic("boom"))
+	})
+	const ms = time.Millisecond
+	want := []time.Duration{0, 100 * ms, 200 * ms, 400 * ms, 100 * ms, 200 * ms}
+	if err := s.Run(2 * time.Hour); err != nil || !slices.Equal(delays, want) || env.PanicCount() != 5 {
+		t.Errorf("%v; %d panics with the delays %v, want %v", err, env.PanicCount(), delays, want)
 	}
 }

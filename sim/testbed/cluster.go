@@ -105,23 +105,14 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 	o := machine.Options{Net: net.DefaultOptions(), Topology: topologyOrDefault(cfg.Topology), Disk: disk.SSDTiming(),
 		Sched: sched.Options{Seed: cfg.Seed, Shuffle: s.Shuffle, YieldPerMille: s.YieldPerMille, Buggify: s.Buggify,
 			ClockStartMax: s.ClockStartMax, Mutants: cfg.Mutants}}
-	var c *Cluster
-	o.Sched.Log = func(l sched.LogLine) {
-		if cfg.Recorder != nil {
-			cfg.Recorder.Log(l)
-		}
-		if l.Level == "error" && l.Msg == "panic" { // rt.Guard has recovered from it, as in production
-			c.Sched.Fail(errors.New(l.String()))
-		}
-	}
 	if cfg.Recorder != nil {
-		o.Net.Observe = cfg.Recorder.Observe
+		o.Sched.Log, o.Net.Observe = cfg.Recorder.Log, cfg.Recorder.Observe
 	}
 	machines, err := machine.NewCluster(o)
 	if err != nil {
 		return nil, err
 	}
-	c = &Cluster{Cluster: machines, Timeout: DefaultTimeout, commitLatency: s.CommitLatency, open: open,
+	c := &Cluster{Cluster: machines, Timeout: DefaultTimeout, commitLatency: s.CommitLatency, open: open,
 		routes: map[rt.NodeID]rpc.Route{}, running: map[string]process{}}
 	for i, m := range c.Machines {
 		c.members, c.routes[m.ID] = append(c.members, m.ID), rpc.Route{Addr: o.Topology.Nodes[i].Addr()}

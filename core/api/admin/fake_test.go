@@ -46,11 +46,13 @@ type noWaiter struct{ rt.Waiter }
 
 func (noWaiter) Unpark() {}
 
-func (e *testEnv) Self() rt.NodeID      { return self }
-func (e *testEnv) NewLock() rt.Locker   { return noLock{} }
-func (e *testEnv) NewWaiter() rt.Waiter { return noWaiter{} }
-func (e *testEnv) Now() time.Duration   { return time.Second }
-func (e *testEnv) Wall() time.Time      { return epoch }
+func (e *testEnv) RecordPanic(*rt.PanicError) {}
+func (e *testEnv) PanicCount() int64          { return 0 }
+func (e *testEnv) Self() rt.NodeID            { return self }
+func (e *testEnv) NewLock() rt.Locker         { return noLock{} }
+func (e *testEnv) NewWaiter() rt.Waiter       { return noWaiter{} }
+func (e *testEnv) Now() time.Duration         { return time.Second }
+func (e *testEnv) Wall() time.Time            { return epoch }
 func (e *testEnv) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, d)
 }

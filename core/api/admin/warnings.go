@@ -15,7 +15,7 @@ import (
 func (h *Handler) collectWarnings(ctx context.Context, f ProcessInfo, c membership.Status,
 	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
-	list := slices.Concat(local, layoutWarnings(f, c), h.peerDiskWarnings(c), DuplicateNameWarnings(s.Nodes),
+	list := slices.Concat(local, layoutWarnings(f, c), h.peerWarnings(c), DuplicateNameWarnings(s.Nodes),
 		h.delayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(), peerCorruptionWarnings(s.Nodes))
 	if h.Alerts != nil {
 		list = append(list, h.Alerts.Warnings()...)
@@ -32,6 +32,7 @@ func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warn
 	list.AddIf(hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "clock-offset", "",
 		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
 		c.ClockOffset.Round(time.Millisecond))
+	list = append(list, panicWarnings("this node", h.Env.PanicCount())...)
 	var err error
 	if h.Blocks != nil {
 		var lost int64
@@ -71,6 +72,14 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 		list.AddIf(d.Error != "" && !lost, "disk-failed", d.Path, "the disk at %s is offline until the node "+
 			"restarts: %s; its blocks are being fetched from other nodes: see granary job list", d.Path, d.Error)
 	}
+	return list
+}
+
+// panicWarnings returns a warning if a node has recovered from any panic.
+func panicWarnings(node string, count int64) (list health.Warnings) {
+	list.AddIf(count > 0, "panic", "", "%s has recovered from internal errors (panics: %d), which are bugs in "+
+		"granary: please report the lines with \"panic\" in its log; restarting the node clears this warning",
+		node, count)
 	return list
 }
 
@@ -119,13 +128,13 @@ func layoutWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 	return list
 }
 
-// peerDiskWarnings returns warnings about the full or failed disks that connected peers report.
-func (h *Handler) peerDiskWarnings(c membership.Status) (list health.Warnings) {
+// peerWarnings returns warnings about the panics and the full or failed disks that connected peers report.
+func (h *Handler) peerWarnings(c membership.Status) (list health.Warnings) {
 	for _, n := range c.Nodes {
 		if n.ID == h.Env.Self() || !n.Connected {
 			continue
 		}
-		var reported health.Warnings
+		reported := panicWarnings("node "+displayName(n), n.Panics)
 		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
 			"rejects new data: free up space or enlarge the disk; to place less data on it, run granary layout "+
 			"assign %[1]s --capacity SIZE and granary layout apply", displayName(n))

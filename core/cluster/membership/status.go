@@ -113,6 +113,9 @@ type NodeStatus struct {
 	// Starts is the number of times the node's store was started. A peer's start is counted once its store
 	// has been verified.
 	Starts uint64
+	// Panics is the number of panics from which the member has recovered since it started. Only a health survey
+	// sets it.
+	Panics int64
 	// Disks is the disk state that the member last reported.
 	Disks DiskState
 	// Bandwidth is the measured throughput from this node to the member in bytes per second, or 0 if unknown.

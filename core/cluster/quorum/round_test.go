@@ -120,7 +120,7 @@ func TestNextEndsWithItsContext(t *testing.T) {
 func TestPanicIsAnAnswer(t *testing.T) {
 	inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
 		r := StartRound(e, three[:1], 0, time.Hour,
-			func(context.Context, rt.NodeID) (int, error) { panic("oops") })
+			func(context.Context, rt.NodeID) (int, error) { panic(rt.InjectedPanic("oops")) })
 		reply, err := r.Next(env.Background(), 0)
 		if p := (*rt.PanicError)(nil); err != nil || !errors.As(reply.Err, &p) {
 			t.Errorf("got %v, %v", reply.Err, err)

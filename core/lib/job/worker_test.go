@@ -28,7 +28,7 @@ func TestWorkerIdlesAndBacksOff(t *testing.T) {
 		return func() (time.Duration, error) { return d, nil }
 	}
 	fail := func() (time.Duration, error) { return 0, full }
-	boom := func() (time.Duration, error) { panic("boom") }
+	boom := func() (time.Duration, error) { panic(rt.InjectedPanic("boom")) }
 	soon := func() (time.Duration, error) { return time.Second, full }
 	run(t, func(env rt.Env) {
 		j := job.NewRegistry(env).NewJob("scrub", "blocks")

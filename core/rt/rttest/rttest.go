@@ -320,7 +320,7 @@ func testGroupWait(t *testing.T, env rt.Env) {
 	})
 	g.Go("b", func(ctx context.Context) error {
 		env.Sleep(ctx, time.Millisecond)
-		panic("boom")
+		panic(rt.InjectedPanic("boom"))
 	})
 	if err := g.Wait(); !errors.Is(err, first) {
 		t.Errorf("Wait = %v, want the first error", err)
@@ -329,9 +329,9 @@ func testGroupWait(t *testing.T, env rt.Env) {
 		t.Errorf("%d tasks live after Wait", g.Live())
 	}
 	alone := rt.NewGroup(env, env.Background())
-	alone.Go("b", func(context.Context) error { panic("boom") })
+	alone.Go("b", func(context.Context) error { panic(rt.InjectedPanic("boom")) })
 	var p *rt.PanicError
-	if err := alone.Wait(); !errors.As(err, &p) || p.Value != "boom" {
+	if err := alone.Wait(); !errors.As(err, &p) || p.Value != rt.InjectedPanic("boom") {
 		t.Errorf("Wait = %v, want PanicError boom", err)
 	}
 }
@@ -358,7 +358,8 @@ func testEach(t *testing.T, env rt.Env) {
 		}
 	}
 	var panicked *rt.PanicError
-	err := rt.Each(env.Background(), env, "piece", 2, 2, func(context.Context, int) error { panic("piece") })
+	err := rt.Each(env.Background(), env, "piece", 2, 2,
+		func(context.Context, int) error { panic(rt.InjectedPanic("piece")) })
 	if !errors.As(err, &panicked) {
 		t.Errorf("a panic was reported as %v", err)
 	}
@@ -370,7 +371,7 @@ func testKeepRestarts(t *testing.T, env rt.Env) {
 	began := env.Now()
 	g.Keep("worker", func(context.Context) error {
 		if runs++; runs < 3 {
-			panic("boom")
+			panic(rt.InjectedPanic("boom"))
 		}
 		return done
 	})
@@ -382,7 +383,7 @@ func testKeepRestarts(t *testing.T, env rt.Env) {
 	}
 	ended := rt.NewGroup(env, env.Background())
 	ended.Cancel()
-	ended.Keep("worker", func(context.Context) error { panic("boom") })
+	ended.Keep("worker", func(context.Context) error { panic(rt.InjectedPanic("boom")) })
 	if err := ended.Wait(); !errors.Is(err, context.Canceled) {
 		t.Errorf("Wait = %v, want a cancelled group not to restart its worker", err)
 	}

@@ -45,6 +45,11 @@ func (s ClusterSurvey) classifyReplicas(p int, lists ...func(nodeReport) []layou
 // are only known to survive one failure, so it also does with a code whose quorums tolerate more.
 func (s ClusterSurvey) Status() membership.Status {
 	c := s.withConnections(s.cluster)
+	c.Nodes = slices.Clone(c.Nodes)
+	for i, n := range c.Nodes {
+		c.Nodes[i].Panics = s.reports[n.ID].Panics
+	}
+
 	c.Needs.Partitions = slices.Clone(c.Needs.Partitions)
 	recoverable := func(r nodeReport) []layout.Prefix { return r.Recoverable }
 	inTransit := func(r nodeReport) []layout.Prefix { return r.InTransit }

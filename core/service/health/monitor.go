@@ -154,6 +154,7 @@ func (m *Monitor) localReport(ctx context.Context) nodeReport {
 
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {
 	r := m.localReport(ctx)
+	r.Panics = m.Env.PanicCount()
 	r.Paths = m.indirectPaths()
 	r.Forwarding = m.Blocks.ForwardBacklog()
 	r.Trimming = m.Blocks.TrimBacklog()

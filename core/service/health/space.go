@@ -96,6 +96,8 @@ type nodeReport struct {
 	Trimming block.TrimBacklog `cbor:"14,keyasint,omitzero"`
 	// Corrupt counts the corrupt blocks on the node's disks since their last clean scrub.
 	Corrupt int64 `cbor:"21,keyasint,omitempty"`
+	// Panics is the number of panics from which the node has recovered since it started.
+	Panics int64 `cbor:"23,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }

@@ -148,7 +148,7 @@ func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
 
 type panicReader struct{}
 
-func (panicReader) Read([]byte) (int, error) { panic("bug in a body") }
+func (panicReader) Read([]byte) (int, error) { panic(rt.InjectedPanic("bug in a body")) }
 
 func newPanicBody() Body {
 	return &testBody{Reader: io.MultiReader(bytes.NewReader(content(1, 50*kib)), panicReader{})}

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
@@ -136,7 +137,7 @@ func TestPanicInAWrite(t *testing.T) {
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
 		w := put("k")
-		w.Items = []WriteItem{{Voted: func(hlc.Stamp) ([]replica.Row, error) { panic("oops") }}}
+		w.Items = []WriteItem{{Voted: func(hlc.Stamp) ([]replica.Row, error) { panic(rt.InjectedPanic("oops")) }}}
 		if _, err := n.tables.WriteOne(ctx, w); !errors.Is(err, quorum.ErrUnknown) {
 			t.Errorf("got %v", err)
 		}

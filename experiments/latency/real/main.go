@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"granary/bench/cluster"
 	"granary/bench/s3lat"
 	"granary/netsim/wan"
 )
@@ -43,7 +44,7 @@ type experiment struct {
 }
 
 func main() {
-	if err := realMain(); err != nil {
+	if err := errors.Join(realMain(), cluster.CheckPanics()); err != nil {
 		fmt.Fprintln(os.Stderr, "real:", err)
 		os.Exit(1)
 	}

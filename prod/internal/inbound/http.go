@@ -2,14 +2,11 @@ package inbound
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
-	"log"
 	"net"
 	"net/http"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +23,7 @@ var errTooManyFields = errors.New("too many header fields")
 // RunHTTPServer is like s.Serve for a Listener, or a TLS listener that wraps one. It reports idle connections to the
 // ConnLimiter. It stops reading an HTTP/1 header after HeaderFieldsMax fields, although the handler may still see
 // somewhat more. TLS handshakes time out after s.ReadHeaderTimeout.
-func RunHTTPServer(s *http.Server, l net.Listener) error {
+func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 	hook := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		if trackConnState(c, state); hook != nil {
@@ -34,10 +31,21 @@ func RunHTTPServer(s *http.Server, l net.Listener) error {
 		}
 	}
 	h := &httpListener{Listener: l, timeout: s.ReadHeaderTimeout, ready: make(chan acceptResult),
-		log: cmp.Or(s.ErrorLog, log.Default())}
+		env: env}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	go h.run()
 	return s.Serve(h)
+}
+
+// AbortOnPanic must be deferred by an HTTP handler. It reports a panic with rt.ReportPanic and aborts the response.
+// net/http would only log the panic, among the errors of ordinary broken connections.
+func AbortOnPanic(env rt.Env) {
+	if v := recover(); v != nil {
+		if v != http.ErrAbortHandler {
+			rt.ReportPanic(env, "http request", v)
+		}
+		panic(http.ErrAbortHandler)
+	}
 }
 
 // trackConnState records whether a connection is waiting for a request header.
@@ -56,7 +64,7 @@ func trackConnState(c net.Conn, state http.ConnState) {
 type httpListener struct {
 	net.Listener
 	timeout time.Duration
-	log     *log.Logger
+	env     rt.Env
 	ready   chan acceptResult
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -84,11 +92,8 @@ func (l *httpListener) run() {
 // only that connection.
 func (l *httpListener) acceptTLS(c *tls.Conn) {
 	defer func() {
-		v := recover()
-		if _, broken := v.(rt.Broken); broken {
-			panic(v)
-		} else if v != nil {
-			l.log.Printf("panic in the handshake with %v: %v\n%s", c.RemoteAddr(), v, debug.Stack())
+		if v := recover(); v != nil {
+			rt.ReportPanic(l.env, "tls handshake", v)
 			c.NetConn().Close()
 		}
 	}()

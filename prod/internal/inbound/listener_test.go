@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"granary/core/rt"
+	"granary/prod/sched"
 )
 
 // serve serves HTTP at a listener with places. The answer to each request is the address of its client. A
@@ -40,7 +43,7 @@ func serve(t *testing.T, most int, proxies ...netip.Prefix) (l *Listener, wait c
 			host, _, _ := net.SplitHostPort(r.RemoteAddr)
 			io.WriteString(w, host)
 		})}
-	go RunHTTPServer(s, l)
+	go RunHTTPServer(sched.New(rt.NodeID{}, sched.Options{}), s, l)
 	t.Cleanup(func() { s.Close() })
 	return l, wait, idle
 }

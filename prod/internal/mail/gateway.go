@@ -82,7 +82,7 @@ func (g *Gateway) Do(r *http.Request) (*http.Response, error) {
 	}
 	body, pipe := io.Pipe()
 	w := &pipeResponseWriter{PipeWriter: pipe, header: http.Header{}, head: make(chan *http.Response, 1)}
-	g.Env.Spawn("mail request", func() { w.runHandler(endpoint, r) })
+	g.Env.Spawn("mail request", func() { w.runHandler(g.Env, endpoint, r) })
 	resp := <-w.head
 	resp.Body = body
 	return resp, nil
@@ -110,22 +110,23 @@ type pipeResponseWriter struct {
 	sent   bool
 }
 
-// runHandler passes a request to an endpoint. If the handler aborts the response, reading the body fails.
-func (w *pipeResponseWriter) runHandler(endpoint http.Handler, r *http.Request) {
+// runHandler passes a request to an endpoint. If the handler panics or aborts the response, reading the body fails.
+func (w *pipeResponseWriter) runHandler(env rt.Env, endpoint http.Handler, r *http.Request) {
 	stop := context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
 	defer func() {
 		stop()
 		r.Body.Close()
-		switch v := recover(); v {
-		case nil:
+		v := recover()
+		if v == nil {
 			w.WriteHeader(http.StatusOK)
 			w.Close()
-		case http.ErrAbortHandler:
-			w.WriteHeader(http.StatusInternalServerError)
-			w.CloseWithError(io.ErrUnexpectedEOF)
-		default:
-			panic(v)
+			return
 		}
+		if v != http.ErrAbortHandler {
+			rt.ReportPanic(env, "mail request", v)
+		}
+		w.WriteHeader(http.StatusInternalServerError)
+		w.CloseWithError(io.ErrUnexpectedEOF)
 	}()
 	endpoint.ServeHTTP(w, r)
 }

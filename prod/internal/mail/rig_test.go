@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -32,6 +31,7 @@ import (
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/mail"
 	"granary/prod/sched"
+	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
 
@@ -95,7 +95,7 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	c := config.Default()
 	c.Data.Folder, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
-	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: io.Discard}))
+	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: paniclog.NewWriter(t.Error)}))
 	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), importMailKey(t, d)
 	r.store = coremail.New(env, coremail.Config{MessageMax: messageMax,
 		Vault: quick{mail.NewVault(env), r.noteClient},

@@ -44,12 +44,12 @@ func (s *Server) newSMTP(backend smtp.BackendFunc) *smtp.Server {
 }
 
 // smtpLogWriter forwards go-smtp's log output, which mostly reports broken connections, to the node's logger.
-type smtpLogWriter struct{ rt.Logger }
+type smtpLogWriter struct{ rt.Env }
 
-// Write logs one line from go-smtp: a panic as an error, and anything else at debug level.
+// Write reports a panic that go-smtp has recovered, and logs any other line at debug level.
 func (l smtpLogWriter) Write(p []byte) (int, error) {
 	if text := strings.TrimSpace(string(p)); strings.HasPrefix(text, "panic") {
-		l.Error("SMTP session failed", "err", text)
+		rt.ReportPanic(l.Env, "smtp session", text)
 	} else {
 		l.Debug("SMTP connection ended", "err", text)
 	}

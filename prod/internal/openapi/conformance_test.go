@@ -20,6 +20,7 @@ import (
 	"granary/prod/config"
 	"granary/prod/daemon"
 	"granary/prod/internal/openapi"
+	"granary/sim/paniclog"
 )
 
 // validator checks JSON against the published document. Unlike the document, it rejects undocumented fields in
@@ -174,8 +175,8 @@ func startCheckedNode(t *testing.T) *checkedNode {
 	c := config.Default()
 	c.Data.Folder, c.Data.Fsync, c.Metadata.Fsync = t.TempDir(), false, false
 	c.Node.Name, c.S3.Listen, c.Peers.Listen, c.Admin.Listen = "alpha", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	d, err := daemon.Start(context.Background(), daemon.Options{Config: c, Version: "test", Log: io.Discard,
-		Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }})
+	d, err := daemon.Start(context.Background(), daemon.Options{Config: c, Version: "test",
+		Log: paniclog.NewWriter(t.Error), Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func (e *engine) Commit(ctx context.Context, w *overlay.Overlay) error {
 		return err
 	}
 	if e.panics {
-		panic("engine")
+		panic(rt.InjectedPanic("engine"))
 	}
 	return e.fail
 }

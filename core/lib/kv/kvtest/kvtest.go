@@ -248,6 +248,7 @@ func testLimits(t *testing.T, env rt.Env, s kv.Store) {
 	}
 	for _, tt := range bad {
 		err := s.Update(env.Background(), func(w kv.Writer) error {
+			defer markPanicAsInjected()
 			w.Put([]byte("spoiled"), []byte(tt.name))
 			tt.f(w)
 			return nil
@@ -267,6 +268,17 @@ func testLimits(t *testing.T, env rt.Env, s kv.Store) {
 	})
 }
 
+// markPanicAsInjected must be deferred by a function that provokes a panic, which would otherwise fail a simulation.
+func markPanicAsInjected() {
+	switch v := recover().(type) {
+	case nil:
+	case rt.Broken:
+		panic(v)
+	default:
+		panic(rt.InjectedPanic(fmt.Sprint(v)))
+	}
+}
+
 func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 	g := rt.NewGroup(env, env.Background())
 	for i := range 30 {
@@ -279,7 +291,7 @@ func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 				case 1:
 					return errRefused
 				case 2:
-					panic("on purpose")
+					panic(rt.InjectedPanic("on purpose"))
 				}
 				return nil
 			})

@@ -113,7 +113,7 @@ func (m referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff str
 			case "refuse":
 				return errRefused
 			case "panic":
-				panic("on purpose")
+				panic(rt.InjectedPanic("on purpose"))
 			}
 			return nil
 		})

@@ -43,7 +43,7 @@ func failingHandler(_ context.Context, _ rt.NodeID, req *testMessage) (*testMess
 	case 2:
 		return nil, errUnregistered
 	case 3:
-		panic("the handler's own fault")
+		panic(rt.InjectedPanic("the handler's own fault"))
 	}
 	return &testMessage{Data: make([]byte, rpc.MessageMax)}, nil
 }
