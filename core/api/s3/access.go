@@ -138,6 +138,7 @@ func (c *request) checkBucketAccess(who *bucket.Caller, b *bucket.Bucket, tags *
 // authorizeWithoutBucket authorizes an operation that needs no existing bucket: ListBuckets or CreateBucket.
 func (c *request) authorizeWithoutBucket() error {
 	c.bucket.Name = c.bucketName
+	c.policyTags = &lazyTags{} // there is no object, but stillAllowed needs a value
 	return c.authorizeAction(&c.bucket, c.op.action, "")
 }
 

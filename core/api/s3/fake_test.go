@@ -275,6 +275,9 @@ func (s *fakeStore) RunRevocable(ctx context.Context, u bucket.RequestAuthorizat
 	s.mu.Lock()
 	s.use = u
 	s.mu.Unlock()
+	if !u.Allowed(u.Caller, &u.Bucket) { // as if every request were running during a revocation check
+		return bucket.ErrRevoked
+	}
 	return f(ctx)
 }
 

@@ -48,8 +48,9 @@ type runningRequest struct {
 // table.LeaseDuration. The context is also cancelled if this node is partitioned from the voters and cannot
 // verify the authorization. An offline read is cancelled when it reaches its bucket's maximum age instead.
 //
-// Errors: the error from f. After such a cancellation it is replaced by ErrRevoked or, on a partitioned node,
-// by quorum.ErrUnavailable, unless it indicates that a write may have taken effect.
+// Errors: the error from f. After such a cancellation it is replaced by ErrRevoked, by quorum.ErrUnavailable on a
+// partitioned node, or by an rt.PanicError if the check panicked, unless it
+// indicates that a write may have taken effect.
 func (s *Store) RunRevocable(ctx context.Context, u RequestAuthorization, f func(context.Context) error) (err error) {
 	r := &runningRequest{RequestAuthorization: u, offline: table.IsOffline(ctx)}
 	ctx, r.cancel = s.env.WithCancel(ctx)
@@ -86,17 +87,18 @@ func (s *Store) abortRevokedRequests(ctx context.Context) error {
 			continue
 		}
 		leaseErr := s.tables.CheckLease(2 * revocationCheckInterval)
-		partitioned := prevLeaseErr != nil && leaseErr != nil
-		prevLeaseErr = leaseErr
 		c := revocationCheck{s: s, buckets: map[string]*Bucket{}}
+		if prevLeaseErr != nil {
+			c.partitionErr = leaseErr
+		}
+		prevLeaseErr = leaseErr
+
+		// Checking and aborting a request both run code of its endpoint. A panic there must neither let that request
+		// continue unchecked nor keep the requests behind it from being checked.
 		for _, r := range all {
-			switch {
-			case r.offline && s.checkOfflineRead(r.Bucket.Name, revocationCheckInterval) != nil:
-				s.running.abortRequest(r, table.ErrOffline)
-			case partitioned && !r.offline:
-				s.running.abortRequest(r, leaseErr)
-			case c.isRevoked(r):
-				s.running.abortRequest(r, ErrRevoked)
+			cause := rt.Guard(s.env, "recheck request", func() error { return c.checkRequest(r) })
+			if cause != nil {
+				_ = rt.Guard(s.env, "abort request", func() error { s.running.abortRequest(r, cause); return nil })
 			}
 		}
 	}
@@ -122,6 +124,21 @@ func (l *runningRequests) abortRequest(r *runningRequest, cause error) {
 type revocationCheck struct {
 	s       *Store
 	buckets map[string]*Bucket // a nil entry means that the bucket has not reached this node yet
+	// partitionErr is the error of the lease check if the node is partitioned, and otherwise nil.
+	partitionErr error
+}
+
+// checkRequest returns the reason to abort a request, or nil if it may continue.
+func (c *revocationCheck) checkRequest(r *runningRequest) error {
+	switch {
+	case r.offline && c.s.checkOfflineRead(r.Bucket.Name, revocationCheckInterval) != nil:
+		return table.ErrOffline
+	case c.partitionErr != nil && !r.offline:
+		return c.partitionErr
+	case c.isRevoked(r):
+		return ErrRevoked
+	}
+	return nil
 }
 
 // isRevoked reports whether a request's caller or its permission on the bucket has been revoked.
