@@ -64,6 +64,7 @@ var errorCodes = []s3ErrorCode{
 	{"InvalidDigest", 400, "The value of Content-MD5 is not valid."},
 	{"InvalidEncryptionAlgorithmError", 400, "The only supported algorithm for customer-provided keys is AES256."},
 	{"InvalidLocationConstraint", 400, "The location constraint is not this endpoint's region."},
+	{"InvalidObjectState", 403, "Only objects of the classes GLACIER and DEEP_ARCHIVE can be restored."},
 	{"InvalidPart", 400, "A part was not found, or its ETag or checksum does not match."},
 	{"InvalidPartNumber", 416, "The object has no such part."},
 	{"InvalidPartOrder", 400, "The parts are not in ascending order."},

@@ -10,6 +10,8 @@ type listParams struct {
 	maxKeys    int // maximum number of entries; 0 is served without reading the store
 	urlEncoded bool
 	owner      xmlWriter // Owner element to include in each entry; may be empty
+
+	restoreStatus bool // entries include their RestoreStatus
 }
 
 // parseListing parses the query parameters shared by all object listings.
@@ -19,6 +21,7 @@ func (c *request) parseListing() (l listParams, err error) {
 		return l, err
 	}
 	l.query.Max = l.maxKeys
+	l.restoreStatus = c.requestsRestoreStatus()
 	l.urlEncoded, err = c.parseEncodingType()
 	return l, err
 }
@@ -140,7 +143,7 @@ func (l *listParams) writeEntries(d *xmlWriter, page *object.ListPage) {
 	for i := range page.Entries {
 		d.open("Contents")
 		d.writeKey("Key", string(page.Entries[i].Key))
-		d.writeEntryFields(&page.Entries[i], l.owner)
+		d.writeEntryFields(&page.Entries[i], l)
 		d.close("Contents")
 	}
 	d.writeCommonPrefixes(page.Prefixes)
@@ -157,15 +160,18 @@ func (l *listParams) writePageInfo(d *xmlWriter, truncated bool) {
 }
 
 // writeEntryFields appends the metadata of a listed object or version: time, ETag, checksum algorithm and
-// type, size, owner and storage class.
-func (d *xmlWriter) writeEntryFields(e *object.ListEntry, owner xmlWriter) {
+// type, size, owner, storage class and restore status.
+func (d *xmlWriter) writeEntryFields(e *object.ListEntry, l *listParams) {
 	d.writeTime("LastModified", e.Modified)
 	d.writeETag(e.ETag)
 	d.writeTextIfNotEmpty("ChecksumAlgorithm", e.Checksum)
 	d.writeTextIfNotEmpty("ChecksumType", e.ChecksumType)
 	d.writeInt("Size", e.Size)
-	d.b = append(d.b, owner.b...)
+	d.b = append(d.b, l.owner.b...)
 	d.writeText("StorageClass", e.Class)
+	if l.restoreStatus {
+		d.writeRestoreStatus(e.Class)
+	}
 }
 
 // writeCommonPrefixes appends a CommonPrefixes element for each prefix.

@@ -104,10 +104,7 @@ func (c *request) setObjectHeaders(info *object.Info) {
 		// User metadata names are sent in lowercase, as S3 does, because some clients preserve the case.
 		h[info.Headers[i].Name] = []string{info.Headers[i].Value}
 	}
-	if class := object.StorageClassOf(info.Headers); class == "GLACIER" || class == "DEEP_ARCHIVE" {
-		// otherwise clients assume that the object is archived and unreadable
-		c.setHeader("X-Amz-Restore", `ongoing-request="false"`)
-	}
+	c.setRestoreHeader(info)
 	c.setValidatorHeaders(info)
 	c.setExpirationHeader(info)
 	c.setHeader("Accept-Ranges", "bytes")

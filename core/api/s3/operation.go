@@ -83,6 +83,7 @@ const (
 	opPutObjectRetention
 	opGetObjectLegalHold
 	opPutObjectLegalHold
+	opRestoreObject
 	opCount
 )
 
@@ -200,6 +201,7 @@ var operations = [opCount]operation{
 		(*request).getLegalHold},
 	opPutObjectLegalHold: {"PutObjectLegalHold", put, atObject, "s3:PutObjectLegalHold", true,
 		(*request).putLegalHold},
+	opRestoreObject: {"RestoreObject", post, atObject, "s3:RestoreObject", true, (*request).restoreObject},
 
 	// The entries of settingOps are derived from these three.
 	opGetBucketSetting:    {"GetBucketSetting", get, atBucket, "", false, (*request).getFixedSetting},
@@ -231,7 +233,7 @@ var (
 	opsWrite        = opsOf(opCreateBucket, opDeleteBucket, opPutBucketCors, opDeleteBucketCors,
 		opPutBucketWebsite, opDeleteBucketWebsite, opPutBucketPolicy, opDeleteBucketPolicy,
 		opPutPublicAccessBlock, opDeletePublicAccessBlock, opPutBucketVersioning, opDeleteObjects, opDeleteObject,
-		opCompleteMultipartUpload, opAbortMultipartUpload, opDeleteBucketSetting) |
+		opCompleteMultipartUpload, opAbortMultipartUpload, opDeleteBucketSetting, opRestoreObject) |
 		opsStoreHeaders | opsPart | opsPutSetting | opsPutACL | opsPutTags | opsPutLock |
 		opsOf(opDeleteObjectTagging, opDeleteBucketTagging, opPutBucketLifecycle, opDeleteBucketLifecycle)
 	opsPutTags  = opsOf(opPutObjectTagging, opPutBucketTagging)
@@ -241,7 +243,7 @@ var (
 	opsDelete   = opsOf(opDeleteObject, opDeleteObjects)
 	opsDocument = opsOf(opCreateBucket, opPutBucketCors, opPutBucketWebsite, // the body is a document with digests
 		opPutBucketLifecycle, opPutBucketPolicy, opPutPublicAccessBlock, opPutBucketVersioning,
-		opDeleteObjects) | opsPutSetting | opsPutACL | opsPutTags | opsPutLock
+		opDeleteObjects, opRestoreObject) | opsPutSetting | opsPutACL | opsPutTags | opsPutLock
 	opsCopy   = opsOf(opCopyObject, opUploadPartCopy)
 	opsPart   = opsOf(opUploadPart, opUploadPartCopy)
 	opsUpload = opsPart | opsOf(opCompleteMultipartUpload, opAbortMultipartUpload, opListParts)
@@ -249,7 +251,7 @@ var (
 
 	opsPutSetting = opsOf(opPutBucketSetting)
 	opsSetting    = opsPutSetting | opsOf(opGetBucketSetting, opDeleteBucketSetting)
-	opsVersion    = opsReadObject | opsOf(opDeleteObject, opGetObjectAttributes,
+	opsVersion    = opsReadObject | opsOf(opDeleteObject, opGetObjectAttributes, opRestoreObject,
 		opGetObjectAcl, opPutObjectAcl, opGetObjectTagging, opPutObjectTagging, opDeleteObjectTagging,
 		opGetObjectRetention, opPutObjectRetention, opGetObjectLegalHold, opPutObjectLegalHold)
 	opsConditional = opsReadObject | opsOf(opGetObjectAttributes)

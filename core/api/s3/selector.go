@@ -74,7 +74,7 @@ var subresourceRoutes = slices.Concat(settingRoutes, []subresourceRoute{
 	{"publicAccessBlock", atBucket, put, opPutPublicAccessBlock, ""},
 	{"publicAccessBlock", atBucket, del, opDeletePublicAccessBlock, ""},
 	{"renameObject", atObject, put, opNone, "RenameObject"},
-	{"restore", atObject, post, opNone, "RestoreObject"},
+	{"restore", atObject, post, opRestoreObject, ""},
 	{"select", atObject, post, opNone, "SelectObjectContent"},
 	{"session", atBucket, get, opNone, "CreateSession"},
 	{"tagging", atBucket, get, opGetBucketTagging, ""},

@@ -172,7 +172,7 @@ func (c *request) listVersions() error {
 		l.writePageInfo(d, page.Truncated)
 		l.owner.writeOwner("Owner", string(c.bucket.Owner))
 		for i := range page.Versions {
-			d.writeVersion(&page.Versions[i], l.owner)
+			d.writeVersion(&page.Versions[i], &l)
 		}
 		d.writeCommonPrefixes(page.Prefixes)
 		d.close("ListVersionsResult")
@@ -180,7 +180,7 @@ func (c *request) listVersions() error {
 }
 
 // writeVersion appends a Version or DeleteMarker element of a ListObjectVersions response.
-func (d *xmlWriter) writeVersion(v *object.VersionEntry, owner xmlWriter) {
+func (d *xmlWriter) writeVersion(v *object.VersionEntry, l *listParams) {
 	name := "Version"
 	if v.Marker {
 		name = "DeleteMarker"
@@ -191,9 +191,9 @@ func (d *xmlWriter) writeVersion(v *object.VersionEntry, owner xmlWriter) {
 	d.writeBool("IsLatest", v.Latest)
 	if v.Marker {
 		d.writeTime("LastModified", v.Modified)
-		d.b = append(d.b, owner.b...)
+		d.b = append(d.b, l.owner.b...)
 	} else {
-		d.writeEntryFields(&v.ListEntry, owner)
+		d.writeEntryFields(&v.ListEntry, l)
 	}
 	d.close(name)
 }

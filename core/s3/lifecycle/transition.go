@@ -89,9 +89,12 @@ func (t Transition) isDue(day DayLength, now, since time.Time) bool {
 // isTooSmall reports whether the default minimum size excludes an object from a transition to class. A size filter
 // overrides that minimum.
 func (r *Rule) isTooSmall(size int64, class string) bool {
-	isArchive := class == "GLACIER" || class == "DEEP_ARCHIVE"
-	return size < transitionSizeMin && r.SizeMin == 0 && r.SizeMax == 0 && !(r.MinimumVariesByClass && isArchive)
+	return size < transitionSizeMin && r.SizeMin == 0 && r.SizeMax == 0 &&
+		!(r.MinimumVariesByClass && IsArchiveClass(class))
 }
+
+// IsArchiveClass reports whether S3 clients expect to restore an object of the storage class before they read it.
+func IsArchiveClass(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" }
 
 // validateTransitions checks the transitions of a rule for current or for noncurrent versions.
 func validateTransitions(all []Transition, noncurrent bool) error {
