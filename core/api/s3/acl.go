@@ -14,7 +14,10 @@ import (
 // allUsersGroup is the ACL grantee that stands for anonymous requests.
 const allUsersGroup = "http://acs.amazonaws.com/groups/global/AllUsers"
 
-// aclGrant is an ACL entry: one permission of an access key or of allUsersGroup.
+// authenticatedUsersGroup is the ACL grantee that stands for all signed requests. S3 counts it as public too.
+const authenticatedUsersGroup = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
+
+// aclGrant is an ACL entry: one permission of an access key or of a group.
 type aclGrant struct{ grantee, permission string }
 
 // publicReadGrant is the entry that distinguishes the canned ACL public-read from private.
@@ -121,18 +124,18 @@ func (d *xmlWriter) writeGrantee(grantee string) {
 	d.close("Grantee")
 }
 
-// putACL handles PutBucketAcl and PutObjectAcl, which take either a canned ACL or a document.
+// putACL handles PutBucketAcl and PutObjectAcl, which take an ACL either in headers or as a document.
 func (c *request) putACL() error {
 	b, err := c.readBufferedBody(aclBodyMax, digestsChecked)
 	if err != nil {
 		return err
 	}
 	var public bool
-	switch canned := c.headers.Get(object.HeaderACL) != ""; {
-	case canned && len(b) > 0:
-		return newError("UnexpectedContent", "A request with x-amz-acl must not have a body.")
-	case canned:
-		public, err = c.parseCannedACL()
+	switch inHeaders := c.headers.Get(object.HeaderACL) != "" || len(c.headerGrants) > 0; {
+	case inHeaders && len(b) > 0:
+		return newError("UnexpectedContent", "A request with an ACL in its headers must not have a body.")
+	case inHeaders:
+		public, err = c.parseACLHeaders()
 	case len(b) > 0:
 		public, err = c.parseACLDocument(b)
 	default:
@@ -188,13 +191,13 @@ func (c *request) authorizeReadWithoutACL() error {
 // one, so they do not need s3:PutObjectAcl.
 var defaultACLs = []string{"", "private", "bucket-owner-full-control"}
 
-// withRequestedACL returns the headers of a new object with the canned ACL of the request. As in S3, a copy
+// withRequestedACL returns the headers of a new object with the ACL of the request. As in S3, a copy
 // never keeps the ACL of its source.
 func (c *request) withRequestedACL(headers []object.Header) ([]object.Header, error) {
-	public, err := c.parseCannedACL()
+	public, err := c.parseACLHeaders()
 	if err == nil && public {
 		err = c.authorizePublicRead("s3:PutObjectAcl")
-	} else if err == nil && !slices.Contains(defaultACLs, c.headers.Get(object.HeaderACL)) {
+	} else if err == nil && (len(c.headerGrants) > 0 || !slices.Contains(defaultACLs, c.headers.Get(object.HeaderACL))) {
 		err = c.authorizeExtraAction("s3:PutObjectAcl")
 	}
 	return object.WithPublicRead(headers, public), err
@@ -216,16 +219,23 @@ func (c *request) parseACLDocument(b []byte) (public bool, err error) {
 	if id := strings.TrimSpace(x.Owner.ID); id != "" && id != string(c.bucket.Owner) {
 		return false, invalidArgument("CanonicalUser/ID", sanitizeForMessage(id), "An ACL cannot change the owner.")
 	}
-	keys := c.keyGrants()
 	var wanted []aclGrant
 	for _, g := range x.Grant {
 		grantee := strings.TrimSpace(g.Grantee.ID + g.Grantee.URI + g.Grantee.EmailAddress)
-		want := aclGrant{grantee, strings.TrimSpace(g.Permission)}
-		if !slices.Contains(keys, want) && !slices.Contains(keys, aclGrant{grantee, "FULL_CONTROL"}) {
-			wanted = append(wanted, want)
-		}
+		wanted = append(wanted, aclGrant{grantee, strings.TrimSpace(g.Permission)})
 	}
-	return c.checkGrants(wanted...)
+	return c.checkGrants(c.withoutKeyGrants(wanted)...)
+}
+
+// withoutKeyGrants returns the requested ACL entries that the bucket's grants do not already cover.
+func (c *request) withoutKeyGrants(wanted []aclGrant) []aclGrant {
+	keys := c.keyGrants()
+	if c.opID == opCreateBucket {
+		keys = []aclGrant{{string(c.caller.ID()), "FULL_CONTROL"}}
+	}
+	return slices.DeleteFunc(slices.Clone(wanted), func(g aclGrant) bool {
+		return slices.Contains(keys, g) || slices.Contains(keys, aclGrant{g.grantee, "FULL_CONTROL"})
+	})
 }
 
 // parseCannedACL validates the x-amz-acl header, and reports whether the ACL to store is public-read. As in S3,
@@ -242,10 +252,9 @@ func (c *request) parseCannedACL() (public bool, err error) {
 			return c.checkGrants(publicReadGrant)
 		}
 		return c.checkGrants(publicReadGrant, aclGrant{allUsersGroup, "WRITE"})
-	case "authenticated-read", "aws-exec-read", "log-delivery-write":
-		if value == "authenticated-read" && slices.Contains(c.policyGrants(), publicReadGrant) {
-			return false, nil
-		}
+	case "authenticated-read":
+		return c.checkGrants(aclGrant{authenticatedUsersGroup, "READ"})
+	case "aws-exec-read", "log-delivery-write":
 		return false, errACLNotSupported(value)
 	default:
 		return false, invalidArgument("x-amz-acl", sanitizeForMessage(value), "The value is not a canned ACL.")
@@ -256,11 +265,12 @@ func (c *request) parseCannedACL() (public bool, err error) {
 // ACL to store is public-read. While ACLs are disabled, it accepts only entries that the policy already allows.
 func (c *request) checkGrants(wanted ...aclGrant) (public bool, err error) {
 	for _, g := range wanted {
+		isPublic := g.grantee == allUsersGroup || g.grantee == authenticatedUsersGroup
 		switch block := c.bucket.PublicAccessBlock; {
-		case g.grantee == allUsersGroup && block != nil && block.BlockPublicAcls:
+		case isPublic && block != nil && block.BlockPublicAcls:
 			return false, newError("AccessDenied",
 				"The bucket's public access block (BlockPublicAcls) does not allow public ACLs.")
-		case slices.Contains(c.policyGrants(), g):
+		case isPublic && slices.Contains(c.policyGrants(), aclGrant{allUsersGroup, g.permission}):
 		case g != publicReadGrant:
 			return false, errACLNotSupported(sanitizeForMessage(g.permission) + " for " + sanitizeForMessage(g.grantee))
 		case c.bucket.Ownership.EnablesACLs():

@@ -433,7 +433,7 @@ func TestStepOrder(t *testing.T) {
 	w.ready = nil
 	w.refused(400, "InvalidBucketName", ask{method: "PUT", target: "/Bad?x-amz-acl=public", key: "-"})
 	w.refused(400, "AccessControlListNotSupported",
-		ask{method: "PUT", target: "/nowhere/a?x-amz-grant-read=x", key: "-"})
+		ask{method: "PUT", target: "/nowhere/a?x-amz-grant-all=x", key: "-"})
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/nowhere/a", key: "-"})
 	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/nowhere/a", key: guestKey})
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/bucket/a?partNumber=0&uploadId=x",

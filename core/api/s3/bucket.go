@@ -170,7 +170,7 @@ func (c *request) parseInitialSettings(b []byte) (s initialSettings, err error) 
 	}
 	s.ownership, _ = bucket.ParseOwnership(c.headers.Get("X-Amz-Object-Ownership")) // headerRules has checked it
 	c.bucket.Ownership = s.ownership
-	if s.publicRead, err = c.parseCannedACL(); err != nil {
+	if s.publicRead, err = c.parseACLHeaders(); err != nil {
 		return s, err
 	}
 	if s.tags, err = toTagSet(x.Tags); err != nil {

@@ -177,6 +177,8 @@ type request struct {
 
 	write object.WriteOptions // the condition and the object lock that the request specifies
 
+	headerGrants []aclGrant // the ACL entries in x-amz-grant-* headers
+
 	modified int64 // explicit modification date in Unix seconds, or 0
 
 	wrapsErrors     bool // errors have the ErrorResponse form of STS and S3 Control
@@ -255,7 +257,7 @@ func (c *request) serve() error {
 		return c.serveSTS()
 	}
 	if err := c.passChecks((*request).rejectS3Control, (*request).selectOperation, (*request).checkHeadersAndParams,
-		(*request).authenticate, (*request).applyClientRateLimit); err != nil {
+		(*request).authenticate, (*request).applyClientRateLimit, (*request).readGrantHeaders); err != nil {
 		return err
 	}
 	if c.isAnonymous() { // before authorization, which may read the object's tags or ACL

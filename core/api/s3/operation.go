@@ -249,6 +249,9 @@ var (
 	opsUpload = opsPart | opsOf(opCompleteMultipartUpload, opAbortMultipartUpload, opListParts)
 	opsList   = opsOf(opListObjects, opListObjectsV2, opListObjectVersions, opListMultipartUploads)
 
+	// opsACLHeaders are the operations that accept an ACL in their headers.
+	opsACLHeaders = opsStoreHeaders | opsPutACL | opsOf(opCreateBucket)
+
 	opsPutSetting = opsOf(opPutBucketSetting)
 	opsSetting    = opsPutSetting | opsOf(opGetBucketSetting, opDeleteBucketSetting)
 	opsVersion    = opsReadObject | opsOf(opDeleteObject, opGetObjectAttributes, opRestoreObject,
