@@ -302,7 +302,7 @@ func (c *authClaim) checkSignedHeaders(r *Request) error {
 		unsigned = "host"
 	}
 	for name := range r.Header { //det:ok the least name wins in any order
-		if isAmzHeader(name) && !c.signsHeader(name) {
+		if isAmzHeader(name) && !c.signsHeader(name) && !c.signsAsPayloadHash(name, r.Header[name]) {
 			if lower := strings.ToLower(name); unsigned == "" || lower < unsigned {
 				unsigned = lower
 			}
@@ -312,6 +312,13 @@ func (c *authClaim) checkSignedHeaders(r *Request) error {
 		return verifyError(ErrUnsignedHeader, unsigned, "sign host and every x-amz-* header that is sent")
 	}
 	return nil
+}
+
+// signsAsPayloadHash reports whether a header is the x-amz-content-sha256 that becomes the last line of the canonical
+// request. The signature then covers it even if SignedHeaders omits it. The parameter of a presigned URL takes
+// precedence there, so a header that contradicts the parameter is not covered.
+func (c *authClaim) signsAsPayloadHash(name string, values []string) bool {
+	return name == "X-Amz-Content-Sha256" && len(values) == 1 && (c.payloadHash == "" || c.payloadHash == values[0])
 }
 
 // signsHeader reports whether SignedHeaders includes name, ignoring case.

@@ -166,9 +166,22 @@ func TestBadQueryForm(t *testing.T) {
 			"SignatureDoesNotMatch"},
 		{"other version", query("versionId=1", "versionId=2"), ErrSignature, "SignatureDoesNotMatch"},
 		{"unsigned header", head("X-Amz-Meta-A", "x"), ErrUnsignedHeader, "AccessDenied"},
+		{"hash that was not signed", head("X-Amz-Content-Sha256", emptySHA256), ErrSignature, "SignatureDoesNotMatch"},
+		{"hash against the parameter", func(r *Request) {
+			query("versionId", "X-Amz-Content-Sha256=UNSIGNED-PAYLOAD&versionId")(r)
+			head("X-Amz-Content-Sha256", emptySHA256)(r)
+		}, ErrUnsignedHeader, "AccessDenied"},
 		{"signed chunks", query("versionId", "X-Amz-Content-Sha256="+modeNames[SignedChunks]+"&versionId"),
 			ErrMalformedContentSHA256, "InvalidArgument"},
 	})
+}
+
+func TestPresignedWithUnsignedPayloadHeader(t *testing.T) {
+	r := presigned(t)
+	head("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")(r)
+	if _, err := docVerifier().Verify(r, docTime, docLookup); err != nil {
+		t.Error(err)
+	}
 }
 
 // testBad adds one fault at a time to good requests, and expects one kind of error for each.
