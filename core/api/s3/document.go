@@ -297,6 +297,9 @@ func (p *completedPartElement) toPartRef() (object.PartRef, error) {
 	if err := checkUnknownElements(p.Rest, "Part"); err != nil {
 		return object.PartRef{}, err
 	}
+	if p.PartNumber == "" {
+		return object.PartRef{}, errMalformedXML(errors.New("a part has no PartNumber"))
+	}
 	n, err := parsePartNumber(strings.TrimSpace(p.PartNumber))
 	if err != nil {
 		return object.PartRef{}, err

@@ -29,3 +29,13 @@ func TestDocumentMemory(t *testing.T) {
 		t.Errorf("%d bytes are free after the requests, %d before", again, most)
 	}
 }
+
+func TestIncompletePartIsMalformed(t *testing.T) {
+	for _, part := range []string{"", "<ETag>a</ETag>", "<PartNumber>1</PartNumber>"} {
+		_, err := parseCompleteUpload([]byte("<CompleteMultipartUpload><Part>" + part +
+			"</Part></CompleteMultipartUpload>"))
+		if err == nil || toAPIError(err, false).name != "MalformedXML" {
+			t.Errorf("%q: %v", part, err)
+		}
+	}
+}
