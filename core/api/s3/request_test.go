@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -471,8 +472,8 @@ func TestSuccessIsNotLogged(t *testing.T) {
 // TestPanic checks that a panic in a lower layer becomes an error response.
 func TestPanic(t *testing.T) {
 	w := newWorld(t)
-	w.store.objects = nil // a write to it panics
-	w.refused(500, "InternalError", ask{method: "PUT", target: "/bucket/a", body: "x"})
+	body := late{before: func() { panic(rt.InjectedPanic("in the store's read")) }}
+	w.refused(500, "InternalError", ask{method: "PUT", target: "/bucket/a", body: "x", wire: body})
 }
 
 // sentAsIs reports whether a field was set under exactly that name, whose case is part of the answer.

@@ -49,7 +49,11 @@ func (e *testEnv) Secret(n int) []byte         { return bytes.Repeat([]byte{0xa5
 func (e *testEnv) Error(m string, kv ...any) {
 	e.log("error", m, kv)
 }
-func (e *testEnv) RecordPanic(p *rt.PanicError)       { panic(p) }
+func (e *testEnv) RecordPanic(p *rt.PanicError) {
+	if _, injected := p.Value.(rt.InjectedPanic); !injected {
+		panic(p)
+	}
+}
 func (e *testEnv) Observe(string, float64, ...string) {}
 func (e *testEnv) Spawn(_ string, f func())           { go f() }
 func (e *testEnv) NewWaiter() rt.Waiter               { return make(testWaiter, 1) }
