@@ -245,7 +245,7 @@ func TestACL(t *testing.T) {
 		}
 	}
 	w.refused(400, "AccessControlListNotSupported", ask{method: "PUT", target: "/bucket/b",
-		headers: []string{"X-Amz-Grant-Read: id=GKGUEST"}})
+		headers: []string{"X-Amz-Grant-Full-Control: id=GKGUEST"}})
 	w.refused(404, "NoSuchKey", ask{method: "GET", target: "/bucket/absent?acl"})
 
 	w.setPolicy(allowed("Allow", "*", "s3:GetObject", "/*"))

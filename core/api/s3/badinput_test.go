@@ -432,7 +432,7 @@ func TestStepOrder(t *testing.T) {
 	w.refused(503, "ServiceUnavailable", ask{method: "PUT", target: "/Bad", key: "-"})
 	w.ready = nil
 	w.refused(400, "InvalidBucketName", ask{method: "PUT", target: "/Bad?x-amz-acl=public", key: "-"})
-	w.refused(400, "AccessControlListNotSupported",
+	w.refused(400, "InvalidArgument",
 		ask{method: "PUT", target: "/nowhere/a?x-amz-grant-all=x", key: "-"})
 	w.refused(403, "AccessDenied", ask{method: "PUT", target: "/nowhere/a", key: "-"})
 	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/nowhere/a", key: guestKey})
