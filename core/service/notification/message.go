@@ -42,9 +42,15 @@ type eventRecord struct {
 	Request struct {
 		SourceIP string `json:"sourceIPAddress"`
 	} `json:"requestParameters"`
-	Response struct{} `json:"responseElements"`
+	Response struct {
+RequestID string `json:"x-amz-request-id"`
+HostID string `json:"x-amz-id-2"`
+} `json:"responseElements"`
 	S3       s3Entity `json:"s3"`
 }
+
+// servicePrincipal is the name that S3 reports in place of a client if it caused an event itself.
+const servicePrincipal = "s3.amazonaws.com"
 
 type principalIdentity struct {
 	Principal string `json:"principalId"`
@@ -102,8 +108,9 @@ func newEventRecord(region, bucketName, ruleID string, c *object.Change) (r even
 		r.Version = "2.3" // as in S3
 	}
 	if c.Cause == object.CauseExpiration || c.Cause == object.CauseTransition {
-		r.User.Principal = "s3.amazonaws.com"
+		r.User.Principal = servicePrincipal
 	}
+	r.Request.SourceIP = servicePrincipal // the client's address is not recorded, and parsers reject an empty one
 	r.S3.Version, r.S3.Configuration = "1.0", cmp.Or(ruleID, "granary")
 	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
 	o := &r.S3.Object
