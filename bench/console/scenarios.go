@@ -96,7 +96,7 @@ func clusterWithLostDisk() *simCluster {
 	fatalOnError(c.Sched.RunUntil(time.Minute, func() bool { return !m.Down() }))
 	c.throttleJobs()
 	// A real node starts this scrub automatically, because a new physical disk has a different ID.
-	c.runOnMachine(m, func(context.Context) { m.Node.Blocks().StartScrub() })
+	c.runOnMachine(m, func(context.Context) { m.Node.BlockRepair().StartScrub() })
 	fatalOnError(c.Sched.Run(time.Minute))
 	return c
 }

@@ -13,7 +13,7 @@ import (
 func (n *Node) createAdminComponents(c Config) {
 	env := n.Env()
 	n.createAlertWorker(c)
-	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks,
+	n.health = health.New(health.Config{Env: env, KV: c.KV, Disk: c.Disk, Blocks: n.blocks, Repair: n.repair,
 		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
@@ -46,7 +46,7 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
 	c.Directory = n.buckets
-	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.blocks, n.tables, n.objects, n.objects.GarbageBytes
+	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.repair, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts

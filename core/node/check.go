@@ -18,6 +18,8 @@ import (
 	"granary/core/service/replication"
 	"granary/core/service/verify"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
+	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/k2v"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
@@ -46,7 +48,7 @@ const FaultsMax = 1000
 type CheckReport struct {
 	Records int64 // all records, including Merkle tree nodes and local state
 	Rows    []TableRowCount
-	Blocks  block.CheckCounts
+	Blocks  local.CheckCounts
 	Faults  []string // the first FaultsMax faults
 	Faulty  int64    // total number of faults
 	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
@@ -74,7 +76,7 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 //   - Merkle tree nodes and K2V item counts that do not match the rows;
 //   - a block with a missing or corrupt file.
 //
-// Expected leftovers from crashes are counted, but are not faults; see block.CheckCounts.
+// Expected leftovers from crashes are counted, but are not faults; see local.CheckCounts.
 //
 // The node must be stopped, or at least must not write during the check.
 //
@@ -93,7 +95,7 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	if s.Disk == nil {
 		return report, ctx.Err()
 	}
-	checker := block.OfflineChecker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
+	checker := local.OfflineChecker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
 		Fault: report.AddFault}
 	if s.Leaks {
 		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContent(s.KV, ref) }
@@ -111,7 +113,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 			return true
 		}
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
-			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, block.CheckRecord,
+			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
 			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord} {
 			known, err := check(key, value)

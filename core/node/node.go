@@ -48,6 +48,9 @@ import (
 	"granary/core/service/restart"
 	"granary/core/service/verify"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
+	"granary/core/store/block/transfer"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
@@ -83,7 +86,7 @@ type Config struct {
 	Transport      rpc.Transport
 	KV             kv.Store
 	Disk           block.Disk
-	Spool          block.SpoolFileFactory
+	Spool          transfer.SpoolFileFactory
 	Identity       rpc.Identity   // the node's key seed; its public key is Env.Self
 	Name           string         // human-readable name
 	Addr           string         // address advertised to peers; defaults to Transport.Addr
@@ -155,6 +158,7 @@ type Node struct {
 	registers  *paxos.Registers
 	rebalancer *rebalance.Migrator
 	blocks     *block.Store
+	repair     *repair.Service
 	buckets    *bucket.Store
 	objects    *object.Store
 	items      *k2v.Store
@@ -224,7 +228,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := n.dropMissingBlocks(ctx, c.Disk); err != nil {
 		return n, err
 	}
-	if err := n.blocks.LoadJobState(); err != nil {
+	if err := n.repair.LoadJobState(); err != nil {
 		return n, err
 	}
 	return n, n.tables.Prepare(ctx)
@@ -242,17 +246,20 @@ func (n *Node) createComponents(c Config) error {
 		Quorum: n.quorum, UncountedStore: c.KV,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace: n.freeSpaceCheck(c.CheckFreeSpace), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
-	n.blocks = block.New(block.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables,
-		Rows: rows.blocks, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group,
-		Jobs: n.jobs, RemoveDelay: c.RemoveDelay, Compress: c.Compress, Spool: c.Spool,
-		CheckSpace: n.freeSpaceCheck(nil), CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay})
+	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
+		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
+		Compress: c.Compress, CheckSpace: n.freeSpaceCheck(nil), CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay})
+	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
+		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize)})
+	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
+		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.objects.FindUnusedOwners})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
-		Registers: n.registers, Blocks: n.blocks, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
+		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
@@ -306,7 +313,7 @@ func (n *Node) storedBytes() (sum uint64, err error) {
 type tableSet struct {
 	registry replica.Registry
 	objects  *object.Tables
-	blocks   *block.RefTable
+	blocks   *local.RefTable
 	buckets  *bucket.Tables
 	items    *k2v.Tables
 }
@@ -315,7 +322,7 @@ func registerTables() *tableSet {
 	r := &tableSet{}
 	r.buckets = bucket.RegisterTables(&r.registry)
 	r.objects = object.RegisterTables(&r.registry, r.buckets)
-	r.blocks = block.RegisterTables(&r.registry)
+	r.blocks = local.RegisterTables(&r.registry)
 	r.items = k2v.RegisterTables(&r.registry, r.buckets)
 	return r
 }
@@ -392,7 +399,7 @@ func (n *Node) Start() {
 	n.transport.Start()
 	n.endpoint.Start()
 	n.tables.Start()
-	n.blocks.Start()
+	n.repair.Start()
 	n.rebalancer.Start()
 	n.buckets.Start()
 	n.objects.Start()
@@ -495,6 +502,9 @@ func (n *Node) Tables() *table.Tables { return n.tables }
 
 // Blocks returns the node's block store.
 func (n *Node) Blocks() *block.Store { return n.blocks }
+
+// BlockRepair returns the service that repairs and scrubs the node's blocks.
+func (n *Node) BlockRepair() *repair.Service { return n.repair }
 
 // Objects returns the node's object store.
 func (n *Node) Objects() *object.Store { return n.objects }

@@ -8,6 +8,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // RenewStoreIdentity gives a store that was restored from a copy a new identity, so that peers distinguish it from
@@ -16,7 +17,7 @@ import (
 //
 // Errors: errors from the store and the disk, after which the store must not be used.
 func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk block.Disk) (dropped int, err error) {
-	if dropped, err = block.QueueMissingForRepair(ctx, store, disk); err != nil {
+	if dropped, err = local.QueueMissingForRepair(ctx, store, disk); err != nil {
 		return dropped, fmt.Errorf("compare the store with the blocks on the disk: %w", err)
 	}
 	sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: env.Secret(16), Boot: 1})

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // keyCommits is the key under which the store's commit count is kept.
@@ -116,7 +117,7 @@ func (n *Node) dropMissingBlocks(ctx context.Context, disk block.Disk) error {
 	if !n.storeID.NeedsBlockCheck {
 		return nil
 	}
-	if _, err := block.QueueMissingForRepair(ctx, n.kv, disk); err != nil {
+	if _, err := local.QueueMissingForRepair(ctx, n.kv, disk); err != nil {
 		return err
 	}
 	n.storeID.NeedsBlockCheck = false

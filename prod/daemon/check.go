@@ -7,7 +7,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/node"
-	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/diskfs"
@@ -61,7 +61,7 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	default:
 		defer disk.Close()
 		stopped.Disk = disk
-		for _, cause := range block.OfflineDiskErrors(disk.MemberDisks()) {
+		for _, cause := range local.OfflineDiskErrors(disk.MemberDisks()) {
 			result.MissingDisks++
 			result.AddFault("%w", cause)
 		}

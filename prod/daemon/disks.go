@@ -11,6 +11,8 @@ import (
 	"granary/core/api/admin"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
@@ -35,8 +37,8 @@ func (b *blockDisks) Close() error {
 	return errors.Join(errs...)
 }
 
-// Spool implements block.SpoolFileFactory on the first disk with enough free space.
-func (b *blockDisks) Spool() (f block.SpoolFile, err error) {
+// Spool implements transfer.SpoolFileFactory on the first disk with enough free space.
+func (b *blockDisks) Spool() (f transfer.SpoolFile, err error) {
 	for _, d := range b.open {
 		if f, err = d.Spool(); err == nil {
 			return f, nil
@@ -69,7 +71,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		return nil, err
 	}
 	b := &blockDisks{open: []*diskfs.Disk{disk}}
-	b.Array, err = array.New(env, []block.MemberDisk{{ID: disk.ID().String(), Name: opts.Root, Disk: disk,
+	b.Array, err = array.New(env, []local.MemberDisk{{ID: disk.ID().String(), Name: opts.Root, Disk: disk,
 		Weight: 1}})
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
@@ -130,7 +132,7 @@ func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk
 		return nil, err
 	}
 	s := &diskOpener{env: env, data: c, key: f.key, known: known, failed: failed, readOnly: readOnly,
-		parts: make([]block.MemberDisk, len(list)), disks: make([]*diskfs.Disk, len(list))}
+		parts: make([]local.MemberDisk, len(list)), disks: make([]*diskfs.Disk, len(list))}
 	errs := make([]error, len(list))
 	var wg sync.WaitGroup
 	for i, d := range list {
@@ -166,7 +168,7 @@ type diskOpener struct {
 	known    []knownDisk
 	failed   func(error)
 	readOnly bool
-	parts    []block.MemberDisk
+	parts    []local.MemberDisk
 	disks    []*diskfs.Disk
 
 	lock  sync.Mutex
@@ -174,7 +176,7 @@ type diskOpener struct {
 }
 
 // openDisk opens the i-th disk. If a previously used disk is missing or mismatched, the failure is recorded
-// in its block.MemberDisk. Failing to open a new directory is an error.
+// in its local.MemberDisk. Failing to open a new directory is an error.
 func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	opts := diskfs.Options{Root: d.Path, Reserve: int64(s.data.Reserve), NoSync: !s.data.Fsync,
 		ReadOnly: s.readOnly, Encryption: s.key}
@@ -196,7 +198,7 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	disk, err = diskfs.Open(s.env, opts)
 	if err == nil {
 		s.disks[i] = disk
-		s.parts[i] = block.MemberDisk{ID: disk.ID().String(), Name: d.Path, Disk: disk, Weight: int64(d.Capacity)}
+		s.parts[i] = local.MemberDisk{ID: disk.ID().String(), Name: d.Path, Disk: disk, Weight: int64(d.Capacity)}
 		if d.Capacity < 0 {
 			var u block.DiskUsage
 			if u, err = disk.Usage(s.env.Background()); err == nil {
@@ -209,7 +211,7 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	}
 	if err != nil {
 		s.env.Error("disk is unusable; starting without it", "at", d.Path, "cause", err)
-		s.parts[i] = block.MemberDisk{ID: opts.ID.String(), Name: d.Path, Failed: err}
+		s.parts[i] = local.MemberDisk{ID: opts.ID.String(), Name: d.Path, Failed: err}
 	}
 	return nil
 }

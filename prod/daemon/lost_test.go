@@ -38,7 +38,7 @@ func TestReplicatedBlockIsNotMarkedLost(t *testing.T) {
 	}
 	whole, nobodys := block.HashOf(content), block.HashOf([]byte("nobody's"))
 	for range 20 {
-		why, err := ds[0].node.Blocks().MarkLost(ctx, []block.Hash{whole, nobodys})
+		why, err := ds[0].node.BlockRepair().MarkLost(ctx, []block.Hash{whole, nobodys})
 		if err != nil {
 			t.Fatal(err)
 		}

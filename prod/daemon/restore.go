@@ -14,7 +14,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/node"
-	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/internal/durable"
@@ -70,7 +70,7 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 		return result, err
 	}
 	defer disk.Close()
-	if absent := block.OfflineDiskErrors(disk.MemberDisks()); len(absent) > 0 {
+	if absent := local.OfflineDiskErrors(disk.MemberDisks()); len(absent) > 0 {
 		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
 			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
 	}

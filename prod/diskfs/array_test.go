@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/disktest"
+	"granary/core/store/block/local"
 	"granary/prod/sched"
 	"granary/sim/testtier"
 )
@@ -26,7 +26,7 @@ func TestArrayConformance(t *testing.T) {
 		return disktest.DiskHarness{
 			Run: func(f disktest.DiskTask) {
 				env := sched.New(rt.NodeID{1}, sched.Options{})
-				var parts []block.MemberDisk
+				var parts []local.MemberDisk
 				for i, m := range machines {
 					d, err := Open(env, m.opts)
 					if err != nil {
@@ -34,7 +34,7 @@ func TestArrayConformance(t *testing.T) {
 					}
 					defer d.Close()
 					m.opts.ID = d.ID()
-					parts = append(parts, block.MemberDisk{ID: fmt.Sprint(i), Name: m.opts.Root, Disk: d,
+					parts = append(parts, local.MemberDisk{ID: fmt.Sprint(i), Name: m.opts.Root, Disk: d,
 						Weight: int64(i + 1)})
 				}
 				a, err := array.New(env, parts)

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"granary/core/store/block"
+	"granary/core/store/block/transfer"
 )
 
-// Spool implements block.SpoolFileFactory: it returns an unlinked temporary file that buffers a block during
+// Spool implements transfer.SpoolFileFactory: it returns an unlinked temporary file that buffers a block during
 // an upload. It fails unless the disk's reserve would stay free even if every open spool file grew to a full
 // block. Open removes spool files left by a killed process.
-func (d *Disk) Spool() (block.SpoolFile, error) {
+func (d *Disk) Spool() (transfer.SpoolFile, error) {
 	f, err := d.createUnlinked(d.spools.Add(1) * block.SizeMax)
 	if err != nil {
 		d.spools.Add(-1)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/s3/auth"
-	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/bucket"
 	"granary/sim/check"
 	"granary/sim/fault"
@@ -256,8 +256,8 @@ func (r *simulation) findUnconverted() (left []check.Violation, err error) {
 	}
 	for _, m := range r.w.Machines {
 		for from, more := []byte(nil), !m.Down(); more; more = from != nil {
-			var page []block.BlockRef
-			if page, from, err = m.Node.Blocks().ListReferences(from, 1000); err != nil {
+			var page []local.BlockRef
+			if page, from, err = m.Node.Blocks().Local.Index.ListReferences(from, 1000); err != nil {
 				return nil, err
 			}
 			for _, ref := range page {

@@ -10,6 +10,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/pace"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/workload"
@@ -112,10 +113,10 @@ func (r *simulation) watchMissingCopies() (stop func()) {
 		if stopped {
 			break
 		}
-		env, blocks := m.Env, m.Node.Blocks()
+		env, blocks, repairs := m.Env, m.Node.Blocks(), m.Node.BlockRepair()
 		env.Go("watch missing copies", func() {
 			for !stopped && env.Sleep(env.Background(), missingCopyInterval) == nil {
-				if r.reportMissingCopies(m, blocks) {
+				if r.reportMissingCopies(m, blocks, repairs) {
 					return
 				}
 			}
@@ -124,9 +125,9 @@ func (r *simulation) watchMissingCopies() (stop func()) {
 	return func() { stopped = true }
 }
 
-func (r *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store) bool {
-	missing, _, err := blocks.HasMissing(0, ^layout.Prefix(0))
-	lost, lostErr := blocks.CountUnavailable()
+func (r *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store, repairs *repair.Service) bool {
+	missing, _, err := blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
+	lost, lostErr := repairs.CountUnavailable()
 	if err = errors.Join(err, lostErr); err != nil {
 		r.w.Sched.Fail(fmt.Errorf("missing blocks of %s: %w", m.Name, err))
 	}

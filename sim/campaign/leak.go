@@ -23,7 +23,7 @@ const (
 func startScrubs(w *world.World) {
 	for _, m := range w.Machines {
 		if !m.Down() {
-			m.Node.Blocks().StartScrub()
+			m.Node.BlockRepair().StartScrub()
 			m.Node.Tables().StartScrub()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // Violation kinds for the copies and fragments of blocks.
@@ -31,18 +32,18 @@ type BlockOnNode struct {
 	Referenced, Standard bool
 	// Recorded is set if the node has a presence record, and Record is then its value.
 	Recorded bool
-	Record   block.Holding
+	Record   local.Holding
 	// Files lists the intact files, one per disk at most. A fragment is intact only if it has exactly the bytes
 	// that encoding the block yields.
-	Files []block.Holding
+	Files []local.Holding
 	// Damaged is set if a fault may have destroyed the node's file or rows of this block.
 	Damaged bool
 }
 
 // fullCopy is the Holding of a whole block.
-var fullCopy block.Holding
+var fullCopy local.Holding
 
-func describeHolding(h block.Holding) string {
+func describeHolding(h local.Holding) string {
 	if h == fullCopy {
 		return "copy"
 	}
@@ -94,7 +95,7 @@ func BlockRedundant(s BlockState, domains [][]string, standard bool) []Violation
 		domains = [][]string{damaged}
 	}
 	for _, lost := range domains {
-		var files []block.Holding
+		var files []local.Holding
 		for _, n := range s.Nodes {
 			if n.Referenced && !slices.Contains(lost, n.Node) {
 				files = append(files, n.Files...)
@@ -112,8 +113,8 @@ func BlockRedundant(s BlockState, domains [][]string, standard bool) []Violation
 }
 
 // enoughFragments reports whether the files include k different fragments of a code with k data fragments.
-func enoughFragments(files []block.Holding) bool {
-	seen, perCode := map[block.Holding]bool{}, map[int]int{}
+func enoughFragments(files []local.Holding) bool {
+	seen, perCode := map[local.Holding]bool{}, map[int]int{}
 	for _, f := range files {
 		if !seen[f] {
 			seen[f] = true
@@ -140,7 +141,7 @@ func FilesMatchRecords(s BlockState) (all []Violation) {
 // zero Holding if the layout has no code or the block is not worth coding. A replica with only coded references
 // must hold exactly that fragment, and one with a standard reference a full copy. Other nodes must have neither
 // a reference nor a record.
-func BlockPlaced(s BlockState, assigned map[string]block.Holding) (all []Violation) {
+func BlockPlaced(s BlockState, assigned map[string]local.Holding) (all []Violation) {
 	for _, n := range s.Nodes {
 		want, isReplica := assigned[n.Node]
 		if n.Standard {
@@ -149,7 +150,7 @@ func BlockPlaced(s BlockState, assigned map[string]block.Holding) (all []Violati
 		switch {
 		case !isReplica && n.Referenced || !n.Referenced && n.Recorded:
 			all = append(all, s.newViolation(Misplaced, "%s should hold nothing", n.Node))
-		case n.Referenced && !(n.Recorded && n.Record == want && slices.Equal(n.Files, []block.Holding{want})):
+		case n.Referenced && !(n.Recorded && n.Record == want && slices.Equal(n.Files, []local.Holding{want})):
 			all = append(all, s.newViolation(Misplaced, "%s should hold the %s", n.Node, describeHolding(want)))
 		}
 	}

@@ -3,18 +3,18 @@ package check
 import (
 	"testing"
 
-	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
-func fragmentOf(data, position int) block.Holding {
-	return block.Holding{Data: data, Position: position}
+func fragmentOf(data, position int) local.Holding {
+	return local.Holding{Data: data, Position: position}
 }
 
 // blockHeldAs returns the state of a block whose coded references, records and files agree, on nodes a, b, ….
-func blockHeldAs(files ...block.Holding) (s BlockState) {
+func blockHeldAs(files ...local.Holding) (s BlockState) {
 	for i, f := range files {
 		s.Nodes = append(s.Nodes, BlockOnNode{Node: string(rune('a' + i)), Referenced: true, Recorded: true,
-			Record: f, Files: []block.Holding{f}})
+			Record: f, Files: []local.Holding{f}})
 	}
 	return s
 }
@@ -56,7 +56,7 @@ func TestBlockCheckers(t *testing.T) {
 		}
 		expect("BlockRedundant", BlockRedundant(c.state, [][]string{{"a"}, {"b"}, {"c"}}, c.standard), c.redundant)
 		expect("FilesMatchRecords", FilesMatchRecords(c.state), c.matches)
-		expect("BlockPlaced", BlockPlaced(c.state, map[string]block.Holding{"a": f0, "b": f1, "c": f2}), c.placed)
+		expect("BlockPlaced", BlockPlaced(c.state, map[string]local.Holding{"a": f0, "b": f1, "c": f2}), c.placed)
 	}
 	if BlockRedundant(blockHeldAs(f0, f1, f2), [][]string{{"a", "b"}, {"c"}}, false) == nil {
 		t.Error("two fragments in one failure domain pass as redundant")

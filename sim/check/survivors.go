@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/table/replica"
 )
 
@@ -33,7 +33,7 @@ func NewestRow(rows []SurvivingRow) SurvivingRow {
 }
 
 // CanRestore reports whether the files of a block include a copy or enough fragments.
-func CanRestore(files []block.Holding) bool {
+func CanRestore(files []local.Holding) bool {
 	return slices.Contains(files, fullCopy) || enoughFragments(files)
 }
 

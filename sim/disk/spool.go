@@ -5,11 +5,12 @@ import (
 	"io"
 
 	"granary/core/store/block"
+	"granary/core/store/block/transfer"
 )
 
-// Spool creates an in-memory temporary file for block.SpoolFileFactory. Spool files consume neither time nor
+// Spool creates an in-memory temporary file for transfer.SpoolFileFactory. Spool files consume neither time nor
 // space, but cannot be created on a full or dead disk.
-func (m *Image) Spool() (block.SpoolFile, error) {
+func (m *Image) Spool() (transfer.SpoolFile, error) {
 	switch {
 	case m.Dead:
 		return nil, fmt.Errorf("%w: dead", block.ErrDisk)

@@ -10,6 +10,7 @@ import (
 	"github.com/klauspost/reedsolomon"
 
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/sim/disk"
 )
 
@@ -29,13 +30,13 @@ type blockFiles struct {
 
 type inspectedFile struct {
 	data     []byte
-	holding  block.Holding
+	holding  local.Holding
 	intact   bool
 	compared bool // the fragment has been compared with the content
 }
 
 // inspectFiles returns the intact files on the selected disks of each machine.
-func (b *blockFiles) inspectFiles(machines []*Machine, disksOf func(*Machine) []*disk.Image) [][]block.Holding {
+func (b *blockFiles) inspectFiles(machines []*Machine, disksOf func(*Machine) []*disk.Image) [][]local.Holding {
 	var fragments []*inspectedFile
 	byMachine := make([][]*inspectedFile, len(machines))
 	for i, m := range machines {
@@ -48,7 +49,7 @@ func (b *blockFiles) inspectFiles(machines []*Machine, disksOf func(*Machine) []
 		}
 	}
 	b.compareFragments(fragments)
-	all := make([][]block.Holding, len(machines))
+	all := make([][]local.Holding, len(machines))
 	for i, files := range byMachine {
 		for _, f := range files {
 			if f.intact {
@@ -72,7 +73,7 @@ func (b *blockFiles) inspect(data []byte) *inspectedFile {
 	if f := b.seen[&data[0]]; f != nil {
 		return f
 	}
-	holding, err := block.InspectFile(b.hash, data)
+	holding, err := local.InspectFile(b.hash, data)
 	f := &inspectedFile{data: data, holding: holding, intact: err == nil}
 	if b.seen == nil {
 		b.seen = map[*byte]*inspectedFile{}

@@ -6,6 +6,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/table/rowkey"
 	"granary/sim/check"
 	"granary/sim/disk"
@@ -25,7 +26,7 @@ type BlockWatcher struct {
 	Violations []check.Violation
 
 	w        *World
-	reader   *block.RecordReader
+	reader   *local.RecordReader
 	blocks   map[block.Hash]*watchedBlock
 	layouts  []*layout.Version // every version seen so far, in order
 	damaging map[*Machine]int  // number of active destructive faults
@@ -42,7 +43,7 @@ type watchedBlock struct {
 
 // WatchBlocks starts a BlockWatcher. It must be called before the first block is written.
 func (w *World) WatchBlocks() *BlockWatcher {
-	w.watcher = &BlockWatcher{w: w, reader: block.NewRecordReader(), blocks: map[block.Hash]*watchedBlock{},
+	w.watcher = &BlockWatcher{w: w, reader: local.NewRecordReader(), blocks: map[block.Hash]*watchedBlock{},
 		damaging: map[*Machine]int{}, scanDue: map[*Machine]bool{}}
 	return w.watcher
 }
@@ -216,12 +217,12 @@ func (b *BlockWatcher) CheckPlacement() (all []check.Violation, coded int) {
 	for _, h := range slices.SortedFunc(maps.Keys(b.blocks), block.Hash.Compare) {
 		state, set := b.readState(h, (*Machine).onlineDisks), v.QuorumSet(layout.PrefixOf(h[:]))
 		worthCoding := b.blocks[h].isWorthCoding(set.Code.Data, b.w.opts.CodedSizeMin)
-		assigned := map[string]block.Holding{}
+		assigned := map[string]local.Holding{}
 		for _, m := range b.w.Machines {
 			if position, ok := set.Code.Position(m.ID); ok && worthCoding {
-				assigned[m.Name] = block.Holding{Data: set.Code.Data, Position: position}
+				assigned[m.Name] = local.Holding{Data: set.Code.Data, Position: position}
 			} else if slices.Contains(set.Nodes, m.ID) {
-				assigned[m.Name] = block.Holding{}
+				assigned[m.Name] = local.Holding{}
 			}
 		}
 		all = append(all, check.BlockPlaced(state, assigned)...)

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/sched"
@@ -50,7 +50,7 @@ func TestFormerReplicaKeepsFragmentsUntilAllAreInSync(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("erasure: drop-at-majority") {
 		w, _, watcher := watchedWorld(t, mutant)
 		former, operator, added := w.Machines[0], w.Machines[1], w.Machines[3]
-		added.Node.Jobs().Find(block.ResyncJob).Pause()
+		added.Node.Jobs().Find(repair.ResyncJob).Pause()
 		if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, former, 0),
 			w.apply(operator)); err != nil {
 			t.Fatal(err)

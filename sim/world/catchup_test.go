@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/sim/sched"
 )
 
@@ -35,7 +35,7 @@ func (w *catchingUp) next(t *testing.T) {
 // called.
 func (w *catchingUp) wait(t *testing.T) (release func()) {
 	t.Helper()
-	fetching := w.behind.Node.Jobs().Find(block.ResyncJob)
+	fetching := w.behind.Node.Jobs().Find(repair.ResyncJob)
 	fetching.Pause()
 	return fetching.Resume
 }

@@ -23,6 +23,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/lib/erasure"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/netsim"
 )
@@ -59,7 +60,7 @@ func (c *client) expectStored(target, name, class string, fragments int) {
 	}
 	got := 0
 	for _, m := range c.w.Machines {
-		held, _, err := m.Node.Blocks().Holding(blake3.Sum256(data))
+		held, _, err := m.Node.Blocks().Local.Index.Holding(blake3.Sum256(data))
 		if c.ok(err); held.Data > 0 {
 			got++
 		}
@@ -166,7 +167,7 @@ func TestTooFewFragments(t *testing.T) {
 	done := answerOf[admin.MarkLostResult](c.from(3), "POST", "/v1/blocks/mark-lost",
 		`{"blocks":["`+h+`","`+unknown+`"],"yes":true}`)
 	if diff := cmp.Diff(admin.MarkLostResult{Marked: []string{h},
-		Refused: []admin.RefusedBlock{{Block: unknown, Cause: block.ErrNoReference.Error()}}}, done); diff != "" {
+		Refused: []admin.RefusedBlock{{Block: unknown, Cause: repair.ErrNoReference.Error()}}}, done); diff != "" {
 		t.Errorf("marking through the gateway (-want +got):\n%s", diff)
 	}
 	w.mustRun(t, time.Second)
@@ -394,7 +395,7 @@ func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last
 	data := unique("a", classObjectSize)
 	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
 	w.mustRun(t, trimTime)
-	w.Machines[2].Node.Jobs().Find(block.ResyncJob).Pause()
+	w.Machines[2].Node.Jobs().Find(repair.ResyncJob).Pause()
 	w.Machines[2].Disk.FlipBit(blake3.Sum256(data), 9)
 	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
 	w.mustRun(t, 2*time.Second)

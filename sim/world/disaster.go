@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/bucket"
 	"granary/sim/check"
 	"granary/sim/net"
@@ -50,7 +51,7 @@ func (w *World) RemoveMember(ctx context.Context, id rt.NodeID) error {
 // SurvivingRows returns, by key, the object rows of a bucket on the given machines, which must be up. It reads their
 // stores and disks, and ignores the layout.
 func SurvivingRows(machines []*Machine, b bucket.BucketID) (map[string][]check.SurvivingRow, error) {
-	rows, reader := map[string][]check.SurvivingRow{}, block.NewRecordReader()
+	rows, reader := map[string][]check.SurvivingRow{}, local.NewRecordReader()
 	for _, m := range machines {
 		inventory, err := m.Node.Objects().Inventory()
 		if err != nil {
@@ -73,8 +74,8 @@ func SurvivingRows(machines []*Machine, b bucket.BucketID) (map[string][]check.S
 }
 
 // canRestore reports whether the machines keep a copy of a block for its owner, or enough fragments.
-func canRestore(machines []*Machine, reader *block.RecordReader, h block.Hash, owner block.Owner) bool {
-	var kept []block.Holding
+func canRestore(machines []*Machine, reader *local.RecordReader, h block.Hash, owner block.Owner) bool {
+	var kept []local.Holding
 	for i, files := range (&blockFiles{hash: h}).inspectFiles(machines, (*Machine).onlineDisks) {
 		records, _ := reader.Read(machines[i].KV.Reader(), h) // an unreadable reference keeps nothing
 		for _, ref := range records.Live {

@@ -7,6 +7,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
+	"granary/core/store/block/local"
 	"granary/sim/disk"
 )
 
@@ -17,7 +18,7 @@ func (m *Machine) Disks() []*disk.Image { return append([]*disk.Image{m.Disk}, m
 // the node restarts.
 func (m *Machine) onlineDisks() (online []*disk.Image) {
 	for i, image := range m.Disks() {
-		if m.Down() || len(m.extraDisks) == 0 || m.Node.Blocks().MemberDisks()[i].Failed == nil {
+		if m.Down() || len(m.extraDisks) == 0 || m.Node.Blocks().Local.MemberDisks()[i].Failed == nil {
 			online = append(online, image)
 		}
 	}
@@ -34,14 +35,14 @@ func (m *Machine) openDisks(env rt.Env, open func(*disk.Image) (block.Disk, erro
 	if len(m.extraDisks) == 0 {
 		return open(m.Disk)
 	}
-	var members []block.MemberDisk
+	var members []local.MemberDisk
 	for i, image := range m.Disks() {
 		d, err := open(image)
 		if err != nil {
 			return nil, err
 		}
 		name := fmt.Sprintf("%s-%d", m.Name, i)
-		members = append(members, block.MemberDisk{ID: name, Name: name, Disk: d, Weight: 1 << 40})
+		members = append(members, local.MemberDisk{ID: name, Name: name, Disk: d, Weight: 1 << 40})
 	}
 	return array.New(env, members)
 }

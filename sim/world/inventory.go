@@ -7,6 +7,7 @@ import (
 	"granary/core/layout"
 	"granary/core/node"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/sim/check"
@@ -50,8 +51,8 @@ func (m *Machine) takeInventory(n *node.Node) (check.NodeInventory, error) {
 		h.Miscounted, err = usageMismatches(n, mine.Usage)
 	}
 	for from, more := []byte(nil), true; more && err == nil; more = from != nil {
-		var page []block.BlockRef
-		page, from, err = n.Blocks().ListReferences(from, 1000)
+		var page []local.BlockRef
+		page, from, err = n.Blocks().Local.Index.ListReferences(from, 1000)
 		for _, r := range page {
 			h.Refs[check.BlockRef{Hash: r.Hash, Owner: r.Owner}] = true
 		}
@@ -84,7 +85,7 @@ func usageMismatches(n *node.Node, recount map[bucket.BucketID]object.Usage) (wr
 func (m *Machine) storedBlocks(n *node.Node) (map[block.Hash]bool, error) {
 	here := map[block.Hash]bool{}
 	for after := (block.Hash{}); ; {
-		page, err := n.Blocks().ListPresent(after, 1000)
+		page, err := n.Blocks().Local.Index.ListPresent(after, 1000)
 		if err != nil || len(page) == 0 {
 			return here, err
 		}

@@ -14,6 +14,7 @@ import (
 	"granary/core/layout"
 	"granary/core/service/rebalance"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/inventory"
 	"granary/sim/sched"
@@ -230,7 +231,7 @@ func TestInSyncRequiresBlocks(t *testing.T) {
 			m.put(i, 1)
 		}
 		added, operator := w.Machines[3], w.Machines[1]
-		fetching := added.Node.Jobs().Find(block.ResyncJob)
+		fetching := added.Node.Jobs().Find(repair.ResyncJob)
 		fetching.Pause()
 		if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, w.Machines[0], -1),
 			w.apply(operator)); err != nil {
@@ -258,7 +259,7 @@ func TestMigrationToleratesNodeFailure(t *testing.T) {
 			m.put(i, 1)
 		}
 		drained, operator, fails, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
-		added.Node.Jobs().Find(block.ResyncJob).Pause()
+		added.Node.Jobs().Find(repair.ResyncJob).Pause()
 		before := operator.Node.Cluster().LayoutNumber()
 		if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, drained, -1),
 			w.apply(operator)); err != nil {
@@ -277,7 +278,7 @@ func TestMigrationToleratesNodeFailure(t *testing.T) {
 			t.Errorf("mutant %q: %d requests failed: %.200s\n%s", mutant, len(m.wrong), fmt.Sprint(m.wrong),
 				w.DescribeMigration())
 		}
-		added.Node.Jobs().Find(block.ResyncJob).Resume()
+		added.Node.Jobs().Find(repair.ResyncJob).Resume()
 		w.Boot(fails)
 		w.mustSettle(t, before)
 	}
@@ -298,7 +299,7 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 	keys(func(i int) { m.put(i, 1) })
 	w.mustRun(t, 10*time.Second)
 	drained, operator, fails, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
-	added.Node.Jobs().Find(block.ResyncJob).SetSpeedLimit(2 * padding)
+	added.Node.Jobs().Find(repair.ResyncJob).SetSpeedLimit(2 * padding)
 	before := operator.Node.Cluster().LayoutNumber()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, drained, -1),
 		w.apply(operator)); err != nil {
@@ -423,7 +424,7 @@ func TestBlockMarkedLost(t *testing.T) {
 	h := operator.Disk.Files()[0]
 	for _, m := range w.Machines[:3] {
 		m.Disk.FlipBit(h, 77)
-		m.Node.Blocks().StartScrub()
+		m.Node.BlockRepair().StartScrub()
 	}
 	w.mustRun(t, 5*time.Minute)
 	before := operator.Node.Cluster().LayoutNumber()
@@ -432,12 +433,12 @@ func TestBlockMarkedLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.mustSettle(t, before)
-	lost, err := added.Node.Blocks().ListLost(block.Hash{})
+	lost, err := added.Node.BlockRepair().ListLost(block.Hash{})
 	if err != nil || len(lost) != 1 || lost[0].Hash != h {
 		t.Fatalf("lost are %+v, %v", lost, err)
 	}
 	err = w.Do(time.Minute, func(ctx context.Context) error {
-		why, err := added.Node.Blocks().MarkLost(ctx, []block.Hash{h})
+		why, err := added.Node.BlockRepair().MarkLost(ctx, []block.Hash{h})
 		return errors.Join(append(why, err)...)
 	})
 	if err != nil {
@@ -583,10 +584,11 @@ func TestLostBlocksDoNotBlockMigration(t *testing.T) {
 	}
 	w.mustRun(t, time.Minute)
 	for _, m := range w.Machines[:3] {
-		m.Node.Blocks().StartScrub()
+		m.Node.BlockRepair().StartScrub()
 	}
 	w.mustRun(t, time.Minute)
-	if n, err := w.Machines[0].Node.Blocks().CountMissing(0, ^layout.Prefix(0)); err != nil || n == 0 {
+	repairs := w.Machines[0].Node.Blocks().Local.Index.Repairs
+	if n, err := repairs.CountMissing(0, ^layout.Prefix(0)); err != nil || n == 0 {
 		t.Fatalf("%d blocks are missing, %v", n, err)
 	}
 	operator := w.Machines[1]

@@ -11,7 +11,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/service/rebalance"
-	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
@@ -46,7 +46,7 @@ func TestReplacementStoreCopiesVotes(t *testing.T) {
 		m.put(8*i, 1)
 	}
 	operator, lost, added := w.Machines[1], w.Machines[2], w.Machines[3]
-	added.Node.Jobs().Find(block.ResyncJob).Pause()
+	added.Node.Jobs().Find(repair.ResyncJob).Pause()
 	if err := errors.Join(w.stage(operator, added, 1<<40), w.stage(operator, w.Machines[0], -1),
 		w.apply(operator)); err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 			m.put(8*i, 1) // in a block
 		}
 		stays, added, lags := w.Machines[1], w.Machines[3], w.Machines[5]
-		lags.Node.Jobs().Find(block.ResyncJob).Pause()
+		lags.Node.Jobs().Find(repair.ResyncJob).Pause()
 		if err := errors.Join(w.stage(stays, added, 1<<40), w.stage(stays, lags, 1<<40),
 			w.stage(stays, w.Machines[0], -1), w.stage(stays, w.Machines[2], -1), w.apply(stays)); err != nil {
 			t.Fatal(err)

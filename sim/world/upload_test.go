@@ -16,6 +16,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/sched"
 )
@@ -48,7 +49,7 @@ func (c *client) awaitForwarding() {
 	c.t.Helper()
 	c.ok(c.w.Sched.RunUntil(10*time.Minute, func() bool {
 		return !slices.ContainsFunc(c.w.Machines,
-			func(m *Machine) bool { return m.Node != nil && m.Node.Blocks().ForwardBacklog().Blocks > 0 })
+			func(m *Machine) bool { return m.Node != nil && m.Node.Blocks().Forwarder.Backlog().Blocks > 0 })
 	}))
 }
 
@@ -103,7 +104,7 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 	c.expect(200, "PUT", "/photos/k", content)
 	w.mustRun(t, 15*time.Second)
 	forwarder := slices.IndexFunc(w.Machines,
-		func(m *Machine) bool { return m.Node.Blocks().ForwardBacklog().Blocks > 0 })
+		func(m *Machine) bool { return m.Node.Blocks().Forwarder.Backlog().Blocks > 0 })
 	if forwarder < 0 {
 		t.Fatal("no node has a backlog")
 	}
@@ -111,7 +112,7 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 	if s := answerOf[admin.StopCheck](c, "GET", path, ""); !s.MayStop {
 		t.Errorf("with two copies: %+v", s)
 	}
-	w.Machines[0].Node.Jobs().Find(block.ResyncJob).Pause()
+	w.Machines[0].Node.Jobs().Find(repair.ResyncJob).Pause()
 	w.Machines[0].Disk.FlipBit(block.HashOf(content[:mib]), 1)
 	c.hangUp = time.Second
 	c.do("GET", "/photos/k", nil) // finds the damage

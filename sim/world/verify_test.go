@@ -20,6 +20,7 @@ import (
 	"granary/core/service/rebalance"
 	"granary/core/service/verify"
 	"granary/core/store/block"
+	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
@@ -114,7 +115,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 	m[1].Disk.FlipBit(twice, 77)
 	for _, one := range m {
 		one.Disk.FlipBit(all, 1)
-		one.Node.Jobs().Find(block.ResyncJob).Pause()
+		one.Node.Jobs().Find(blockrepair.ResyncJob).Pause()
 	}
 	c.finds(c.verify(`{"full":true}`),
 		"unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
@@ -127,7 +128,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 
 	c.expect(204, "DELETE", "/photos/thrice", nil)
 	for _, one := range m {
-		one.Node.Jobs().Find(block.ResyncJob).Resume()
+		one.Node.Jobs().Find(blockrepair.ResyncJob).Resume()
 	}
 	w.mustRun(t, 30*time.Second)
 	c.finds(c.verify(""), "intact, 4 with 3 in 3")
@@ -367,7 +368,7 @@ func TestStopPermitsKeepLastCopy(t *testing.T) {
 	h := c.store("k", padding)
 	w.mustRun(t, 5*time.Second)
 	for _, m := range w.Machines[2:] {
-		m.Node.Jobs().Find(block.ResyncJob).Pause()
+		m.Node.Jobs().Find(blockrepair.ResyncJob).Pause()
 		m.Disk.FlipBit(h, 1)
 	}
 	c.verify("")

@@ -21,6 +21,8 @@ import (
 	"granary/core/s3/cors"
 	"granary/core/s3/policy"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 )
@@ -366,15 +368,15 @@ func (f *fakeCluster) RemoveNow(_ context.Context, n rt.NodeID) (membership.Remo
 // fakeBlocks is a store whose scrubs are said.
 type fakeBlocks struct {
 	started   int
-	now, last block.ScrubPass
-	lost      []block.LostBlock
+	now, last repair.ScrubPass
+	lost      []repair.LostBlock
 	after     block.Hash
 	gone      []block.Hash
 	why       []error
 	err       error // of MarkLost
 }
 
-func (f *fakeBlocks) ListLost(after block.Hash) ([]block.LostBlock, error) {
+func (f *fakeBlocks) ListLost(after block.Hash) ([]repair.LostBlock, error) {
 	f.after = after
 	return f.lost, nil
 }
@@ -399,8 +401,8 @@ type fakeRows struct{ started, collected int }
 func (f *fakeRows) StartScrub()                             { f.started++ }
 func (f *fakeRows) ExpediteClusterGC(context.Context) error { f.collected++; return nil }
 
-func (f *fakeBlocks) StartScrub()                              { f.started++ }
-func (f *fakeBlocks) ScrubStatus() (now, last block.ScrubPass) { return f.now, f.last }
+func (f *fakeBlocks) StartScrub()                               { f.started++ }
+func (f *fakeBlocks) ScrubStatus() (now, last repair.ScrubPass) { return f.now, f.last }
 
 // world is an API over fakes: two nodes, a key, a bucket.
 type world struct {
@@ -481,6 +483,6 @@ func (f *fakeBuckets) CallerFor(ctx context.Context, id bucket.KeyID, _ string) 
 	return bucket.NewCaller(k), err
 }
 
-func (*fakeBlocks) CorruptDisks() []block.CorruptDisk { return nil }
-func (*fakeBlocks) TrimBacklog() block.TrimBacklog    { return block.TrimBacklog{} }
-func (*fakeRows) CorruptRows() (int64, error)         { return 0, nil }
+func (*fakeBlocks) CorruptDisks() []repair.CorruptDisk { return nil }
+func (*fakeBlocks) TrimBacklog() local.TrimBacklog     { return local.TrimBacklog{} }
+func (*fakeRows) CorruptRows() (int64, error)          { return 0, nil }

@@ -29,6 +29,8 @@ import (
 	"granary/core/service/restart"
 	"granary/core/service/verify"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/table"
@@ -205,23 +207,23 @@ type UsageSource interface {
 	Usage(context.Context, bucket.BucketID) (quota.Usage, error)
 }
 
-// BlockMaintainer scrubs a node's block store, and lists and marks its lost blocks. *block.Store implements
+// BlockMaintainer scrubs a node's block store, and lists and marks its lost blocks. *repair.Service implements
 // it.
 type BlockMaintainer interface {
 	// StartScrub starts a scrub now, unless one is running.
 	StartScrub()
 	// ScrubStatus returns the current or latest scrub pass, and the last completed pass that read block
 	// contents.
-	ScrubStatus() (now, last block.ScrubPass)
+	ScrubStatus() (now, last repair.ScrubPass)
 	// CorruptDisks lists the disks that have returned corrupt blocks since their last clean scrub.
-	CorruptDisks() []block.CorruptDisk
+	CorruptDisks() []repair.CorruptDisk
 	// TrimBacklog describes the full copies that wait to be replaced with fragments.
-	TrimBacklog() block.TrimBacklog
+	TrimBacklog() local.TrimBacklog
 	// CountUnavailable counts the referenced blocks that no reachable replica holds and that are not marked
 	// lost.
 	CountUnavailable() (int64, error)
 	// ListLost lists the unavailable blocks and the blocks marked lost, starting after the given hash.
-	ListLost(after block.Hash) ([]block.LostBlock, error)
+	ListLost(after block.Hash) ([]repair.LostBlock, error)
 	// MarkLost marks blocks as lost if no node holds them.
 	MarkLost(context.Context, []block.Hash) ([]error, error)
 }

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 )
 
@@ -137,7 +138,7 @@ func (h *Handler) localLostBlocks(start []string) (out LostBlocks, err error) {
 			b.Objects = append(b.Objects, LostObject{Bucket: name, Key: ref.Key, Part: ref.Part})
 			size += len(name) + len(ref.Key)
 		}
-		if out.Blocks = append(out.Blocks, b); size > lostPageBytesMax || len(out.Blocks) == block.LostMax {
+		if out.Blocks = append(out.Blocks, b); size > lostPageBytesMax || len(out.Blocks) == repair.LostMax {
 			out.Next = b.Block
 			break
 		}
@@ -151,8 +152,8 @@ func (h *Handler) markBlocksLost(r request, in MarkLostRequest) (MarkLostResult,
 	if err != nil {
 		return out, err
 	}
-	if len(list) == 0 || len(list) > block.LostMax {
-		return out, badRequest("%d blocks: want 1 to %d", len(list), block.LostMax)
+	if len(list) == 0 || len(list) > repair.LostMax {
+		return out, badRequest("%d blocks: want 1 to %d", len(list), repair.LostMax)
 	}
 	if !in.Yes {
 		e := badRequest("objects that reference these %d blocks would become unreadable: confirmation is required",
@@ -175,7 +176,7 @@ func (h *Handler) markLost(ctx context.Context, blocks []string, out *MarkLostRe
 	for ; err == nil; others = others[1:] {
 		out.Marked, blocks = append(out.Marked, done.Marked...), nil
 		for _, b := range done.Refused {
-			if b.Cause == block.ErrNoReference.Error() && len(others) > 0 {
+			if b.Cause == repair.ErrNoReference.Error() && len(others) > 0 {
 				blocks = append(blocks, b.Block)
 			} else {
 				out.Refused = append(out.Refused, b)

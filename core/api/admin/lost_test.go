@@ -9,12 +9,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 )
 
 func TestLostBlocks(t *testing.T) {
 	w := newWorld()
 	h, other := block.Hash{1}, block.Hash{2}
-	w.blocks.lost = []block.LostBlock{
+	w.blocks.lost = []repair.LostBlock{
 		{Hash: h, Refs: []block.Ref{{Bucket: bucketID("photos"), Key: "a.jpg"},
 			{Bucket: [16]byte{9}, Key: "of a bucket that is gone", Part: 3}}},
 		{Hash: other, MarkedLost: true}}

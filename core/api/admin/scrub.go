@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/store/block"
+	"granary/core/store/block/repair"
 )
 
 // ScrubStatus is the state of the block scrub on the responding node.
@@ -59,7 +59,7 @@ func (h *Handler) startScrub(r request, _ NoBody) (ScrubStatus, error) {
 	return h.scrubStatus(r, nil)
 }
 
-func scrubPassOf(p block.ScrubPass) *ScrubPass {
+func scrubPassOf(p repair.ScrubPass) *ScrubPass {
 	if p.Began == 0 || len(p.Disks) == 0 { // no scrub has run yet
 		return nil
 	}

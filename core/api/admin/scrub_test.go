@@ -5,7 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
 )
 
 func TestScrub(t *testing.T) {
@@ -15,8 +16,8 @@ func TestScrub(t *testing.T) {
 	if s.Now != nil || s.Last != nil {
 		t.Errorf("before any: %+v", s)
 	}
-	w.blocks.now = block.ScrubPass{Began: epoch.UnixMilli(), Missing: 4, Healed: 3,
-		Disks: []block.ScrubResult{{Name: "/mnt/a", Checked: 10, Bad: 2}, {Name: "/mnt/b", Failed: "gone"}}}
+	w.blocks.now = repair.ScrubPass{Began: epoch.UnixMilli(), Missing: 4, Healed: 3,
+		Disks: []local.ScrubResult{{Name: "/mnt/a", Checked: 10, Bad: 2}, {Name: "/mnt/b", Failed: "gone"}}}
 	w.must(t, "POST", "/v1/scrub", "", &s)
 	if w.blocks.started != 1 || w.rows.started != 1 {
 		t.Errorf("%d scrubs of blocks and %d of rows began, want one each", w.blocks.started, w.rows.started)

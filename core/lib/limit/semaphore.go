@@ -2,11 +2,16 @@ package limit
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"granary/core/lib/timing"
 	"granary/core/rt"
 )
+
+// ErrOverloaded means that a node has reached its limit of requests or memory. It is the same error as
+// rpc.ErrOverloaded, for packages that do not use the network.
+var ErrOverloaded = errors.New("peer overloaded")
 
 // Semaphore is a counting semaphore that divides its units fairly among clients. Use Acquire if clients can
 // wait for each other, and TryAcquireShare if they cannot. The node's own work, which has no client, is

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"granary/core/lib/limit"
 	"granary/core/rt"
 )
 
@@ -17,7 +18,7 @@ var (
 	// ErrRemote means that the peer's handler returned an error.
 	ErrRemote = errors.New("answered with an error")
 	// ErrOverloaded means that the peer has reached its limit of requests or memory. It implies ErrUnsent.
-	ErrOverloaded = errors.New("peer overloaded")
+	ErrOverloaded = limit.ErrOverloaded
 	// ErrUnknownMethod means that the peer, which runs an older or newer release, has no handler for the
 	// method. It implies ErrUnsent.
 	ErrUnknownMethod = errors.New("unknown method")

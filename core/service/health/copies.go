@@ -6,7 +6,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
-	"granary/core/store/block"
+	"granary/core/store/block/transfer"
 )
 
 // singleFailureReplicasMax is the largest number of replicas whose write quorum tolerates only one failure.
@@ -88,7 +88,7 @@ func (s ClusterSurvey) DegradedPartitions() int {
 
 // ForwardBacklog returns the total of the copies that the connected nodes have yet to forward. Its time left is
 // that of the node that finishes last.
-func (s ClusterSurvey) ForwardBacklog() (total block.ForwardBacklog) {
+func (s ClusterSurvey) ForwardBacklog() (total transfer.ForwardBacklog) {
 	for _, n := range s.cluster.Nodes {
 		b := s.reports[n.ID].Forwarding
 		total.Blocks, total.Bytes = total.Blocks+b.Blocks, total.Bytes+b.Bytes

@@ -23,6 +23,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/core/store/table/replica"
 )
 
@@ -46,6 +47,7 @@ type Config struct {
 	KV       kv.Store
 	Disk     block.Disk
 	Blocks   *block.Store
+	Repair   *repair.Service
 	Cluster  *membership.Cluster
 	Endpoint *rpc.Endpoint
 	// OnMeasure is called after each periodic measurement, and must not block.
@@ -85,7 +87,7 @@ func (m *Monitor) Start(g *rt.Group) {
 	g.Keep("growth", m.runUsageSampler)
 }
 
-func (m *Monitor) usedBytes() int64 { return m.Blocks.UsedBytes() + m.metadata.Load() }
+func (m *Monitor) usedBytes() int64 { return m.Blocks.Local.Index.UsedBytes() + m.metadata.Load() }
 
 // CheckCapacity returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
 // progress may exceed the capacity. It does not block.
@@ -148,7 +150,7 @@ func (m *Monitor) LocalSpace(ctx context.Context) SpaceUsage {
 // localReport returns this node's space usage, without the lists of partitions that are missing blocks.
 func (m *Monitor) localReport(ctx context.Context) nodeReport {
 	disk, err := m.Disk.Usage(ctx) // the node's status reports this error separately
-	return nodeReport{Blocks: m.Blocks.UsedBytes(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
+	return nodeReport{Blocks: m.Blocks.Local.Index.UsedBytes(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
 		DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
 }
 
@@ -156,20 +158,20 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	r := m.localReport(ctx)
 	r.Panics = m.Env.PanicCount()
 	r.Paths = m.indirectPaths()
-	r.Forwarding = m.Blocks.ForwardBacklog()
-	r.Trimming = m.Blocks.TrimBacklog()
-	for _, d := range m.Blocks.CorruptDisks() {
+	r.Forwarding = m.Blocks.Forwarder.Backlog()
+	r.Trimming = m.Repair.TrimBacklog()
+	for _, d := range m.Repair.CorruptDisks() {
 		r.Corrupt += d.Blocks
 	}
-	some, _, err := m.Blocks.HasMissing(0, ^layout.Prefix(0))
+	some, _, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
 	if !some && err == nil {
-		some, err = m.Blocks.HasInTransit(0, ^layout.Prefix(0))
+		some, err = m.Blocks.Local.Index.Repairs.HasInTransit(0, ^layout.Prefix(0))
 	}
 	if !some {
 		return &r, err
 	}
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
-		lacks, awaits, failed := m.Blocks.HasMissing(first, last)
+		lacks, awaits, failed := m.Blocks.Local.Index.Repairs.HasMissing(first, last)
 		if err = cmp.Or(err, failed); lacks {
 			r.Missing = append(r.Missing, first)
 		}
@@ -177,7 +179,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 			r.Recoverable = append(r.Recoverable, first)
 			return
 		}
-		expects, failed := m.Blocks.HasInTransit(first, last)
+		expects, failed := m.Blocks.Local.Index.Repairs.HasInTransit(first, last)
 		if err = cmp.Or(err, failed); expects {
 			r.InTransit = append(r.InTransit, first)
 		}

@@ -8,7 +8,8 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
-	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
 )
 
 // WarnPercent is the percentage of a node's space in use at which operators are warned.
@@ -88,12 +89,12 @@ type nodeReport struct {
 	// Paths lists the members to which the node has no direct connection.
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`
 	// Forwarding is the backlog of block copies that the node has undertaken to forward.
-	Forwarding block.ForwardBacklog `cbor:"12,keyasint,omitzero"`
+	Forwarding transfer.ForwardBacklog `cbor:"12,keyasint,omitzero"`
 	// InTransit lists the partitions, other than those in Recoverable, with a block that is on its way to the
 	// node.
 	InTransit []layout.Prefix `cbor:"13,keyasint,omitempty"`
 	// Trimming is the backlog of copies that the node will replace with fragments.
-	Trimming block.TrimBacklog `cbor:"14,keyasint,omitzero"`
+	Trimming local.TrimBacklog `cbor:"14,keyasint,omitzero"`
 	// Corrupt counts the corrupt blocks on the node's disks since their last clean scrub.
 	Corrupt int64 `cbor:"21,keyasint,omitempty"`
 	// Panics is the number of panics from which the node has recovered since it started.

@@ -41,7 +41,7 @@ const (
 // JobName is the name of the layout migration job.
 const JobName = "layout"
 
-// Blocks is the part of a *block.Store that a Migrator needs.
+// Blocks is the part of a *repair.Service that a Migrator needs.
 type Blocks interface {
 	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
 	// this node and that another replica may hold.

@@ -61,7 +61,7 @@ func (w *verification) sampleDecoding(ctx context.Context, o *pendingObject, h b
 	}
 	ctx, cancel := w.Env.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	switch err := w.Blocks.VerifyFragments(ctx, h); {
+	switch err := w.Blocks.Fetcher.VerifyFragments(ctx, h); {
 	case err == nil:
 		w.Report.Decoded++
 	case errors.Is(err, block.ErrCorrupt):

@@ -60,7 +60,7 @@ type inspectResponse struct {
 type copyResult struct {
 	State   copyState            `cbor:"1,keyasint"`
 	Content object.InspectResult `cbor:"2,keyasint,omitzero"` // set only for an intact row
-	// Data and Position identify an intact fragment, as in block.Holding. Both are 0 for a full copy.
+	// Data and Position identify an intact fragment, as in local.Holding. Both are 0 for a full copy.
 	Data     int `cbor:"3,keyasint,omitempty"`
 	Position int `cbor:"4,keyasint,omitempty"`
 
@@ -89,10 +89,10 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 
 // inspectBlock reads this node's copy or fragment of a block.
 func (v *Verifier) inspectBlock(ctx context.Context, h block.Hash) copyResult {
-	if err := v.Blocks.VerifyLocalCopy(ctx, h); err != nil {
+	if err := v.Blocks.Local.VerifyLocalCopy(ctx, h); err != nil {
 		return copyResult{State: copyStateFromError(err)}
 	}
-	held, present, err := v.Blocks.Holding(h)
+	held, present, err := v.Blocks.Local.Index.Holding(h)
 	if err == nil && !present {
 		err = block.ErrNotFound
 	}

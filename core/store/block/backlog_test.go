@@ -21,11 +21,11 @@ func TestRemovalBacklogAfterFailedCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.failCommit = func() bool { return !n.whole(hash) } // the queue entry is deleted after the file
-	c.Run(2 * block.RemoveDelay)
+	c.Run(2 * removeDelay)
 	if n.whole(hash) {
 		t.Fatal("the block was not removed")
 	}
-	if got := n.store.RemovalBacklog(); got != 1 {
+	if got := n.store.Local.Index.Deletions.Len(); got != 1 {
 		t.Errorf("the backlog is %d, want 1", got)
 	}
 }
@@ -35,13 +35,13 @@ func TestResyncBacklogAfterFailedCommit(t *testing.T) {
 	for want, fail := range []bool{false, true} {
 		c := newTestCluster(t, 3, sched.Options{Seed: 1})
 		n := c.nodes[0]
-		n.must(func(ctx context.Context, s *block.Store) error {
-			err := s.QueueRepair(ctx, block.Hash{1})
+		n.must(func(ctx context.Context, s *testStore) error {
+			err := s.queueUnreferencedRepair(ctx, block.Hash{1})
 			n.failCommit = func() bool { return fail }
 			return err
 		})
 		c.Run(time.Minute)
-		if got := n.store.Backlog(); got != int64(want) {
+		if got := n.store.Local.Index.Repairs.Len(); got != int64(want) {
 			t.Errorf("commit fails: %v: the backlog is %d, want %d", fail, got, want)
 		}
 	}

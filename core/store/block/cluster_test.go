@@ -17,6 +17,8 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/netsim"
@@ -63,7 +65,7 @@ type testNode struct {
 	failCommit func() bool
 
 	local *memkv.Store
-	store *block.Store
+	store *testStore
 	rows  *table.Tables
 }
 
@@ -124,18 +126,23 @@ func (h *testNode) compose() {
 			return nil
 		}})
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: h.Host}, h}
-	refs := block.RegisterTables(reg)
+	refs := local.RegisterTables(reg)
 	h.rows = table.New(table.Config{Env: h.Env, Store: h.local, Clock: h.Clock, Topology: topology,
 		Quorum: h.Quorum, Endpoint: h.Endpoint, Registry: reg, Group: h.Group, Jobs: h.Jobs, GC: h.c.gc})
-	h.store = block.New(block.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows,
-		Rows: refs, Topology: topology, Quorum: h.Quorum, Endpoint: h.Endpoint, Group: h.Group, Jobs: h.Jobs,
-		Spool: h.disk.Spool, Compress: h.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
+	files := local.New(local.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows.Store,
+		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(h.Jobs),
+		Compress: h.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
 		CheckSpace: func() error {
 			if h.full {
 				return block.ErrDiskFull
 			}
 			return nil
 		}})
+	blocks := block.New(block.Config{Env: h.Env, Local: files, Clock: h.Clock, Tables: h.rows, Topology: topology,
+		Quorum: h.Quorum, Endpoint: h.Endpoint, Group: h.Group, Spool: h.disk.Spool})
+	repairs := repair.New(repair.Config{Env: h.Env, Blocks: blocks, KV: h.local, Topology: topology,
+		Endpoint: h.Endpoint, Group: h.Group})
+	h.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: h.local, tables: h.rows}
 	if err := h.store.LoadJobState(); err != nil {
 		panic(err)
 	}
@@ -149,9 +156,9 @@ func (h *testNode) openDisks() (block.Disk, error) {
 	if len(h.more) == 0 {
 		return disk.Open(h.Env, h.disk)
 	}
-	var parts []block.MemberDisk
+	var parts []local.MemberDisk
 	for i, image := range append([]*disk.Image{h.disk}, h.more...) {
-		p := block.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
+		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
 		if d, err := disk.Open(h.Env, image); err != nil {
 			p.Failed = err
 		} else {
@@ -175,14 +182,14 @@ func (h *testNode) crash() {
 }
 
 // do runs f as a task of a node to its end, and returns its error.
-func (h *testNode) do(f func(ctx context.Context, s *block.Store) error) (err error) {
+func (h *testNode) do(f func(ctx context.Context, s *testStore) error) (err error) {
 	h.c.T.Helper()
 	h.Do(func(ctx context.Context) { err = f(ctx, h.store) })
 	return err
 }
 
 // must is do that expects no error.
-func (h *testNode) must(f func(ctx context.Context, s *block.Store) error) {
+func (h *testNode) must(f func(ctx context.Context, s *testStore) error) {
 	h.c.T.Helper()
 	if err := h.do(f); err != nil {
 		h.c.T.Fatal(err)
@@ -191,11 +198,11 @@ func (h *testNode) must(f func(ctx context.Context, s *block.Store) error) {
 
 // put stores a block through the node.
 func (h *testNode) put(data []byte, owner byte) error {
-	return h.do(func(ctx context.Context, s *block.Store) error { return put(ctx, s, data, owner) })
+	return h.do(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, owner) })
 }
 
-func put(ctx context.Context, s *block.Store, data []byte, owner byte) error {
-	buf, _, err := s.BufferUpload(ctx, bytes.NewReader(data), block.SizeMax)
+func put(ctx context.Context, s *testStore, data []byte, owner byte) error {
+	buf, _, err := s.Buffers.BufferUpload(ctx, bytes.NewReader(data), block.SizeMax)
 	if err != nil {
 		return err
 	}
@@ -209,7 +216,7 @@ func refOf(owner byte) block.Ref {
 
 // release marks the owner's reference to a block deleted.
 func (h *testNode) release(owner byte, hashes ...block.Hash) error {
-	return h.do(func(ctx context.Context, s *block.Store) error {
+	return h.do(func(ctx context.Context, s *testStore) error {
 		return s.DeleteReferences(ctx, block.Owner{owner}, hashes)
 	})
 }
@@ -217,7 +224,7 @@ func (h *testNode) release(owner byte, hashes ...block.Hash) error {
 // fence makes g the guard of the node's store.
 func (h *testNode) fence(g migration.Guard) {
 	h.c.T.Helper()
-	h.must(func(ctx context.Context, _ *block.Store) error {
+	h.must(func(ctx context.Context, _ *testStore) error {
 		return h.local.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
 	})
 }
@@ -225,8 +232,8 @@ func (h *testNode) fence(g migration.Guard) {
 // refers counts the live references to a block that the node holds.
 func (h *testNode) refers(hash block.Hash) (n int) {
 	h.c.T.Helper()
-	h.must(func(_ context.Context, s *block.Store) error {
-		refs, _, err := s.ListReferences(nil, 1000)
+	h.must(func(_ context.Context, s *testStore) error {
+		refs, _, err := s.Local.Index.ListReferences(nil, 1000)
 		for _, r := range refs {
 			if r.Hash == hash {
 				n++
@@ -240,8 +247,8 @@ func (h *testNode) refers(hash block.Hash) (n int) {
 // known reports presence, whole that the file is there and verifies.
 func (h *testNode) known(hash block.Hash) (known bool) {
 	h.c.T.Helper()
-	h.must(func(_ context.Context, s *block.Store) (err error) {
-		known, err = s.Known(hash)
+	h.must(func(_ context.Context, s *testStore) (err error) {
+		_, known, err = s.Local.Index.Holding(hash)
 		return err
 	})
 	return known
@@ -282,10 +289,11 @@ func (c *testCluster) wantAll(blocks ...[]byte) {
 
 func (h *testNode) wantMissing(want int64) {
 	h.c.T.Helper()
-	h.must(func(_ context.Context, s *block.Store) error {
-		n, err := s.CountMissing(0, 0xffff)
-		if err == nil && (n != want || s.Backlog() != want) {
-			h.c.T.Errorf("%s misses %d blocks, by its own count %d, want %d", h.Name, n, s.Backlog(), want)
+	h.must(func(_ context.Context, s *testStore) error {
+		n, err := s.Local.Index.Repairs.CountMissing(0, 0xffff)
+		if err == nil && (n != want || s.Local.Index.Repairs.Len() != want) {
+			h.c.T.Errorf("%s misses %d blocks, by its own count %d, want %d", h.Name, n, s.Local.Index.Repairs.Len(),
+				want)
 		}
 		return err
 	})
@@ -319,7 +327,7 @@ func TestResyncAfterAbsence(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.Run(2 * block.RemoveDelay)
+		c.Run(2 * removeDelay)
 		late.boot()
 		c.Run(2 * time.Minute)
 		if mutant != "" {
@@ -336,7 +344,7 @@ func TestResyncAfterAbsence(t *testing.T) {
 				}
 			}
 		}
-		if s := late.Jobs.Find(block.ResyncJob).State(); s.Done != s.Total || s.Done != 20 ||
+		if s := late.Jobs.Find(repair.ResyncJob).State(); s.Done != s.Total || s.Done != 20 ||
 			s.Bytes < 100_000 || s.Error != "" {
 			t.Errorf("job %+v", s)
 		}
@@ -356,19 +364,19 @@ func TestResyncWaitsForACopy(t *testing.T) {
 	late.boot()
 	// The reference comes, the block cannot: its holders lose the file before they are asked.
 	for _, h := range []*testNode{a, b} {
-		h.must(func(ctx context.Context, s *block.Store) error {
-			return s.DiskOf().Remove(ctx, block.HashOf(data))
+		h.must(func(ctx context.Context, s *testStore) error {
+			return s.disk.Remove(ctx, block.HashOf(data))
 		})
 	}
 	c.Run(time.Minute)
 	late.wantMissing(1)
-	if s := late.Jobs.Find(block.ResyncJob).State(); s.Error == "" || s.Done != 0 || s.Total != 1 {
+	if s := late.Jobs.Find(repair.ResyncJob).State(); s.Error == "" || s.Done != 0 || s.Total != 1 {
 		t.Errorf("job %+v", s)
 	}
 	if err := b.put(data, 2); err != nil { // finds its copy damaged, and writes it again
 		t.Fatal(err)
 	}
-	c.Run(2 * block.ResyncMax)
+	c.Run(2 * resyncBackoffMax)
 	c.wantAll(data)
 }
 
@@ -399,13 +407,13 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 		h := block.HashOf(b)
 		rare[h] = true
 		for _, n := range c.nodes[1:3] {
-			n.must(func(ctx context.Context, s *block.Store) error {
-				return s.Forget(ctx, h)
+			n.must(func(ctx context.Context, s *testStore) error {
+				return s.deletePresence(ctx, h)
 			})
 		}
 	}
 	late.boot()
-	late.Jobs.Find(block.ResyncJob).SetSpeedLimit(10_000)
+	late.Jobs.Find(repair.ResyncJob).SetSpeedLimit(10_000)
 	if err := c.Sched.RunUntil(time.Minute, func() bool { return len(late.disk.Files()) == 48 }); err != nil {
 		t.Fatal(err)
 	}
@@ -414,7 +422,7 @@ func rareFirst(t *testing.T, mutant string) (first int) {
 			first++
 		}
 	}
-	late.Jobs.Find(block.ResyncJob).SetSpeedLimit(0)
+	late.Jobs.Find(repair.ResyncJob).SetSpeedLimit(0)
 	c.Run(time.Minute)
 	late.wantMissing(0)
 	return first
@@ -445,12 +453,12 @@ func TestRelease(t *testing.T) {
 	if err := a.put(blocks[0], 2); err != nil {
 		t.Fatal(err)
 	}
-	c.Run(2 * block.RemoveDelay)
+	c.Run(2 * removeDelay)
 	for _, h := range c.nodes {
 		if files := h.disk.Files(); len(files) != 1 || files[0] != hashes[0] {
 			t.Errorf("%s: %d files", h.Name, len(files))
 		}
-		if s := h.Jobs.Find(block.RemovalJob).State(); s.Done != 5 || s.Total != 5 {
+		if s := h.Jobs.Find(repair.RemovalJob).State(); s.Done != 5 || s.Total != 5 {
 			t.Errorf("%s: job %+v", h.Name, s)
 		}
 	}

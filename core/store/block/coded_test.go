@@ -12,8 +12,10 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
+	"granary/core/store/block/transfer"
 	"granary/core/store/table"
-	"granary/core/store/table/repair"
+	tablerepair "granary/core/store/table/repair"
 	"granary/sim/disk"
 )
 
@@ -63,11 +65,11 @@ func TestCodedWriteFallsBackToCopies(t *testing.T) {
 		c.wantFiles("at the acknowledgement", "copy copy -")
 		c.Run(trimTime)
 		c.wantFiles("while the node is full", "copy copy -")
-		backlog := c.nodes[0].store.TrimBacklog()
+		backlog := c.nodes[0].store.Local.Index.Trims.Backlog()
 		c.check(backlog.Blocks == 1 && backlog.Bytes == int64(len(c.data)+1) &&
 			strings.Contains(backlog.Waiting, c.nodes[2].ID.Short()), "the backlog is %+v", backlog)
 		c.nodes[2].full = false
-		c.Run(block.ResyncMax)
+		c.Run(resyncBackoffMax)
 		c.wantSettled(allFragments)
 	}, "erasure: ack-at-majority", "erasure: trim-at-majority", "erasure: never-trim")
 }
@@ -79,7 +81,7 @@ func TestFrozenFragmentHolder(t *testing.T) {
 		c.Sched.After(0, c.nodes[1].Env.Pause)
 		began := c.Sched.Now()
 		c.wantReadable(0)
-		err := c.nodes[0].do(func(ctx context.Context, s *block.Store) error {
+		err := c.nodes[0].do(func(ctx context.Context, s *testStore) error {
 			return s.AddReference(ctx, c.hash, codedRef(2), nil)
 		})
 		c.check(err == nil, "new reference: %v", err)
@@ -116,8 +118,8 @@ func TestCodedWriteDuringMigration(t *testing.T) {
 func TestStandardReferenceToCodedBlock(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
 		c.mustWrite(codedRef(1))
-		c.pause(block.ResyncJob)
-		err := c.nodes[0].do(func(ctx context.Context, s *block.Store) error {
+		c.pause(repair.ResyncJob)
+		err := c.nodes[0].do(func(ctx context.Context, s *testStore) error {
 			return s.AddReference(ctx, c.hash, refOf(2), nil)
 		})
 		c.check(err == nil, "new reference: %v", err)
@@ -125,7 +127,7 @@ func TestStandardReferenceToCodedBlock(t *testing.T) {
 		c.mustWrite(codedRef(3))
 		c.Run(trimTime)
 		c.wantFiles("after another coded write", "copy copy copy")
-		c.resume(block.ResyncJob)
+		c.resume(repair.ResyncJob)
 		c.check(c.nodes[0].release(2, c.hash) == nil, "release failed")
 		c.wantSettled(allFragments)
 	}, "erasure: copy-quorum-counts-fragments", "erasure: fragment-replaces-copy", "erasure: trim-ignores-class")
@@ -133,14 +135,14 @@ func TestStandardReferenceToCodedBlock(t *testing.T) {
 
 func TestFragmentReplacesNoIntactFile(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
-		c.pause(block.ResyncJob)
+		c.pause(repair.ResyncJob)
 		c.place(2, c.fragment(2, 0), codedRef(1))
 		c.place(2, c.fragment(2, 2), codedRef(2))
 		c.overwrite(1, c.fullCopy()) // as after the loss of the node's records
 		c.place(1, c.fragment(2, 1), codedRef(2))
 		c.wantFiles("after the writes", "- copy 2/0")
-		c.resume(block.ResyncJob)
-		c.Run(block.ResyncMax)
+		c.resume(repair.ResyncJob)
+		c.Run(resyncBackoffMax)
 		c.wantSettled(allFragments)
 	}, "erasure: fragment-replaces-fragment")
 }
@@ -149,12 +151,12 @@ func TestFragmentReplacesNoIntactFile(t *testing.T) {
 func TestChangeOfCode(t *testing.T) {
 	runCodedStory(t, 4, func(c *codedCluster) {
 		c.mustWrite(codedRef(1))
-		c.pause(block.ResyncJob)
+		c.pause(repair.ResyncJob)
 		wider := c.codedSet(2, 3, 0, 1, 2, 3)
 		c.changeLayout(c.codedSet(1, 2, 0, 1, 2), wider)
 		c.wantAwaited("with a fragment of the old code", 0, true)
 		c.place(3, nil, codedRef(1))
-		c.resume(block.ResyncJob)
+		c.resume(repair.ResyncJob)
 		c.Run(trimTime)
 		c.wantFiles("during the migration", "copy copy copy 3/3")
 		c.setLayout(wider)
@@ -180,7 +182,7 @@ func TestReplicaLearnsNewerLayout(t *testing.T) {
 		late.onFetch = func(ctx context.Context) error { return late.raiseFence(ctx, 3) }
 		c.setLayout(c.codedSet(3, 2, 0, 1, 2))
 		c.mustWrite(codedRef(1))
-		late.must(func(ctx context.Context, _ *block.Store) error {
+		late.must(func(ctx context.Context, _ *testStore) error {
 			_, err := late.rows.DropMovedRows(ctx, 0, 0xffff, stale.Layout, 100)
 			return err
 		})
@@ -190,7 +192,7 @@ func TestReplicaLearnsNewerLayout(t *testing.T) {
 
 func TestTrimNeedsTheRightFragment(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
-		c.pause(block.ResyncJob)
+		c.pause(repair.ResyncJob)
 		c.placeCopies(codedRef(1), 0, 1)
 		c.place(2, c.fragment(2, 0), codedRef(1))
 		c.Run(trimTime)
@@ -201,7 +203,7 @@ func TestTrimNeedsTheRightFragment(t *testing.T) {
 // The third replica holds the block only for another owner, and would remove it with that owner.
 func TestTrimNeedsTheSameReferences(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
-		c.pause(repair.AntiEntropyJob)
+		c.pause(tablerepair.AntiEntropyJob)
 		c.placeCopies(codedRef(1), 0, 1)
 		c.place(2, c.fragment(2, 2), codedRef(2))
 		c.Run(trimTime)
@@ -219,11 +221,11 @@ func TestTrimWaitsForLostNode(t *testing.T) {
 }
 
 // overtakeTrim runs change on node 0 after the replicas have agreed to a trim, and before the trim's transaction.
-func (c *codedCluster) overtakeTrim(change func(context.Context, *block.Store) error) {
-	c.pause(block.ResyncJob)
+func (c *codedCluster) overtakeTrim(change func(context.Context, *testStore) error) {
+	c.pause(repair.ResyncJob)
 	c.placeCopies(codedRef(1), 0, 1, 2)
-	c.nodes[0].must(func(ctx context.Context, s *block.Store) error {
-		return s.WithHashLock(ctx, c.hash, func() error {
+	c.nodes[0].must(func(ctx context.Context, s *testStore) error {
+		return s.withHashLock(ctx, c.hash, func() error {
 			return errors.Join(c.nodes[0].Env.Sleep(ctx, trimTime), change(ctx, s))
 		})
 	})
@@ -233,15 +235,15 @@ func (c *codedCluster) overtakeTrim(change func(context.Context, *block.Store) e
 
 func TestTrimOvertakenByReference(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
-		c.overtakeTrim(func(ctx context.Context, s *block.Store) error {
-			return s.KeepStored(ctx, c.hash, nil, refOf(2), c.View.Plan())
+		c.overtakeTrim(func(ctx context.Context, s *testStore) error {
+			return s.putLocal(ctx, c.hash, nil, refOf(2), c.View.Plan())
 		})
 	}, "erasure: trim-commit-any-references", "erasure: trim-file-first")
 }
 
 func TestTrimOvertakenByLayout(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
-		c.overtakeTrim(func(ctx context.Context, _ *block.Store) error {
+		c.overtakeTrim(func(ctx context.Context, _ *testStore) error {
 			return c.nodes[0].raiseFence(ctx, 2)
 		})
 	}, "erasure: trim-commit-any-layout")
@@ -250,12 +252,12 @@ func TestTrimOvertakenByLayout(t *testing.T) {
 func TestInterruptedTrimIsFinished(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
 		c.placeCopies(codedRef(1), 0, 1, 2)
-		c.nodes[0].must(func(ctx context.Context, s *block.Store) error {
-			return s.RecordAs(ctx, c.hash, c.fragment(2, 0))
+		c.nodes[0].must(func(ctx context.Context, s *testStore) error {
+			return s.recordFragment(ctx, c.hash, c.fragment(2, 0))
 		})
 		c.nodes[0].crash()
 		c.nodes[0].boot()
-		c.nodes[0].must(func(ctx context.Context, s *block.Store) error { return s.RecountUsedBytes(ctx) })
+		c.nodes[0].must(func(ctx context.Context, s *testStore) error { return s.Local.Index.RecountUsedBytes(ctx) })
 		c.connect()
 		c.wantSettled(allFragments)
 	})
@@ -270,7 +272,7 @@ func TestMarkCoded(t *testing.T) {
 			h.full, h.disk.Capacity = true, h.disk.UsedBytes()
 		}
 		for _, owner := range []block.Owner{{1}, {2}} {
-			c.nodes[1].must(func(ctx context.Context, s *block.Store) error {
+			c.nodes[1].must(func(ctx context.Context, s *testStore) error {
 				return s.MarkCoded(ctx, owner, []block.Hash{c.hash})
 			})
 		}
@@ -285,12 +287,12 @@ func TestFormerReplicaHasNeededFragment(t *testing.T) {
 		c.mustWrite(codedRef(1))
 		c.changeLayout(c.codedSet(2, 2, 0, 1, 3))
 		c.overwrite(1, nil)
-		c.nodes[3].Jobs.Find(block.ResyncJob).Pause()
+		c.nodes[3].Jobs.Find(repair.ResyncJob).Pause()
 		c.place(3, nil, codedRef(1))
 		c.wantReadable(0)
 		c.Run(time.Second)
 		c.wantFiles("after the read found the loss", "2/0 2/1 2/2 -")
-		c.resume(block.ResyncJob)
+		c.resume(repair.ResyncJob)
 		c.wantSettled("2/0 2/1 2/2 2/2")
 	}, "erasure: repair-asks-live-sets-only")
 }
@@ -299,7 +301,7 @@ func TestFormerReplicaHasNeededFragment(t *testing.T) {
 // layout changes.
 func TestConfirmedMissingNeedsFence(t *testing.T) {
 	runCodedStory(t, 4, func(c *codedCluster) {
-		c.pause(repair.AntiEntropyJob)
+		c.pause(tablerepair.AntiEntropyJob)
 		c.place(0, c.fragment(2, 0), codedRef(1))
 		c.setLayout(c.codedSet(1, 2, 0, 1, 2), c.codedSet(2, 2, 0, 1, 3))
 		for i, h := range c.nodes {
@@ -309,9 +311,9 @@ func TestConfirmedMissingNeedsFence(t *testing.T) {
 		c.Run(5 * time.Second)
 		c.wantAwaited("while a member has the old layout", 3, true)
 		c.nodes[2].fence(migration.Guard{Newest: 2})
-		c.Run(block.ResyncMax)
+		c.Run(resyncBackoffMax)
 		c.wantAwaited("after all members have the layout", 3, false)
-		c.pause(block.ResyncJob)
+		c.pause(repair.ResyncJob)
 		c.changeLayout(c.View.Live[1], c.codedSet(3, 2, 2, 1, 3))
 		c.wantAwaited("under the next layout", 3, true)
 	}, "erasure: missing-by-unfenced", "erasure: missing-of-old-layout")
@@ -323,10 +325,10 @@ func TestTooFewFragments(t *testing.T) {
 		c.place(1, c.fragment(3, 1), codedRef(1)) // of no use, since it belongs to another code
 		c.place(2, nil, codedRef(1))
 		c.Run(5 * time.Second)
-		err := c.read(2, block.ReadOptions{Coded: true})
+		err := c.read(2, transfer.ReadOptions{Coded: true})
 		c.check(errors.Is(err, block.ErrTooFewFragments), "read: %v", err)
 		c.wantAwaited("without enough fragments", 2, false)
-		c.nodes[2].must(func(ctx context.Context, s *block.Store) error {
+		c.nodes[2].must(func(ctx context.Context, s *testStore) error {
 			lost, err := s.ListLost(block.Hash{})
 			c.check(len(lost) == 1, "%d blocks are listed as lost", len(lost))
 			refusals, failed := s.MarkLost(ctx, []block.Hash{c.hash})
@@ -334,12 +336,12 @@ func TestTooFewFragments(t *testing.T) {
 			return errors.Join(err, failed)
 		})
 		c.Run(time.Second)
-		err = c.read(0, block.ReadOptions{})
+		err = c.read(0, transfer.ReadOptions{})
 		c.check(errors.Is(err, block.ErrLost), "read after MarkLost: %v", err)
 		c.mustWrite(codedRef(2))
-		c.Run(block.ResyncMax)
+		c.Run(resyncBackoffMax)
 		c.wantSettled(allFragments)
-		c.nodes[2].must(func(ctx context.Context, s *block.Store) error {
+		c.nodes[2].must(func(ctx context.Context, s *testStore) error {
 			refusals, err := s.MarkLost(ctx, []block.Hash{c.hash})
 			c.check(errors.Join(refusals...) != nil, "a block with enough fragments was marked lost")
 			return err
@@ -367,7 +369,7 @@ func TestWrongFragment(t *testing.T) {
 		c.wantReadable(0)
 		c.wantSettled(allFragments)
 		c.overwrite(2, c.fragmentOf(c.hash, other, 2, 2))
-		verify := func(ctx context.Context, s *block.Store) error { return s.VerifyFragments(ctx, c.hash) }
+		verify := func(ctx context.Context, s *testStore) error { return s.Fetcher.VerifyFragments(ctx, c.hash) }
 		err := c.nodes[0].do(verify)
 		c.check(errors.Is(err, block.ErrCorrupt), "verification of a wrong parity fragment: %v", err)
 		c.wantSettled(allFragments)
@@ -397,7 +399,7 @@ func TestContentDamagedBeforeCutting(t *testing.T) {
 func TestFragmentConfirmsNoSpeculativeCommit(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
 		c.mustWrite(codedRef(1))
-		err := c.nodes[1].do(func(ctx context.Context, s *block.Store) error {
+		err := c.nodes[1].do(func(ctx context.Context, s *testStore) error {
 			return s.AwaitPending(ctx, block.PendingBlock{Hash: c.hash, Owner: block.Owner{1},
 				Holders: []rt.NodeID{c.nodes[1].ID}, Plan: c.View.Plan()})
 		})
@@ -410,16 +412,16 @@ func TestScrubPrefersCopy(t *testing.T) {
 	for copyOn := range 2 {
 		runCodedStory(t, 3, func(c *codedCluster) {
 			h := c.nodes[0]
-			c.pause(block.ResyncJob)
+			c.pause(repair.ResyncJob)
 			h.crash()
 			h.more = []*disk.Image{disk.NewImage()}
 			h.boot()
-			h.Jobs.Find(block.ResyncJob).Pause()
+			h.Jobs.Find(repair.ResyncJob).Pause()
 			c.place(0, c.fullCopy(), refOf(1))
-			h.must(func(ctx context.Context, s *block.Store) error {
-				disks := s.MemberDisks()
+			h.must(func(ctx context.Context, s *testStore) error {
+				disks := s.Local.MemberDisks()
 				s.StartScrub()
-				return s.WithHashLock(ctx, c.hash, func() error {
+				return s.withHashLock(ctx, c.hash, func() error {
 					return errors.Join(disks[copyOn].Disk.Write(ctx, c.hash, c.fullCopy()),
 						disks[1-copyOn].Disk.Write(ctx, c.hash, c.fragment(2, 0)))
 				})
@@ -437,7 +439,7 @@ func TestRangesOfCodedBlockAreFetchedOnce(t *testing.T) {
 		c.mustWrite(codedRef(1))
 		for i := range 2 {
 			began := c.Sched.Now()
-			err := c.read(0, block.ReadOptions{Coded: true, Partial: true})
+			err := c.read(0, transfer.ReadOptions{Coded: true, Partial: true})
 			took := c.Sched.Now() - began
 			c.check(err == nil && took >= roundTrip == (i == 0), "read %d took %v: %v", i, took, err)
 		}
@@ -453,7 +455,7 @@ func TestCodedUploadFromHome(t *testing.T) {
 			c.nodes[2].disk.Timing.Sync = func(*rand.Rand) time.Duration { return 20 * time.Second }
 		}
 		blocks := some(8, block.SizeMax)
-		took, _ := c.nodes[0].uploadWithRef(block.UploadOptions{}, codedRef(1), blocks)
+		took, _ := c.nodes[0].continueUpload(c.nodes[0].store.NewUpload(block.UploadOptions{}), codedRef(1), blocks)
 		copies := 0
 		for _, b := range blocks {
 			if c.nodes[0].whole(block.HashOf(b)) {

@@ -16,6 +16,8 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
 	"granary/sim/disk"
 	"granary/sim/sched"
 )
@@ -97,7 +99,7 @@ func (c *testCluster) setLayout(live ...layout.QuorumSet) {
 func (c *codedCluster) changeLayout(live ...layout.QuorumSet) {
 	c.setLayout(live...)
 	for _, h := range c.nodes {
-		h.must(func(ctx context.Context, s *block.Store) error { return s.ReviewHoldings(ctx) })
+		h.must(func(ctx context.Context, s *testStore) error { return s.ReviewHoldings(ctx) })
 	}
 }
 
@@ -132,8 +134,8 @@ func codedRef(owner byte) block.Ref {
 // write stores the block through node 0, as one of several blocks of an upload. damage, if not nil, changes the
 // content after it was hashed.
 func (c *codedCluster) write(ref block.Ref, damage func([]byte)) error {
-	return c.nodes[0].do(func(ctx context.Context, s *block.Store) error {
-		buf, _, err := s.BufferUpload(ctx, bytes.NewReader(c.data), block.SizeMax)
+	return c.nodes[0].do(func(ctx context.Context, s *testStore) error {
+		buf, _, err := s.Buffers.BufferUpload(ctx, bytes.NewReader(c.data), block.SizeMax)
 		if err != nil {
 			return err
 		}
@@ -154,9 +156,9 @@ func (c *codedCluster) mustWrite(ref block.Ref) {
 	c.check(err == nil, "write: %v", err)
 }
 
-func (c *codedCluster) read(node int, opts block.ReadOptions) error {
-	return c.nodes[node].do(func(ctx context.Context, s *block.Store) error {
-		buf, err := s.Read(ctx, c.hash, int64(len(c.data)), opts)
+func (c *codedCluster) read(node int, opts transfer.ReadOptions) error {
+	return c.nodes[node].do(func(ctx context.Context, s *testStore) error {
+		buf, err := s.Fetcher.Read(ctx, c.hash, int64(len(c.data)), opts)
 		if err == nil {
 			c.check(bytes.Equal(buf.Data, c.data), "node %d read wrong content", node)
 			buf.Release()
@@ -168,7 +170,7 @@ func (c *codedCluster) read(node int, opts block.ReadOptions) error {
 // wantReadable expects a node to read the block with and without the hint.
 func (c *codedCluster) wantReadable(node int) {
 	for _, hint := range []bool{true, false} {
-		err := c.read(node, block.ReadOptions{Coded: hint})
+		err := c.read(node, transfer.ReadOptions{Coded: hint})
 		c.check(err == nil, "read at node %d, hint %v: %v", node, hint, err)
 	}
 }
@@ -190,8 +192,8 @@ func (c *codedCluster) fragmentOf(h block.Hash, content []byte, k, position int)
 // place stores a file and a reference on one node. A nil file stores only the reference.
 func (c *codedCluster) place(node int, stored []byte, ref block.Ref) {
 	c.T.Helper()
-	c.nodes[node].must(func(ctx context.Context, s *block.Store) error {
-		return s.KeepStored(ctx, c.hash, stored, ref, c.View.Plan())
+	c.nodes[node].must(func(ctx context.Context, s *testStore) error {
+		return s.putLocal(ctx, c.hash, stored, ref, c.View.Plan())
 	})
 }
 
@@ -203,17 +205,17 @@ func (c *codedCluster) placeCopies(ref block.Ref, nodes ...int) {
 
 // overwrite replaces or, if stored is nil, removes a node's file without its knowledge.
 func (c *codedCluster) overwrite(node int, stored []byte) {
-	c.nodes[node].must(func(ctx context.Context, s *block.Store) error {
+	c.nodes[node].must(func(ctx context.Context, s *testStore) error {
 		if stored == nil {
-			return s.DiskOf().Remove(ctx, c.hash)
+			return s.disk.Remove(ctx, c.hash)
 		}
-		return s.DiskOf().Write(ctx, c.hash, stored)
+		return s.disk.Write(ctx, c.hash, stored)
 	})
 }
 
 // describeFile returns "copy", "K/POSITION" for the right fragment, "-" for no file, or "wrong".
 func (c *codedCluster) describeFile(file []byte) string {
-	switch held, err := block.InspectFile(c.hash, file); {
+	switch held, err := local.InspectFile(c.hash, file); {
 	case file == nil:
 		return "-"
 	case err == nil && held.IsCopy():
@@ -245,7 +247,7 @@ func (c *codedCluster) wantFiles(when string, alternatives ...string) {
 
 // wantAwaited expects a migration on a node to wait for the block, or not.
 func (c *codedCluster) wantAwaited(when string, node int, want bool) {
-	c.nodes[node].must(func(_ context.Context, s *block.Store) error {
+	c.nodes[node].must(func(_ context.Context, s *testStore) error {
 		n, err := s.CountRecoverable(0, 0xffff)
 		c.check(n > 0 == want, "%s: node %d waits for %d blocks", when, node, n)
 		return err
@@ -257,11 +259,12 @@ func (c *codedCluster) wantSettled(files string) {
 	c.Run(trimTime)
 	c.wantFiles("in the end", files)
 	for i, h := range c.nodes {
-		h.must(func(_ context.Context, s *block.Store) error {
-			c.check(s.Backlog() == 0 && s.TrimBacklog() == block.TrimBacklog{} && s.BuffersUsed() == 0,
-				"node %d: %d repairs, trims %+v, %d buffers", i, s.Backlog(), s.TrimBacklog(), s.BuffersUsed())
-			c.check(s.UsedBytes() == int64(len(h.disk.Peek(c.hash))) || h.more != nil,
-				"node %d counts %d bytes", i, s.UsedBytes())
+		h.must(func(_ context.Context, s *testStore) error {
+			repairs, trims := s.Local.Index.Repairs.Len(), s.Local.Index.Trims.Backlog()
+			c.check(repairs == 0 && trims == local.TrimBacklog{} && s.BuffersUsed() == 0,
+				"node %d: %d repairs, trims %+v, %d buffers", i, repairs, trims, s.BuffersUsed())
+			c.check(s.Local.Index.UsedBytes() == int64(len(h.disk.Peek(c.hash))) || h.more != nil,
+				"node %d counts %d bytes", i, s.Local.Index.UsedBytes())
 			return nil
 		})
 	}

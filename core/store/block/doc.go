@@ -6,18 +6,15 @@
 // [Owner], such as an object version, and is a replicated table row stored on the block's own replicas by the
 // same call that stores the block.
 //
-// A presence record is an entry in a node's metadata store, not replicated, which states that the block's
-// file is durable on that node. A block is present on a node if it has such a record. The stored form of a
-// block is its plain or compressed content followed by one byte that identifies the encoding.
-//
 // If the layout has an erasure code, a block whose references are all coded is stored as Reed-Solomon fragments,
-// one on each replica. A replica therefore holds either a copy or a fragment ([Holding]).
+// one on each replica. A replica therefore holds either a copy or a fragment ([local.Holding]).
 //
-// [Store] is the entry point. A node calls [RegisterTables], [New], [Store.LoadJobState] and [Store.Start].
-// Writers use [Store.BufferUpload] and an [Upload], which spares a slow uplink. Readers use [Store.Get] and
-// [Store.NewDownloadReader], and [Store.DeleteReferences] deletes references. Four background jobs maintain
-// the local [Disk]: resync fetches missing blocks, removal deletes unreferenced blocks, scrub detects
-// corruption, and trim replaces copies with fragments.
+// This package holds the quorum and durability rules: where a block must be sent, and when a write counts as
+// durable. Package [local] keeps the files and records of one node, package [transfer] moves blocks between nodes,
+// and package repair runs the background jobs.
+//
+// [Store] is the entry point. Writers fill a [Buffer] from [transfer.ClientBuffers] and pass it to an [Upload].
+// Readers use [Store.Get] or the [transfer.Fetcher], and [Store.DeleteReferences] deletes references.
 //
 // # Guarantees
 //
@@ -29,8 +26,8 @@
 //  3. A replica serializes all operations on one hash. A write first makes the file durable, then commits the
 //     presence record and the reference in one transaction, and only then responds.
 //  4. A replica fetches every block that has a live local reference but is neither present nor in transit to
-//     it, starting with the blocks that have the fewest copies; [Store.CountMissing] counts them. A block
-//     without live references is removed after a delay.
+//     it, starting with the blocks that have the fewest copies. A block without live references
+//     is removed after a delay.
 //  5. All transfers use buffers from fixed-size pools, which bounds a node's memory use.
 //
 // DESIGN.md describes the invariants and protocols.

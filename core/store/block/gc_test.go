@@ -30,17 +30,17 @@ func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 // references counts the references that a node holds, deleted ones among them.
 func (h *testNode) references() (n int) {
 	h.c.T.Helper()
-	h.must(func(context.Context, *block.Store) error {
+	h.must(func(context.Context, *testStore) error {
 		return inventory.ForEachRow(h.rows.Store, func(s inventory.RowSummary) { n++ })
 	})
 	return n
 }
 
-// refRow is a reference as a node has it.
-func (h *testNode) refRow(hash block.Hash, owner byte) (row replica.Row) {
+// newRefRow returns an owner's reference as the node would send it now.
+func (h *testNode) newRefRow(owner byte) (row replica.Row) {
 	h.c.T.Helper()
-	h.must(func(_ context.Context, s *block.Store) (err error) {
-		row, err = s.RefRow(hash, block.Owner{owner})
+	h.must(func(ctx context.Context, s *testStore) (err error) {
+		row, err = s.Local.Index.NewRefRow(ctx, refOf(owner))
 		return err
 	})
 	return row
@@ -57,7 +57,7 @@ func TestDeletedReferencesAreCollected(t *testing.T) {
 	if err := errors.Join(a.put(data, 1), a.put(other, 2)); err != nil {
 		t.Fatal(err)
 	}
-	late := a.refRow(h, 1)
+	late := a.newRefRow(1)
 	gone := func(what string) {
 		t.Helper()
 		c.Run(15 * time.Minute)
@@ -73,13 +73,13 @@ func TestDeletedReferencesAreCollected(t *testing.T) {
 		}
 		gone("released")
 	}
-	err := b.do(func(ctx context.Context, s *block.Store) error {
-		return s.Keep(ctx, h, data, late, c.View.Plan())
+	err := b.do(func(ctx context.Context, s *testStore) error {
+		return s.putLocalRow(ctx, h, data, late, c.View.Plan())
 	})
 	if !errors.Is(err, block.ErrReferenceDeleted) {
 		t.Errorf("a late block: %v", err)
 	}
-	err = b.do(func(ctx context.Context, _ *block.Store) error {
+	err = b.do(func(ctx context.Context, _ *testStore) error {
 		return b.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			_, err := rows(h[:]).MergeFrom(replica.Unsynced, []replica.Row{late})
 			return err
@@ -107,7 +107,7 @@ func TestStoryRolledBackStoreDropsReference(t *testing.T) {
 		if err := a.put(data, 1); err != nil {
 			t.Fatal(err)
 		}
-		late := a.refRow(h, 1)
+		late := a.newRefRow(1)
 		if err := a.release(1, h); err != nil {
 			t.Fatal(err)
 		}
@@ -116,15 +116,15 @@ func TestStoryRolledBackStoreDropsReference(t *testing.T) {
 			n.fence(settled)
 		}
 		old.forgetGCStates()
-		old.must(func(ctx context.Context, s *block.Store) error {
-			return s.Keep(ctx, h, data, late, c.View.Plan())
+		old.must(func(ctx context.Context, s *testStore) error {
+			return s.putLocalRow(ctx, h, data, late, c.View.Plan())
 		})
 		if !old.holds(h) || old.refers(h) != 1 {
 			t.Fatal("no story: the old store does not have the block")
 		}
 		old.fence(migration.Guard{Newest: 1, ReadFence: 1, Replacement: true})
 		for _, n := range c.nodes[:2] {
-			old.must(func(ctx context.Context, _ *block.Store) error {
+			old.must(func(ctx context.Context, _ *testStore) error {
 				_, err := old.rows.TakeOver(ctx, n.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 					migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
 				return err
@@ -149,7 +149,7 @@ var settled = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
 // forgetGCStates removes the GC states of a node.
 func (h *testNode) forgetGCStates() {
 	h.c.T.Helper()
-	h.must(func(ctx context.Context, _ *block.Store) error {
+	h.must(func(ctx context.Context, _ *testStore) error {
 		return h.local.Update(ctx, func(w kv.Writer) error {
 			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))
 			return nil

@@ -10,6 +10,7 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/sim/sched"
 )
 
@@ -28,8 +29,8 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 	}
 	c.Run(time.Minute)
 	for _, n := range c.nodes[:3] {
-		n.must(func(ctx context.Context, s *block.Store) error { return s.DiskOf().Remove(ctx, h) })
-		n.must(func(_ context.Context, s *block.Store) error { s.ReportCorruption(h); return nil })
+		n.must(func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) })
+		n.must(func(_ context.Context, s *testStore) error { s.Local.ReportCorruption(h); return nil })
 	}
 	c.Run(10 * time.Second)
 	for _, n := range c.nodes[:3] {
@@ -43,9 +44,9 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 }
 
 // lost lists the lost blocks that the node knows.
-func (h *testNode) lost() (list []block.LostBlock) {
+func (h *testNode) lost() (list []repair.LostBlock) {
 	h.c.T.Helper()
-	h.must(func(_ context.Context, s *block.Store) (err error) {
+	h.must(func(_ context.Context, s *testStore) (err error) {
 		list, err = s.ListLost(block.Hash{})
 		return err
 	})
@@ -55,7 +56,7 @@ func (h *testNode) lost() (list []block.LostBlock) {
 // markLost marks a block lost, and returns why that was not done.
 func (h *testNode) markLost(hash block.Hash) (why error) {
 	h.c.T.Helper()
-	err := h.do(func(ctx context.Context, s *block.Store) error {
+	err := h.do(func(ctx context.Context, s *testStore) error {
 		whys, err := s.MarkLost(ctx, []block.Hash{hash})
 		if err == nil {
 			why = whys[0]
@@ -68,15 +69,15 @@ func (h *testNode) markLost(hash block.Hash) (why error) {
 // missing counts the blocks that the node waits for.
 func (h *testNode) missing() (n int64) {
 	h.c.T.Helper()
-	h.must(func(_ context.Context, s *block.Store) (err error) {
-		n, err = s.CountMissing(0, 0xffff)
+	h.must(func(_ context.Context, s *testStore) (err error) {
+		n, err = s.Local.Index.Repairs.CountMissing(0, 0xffff)
 		return err
 	})
 	return n
 }
 
 func (h *testNode) read(hash block.Hash) error {
-	return h.do(func(ctx context.Context, s *block.Store) error {
+	return h.do(func(ctx context.Context, s *testStore) error {
 		buf, err := s.Get(ctx, hash, block.SizeMax)
 		if err == nil {
 			buf.Release()
@@ -156,8 +157,8 @@ func TestStoryFormerOwnerHasTheBlock(t *testing.T) {
 	caught(t, "block: marked lost without asking all", func(t *testing.T, o sched.Options) (bad int) {
 		c, data := clusterWithLostBlock(t, o)
 		h, a, former := block.HashOf(data), c.nodes[0], c.nodes[4]
-		former.must(func(ctx context.Context, s *block.Store) error {
-			return s.DiskOf().Write(ctx, h, append(append([]byte(nil), data...), 0))
+		former.must(func(ctx context.Context, s *testStore) error {
+			return s.disk.Write(ctx, h, append(append([]byte(nil), data...), 0))
 		})
 		if a.markLost(h) == nil {
 			bad++
@@ -178,10 +179,10 @@ func TestStoryMarkedLostAndFound(t *testing.T) {
 		}
 		c.Run(time.Minute)
 		for _, n := range []*testNode{a, c.nodes[2]} {
-			n.Jobs.Find(block.ResyncJob).Pause()
+			n.Jobs.Find(repair.ResyncJob).Pause()
 		}
-		b.must(func(ctx context.Context, s *block.Store) error {
-			err := s.DiskOf().Write(ctx, h, append(append([]byte(nil), data...), 0))
+		b.must(func(ctx context.Context, s *testStore) error {
+			err := s.disk.Write(ctx, h, append(append([]byte(nil), data...), 0))
 			s.StartScrub()
 			return err
 		})

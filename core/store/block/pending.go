@@ -1,17 +1,17 @@
 package block
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
-	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/block/local"
 	"granary/core/store/table"
 )
 
@@ -55,11 +55,14 @@ var methodAwaitDurable = rpc.NewMethod[awaitDurableRequest, awaitDurableResponse
 // respond to the coordinator as quickly as to any other node.
 func (s *Store) asPendingBlock(h Hash, owner Owner, view migration.View, called []rt.NodeID,
 	tally *quorum.Tally) (p PendingBlock, ok bool) {
+	// During a migration, one more copy need not complete the quorum of every live set.
 	if len(view.Live) != 1 || tally.StoredCount() == 0 || tally.StoredCount() != view.Live[0].Write-1 {
 		return p, false
 	}
+
+	// A replica that was not called may get a forwarded copy, but that never counts (invariant 13).
 	left := slices.DeleteFunc(slices.Clone(called), tally.Answered)
-	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.isFar(n) })
+	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.Links.IsFar(n) })
 	return PendingBlock{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
 }
 
@@ -75,6 +78,9 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 	if len(pending) > pendingMax {
 		return fmt.Errorf("%d pending blocks, at most %d: %w", len(pending), pendingMax, rpc.ErrMalformed)
 	}
+
+	// Asking another zone would cost the round trip that the speculative commit is meant to save. Refusing is safe,
+	// since this replica has not merged the row.
 	near := make([]rt.NodeID, len(pending))
 	for i, p := range pending {
 		at := slices.IndexFunc(p.Holders, s.topology.SameZone)
@@ -83,6 +89,7 @@ func (s *Store) awaitPending(ctx context.Context, needs []byte) error {
 		}
 		near[i] = p.Holders[at]
 	}
+
 	group := rt.NewGroup(s.env, ctx)
 	defer group.Cancel()
 	for i, p := range pending {
@@ -109,81 +116,11 @@ func (s *Store) handleAwaitDurable(ctx context.Context, _ rt.NodeID,
 		return nil, table.ErrPrecondition
 	}
 	defer s.heldCalls.Release(1)
-	for {
-		arrival := s.addWaiter(req.Hash)
-		held, err := s.isDurable(req.Hash, req.Owner, req.Plan)
-		if err == nil && !held {
-			_, err = arrival.Get(ctx)
-		}
-		s.removeWaiter(req.Hash)
-		if err != nil || held {
-			return nil, err
-		}
-	}
-}
 
-// blockWaiters tracks the calls that are waiting for one block to be stored on this node.
-type blockWaiters struct {
-	next  *rt.Future[struct{}] // set when the next attempt to store the block ends
-	users int
-}
-
-// addWaiter returns a future that is set when the next attempt to store the block ends. The caller must then
-// call removeWaiter.
-func (s *Store) addWaiter(h Hash) *rt.Future[struct{}] {
-	s.lock.Lock()
-	defer s.lock.Unlock()
-	a := s.waiters[h]
-	if a == nil {
-		a = &blockWaiters{next: rt.NewFuture[struct{}](s.env)}
-		s.waiters[h] = a
+	err := s.Local.AwaitDurable(ctx, req.Hash, req.Owner, req.Plan)
+	if errors.Is(err, local.ErrFragment) {
+		// The coordinator is one copy short, and a fragment cannot complete a quorum of copies.
+		return nil, table.ErrPrecondition
 	}
-	a.users++
-	return a.next
-}
-
-func (s *Store) removeWaiter(h Hash) {
-	s.lock.Lock()
-	defer s.lock.Unlock()
-	a := s.waiters[h]
-	if a.users--; a.users == 0 {
-		delete(s.waiters, h)
-	}
-}
-
-// notifyWaiters wakes the calls waiting for block h. err is nil if a reference to the block is now durable on
-// this node, and otherwise the cause of the failure.
-func (s *Store) notifyWaiters(h Hash, err error) {
-	s.lock.Lock()
-	a := s.waiters[h]
-	var next *rt.Future[struct{}]
-	if a != nil {
-		next, a.next = a.next, rt.NewFuture[struct{}](s.env)
-	}
-	s.lock.Unlock()
-	if next != nil {
-		next.Set(struct{}{}, err)
-	}
-}
-
-// isDurable reports whether a copy of a block and its owner's reference are durable on this node.
-//
-// Errors: ErrReferenceDeleted; migration.ErrOldLayout if the plan is outdated; table.ErrPrecondition if the
-// node has only a fragment.
-func (s *Store) isDurable(h Hash, owner Owner, p migration.Plan) (held bool, err error) {
-	err = s.kv.View(func(r kv.Reader) error {
-		if _, err := migration.AdmitWrite(s.env, r, p); err != nil {
-			return err
-		}
-		ref, ok, err := s.rows.refs.GetKV(r, h[:], owner[:])
-		if err == nil && ok && !ref.isLive() {
-			err = fmt.Errorf("block %v: %w", h, ErrReferenceDeleted)
-		}
-		record, present := readPresence(r, h)
-		if held = ok && present; held && !record.IsCopy() {
-			held, err = false, cmp.Or(err, table.ErrPrecondition)
-		}
-		return err
-	})
-	return held, err
+	return nil, err
 }

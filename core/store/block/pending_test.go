@@ -17,7 +17,7 @@ import (
 // answer, and how long it took.
 func (h *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, err error) {
 	h.c.T.Helper()
-	err = h.do(func(ctx context.Context, s *block.Store) error {
+	err = h.do(func(ctx context.Context, s *testStore) error {
 		ctx, cancel := h.Env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		start := h.Env.Now()

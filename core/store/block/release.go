@@ -8,15 +8,16 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
+	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table/replica"
+	"granary/core/store/block/transfer"
 )
 
 const (
-	// releaseBatchMax is the maximum number of references changed by one message, in one transaction.
-	releaseBatchMax = 256
+	// ReleaseBatchMax is the maximum number of references changed by one message, in one transaction.
+	ReleaseBatchMax = 256
 	// markTimeout is the timeout for one replica to apply a batch of reference changes.
 	markTimeout = 10 * time.Second
 )
@@ -45,7 +46,7 @@ var methodRelease = rpc.NewMethod[releaseRequest, releaseResponse]("block.releas
 // Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been released.
 // Cost: 1 round trip per 256 hashes.
 func (s *Store) DeleteReferences(ctx context.Context, owner Owner, hashes []Hash) error {
-	for page := range slices.Chunk(hashes, releaseBatchMax) {
+	for page := range slices.Chunk(hashes, ReleaseBatchMax) {
 		if err := s.releaseBatch(ctx, owner, page); err != nil {
 			return err
 		}
@@ -58,30 +59,33 @@ func (s *Store) releaseBatch(ctx context.Context, owner Owner, page []Hash) erro
 	if err != nil {
 		return err
 	}
-	return s.updateReferences(ctx, page, func(ctx context.Context, to replicaBatch) error {
-		req := &releaseRequest{Owner: owner, Plan: to.plan, At: now}
-		for _, at := range to.indexes {
+	return s.UpdateReferences(ctx, page, func(ctx context.Context, to transfer.ReplicaBatch) error {
+		req := &releaseRequest{Owner: owner, Plan: to.Plan, At: now}
+		for _, at := range to.Indexes {
 			req.Hashes = append(req.Hashes, page[at][:])
 		}
-		_, err := methodRelease.Call(ctx, s.endpoint, to.node, req)
+		_, err := methodRelease.Call(ctx, s.endpoint, to.Node, req)
 		return err
 	})
 }
 
-// updateReferences sends a reference change to the replicas of a batch of blocks, and returns once each block
+// UpdateReferences sends a reference change to the replicas of a batch of blocks, and returns once each block
 // has a write quorum in every live replica set. If a replica refuses an outdated plan, it learns the newer
 // layout and retries.
-func (s *Store) updateReferences(ctx context.Context, page []Hash, call func(context.Context,
-	replicaBatch) error) error {
+func (s *Store) UpdateReferences(ctx context.Context, page []Hash, call func(context.Context,
+	transfer.ReplicaBatch) error) error {
 	for {
-		batches, views, err := s.groupByReplica(page)
+		batches, views, err := s.GroupByReplica(page)
 		if err != nil {
 			return err
 		}
 		replanned := func() bool {
-			_, now, err := s.groupByReplica(page)
+			_, now, err := s.GroupByReplica(page)
 			return err == nil && !slices.EqualFunc(now, views, samePlan)
 		}
+
+		// Repeating the change is harmless, because it is idempotent. It is repeated only if the plan has really
+		// changed, so the loop ends.
 		fails, err := s.updateReferencesOnce(ctx, page, batches, views, call)
 		if err == nil || !quorum.RefreshLayout(ctx, s.topology, fails, replanned) {
 			return err
@@ -94,16 +98,20 @@ func samePlan(a, b migration.View) bool { return a.Plan() == b.Plan() }
 
 // updateReferencesOnce sends a reference change to the replicas once, without retrying under a newer layout.
 // It returns the failures of the first block that misses its quorum.
-func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches []replicaBatch, views []migration.View,
-	call func(context.Context, replicaBatch) error) ([]quorum.ReplicaFailure, error) {
+func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches []transfer.ReplicaBatch,
+	views []migration.View,
+	call func(context.Context, transfer.ReplicaBatch) error) ([]quorum.ReplicaFailure, error) {
 	nodes := make([]rt.NodeID, len(batches))
 	for i, a := range batches {
-		nodes[i] = a.node
+		nodes[i] = a.Node
 	}
 	round := quorum.StartRound(s.quorum, nodes, 0, markTimeout,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
 			return struct{}{}, call(ctx, batches[slices.Index(nodes, to)])
 		})
+
+	// The blocks have different replicas, so each needs its own tally. A node applies its batch in one transaction,
+	// so its reply holds for all of its blocks.
 	tallies := make([]*quorum.Tally, len(page))
 	for i, view := range views {
 		tallies[i] = quorum.NewTally(view, false)
@@ -113,6 +121,7 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 			tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		}
 	}
+
 	for i, tally := range tallies {
 		if tally.Verdict(false) != quorum.Acked {
 			round.Close()
@@ -124,40 +133,14 @@ func (s *Store) updateReferencesOnce(ctx context.Context, page []Hash, batches [
 }
 
 func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequest) (*releaseResponse, error) {
-	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
+	hashes, err := transfer.ParseHashes(req.Hashes, ReleaseBatchMax)
 	if err != nil {
 		return nil, err
 	}
 	if req.Owner == (Owner{}) || req.At == 0 {
 		return nil, fmt.Errorf("release request has no owner or no timestamp: %w", rpc.ErrMalformed)
 	}
-	row, err := s.rows.tombstoneRow(req.Owner, req.At)
-	if err != nil {
-		return nil, err
-	}
-	return nil, s.updateRefsIfPlanCurrent(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
-		return s.tables.MergeUnvoted(tx, []replica.Row{row})
-	})
-}
-
-// updateRefsIfPlanCurrent calls change for each block in a single transaction. It fails with
-// migration.ErrOldLayout if the sender chose the replicas under a layout that this node no longer accepts.
-func (s *Store) updateRefsIfPlanCurrent(ctx context.Context, hashes []Hash, p migration.Plan,
-	change func(tx *replica.Tx, i int) error) error {
-	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-		for i, h := range hashes {
-			tx := rows(h[:])
-			if i == 0 {
-				if _, err := migration.AdmitWrite(s.env, tx.Records(), p); err != nil {
-					return err
-				}
-			}
-			if err := change(tx, i); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return nil, s.Local.Index.ReleaseRefs(ctx, req.Owner, hashes, req.At, req.Plan)
 }
 
 // markCodedRequest asks a replica to mark an owner's references to some blocks as coded.
@@ -179,13 +162,13 @@ var methodMarkCoded = rpc.NewMethod[markCodedRequest, markCodedResponse]("block.
 // Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been marked.
 // Cost: 1 round trip per 256 hashes.
 func (s *Store) MarkCoded(ctx context.Context, owner Owner, hashes []Hash) error {
-	for page := range slices.Chunk(hashes, releaseBatchMax) {
-		err := s.updateReferences(ctx, page, func(ctx context.Context, to replicaBatch) error {
-			req := &markCodedRequest{Owner: owner, Plan: to.plan}
-			for _, at := range to.indexes {
+	for page := range slices.Chunk(hashes, ReleaseBatchMax) {
+		err := s.UpdateReferences(ctx, page, func(ctx context.Context, to transfer.ReplicaBatch) error {
+			req := &markCodedRequest{Owner: owner, Plan: to.Plan}
+			for _, at := range to.Indexes {
 				req.Hashes = append(req.Hashes, page[at][:])
 			}
-			_, err := methodMarkCoded.Call(ctx, s.endpoint, to.node, req)
+			_, err := methodMarkCoded.Call(ctx, s.endpoint, to.Node, req)
 			return err
 		})
 		if err != nil {
@@ -196,16 +179,32 @@ func (s *Store) MarkCoded(ctx context.Context, owner Owner, hashes []Hash) error
 }
 
 func (s *Store) handleMarkCoded(ctx context.Context, _ rt.NodeID, req *markCodedRequest) (*markCodedResponse, error) {
-	hashes, err := parseHashes(req.Hashes, releaseBatchMax)
+	hashes, err := transfer.ParseHashes(req.Hashes, ReleaseBatchMax)
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.updateRefsIfPlanCurrent(ctx, hashes, req.Plan, func(tx *replica.Tx, _ int) error {
-		ref, exists, err := s.rows.refs.Get(&tx.Reader, req.Owner[:])
-		if err != nil || !exists || !ref.isLive() || ref.Coded {
-			return err
+	return nil, s.Local.Index.MarkRefsCoded(ctx, req.Owner, hashes, req.Plan)
+}
+
+// GroupByReplica groups blocks by replica, sorted by node ID. views holds each block's layout view.
+func (s *Store) GroupByReplica(page []Hash) (all []transfer.ReplicaBatch, views []migration.View, err error) {
+	at := map[rt.NodeID]int{}
+	for i, h := range page {
+		view, err := s.topology.View(layout.PrefixOf(h[:]))
+		if err != nil {
+			return nil, nil, err
 		}
-		ref.Coded = true
-		return s.rows.refs.Merge(tx, req.Owner[:], ref)
-	})
+		views = append(views, view)
+		for _, n := range view.Targets() {
+			k, known := at[n]
+			if !known {
+				k = len(all)
+				at[n], all = k, append(all, transfer.ReplicaBatch{Node: n, Plan: view.Plan()})
+			}
+			all[k].Indexes = append(all[k].Indexes, i)
+			all[k].Plan = all[k].Plan.Min(view.Plan())
+		}
+	}
+	slices.SortFunc(all, func(a, b transfer.ReplicaBatch) int { return a.Node.Compare(b.Node) })
+	return all, views, nil
 }

@@ -43,7 +43,7 @@ func TestStoryCorruptReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	late.rows.StartScrub()
-	c.Run(3*time.Minute + 2*block.RemoveDelay)
+	c.Run(3*time.Minute + 2*removeDelay)
 	for _, h := range c.nodes {
 		if files := h.disk.Files(); len(files) != 1 || files[0] != block.HashOf(blocks[1]) {
 			t.Errorf("%s: %d files", h.Name, len(files))

@@ -5,350 +5,191 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
-	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table/replica"
-)
-
-const (
-	// putTimeout is the timeout for sending one block to one replica over a fast link.
-	putTimeout = 60 * time.Second
-	// hedgeCheckInterval is how often a write that has left out replicas checks whether it needs them.
-	hedgeCheckInterval = 500 * time.Millisecond
-	// fallbackDelay is how long a write with a fallback waits for further replies after a replica has failed.
-	fallbackDelay = 2 * time.Second
-	// resendMax is how often a block is sent again after its connection was reset. A change of address breaks
-	// all four shared connections to a node, and an idle one fails only when it is used.
-	resendMax = 4
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
 )
 
 // replicatedWrite is the write of a reference, with or without its block, to every replica of the block in
 // all live replica sets.
 type replicatedWrite struct {
-	hash  Hash
+	transfer.Payload
 	owner Owner
-	row   replica.Row // the encoded reference
-	coded bool        // the reference is coded
-	// raw is the block's stored form, backed by buf. Each call to a replica retains buf. Both are nil if only
-	// the reference is sent.
-	raw []byte
-	buf *Buffer
-	// fragments, if not nil, replaces raw: each replica is sent the fragment of its position.
-	fragments [][]byte
 	// pending is the callback described at Store.Put, or nil.
 	pending func(PendingBlock)
-	// hasFallback is set if the caller sends copies when this write does not reach a quorum.
-	hasFallback bool
-	// slot is the block's share of the uplink's window, or nil.
-	slot *windowSlot
-	// upload chooses the replicas that receive the block directly. If nil, all of them do.
-	upload *Upload
+	// affinity chooses the replica that forwards the block. If nil, all replicas receive it directly.
+	affinity *transfer.ZoneAffinity
 }
 
-// payloadSize returns the number of bytes sent to each replica.
-func (c *replicatedWrite) payloadSize() int64 {
-	if c.buf == nil {
-		return int64(len(c.row.Value))
-	}
-	if c.fragments != nil {
-		return int64(len(c.fragments[0]))
-	}
-	return int64(len(c.raw))
-}
-
-// writeToReplicas sends the write to all replicas and returns once every live replica set has a write quorum.
+// writeToReplicas sends a copy or a bare reference to all replicas, and returns once it is durable in every live set.
 func (s *Store) writeToReplicas(ctx context.Context, c *replicatedWrite) error {
-	view := func() (migration.View, error) { return s.topology.View(layout.PrefixOf(c.hash[:])) }
-	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(v migration.View) ([]quorum.ReplicaFailure,
-		error) {
-		failures, err := s.writeToReplicasOnce(ctx, c, v)
-		if err != nil && ctx.Err() == nil && c.buf != nil && len(s.reconnectedAmong(failures)) > 0 {
+	view := func() (migration.View, error) { return s.topology.View(layout.PrefixOf(c.Hash[:])) }
+	attempt := func(v migration.View) ([]quorum.ReplicaFailure, error) {
+		failures, err := s.writeToReplicasOnce(ctx, c, v, s.planCopies(v, c.affinity))
+
+		// In a rolling restart, a long transfer can find two replicas down that were never down together.
+		if err != nil && ctx.Err() == nil && c.Buffer != nil && len(s.Links.ReconnectedAmong(failures)) > 0 {
 			s.env.Sometimes("a block was sent again to a replica that had restarted", true)
-			return s.writeToReplicasOnce(ctx, c, v)
+			return s.writeToReplicasOnce(ctx, c, v, s.planCopies(v, c.affinity))
 		}
 		return failures, err
-	})
+	}
+	return quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, attempt)
 }
 
-// reconnectedAmong returns the nodes that failed because they were down, and are connected now. The transfer of a block
-// can take so long that one replica returns and another one stops in the meantime, as in a rolling restart.
-func (s *Store) reconnectedAmong(failures []quorum.ReplicaFailure) (nodes []rt.NodeID) {
-	for _, f := range failures {
-		wasDown := errors.Is(f.Err, rpc.ErrUnreachable) || errors.Is(f.Err, rpc.ErrBackoff)
-		if wasDown && s.endpoint.Connected(f.Node) {
-			nodes = append(nodes, f.Node)
+// planCopies plans a write without fragments from the current state of the links. affinity may be nil.
+func (s *Store) planCopies(view migration.View, affinity *transfer.ZoneAffinity) writePlan {
+	links := writeLinks{replicas: s.topology.Nearest(view.Targets())}
+	if affinity != nil {
+		links.classes = s.Links.Classify(links.replicas)
+		if candidates := forwarderCandidates(view, links); candidates != nil {
+			links.preferred = affinity.ChooseForwarder(candidates)
 		}
 	}
-	return nodes
+	return planWrite(view, links)
 }
 
-// writeAttempt is one attempt of a replicatedWrite under one layout view.
+// writeAttempt counts the replies to one attempt of a replicatedWrite, under one layout view.
 type writeAttempt struct {
 	*replicatedWrite
-	s     *Store
-	view  migration.View
-	tally *quorum.Tally
-	round *quorum.Round[putResponse]
-	// targets holds the replicas in the order in which they are called. The first direct of them are called
-	// immediately, and the replica at index forwarder, unless that is -1, is asked to forward to the rest.
-	targets           []rt.NodeID
-	direct, forwarder int
-	ended             []atomic.Bool // whether the call to each target has released the buffer
+	s       *Store
+	view    migration.View
+	targets []rt.NodeID
+	fanout  *transfer.Fanout
 
-	called    int  // number of targets called so far
-	forwarded bool // the forwarder has accepted the remaining copies
-
-	started     time.Duration
-	held        map[rt.NodeID]Holding // what the replicas that stored a coded reference hold
-	sawFragment bool                  // one of them holds a fragment
+	tally       *quorum.Tally               // counts only copies
+	held        map[rt.NodeID]local.Holding // what the replicas that stored a coded reference hold
+	sawFragment bool                        // one of them holds a fragment
 }
 
-func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite,
-	view migration.View) ([]quorum.ReplicaFailure, error) {
-	a := &writeAttempt{replicatedWrite: c, s: s, view: view, tally: quorum.NewTally(view, false),
-		targets: s.topology.Nearest(view.Targets()), forwarder: -1}
-	if c.coded {
-		a.started, a.held = s.env.Now(), map[rt.NodeID]Holding{}
+// writeToReplicasOnce carries out a plan. If the write does not become durable, it also returns the failures of the
+// replicas.
+func (s *Store) writeToReplicasOnce(ctx context.Context, c *replicatedWrite, view migration.View,
+	plan writePlan) ([]quorum.ReplicaFailure, error) {
+	a := &writeAttempt{replicatedWrite: c, s: s, view: view, targets: plan.Targets, tally: quorum.NewTally(view, false)}
+	if c.Coded {
+		a.held = map[rt.NodeID]local.Holding{}
 	}
-	if a.direct = len(a.targets); c.upload != nil {
-		a.targets, a.direct, a.forwarder = c.upload.route(view, a.targets)
-	}
-	timeout := s.transferTimeout(a.targets, putTimeout, c.payloadSize())
-	if c.buf != nil {
-		for _, to := range a.targets {
-			c.buf.Retain()
-			s.transit.beginSend(blockCopy{c.hash, to}, timeout)
-		}
-	}
-	a.ended, a.called = make([]atomic.Bool, len(a.targets)), a.direct
-	a.round = quorum.StartRound(s.quorum, a.targets, a.direct, timeout, a.callReplica)
-	defer a.releaseUncalled()
+	a.fanout = s.Sender.Send(&c.Payload, view, plan.Route, a.tally)
+	defer a.fanout.Release()
+
+	// Only the replies decide the outcome. An error from gather merely explains why there are no more of them.
 	err := a.gather(ctx)
-	if !a.isAcked() {
-		a.round.Close()
-		if c.hasFallback {
-			return a.tally.Failures(), a.tally.QuorumError(c.hash.String(), s.topology.Describe, false)
-		}
-		err = s.quorumError(c.hash, a.tally, err)
-		// The error lists the causes of only one replica set, but the caller must learn of any that needs the content.
-		needsBody := func(f quorum.ReplicaFailure) bool { return errors.Is(f.Err, ErrNeedBody) }
-		if !errors.Is(err, ErrNeedBody) && slices.ContainsFunc(a.tally.Failures(), needsBody) {
-			err = errors.Join(err, ErrNeedBody)
-		}
-		return a.tally.Failures(), err
+	if a.isAcked() {
+		a.fanout.Finish()
+		return nil, nil
 	}
-	for !a.forwarded && a.callNext() {
-		s.env.Sometimes("a coordinator sent a copy that was not forwarded", true)
+
+	a.fanout.Cancel()
+	if c.HasFallback {
+		// The caller will send copies, so this does not count as a failed quorum in the metrics.
+		return a.tally.Failures(), a.tally.QuorumError(c.Hash.String(), s.topology.Describe, false)
 	}
-	a.round.FinishInBackground(c.payloadSize())
-	if c.buf != nil {
-		c.buf.markStraggler(a.round.Close, func() bool { return s.allUnresponsive(a.targets, a.ended) })
+
+	// The error lists the causes of only one replica set, but the caller must learn of any that needs the content.
+	err = s.quorumError(c.Hash, a.tally, err)
+	needsBody := func(f quorum.ReplicaFailure) bool { return errors.Is(f.Err, ErrNeedBody) }
+	if !errors.Is(err, ErrNeedBody) && slices.ContainsFunc(a.tally.Failures(), needsBody) {
+		err = errors.Join(err, ErrNeedBody)
 	}
-	return nil, nil
+	return a.tally.Failures(), err
 }
 
-// callReplica sends the write to one replica. It runs concurrently with the other methods.
-func (a *writeAttempt) callReplica(ctx context.Context, to rt.NodeID) (putResponse, error) {
-	s, i := a.s, slices.Index(a.targets, to)
-	req := &putRequest{Hash: a.hash, Ref: a.row, Plan: a.view.Plan()}
-	if a.buf == nil {
-		req.Coded = a.coded
-		return s.addReferenceOnReplica(ctx, to, req)
-	}
-	defer s.transit.endSend(blockCopy{a.hash, to})
-	raw := a.raw
-	if a.fragments != nil {
-		assigned, _ := assignedHolding(a.view, to)
-		raw = a.fragments[assigned.Position]
-	}
-	if to == s.env.Self() {
-		held, err := s.storeLocal(ctx, a.hash, raw, func() { a.releaseBuffer(i) }, a.row, req.Plan)
-		return putResponse{Held: held}, err
-	}
-	defer a.releaseBuffer(i)
-	if i == a.forwarder {
-		req.Forward = a.targets[a.direct:]
-	} else if a.fragments == nil {
-		if err := s.delayExtraCopy(ctx, a.view, a.targets, to); err != nil {
-			return putResponse{}, err
-		}
-	}
-	return s.sendBlock(ctx, to, req, raw)
-}
-
-func (a *writeAttempt) releaseBuffer(target int) {
-	a.ended[target].Store(true)
-	a.buf.Release()
-}
-
-// callNext calls the next replica that was left out, and reports whether there was one.
-func (a *writeAttempt) callNext() bool {
-	if !a.round.CallNext() {
-		return false
-	}
-	a.called++
-	return true
-}
-
-// releaseUncalled ends the coordinator's responsibility for the replicas that it did not call.
-func (a *writeAttempt) releaseUncalled() {
-	s := a.s
-	for i := a.called; i < len(a.targets); i++ {
-		a.releaseBuffer(i)
-		s.group.Go("hand over a copy", func(ctx context.Context) error {
-			_ = s.env.Sleep(ctx, handoverGrace)
-			s.transit.endSend(blockCopy{a.hash, a.targets[i]})
-			return nil
-		})
-	}
-}
-
-// gather counts replies until the tally has a verdict. It calls a replica that was left out whenever another
-// one fails, is unresponsive or is overdue. It returns an error if it stopped waiting before a verdict.
-func (a *writeAttempt) gather(ctx context.Context) error {
-	hedgedAt, wasSilent, failed := a.s.env.Now(), false, false
-	for !a.countsFragments() && a.tally.Verdict(false) == quorum.Waiting {
-		if a.round.Outstanding() == 0 && !a.callNext() {
-			return nil
-		}
-		var wait time.Duration
-		if a.called < len(a.targets) {
-			wait = hedgeCheckInterval
-		} else if failed && a.hasFallback {
-			wait = fallbackDelay
-		}
-		reply, err := a.round.Next(ctx, wait)
+// gather counts replies until the write is durable or no longer expected to become so. It returns an error if it
+// stopped waiting earlier.
+func (a *writeAttempt) gather(ctx context.Context) (err error) {
+	for !a.isAcked() {
+		var reply quorum.Reply[transfer.PutResponse]
 		switch {
-		case errors.Is(err, rt.ErrTimeout) && !a.hasFallback:
-			// A single late probe proves little, because it may have been lost in the uplink's queue.
-			silent, now := a.isAnyUnresponsive(), a.s.env.Now()
-			if silent && wasSilent || now-hedgedAt > a.s.uplink.hedgeDelay() {
-				a.s.env.Sometimes("block write hedged", true)
-				a.s.env.Count("block_write_hedges_total", 1)
-				hedgedAt, silent = now, false
-				a.callNext()
-			}
-			wasSilent = silent
-		case err != nil:
-			return err
+		case a.countsFragments():
+			// The tally's verdict is not final here, since it counts each fragment as a failure. A bare coded
+			// reference gets here as soon as one replica reports a fragment.
+			reply, err = a.fanout.NextFragmentReply(ctx, a.hasWriteQuorumOfAnything(), a.isDurableWith)
+		case a.tally.Verdict(false) == quorum.Waiting:
+			reply, err = a.fanout.NextReply(ctx)
 		default:
-			failed = failed || reply.Err != nil
-			a.addReply(reply)
+			return nil // too many replicas have failed
 		}
-	}
-	if a.countsFragments() {
-		return a.gatherFragments(ctx)
+
+		if errors.Is(err, transfer.ErrNoMoreReplies) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		a.addReply(reply)
 	}
 	return nil
 }
 
-// addReply counts the reply of a replica, and updates the uplink's measurements if it completes the quorum.
-func (a *writeAttempt) addReply(reply quorum.Reply[putResponse]) {
-	if reply.Err == nil && a.coded {
+// addReply counts the reply of a replica.
+func (a *writeAttempt) addReply(reply quorum.Reply[transfer.PutResponse]) {
+	// Count what the replica holds rather than what it was sent, because a fragment never replaces an intact file
+	// (rule E2). A fragment must not count toward a quorum of copies (rule E1).
+	if reply.Err == nil && a.Coded {
 		a.held[reply.Node] = reply.Value.Held
 	}
 	if held := reply.Value.Held; reply.Err == nil && !held.IsCopy() {
-		a.sawFragment, reply.Err = true, fmt.Errorf("only %v: %w", held, ErrNeedBody) // the tally counts copies
+		a.sawFragment, reply.Err = true, fmt.Errorf("only %v: %w", held, ErrNeedBody)
 	}
 	a.tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
-	a.forwarded = a.forwarded || reply.Err == nil && reply.Value.Forwarding
+
+	// The direct targets may be a bare quorum, so replace a failed one. This comes before the notification, which
+	// names the outstanding replicas.
 	if reply.Err != nil && a.tally.Verdict(false) == quorum.Waiting {
-		a.callNext()
+		a.fanout.CallNext()
 	}
 	a.notifyPending()
-	if a.slot == nil || !a.isAcked() {
-		return
-	}
-	if a.called == a.direct && a.s.isRemote(reply.Node) {
-		a.s.uplink.recordQuorum(a.slot, reply.Node)
-	}
-	if a.forwarder < 0 {
-		return
-	}
-	first := a.targets[a.forwarder]
-	if !a.tally.Answered(first) ||
-		slices.ContainsFunc(a.tally.Failures(), func(f quorum.ReplicaFailure) bool { return f.Node == first }) {
-		a.s.uplink.recordFailure(first)
-	}
 }
 
-// isAnyUnresponsive reports whether an outstanding call is to an unresponsive node.
-func (a *writeAttempt) isAnyUnresponsive() bool {
-	return slices.ContainsFunc(a.targets[:a.called],
-		func(id rt.NodeID) bool { return !a.tally.Answered(id) && a.s.isUnresponsive(id) })
+// countsFragments reports whether the outcome of the attempt may depend on replicas that hold only a fragment.
+// The tally counts only copies.
+func (a *writeAttempt) countsFragments() bool {
+	return a.Coded && (a.Fragments != nil || a.sawFragment)
 }
 
-// allUnresponsive reports whether some calls are outstanding and all of them are to unresponsive nodes.
-func (s *Store) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
-	open, silent := 0, 0
-	for i, to := range targets {
-		if !ended[i].Load() {
-			if open++; s.isUnresponsive(to) {
-				silent++
+// isAcked reports whether the write is durable in every live set.
+func (a *writeAttempt) isAcked() bool {
+	if !a.countsFragments() {
+		return a.tally.Verdict(false) == quorum.Acked
+	}
+	return a.isDurableWith(func(rt.NodeID) bool { return false })
+}
+
+// isDurableWith reports whether every live set has a write quorum of copies or a fragment quorum, assuming that the
+// outstanding replicas that satisfy expected will store their fragments.
+func (a *writeAttempt) isDurableWith(expected func(rt.NodeID) bool) bool {
+	for _, set := range a.view.Live {
+		hasCopy := func(id rt.NodeID) bool {
+			held, ok := a.held[id]
+			return ok && held.IsCopy()
+		}
+
+		// A fragment counts only at the position that this set assigns to the node. Any other may duplicate the
+		// fragment of another replica, or belong to a different code.
+		hasFragment := func(id rt.NodeID) bool {
+			if held, ok := a.held[id]; ok {
+				return held.Covers(local.HoldingInSet(set, id))
 			}
+			return slices.Contains(a.targets, id) && !a.tally.Answered(id) && expected(id)
+		}
+
+		// A write quorum of fragments is not enough: k of them must survive any failure domain (rule E1).
+		if !set.HasWriteQuorum(hasCopy) && !set.HasFragmentQuorum(hasFragment) {
+			return false
 		}
 	}
-	return open > 0 && silent == open
+	return true
 }
 
-// sendBlock sends a block's stored form to another node. It uses a striped transfer if the node is distant,
-// enough parallel connections are free and little other data is in flight to it, and otherwise a single call.
-func (s *Store) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (resp putResponse,
-	err error) {
-	target, size := s.sendTargetFor(to), int64(len(raw))
-	if s.isFar(to) {
-		target.window.Overdraw(size)
-	} else if err := target.window.Acquire(ctx, size); err != nil {
-		return resp, err
-	}
-	defer func() {
-		if target.window.Release(size); err == nil {
-			s.markResponsive(target)
-		}
-	}()
-	if target.window.InUse() <= outboundMax && s.useStripes(to, stripeCount(len(raw)), s.endpoint.OutboundRate) {
-		resp, err := s.sendStripes(ctx, to, req, raw)
-		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) {
-			return resp, err
-		}
-		s.env.Sometimes("a block's lanes failed it", true)
-	}
-	return s.sendWhole(ctx, to, req, raw)
-}
-
-// sendWhole sends a block in a single call. The call is idempotent, so it is repeated if its connection is reset.
-// It is not repeated after silence or a failed dial, which suggest that the node is down.
-func (s *Store) sendWhole(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (putResponse, error) {
-	for resent := 0; ; resent++ {
-		reply, body, err := methodPut.CallBody(ctx, s.endpoint, to, req, rpc.BytesBody(raw))
-		if err == nil {
-			body.Close()
-			return *reply, nil
-		}
-		reset := errors.Is(err, rpc.ErrConnLost) && !errors.Is(err, rpc.ErrSilent) && !errors.Is(err, rpc.ErrBackoff)
-		if !reset || resent == resendMax || ctx.Err() != nil {
-			return putResponse{}, err
-		}
-	}
-}
-
-// addReferenceOnReplica stores only the reference on one replica, which must already have the block.
-func (s *Store) addReferenceOnReplica(ctx context.Context, to rt.NodeID, req *putRequest) (putResponse, error) {
-	if to == s.env.Self() {
-		held, err := s.addReferenceLocal(ctx, req)
-		return putResponse{Held: held}, err
-	}
-	resp, err := methodRefer.Call(ctx, s.endpoint, to, req)
-	if err != nil {
-		return putResponse{}, err
-	}
-	return *resp, nil
+// hasWriteQuorumOfAnything reports whether a write quorum of every live set has stored a copy or some fragment.
+func (a *writeAttempt) hasWriteQuorumOfAnything() bool {
+	return !slices.ContainsFunc(a.view.Live, func(set layout.QuorumSet) bool {
+		return !set.HasWriteQuorum(func(id rt.NodeID) bool { _, ok := a.held[id]; return ok })
+	})
 }
 
 // notifyPending calls the pending callback if the block is now one copy short of its quorum and all outstanding
@@ -358,18 +199,9 @@ func (a *writeAttempt) notifyPending() {
 	if a.pending == nil || a.countsFragments() {
 		return
 	}
-	if p, ok := a.s.asPendingBlock(a.hash, a.owner, a.view, a.targets[:a.called], a.tally); ok {
+	if p, ok := a.s.asPendingBlock(a.Hash, a.owner, a.view, a.fanout.Called(), a.tally); ok {
 		a.pending(p)
 	}
-}
-
-// delayExtraCopy delays by blockTime the copy for a distant replica that the write quorum does not need.
-// Copies sent simultaneously over a shared uplink would all finish as late as the last one.
-func (s *Store) delayExtraCopy(ctx context.Context, view migration.View, targets []rt.NodeID, to rt.NodeID) error {
-	if len(view.Live) > 1 || slices.Index(targets, to) < view.Live[0].Write || !s.isFar(to) {
-		return nil
-	}
-	return s.env.Sleep(ctx, blockTime)
 }
 
 // quorumError builds the error for a missed write quorum. localErr, if not nil, is why this node stopped

@@ -8,7 +8,6 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
-	"granary/core/store/block"
 )
 
 // putInterrupted writes a block over a slow uplink, and calls interrupt while the block is being sent. It returns
@@ -26,7 +25,7 @@ func putInterrupted(c *testCluster, data []byte, interrupt func()) (time.Duratio
 	}
 	interrupt()
 	start := c.Sched.Now()
-	err := a.do(func(ctx context.Context, _ *block.Store) error { _, err := done.Get(ctx); return err })
+	err := a.do(func(ctx context.Context, _ *testStore) error { _, err := done.Get(ctx); return err })
 	return c.Sched.Now() - start, err
 }
 

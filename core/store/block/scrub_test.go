@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/sim/disk"
 	"granary/sim/sched"
 )
@@ -25,7 +26,7 @@ func clusterWithBlocks(t *testing.T, o sched.Options, blocks [][]byte) *testClus
 }
 
 // scrubbed runs until a scrub of the node is over, and returns what it found.
-func (h *testNode) scrubbed(names bool) block.ScrubPass {
+func (h *testNode) scrubbed(names bool) repair.ScrubPass {
 	h.c.T.Helper()
 	over := func() bool {
 		now, _ := h.store.ScrubStatus()
@@ -64,7 +65,7 @@ func TestScrubHeals(t *testing.T) {
 			case 1:
 				a.disk.BreakSector(h)
 			case 2:
-				a.must(func(ctx context.Context, s *block.Store) error { return s.DiskOf().Remove(ctx, h) })
+				a.must(func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) })
 			}
 		}
 		pass := a.scrubbed(false)
@@ -97,7 +98,7 @@ func TestReaderFindsDamage(t *testing.T) {
 	c := clusterWithBlocks(t, sched.Options{Seed: 2}, blocks)
 	a := c.nodes[0]
 	a.disk.FlipBit(block.HashOf(blocks[1]), 8)
-	a.must(func(ctx context.Context, s *block.Store) error {
+	a.must(func(ctx context.Context, s *testStore) error {
 		buf, err := s.Get(ctx, block.HashOf(blocks[1]), 5000)
 		if err == nil {
 			buf.Release()
@@ -114,15 +115,15 @@ func TestResyncDetectsStaleSurvey(t *testing.T) {
 	blocks := some(1, 5000)
 	h := block.HashOf(blocks[0])
 	c := clusterWithBlocks(t, sched.Options{Seed: 4}, blocks)
-	remove := func(ctx context.Context, s *block.Store) error { return s.DiskOf().Remove(ctx, h) }
+	remove := func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) }
 	c.nodes[0].disk.FlipBit(h, 8)
 	c.nodes[1].must(remove)
 	c.nodes[2].must(remove)
 	c.nodes[2].scrubbed(false)
 	c.Run(10 * time.Minute)
 	for i, n := range c.nodes {
-		n.must(func(_ context.Context, s *block.Store) error {
-			missing, err := s.CountMissing(0, 0xffff)
+		n.must(func(_ context.Context, s *testStore) error {
+			missing, err := s.Local.Index.Repairs.CountMissing(0, 0xffff)
 			if err != nil {
 				return err
 			}
@@ -143,22 +144,22 @@ func TestScrubUnknownFiles(t *testing.T) {
 		c := clusterWithBlocks(t, sched.Options{Seed: 3, Mutants: []string{mutant}}, blocks)
 		a := c.nodes[0]
 		junk := block.Hash{1, 2, 3}
-		a.must(func(ctx context.Context, s *block.Store) error {
-			if err := s.Forget(ctx, block.HashOf(blocks[0])); err != nil {
+		a.must(func(ctx context.Context, s *testStore) error {
+			if err := s.deletePresence(ctx, block.HashOf(blocks[0])); err != nil {
 				return err
 			}
-			return s.DiskOf().Write(ctx, junk, []byte("of a write that a crash cut off"))
+			return s.disk.Write(ctx, junk, []byte("of a write that a crash cut off"))
 		})
 		found := a.scrubbed(false).Disks[0]
 		if found.Unknown != 2 || found.Adopted != 1 || found.Removed != 0 || found.Checked != 8 {
 			t.Errorf("found %+v", found)
 		}
 		c.wantAll(blocks...)
-		a.Env.SetWallOffset(block.ScrubGrace / 2)
+		a.Env.SetWallOffset(scrubGrace / 2)
 		if found := a.scrubbed(false).Disks[0]; found.Unknown != 1 || found.Removed != 0 {
 			t.Errorf("found %+v", found)
 		}
-		a.Env.SetWallOffset(block.ScrubGrace + time.Hour)
+		a.Env.SetWallOffset(scrubGrace + time.Hour)
 		a.scrubbed(false)
 		if gone := a.disk.Peek(junk) == nil; gone != (mutant == "") {
 			t.Errorf("mutant %q: file gone: %v", mutant, gone)
@@ -171,10 +172,10 @@ func TestScrubUnknownFiles(t *testing.T) {
 func TestScrubAfterClockWasAhead(t *testing.T) {
 	c := newTestCluster(t, 1, sched.Options{Seed: 4})
 	a, junk := c.nodes[0], block.Hash{1, 2, 3}
-	a.must(func(ctx context.Context, s *block.Store) error { return s.DiskOf().Write(ctx, junk, []byte("junk")) })
+	a.must(func(ctx context.Context, s *testStore) error { return s.disk.Write(ctx, junk, []byte("junk")) })
 	a.Env.SetWallOffset(50_000 * time.Hour)
 	a.scrubbed(false)
-	for _, offset := range []time.Duration{0, block.ScrubEvery} {
+	for _, offset := range []time.Duration{0, scrubInterval} {
 		_, before := a.store.ScrubStatus()
 		a.Env.SetWallOffset(offset)
 		c.Run(2 * time.Hour)
@@ -192,7 +193,7 @@ func TestScrubReportsKnownDamageAsCorrupt(t *testing.T) {
 	blocks := some(2, 5000)
 	c := clusterWithBlocks(t, sched.Options{Seed: 3}, blocks)
 	a, h := c.nodes[0], block.HashOf(blocks[0])
-	a.Jobs.Find(block.ResyncJob).Pause()
+	a.Jobs.Find(repair.ResyncJob).Pause()
 	a.disk.FlipBit(h, 9)
 	for pass := range 2 {
 		c.Run(time.Second) // passes are told apart by their start times
@@ -212,9 +213,9 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	job := a.Jobs.Find(block.ScrubJob)
+	job := a.Jobs.Find(repair.ScrubJob)
 	job.SetSpeedLimit(10_000)
-	a.Env.SetWallOffset(block.ScrubEvery - 2*time.Hour)
+	a.Env.SetWallOffset(scrubInterval - 2*time.Hour)
 	c.Run(time.Hour)
 	if now, _ := a.store.ScrubStatus(); now.Began != 0 {
 		t.Error("a scrub began too early")
@@ -232,13 +233,13 @@ func TestScrubResumesAfterRestart(t *testing.T) {
 	}
 	a.crash()
 	a.boot()
-	a.Env.SetWallOffset(block.ScrubEvery)
+	a.Env.SetWallOffset(scrubInterval)
 	c.Run(30 * time.Second)
 	now, _ = a.store.ScrubStatus()
 	if now.Ended == 0 || now.Disks[0].Checked != 200 {
 		t.Errorf("pass %+v", now)
 	}
-	if s := a.Jobs.Find(block.ScrubJob).State(); s.Done != 400 || s.Bytes > 700_000 {
+	if s := a.Jobs.Find(repair.ScrubJob).State(); s.Done != 400 || s.Bytes > 700_000 {
 		t.Errorf("job %+v: it began again", s)
 	}
 }
@@ -282,10 +283,10 @@ func TestDiskAddDrainAndFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Run(time.Minute)
-	if s := a.Jobs.Find(block.ScrubJob).State(); s.Done != s.Total {
+	if s := a.Jobs.Find(repair.ScrubJob).State(); s.Done != s.Total {
 		t.Errorf("the pass is over, and its job at %d of %d", s.Done, s.Total)
 	}
-	if s := a.Jobs.Find(block.ResyncJob).State(); s.Done < int64(lost) || s.Done != s.Total {
+	if s := a.Jobs.Find(repair.ResyncJob).State(); s.Done < int64(lost) || s.Done != s.Total {
 		t.Errorf("lost %d, job %+v", lost, s)
 	}
 	c.wantAll(blocks...)

@@ -49,8 +49,8 @@ func TestStoryRemovalAndUpload(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.disk.Timing = disk.SSDTiming()
-		c.Run(block.RemoveDelay - 6*time.Millisecond)
-		a.must(func(ctx context.Context, s *block.Store) error {
+		c.Run(removeDelay - 6*time.Millisecond)
+		a.must(func(ctx context.Context, s *testStore) error {
 			g := rt.NewGroup(a.Env, ctx)
 			for i, b := range blocks {
 				g.Go("upload", func(ctx context.Context) error {
@@ -62,7 +62,7 @@ func TestStoryRemovalAndUpload(t *testing.T) {
 			}
 			return g.Wait()
 		})
-		c.Run(2 * block.RemoveDelay)
+		c.Run(2 * removeDelay)
 		for _, b := range blocks {
 			if !a.known(block.HashOf(b)) || !a.whole(block.HashOf(b)) {
 				bad++
@@ -85,9 +85,9 @@ func TestStoryLastReferenceDeletedWhileCopied(t *testing.T) {
 		if err := a.release(1, h); err != nil {
 			t.Fatal(err)
 		}
-		c.Run(block.RemoveDelay / 2)
-		b.must(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2), nil) })
-		c.Run(2 * block.RemoveDelay)
+		c.Run(removeDelay / 2)
+		b.must(func(ctx context.Context, s *testStore) error { return s.AddReference(ctx, h, refOf(2), nil) })
+		c.Run(2 * removeDelay)
 		for _, n := range c.nodes {
 			if !n.known(h) || !n.whole(h) {
 				bad++
@@ -110,8 +110,8 @@ func TestStoryReferenceWithoutBody(t *testing.T) {
 		if err := a.release(1, h); err != nil {
 			t.Fatal(err)
 		}
-		c.Run(2 * block.RemoveDelay)
-		err := b.do(func(ctx context.Context, s *block.Store) error { return s.AddReference(ctx, h, refOf(2), nil) })
+		c.Run(2 * removeDelay)
+		err := b.do(func(ctx context.Context, s *testStore) error { return s.AddReference(ctx, h, refOf(2), nil) })
 		if err == nil {
 			bad++
 		}
@@ -163,7 +163,7 @@ func TestStoryCrashInRemoval(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			c.Run(block.RemoveDelay - 100*time.Millisecond + time.Duration(at*19)*time.Millisecond)
+			c.Run(removeDelay - 100*time.Millisecond + time.Duration(at*19)*time.Millisecond)
 			a.crash()
 			a.boot()
 			for _, b := range blocks {
@@ -171,7 +171,7 @@ func TestStoryCrashInRemoval(t *testing.T) {
 					bad++
 				}
 			}
-			c.Run(2 * block.RemoveDelay)
+			c.Run(2 * removeDelay)
 			for _, b := range blocks {
 				if a.known(block.HashOf(b)) {
 					t.Error("still there after another start")

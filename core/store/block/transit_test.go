@@ -9,6 +9,7 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/sim/sched"
 	"granary/sim/testcluster"
 )
@@ -35,11 +36,11 @@ func newSlowThirdCopyCluster(t *testing.T, coordinator int, mutant string) (c *t
 
 // reportsMissing reports whether the node's status would show a missing or lost block, or a stalled resync.
 func (h *testNode) reportsMissing() (missing bool) {
-	h.must(func(_ context.Context, s *block.Store) (err error) {
-		missing, _, err = s.HasMissing(0, 0xffff)
+	h.must(func(_ context.Context, s *testStore) (err error) {
+		missing, _, err = s.Local.Index.Repairs.HasMissing(0, 0xffff)
 		return err
 	})
-	return missing || h.missing() > 0 || len(h.lost()) > 0 || h.Jobs.Find(block.ResyncJob).State().Error != ""
+	return missing || h.missing() > 0 || len(h.lost()) > 0 || h.Jobs.Find(repair.ResyncJob).State().Error != ""
 }
 
 // A block that its coordinator is still sending is neither fetched nor reported as missing, whether or not the
@@ -69,13 +70,13 @@ func TestTransitExpires(t *testing.T) {
 	for _, coordinator := range []int{0, 3} {
 		c, data := newSlowThirdCopyCluster(t, coordinator, "")
 		third := c.nodes[2]
-		third.Jobs.Find(block.ResyncJob).Pause()
+		third.Jobs.Find(repair.ResyncJob).Pause()
 		c.nodes[coordinator].crash()
 		c.Run(20 * time.Second)
 		if !third.reportsMissing() {
 			t.Errorf("coordinator %d: the block is not reported as missing", coordinator)
 		}
-		third.Jobs.Find(block.ResyncJob).Resume()
+		third.Jobs.Find(repair.ResyncJob).Resume()
 		c.Run(time.Minute)
 		if !third.holds(block.HashOf(data)) {
 			t.Errorf("coordinator %d: the block was not fetched", coordinator)
@@ -92,9 +93,9 @@ func TestTransitOutlastsSlowResync(t *testing.T) {
 	if err := third.put(repaired, 2); err != nil {
 		t.Fatal(err)
 	}
-	third.Jobs.Find(block.ResyncJob).SetSpeedLimit(1000) // the batch takes a minute
-	third.must(func(ctx context.Context, s *block.Store) error {
-		return errors.Join(s.Forget(ctx, hash), s.QueueRepair(ctx, hash))
+	third.Jobs.Find(repair.ResyncJob).SetSpeedLimit(1000) // the batch takes a minute
+	third.must(func(ctx context.Context, s *testStore) error {
+		return errors.Join(s.deletePresence(ctx, hash), s.queueUnreferencedRepair(ctx, hash))
 	})
 	for second := range 30 {
 		c.Run(time.Second)

@@ -1,25 +1,11 @@
 package block
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"time"
 
-	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/rt"
-)
-
-const (
-	// smallBlockMax is the size, in bytes, up to which a block is always sent to all replicas immediately.
-	smallBlockMax = 64 << 10
-	// exploreAfter is the number of blocks after which an upload tries a replica whose rate is unknown.
-	exploreAfter = 4
-	// rttSpread is the additional round-trip time, beyond twice that of the nearest remote replica, that an
-	// upload accepts in order to alternate between zones.
-	rttSpread = 10 * time.Millisecond
+	"granary/core/store/block/transfer"
 )
 
 // UploadOptions describes an object or part whose blocks are about to be written.
@@ -35,17 +21,14 @@ type UploadOptions struct {
 // Upload writes the blocks of one object or part. On a slow uplink it sends them to the same remote zone,
 // which forwards them to the remaining replicas. It needs no cleanup.
 type Upload struct {
-	s    *Store
-	opts UploadOptions
-
-	lock   rt.Locker
-	zone   layout.ZoneName // the zone that receives the blocks
-	routed int             // number of blocks for which a zone has been chosen
+	s        *Store
+	opts     UploadOptions
+	affinity *transfer.ZoneAffinity
 }
 
 // NewUpload starts an upload.
 func (s *Store) NewUpload(opts UploadOptions) *Upload {
-	return &Upload{s: s, opts: opts, lock: s.env.NewLock()}
+	return &Upload{s: s, opts: opts, affinity: s.Links.NewZoneAffinity()}
 }
 
 // AdmittedBlock is a block that may be sent now. Its Put method must be called exactly once.
@@ -54,8 +37,8 @@ type AdmittedBlock struct {
 	hash      Hash
 	buf       *Buffer
 	ref       Ref
-	duplicate bool        // the bucket already holds the block
-	slot      *windowSlot // nil if the block does not count against the uplink's window
+	duplicate bool           // the bucket already holds the block
+	slot      *transfer.Slot // nil if the block does not count against the uplink's window
 }
 
 // Admit waits until the uplink has capacity for block h, whose content is in buf. Uploads are admitted in turn,
@@ -67,7 +50,7 @@ func (u *Upload) Admit(ctx context.Context, h Hash, buf *Buffer, ref Ref) (*Admi
 	b := &AdmittedBlock{upload: u, hash: h, buf: buf, ref: ref}
 	var err error
 	if u.opts.Deduplicate {
-		if b.duplicate, err = u.s.isInBucket(ctx, h, ref.Bucket); b.duplicate || err != nil {
+		if b.duplicate, err = u.s.Sender.IsInBucket(ctx, h, ref.Bucket); b.duplicate || err != nil {
 			return b, err
 		}
 	}
@@ -75,55 +58,52 @@ func (u *Upload) Admit(ctx context.Context, h Hash, buf *Buffer, ref Ref) (*Admi
 }
 
 // acquireSlot waits for space in the uplink's window, unless the block is small or has no remote replica.
-func (b *AdmittedBlock) acquireSlot(ctx context.Context) error {
-	s := b.upload.s
-	if len(b.buf.Data) <= smallBlockMax && !s.env.Buggify("block: small blocks are forwarded", 0.9) {
-		return nil
-	}
-	view, err := s.topology.View(layout.PrefixOf(b.hash[:]))
-	if err == nil && slices.ContainsFunc(view.Targets(), s.isRemote) {
-		b.slot, err = s.uplink.acquire(ctx, int64(len(b.buf.Data)))
-	}
+func (b *AdmittedBlock) acquireSlot(ctx context.Context) (err error) {
+	b.slot, err = b.upload.s.Links.AcquireSlot(ctx, b.hash, len(b.buf.Data))
 	return err
 }
 
 // Put stores the block and its reference, with the contract of [Store.Put].
 func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) error {
 	s := b.upload.s
-	defer func() {
-		if b.slot != nil {
-			s.uplink.resize(b.slot, 0)
-		}
-	}()
-	row, err := s.newRefRow(ctx, b.ref)
+	defer func() { s.Links.ReleaseSlot(b.slot) }()
+	row, err := s.Local.Index.NewRefRow(ctx, b.ref)
 	if err != nil {
 		return err
 	}
-	c := replicatedWrite{hash: b.hash, owner: b.ref.Owner, row: row, coded: b.ref.Coded, pending: pending}
+	c := replicatedWrite{Payload: transfer.Payload{Hash: b.hash, Ref: row, Coded: b.ref.Coded},
+		owner: b.ref.Owner, pending: pending}
+
+	// Try the cheapest form first: a bare reference, then fragments, then copies. All attempts carry the same
+	// reference, so whatever a failed one leaves behind is released with the owner.
 	if b.duplicate {
 		if done, err := b.putReference(ctx, c); done {
 			return err
 		}
+
+		// Admit reserved nothing for a block that it did not expect to send.
 		if err := b.acquireSlot(ctx); err != nil {
 			return err
 		}
 	}
-	if c.coded && !b.upload.opts.SingleBlock { // a single block is sent as copies, which saves a round trip
+
+	if c.Coded && !b.upload.opts.SingleBlock { // a single block is sent as copies, which saves a round trip
 		var done bool
-		if c.raw, done, err = b.putFragments(ctx, c); done {
+		if c.Stored, done, err = b.putFragments(ctx, c); done {
 			return err
 		}
 	}
-	if c.raw == nil {
-		if c.raw, err = s.codecs.encodeStored(ctx, b.buf); err != nil {
+
+	// Encoding overwrites the content, from which fragments are cut, so it must come last.
+	if c.Stored == nil {
+		if c.Stored, err = s.Local.Codec.EncodeStored(ctx, b.buf); err != nil {
 			return err
 		}
 	}
-	if c.buf, c.slot = b.buf, b.slot; b.slot != nil {
-		s.uplink.resize(b.slot, int64(len(c.raw)))
-		if (b.slot.waited || !b.upload.opts.SingleBlock) && s.uplink.isLimited() {
-			c.upload = b.upload
-		}
+	c.Buffer, c.Slot = b.buf, b.slot
+	s.Links.ResizeSlot(b.slot, len(c.Stored))
+	if s.Links.ShouldForward(b.slot, b.upload.opts.SingleBlock) {
+		c.affinity = b.upload.affinity
 	}
 	return s.writeToReplicas(ctx, &c)
 }
@@ -132,7 +112,7 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 // too few replicas verified their copies, so that the block must be sent after all.
 func (b *AdmittedBlock) putReference(ctx context.Context, c replicatedWrite) (done bool, err error) {
 	s := b.upload.s
-	c.hasFallback = true
+	c.HasFallback = true
 	if err = s.writeToReplicas(ctx, &c); err == nil {
 		s.env.Sometimes("a block that the bucket holds was not sent", true)
 		s.env.Count("block_deduplicated_bytes_total", float64(len(b.buf.Data)))
@@ -142,82 +122,47 @@ func (b *AdmittedBlock) putReference(ctx context.Context, c replicatedWrite) (do
 	return done, err
 }
 
-// route reorders replicas, which are sorted by distance, so that the first direct of them form a write quorum
-// with as few remote replicas as possible. forwarder is the index of the remote replica that is to forward the
-// block to the others. If nothing is forwarded, direct is the number of replicas and forwarder is -1.
-func (u *Upload) route(view migration.View, replicas []rt.NodeID) (ordered []rt.NodeID, direct, forwarder int) {
-	s := u.s
-	var near, remote, offline []rt.NodeID
-	for _, id := range replicas {
-		switch {
-		case !s.topology.SameZone(id) && !s.endpoint.Connected(id):
-			offline = append(offline, id)
-		case s.isRemote(id):
-			remote = append(remote, id)
-		default:
-			near = append(near, id)
-		}
+// putFragments tries to store a block of a coded upload by sending each replica its fragment. done is false if
+// copies must be sent instead; stored is then the block's stored form if that has already been computed.
+func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (stored []byte, done bool, err error) {
+	s := b.upload.s
+	view, err := s.topology.View(layout.PrefixOf(b.hash[:]))
+	if err != nil {
+		return nil, true, err
 	}
-	isNear := func(id rt.NodeID) bool { return slices.Contains(near, id) }
-	if len(view.Live) > 1 || len(remote) < 2 || view.Live[0].HasWriteQuorum(isNear) {
-		return replicas, len(replicas), -1
+	plan := planWrite(view, writeLinks{replicas: view.Targets(), acceptsFragments: s.Links.AcceptsFragments})
+	if plan.k == 0 {
+		return nil, false, nil
 	}
-	first := u.chooseForwarder(remote)
-	others := slices.DeleteFunc(remote, func(id rt.NodeID) bool { return id == first })
-	ordered = slices.Concat(near, []rt.NodeID{first}, others, offline)
-	for direct = len(near) + 1; direct < len(near)+1+len(others); direct++ {
-		if view.Live[0].HasWriteQuorum(func(id rt.NodeID) bool { return slices.Contains(ordered[:direct], id) }) {
-			return ordered, direct, len(near)
-		}
-	}
-	return replicas, len(replicas), -1
-}
 
-// chooseForwarder selects one of the remote replicas, which are sorted by distance. Successive uploads
-// alternate between zones so that all uplinks share the forwarding. An upload stays with its zone, because a
-// speculative commit needs its last blocks in one zone, unless another zone is much faster.
-func (u *Upload) chooseForwarder(remote []rt.NodeID) rt.NodeID {
-	s := u.s
-	u.lock.Lock()
-	explore := u.routed >= exploreAfter
-	u.lock.Unlock()
-	usable := s.dropSlowReplicas(remote, explore)
-	nearest, _ := s.endpoint.RTT(usable[0])
-	zones := make([]layout.ZoneName, len(usable))
-	var rotation []layout.ZoneName
-	for i, id := range usable {
-		zones[i] = s.topology.Zone(id)
-		if rtt, _ := s.endpoint.RTT(id); i == 0 || rtt.Least <= 2*nearest.Least+rttSpread {
-			rotation = append(rotation, zones[i])
-		}
+	// A block that is small, or compresses to the size of a fragment, is not worth coding.
+	stored, err = s.Local.Codec.EncodeIfAtMost(ctx, b.buf, s.Local.Codec.UncodedMax(len(b.buf.Data), plan.k))
+	if stored != nil || err != nil {
+		return stored, err != nil, err
 	}
-	slices.Sort(rotation)
-	u.lock.Lock()
-	defer u.lock.Unlock()
-	if !slices.Contains(zones, u.zone) {
-		u.zone = rotation[s.uploadTurn.Add(1)%uint64(len(rotation))]
-	}
-	u.routed++
-	return usable[slices.Index(zones, u.zone)]
-}
 
-// dropSlowReplicas returns the replicas that have not failed recently and are at least half as fast as the
-// fastest, or all replicas if there are none. If explore is set, an unknown rate counts as fast.
-func (s *Store) dropSlowReplicas(replicas []rt.NodeID, explore bool) (usable []rt.NodeID) {
-	rates, best := make([]replicaRate, len(replicas)), int64(0)
-	for i, id := range replicas {
-		if rates[i] = s.uplink.rateOf(id); explore && !rates[i].failed {
-			rates[i].rate = cmp.Or(rates[i].rate, slowRate)
-		}
-		best = max(best, rates[i].rate)
+	if c.Buffer, err = s.cutting.Acquire(ctx); err != nil {
+		return nil, true, err
 	}
-	for i, r := range rates {
-		if !r.failed && (r.rate == 0 || 2*r.rate >= best) {
-			usable = append(usable, replicas[i])
-		}
+	defer c.Buffer.Release()
+	if c.Fragments, err = s.Local.Codec.CutFragments(b.hash, b.buf.Data, plan.k, plan.n, c.Buffer); err != nil {
+		return nil, true, err
 	}
-	if len(usable) == 0 {
-		return replicas
+
+	// There is only one attempt, even if the layout is outdated, because the copies are the retry.
+	c.HasFallback, c.Slot = true, b.slot
+	s.Links.ResizeSlotForFragments(b.slot, view, len(c.Fragments[0]))
+	plan.Targets = s.topology.Nearest(plan.Targets)
+	if _, err = s.writeToReplicasOnce(ctx, &c, view, plan); err == nil {
+		s.env.Sometimes("a block was stored as fragments", true)
+		s.env.Count("block_coded_writes_total", 1)
 	}
-	return usable
+
+	// Copies need fewer replicas, so they may succeed. They cannot help an upload that was cancelled or aborted.
+	if done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted); !done {
+		s.env.Sometimes("a write of fragments fell back to copies", true)
+		s.env.Count("block_coded_fallbacks_total", 1)
+		s.env.Debug("failed to store fragments; sending copies", "block", b.hash, "err", err)
+	}
+	return nil, done, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -32,17 +33,18 @@ func newHomeCluster(t *testing.T, mutant string, uplinks ...netsim.BitRate) *tes
 func (h *testNode) upload(opts block.UploadOptions, owner byte, blocks [][]byte) (took time.Duration,
 	holders []rt.NodeID) {
 	h.c.T.Helper()
-	return h.uploadWithRef(opts, refOf(owner), blocks)
+	return h.continueUpload(h.store.NewUpload(opts), refOf(owner), blocks)
 }
 
-func (h *testNode) uploadWithRef(opts block.UploadOptions, ref block.Ref, blocks [][]byte) (took time.Duration,
+// continueUpload is like upload, but adds the blocks to an existing upload.
+func (h *testNode) continueUpload(u *block.Upload, ref block.Ref, blocks [][]byte) (took time.Duration,
 	holders []rt.NodeID) {
 	h.c.T.Helper()
 	start := h.c.Sched.Now()
-	h.must(func(ctx context.Context, s *block.Store) error {
-		u, group := s.NewUpload(opts), rt.NewGroup(h.Env, ctx)
+	h.must(func(ctx context.Context, s *testStore) error {
+		group := rt.NewGroup(h.Env, ctx)
 		for _, data := range blocks {
-			buf, _, err := s.BufferUpload(ctx, bytes.NewReader(data), block.SizeMax)
+			buf, _, err := s.Buffers.BufferUpload(ctx, bytes.NewReader(data), block.SizeMax)
 			if err != nil {
 				return err
 			}
@@ -65,7 +67,7 @@ func (h *testNode) uploadWithRef(opts block.UploadOptions, ref block.Ref, blocks
 func (c *testCluster) forwarderAndThird() (forwarder, third *testNode) {
 	c.T.Helper()
 	for i, h := range c.nodes[1:] {
-		if h.store.ForwardBacklog().Blocks > 0 {
+		if h.store.Forwarder.Backlog().Blocks > 0 {
 			return h, c.nodes[2-i]
 		}
 	}
@@ -117,7 +119,7 @@ func TestThirdCopiesSurviveTheirForwarder(t *testing.T) {
 		c.nodes[0].upload(block.UploadOptions{}, 1, blocks)
 		c.Run(10 * time.Second)
 		forwarder, third := c.forwarderAndThird()
-		backlog := forwarder.store.ForwardBacklog()
+		backlog := forwarder.store.Forwarder.Backlog()
 		if third.reportsMissing() {
 			t.Error("the backlog is reported as missing")
 		}
@@ -126,7 +128,7 @@ func TestThirdCopiesSurviveTheirForwarder(t *testing.T) {
 			forwarder.boot()
 		}
 		start := c.Sched.Now()
-		drained := func() bool { return forwarder.store.ForwardBacklog().Blocks == 0 }
+		drained := func() bool { return forwarder.store.Forwarder.Backlog().Blocks == 0 }
 		if err := c.Sched.RunUntil(time.Hour, drained); err != nil {
 			t.Fatal(err)
 		}
@@ -148,12 +150,13 @@ func TestForwardBacklogIsBounded(t *testing.T) {
 		if err := c.Model.SetZoneRates("b", 50e6, 2e6); err != nil { // the third zone receives slowly
 			t.Fatal(err)
 		}
-		blocks := some(block.ForwardMax+28, 66_000)
-		for batch := range slices.Chunk(blocks, 4) { // too few bytes in flight to measure the zones
-			c.nodes[0].uploadToFirstZone(batch)
+		blocks := some(forwardMax+28, 66_000)
+		upload := c.nodes[0].store.NewUpload(block.UploadOptions{}) // an upload stays with one zone
+		for batch := range slices.Chunk(blocks, 4) {                // too few bytes in flight to measure the zones
+			c.nodes[0].continueUpload(upload, refOf(1), batch)
 		}
 		forwarder, _ := c.forwarderAndThird()
-		if n := forwarder.store.ForwardBacklog().Blocks; (n > block.ForwardMax) != (mutant != "") {
+		if n := forwarder.store.Forwarder.Backlog().Blocks; (n > forwardMax) != (mutant != "") {
 			t.Errorf("mutant %q: a backlog of %d blocks", mutant, n)
 		}
 		c.Run(2 * time.Minute)
@@ -162,12 +165,6 @@ func TestForwardBacklogIsBounded(t *testing.T) {
 			t.Errorf("%v blocks were left to resync", n)
 		}
 	}
-}
-
-// uploadToFirstZone is like upload, but always chooses the same zone.
-func (h *testNode) uploadToFirstZone(blocks [][]byte) {
-	h.store.ResetZoneRotation()
-	h.upload(block.UploadOptions{}, 1, blocks)
 }
 
 // An upload leaves a zone that is cut off or very slow, whichever zone it chose first.
@@ -202,9 +199,9 @@ func TestDuplicateNeedsIntactQuorum(t *testing.T) {
 	c.nodes[0].upload(opts, 1, blocks)
 	c.Run(time.Second)
 	for _, h := range c.nodes[1:] {
-		h.Jobs.Find(block.ResyncJob).Pause()
-		h.must(func(ctx context.Context, s *block.Store) error {
-			return s.DiskOf().Remove(ctx, block.HashOf(blocks[0]))
+		h.Jobs.Find(repair.ResyncJob).Pause()
+		h.must(func(ctx context.Context, s *testStore) error {
+			return s.disk.Remove(ctx, block.HashOf(blocks[0]))
 		})
 	}
 	c.nodes[0].upload(opts, 2, blocks)

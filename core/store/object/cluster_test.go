@@ -12,11 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/job"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -48,6 +51,7 @@ type testNode struct {
 
 	store  *Store
 	blocks *block.Store
+	repair *repair.Service
 	tables *table.Tables
 	local  kv.Store
 	ahead  time.Duration // of its compliance clock
@@ -99,14 +103,17 @@ func (n *testNode) compose() {
 	}
 	n.local = memkv.Open(n.Env, n.kv, memkv.Options{})
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
-	rows, refs := RegisterTables(reg, bucket.RegisterTables(reg)), block.RegisterTables(reg)
+	rows, refs := RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc})
-	n.blocks = block.New(block.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables,
-		Rows: refs, Topology: topology, Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group,
-		Compress: n.c.compress, Spool: n.disk.Spool})
+	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,
+		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(job.NewRegistry(n.Env)), Compress: n.c.compress})
+	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,
+		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Endpoint: n.Endpoint, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize})
+	n.repair = repair.New(repair.Config{Env: n.Env, Blocks: n.blocks, KV: n.local, Topology: topology,
+		Endpoint: n.Endpoint, Group: n.Group, CheckOwners: n.store.FindUnusedOwners})
 	n.Endpoint.Start()
 }
 

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
+	"granary/core/store/block/transfer"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -467,7 +468,7 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 	if !ok || !s.blocks.InLocalZone(h) {
 		return nil
 	}
-	read := block.ReadOptions{Coded: v.Coded, Partial: opts.Ranged}
+	read := transfer.ReadOptions{Coded: v.Coded, Partial: opts.Ranged}
 	future := s.startBlockFetch(ctx, at.blockLen()+v.cipherOverhead(), read,
 		func(context.Context) (block.Hash, error) { return h, nil })
 	return &prefetchedBlock{owner: at.owner, block: at.block, future: future}

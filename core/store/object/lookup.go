@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
@@ -48,7 +49,7 @@ func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 	l.passes++
 	l.job.BeginPass(0)
 	for from, more := []byte(nil), true; more; {
-		page, next, err := l.s.blocks.ListReferences(from, findOrphansOwnersMax)
+		page, next, err := l.s.blocks.Local.Index.ListReferences(from, findOrphansOwnersMax)
 		if err != nil {
 			return err
 		}
@@ -69,7 +70,7 @@ func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 
 // groupByOwner groups a page of references by bucket and owner. It omits references outside this pass's share
 // and references recent enough to belong to a running request.
-func (l *orphanScanner) groupByOwner(page []block.BlockRef) (buckets []bucket.BucketID,
+func (l *orphanScanner) groupByOwner(page []local.BlockRef) (buckets []bucket.BucketID,
 	all map[bucket.BucketID][]*ownerRefs) {
 	all = map[bucket.BucketID][]*ownerRefs{}
 	known := map[block.Owner]*ownerRefs{}

@@ -37,7 +37,7 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 		}
 		return s.putInline(ctx, w, v, data, body)
 	}
-	first, eof, err := s.blocks.BufferUpload(ctx, body, s.blockCapacity(body.SSEC()))
+	first, eof, err := s.blocks.Buffers.BufferUpload(ctx, body, s.blockCapacity(body.SSEC()))
 	if err != nil {
 		return Info{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/transfer"
 	"granary/core/store/table"
 )
 
@@ -28,12 +29,12 @@ var errFetchAborted = errors.New("block fetch ended without a result")
 // pendingBlock is a block fetch in progress. Its holder must either await it successfully once or release it.
 type pendingBlock struct {
 	future   *rt.Future[*block.Buffer]
-	reserved bool // read-ahead memory is reserved for the block; see block.Store.TryReserveReadAhead
+	reserved bool // read-ahead memory is reserved for the block; see transfer.ClientBuffers
 }
 
 // startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
 // block's hash.
-func (s *Store) startBlockFetch(ctx context.Context, size int64, opts block.ReadOptions,
+func (s *Store) startBlockFetch(ctx context.Context, size int64, opts transfer.ReadOptions,
 	hash func(context.Context) (block.Hash, error)) *pendingBlock {
 	p := &pendingBlock{future: rt.NewFuture[*block.Buffer](s.env)}
 	s.group.Go("fetch block", func(context.Context) error {
@@ -43,7 +44,7 @@ func (s *Store) startBlockFetch(ctx context.Context, size int64, opts block.Read
 			p.future.Set(nil, err)
 			return nil
 		}
-		p.future.Set(s.blocks.Read(ctx, h, size, opts))
+		p.future.Set(s.blocks.Fetcher.Read(ctx, h, size, opts))
 		return nil
 	})
 	return p
@@ -53,7 +54,7 @@ func (p *pendingBlock) await(ctx context.Context, s *Store) (*block.Buffer, erro
 	defer timing.From(ctx).Begin(timing.Blocks).End()
 	buf, err := p.future.Get(ctx)
 	if err == nil && p.reserved {
-		s.blocks.ReleaseReadAhead()
+		s.blocks.Buffers.ReleaseReadAhead()
 	}
 	return buf, err
 }
@@ -65,7 +66,7 @@ func (p *pendingBlock) release(s *Store) {
 			buf.Release()
 		}
 		if p.reserved {
-			s.blocks.ReleaseReadAhead()
+			s.blocks.Buffers.ReleaseReadAhead()
 		}
 		return nil
 	})
@@ -208,7 +209,7 @@ func (o *Object) initialReadAhead(off int64) int {
 		}
 		hashes, _ := k.hashes.Get(o.ctx)
 		if h, ok := hashInSegment(hashes, at); ok {
-			depth := o.s.blocks.ReadAheadDepth(h, block.ReadOptions{Coded: o.version.Coded})
+			depth := o.s.blocks.Links.ReadAheadDepth(h, transfer.ReadOptions{Coded: o.version.Coded})
 			return min(max(readAheadMin, depth), readAheadMax)
 		}
 	}
@@ -268,7 +269,7 @@ func (r *blockReader) fillWindow() error {
 		}
 		n := min(at.blockSize-at.offset, at.remaining, r.end-r.next)
 		ahead := r.current != nil || len(r.ahead) > 0
-		if ahead && !r.o.s.blocks.TryReserveReadAhead(len(r.ahead)) {
+		if ahead && !r.o.s.blocks.Buffers.TryReserveReadAhead(len(r.ahead)) {
 			return nil
 		}
 		b := r.fetchBlock(at)
@@ -289,7 +290,7 @@ func (r *blockReader) fetchBlock(at blockPosition) *pendingBlock {
 		}
 		g.release(r.o.s)
 	}
-	opts := block.ReadOptions{Coded: r.o.version.Coded, Partial: at.offset > 0 || r.end-r.next < at.blockLen()}
+	opts := transfer.ReadOptions{Coded: r.o.version.Coded, Partial: at.offset > 0 || r.end-r.next < at.blockLen()}
 	return r.o.s.startBlockFetch(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), opts, r.o.hashResolver(at))
 }
 
@@ -326,7 +327,7 @@ func (r *blockReader) loadNextBlock() error {
 			len(content), head.to, block.ErrCorrupt)
 	}
 	var memoryLow bool
-	r.current, memoryLow = r.o.s.blocks.NewDownloadReader(buf, content[head.from:head.to])
+	r.current, memoryLow = r.o.s.blocks.Buffers.NewDownloadReader(buf, content[head.from:head.to])
 	r.window = min(r.window*2, readAheadMax)
 	if memoryLow {
 		r.dropReadAhead() // a slow client would pin the read-ahead buffers for too long

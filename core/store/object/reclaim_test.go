@@ -10,6 +10,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 	"granary/core/store/table"
 	"granary/sim/check"
 )
@@ -57,8 +58,8 @@ func (c *testCluster) leaks() []check.Violation {
 			mine, err := s.Inventory()
 			h.Needs, h.Orphans = mine.Needs, mine.Orphans
 			for from, more := []byte(nil), true; more && err == nil; more = from != nil {
-				var page []block.BlockRef
-				page, from, err = s.blocks.ListReferences(from, 100)
+				var page []local.BlockRef
+				page, from, err = s.blocks.Local.Index.ListReferences(from, 100)
 				for _, r := range page {
 					h.Refs[check.BlockRef{Hash: r.Hash, Owner: r.Owner}] = true
 				}
@@ -82,7 +83,7 @@ func (c *testCluster) clean() {
 // references is how many live references a node holds.
 func (n *testNode) references() (live int) {
 	n.must(func(_ context.Context, s *Store) error {
-		page, _, err := s.blocks.ListReferences(nil, 10_000)
+		page, _, err := s.blocks.Local.Index.ListReferences(nil, 10_000)
 		live = len(page)
 		return err
 	})

@@ -92,7 +92,6 @@ func New(c Config) *Store {
 	s.versions = newVersionRepairJob(s, c.Jobs)
 	s.rows.onFreed = s.releases.add
 	s.rows.readClocks = s.readClocks
-	s.blocks.SetOwnerChecker(s.findUnusedOwners)
 	rpc.Handle(c.Endpoint, methodFindOrphans, s.handleFindOrphans)
 	rpc.Handle(c.Endpoint, methodFindUnused, s.handleFindUnused)
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, s.handlePreviewExpiration)

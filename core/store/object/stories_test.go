@@ -100,7 +100,7 @@ func replacedAtOne(c *testCluster) error {
 	a, last := c.nodes[(first+1)%len(c.nodes)], c.nodes[first]
 	for _, n := range c.nodes {
 		n.store.Start()
-		n.blocks.Start()
+		n.repair.Start()
 	}
 	data := content(1, 50*kib)
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
@@ -119,7 +119,7 @@ func commitMissed(c *testCluster) error {
 	a, b := c.nodes[0], c.nodes[1]
 	for _, n := range c.nodes {
 		n.store.Start()
-		n.blocks.Start()
+		n.repair.Start()
 	}
 	data := content(1, 50*kib)
 	goOn, wait := a.startPut("k", data)
@@ -527,7 +527,7 @@ func TestOrphans(t *testing.T) {
 	}
 	for _, ref := range refs {
 		a.must(func(ctx context.Context, s *Store) error {
-			buf, _, err := s.blocks.BufferUpload(ctx, strings.NewReader("orphan"), block.SizeMax)
+			buf, _, err := s.blocks.Buffers.BufferUpload(ctx, strings.NewReader("orphan"), block.SizeMax)
 			if err != nil {
 				return err
 			}

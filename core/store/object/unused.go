@@ -28,9 +28,9 @@ type findUnusedResponse struct {
 // object needs the block at present.
 var methodFindUnused = rpc.NewMethod[findUnusedRequest, findUnusedResponse]("object.find_unused", rpc.Meta)
 
-// findUnusedOwners implements block.OwnerChecker. Unlike an orphan, an unused owner may still be committed, so the
+// FindUnusedOwners implements repair.OwnerChecker. Unlike an orphan, an unused owner may still be committed, so the
 // result must never cause a deletion.
-func (s *Store) findUnusedOwners(ctx context.Context, refs []block.Ref) []bool {
+func (s *Store) FindUnusedOwners(ctx context.Context, refs []block.Ref) []bool {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	var buckets []bucket.BucketID

@@ -191,7 +191,7 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
 	for buf := first; ; buf = nil {
 		if buf == nil {
-			if buf, eof, err = g.s.blocks.BufferUpload(ctx, body, g.blockCapacity); err != nil {
+			if buf, eof, err = g.s.blocks.Buffers.BufferUpload(ctx, body, g.blockCapacity); err != nil {
 				return err
 			}
 		}

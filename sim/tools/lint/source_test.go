@@ -1,6 +1,8 @@
 package lint
 
 import (
+	"go/ast"
+	"go/types"
 	"strings"
 	"testing"
 
@@ -32,6 +34,27 @@ func TestDocs(t *testing.T) {
 func TestSizes(t *testing.T) {
 	for _, fault := range CheckSizeLimits(filesOf(t)) {
 		t.Error(fault)
+	}
+}
+
+// TestBlockStoreTypesStaySmall keeps the responsibilities of the block store from collecting in one type.
+func TestBlockStoreTypesStaySmall(t *testing.T) {
+	const methodsMax = 60
+	methods := map[string]int{}
+	for _, f := range filesOf(t) {
+		if f.Test || f.Syntax == nil || !isUnder(f.Path, "core/store/block") {
+			continue
+		}
+		for _, d := range f.Syntax.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil {
+				methods[f.Dir()+"."+strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*")]++
+			}
+		}
+	}
+	for name, n := range methods {
+		if n > methodsMax {
+			t.Errorf("%s has %d methods, at most %d: split it by responsibility", name, n, methodsMax)
+		}
 	}
 }
 

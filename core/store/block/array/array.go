@@ -8,12 +8,13 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // readFailuresMax is the number of consecutive failed reads after which a disk is taken offline.
 const readFailuresMax = 16
 
-// Array is a block.MultiDisk that distributes blocks over several disks. It is safe for concurrent use.
+// Array is a local.MultiDisk that distributes blocks over several disks. It is safe for concurrent use.
 type Array struct {
 	env     rt.Env
 	ids     []string
@@ -27,11 +28,11 @@ type Array struct {
 	onFailure func()
 }
 
-var _ block.MultiDisk = (*Array)(nil)
+var _ local.MultiDisk = (*Array)(nil)
 
 // New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
 // Disk or, in Failed, the reason why it could not be opened. New fails if no disk is usable.
-func New(env rt.Env, parts []block.MemberDisk) (*Array, error) {
+func New(env rt.Env, parts []local.MemberDisk) (*Array, error) {
 	a := &Array{env: env, lock: env.NewLock(), onFailure: func() {}}
 	var reasons []error
 	for _, p := range parts {
@@ -55,12 +56,12 @@ func New(env rt.Env, parts []block.MemberDisk) (*Array, error) {
 }
 
 // MemberDisks returns the current state of each disk, in the order given to New.
-func (a *Array) MemberDisks() []block.MemberDisk {
+func (a *Array) MemberDisks() []local.MemberDisk {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	parts := make([]block.MemberDisk, len(a.ids))
+	parts := make([]local.MemberDisk, len(a.ids))
 	for i := range parts {
-		parts[i] = block.MemberDisk{ID: a.ids[i], Name: a.names[i], Disk: a.disks[i], Failed: a.failed[i],
+		parts[i] = local.MemberDisk{ID: a.ids[i], Name: a.names[i], Disk: a.disks[i], Failed: a.failed[i],
 			Weight: a.weights[i]}
 	}
 	return parts

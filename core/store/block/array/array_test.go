@@ -11,6 +11,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/disktest"
+	"granary/core/store/block/local"
 	"granary/sim/disk"
 	"granary/sim/sched"
 )
@@ -33,10 +34,10 @@ func newRig(t testing.TB, weights ...int64) *rig {
 
 // open makes the array of a node.
 func (m *rig) open(env rt.Env) (*array.Array, error) {
-	var parts []block.MemberDisk
+	var parts []local.MemberDisk
 	for i, image := range m.images {
 		d, err := disk.Open(env, image)
-		p := block.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: m.weights[i],
+		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: m.weights[i],
 			Failed: err}
 		if err == nil {
 			p.Disk = d
@@ -194,15 +195,15 @@ func TestNew(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone := errors.New("is it mounted?")
-	if a, err := array.New(env, []block.MemberDisk{{ID: "a", Disk: d, Weight: 1},
+	if a, err := array.New(env, []local.MemberDisk{{ID: "a", Disk: d, Weight: 1},
 		{ID: "b", Failed: gone, Weight: 9}}); err != nil || a.HomeDisk(hash(1)) != 0 ||
 		!errors.Is(a.MemberDisks()[1].Failed, gone) {
 		t.Errorf("%v", err)
 	}
-	if _, err := array.New(env, []block.MemberDisk{{ID: "b", Failed: gone}}); !errors.Is(err, gone) {
+	if _, err := array.New(env, []local.MemberDisk{{ID: "b", Failed: gone}}); !errors.Is(err, gone) {
 		t.Errorf("without any disk: %v", err)
 	}
-	if _, err := array.New(env, []block.MemberDisk{{ID: "a", Disk: d}, {ID: "a", Disk: d}}); err == nil {
+	if _, err := array.New(env, []local.MemberDisk{{ID: "a", Disk: d}, {ID: "a", Disk: d}}); err == nil {
 		t.Error("one disk twice")
 	}
 }

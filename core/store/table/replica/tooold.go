@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"granary/core/cluster/migration"
@@ -24,6 +25,9 @@ func (o *tooOldError) Error() string {
 
 // Unwrap returns quorum.ErrTooOld.
 func (o *tooOldError) Unwrap() error { return quorum.ErrTooOld }
+
+// IsTooOld reports whether err means that rows were refused because their timestamps are too old.
+func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 
 // checkAge returns the portion of an incoming row that may be stored, with its encoding, or a *tooOldError.
 // old is the encoded local row, or nil.

@@ -1,0 +1,225 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/zeebo/blake3"
+
+	"granary/core/lib/erasure"
+	"granary/core/rt"
+)
+
+// Encodings of a block's stored form, used on disk and on the wire: the plain or compressed bytes, followed
+// by a one-byte trailer that holds one of these values. Fragments have the format of package erasure.
+const (
+	formPlain    = 0
+	formZstd     = 1
+	formFragment = erasure.Form
+)
+
+const (
+	// sampleSize is the length of the prefix that is compressed to predict the gain. gainMin is the minimum
+	// size reduction, in percent, for which a block is stored compressed.
+	sampleSize = 32 << 10
+	gainMin    = 10
+	// compressMin is the smallest block worth compressing.
+	compressMin = 512
+	// codersMax is the maximum number of concurrent zstd encoders, and likewise of decoders. Each needs a few
+	// MiB.
+	codersMax = 4
+)
+
+// ErrCorrupt means that a block's bytes do not match its hash.
+var ErrCorrupt = errors.New("block corrupt")
+
+// HashOf returns the hash of a block's content.
+func HashOf(data []byte) Hash { return blake3.Sum256(data) }
+
+// Codec converts blocks to and from their stored form.
+type Codec struct {
+	env      rt.Env
+	compress bool
+	encoders *coderPool[*encoder]
+	decoders *coderPool[*decoder]
+
+	// These fields are needed only to cut fragments.
+	codedSizeMin int
+	recutting    *BufferPool
+}
+
+func newBlockCodec(env rt.Env, compress bool) *Codec {
+	return &Codec{env: env, compress: compress, encoders: newCoderPool(env, newEncoder),
+		decoders: newCoderPool(env, newDecoder)}
+}
+
+// EncodeStored converts buf's content to its stored form, in place.
+func (f *Codec) EncodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
+	return f.EncodeIfAtMost(ctx, buf, SizeMax+TrailerLen)
+}
+
+// EncodeIfAtMost is like EncodeStored, but returns nil and leaves buf unchanged if the stored form would have more
+// than limit bytes.
+func (f *Codec) EncodeIfAtMost(ctx context.Context, buf *Buffer, limit int) ([]byte, error) {
+	if len(buf.Data) > SizeMax {
+		rt.Break("block of %d bytes, at most %d", len(buf.Data), SizeMax)
+	}
+	switch packed, err := f.tryCompress(ctx, buf, limit-TrailerLen); {
+	case packed:
+		return append(buf.Data, formZstd), nil
+	case err != nil || len(buf.Data)+TrailerLen > limit:
+		return nil, err
+	}
+	return append(buf.Data, formPlain), nil
+}
+
+// tryCompress compresses buf's content if compression is enabled, saves at least gainMin percent and leaves at
+// most limit bytes. It reports whether it did.
+func (f *Codec) tryCompress(ctx context.Context, buf *Buffer, limit int) (bool, error) {
+	data := buf.Data
+	if !f.compress || len(data) < compressMin {
+		return false, nil
+	}
+	e, err := f.encoders.acquire(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer f.encoders.release(e)
+	if n := min(len(data), sampleSize); n < len(data) && compressionGainPercent(n, len(e.encode(data[:n]))) < gainMin {
+		return false, nil
+	}
+	out := e.encode(data)
+	f.env.Charge(rt.Zstd, len(data))
+	if compressionGainPercent(len(data), len(out)) < gainMin || len(out) > limit {
+		return false, nil
+	}
+	buf.Data = append(buf.mem[:0], out...)
+	return true, nil
+}
+
+// compressionGainPercent returns the size reduction from a to b, as a percentage of a.
+func compressionGainPercent(a, b int) int { return (a - b) * 100 / a }
+
+// VerifyStored checks that stored is a valid copy or fragment of block h.
+//
+// Errors: ErrCorrupt, or the context's error.
+func (f *Codec) VerifyStored(ctx context.Context, stored []byte, h Hash) error {
+	_, err := f.decodeAndVerify(ctx, stored, h, nil)
+	if errors.Is(err, ErrFragment) {
+		return nil
+	}
+	return err
+}
+
+// DecodeStored verifies a stored block and returns its content. A compressed block is decompressed into dst,
+// which may overlap stored.
+//
+// Errors: as VerifyStored; ErrFragment for an intact fragment.
+func (f *Codec) DecodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+	return f.decodeAndVerify(ctx, stored, h, dst[:0])
+}
+
+func (f *Codec) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+	if len(stored) == 0 || len(stored) > SizeMax+TrailerLen {
+		return nil, fmt.Errorf("block %v: invalid stored size of %d bytes: %w", h, len(stored), ErrCorrupt)
+	}
+	body := stored[:len(stored)-TrailerLen]
+	switch form := stored[len(body)]; form {
+	case formPlain:
+		return body, f.CheckHash(body, h)
+	case formFragment:
+		_, err := ParseFragment(h, stored)
+		return nil, cmp.Or(err, ErrFragment)
+	case formZstd:
+	default:
+		return nil, fmt.Errorf("block %v: unknown encoding %d: %w", h, form, ErrCorrupt)
+	}
+	d, err := f.decoders.acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer f.decoders.release(d)
+	out, err := d.decode(body)
+	if err != nil {
+		return nil, fmt.Errorf("block %v: %w: %w", h, ErrCorrupt, err)
+	}
+	if err := f.CheckHash(out, h); err != nil || dst == nil {
+		return nil, err
+	}
+	return append(dst, out...), nil
+}
+
+// CheckHash returns ErrCorrupt unless content has the hash h.
+func (f *Codec) CheckHash(content []byte, h Hash) error {
+	f.env.Charge(rt.BLAKE3, len(content))
+	if got := HashOf(content); got != h {
+		return fmt.Errorf("block %v: %d bytes hash to %v: %w", h, len(content), got, ErrCorrupt)
+	}
+	return nil
+}
+
+// encoder compresses into an internal buffer, which is valid until the next call.
+type encoder struct {
+	zstd *zstd.Encoder
+	out  []byte
+}
+
+func newEncoder() *encoder {
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
+		zstd.WithEncoderCRC(false), zstd.WithWindowSize(SizeMax))
+	if err != nil {
+		rt.Break("zstd encoder: %v", err)
+	}
+	return &encoder{zstd: z}
+}
+
+func (e *encoder) encode(data []byte) []byte {
+	e.out = e.zstd.EncodeAll(data, e.out[:0])
+	return e.out
+}
+
+// decoder decompresses at most SizeMax bytes into an internal buffer, which is valid until the next call.
+type decoder struct {
+	zstd *zstd.Decoder
+	out  []byte
+}
+
+func newDecoder() *decoder {
+	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(SizeMax),
+		zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		rt.Break("zstd decoder: %v", err)
+	}
+	return &decoder{zstd: z, out: make([]byte, 0, SizeMax)}
+}
+
+func (d *decoder) decode(packed []byte) ([]byte, error) { return d.zstd.DecodeAll(packed, d.out) }
+
+// coderPool is a pool of at most codersMax encoders or decoders.
+type coderPool[T any] struct {
+	limit *rt.Semaphore
+	free  rt.Pool
+	build func() T
+}
+
+func newCoderPool[T any](env rt.Env, build func() T) *coderPool[T] {
+	return &coderPool[T]{free: env.NewPool(), limit: rt.NewSemaphore(env, codersMax), build: build}
+}
+
+func (s *coderPool[T]) acquire(ctx context.Context) (coder T, err error) {
+	if err := s.limit.Acquire(ctx, 1); err != nil {
+		return coder, err
+	}
+	if coder, ok := s.free.Get().(T); ok {
+		return coder, nil
+	}
+	return s.build(), nil
+}
+
+func (s *coderPool[T]) release(coder T) {
+	s.free.Put(coder)
+	s.limit.Release(1)
+}

@@ -1,0 +1,62 @@
+package local
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"errors"
+
+	"granary/core/store/table/replica"
+)
+
+// Hash is a block's address: the BLAKE3-256 hash of its uncompressed content.
+type Hash [32]byte
+
+// String returns the hash in hexadecimal.
+func (h Hash) String() string { return hex.EncodeToString(h[:]) }
+
+// Compare orders hashes by their bytes.
+func (h Hash) Compare(o Hash) int { return bytes.Compare(h[:], o[:]) }
+
+// Errors returned by a Disk, for use with errors.Is.
+var (
+	ErrNotFound = errors.New("block not found")
+	ErrDiskFull = replica.ErrFull
+	ErrDisk     = errors.New("disk error")
+)
+
+// Disk stores opaque files addressed by hash. It does not verify their content; Store does. A Disk is safe
+// for concurrent use, but the caller must serialize calls for the same hash. Every file visible on a freshly
+// opened Disk is durable.
+//
+// The context only bounds the wait before an operation starts. If it ends first, the call returns its error
+// and has no effect; an operation that has started is not interrupted. Methods do not retain the slices
+// passed to them.
+type Disk interface {
+	// Write atomically stores data under h, replacing any existing file, and returns once it is durable. A
+	// crash leaves either the complete old file or the complete new one.
+	//
+	// Replacing a file with a smaller one must succeed on a full disk, as long as its reserve lasts.
+	//
+	// Errors: ErrDiskFull, with no change; ErrDisk, after which either file may be present. A failed sync is
+	// not retried: the disk refuses all later writes.
+	Write(ctx context.Context, h Hash, data []byte) error
+	// Read appends the file stored under h to dst and returns the result. On ErrNotFound or ErrDisk it
+	// returns dst unchanged.
+	Read(ctx context.Context, h Hash, dst []byte) ([]byte, error)
+	// Remove deletes the file stored under h; a missing file is not an error. The deletion need not survive a
+	// crash, and must work on a full disk.
+	Remove(ctx context.Context, h Hash) error
+	// List returns up to max hashes greater than after, in ascending order. The zero Hash starts at the
+	// beginning, so a file under the zero Hash is never listed. Files written or removed concurrently may or
+	// may not be included.
+	List(ctx context.Context, after Hash, max int) ([]Hash, error)
+	// Usage returns the disk's total and free space.
+	Usage(ctx context.Context) (DiskUsage, error)
+}
+
+// DiskUsage is the total and free space of a disk, in bytes.
+type DiskUsage struct {
+	Total int64
+	Free  int64 // space available to Write, excluding any reserve
+}

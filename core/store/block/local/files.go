@@ -1,0 +1,118 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"granary/core/store/table/replica"
+)
+
+// A block's file can differ from its presence record after a crash between the two, and a node with several disks
+// can have a different file on each. The functions of this file choose among them. Their callers must hold the hash
+// lock.
+
+// bestFile is the most useful intact file of a block on this node's disks.
+type bestFile struct {
+	presence
+	disk   Disk   // nil if there is no intact file
+	others []Disk // the disks that have another file, intact or not
+
+	corrupt []MemberDisk // the disks whose file is not intact
+}
+
+// findBestFile reads the file of a block on every disk in use. It prefers a copy, then the recorded fragment, and
+// then any other.
+func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bestFile, err error) {
+	recorded, _, err := s.Index.Holding(h)
+	if err != nil {
+		return best, err
+	}
+	for _, member := range s.MemberDisks() {
+		if member.Failed != nil {
+			continue
+		}
+		stored, intact, err := s.readVerified(ctx, member.Disk, h, buf)
+		if errors.Is(err, ErrNotFound) {
+			continue
+		} else if err != nil {
+			return best, err
+		}
+		p, loser := presenceOf(stored), member.Disk
+		if intact && (best.disk == nil || !best.IsCopy() && p.Covers(recorded)) {
+			best.presence, best.disk, loser = p, member.Disk, best.disk
+		}
+		if loser != nil {
+			best.others = append(best.others, loser)
+		}
+		if !intact {
+			best.corrupt = append(best.corrupt, member)
+		}
+	}
+	return best, nil
+}
+
+// writeFile makes a copy or a fragment of a block durable, and returns the record for the file that the node now
+// has. A fragment never replaces an intact file, since another write may have counted on that.
+func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence, error) {
+	if !HoldingOf(stored).IsCopy() {
+		buf, err := s.checking.Acquire(ctx)
+		if err != nil {
+			return presence{}, err
+		}
+		best, err := s.findBestFile(ctx, h, buf)
+		if err == nil && best.disk != nil {
+			defer buf.Release()
+			s.env.Sometimes("a fragment did not replace an intact file", true)
+			// The file is written again, because one without a record may not have been synced.
+			if stored, err = best.disk.Read(ctx, h, buf.mem[:0]); err == nil {
+				err = s.Codec.VerifyStored(ctx, stored, h)
+			}
+		} else {
+			buf.Release()
+		}
+		if err != nil {
+			return presence{}, err
+		}
+	}
+	if err := s.disk.Write(ctx, h, stored); err != nil {
+		return presence{}, fmt.Errorf("store block %v: %w", h, err)
+	}
+	return presenceOf(stored), nil
+}
+
+// reconcileFiles makes the record of a present block describe its best file, and removes its other files. If no
+// file is intact, the block is queued for repair.
+func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
+	recorded, present, err := s.Index.Holding(h)
+	if err != nil || !present {
+		return err
+	}
+	best, err := s.findBestFile(ctx, h, buf)
+	if err != nil {
+		return err
+	}
+	for _, member := range best.corrupt {
+		if err := s.onCorruptFile(ctx, member); err != nil {
+			return err
+		}
+	}
+	if best.disk == nil {
+		return s.Index.recordMissing(ctx, h)
+	}
+
+	// Correct the record first, so that a crash cannot leave it describing a file that was removed.
+	if best.Holding != recorded {
+		s.env.Sometimes("a block's file was not what its record said", true)
+		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			_, err := s.Index.recordPresent(rows(h[:]), h, best.presence)
+			return err
+		})
+	}
+	for _, d := range best.others {
+		if err == nil {
+			err = d.Remove(ctx, h)
+		}
+	}
+	return err
+}

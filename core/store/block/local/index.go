@@ -1,0 +1,264 @@
+package local
+
+import (
+	"context"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// Index is a node's record of its blocks in the metadata store: the presence records, the references, and the three
+// queues of work that follow from them. It never accesses a file, and is safe for concurrent use.
+type Index struct {
+	Repairs   *RepairQueue
+	Deletions *DeleteQueue
+	Trims     *TrimQueue
+	Placement *Placement
+
+	env    rt.Env
+	kv     kv.Store
+	clock  *hlc.Clock
+	tables *replica.Store
+	rows   *RefTable
+	used   usedBytes
+}
+
+func newIndex(c Config) *Index {
+	placement := &Placement{env: c.Env, topology: c.Layout}
+	return &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
+		Repairs: &RepairQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Resync), env: c.Env, kv: c.KV,
+			placement: placement, checkSpace: c.CheckSpace},
+		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Removal), env: c.Env, kv: c.KV,
+			tables: c.Tables, removeDelay: c.RemoveDelay},
+		Trims: &TrimQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Trim), env: c.Env, kv: c.KV, tables: c.Tables,
+			rows: c.Rows, placement: placement, trimDelay: c.TrimDelay, codedSizeMin: c.CodedSizeMin},
+	}
+}
+
+// LoadBacklogs counts the entries that were queued before the last restart. It must be called once, before any
+// other method.
+//
+// Errors: any error from the metadata store. Cost: a scan of the queues.
+func (ix *Index) LoadBacklogs() error {
+	missing, err := countKeys(ix.kv, keyRepair, kv.PrefixEnd(keyRepair), nil)
+	if err != nil {
+		return err
+	}
+	removals, err := countKeys(ix.kv, keyDelete, kv.PrefixEnd(keyDelete), nil)
+	if err != nil {
+		return err
+	}
+	ix.Repairs.setInitialLength(missing)
+	ix.Deletions.setInitialLength(removals)
+	return ix.Trims.loadState()
+}
+
+// Holding returns what this node has recorded for a block. present is false if it has neither a copy nor a
+// fragment.
+//
+// Errors: any error from the metadata store.
+func (ix *Index) Holding(h Hash) (held Holding, present bool, err error) {
+	var p presence
+	err = ix.kv.View(func(r kv.Reader) error { p, present = readPresence(r, h); return nil })
+	return p.Holding, present, err
+}
+
+// RepairNeed compares what this node has of a block with what its references require.
+type RepairNeed struct {
+	Needed  bool    // the block has live references, which the node's file does not satisfy
+	Coded   bool    // some live reference is coded
+	Present bool    // the node has a file
+	held    Holding // valid if present
+	Want    Holding // what a repair must store
+}
+
+// assessRepair determines whether a block needs repair on this node. It reads all references to the block, unless
+// a copy is present.
+func (ix *Index) assessRepair(rows *replica.Reader, h Hash) (n RepairNeed, err error) {
+	p, present := readPresence(rows.Records(), h)
+	if n.Present, n.held = present, p.Holding; present && p.IsCopy() {
+		return n, nil
+	}
+
+	// One standard reference requires a copy. Coded references are satisfied by the assigned fragment.
+	standard := false
+	err = ix.rows.refs.Scan(rows, nil, nil, func(_ []byte, v refRow) bool {
+		if v.isLive() {
+			n.Coded, standard = n.Coded || v.Coded, standard || !v.Coded
+		}
+		return !n.Coded || !standard
+	})
+	n.Needed = standard || n.Coded && (!present || ix.Placement.isMisplaced(rows.Records(), h, p.Holding))
+
+	// A fragment is only ever replaced by a copy. Otherwise its code would lose a fragment before the new code
+	// is complete.
+	if n.Needed && !standard && !present {
+		n.Want, _ = ix.Placement.assignedToSelf(rows.Records(), h)
+	}
+	return n, err
+}
+
+// RepairNeedOf runs assessRepair in a transaction of its own.
+func (ix *Index) RepairNeedOf(h Hash) (n RepairNeed, err error) {
+	err = ix.tables.ViewLocal(h[:], func(r *replica.Reader) error { n, err = ix.assessRepair(r, h); return err })
+	return n, err
+}
+
+// recordPresent writes a block's presence record, and updates the repair and trim queues to match. If this
+// completes a repair, it returns the repair's cause, and clears any lost mark from the block's references.
+func (ix *Index) recordPresent(tx *replica.Tx, h Hash, p presence) (why repairCause, err error) {
+	w := tx.Records()
+	old, _ := readPresence(w, h)
+	w.Put(presenceKey(h), p.encode())
+	ix.used.add(h, p.size-old.size)
+
+	// The new file may not be enough: a standard reference or a new layout may have arrived while a fragment was on
+	// its way.
+	need, err := ix.assessRepair(&tx.Reader, h)
+	if err != nil {
+		return reasonNew, err
+	}
+	if need.Needed {
+		ix.Repairs.requestRepair(tx, h)
+		return reasonNew, nil
+	}
+
+	was, why := unqueueRepair(w, h)
+	if was {
+		tx.AfterCommit(ix.Repairs.countDequeued)
+	}
+	if ix.Trims.queueTrimIfCoded(tx, h); why != reasonMarkedLost {
+		return why, nil
+	}
+
+	// The cleared marks reach the other replicas through anti-entropy, and the block counts as missing there again.
+	ix.env.Sometimes("a block that was given up turned up", true)
+	found, err := ix.rows.clearLostRows(w, h)
+	if err != nil {
+		return why, err
+	}
+	return why, tx.ApplyRows(found)
+}
+
+func (ix *Index) isPresent(h Hash) (ok bool, err error) {
+	key := presenceKey(h)
+	err = ix.kv.View(func(r kv.Reader) error { ok = r.Get(key) != nil; return nil })
+	return ok, err
+}
+
+// countMax is the number of records that countKeys scans per read transaction.
+const countMax = 10_000
+
+// countKeys counts the records in [lo, hi) that satisfy counts, or all of them if counts is nil. It
+// uses short transactions.
+func countKeys(store kv.Store, lo, hi []byte, counts func(key, record []byte) bool) (n int64, err error) {
+	for {
+		seen := 0
+		err := store.View(func(r kv.Reader) error {
+			r.Ascend(lo, hi, func(k, v []byte) bool {
+				seen++
+				if counts == nil || counts(k, v) {
+					n++
+				}
+				lo = append(append(lo[:0:0], k...), 0)
+				return seen < countMax
+			})
+			return nil
+		})
+		if err != nil || seen < countMax {
+			return n, err
+		}
+	}
+}
+
+// wallMillis returns the wall time plus offset, in milliseconds since the Unix epoch.
+func wallMillis(env rt.Env, offset time.Duration) int64 { return env.Wall().Add(offset).UnixMilli() }
+
+// ListPresent returns up to limit present blocks in hash order, starting after the given hash.
+func (ix *Index) ListPresent(after Hash, limit int) (page []Hash, err error) {
+	lo := append(presenceKey(after), 0)
+	err = ix.kv.View(func(r kv.Reader) error {
+		r.Ascend(lo, kv.PrefixEnd(keyPresent), func(k, _ []byte) bool {
+			page = append(page, Hash(k[len(keyPresent):]))
+			return len(page) < limit
+		})
+		return nil
+	})
+	return page, err
+}
+
+// unqueueIfUnneeded removes a block from the repair queue if it no longer needs repair. The caller must hold
+// the hash lock.
+func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
+	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(h[:])
+		need, err := ix.assessRepair(&tx.Reader, h)
+		if err != nil || need.Needed {
+			return err
+		}
+		if was, _ := unqueueRepair(tx.Records(), h); was {
+			tx.AfterCommit(ix.Repairs.countDequeued)
+		}
+		return nil
+	})
+}
+
+// recordMissing deletes the presence record of a corrupt or missing block, and queues its repair if it has a
+// live reference. The caller must hold the hash lock.
+func (ix *Index) recordMissing(ctx context.Context, h Hash) error {
+	ix.env.Warn("a block is corrupt or missing and will be fetched again", "block", h)
+	ix.env.Count("block_damaged_total", 1)
+	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(h[:])
+		live, err := ix.rows.hasLiveRef(&tx.Reader)
+		if err != nil {
+			return err
+		}
+		if size := tx.Records().Get(presenceKey(h)); size != nil {
+			ix.used.add(h, -decodeStoredSize(size))
+		}
+		tx.Records().Delete(presenceKey(h))
+		ix.Trims.unqueueTrim(tx, h)
+		if live && queueRepair(tx.Records(), h, reasonLost) {
+			tx.AfterCommit(ix.Repairs.countEnqueued)
+		}
+		return nil
+	})
+}
+
+// CountPresent returns the number of blocks on this node. It scans all presence records.
+func (ix *Index) CountPresent() (int64, error) {
+	return countKeys(ix.kv, keyPresent, kv.PrefixEnd(keyPresent), nil)
+}
+
+// BlockState is the state of a block on this node, as other nodes see it in a survey.
+type BlockState struct {
+	Present bool
+	Held    Holding // valid if Present
+	// Digest is a hash of the owners of the live references, or nil if these do not allow a trim.
+	Digest []byte
+}
+
+// DescribeBlocks returns the state of each block and this node's write fence, all from one transaction. It computes
+// BlockState.Digest only if digests is set.
+func (ix *Index) DescribeBlocks(hashes []Hash, digests bool) (states []BlockState, fence uint64, err error) {
+	states = make([]BlockState, len(hashes))
+	err = ix.kv.View(func(r kv.Reader) error {
+		guard, _ := migration.ReadGuard(r)
+		fence = guard.Newest
+		for i, h := range hashes {
+			p, present := readPresence(r, h)
+			states[i] = BlockState{Present: present, Held: p.Holding}
+			if digests {
+				// Unreadable rows yield no digest, which prevents the trim.
+				states[i].Digest, _ = ix.rows.codedRefsDigest(replica.NewReader(r, h[:]))
+			}
+		}
+		return nil
+	})
+	return states, fence, err
+}

@@ -1,0 +1,72 @@
+package local
+
+import (
+	"context"
+	"fmt"
+)
+
+// MemberDisk describes one member disk of a MultiDisk.
+type MemberDisk struct {
+	ID   string // permanent identifier; empty only for an unknown disk
+	Name string // path of the disk, for messages
+	Disk Disk   // nil if it could not be opened
+	// Failed is the reason why the disk is offline, or nil if the disk is in use.
+	Failed error
+	// Weight determines the disk's share of the blocks, in bytes. Zero drains the disk: its blocks move to
+	// the other disks.
+	Weight int64
+}
+
+// MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
+// a block on its home disk and removes it from the others.
+type MultiDisk interface {
+	Disk
+	// MemberDisks returns the current state of the member disks, in a stable order.
+	MemberDisks() []MemberDisk
+	// HomeDisk returns the index in MemberDisks of the disk on which a block belongs, or -1 if no disk is in
+	// use.
+	HomeDisk(Hash) int
+	// OnDiskFailure registers f to be called whenever a disk fails, replacing any earlier function. f must not block.
+	OnDiskFailure(f func())
+}
+
+// SoleDisk is the ID and name of a node's disk if it is not a MultiDisk.
+const SoleDisk = "the disk"
+
+// MemberDisks returns this node's disks.
+func (s *Store) MemberDisks() []MemberDisk {
+	if p, ok := s.disk.(MultiDisk); ok {
+		return p.MemberDisks()
+	}
+	return []MemberDisk{{ID: SoleDisk, Name: SoleDisk, Disk: s.disk, Weight: 1}}
+}
+
+// homeDisk returns the index in MemberDisks of the disk on which a block belongs.
+func (s *Store) homeDisk(h Hash) int {
+	if p, ok := s.disk.(MultiDisk); ok {
+		return p.HomeDisk(h)
+	}
+	return 0
+}
+
+// OfflineDiskErrors returns one error for each offline disk in parts, in order, with the disk's path and the
+// cause.
+func OfflineDiskErrors(parts []MemberDisk) (errs []error) {
+	for _, p := range parts {
+		if p.Failed != nil {
+			errs = append(errs, fmt.Errorf("the disk at %s is not in use: %w", p.Name, p.Failed))
+		}
+	}
+	return errs
+}
+
+// OnDiskFailure registers f to be called whenever one of several disks fails. f must not block.
+func (s *Store) OnDiskFailure(f func()) {
+	if d, ok := s.disk.(MultiDisk); ok {
+		d.OnDiskFailure(f)
+	}
+}
+
+// OnCorruptFile registers f to be called, under the hash lock, for each corrupt file of a present block before the
+// block is repaired. An error from f postpones the repair. OnCorruptFile must be called before the node starts.
+func (s *Store) OnCorruptFile(f func(context.Context, MemberDisk) error) { s.onCorruptFile = f }

@@ -1,0 +1,60 @@
+package local
+
+import (
+	"encoding/binary"
+
+	"granary/core/lib/kv"
+)
+
+// keyPresent is the key prefix of presence records, which list the blocks stored on this node. The value is
+// an encoded presence.
+var keyPresent = []byte("\x02block/present/")
+
+// presence is a decoded presence record. It is stored as the size in 8 bytes and, for a fragment, k and the
+// position in one byte each.
+type presence struct {
+	Holding
+	size int64 // stored size in bytes
+}
+
+const (
+	copyRecordLen     = 8
+	fragmentRecordLen = 10
+)
+
+func presenceOf(stored []byte) presence { return presence{HoldingOf(stored), int64(len(stored))} }
+
+func (p presence) encode() []byte {
+	record := binary.BigEndian.AppendUint64(nil, uint64(p.size))
+	if p.IsCopy() {
+		return record
+	}
+	return append(record, byte(p.Data), byte(p.Position))
+}
+
+func decodePresence(record []byte) presence {
+	p := presence{size: decodeStoredSize(record)}
+	if len(record) == fragmentRecordLen {
+		p.Data, p.Position = int(record[copyRecordLen]), int(record[copyRecordLen+1])
+	}
+	return p
+}
+
+// readPresence returns a block's presence record; ok is false if the block is absent.
+func readPresence(r kv.Reader, h Hash) (p presence, ok bool) {
+	record := r.Get(presenceKey(h))
+	if record == nil {
+		return p, false
+	}
+	return decodePresence(record), true
+}
+
+// hasCopy reports whether a block is recorded as present with a full copy.
+func hasCopy(r kv.Reader, h Hash) bool {
+	p, ok := readPresence(r, h)
+	return ok && p.IsCopy()
+}
+
+func presenceKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...), h[:]...) }
+
+func decodeStoredSize(record []byte) int64 { return int64(binary.BigEndian.Uint64(record)) }

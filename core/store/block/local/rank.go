@@ -1,0 +1,110 @@
+package local
+
+import (
+	"context"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
+	"granary/core/store/table/replica"
+)
+
+// SurveyResult is the state of one block on the other nodes.
+type SurveyResult struct {
+	Holdings   []Holding // what the other nodes hold
+	Unanswered bool      // some node did not respond, and counts as having nothing
+	InTransit  bool      // some node is sending the block to this node
+	Unused     bool      // the block cannot be restored, and no object needs it
+	// AllMembers is set if every member was asked, and not only the replicas. A member that had not raised its
+	// fence to layout then counts as unanswered, because it may still accept writes under an older one.
+	AllMembers bool
+	Layout     uint64
+}
+
+// rankBlock stores the rank that follows from the survey of a queued block.
+func (ix *Index) rankBlock(tx *replica.Tx, h Hash, result SurveyResult) error {
+	w := tx.Records()
+	setUnused(w, h, result.Unused)
+	ix.env.Sometimes("no object needed a block that cannot be restored", result.Unused)
+	if result.InTransit {
+		ix.env.Sometimes("resync left a block to its sender", true)
+		ix.Repairs.expect(h, transitTTL)
+		setRepairRank(w, h, RankInTransit)
+		return nil
+	}
+
+	need, err := ix.assessRepair(&tx.Reader, h)
+	copies := result.rank(need)
+	guard, _ := migration.ReadGuard(w)
+	switch {
+	case copies > 0 && ix.Repairs.hasSpaceFor(w, h):
+		// This comes before the error, so that an unreadable reference does not fail the survey of an available
+		// block.
+		setRepairRank(w, h, min(Rank(copies), RankMany))
+	case err != nil:
+		return err
+	case !need.Needed:
+		if was, _ := unqueueRepair(w, h); was {
+			tx.AfterCommit(ix.Repairs.countDequeued)
+		}
+	case copies > 0:
+		setRepairRank(w, h, RankNoSpace)
+	case result.Unanswered:
+		// The silent node may hold the last copy, so migrations keep waiting for the block.
+		setRepairRank(w, h, RankUnavailable)
+	case need.Coded && (!result.AllMembers || result.Layout != guard.Newest):
+		setRepairRank(w, h, RankUnknown) // the references or the layout changed during the survey
+	default:
+		// Migrations do not wait for this rank, so it requires a current answer from every possible holder (rule E7).
+		ix.env.Sometimes("every replica lacks a block", true)
+		setRepairRank(w, h, RankConfirmedMissing)
+	}
+	return nil
+}
+
+// rank returns how many files must be lost before the block cannot be repaired, or 0 if it cannot be repaired now.
+func (r SurveyResult) rank(need RepairNeed) int {
+	holdings := r.Holdings
+	if need.Present {
+		holdings = append(slices.Clip(holdings), need.held)
+	}
+	if n := Redundancy(holdings); n > 0 || !slices.Contains(holdings, need.Want) {
+		return n
+	}
+	return 1 // the former holder of this node's position has the fragment
+}
+
+// RankBlocks stores the ranks that follow from a survey of queued blocks, in one transaction.
+func (ix *Index) RankBlocks(ctx context.Context, page []Hash, results []SurveyResult) error {
+	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		for i, h := range page {
+			if err := ix.rankBlock(rows(h[:]), h, results[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// FindUndecodable returns the indexes in page of the erasure-coded blocks that this node needs, and cannot restore
+// from the files that a survey has found. fence is this node's write fence in the same transaction.
+func (ix *Index) FindUndecodable(page []Hash, results []SurveyResult) (indexes []int, fence uint64, err error) {
+	err = ix.kv.View(func(r kv.Reader) error {
+		guard, _ := migration.ReadGuard(r)
+		fence = guard.Newest
+		for i, h := range page {
+			if results[i].InTransit || Redundancy(results[i].Holdings) > 0 {
+				continue
+			}
+			need, err := ix.assessRepair(replica.NewReader(r, h[:]), h)
+			if err != nil {
+				return err
+			}
+			if need.Needed && results[i].rank(need) == 0 && (need.Coded || need.Present || results[i].Holdings != nil) {
+				indexes = append(indexes, i)
+			}
+		}
+		return nil
+	})
+	return indexes, fence, err
+}

@@ -1,0 +1,150 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"granary/core/store/table/replica"
+)
+
+// ErrLost means that an operator marked the block as lost because no cluster member had a copy.
+var ErrLost = errors.New("the block is marked lost: no node has it")
+
+// VerifyLocalCopy reads this node's copy or fragment of a block from disk and verifies it. It returns nil if the
+// file is intact and has a live reference. A corrupt or missing file is queued for repair.
+//
+// Errors: ErrNotFound; ErrCorrupt, also for an unreadable file; errors of the context and the metadata store.
+func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
+	return s.withHashLock(ctx, h, func() error {
+		kept := false
+		err := s.tables.ViewLocal(h[:], func(r *replica.Reader) error {
+			live, err := s.rows.hasLiveRef(r)
+			kept = live && r.Records().Get(presenceKey(h)) != nil
+			return err
+		})
+		if err != nil || !kept {
+			return cmp.Or(err, ErrNotFound)
+		}
+		buf, err := s.checking.Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer buf.Release()
+		recorded, _, failed := s.Index.Holding(h)
+		stored, intact, err := s.readVerified(ctx, s.disk, h, buf)
+		if err = cmp.Or(failed, err); err != nil && !errors.Is(err, ErrNotFound) {
+			return err
+		}
+		if intact && HoldingOf(stored).Covers(recorded) {
+			return nil
+		}
+		return cmp.Or(s.reconcileFiles(ctx, h, buf), err, ErrCorrupt)
+	})
+}
+
+// isDamage reports whether an error from reading and verifying a recorded file means that the file is unusable.
+func isDamage(err error) bool {
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) || errors.Is(err, ErrDisk)
+}
+
+// searchDisks reports whether a local disk has an intact file for the block, and asks the scrub to check a
+// corrupt one. The caller must hold the hash lock.
+//
+// Errors: disk errors, since the disk may still return the block later.
+func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact bool, err error) {
+	buf, err := s.checking.Acquire(ctx)
+	if err != nil {
+		return held, false, err
+	}
+	defer buf.Release()
+	stored, err := s.disk.Read(ctx, h, buf.mem[:0])
+	if err == nil {
+		err = s.Codec.VerifyStored(ctx, stored, h)
+	}
+	if found := HoldingOf(stored); err == nil && !found.IsCopy() {
+		// After an interrupted write, another disk may have the copy that was to replace this fragment.
+		best, err := s.findBestFile(ctx, h, buf)
+		if best.disk != nil {
+			found = best.Holding
+		}
+		return found, err == nil, err
+	}
+	if err == nil || ctx.Err() != nil {
+		return HoldingOf(stored), err == nil, err
+	}
+	s.ReportUnreadable(h, err)
+	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt) {
+		return held, false, nil
+	}
+	return held, false, err
+}
+
+// ReadStored reads a block's stored form from the local disk. A fragment is verified here, since that is cheap, and
+// a block has few fragments to spare. A missing fragment, or one that the record does not name, is
+// reported to the scrub.
+//
+// Errors: as Disk.Read, and ErrCorrupt, but ErrLost for a block that is marked lost.
+func (s *Store) ReadStored(ctx context.Context, h Hash, dst []byte) ([]byte, error) {
+	stored, err := s.disk.Read(ctx, h, dst)
+	found := HoldingOf(stored)
+	if err == nil && !found.IsCopy() {
+		_, err = ParseFragment(h, stored)
+	}
+	if isDamage(err) || !found.IsCopy() {
+		if recorded, present, _ := s.Index.Holding(h); present && recorded != found {
+			s.ReportCorruption(h)
+		}
+	}
+	if isDamage(err) && s.Index.Repairs.isMarkedLost(h) {
+		err = fmt.Errorf("block %v: %w", h, ErrLost)
+	}
+	return stored, err
+}
+
+// ReportUnreadable queues a check of a block if err indicates corruption or a disk error.
+func (s *Store) ReportUnreadable(h Hash, err error) {
+	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDisk) {
+		s.ReportCorruption(h)
+	}
+}
+
+// ReportCorruption queues a check of a block. If reportedMax checks are already queued, the block is left to
+// the next pass.
+func (s *Store) ReportCorruption(h Hash) {
+	if s.reported.TryPut(h) {
+		s.Jobs.Scrub.Wake()
+	}
+}
+
+// readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
+// not intact.
+//
+// Errors: ErrNotFound; errors of the context and the memory limits.
+func (s *Store) readVerified(ctx context.Context, d Disk, h Hash, buf *Buffer) (stored []byte, intact bool, err error) {
+	stored, err = d.Read(ctx, h, buf.mem[:0])
+	if err == nil {
+		err = s.Codec.VerifyStored(ctx, stored, h)
+	}
+	switch {
+	case err == nil:
+		return stored, true, nil
+	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrDisk):
+		return stored, false, nil
+	}
+	return stored, false, err
+}
+
+// ReadFile appends a block's file to dst without verifying it, with the contract of Disk.Read.
+func (s *Store) ReadFile(ctx context.Context, h Hash, dst []byte) ([]byte, error) {
+	return s.disk.Read(ctx, h, dst)
+}
+
+// FindIntactFile reports whether any disk has an intact file for a block, regardless of its presence record.
+//
+// Errors: disk errors, since the disk may still return the block later.
+func (s *Store) FindIntactFile(ctx context.Context, h Hash) (held Holding, intact bool, err error) {
+	err = s.withHashLock(ctx, h, func() error { held, intact, err = s.searchDisks(ctx, h); return err })
+	return held, intact, err
+}

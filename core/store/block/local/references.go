@@ -1,0 +1,159 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
+)
+
+const (
+	// LiveRefsMax is the maximum number of references that LiveRefs returns.
+	LiveRefsMax = 64
+	// bucketScanMax is the number of a block's references that are searched for one of a given bucket.
+	bucketScanMax = 256
+)
+
+// HoldsForBucket reports whether a block is present on this node and has a live reference from the bucket.
+// Unreadable references count as absent; the scrub of the tables reports and repairs them.
+func (ix *Index) HoldsForBucket(h Hash, bucket [16]byte) (found bool, err error) {
+	if here, err := ix.isPresent(h); err != nil || !here {
+		return false, err
+	}
+	scanned := 0
+	err = ix.tables.ViewLocal(h[:], func(r *replica.Reader) error {
+		return ix.rows.refs.Scan(r, nil, nil, func(_ []byte, ref refRow) bool {
+			scanned++
+			found = ref.isLive() && ref.Bucket == bucket
+			return !found && scanned < bucketScanMax
+		})
+	})
+	return found && err == nil, nil
+}
+
+// ErrBlockPresent means that a block cannot be marked lost because a replica has it.
+var ErrBlockPresent = errors.New("the block is not lost: this node has a copy")
+
+// LiveRefs returns up to LiveRefsMax of this node's live references to a block.
+func (ix *Index) LiveRefs(h Hash) (refs []Ref, err error) {
+	err = ix.tables.ViewLocal(h[:], func(r *replica.Reader) error {
+		return ix.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
+			if v.isLive() {
+				refs = append(refs, v.toRef(owner))
+			}
+			return len(refs) < LiveRefsMax
+		})
+	})
+	return refs, err
+}
+
+// RefsWithLostMark returns this node's live references to a block, with the lost mark set.
+func (ix *Index) RefsWithLostMark(h Hash) (rows []replica.Row, err error) {
+	err = ix.tables.ViewLocal(h[:], func(r *replica.Reader) error {
+		var failed error
+		err := ix.rows.refs.Scan(r, nil, nil, func(owner []byte, v refRow) bool {
+			if !v.isLive() {
+				return true
+			}
+			v.Lost |= 1
+			row, err := ix.rows.refs.EncodeRow(slices.Clone(owner), v)
+			rows, failed = append(rows, row), err
+			return err == nil
+		})
+		return errors.Join(err, failed)
+	})
+	return rows, err
+}
+
+// BlockRef is a live reference together with the hash of its block.
+type BlockRef struct {
+	Hash Hash
+	Ref
+}
+
+// ListReferences returns up to max of this node's live references in storage order, starting at cursor from, or
+// at the beginning if from is nil. next is the cursor of the following page, or nil at the end. A page may be
+// empty even though more follow.
+func (ix *Index) ListReferences(from []byte, max int) (page []BlockRef, next []byte, err error) {
+	next, err = ix.rows.refs.Walk(ix.tables, from, max, func(at replica.Address, row refRow) {
+		if !row.isLive() || len(at.Sort) != len(Owner{}) {
+			return
+		}
+		page = append(page, BlockRef{Hash: Hash(at.PK), Ref: row.toRef(at.Sort)})
+	})
+	return page, next, err
+}
+
+// updateRefsIfPlanCurrent calls change for each block in a single transaction. It fails with
+// migration.ErrOldLayout if the sender chose the replicas under a layout that this node no longer accepts.
+func (ix *Index) updateRefsIfPlanCurrent(ctx context.Context, hashes []Hash, p migration.Plan,
+	change func(tx *replica.Tx, i int) error) error {
+	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		for i, h := range hashes {
+			tx := rows(h[:])
+			if i == 0 {
+				if _, err := migration.AdmitWrite(ix.env, tx.Records(), p); err != nil {
+					return err
+				}
+			}
+			if err := change(tx, i); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// NewRefRow encodes a reference, timestamped with the current time.
+func (ix *Index) NewRefRow(ctx context.Context, ref Ref) (row replica.Row, err error) {
+	if ref.Created, err = ix.clock.Now(ctx); err != nil {
+		return row, err
+	}
+	return ix.rows.encodeRef(ref)
+}
+
+// ReleaseRefs marks an owner's references to the given blocks as deleted, including those that have not arrived yet.
+//
+// Errors: migration.ErrOldLayout if the plan is outdated.
+func (ix *Index) ReleaseRefs(ctx context.Context, owner Owner, hashes []Hash, at hlc.Stamp, p migration.Plan) error {
+	row, err := ix.rows.tombstoneRow(owner, at)
+	if err != nil {
+		return err
+	}
+	return ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, _ int) error {
+		return ix.tables.MergeUnvoted(tx, []replica.Row{row})
+	})
+}
+
+// MarkRefsCoded sets Ref.Coded in an owner's live references to the given blocks. It creates no reference.
+//
+// Errors: migration.ErrOldLayout if the plan is outdated.
+func (ix *Index) MarkRefsCoded(ctx context.Context, owner Owner, hashes []Hash, p migration.Plan) error {
+	return ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, _ int) error {
+		ref, exists, err := ix.rows.refs.Get(&tx.Reader, owner[:])
+		if err != nil || !exists || !ref.isLive() || ref.Coded {
+			return err
+		}
+		ref.Coded = true
+		return ix.rows.refs.Merge(tx, owner[:], ref)
+	})
+}
+
+// MarkRefsLost merges rows from RefsWithLostMark, one for each element of hashes.
+//
+// Errors: ErrBlockPresent if this node has a copy of any block; migration.ErrOldLayout if the plan is outdated.
+func (ix *Index) MarkRefsLost(ctx context.Context, hashes []Hash, rows []replica.Row, p migration.Plan) error {
+	return ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, i int) error {
+		if hasCopy(tx.Records(), hashes[i]) {
+			return fmt.Errorf("block %v: %w", hashes[i], ErrBlockPresent)
+		}
+		if err := tx.ApplyRows(rows[i : i+1]); err != nil {
+			return err
+		}
+		return ix.rows.updateMarkedLost(tx, replica.Address{PK: hashes[i][:]})
+	})
+}

@@ -1,0 +1,146 @@
+package local
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"time"
+
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+const (
+	// defaultRemoveDelay is the default for Config.RemoveDelay.
+	defaultRemoveDelay = 10 * time.Minute
+)
+
+// DeleteQueue is the durable queue of the present blocks without a live reference, ordered by the time at which
+// they may be removed. It is safe for concurrent use.
+type DeleteQueue struct {
+	*QueueBacklog
+	env         rt.Env
+	kv          kv.Store
+	tables      *replica.Store
+	removeDelay time.Duration
+}
+
+// Dequeue deletes entries whose blocks have been removed.
+func (q *DeleteQueue) Dequeue(ctx context.Context, page []DeleteQueueEntry) error {
+	err := q.kv.Update(ctx, func(w kv.Writer) error {
+		for _, e := range page {
+			w.Delete(e.key)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for range page {
+		q.countDequeued()
+	}
+	return nil
+}
+
+func deleteQueueKey(due int64, h Hash) []byte {
+	k := binary.BigEndian.AppendUint64(append([]byte(nil), keyDelete...), uint64(due))
+	return append(k, h[:]...)
+}
+
+// DeleteQueueEntry is an unreferenced block that is scheduled for removal, with its key in the delete queue.
+type DeleteQueueEntry struct {
+	key  []byte
+	Hash Hash
+}
+
+// ListDue returns up to limit entries of the delete queue that are due, and the time until the next
+// entry is due.
+func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Duration, err error) {
+	now := wallMillis(q.env, 0)
+	next = q.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
+	add := func(k, _ []byte) bool {
+		page = append(page, DeleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
+		return len(page) < limit
+	}
+	err = q.kv.View(func(r kv.Reader) error {
+		r.Ascend(keyDelete, kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
+			due := int64(binary.BigEndian.Uint64(k[len(keyDelete):]))
+			if due > now {
+				next = min(next, time.UnixMilli(due).UTC().Sub(time.UnixMilli(now).UTC()))
+				return false
+			}
+			return add(k, nil)
+		})
+		if len(page) == 0 {
+			// Entries this far ahead were queued before the clock was set back, and might otherwise wait for years.
+			r.Ascend(deleteQueueKey(now+(q.removeDelay+time.Hour).Milliseconds(), Hash{}), kv.PrefixEnd(keyDelete), add)
+		}
+		return nil
+	})
+	return page, next, err
+}
+
+// currentRemoveDelay returns how long a block is kept after its last live reference is deleted. The delay is
+// shortened while garbage collection is expedited.
+func (q *DeleteQueue) currentRemoveDelay() time.Duration {
+	if q.tables.GCExpedited() {
+		return min(q.removeDelay, replica.ExpeditedRequestMax)
+	}
+	return q.removeDelay
+}
+
+// Remove removes a block unless it has a live reference, and returns the bytes freed. It takes the hash
+// lock and deletes the presence record before the file.
+func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
+	locked := func() error {
+		// The queue entry is only a hint, since the block may have gained a reference after it was queued. Check that
+		// in the transaction that deletes the record (invariant 9).
+		live := false
+		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+			tx := rows(h[:])
+			if live, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
+				return err
+			}
+			if live {
+				return nil
+			}
+			if size := tx.Records().Get(presenceKey(h)); size != nil {
+				freed = decodeStoredSize(size)
+				tx.Records().Delete(presenceKey(h))
+			}
+			return nil
+		})
+		if err != nil || live {
+			s.env.Sometimes("a block was referred to again before its removal", live)
+			return err
+		}
+
+		// Remove the file even if there was no record, in order to finish a removal that a crash interrupted.
+		return s.disk.Remove(ctx, h)
+	}
+
+	if err = s.withHashLock(ctx, h, locked); err != nil {
+		return 0, err
+	}
+
+	if freed > 0 {
+		s.env.Count("block_removed_total", 1)
+		s.env.Count("block_removed_bytes_total", float64(freed))
+		s.env.Sometimes("block removed", true)
+		s.Index.used.add(h, -freed)
+	}
+	return freed, nil
+}
+
+// queueDelete queues the removal of an unreferenced block.
+func (q *DeleteQueue) queueDelete(ctx context.Context, h Hash) error {
+	err := q.kv.Update(ctx, func(w kv.Writer) error {
+		w.Put(deleteQueueKey(wallMillis(q.env, q.currentRemoveDelay()), h), []byte{})
+		return nil
+	})
+	if err == nil {
+		q.countEnqueued()
+	}
+	return err
+}

@@ -1,0 +1,80 @@
+package local
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/store/table/replica"
+)
+
+// Restore stores a verified copy or fragment of a queued block. It takes the hash lock and writes the file
+// before the presence record. It calls healed if the block replaces one that was damaged or had vanished.
+func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func()) error {
+	return s.withHashLock(ctx, h, func() error {
+		// The block was fetched without the lock. It may have arrived or lost its references in the meantime.
+		need, err := s.Index.RepairNeedOf(h)
+		if err != nil || !need.Needed {
+			if need.Present {
+				s.env.Count("block_duplicates_total", 1)
+			}
+			return errors.Join(err, s.Index.unqueueIfUnneeded(ctx, h))
+		}
+		if full, err := s.Index.Repairs.PostponeIfFull(ctx, h); full || err != nil {
+			return err
+		}
+
+		written, err := s.writeFile(ctx, h, stored)
+		if err != nil {
+			return err
+		}
+		s.env.Sometimes("a repair replaced a fragment with a copy", need.Present && written.IsCopy())
+
+		// References change without the hash lock, so check them once more. If the last one was deleted while the
+		// block was absent, no removal was queued, and a new record would stay until the next scrub.
+		keep, why := false, reasonNew
+		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+			tx := rows(h[:])
+			if keep, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
+				return err
+			}
+			if keep = keep || need.Present; keep { // a recorded file is left to the removal job
+				why, err = s.Index.recordPresent(tx, h, written)
+			} else if was, _ := unqueueRepair(tx.Records(), h); was {
+				tx.AfterCommit(s.Index.Repairs.countDequeued)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
+		if !keep {
+			return s.disk.Remove(ctx, h)
+		}
+		if why == reasonLost {
+			healed()
+		}
+		return nil
+	})
+}
+
+// CancelRepair removes a block from the repair queue, unless it still needs repair.
+func (s *Store) CancelRepair(ctx context.Context, h Hash) error {
+	return s.withHashLock(ctx, h, func() error { return s.Index.unqueueIfUnneeded(ctx, h) })
+}
+
+// RecutFragment overwrites this node's fragment of a block, if it has one, with a new one that it cuts from the
+// verified content in buf.
+func (s *Store) RecutFragment(ctx context.Context, h Hash, buf *Buffer) error {
+	return s.withHashLock(ctx, h, func() error {
+		held, present, err := s.Index.Holding(h)
+		if err != nil || !present || held.IsCopy() {
+			return err
+		}
+		stored, err := s.Codec.replaceWithFragment(ctx, h, buf, held)
+		if err != nil {
+			return err
+		}
+		return s.disk.Write(ctx, h, stored)
+	})
+}

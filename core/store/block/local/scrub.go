@@ -1,0 +1,295 @@
+package local
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"granary/core/store/table/replica"
+)
+
+const (
+	// scrubGrace is how long a file without a presence record is kept before the scrub removes it.
+	scrubGrace = 24 * time.Hour
+	// ListPageSize is the number of hashes per disk listing. It is large because a real disk reads whole
+	// directories for each listing.
+	ListPageSize = 4096
+	// reportedMax limits the queue of blocks reported as corrupt and not yet checked.
+	reportedMax = 256
+)
+
+// ScrubResult is the result of a scrub pass for one disk.
+type ScrubResult struct {
+	Disk    string `cbor:"1,keyasint"` // MemberDisk.ID
+	Name    string `cbor:"2,keyasint"` // MemberDisk.Name
+	Checked int64  `cbor:"3,keyasint"` // blocks whose content was verified
+	Bytes   int64  `cbor:"4,keyasint"` // bytes read to verify them
+	Bad     int64  `cbor:"5,keyasint"` // corrupt blocks found and queued for repair
+	Unknown int64  `cbor:"6,keyasint"` // files without a presence record
+	Removed int64  `cbor:"7,keyasint"` // unknown files removed after a grace period of one day
+	Adopted int64  `cbor:"8,keyasint"` // unknown files that were intact and referenced, and are now recorded as present
+	Moved   int64  `cbor:"9,keyasint"` // blocks moved to their home disk
+	// Failed is the error that prevented the disk from being checked completely, if any.
+	Failed string `cbor:"10,keyasint,omitempty"`
+}
+
+// ScrubProgress is the state of the scrub pass for which a FileScrubber works. Its methods are called under the hash
+// lock.
+type ScrubProgress interface {
+	// NamesOnly reports whether the pass skips the content of recorded files that are on their home disk.
+	NamesOnly() bool
+	// UpdateDiskResult applies f to the result of the disk with the given index in Store.MemberDisks.
+	UpdateDiskResult(part int, f func(*ScrubResult))
+	// AddMissing counts a recorded block that has no file.
+	AddMissing()
+}
+
+// FileScrubber compares individual files with the index, and resolves the differences. Its caller decides when,
+// in which order and how fast.
+type FileScrubber struct {
+	s        *Store
+	progress ScrubProgress
+}
+
+// NewFileScrubber returns a FileScrubber that reports its findings to progress.
+func (s *Store) NewFileScrubber(progress ScrubProgress) *FileScrubber {
+	return &FileScrubber{s, progress}
+}
+
+// CheckReported verifies the blocks that readers have reported as damaged, and queues their repair if necessary.
+func (c *FileScrubber) CheckReported(ctx context.Context) error {
+	for h, ok := c.s.reported.TryGet(); ok; h, ok = c.s.reported.TryGet() {
+		if err := c.s.Reconcile(ctx, h); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// FindMissing looks for recorded blocks that have no file. It merges one page of presence records with the
+// disk listing, in hash order, starting after the given hash.
+func (c *FileScrubber) FindMissing(ctx context.Context, after Hash) (last Hash, n int, err error) {
+	known, err := c.s.Index.ListPresent(after, ListPageSize)
+	if err != nil || len(known) == 0 {
+		return after, 0, err
+	}
+
+	// Files without a record can make the listing longer than the page of records.
+	last = known[len(known)-1]
+	files, err := c.s.disk.List(ctx, after, ListPageSize)
+	for err == nil && len(files)%ListPageSize == 0 && len(files) > 0 && files[len(files)-1].Compare(last) < 0 {
+		var more []Hash
+		if more, err = c.s.disk.List(ctx, files[len(files)-1], ListPageSize); len(more) == 0 {
+			break
+		}
+		files = append(files, more...)
+	}
+	if err != nil {
+		return after, 0, err
+	}
+
+	// The two listings are not one snapshot, so a difference must be confirmed under the hash lock.
+	at := 0
+	for _, h := range known {
+		for at < len(files) && files[at].Compare(h) < 0 {
+			at++
+		}
+		if at < len(files) && files[at] == h {
+			continue
+		}
+		if err := c.s.withHashLock(ctx, h, func() error { return c.confirmMissing(ctx, h) }); err != nil {
+			return after, 0, err
+		}
+	}
+	return last, len(known), nil
+}
+
+// confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
+// repair. The caller must hold the hash lock.
+func (c *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
+	if here, err := c.s.Index.isPresent(h); err != nil || !here {
+		return err
+	}
+	buf, err := c.s.checking.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer buf.Release()
+	_, err = c.s.disk.Read(ctx, h, buf.Data[:0])
+	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDisk) {
+		return err
+	}
+	c.progress.AddMissing()
+	return c.s.Index.recordMissing(ctx, h)
+}
+
+// CheckFile verifies one block file on a disk, and repairs, moves, adopts or removes it as needed. A
+// names-only pass skips files that are recorded as present and on their home disk. It returns the number of bytes
+// read.
+func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
+	err = c.s.withHashLock(ctx, h, func() error {
+		recorded, here, err := c.s.Index.Holding(h)
+		if err != nil {
+			return err
+		}
+		names := c.progress.NamesOnly()
+		if here && names && c.s.homeDisk(h) == part {
+			return nil
+		}
+
+		buf, err := c.s.checking.Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer buf.Release()
+		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
+		read = int64(len(stored))
+
+		// Before a fragment is moved, make sure that it does not overwrite a better file.
+		found := HoldingOf(stored)
+		if here && intact && (found != recorded || !found.IsCopy() && c.s.homeDisk(h) != part) {
+			if err = c.s.reconcileFiles(ctx, h, buf); err == nil {
+				stored, intact, err = c.s.readVerified(ctx, d, h, buf)
+			}
+		}
+
+		switch {
+		case errors.Is(err, ErrNotFound):
+			return nil // removed since the listing
+		case err != nil:
+			return err
+		case here && intact:
+			return c.handleIntactFile(ctx, part, d, h, stored)
+		case here:
+			return c.repairDamaged(ctx, part, h, buf)
+		}
+		return c.handleUnrecordedFile(ctx, part, d, h, stored, intact)
+	})
+	return read, err
+}
+
+// handleIntactFile handles an intact file of a present block: it queues the block's removal if it is unreferenced,
+// and moves it to its home disk. The caller must hold the hash lock.
+func (c *FileScrubber) handleIntactFile(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	c.progress.UpdateDiskResult(part, func(r *ScrubResult) {
+		r.Checked++
+		r.Bytes += int64(len(stored))
+	})
+	if err := c.queueUnreferenced(ctx, h); err != nil {
+		return err
+	}
+	return c.moveToHomeDisk(ctx, part, d, h, stored)
+}
+
+// repairDamaged handles a corrupt file of a present block. If another disk has an intact file, the corrupt
+// one is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
+func (c *FileScrubber) repairDamaged(ctx context.Context, part int, h Hash, buf *Buffer) error {
+	c.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Bad++ })
+	return c.s.reconcileFiles(ctx, h, buf)
+}
+
+// moveToHomeDisk moves an intact block to the disk that its hash assigns it to, unless that disk is full. The
+// caller must hold the hash lock.
+func (c *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	home := c.s.homeDisk(h)
+	if home == part || home < 0 {
+		return nil
+	}
+	err := c.s.MemberDisks()[home].Disk.Write(ctx, h, stored)
+	if errors.Is(err, ErrDiskFull) {
+		return nil // the home disk is full, so leave the block in place
+	}
+	if err == nil {
+		err = d.Remove(ctx, h)
+	}
+	if err == nil {
+		c.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Moved++ })
+		c.s.env.Sometimes("a block moved to another disk", true)
+	}
+	return err
+}
+
+// queueUnreferenced queues the removal of a block that has no live reference, in case its delete queue entry
+// was lost.
+func (c *FileScrubber) queueUnreferenced(ctx context.Context, h Hash) error {
+	live := false
+	err := c.s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
+		live, err = c.s.rows.hasLiveRef(r)
+		return err
+	})
+	if err != nil || live {
+		return err
+	}
+	return c.s.Index.Deletions.queueDelete(ctx, h)
+}
+
+// handleUnrecordedFile handles a file without a presence record, left by an interrupted write or removal or unknown
+// to a restored metadata store. An intact, referenced file is recorded as present; an unreferenced file is
+// removed after scrubGrace. The caller must hold the hash lock.
+func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
+	intact bool) error {
+	s, now := c.s, wallMillis(c.s.env, 0)
+	old, adopted, awaitsRepair := false, false, false
+	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(h[:])
+		w := tx.Records()
+		live, err := s.rows.hasLiveRef(&tx.Reader)
+		if err != nil {
+			return err
+		}
+		awaitsRepair = live && !intact // a read has found the damage, and has deleted the record
+		if adopted = live && intact; adopted {
+			w.Delete(unrecordedFileKey(h))
+			_, err := s.Index.recordPresent(tx, h, presenceOf(stored))
+			return err
+		}
+
+		// A missing reference does not prove that the file is garbage. After the restore of a backup, anti-entropy
+		// needs time to bring the references back (invariant 10). The grace period starts again if the clock was set
+		// back.
+		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
+			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
+		} else if old = !live && now-decodeStoredSize(seen) > scrubGrace.Milliseconds(); old {
+			w.Delete(unrecordedFileKey(h))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	c.progress.UpdateDiskResult(part, func(r *ScrubResult) {
+		if awaitsRepair {
+			r.Bad++
+		} else {
+			r.Unknown++
+		}
+		if adopted {
+			r.Adopted++
+		}
+	})
+	if old {
+		if err := d.Remove(ctx, h); err != nil {
+			return err
+		}
+		c.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Removed++ })
+		s.env.Sometimes("unknown file removed", true)
+	}
+	return nil
+}
+
+func unrecordedFileKey(h Hash) []byte { return append(append([]byte(nil), keyUnknown...), h[:]...) }
+
+// Reconcile makes the record of a present block describe its best file, and removes its other files. If no file is
+// intact, the block is queued for repair.
+func (s *Store) Reconcile(ctx context.Context, h Hash) error {
+	return s.withHashLock(ctx, h, func() error {
+		buf, err := s.checking.Acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer buf.Release()
+		return s.reconcileFiles(ctx, h, buf)
+	})
+}

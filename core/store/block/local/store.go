@@ -1,0 +1,116 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"granary/core/lib/hlc"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// Config holds the dependencies and settings of a Store. RemoveDelay, TrimDelay, CodedSizeMin, Compress and
+// CheckSpace are optional.
+type Config struct {
+	Env    rt.Env
+	KV     kv.Store
+	Clock  *hlc.Clock
+	Disk   Disk
+	Tables *replica.Store
+	Rows   *RefTable
+	Layout Layout
+	Jobs   Jobs
+	// RemoveDelay is how long a block is kept after its last reference is deleted. An upload of the same
+	// content within that time reuses the file. Zero means ten minutes.
+	RemoveDelay time.Duration
+	// TrimDelay is how long the copies of an erasure-coded block are kept before they are replaced by fragments,
+	// and the interval between attempts. Zero means RemoveDelay.
+	TrimDelay time.Duration
+	// CodedSizeMin is the stored size, in bytes, below which a block is never erasure coded. Zero means 128 KiB.
+	CodedSizeMin int
+	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
+	Compress bool
+	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
+	// block. If nil, only the disk's capacity applies.
+	CheckSpace func() error
+}
+
+// Jobs holds the background jobs that drain the queues of a Store. The store wakes them and reports their
+// progress, and package repair runs them.
+type Jobs struct{ Resync, Removal, Scrub, Trim *job.Job }
+
+// Store keeps the block files of one node consistent with its Index. It is safe for concurrent use.
+type Store struct {
+	Index  *Index
+	Codec  *Codec
+	Memory *Memory
+	Jobs   Jobs
+
+	env        rt.Env
+	kv         kv.Store
+	tables     *replica.Store
+	rows       *RefTable
+	disk       Disk
+	checkSpace func() error
+	checking   *BufferPool     // stored blocks being verified
+	reported   *rt.Queue[Hash] // blocks that readers found damaged, until the scrub checks them
+
+	onCorruptFile func(context.Context, MemberDisk) error
+
+	lock    rt.Locker // guards the following fields
+	hashes  map[Hash]*hashLock
+	waiters map[Hash]*blockWaiters
+}
+
+// New returns a node's local block store, and attaches it to the hooks of the reference table. The caller must
+// call Index.LoadBacklogs before it uses a metadata store that is not empty.
+func New(c Config) *Store {
+	if c.CheckSpace == nil {
+		c.CheckSpace = func() error { return nil }
+	}
+	c.RemoveDelay = cmp.Or(c.RemoveDelay, defaultRemoveDelay)
+	c.TrimDelay = cmp.Or(c.TrimDelay, c.RemoveDelay)
+	c.CodedSizeMin = cmp.Or(c.CodedSizeMin, defaultCodedSizeMin)
+
+	memory, codecs := NewMemory(c.Env), newBlockCodec(c.Env, c.Compress)
+	codecs.codedSizeMin, codecs.recutting = c.CodedSizeMin, memory.NewFragmentPool("recutting", recuttingMax)
+	c.Rows.index = newIndex(c)
+	return &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
+		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
+		checking: memory.NewPool("checking", checkingMax), reported: rt.NewQueue[Hash](c.Env, reportedMax),
+		lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
+		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
+}
+
+// hashLock serializes all local operations on one hash.
+type hashLock struct {
+	mutex *rt.Mutex
+	users int
+}
+
+// withHashLock runs f while holding this node's lock for hash h.
+func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error {
+	s.lock.Lock()
+	l := s.hashes[h]
+	if l == nil {
+		l = &hashLock{mutex: rt.NewMutex(s.env)}
+		s.hashes[h] = l
+	}
+	l.users++
+	s.lock.Unlock()
+	defer func() {
+		s.lock.Lock()
+		defer s.lock.Unlock()
+		if l.users--; l.users == 0 {
+			delete(s.hashes, h)
+		}
+	}()
+	if err := l.mutex.Lock(ctx); err != nil {
+		return err
+	}
+	defer l.mutex.Unlock()
+	return f()
+}

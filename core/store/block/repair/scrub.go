@@ -1,0 +1,320 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+// ScrubJob is the name of the background job that verifies the blocks on a node's disks.
+const ScrubJob = "scrub"
+
+const (
+	// scrubSpeed is the default rate limit of a scrub, in bytes per second.
+	scrubSpeed = 16 << 20
+	// scrubInterval is the interval between the starts of consecutive scrubs.
+	scrubInterval = 14 * 24 * time.Hour
+	// scrubPollInterval is how often the wall clock is checked to see whether a scrub is due.
+	scrubPollInterval = time.Hour
+	// scrubPage is the number of blocks checked between saves of the scrub cursor.
+	scrubPage = 64
+)
+
+var (
+	keyScrub  = []byte("\x02block/scrub")
+	kindScrub = codec.Register(0x41, 1, "scrub state")
+)
+
+// ScrubPass describes one scrub of all of a node's disks.
+type ScrubPass struct {
+	Began int64 `cbor:"1,keyasint"` // wall time in ms since the Unix epoch
+	Ended int64 `cbor:"2,keyasint"` // 0 while the pass is running
+	// Names is set for a pass that compares only file names with presence records, without verifying content.
+	// Such a pass runs when the set of disks changes.
+	Names bool `cbor:"3,keyasint,omitempty"`
+	// Missing counts recorded blocks that have no file on any disk in use. Healed counts the corrupt and
+	// missing blocks that resync has since restored.
+	Missing int64               `cbor:"4,keyasint,omitempty"`
+	Healed  int64               `cbor:"5,keyasint,omitempty"`
+	Disks   []local.ScrubResult `cbor:"6,keyasint"`
+}
+
+// scrubState is the persistent state of the scrub job.
+type scrubState struct {
+	Current ScrubPass `cbor:"1,keyasint"`
+	Last    ScrubPass `cbor:"2,keyasint"` // the last finished pass that verified content
+	// Part is the index in Current.Disks of the disk being checked, or -1 during the initial search for
+	// blocks that are on no disk. Cursor is the last block checked in that phase.
+	Part   int        `cbor:"3,keyasint"`
+	Cursor local.Hash `cbor:"4,keyasint"`
+	// DisksInUse identifies the disks that were in use during the last pass. A change of this set immediately
+	// starts a names-only pass.
+	DisksInUse []string `cbor:"5,keyasint"`
+	// Seen is the number of blocks checked in this pass.
+	Seen int64 `cbor:"6,keyasint"`
+	// Corrupt lists the disks with corruption since their last clean pass.
+	Corrupt []CorruptDisk `cbor:"7,keyasint,omitempty"`
+}
+
+// scrubJob verifies that every block file is intact, recorded as present and on its home disk, and that every
+// recorded block has a file.
+type scrubJob struct {
+	env   rt.Env
+	kv    kv.Store
+	local *local.Store
+	files *local.FileScrubber
+	job   *job.Job
+
+	lock      rt.Locker
+	state     scrubState
+	requested bool // StartScrub was called
+
+	// progressStarted is set once the pass has been reported to the job. listed holds the next files to check
+	// on disk listedPart. Only the worker accesses these fields.
+	progressStarted bool
+	listed          []local.Hash
+	listedPart      int
+}
+
+// StartScrub requests a scrub, which starts immediately unless one is already running.
+func (s *Service) StartScrub() {
+	s.scrub.lock.Lock()
+	s.scrub.requested = true
+	s.scrub.lock.Unlock()
+	s.scrub.job.Wake()
+}
+
+// ScrubStatus returns the running or most recent pass, and the last finished pass that verified content.
+// Either is zero if there has been no such pass.
+func (s *Service) ScrubStatus() (current, last ScrubPass) {
+	s.scrub.lock.Lock()
+	defer s.scrub.lock.Unlock()
+	current, last = s.scrub.state.Current, s.scrub.state.Last
+	current.Disks, last.Disks = slices.Clone(current.Disks), slices.Clone(last.Disks)
+	return current, last
+}
+
+// countHealed records that a corrupt or missing block was restored.
+func (c *scrubJob) countHealed() {
+	c.lock.Lock()
+	c.state.Current.Healed++
+	c.lock.Unlock()
+	c.env.Count("block_healed_total", 1)
+	c.env.Sometimes("a damaged or lost block was healed", true)
+}
+
+// loadState reads the scrub state saved before the last restart.
+func (c *scrubJob) loadState() error {
+	return c.kv.View(func(r kv.Reader) (err error) {
+		if raw := r.Get(keyScrub); raw != nil {
+			c.state, err = codec.Load[scrubState](raw, kindScrub)
+		}
+		return err
+	})
+}
+
+// saveState persists the scrub state.
+func (c *scrubJob) saveState(ctx context.Context) error {
+	c.lock.Lock()
+	raw, err := codec.Seal(kindScrub, 1, c.state)
+	c.lock.Unlock()
+	if err != nil {
+		return err
+	}
+	return c.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
+}
+
+// runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or checks the next
+// page of the running pass. If there is no work, it returns how long to sleep.
+func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if err := c.files.CheckReported(ctx); err != nil {
+		return 0, err
+	}
+
+	used, now := c.disksInUse(), c.env.Wall().UnixMilli()
+	c.lock.Lock()
+	running := c.state.Current.Ended == 0 && c.state.Current.Began != 0
+	changed := !slices.Equal(used, c.state.DisksInUse)
+	requested, neverRun := c.requested, c.state.Current.Began == 0
+	due := job.UntilDue(c.state.Last.Began, now, scrubInterval)
+	c.lock.Unlock()
+	switch {
+	case neverRun && !requested && c.state.Last.Began == 0:
+		// On the first start the store is empty, so the first scrub is due after scrubInterval.
+		c.lock.Lock()
+		c.state.Last = ScrubPass{Began: now, Ended: now}
+		c.state.DisksInUse = used
+		c.lock.Unlock()
+		return 0, c.saveState(ctx)
+	case changed:
+		// This replaces a running pass, because the blocks of a failed disk must be queued for repair at once.
+		return 0, c.beginPass(ctx, true, used)
+	case running && !c.progressStarted:
+		// The node has restarted during a pass.
+		return 0, c.resumePass(ctx)
+	case running:
+		return 0, c.checkNextPage(ctx)
+	case requested || due <= 0:
+		c.lock.Lock()
+		c.requested = false
+		c.lock.Unlock()
+		return 0, c.beginPass(ctx, false, used)
+	}
+	return min(due, scrubPollInterval), nil
+}
+
+// disksInUse returns a sorted fingerprint of the disks in use, including whether each accepts new blocks.
+func (c *scrubJob) disksInUse() (ids []string) {
+	for _, p := range c.local.MemberDisks() {
+		if p.Failed == nil {
+			ids = append(ids, fmt.Sprintf("%s %t", p.ID, p.Weight > 0))
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// beginPass starts a scrub pass over the current set of disks.
+func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string) error {
+	var disks []local.ScrubResult
+	for _, p := range c.local.MemberDisks() {
+		r := local.ScrubResult{Disk: p.ID, Name: p.Name}
+		if p.Failed != nil {
+			r.Failed = p.Failed.Error()
+		}
+		disks = append(disks, r)
+	}
+	c.lock.Lock()
+	c.state.Current = ScrubPass{Began: c.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
+	c.state.Part, c.state.Cursor, c.state.DisksInUse, c.state.Seen = -1, local.Hash{}, used, 0
+	if !namesOnly {
+		c.state.ageCorruption()
+	}
+	c.lock.Unlock()
+	c.listed = nil
+	c.env.Sometimes("scrub began, for the disks have changed", namesOnly)
+	return c.resumePass(ctx)
+}
+
+// resumePass reports the progress of the current pass to the job and saves the state.
+func (c *scrubJob) resumePass(ctx context.Context) error {
+	n, err := c.local.Index.CountPresent()
+	if err != nil {
+		return err
+	}
+	c.progressStarted = true
+	c.job.BeginPass(2 * n) // each block is counted twice: by FindMissing and on its disk
+	c.lock.Lock()
+	seen := c.state.Seen
+	c.lock.Unlock()
+	c.job.AddDone(seen)
+	return c.saveState(ctx)
+}
+
+// checkNextPage checks the next page of blocks, or ends the pass if none remain.
+func (c *scrubJob) checkNextPage(ctx context.Context) error {
+	c.lock.Lock()
+	part, after, pass := c.state.Part, c.state.Cursor, c.state.Current
+	c.lock.Unlock()
+	var last local.Hash
+	var n int
+	var err error
+	switch {
+	case part < 0:
+		last, n, err = c.files.FindMissing(ctx, after)
+	case part < len(pass.Disks):
+		last, n, err = c.checkDiskPage(ctx, part, after)
+	default:
+		return c.endPass(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	c.lock.Lock()
+	if c.state.Cursor = last; n == 0 {
+		c.state.Part, c.state.Cursor = part+1, local.Hash{}
+	}
+	c.state.Seen += int64(n)
+	c.lock.Unlock()
+	c.job.AddDone(int64(n))
+	return c.saveState(ctx)
+}
+
+// endPass records the end of the current pass.
+func (c *scrubJob) endPass(ctx context.Context) error {
+	c.lock.Lock()
+	c.state.Current.Ended = c.env.Wall().UnixMilli()
+	if pass := c.state.Current; !pass.Names {
+		c.state.Last = pass
+		c.state.forgetOldCorruption()
+	}
+	c.lock.Unlock()
+	c.job.EndPass() // the total may not have been reached: missing and removed blocks count only once
+	return c.saveState(ctx)
+}
+
+// UpdateDiskResult applies f to the current result of the disk with index part.
+func (c *scrubJob) UpdateDiskResult(part int, f func(*local.ScrubResult)) {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if part >= 0 && part < len(c.state.Current.Disks) {
+		f(&c.state.Current.Disks[part])
+	}
+}
+
+// checkDiskPage checks the next page of files on one disk, starting after the given hash.
+func (c *scrubJob) checkDiskPage(ctx context.Context, part int, after local.Hash) (last local.Hash, n int, err error) {
+	parts := c.local.MemberDisks()
+	if part >= len(parts) || parts[part].Failed != nil {
+		return after, 0, nil
+	}
+	if c.listedPart != part || len(c.listed) == 0 || c.listed[0].Compare(after) <= 0 {
+		c.listedPart = part
+		if c.listed, err = parts[part].Disk.List(ctx, after, local.ListPageSize); err != nil {
+			c.UpdateDiskResult(part, func(r *local.ScrubResult) { r.Failed = err.Error() })
+			return after, 0, nil // continue with the other disks
+		}
+	}
+	for last = after; n < scrubPage && len(c.listed) > 0; n++ {
+		read, err := c.files.CheckFile(ctx, part, parts[part].Disk, c.listed[0])
+		if err == nil {
+			err = c.job.Throttle(ctx, read)
+		}
+		if err != nil {
+			return after, 0, err
+		}
+		last, c.listed = c.listed[0], c.listed[1:]
+	}
+	return last, n, nil
+}
+
+// NamesOnly implements local.ScrubProgress.
+func (c *scrubJob) NamesOnly() bool {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	return c.state.Current.Names
+}
+
+// AddMissing implements local.ScrubProgress.
+func (c *scrubJob) AddMissing() {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	c.state.Current.Missing++
+}
+
+// CheckRecord is like [local.CheckRecord], but also recognizes the state of the scrub.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	if !bytes.Equal(key, keyScrub) {
+		return local.CheckRecord(key, value)
+	}
+	_, err = codec.Load[scrubState](value, kindScrub)
+	return true, err
+}

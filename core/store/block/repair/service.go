@@ -1,0 +1,103 @@
+package repair
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/layout"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
+)
+
+// Config holds the dependencies of a Service. Only CheckOwners is optional.
+type Config struct {
+	Env      rt.Env
+	Blocks   *block.Store
+	KV       kv.Store // stores the progress of the scrub
+	Topology transfer.Topology
+	Endpoint *rpc.Endpoint
+	Group    *rt.Group // the node's task group, which runs the jobs
+	// CheckOwners keeps the blocks of unused owners from being reported as missing or lost. An interrupted upload
+	// usually leaves blocks with too few fragments, and their references stay until they are garbage collected a
+	// day later. If nil, every owner counts as used.
+	CheckOwners OwnerChecker
+}
+
+// Service runs the background jobs of a node's block store, and lists and marks lost blocks. It is safe for
+// concurrent use.
+type Service struct {
+	env         rt.Env
+	local       *local.Store
+	index       *local.Index
+	fetcher     *transfer.Fetcher
+	blocks      *block.Store
+	topology    transfer.Topology
+	endpoint    *rpc.Endpoint
+	group       *rt.Group
+	checkOwners OwnerChecker
+	resyncing   *local.BufferPool // blocks that resync fetches
+
+	resync  *resyncJob
+	removal *removalJob
+	scrub   *scrubJob
+	trim    *trimJob
+}
+
+// RegisterJobs adds the four jobs to a node's registry, with their default rate limits. The result belongs in the
+// configuration of the local store.
+func RegisterJobs(r *job.Registry) local.Jobs {
+	jobs := local.Jobs{Resync: r.NewJob(ResyncJob, "blocks"), Removal: r.NewJob(RemovalJob, "blocks"),
+		Scrub: r.NewJob(ScrubJob, "blocks"), Trim: r.NewJob(TrimJob, "blocks")}
+	jobs.Resync.SetSpeedLimit(resyncSpeed)
+	jobs.Scrub.SetSpeedLimit(scrubSpeed)
+	jobs.Trim.SetSpeedLimit(trimSpeed)
+	return jobs
+}
+
+// New returns a node's repair service and registers its RPC handlers with the endpoint.
+func New(c Config) *Service {
+	store := c.Blocks.Local
+	r := &Service{env: c.Env, local: store, index: store.Index, fetcher: c.Blocks.Fetcher, blocks: c.Blocks,
+		topology: c.Topology, endpoint: c.Endpoint, group: c.Group, checkOwners: c.CheckOwners,
+		resyncing: store.Memory.NewPool("healing", resyncTasks)}
+	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs}
+	r.removal = &removalJob{env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
+	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
+	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock()}
+	r.scrub.files = store.NewFileScrubber(r.scrub)
+	store.OnCorruptFile(r.scrub.recordCorruption)
+	rpc.Handle(c.Endpoint, methodSearchDisks, r.handleSearchDisks)
+	rpc.Handle(c.Endpoint, methodMarkLost, r.handleMarkLost)
+	rpc.Handle(c.Endpoint, transfer.MethodRecut, r.handleRecut)
+	return r
+}
+
+// LoadJobState loads the queue lengths and scrub state persisted before the last restart. It must be called once,
+// before the block store is used.
+//
+// Errors: any error from the metadata store. Cost: a scan of the queues.
+func (s *Service) LoadJobState() error {
+	return errors.Join(s.index.LoadBacklogs(), s.scrub.loadState())
+}
+
+// Start launches the background jobs: resync, removal, scrub and trim.
+func (s *Service) Start() {
+	s.local.OnDiskFailure(s.scrub.job.Wake)
+	s.resync.job.Start(s.group, s.resync.runStep)
+	s.removal.job.Start(s.group, s.removal.removeDue)
+	s.scrub.job.Start(s.group, s.scrub.runStep)
+	s.trim.job.Start(s.group, s.trim.runStep)
+}
+
+// ReviewHoldings queues the repairs and trims that a new layout requires; see [local.Index.ReviewHoldings].
+func (s *Service) ReviewHoldings(ctx context.Context) error { return s.index.ReviewHoldings(ctx) }
+
+// CountRecoverable counts the blocks for which a migration must wait; see [local.RepairQueue.CountRecoverable].
+func (s *Service) CountRecoverable(first, last layout.Prefix) (int64, error) {
+	return s.index.Repairs.CountRecoverable(first, last)
+}

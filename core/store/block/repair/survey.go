@@ -1,0 +1,143 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"granary/core/rt"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
+)
+
+// addAnswer adds the response of one node to the results of its batch.
+func addAnswer(results []local.SurveyResult, b transfer.ReplicaBatch, a transfer.PresenceResponse) {
+	for n, at := range b.Indexes {
+		if held, ok := a.Holding(n); ok {
+			results[at].Holdings = append(results[at].Holdings, held)
+		}
+		results[at].Unanswered = results[at].Unanswered || n >= len(a.Have) || a.Layout < results[at].Layout
+	}
+	markInTransit(results, b, a)
+}
+
+func markInTransit(results []local.SurveyResult, b transfer.ReplicaBatch, a transfer.PresenceResponse) {
+	for _, n := range a.Sending {
+		if n >= 0 && n < len(b.Indexes) {
+			results[b.Indexes[n]].InTransit = true
+		}
+	}
+}
+
+// surveyBlocks asks the replicas which of the blocks they hold, and which are in transit to this node. It also
+// asks the coordinators that the replicas name.
+func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.SurveyResult, error) {
+	replicas, _, err := s.blocks.GroupByReplica(page)
+	if err != nil {
+		return nil, err
+	}
+	results := make([]local.SurveyResult, len(page))
+	for i, h := range page {
+		results[i].InTransit = s.blocks.Sender.IsSendingTo(h, s.env.Self())
+	}
+
+	replicas = slices.DeleteFunc(replicas, func(b transfer.ReplicaBatch) bool { return b.Node == s.env.Self() })
+	answers, err := s.fetcher.QueryPresence(ctx, page, replicas, false)
+	var coordinators []transfer.ReplicaBatch
+	for i, a := range answers {
+		indexes := replicas[i].Indexes
+		addAnswer(results, replicas[i], a)
+		for _, c := range a.Coordinators {
+			if c.Index >= 0 && c.Index < len(indexes) {
+				coordinators = addToBatch(coordinators, c.Node, indexes[c.Index])
+			}
+		}
+	}
+
+	// A coordinator is asked only whether it is still sending. Its silence does not count as a missing answer, since
+	// it stores no copy.
+	if err == nil && len(coordinators) > 0 {
+		answers, err = s.fetcher.QueryPresence(ctx, page, coordinators, false)
+		for i, a := range answers {
+			markInTransit(results, coordinators[i], a)
+		}
+	}
+
+	// The remaining steps are expensive, and apply only to the blocks that the replicas cannot restore.
+	if err == nil {
+		err = s.surveyAllMembers(ctx, page, results)
+	}
+	if err == nil {
+		s.findUnused(ctx, page, results)
+	}
+	return results, errors.Join(err, ctx.Err())
+}
+
+// surveyAllMembers repeats the survey with every member for the erasure-coded blocks that the replicas cannot
+// restore. A former replica may hold a fragment that is needed, and drops it once this node reports that it is in
+// sync.
+func (s *Service) surveyAllMembers(ctx context.Context, page []local.Hash, results []local.SurveyResult) error {
+	indexes, fence, err := s.index.FindUndecodable(page, results)
+	if err != nil || len(indexes) == 0 {
+		return err
+	}
+
+	// Discard the first answers. The replicas are asked again, and their files must not be counted twice.
+	for _, i := range indexes {
+		results[i] = local.SurveyResult{AllMembers: true, Layout: fence}
+	}
+	s.env.Sometimes("a survey asked all members for fragments", true)
+	var members []transfer.ReplicaBatch
+	for _, id := range s.topology.DataHolders() {
+		if id != s.env.Self() {
+			members = append(members, transfer.ReplicaBatch{Node: id, Indexes: indexes})
+		}
+	}
+
+	answers, err := s.fetcher.QueryPresence(ctx, page, members, false)
+	var silent []string
+	for i, a := range answers {
+		if addAnswer(results, members[i], a); a.Have == nil {
+			silent = append(silent, s.topology.Describe(members[i].Node))
+		}
+	}
+	s.resync.silent.Store(&silent)
+	return err
+}
+
+// addToBatch adds a block index to the batch of a node, unless the batch already contains it.
+func addToBatch(batches []transfer.ReplicaBatch, node rt.NodeID, index int) []transfer.ReplicaBatch {
+	i := slices.IndexFunc(batches, func(b transfer.ReplicaBatch) bool { return b.Node == node })
+	if i < 0 {
+		return append(batches, transfer.ReplicaBatch{Node: node, Indexes: []int{index}})
+	}
+	if !slices.Contains(batches[i].Indexes, index) {
+		batches[i].Indexes = append(batches[i].Indexes, index)
+	}
+	return batches
+}
+
+// OwnerChecker reports which of the references belong to an owner that nothing uses at present, such as an interrupted
+// upload or a deleted object. It must report false if it cannot tell.
+type OwnerChecker func(ctx context.Context, refs []local.Ref) (unused []bool)
+
+// findUnused sets SurveyResult.unused for the blocks that cannot be restored and have only unused owners.
+func (s *Service) findUnused(ctx context.Context, page []local.Hash, results []local.SurveyResult) {
+	var refs []local.Ref
+	var indexes []int // the block of each reference
+	for i, h := range page {
+		if s.checkOwners == nil || results[i].InTransit || local.Redundancy(results[i].Holdings) > 0 {
+			continue
+		}
+		live, err := s.index.LiveRefs(h) // a corrupt row may hide an owner that is in use
+		if results[i].Unused = err == nil && len(live) > 0 && len(live) < local.LiveRefsMax; results[i].Unused {
+			refs, indexes = append(refs, live...), append(indexes, slices.Repeat([]int{i}, len(live))...)
+		}
+	}
+	if len(refs) == 0 {
+		return
+	}
+	for n, unused := range s.checkOwners(ctx, refs) {
+		results[indexes[n]].Unused = results[indexes[n]].Unused && unused
+	}
+}

@@ -1,0 +1,187 @@
+package repair
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"granary/core/layout"
+	"granary/core/lib/job"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+	"granary/core/store/block/transfer"
+)
+
+// TrimJob is the name of the background job that replaces the copies of erasure-coded blocks with fragments.
+const TrimJob = "trim"
+
+const (
+	// trimSpeed is the default rate limit of the trim job, in bytes read per second.
+	trimSpeed = 64 << 20
+	// trimPage is the number of blocks about which the replicas are asked at once, and trimTasks the number that
+	// are trimmed concurrently.
+	trimPage  = 64
+	trimTasks = 4
+)
+
+// trimJob walks the trim queue once per trim delay. A trim sends no content: each replica cuts its fragment from its
+// own copy.
+type trimJob struct {
+	s      *Service
+	job    *job.Job
+	queue  *local.TrimQueue
+	reason atomic.Pointer[string] // local.TrimBacklog.Waiting of the running pass
+
+	// Only the worker accesses these fields.
+	cursor []byte        // next key of the running pass, empty at its start; nil between passes
+	nextAt time.Duration // start of the next pass, or 0 if none is scheduled
+}
+
+// TrimBacklog returns this node's backlog of copies to trim. It does not block.
+func (s *Service) TrimBacklog() local.TrimBacklog { return s.index.Trims.Backlog() }
+
+// postpone records why a block stays in the queue.
+func (q *trimJob) postpone(reason string) { q.reason.Store(&reason) }
+
+// runStep handles one page of the queue, or returns the time until the next pass.
+func (q *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if now := q.s.env.Now(); q.cursor == nil {
+		if q.queue.Len() <= 0 {
+			q.nextAt = 0
+			q.queue.SetWaiting(nil)
+			return job.Idle, nil
+		}
+		if q.nextAt = cmp.Or(q.nextAt, now+q.queue.Delay()); now < q.nextAt {
+			return q.nextAt - now, nil
+		}
+		q.cursor, q.nextAt = []byte{}, 0
+	}
+	due, next, err := q.queue.ListDue(q.cursor, trimPage)
+	if err != nil {
+		return 0, err
+	}
+	err = q.trimBlocks(ctx, due) // the pass continues after an error, so that one block cannot hold up the rest
+	if err != nil {
+		q.postpone("failing: " + err.Error())
+	}
+	if q.cursor = next; next == nil {
+		q.queue.SetWaiting(q.reason.Swap(nil))
+	}
+	return 0, err
+}
+
+func (q *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) {
+	s := q.s
+	var candidates []local.TrimCandidate
+	var hashes, obsolete []local.Hash
+	for _, h := range due {
+		c, trimmable, failed := q.examine(ctx, h)
+		switch err = cmp.Or(err, failed); {
+		case failed != nil:
+		case !trimmable:
+			obsolete = append(obsolete, h)
+		case q.isSetReady(c.Set):
+			candidates, hashes = append(candidates, c), append(hashes, h)
+		}
+	}
+	if err = cmp.Or(q.queue.DropObsolete(ctx, obsolete), err); len(candidates) == 0 {
+		return err
+	}
+
+	// The replicas may trim concurrently. That is safe, because each keeps the fragment that the others count on.
+	agreed, failed := q.askReplicas(ctx, candidates, hashes)
+	return cmp.Or(failed, rt.Each(ctx, s.env, TrimJob, trimTasks, len(agreed), func(ctx context.Context, i int) error {
+		read, err := s.local.Trim(ctx, agreed[i])
+		if errors.Is(err, local.ErrTrimOvertaken) {
+			s.env.Sometimes("a trim was overtaken", true)
+			q.postpone("waiting for the layout migration or for concurrent writes")
+			err = nil
+		}
+		return cmp.Or(err, q.job.Throttle(ctx, int64(read)))
+	}), err)
+}
+
+// examine reports whether a queued block is still a copy whose live references are all coded. If a fragment is
+// recorded, it first checks the file, which is still the copy if a trim was interrupted.
+func (q *trimJob) examine(ctx context.Context, h local.Hash) (c local.TrimCandidate, trimmable bool, err error) {
+	s := q.s
+	held, present, err := s.index.Holding(h)
+	if err == nil && present && !held.IsCopy() {
+		err = s.local.Reconcile(ctx, h)
+	}
+	if err != nil {
+		return c, false, err
+	}
+	view, err := s.topology.View(layout.PrefixOf(h[:]))
+	if err != nil {
+		return c, false, err
+	}
+	if c.Hash = h; len(view.Live) == 1 {
+		c.Set = view.Live[0]
+	}
+	c.Digest, err = q.queue.Digest(h)
+	return c, c.Digest != nil && s.index.Placement.CodeEnabled(), err
+}
+
+// isSetReady reports whether all n replicas of a set can be asked. set is the zero value during a migration.
+func (q *trimJob) isSetReady(set layout.QuorumSet) bool {
+	s := q.s
+	if !set.Code.Enabled() || !slices.Contains(set.Nodes, s.env.Self()) {
+		q.postpone("waiting for the layout migration")
+		return false
+	}
+	for _, holder := range set.Code.Holders {
+		if id := holder.Node; !slices.Contains(set.Nodes, id) || id != s.env.Self() && !s.endpoint.Connected(id) {
+			q.postpone("waiting for " + s.topology.Describe(id))
+			return false
+		}
+	}
+	return true
+}
+
+// askReplicas returns the candidates for which every replica holds its fragment or a copy, and has the same live
+// references as this node. A replica that held the block only for another owner could remove it at any time.
+func (q *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandidate,
+	hashes []local.Hash) ([]local.TrimCandidate, error) {
+	s := q.s
+	var batches []transfer.ReplicaBatch
+	for i, c := range candidates {
+		for _, id := range c.Set.Nodes {
+			if id != s.env.Self() {
+				batches = addToBatch(batches, id, i)
+			}
+		}
+	}
+	answers, err := s.fetcher.QueryPresence(ctx, hashes, batches, true)
+	if err != nil {
+		return nil, err
+	}
+
+	// A replica that did not respond has an empty answer, and so refuses.
+	refusals := make([]int, len(candidates))
+	for i, b := range batches {
+		for n, at := range b.Indexes {
+			c := candidates[at]
+			held, present := answers[i].Holding(n)
+			if !present || !held.Covers(local.HoldingInSet(c.Set, b.Node)) || !bytes.Equal(answers[i].Digest(n),
+				c.Digest) {
+				refusals[at]++
+				s.env.Sometimes("a replica held up a trim", true)
+				q.postpone("waiting for " + s.topology.Describe(b.Node) + " to catch up")
+			}
+		}
+	}
+
+	// A majority is not enough: the copies may be the only redundancy until all fragments exist (rule E5).
+	var agreed []local.TrimCandidate
+	for i, c := range candidates {
+		if refusals[i] == 0 {
+			agreed = append(agreed, c)
+		}
+	}
+	return agreed, nil
+}

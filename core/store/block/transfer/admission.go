@@ -1,0 +1,125 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+const (
+	// smallBlockMax is the size, in bytes, up to which a block is always sent to all replicas immediately.
+	smallBlockMax = 64 << 10
+	// exploreAfter is the number of blocks after which an upload tries a replica whose rate is unknown.
+	exploreAfter = 4
+	// rttSpread is the additional round-trip time, beyond twice that of the nearest remote replica, that an
+	// upload accepts in order to alternate between zones.
+	rttSpread = 10 * time.Millisecond
+)
+
+// AcquireSlot waits for space in the uplink's window for block h, and returns a slot that the caller must release.
+// It returns nil immediately if the block is small or has no remote replica. All methods accept a nil slot.
+func (l *Links) AcquireSlot(ctx context.Context, h local.Hash, size int) (*Slot, error) {
+	if size <= smallBlockMax && !l.env.Buggify("block: small blocks are forwarded", 0.9) {
+		return nil, nil
+	}
+	view, err := l.topology.View(layout.PrefixOf(h[:]))
+	if err != nil || !slices.ContainsFunc(view.Targets(), l.isRemote) {
+		return nil, err
+	}
+	return l.uplink.acquire(ctx, int64(size))
+}
+
+// ResizeSlot adjusts a slot to the stored size of its block.
+func (l *Links) ResizeSlot(slot *Slot, size int) {
+	if slot != nil {
+		l.uplink.resize(slot, int64(size))
+	}
+}
+
+// ResizeSlotForFragments adjusts a slot to one fragment of the given size for each remote replica.
+func (l *Links) ResizeSlotForFragments(slot *Slot, view migration.View, size int) {
+	if slot != nil {
+		l.ResizeSlot(slot, size*max(1, layout.CountNodes(view.Targets(), l.isRemote)))
+	}
+}
+
+// ReleaseSlot returns a slot to the window.
+func (l *Links) ReleaseSlot(slot *Slot) { l.ResizeSlot(slot, 0) }
+
+// ShouldForward reports whether a block should cross the uplink as rarely as possible. The only block of an upload
+// has the lowest latency if it is sent to all replicas, so it is forwarded only if it had to wait for the window.
+func (l *Links) ShouldForward(slot *Slot, singleBlock bool) bool {
+	return slot != nil && (slot.waited || !singleBlock) && l.uplink.isLimited()
+}
+
+// ZoneAffinity keeps the blocks of one upload with one remote zone. It is safe for concurrent use.
+type ZoneAffinity struct {
+	links *Links
+
+	lock   rt.Locker
+	zone   layout.ZoneName // the zone that receives the blocks
+	routed int             // number of blocks for which a zone has been chosen
+}
+
+// NewZoneAffinity returns the state for an upload that has not chosen a zone yet.
+func (l *Links) NewZoneAffinity() *ZoneAffinity {
+	return &ZoneAffinity{links: l, lock: l.env.NewLock()}
+}
+
+// ChooseForwarder selects one of the remote replicas, which are sorted by distance. Successive uploads
+// alternate between zones so that all uplinks share the forwarding. An upload stays with its zone, because a
+// speculative commit needs its last blocks in one zone, unless another zone is much faster.
+func (z *ZoneAffinity) ChooseForwarder(remote []rt.NodeID) rt.NodeID {
+	z.lock.Lock()
+	explore := z.routed >= exploreAfter
+	z.lock.Unlock()
+	usable := z.links.dropSlowReplicas(remote, explore)
+
+	// Rotate among the zones at a similar distance. They are sorted by name, so that the order does not change with
+	// the measurements.
+	nearest, _ := z.links.endpoint.RTT(usable[0])
+	zones := make([]layout.ZoneName, len(usable))
+	var rotation []layout.ZoneName
+	for i, id := range usable {
+		zones[i] = z.links.topology.Zone(id)
+		if rtt, _ := z.links.endpoint.RTT(id); i == 0 || rtt.Least <= 2*nearest.Least+rttSpread {
+			rotation = append(rotation, zones[i])
+		}
+	}
+	slices.Sort(rotation)
+
+	z.lock.Lock()
+	defer z.lock.Unlock()
+	if !slices.Contains(zones, z.zone) {
+		z.zone = rotation[z.links.uploadTurn.Add(1)%uint64(len(rotation))]
+	}
+	z.routed++
+	return usable[slices.Index(zones, z.zone)]
+}
+
+// dropSlowReplicas returns the replicas that have not failed recently and are at least half as fast as the
+// fastest, or all replicas if there are none. If explore is set, an unknown rate counts as fast.
+func (l *Links) dropSlowReplicas(replicas []rt.NodeID, explore bool) (usable []rt.NodeID) {
+	rates, best := make([]replicaRate, len(replicas)), int64(0)
+	for i, id := range replicas {
+		if rates[i] = l.uplink.rateOf(id); explore && !rates[i].failed {
+			rates[i].rate = cmp.Or(rates[i].rate, slowRate)
+		}
+		best = max(best, rates[i].rate)
+	}
+	for i, r := range rates {
+		if !r.failed && (r.rate == 0 || 2*r.rate >= best) {
+			usable = append(usable, replicas[i])
+		}
+	}
+	if len(usable) == 0 {
+		return replicas
+	}
+	return usable
+}

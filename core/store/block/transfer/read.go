@@ -1,0 +1,139 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+const (
+	// rangeCacheMax is the number of partly read, erasure-coded blocks that a node keeps in memory.
+	rangeCacheMax = 16
+)
+
+// ReadOptions holds hints for reading a block. Wrong hints cost only time.
+type ReadOptions struct {
+	// Coded is set if the block is probably stored as fragments, so that several replicas are asked at once.
+	Coded bool
+	// Partial is set if the caller uses only a part of the block. A block that had to be decoded is then kept in
+	// memory, so that consecutive ranges fetch it once.
+	Partial bool
+}
+
+// cachedBlock is the verified, immutable content of a block.
+type cachedBlock struct {
+	hash    local.Hash
+	content []byte
+}
+
+// Read fetches and verifies a block, asking first the replica expected to be fastest. It tries the next
+// replica if one fails. If a buffer is free, it also sends a hedged request when a replica is unresponsive or
+// slower than usual. An erasure-coded block is decoded from the fragments of several replicas. size is an upper
+// bound on the content's size. The caller must release the buffer.
+//
+// Errors: *quorum.Error if no replica delivered the block, wrapping ErrTooFewFragments if some fragments were
+// found; rpc.ErrOverloaded; the context's error.
+func (f *Fetcher) Read(ctx context.Context, h local.Hash, size int64, opts ReadOptions) (*local.Buffer, error) {
+	view, err := f.topology.View(layout.PrefixOf(h[:]))
+	if err != nil {
+		return nil, err
+	}
+
+	// The hint may be wrong either way. A fragment ends the search for a copy, and the assembler accepts copies.
+	if !opts.Coded || !f.expectsFragments(view, h, size) {
+		buf, err := f.readCopy(ctx, view, h, size)
+		if !errors.Is(err, local.ErrFragment) {
+			return buf, err
+		}
+		f.env.Sometimes("a reader that expected a copy got a fragment", true)
+	}
+
+	buf, err := f.reading.Acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if content := f.cachedContent(h); content != nil {
+		buf.Data = append(buf.Data, content...)
+		return buf, nil
+	}
+	if err := f.readFragments(ctx, view, h, size, buf); err != nil {
+		buf.Release()
+		return nil, err
+	}
+	if opts.Partial {
+		f.cacheContent(h, buf.Data)
+	}
+	return buf, nil
+}
+
+// expectsFragments reports whether a block with a coded reference must probably be assembled from fragments.
+func (f *Fetcher) expectsFragments(view migration.View, h local.Hash, size int64) bool {
+	if !f.local.Codec.MayBeCoded(size) || dataFragmentsIn(view) == 0 {
+		return false
+	}
+	held, present, err := f.local.Index.Holding(h)
+	return err != nil || !present || !held.IsCopy()
+}
+
+// dataFragmentsIn returns the largest k among the live sets, or 0 if none has a code.
+func dataFragmentsIn(view migration.View) (k int) {
+	for _, set := range view.Live {
+		k = max(k, set.Code.Data)
+	}
+	return k
+}
+
+// readFragments restores the content of a block into dst for a client.
+func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h local.Hash, size int64,
+	dst *local.Buffer) error {
+	k := max(2, dataFragmentsIn(view))
+	if err := f.assembling.Acquire(ctx, int64(k)); err != nil {
+		return err
+	}
+	defer f.assembling.Release(int64(k))
+	nodes := f.withOtherMembers(f.links.orderForRead(view.Targets()))
+	a := &assembler{fetcher: f, hash: h, dst: dst, k: k,
+		timeout: f.links.transferTimeout(nodes, getTimeout, min(size, local.SizeMax)),
+		fetch: func(ctx context.Context, from rt.NodeID, buf *local.Buffer) (stored []byte, err error) {
+			source, started := f.links.beginFetch(from)
+			defer func() { f.links.endFetch(source, started, err == nil) }()
+			return f.readStoredFrom(ctx, h, from, size, buf, source)
+		}}
+	defer a.close()
+	if err := a.run(ctx, view, nodes); err != nil {
+		if ctx.Err() == nil {
+			f.quorum.CountFailure("read")
+		}
+		return err
+	}
+	f.env.Sometimes("a block was decoded from fragments", len(a.fragments) >= k)
+	if a.mismatch {
+		_, _ = a.correctWrongFragments(ctx) // the content is verified, so the read succeeds regardless
+	}
+	return nil
+}
+
+func (f *Fetcher) cachedContent(h local.Hash) []byte {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	if i := slices.IndexFunc(f.rangeCache, func(b cachedBlock) bool { return b.hash == h }); i >= 0 {
+		return f.rangeCache[i].content
+	}
+	return nil
+}
+
+// cacheContent keeps a copy of a block's content, in place of the oldest one.
+func (f *Fetcher) cacheContent(h local.Hash, content []byte) {
+	b := cachedBlock{h, slices.Clone(content)}
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	if len(f.rangeCache) == rangeCacheMax {
+		f.rangeCache = slices.Delete(f.rangeCache, 0, 1)
+	}
+	f.rangeCache = append(f.rangeCache, b)
+}

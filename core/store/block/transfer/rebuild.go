@@ -1,0 +1,183 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+const (
+	// rebuildFetchTimeout bounds one fetch of a repair, which fails much earlier if it stops making progress.
+	rebuildFetchTimeout = 24 * time.Hour
+	// recutTimeout is the time that a node has to replace a wrong fragment.
+	recutTimeout = 10 * time.Minute
+)
+
+// newRepairAssembler returns an assembler for background work. It asks one node at a time, because the first may
+// have a copy.
+func (f *Fetcher) newRepairAssembler(h local.Hash, dst *local.Buffer) *assembler {
+	return &assembler{fetcher: f, hash: h, dst: dst, k: 1, timeout: rebuildFetchTimeout,
+		fetch: func(ctx context.Context, from rt.NodeID, buf *local.Buffer) ([]byte, error) {
+			if from == f.env.Self() {
+				return f.local.ReadStored(ctx, h, buf.Scratch())
+			}
+			return f.fetchStored(ctx, h, from, buf)
+		}}
+}
+
+// rebuild returns the stored form of want, in buf. If a former holder of this node's position still has the
+// fragment, only that is transferred. Otherwise the block is restored and cut again.
+func (f *Fetcher) rebuild(ctx context.Context, view migration.View, h local.Hash, want local.Holding,
+	buf *local.Buffer) ([]byte, error) {
+	nodes := f.links.orderForRead(view.Targets())
+	if i := slices.IndexFunc(nodes, func(id rt.NodeID) bool {
+		return !want.IsCopy() && local.HoldingInSet(view.Live[0], id) == want && f.endpoint.Connected(id)
+	}); i > 0 {
+		nodes = slices.Concat(nodes[i:i+1], nodes[:i], nodes[i+1:])
+	}
+	a := f.newRepairAssembler(h, buf)
+	a.accept = want
+	defer a.close()
+	if err := a.run(ctx, view, f.withOtherMembers(nodes)); err != nil {
+		return nil, err
+	}
+	if f.env.Sometimes("a fragment moved to the new holder of its position", a.accepted); a.accepted {
+		return buf.Data, nil
+	}
+	if a.mismatch {
+		_, _ = a.correctWrongFragments(ctx) // the content is verified, so the repair proceeds regardless
+	}
+	f.env.Sometimes("a fragment was rebuilt", !want.IsCopy())
+	return f.local.Codec.EncodeAs(ctx, h, buf, want)
+}
+
+// VerifyFragments restores a block, cuts it again, and compares the result with the fragments of all reachable
+// replicas. Checksums alone cannot detect a fragment that was cut incorrectly. A node with a wrong fragment is asked
+// to replace it.
+//
+// Errors: ErrCorrupt if a fragment is wrong; *quorum.Error if the block cannot be restored; rpc.ErrOverloaded; the
+// context's error. Cost: the transfer of every replica's file.
+func (f *Fetcher) VerifyFragments(ctx context.Context, h local.Hash) error {
+	view, err := f.topology.View(layout.PrefixOf(h[:]))
+	if err != nil {
+		return err
+	}
+	buf, err := f.reading.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer buf.Release()
+	a := f.newRepairAssembler(h, buf)
+	a.exhaustive = true
+	defer a.close()
+	if err := a.run(ctx, view, f.links.orderForRead(view.Targets())); err != nil {
+		return err
+	}
+	wrong, err := a.correctWrongFragments(ctx)
+	for _, id := range wrong {
+		node := f.topology.Describe(id)
+		err = errors.Join(err, fmt.Errorf("block %v: %s has a wrong fragment: %w", h, node, local.ErrCorrupt))
+	}
+	return err
+}
+
+// correctWrongFragments returns the nodes that sent wrong fragments, and asks them in the background to replace
+// those.
+func (a *assembler) correctWrongFragments(ctx context.Context) ([]rt.NodeID, error) {
+	h := a.hash
+	wrong, err := a.findWrongFragments(ctx)
+	for _, id := range wrong {
+		a.fetcher.group.Go("report a wrong fragment", func(ctx context.Context) error {
+			ctx, cancel := a.fetcher.env.WithTimeout(ctx, recutTimeout)
+			defer cancel()
+			if _, err := MethodRecut.Call(ctx, a.fetcher.endpoint, id, &RecutRequest{Hash: h}); err != nil {
+				a.fetcher.env.Warn("failed to replace a wrong fragment", "block", h, "node",
+					a.fetcher.topology.Describe(id),
+					"err", err)
+			}
+			return nil
+		})
+	}
+	return wrong, err
+}
+
+// RecutRequest names the block whose fragment is wrong.
+type RecutRequest struct {
+	Hash local.Hash `cbor:"1,keyasint"`
+}
+
+// RecutResponse confirms a RecutRequest.
+type RecutResponse struct{}
+
+// MethodRecut asks a node to cut its fragment of a block again, because a reader found it wrong. Package
+// repair handles it.
+var MethodRecut = rpc.NewMethod[RecutRequest, RecutResponse]("block.recut", rpc.Meta)
+
+// FetchForRepair returns the stored form that a repair needs, in buf. A block that is not erasure coded is fetched
+// from the nearest replica that has it, without being decompressed.
+func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h local.Hash, need local.RepairNeed,
+	buf *local.Buffer) ([]byte, error) {
+	if need.Coded || need.Present {
+		return f.rebuild(ctx, view, h, need.Want, buf)
+	}
+	failures := []error{local.ErrNotFound}
+	for _, from := range f.links.orderForRead(view.Targets()) {
+		if from == f.env.Self() {
+			continue
+		}
+		stored, err := f.fetchStored(ctx, h, from, buf)
+		if err == nil {
+			err = f.local.Codec.VerifyStored(ctx, stored, h)
+		}
+		switch {
+		case err == nil && !local.HoldingOf(stored).IsCopy():
+			return f.rebuild(ctx, view, h, need.Want, buf)
+		case err == nil || ctx.Err() != nil:
+			return stored, err
+		case !errors.Is(err, local.ErrNotFound):
+			failures = append(failures, fmt.Errorf("%s: %w", f.topology.Describe(from), err))
+		}
+	}
+	return nil, errors.Join(failures...)
+}
+
+// fetchStored fetches the stored form of a block from a node, without verifying it. It has no deadline, since
+// background traffic may be very slow, but fails if no byte arrives during one getTimeout.
+func (f *Fetcher) fetchStored(ctx context.Context, h local.Hash, from rt.NodeID, buf *local.Buffer) ([]byte, error) {
+	ctx, cancel := f.env.WithCancel(ctx)
+	defer cancel()
+	var received atomic.Int64
+	f.group.Go("watch a fetch", func(context.Context) error {
+		for seen := int64(0); f.env.Sleep(ctx, getTimeout) == nil && received.Load() > seen; {
+			seen = received.Load()
+		}
+		cancel()
+		return nil
+	})
+	_, body, err := methodGet.CallBody(ctx, f.endpoint, from, &getRequest{Hash: h, Resync: true}, rpc.Body{})
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	return readAllBounded(buf.Scratch(), byteCountingReader{body, &received})
+}
+
+// WithContent restores the verified content of a block into buf from any members, and then calls use.
+func (f *Fetcher) WithContent(ctx context.Context, view migration.View, h local.Hash, buf *local.Buffer,
+	use func() error) error {
+	a := f.newRepairAssembler(h, buf)
+	defer a.close()
+	if err := a.run(ctx, view, f.withOtherMembers(f.links.orderForRead(view.Targets()))); err != nil {
+		return err
+	}
+	return use()
+}

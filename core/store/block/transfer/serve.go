@@ -1,0 +1,155 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"granary/core/cluster/migration"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+// server handles the block transfers that other nodes start.
+type server struct {
+	env           rt.Env
+	local         *local.Store
+	topology      Topology
+	group         *rt.Group
+	transit       *transitTracker
+	forwarder     *Forwarder
+	inbound       *local.BufferPool // blocks being received from other nodes
+	serving       *local.BufferPool // blocks being sent to other nodes
+	resyncServing *local.BufferPool // blocks being sent for other nodes' resync
+
+	lock         rt.Locker // guards the following fields
+	transfers    map[transferID]*stripedWrite
+	stripedReads map[transferID]*stripedRead
+}
+
+func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
+	memory := c.Local.Memory
+	return &server{env: c.Env, local: c.Local, topology: c.Topology, group: c.Group, transit: transit, forwarder: f,
+		inbound: memory.NewPool("inbound", inboundMax), resyncServing: memory.NewPool("helping", resyncServingMax),
+		serving: memory.NewPool("serving", servingMax).WithTimeout(servingTimeout), lock: c.Env.NewLock(),
+		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}}
+}
+
+// learnLayout fetches the layout from the sender of a write if its plan is newer than this node's layout. Under
+// its outdated layout, the node might otherwise drop the reference as belonging to other nodes, after its response
+// has been counted.
+//
+// Errors: migration.ErrSyncing if the layout could not be fetched.
+func (s *server) learnLayout(ctx context.Context, from rt.NodeID, p migration.Plan) error {
+	isCurrent := func() bool {
+		view, _ := s.topology.View(0) // without a layout, the version is 0
+		return view.Layout >= p.Newest
+	}
+	if isCurrent() {
+		return nil
+	}
+	s.env.Sometimes("a replica learned the layout of a block write", true)
+	if err := s.topology.FetchDocument(ctx, from); !isCurrent() {
+		return errors.Join(fmt.Errorf("%w: it lacks layout version %d", migration.ErrSyncing, p.Newest), err)
+	}
+	return nil
+}
+
+// handlePut verifies and stores a block that another node sends.
+func (s *server) handlePut(ctx context.Context, from rt.NodeID, req *putRequest, body io.Reader) (*PutResponse,
+	rpc.Body, error) {
+	buf, err := s.inbound.Acquire(ctx)
+	if err != nil {
+		return nil, rpc.Body{}, err
+	}
+	defer buf.Release()
+	stored, err := readAllBounded(buf.Data[:0], body)
+	if err != nil {
+		return nil, rpc.Body{}, err
+	}
+	resp, err := s.receiveBlock(ctx, from, req, stored)
+	return resp, rpc.Body{}, err
+}
+
+// receiveBlock verifies and stores a block that has arrived from another node, and queues the copies that this
+// node is asked to forward.
+func (s *server) receiveBlock(ctx context.Context, from rt.NodeID, req *putRequest, stored []byte) (*PutResponse,
+	error) {
+	if err := s.local.Codec.VerifyStored(ctx, stored, req.Hash); err != nil {
+		return nil, err
+	}
+
+	// Under an outdated layout, this node might acknowledge the reference and then drop it (rule E4).
+	if err := s.learnLayout(ctx, from, req.Plan); err != nil {
+		return nil, err
+	}
+	s.recordCoordinator(req.Hash, from)
+	held, err := s.local.Put(ctx, req.Hash, stored, func() {}, req.Ref, req.Plan)
+	if err != nil {
+		return nil, err
+	}
+
+	// The forwarder reads the block from the disk, so it can accept the request only now.
+	return &PutResponse{Forwarding: s.forwarder.accept(from, req, len(stored)), Held: held}, nil
+}
+
+func (s *server) handleRefer(ctx context.Context, from rt.NodeID, req *putRequest) (*PutResponse, error) {
+	if err := s.learnLayout(ctx, from, req.Plan); err != nil {
+		return nil, err
+	}
+	held, err := s.local.AddReference(ctx, req.Hash, req.Ref, req.Coded, req.Plan)
+	return &PutResponse{Held: held}, err
+}
+
+// handleGet sends a block's stored form, which the receiver verifies. For resync requests this node verifies
+// it too; otherwise only the receiver would notice a corrupt copy, and surveys would count that copy forever.
+func (s *server) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ io.Reader) (*getResponse,
+	rpc.Body, error) {
+	from := s.serving
+	if req.Resync {
+		from = s.resyncServing
+	}
+	buf, err := from.Acquire(ctx)
+	if err != nil {
+		return nil, rpc.Body{}, err
+	}
+	stored, err := s.local.ReadStored(ctx, req.Hash, buf.Data[:0])
+	if err == nil && req.Resync {
+		err = s.local.Codec.VerifyStored(ctx, stored, req.Hash)
+	}
+	if err != nil {
+		buf.Release()
+		if s.local.ReportUnreadable(req.Hash, err); req.Resync && errors.Is(err, local.ErrNotFound) {
+			s.local.ReportCorruption(req.Hash) // a survey told the caller that this node has the block
+		}
+		return nil, rpc.Body{}, err
+	}
+	return nil, rpc.ReaderBody(&bufferBody{buf: buf, rest: stored}), nil
+}
+
+// bufferBody is an RPC response body backed by a Buffer. Close releases the buffer.
+type bufferBody struct {
+	buf  *local.Buffer
+	rest []byte
+}
+
+// Read implements io.Reader.
+func (s *bufferBody) Read(p []byte) (int, error) {
+	if len(s.rest) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(p, s.rest)
+	s.rest = s.rest[n:]
+	return n, nil
+}
+
+// Close implements io.Closer.
+func (s *bufferBody) Close() error {
+	if s.buf != nil {
+		s.buf.Release()
+		s.buf, s.rest = nil, nil
+	}
+	return nil
+}

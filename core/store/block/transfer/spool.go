@@ -1,0 +1,307 @@
+package transfer
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"granary/core/lib/limit"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+)
+
+// SpoolFileFactory creates a temporary file that holds block content for a slow client. The file is anonymous and
+// disappears when it is closed or the process exits.
+//
+// Errors: ErrDiskFull, ErrDisk. The file's WriteAt returns the same errors.
+type SpoolFileFactory func() (SpoolFile, error)
+
+// SpoolFile is the subset of os.File that spooling needs. It is used by one task at a time.
+type SpoolFile interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+}
+
+// Limits that keep slow clients from holding all block buffers. The remaining buffers are reserved for blocks
+// that wait only for replicas, and client content beyond these limits is spooled to temporary files.
+const (
+	// fillingMax is the number of buffers that uploads may fill concurrently, and deliveringMax the number
+	// that downloads may drain. aheadMax is the number of additional buffers for read-ahead.
+	fillingMax    = writingMax / 2
+	deliveringMax = readingMax / 4
+	aheadMax      = readingMax / 2
+	// spoolChunk is the number of bytes buffered between a spool file and its client. With its authentication
+	// tag, a chunk fills two pages.
+	spoolChunk = 8<<10 - 16
+	// holdTimeMin is how long a client may always hold a block buffer when no spool file is available.
+	holdTimeMin = 5 * time.Second
+	// uploadRateMin is the rate, in bytes per second, below which an upload is moved to a spool file when
+	// other uploads need its buffer.
+	uploadRateMin = 256 << 10
+)
+
+// spoolStream is content stored in a spool file, in chunks of spoolChunk bytes. Each chunk is encrypted with
+// AES-GCM under a key held only in memory, so the plaintext of encrypted objects never reaches a disk and
+// corruption is detected.
+type spoolStream struct {
+	file  SpoolFile
+	aead  cipher.AEAD
+	chunk []byte // buffer for one encrypted chunk
+	size  int64  // bytes of content
+	next  int64  // offset of the next chunk to read
+	rest  []byte // decrypted bytes not yet returned; aliases chunk
+}
+
+// newSpoolStream creates an empty spool file. op is the metric label, "read" or "write".
+func (cb *ClientBuffers) newSpoolStream(op string) (*spoolStream, error) {
+	cb.env.Count("block_spooled_total", 1, "op", op)
+	file, err := cb.spool()
+	if err != nil {
+		return nil, err
+	}
+	b, err := aes.NewCipher(cb.env.Secret(32))
+	if err != nil {
+		rt.Break("cipher of a spool file: %v", err)
+	}
+	aead, err := cipher.NewGCM(b)
+	if err != nil {
+		rt.Break("cipher of a spool file: %v", err)
+	}
+	return &spoolStream{file: file, aead: aead, chunk: make([]byte, spoolChunk+aead.Overhead())}, nil
+}
+
+// chunkLocation returns the nonce and file offset of the chunk at a content offset.
+func (f *spoolStream) chunkLocation(at int64) (nonce []byte, off int64) {
+	n := at / spoolChunk
+	nonce = binary.BigEndian.AppendUint64(make([]byte, 4, f.aead.NonceSize()), uint64(n))
+	return nonce, n * int64(len(f.chunk))
+}
+
+// appendChunk encrypts and appends a chunk. Every chunk except the last must have spoolChunk bytes.
+func (f *spoolStream) appendChunk(content []byte) error {
+	nonce, off := f.chunkLocation(f.size)
+	f.size += int64(len(content))
+	_, err := f.file.WriteAt(f.aead.Seal(f.chunk[:0], nonce, content, nil), off)
+	return err
+}
+
+// loadChunk reads and decrypts the next chunk.
+//
+// Errors: io.EOF after the last chunk; ErrDisk.
+func (f *spoolStream) loadChunk() error {
+	if f.next == f.size {
+		return io.EOF
+	}
+	nonce, off := f.chunkLocation(f.next)
+	n := min(spoolChunk, f.size-f.next)
+	sealed := f.chunk[:n+int64(f.aead.Overhead())]
+	_, err := f.file.ReadAt(sealed, off)
+	if err == nil || err == io.EOF {
+		f.rest, err = f.aead.Open(sealed[:0], nonce, sealed, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: spool file is corrupt: %w", local.ErrDisk, err)
+	}
+	f.next += n
+	return nil
+}
+
+// Read implements io.Reader.
+func (f *spoolStream) Read(p []byte) (int, error) {
+	if len(f.rest) == 0 {
+		if err := f.loadChunk(); err != nil {
+			return 0, err
+		}
+	}
+	n := copy(p, f.rest)
+	f.rest = f.rest[n:]
+	return n, nil
+}
+
+// WriteTo implements io.WriterTo.
+func (f *spoolStream) WriteTo(w io.Writer) (total int64, err error) {
+	for {
+		n, err := w.Write(f.rest)
+		total, f.rest = total+int64(n), f.rest[n:]
+		if err != nil {
+			return total, err
+		}
+		if err := f.loadChunk(); err == io.EOF {
+			return total, nil
+		} else if err != nil {
+			return total, err
+		}
+	}
+}
+
+// Close implements io.Closer.
+func (f *spoolStream) Close() error { return f.file.Close() }
+
+// fillBuffer reads from r until b holds size bytes or r ends, and reports whether r reached EOF. It releases b
+// on error or panic.
+func fillBuffer(b *local.Buffer, r io.Reader, size int64) (eof bool, err error) {
+	filled := false
+	defer func() {
+		if !filled {
+			b.Release()
+		}
+	}()
+	n, eof, err := readFull(r, b.Data[len(b.Data):size])
+	if err != nil {
+		return false, err
+	}
+	b.Data, filled = b.Data[:len(b.Data)+n], true
+	return eof, nil
+}
+
+// readFull reads until p is full or r ends, and reports whether r reached EOF.
+func readFull(r io.Reader, p []byte) (n int, eof bool, err error) {
+	for n < len(p) && !eof {
+		more, err := r.Read(p[n:])
+		n += more
+		if eof = err == io.EOF; err != nil && !eof {
+			return n, false, err
+		}
+	}
+	return n, eof, nil
+}
+
+// spoolAll copies data into a new spool file. op is the metric label, "read" or "write".
+func (cb *ClientBuffers) spoolAll(op string, data []byte) (*spoolStream, error) {
+	f, err := cb.newSpoolStream(op)
+	if err != nil {
+		return nil, err
+	}
+	for len(data) > 0 {
+		n := min(spoolChunk, len(data))
+		if err := f.appendChunk(data[:n]); err != nil {
+			f.Close()
+			return nil, err
+		}
+		data = data[n:]
+	}
+	return f, nil
+}
+
+// bufferReader reads block content from a Buffer, which it releases on Close.
+type bufferReader struct {
+	rest    []byte
+	release func()
+	hold    *bufferHold // nil if the buffer may be held indefinitely
+}
+
+// Read implements io.Reader.
+func (r *bufferReader) Read(p []byte) (int, error) {
+	if len(r.rest) == 0 {
+		return 0, io.EOF
+	}
+	if err := r.hold.checkFairShare(); err != nil {
+		return 0, err
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+// WriteTo implements io.WriterTo. If the buffer may be held indefinitely, it calls w.Write once. Otherwise it
+// writes small chunks, and fails if the client is too slow while others wait for a buffer.
+func (r *bufferReader) WriteTo(w io.Writer) (total int64, err error) {
+	piece := len(r.rest)
+	if r.hold != nil {
+		piece = spoolChunk
+	}
+	for len(r.rest) > 0 && err == nil {
+		if err = r.hold.checkFairShare(); err == nil {
+			var n int
+			n, err = w.Write(r.rest[:min(piece, len(r.rest))])
+			r.rest, total = r.rest[n:], total+int64(n)
+		}
+	}
+	return total, err
+}
+
+// Close implements io.Closer.
+func (r *bufferReader) Close() error {
+	r.release()
+	return nil
+}
+
+// bufferHold tracks how long a client has held a buffer that other clients may be waiting for. A nil
+// bufferHold never expires.
+type bufferHold struct {
+	env    rt.Env
+	since  time.Duration
+	shared *limit.Semaphore
+	client limit.Client
+}
+
+func (cb *ClientBuffers) newBufferHold(shared *limit.Semaphore, c limit.Client) *bufferHold {
+	return &bufferHold{cb.env, cb.env.Now(), shared, c}
+}
+
+// checkFairShare returns rpc.ErrOverloaded if the client has held its buffer for holdTimeMin and holds more
+// buffers than a waiting client.
+func (t *bufferHold) checkFairShare() error {
+	if t == nil || t.env.Now()-t.since < holdTimeMin || !t.shared.HoldsMoreThanWaiter(t.client) {
+		return nil
+	}
+	t.env.Sometimes("a slow client was ended", true)
+	t.env.Count("block_slow_clients_ended_total", 1)
+	return fmt.Errorf("%w: the client was too slow while others waited for memory, and there is no free space "+
+		"for a spool file", rpc.ErrOverloaded)
+}
+
+// uploadReader reads a client's upload into a buffer until its bufferHold expires or the content is moved to
+// a spool file.
+type uploadReader struct {
+	io.Reader
+	*bufferHold
+	buffers     *ClientBuffers
+	buffered    []byte       // bytes read so far; aliases the buffer
+	spool       *spoolStream // holds buffered except for rest; nil unless moved
+	rest        []byte
+	spoolFailed bool // creating a spool file failed
+}
+
+// errMovedToSpool interrupts a direct read into a buffer after the upload was moved to a spool file.
+var errMovedToSpool = errors.New("the content was moved to a spool file")
+
+// Read reads from the client. It fails with errMovedToSpool after moving a slow upload to a spool file, and
+// with rpc.ErrOverloaded if the client has held its buffer for too long. Successive calls must pass
+// consecutive slices of the same buffer.
+func (r *uploadReader) Read(p []byte) (int, error) {
+	if err := r.checkFairShare(); err != nil {
+		return 0, err
+	}
+	if !r.spoolFailed && r.isSlow() && r.shared.Full() && r.moveToSpool() {
+		return 0, errMovedToSpool
+	}
+	n, err := r.Reader.Read(p)
+	r.buffered = r.buffered[:len(r.buffered)+n]
+	return n, err
+}
+
+// isSlow reports whether, after the first second, the upload's average rate is below uploadRateMin.
+func (r *uploadReader) isSlow() bool {
+	took := r.env.Now() - r.since
+	return took > time.Second && int64(len(r.buffered)) < int64(took/time.Millisecond)*uploadRateMin/1000
+}
+
+// moveToSpool copies the bytes read so far to a spool file, and reports whether it succeeded.
+func (r *uploadReader) moveToSpool() bool {
+	whole := len(r.buffered) / spoolChunk * spoolChunk
+	f, err := r.buffers.spoolAll("write", r.buffered[:whole])
+	if r.spoolFailed = err != nil; r.spoolFailed {
+		return false
+	}
+	r.env.Sometimes("a slow upload left the memory", true)
+	r.spool, r.rest = f, bytes.Clone(r.buffered[whole:])
+	return true
+}

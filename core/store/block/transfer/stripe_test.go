@@ -1,0 +1,253 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/lib/kv/memkv"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block/local"
+	"granary/core/store/table/replica"
+	"granary/sim/sched"
+)
+
+// oneFileDisk holds one file.
+type oneFileDisk struct {
+	local.Disk
+	stored []byte
+	reads  int
+}
+
+func (d *oneFileDisk) Read(_ context.Context, _ local.Hash, dst []byte) ([]byte, error) {
+	d.reads++
+	if d.stored == nil {
+		return dst, local.ErrNotFound
+	}
+	return append(dst, d.stored...), nil
+}
+
+// formPlain is the trailer of an uncompressed block.
+const formPlain = 0
+
+// newStripeServer returns a server that can receive and serve stripes, but cannot store a block.
+func newStripeServer(env *sched.Env, d local.Disk) *server {
+	store := local.New(local.Config{Env: env, KV: memkv.Open(env, memkv.NewDiskImage(), memkv.Options{}), Disk: d,
+		Rows: local.RegisterTables(&replica.Registry{})})
+	return newServer(Config{Env: env, Local: store, Group: rt.NewGroup(env, env.Background())}, nil, nil)
+}
+
+// stripeRequests makes the stripes of a block.
+func stripeRequests(h local.Hash, stored []byte, transfer uint64) (reqs []*writeStripeRequest) {
+	for off := 0; off < len(stored); off += stripeBytes {
+		reqs = append(reqs, &writeStripeRequest{Hash: h, Transfer: transfer, Size: len(stored), Offset: off,
+			Data: stored[off:min(off+stripeBytes, len(stored))]})
+	}
+	reqs[0].Ref = &replica.Row{}
+	return reqs
+}
+
+// together calls f for 0 to n-1, each in a task, and returns the errors.
+func together(ctx context.Context, env rt.Env, n int, f func(ctx context.Context, i int) error) []error {
+	errs := make([]error, n)
+	g := rt.NewGroup(env, ctx)
+	for i := range n {
+		g.Go("stripe", func(ctx context.Context) error {
+			errs[i] = f(ctx, i)
+			return nil
+		})
+	}
+	g.Wait()
+	return errs
+}
+
+// A block whose stripes do not match its hash is refused by a single response, and its buffer is released.
+func TestStripesAreVerified(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := newStripeServer(env, nil)
+		stored := append(pattern(5*stripeBytes+77), formPlain)
+		reqs := stripeRequests(local.Hash{1}, stored, 7)
+		answers := 0
+		for i, err := range together(ctx, env, len(reqs), func(ctx context.Context, i int) error {
+			_, err := s.handleWriteStripe(ctx, rt.NodeID{9}, reqs[i])
+			return err
+		}) {
+			if errors.Is(err, local.ErrCorrupt) {
+				answers++
+			} else if !errors.Is(err, rpc.ErrUnanswered) {
+				t.Errorf("stripe %d of a block that is another: %v, want local.ErrCorrupt or nothing", i, err)
+			}
+		}
+		if answers != 1 {
+			t.Errorf("%d of %d stripes were answered, want one", answers, len(reqs))
+		}
+		if n := s.inbound.InUse(); n != 0 || len(s.transfers) != 0 {
+			t.Errorf("%d buffers and %d transfers are left over", n, len(s.transfers))
+		}
+	})
+}
+
+// A striped write lives only as long as its calls, so cancelling them frees all its state. Two senders may
+// use the same transfer ID independently.
+func TestCancelledStripesAreFreed(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := newStripeServer(env, nil)
+		reqs := stripeRequests(local.Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)
+		short, cancel := env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		for i, err := range together(short, env, 4, func(ctx context.Context, i int) error {
+			_, err := s.handleWriteStripe(ctx, rt.NodeID{byte(i % 2)}, reqs[i/2])
+			return err
+		}) {
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("call %d of two unfinished transfers: %v, want DeadlineExceeded", i, err)
+			}
+		}
+		if n := s.inbound.InUse(); n != 0 || len(s.transfers) != 0 {
+			t.Errorf("%d buffers and %d transfers are left over", n, len(s.transfers))
+		}
+	})
+}
+
+func TestMalformedStripesAreRefused(t *testing.T) {
+	good := stripeRequests(local.Hash{1}, append(pattern(3*stripeBytes), formPlain), 7)[1]
+	for name, spoil := range map[string]func(*writeStripeRequest){
+		"empty block":            func(r *writeStripeRequest) { r.Size = 0 },
+		"block too large":        func(r *writeStripeRequest) { r.Size = local.SizeMax + local.TrailerLen + 1 },
+		"before the block":       func(r *writeStripeRequest) { r.Offset = -stripeBytes },
+		"behind the block":       func(r *writeStripeRequest) { r.Offset = 4 * stripeBytes },
+		"between two stripes":    func(r *writeStripeRequest) { r.Offset++ },
+		"too short":              func(r *writeStripeRequest) { r.Data = r.Data[1:] },
+		"a reference in between": func(r *writeStripeRequest) { r.Ref = &replica.Row{} },
+		"none at the beginning":  func(r *writeStripeRequest) { r.Offset = 0 },
+	} {
+		bad := *good
+		spoil(&bad)
+		if err := bad.validate(); !errors.Is(err, rpc.ErrMalformed) {
+			t.Errorf("%s: %v, want ErrMalformed", name, err)
+		}
+	}
+	if err := good.validate(); err != nil {
+		t.Errorf("a good stripe: %v", err)
+	}
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s := newStripeServer(env, nil)
+		short, cancel := env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		errs := together(short, env, 2, func(ctx context.Context, _ int) error {
+			_, err := s.handleWriteStripe(ctx, rt.NodeID{}, good)
+			return err
+		})
+		if !slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, rpc.ErrMalformed) }) {
+			t.Errorf("a stripe that came twice: %v", errs)
+		}
+	})
+}
+
+// A striped read reads the block from disk once, and holds it until all stripes have been requested or the
+// timeout expires.
+func TestStripedReads(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		stored := append(pattern(4*stripeBytes+5), formPlain)
+		d := &oneFileDisk{stored: stored}
+		s := newStripeServer(env, d)
+		readStripe := func(i, n int) ([]byte, error) {
+			resp, err := s.handleReadStripe(ctx, rt.NodeID{9}, &readStripeRequest{Hash: local.Hash{1},
+				Transfer: uint64(n),
+				Stripes:  n, Offset: i * stripeBytes})
+			if err != nil {
+				return nil, err
+			}
+			if resp.Size != len(stored) {
+				t.Errorf("stripe %d is of %d bytes, want %d", i, resp.Size, len(stored))
+			}
+			return resp.Data, nil
+		}
+		const asked = 7 // two more than there are
+		got := make([][]byte, asked)
+		for i, err := range together(ctx, env, asked, func(_ context.Context, i int) (err error) {
+			got[i], err = readStripe(i, asked)
+			return err
+		}) {
+			if err != nil {
+				t.Errorf("stripe %d: %v", i, err)
+			}
+		}
+		if whole := slices.Concat(got...); !slices.Equal(whole, stored) || d.reads != 1 {
+			t.Errorf("%d bytes of %d came, in %d readings of the disk", len(whole), len(stored), d.reads)
+		}
+		if _, err := readStripe(0, 3); err != nil {
+			t.Error(err)
+		}
+		env.Sleep(ctx, stripedReadTimeout/2)
+		if n := s.serving.InUse(); n != 1 {
+			t.Errorf("%d buffers are held for a striped read that was begun, want 1", n)
+		}
+		env.Sleep(ctx, stripedReadTimeout)
+		reads := d.reads
+		if _, err := readStripe(1, 3); !errors.Is(err, local.ErrNotFound) || d.reads != reads {
+			t.Errorf("a stripe that is asked for too late: %v, %d readings; want local.ErrNotFound and none", err,
+				d.reads-reads)
+		}
+		if n := s.serving.InUse(); n != 0 || len(s.stripedReads) != 1 {
+			t.Errorf("%d buffers are left over of %d striped reads that lack one stripe, want 0 of 1", n,
+				len(s.stripedReads))
+		}
+		if _, err := readStripe(2, 3); !errors.Is(err, local.ErrNotFound) {
+			t.Errorf("the last stripe, too late: %v, want local.ErrNotFound", err)
+		}
+		env.Sleep(ctx, time.Millisecond)
+		if len(s.stripedReads) != 0 {
+			t.Errorf("%d striped reads are left over after the last stripe", len(s.stripedReads))
+		}
+		d.stored = nil
+		if _, err := readStripe(0, 5); !errors.Is(err, local.ErrNotFound) {
+			t.Errorf("a block that is not here: %v, want local.ErrNotFound", err)
+		}
+		env.Sleep(ctx, getTimeout+stripedReadTimeout)
+		if len(s.stripedReads) != 0 {
+			t.Errorf("%d striped reads are left over when no request can come any more", len(s.stripedReads))
+		}
+		for _, bad := range []readStripeRequest{{Stripes: 0}, {Stripes: 1000}, {Stripes: 1, Offset: 1},
+			{Stripes: 1, Offset: -stripeBytes}} {
+			if _, err := s.handleReadStripe(ctx, rt.NodeID{}, &bad); !errors.Is(err, rpc.ErrMalformed) {
+				t.Errorf("%+v: %v, want ErrMalformed", bad, err)
+			}
+		}
+	})
+}
+
+// The usual transfer time of a node is estimated from the blocks it delivers.
+func TestTransferTimeEstimate(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		s, from := newLinks(Config{Env: env}), rt.NodeID{1}
+		if _, d := s.transferStats(from); d != 0 {
+			t.Errorf("a node that delivered nothing usually takes %v", d)
+		}
+		for range 50 {
+			r, at := s.beginFetch(from)
+			env.Sleep(ctx, 100*time.Millisecond)
+			s.endFetch(r, at, true)
+		}
+		if _, d := s.transferStats(from); d < 100*time.Millisecond || d > 110*time.Millisecond {
+			t.Errorf("after many blocks in 100 ms the usual time is %v", d)
+		}
+		r, at := s.beginFetch(from)
+		env.Sleep(ctx, time.Minute)
+		s.endFetch(r, at, false)
+		if _, d := s.transferStats(from); d > 110*time.Millisecond || r.inFlight != 0 {
+			t.Errorf("a block that was not delivered counts: %v, %d under way", d, r.inFlight)
+		}
+	})
+}
+
+func pattern(n int) []byte {
+	b := make([]byte, n)
+	for i := range b {
+		b[i] = byte(i*7 + i>>8)
+	}
+	return b
+}
