@@ -171,7 +171,7 @@ func TestBucketDeletionAbortsUploads(t *testing.T) {
 	var id object.UploadID
 	part := func(ctx context.Context, n *node.Node) error {
 		data := strings.NewReader("content")
-		_, err := n.Objects().PutPart(ctx, b.ID, "key", id, 1, data.Size(), plain{data})
+		_, err := n.Objects().PutPart(ctx, b.ID, "key", id, 1, data.Size(), plain{data}, object.PartOptions{})
 		return err
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {

@@ -309,7 +309,8 @@ func (c *request) uploadPartCopy() error {
 	src.Body = func(r io.Reader) object.Body { return c.newChecksummingBody(r, algo, "") }
 	var part object.PartInfo
 	err = c.runCopy(use, func(ctx context.Context) (err error) {
-		part, err = c.h.objects.CopyPart(c.uploadContext(ctx), c.bucket.ID, c.key, id, n, src)
+		part, err = c.h.objects.CopyPart(ctx, c.bucket.ID, c.key, id, n, src,
+			object.PartOptions{Deduplicate: c.mayDeduplicate()})
 		return err
 	})
 	if err != nil {

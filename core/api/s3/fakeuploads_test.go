@@ -48,7 +48,7 @@ func (s *fakeStore) HeadUpload(_ context.Context, b bucket.BucketID, k object.Ke
 }
 
 func (s *fakeStore) PutPart(_ context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
-	body object.Body) (object.PartInfo, error) {
+	body object.Body, _ object.PartOptions) (object.PartInfo, error) {
 	data, sums, err := readBody(body, size)
 	if err != nil {
 		return object.PartInfo{}, err
@@ -75,7 +75,7 @@ func (s *fakeStore) addPart(b bucket.BucketID, k object.Key, u object.UploadID, 
 }
 
 func (s *fakeStore) CopyPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int,
-	src object.CopySource) (object.PartInfo, error) {
+	src object.CopySource, _ object.PartOptions) (object.PartInfo, error) {
 	unlock := s.lock()
 	from, err := s.find(src.Bucket, src.Key, src.Version)
 	unlock()

@@ -59,10 +59,10 @@ type Objects interface {
 	HeadUpload(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID) (object.UploadInfo, error)
 	// PutPart stores part n of an upload, replacing any earlier part with that number.
 	PutPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int, size int64,
-		body object.Body) (object.PartInfo, error)
+		body object.Body, opts object.PartOptions) (object.PartInfo, error)
 	// CopyPart is like PutPart, but copies the data from an existing object.
 	CopyPart(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID, n int,
-		src object.CopySource) (object.PartInfo, error)
+		src object.CopySource, opts object.PartOptions) (object.PartInfo, error)
 	// CompleteUpload assembles the object from its parts. Repeating the call with the same parts returns the
 	// same object.
 	CompleteUpload(ctx context.Context, b *bucket.Bucket, k object.Key, u object.UploadID,

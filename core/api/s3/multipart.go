@@ -97,7 +97,8 @@ func (c *request) uploadPart() error {
 	if err := c.reservePartQuota(body.size); err != nil {
 		return err
 	}
-	part, err := c.h.objects.PutPart(c.uploadContext(c.ctx), c.bucket.ID, c.key, id, n, body.size, body)
+	part, err := c.h.objects.PutPart(c.ctx, c.bucket.ID, c.key, id, n, body.size, body,
+		object.PartOptions{Deduplicate: c.mayDeduplicate()})
 	if err != nil {
 		return body.preferReadError(err)
 	}

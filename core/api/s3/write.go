@@ -34,7 +34,8 @@ func (c *request) putObject() error {
 	if err := c.reserveObjectQuota(headers, body.size); err != nil {
 		return err
 	}
-	info, err := c.h.objects.Put(c.uploadContext(c.ctx), &c.bucket, c.key, object.WithModified(headers, c.modified),
+	c.write.Deduplicate = c.mayDeduplicate()
+	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, object.WithModified(headers, c.modified),
 		body.size, body, c.write)
 	if err != nil {
 		return body.preferReadError(err)

@@ -93,7 +93,7 @@ type blockCopier struct {
 
 // copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
 func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
-	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1)
+	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1, false)
 	if err != nil {
 		return Info{}, err
 	}
@@ -177,7 +177,7 @@ func (c *blockCopier) addSegment(ref block.Ref, segment int, hashes []byte) erro
 // Errors: as Get for the source and as PutPart for the destination; ErrInvalidRange; any error from
 // src.Check.
 func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int,
-	src CopySource) (PartInfo, error) {
+	src CopySource, opts PartOptions) (PartInfo, error) {
 	if err := s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
 		return PartInfo{}, err
 	}
@@ -200,5 +200,5 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 		return PartInfo{}, err
 	}
 	defer r.Close()
-	return s.PutPart(ctx, b, k, id, n, end-src.Start, src.Body(io.Reader(r)))
+	return s.PutPart(ctx, b, k, id, n, end-src.Start, src.Body(io.Reader(r)), opts)
 }

@@ -87,7 +87,7 @@ func TestEncryptedParts(t *testing.T) {
 				return err
 			}
 			part := func(n int, data []byte, key *ssec.Key) error {
-				_, err := s.PutPart(ctx, testBucket, name, id, n, int64(len(data)), secret(data, key))
+				_, err := s.PutPart(ctx, testBucket, name, id, n, int64(len(data)), secret(data, key), PartOptions{})
 				return err
 			}
 			err = errors.Join(part(2, two, aliceKey), part(1, two, aliceKey), part(1, one, aliceKey))
@@ -208,7 +208,7 @@ func TestEncryptedAtRest(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = s.PutPart(ctx, testBucket, "upload", id, 1, int64(len(text)), secret(text, key))
+		_, err = s.PutPart(ctx, testBucket, "upload", id, 1, int64(len(text)), secret(text, key), PartOptions{})
 		if err != nil {
 			return err
 		}

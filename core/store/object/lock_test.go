@@ -165,7 +165,7 @@ func TestLockOfUploads(t *testing.T) {
 			if up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil, lock); err != nil {
 				return err
 			}
-			_, err = s.PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")))
+			_, err = s.PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")), PartOptions{})
 			return err
 		})
 		var v string

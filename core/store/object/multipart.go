@@ -132,7 +132,7 @@ func (s *Store) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id Upl
 // wrong SSE-C key; any error from body; *quorum.Error.
 // Cost: about 1 round trip after the last byte with a speculative commit, else 2.
 func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id UploadID, n int, size int64,
-	body Body) (PartInfo, error) {
+	body Body, opts PartOptions) (PartInfo, error) {
 	if n < 1 || n > PartMax {
 		return PartInfo{}, fmt.Errorf("part number %d: %w: want 1 to %d", n, ErrInvalidPart, PartMax)
 	}
@@ -145,7 +145,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
 	}
-	w, err := s.newUploadWriter(ctx, b, ref, key, size)
+	w, err := s.newUploadWriter(ctx, b, ref, key, size, opts.Deduplicate)
 	if err != nil {
 		return PartInfo{}, err
 	}

@@ -35,7 +35,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 
 func (u *uploadTest) part(ctx context.Context, s *Store, n int, data []byte) (PartRef, error) {
 	info, err := s.PutPart(ctx, testBucket, u.k, u.id, n, int64(len(data)),
-		etagBody{bytes.NewReader(data), tagOf(data)})
+		etagBody{bytes.NewReader(data), tagOf(data)}, PartOptions{})
 	return PartRef{Number: n, ETag: info.ETag}, err
 }
 
@@ -317,7 +317,7 @@ func TestLatePart(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, -1, body)
+		_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, -1, body, PartOptions{})
 		return err
 	})
 	if !errors.Is(err, ErrNoSuchUpload) {
@@ -354,7 +354,7 @@ func TestCopyPart(t *testing.T) {
 		err := n.do(func(ctx context.Context, s *Store) error {
 			info, err := s.CopyPart(ctx, testBucket, u.k, u.id, 1, CopySource{Bucket: testBucket, Key: "src",
 				Start: r.start, End: r.end, Check: func(Info) error { return nil },
-				Body: func(src io.Reader) Body { return &tagged{Reader: src} }})
+				Body: func(src io.Reader) Body { return &tagged{Reader: src} }}, PartOptions{})
 			if err == nil && (info.Size != end-r.start || info.ETag != tagOf(data[r.start:end])) {
 				err = fmt.Errorf("%+v", info)
 			}

@@ -1,21 +1,6 @@
 package object
 
-import (
-	"context"
-
-	"granary/core/store/bucket"
-)
-
-type deduplicationKey struct{}
-
-// WithDeduplication returns a context under which Put and PutPart do not send blocks that the bucket already
-// holds. The time that this saves reveals whether the bucket holds some content, so use it only for callers who
-// may read the whole bucket.
-func WithDeduplication(ctx context.Context) context.Context {
-	return context.WithValue(ctx, deduplicationKey{}, true)
-}
-
-func allowsDeduplication(ctx context.Context) bool { return ctx.Value(deduplicationKey{}) != nil }
+import "granary/core/store/bucket"
 
 // WriteOptions are the per-request parameters of a write. The zero value writes unconditionally, with the
 // bucket's default retention and no legal hold.
@@ -27,6 +12,15 @@ type WriteOptions struct {
 	Lock LockState
 	// Cause is reported in the change feed. Copy sets it itself.
 	Cause Cause
+	// Deduplicate allows Put not to send blocks that the bucket already holds. The time that this saves reveals
+	// whether the bucket holds some content, so set it only for callers who may read the whole bucket.
+	Deduplicate bool
+}
+
+// PartOptions are the per-request parameters of the upload of a part. The zero value sends every block.
+type PartOptions struct {
+	// Deduplicate is as in WriteOptions.
+	Deduplicate bool
 }
 
 // objectWrite holds the destination and the resolved options of a write that creates an object.

@@ -106,7 +106,7 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 	if eof {
 		expected = int64(len(first.Data))
 	}
-	g, err := s.newUploadWriter(ctx, b, ref, key, expected)
+	g, err := s.newUploadWriter(ctx, b, ref, key, expected, w.Deduplicate)
 	if err != nil {
 		first.Release()
 		return Info{}, err

@@ -155,7 +155,7 @@ func TestReclaim(t *testing.T) {
 			return err
 		}
 		for _, n := range []int{1, 1, 2, 3} { // the first twice, the third not needed
-			_, err := s.PutPart(ctx, testBucket, "multi", id, n, int64(len(part)), newBody(part))
+			_, err := s.PutPart(ctx, testBucket, "multi", id, n, int64(len(part)), newBody(part), PartOptions{})
 			if err != nil {
 				return err
 			}
@@ -167,7 +167,7 @@ func TestReclaim(t *testing.T) {
 		}
 		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, LockState{})
 		if err == nil {
-			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]))
+			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]), PartOptions{})
 		}
 		if err == nil {
 			err = s.AbortUpload(ctx, testBucket, "aborted", gone)
@@ -178,7 +178,7 @@ func TestReclaim(t *testing.T) {
 		for range abortBatchMax + 1 { // left unfinished in a bucket that is deleted
 			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, LockState{})
 			if err == nil {
-				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]))
+				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]), PartOptions{})
 			}
 			if err != nil {
 				return err

@@ -134,7 +134,7 @@ func completeAfterMissedPart(t *testing.T, mutants ...string) error {
 	u := c.upload("k")
 	putPart := func(data string) func(context.Context, *Store) error {
 		return func(ctx context.Context, s *Store) error {
-			_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, int64(len(data)), newBody([]byte(data)))
+			_, err := s.PutPart(ctx, testBucket, u.k, u.id, 1, int64(len(data)), newBody([]byte(data)), PartOptions{})
 			return err
 		}
 	}

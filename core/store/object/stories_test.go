@@ -173,7 +173,8 @@ func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
 			return err
 		}
 		for range times {
-			if _, err := s.PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data)); err != nil {
+			if _, err := s.PutPart(ctx, testBucket, k, id, 1, int64(len(data)), newBody(data),
+				PartOptions{}); err != nil {
 				return err
 			}
 		}

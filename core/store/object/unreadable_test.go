@@ -45,7 +45,7 @@ func (n *testNode) object(k Key, part []byte) (id UploadID) {
 			return err
 		}
 		for i := range 3 {
-			_, err := s.PutPart(ctx, testBucket, k, id, i+1, int64(len(part)), newBody(part))
+			_, err := s.PutPart(ctx, testBucket, k, id, i+1, int64(len(part)), newBody(part), PartOptions{})
 			if err != nil {
 				return err
 			}
@@ -71,7 +71,7 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 			_, first := put(ctx, s, "inline", []byte("old"))
 			_, second := put(ctx, s, "long", long)
 			if aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, LockState{}); err == nil {
-				_, err = s.PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]))
+				_, err = s.PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]), PartOptions{})
 			}
 			return errors.Join(first, second, err)
 		})
@@ -241,7 +241,7 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	told, uploaded := rt.NewFuture[struct{}](a.Env), false
 	a.Env.Go("slow part", func() {
 		_, err := a.store.PutPart(a.Env.Background(), testBucket, "k", id, 1, int64(len(data)),
-			slowBody{bytes.NewReader(data), told})
+			slowBody{bytes.NewReader(data), told}, PartOptions{})
 		uploaded = err == nil
 	})
 	c.Run(10 * time.Second)

@@ -170,9 +170,9 @@ func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.P
 }
 
 // newUploadWriter returns a writer that stores blocks for the owner in ref. size is the content length, or -1
-// if unknown.
+// if unknown. deduplicate is WriteOptions.Deduplicate.
 func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref block.Ref, key *ssec.Key,
-	size int64) (*uploadWriter, error) {
+	size int64, deduplicate bool) (*uploadWriter, error) {
 	began, err := s.clock.Now(ctx)
 	if err != nil {
 		return nil, err
@@ -180,7 +180,7 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	ref.Bucket = b
 	// SSE-C encrypts with a random salt, so such blocks are never duplicates.
 	upload := s.blocks.NewUpload(block.UploadOptions{SingleBlock: size >= 0 && size <= s.blockCapacity(key),
-		Deduplicate: key == nil && allowsDeduplication(ctx)})
+		Deduplicate: key == nil && deduplicate})
 	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)))
 	return &uploadWriter{boundedTasks: tasks, s: s, upload: upload, ref: ref, key: key,
 		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
