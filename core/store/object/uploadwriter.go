@@ -268,32 +268,43 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 	if err != nil {
 		return err
 	}
+
 	blocks, err := g.awaitPendingBlocks(ctx)
 	if err != nil {
 		return err
 	}
 	ready := g.doneFuture(g.s.env, g.s.group, timing.From(ctx).Begin(timing.Blocks))
+
 	var unknown error // error of a speculative commit that may have been merged
 	if len(blocks) > 0 {
 		needs, err := block.MarshalPending(blocks)
 		if err != nil {
 			return err
 		}
+
 		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
 		g.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
 		case timedOut && !ready.Done() && table.ConsistencyOf(ctx) != table.Monotonic:
+			// The commit timed out while the blocks were still on their way, so the replicas were probably just
+			// waiting for them. Commit again once they are durable, but remember that this attempt may yet be merged.
 			g.s.env.Sometimes("a batch sent ahead ran out of time", true)
 			unknown = err
 		case timedOut || !errors.Is(err, table.ErrPrecondition):
+			// The outcome is final: committed if err is nil, unknown if a replica may have merged the rows, and
+			// otherwise a failure that durable blocks would not cure.
 			return err
 		default:
+			// No replica could confirm the blocks, so none has merged the rows, and it is safe to send them again.
 			g.s.env.Sometimes("a batch sent ahead was refused everywhere", true)
 		}
 	}
+
 	if _, err = ready.Get(ctx); err == nil {
 		err = write(with, nil)
 	}
+
+	// A definite failure of the second attempt does not undo the first, which may still become visible.
 	if err != nil && unknown != nil {
 		return unknown
 	}
