@@ -152,11 +152,11 @@ func TestWarnings(t *testing.T) {
 			w.cluster.status.Nodes[1].Zone = "paris"
 		},
 		"there (zone lyon) is offline: bring it back online; if it is permanently lost, add a new node with " +
-			"granary node invite, then run granary layout remove there and granary layout apply": func(w *world) {
+			"granary node invite, then run granary layout remove aiaaaaaa and granary layout apply": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Connected = false
 		},
-		"if it is permanently lost, granary node accept-loss there": func(w *world) {
+		"if it is permanently lost, granary node accept-loss aiaaaaaa --yes": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Connected = false
 			w.cluster.status.Undecided = "2 of 3 zones must be heard, missing zone lyon"

@@ -31,7 +31,8 @@ func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 func describeLags(lags []assignment.Lag, command string) (warnings health.Warnings) {
 	for i, l := range lags {
 		if i == lagWarningsMax {
-			warnings.Add("bucket-behind", command, "%d more are behind: see granary bucket %s", len(lags)-i, command)
+			warnings.Add("bucket-behind", command, "%d more are behind: see granary bucket %s BUCKET",
+				len(lags)-i, command)
 			break
 		}
 		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))

@@ -29,17 +29,23 @@ func (h *Handler) listNodes(r request, _ NoBody) ([]Node, error) {
 
 // DuplicateNameWarnings returns a warning for each name that several nodes share, ordered by name.
 func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
-	ids := map[string][]string{}
+	ids, offline := map[string][]string{}, map[string]string{}
 	for _, n := range nodes {
 		if n.Name != "" && !n.Removed {
 			ids[n.Name] = append(ids[n.Name], fmt.Sprintf("%.8s", n.ID))
+			if !n.Connected && !n.Connecting {
+				offline[n.Name] = n.ID
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
-		if len(ids[name]) > 1 {
-			warnings.Add("duplicate-name", name, "nodes %s share the name %s, so commands need their IDs: "+
-				"give each a unique name under [node] in its granary.toml, and restart it", joinNames(ids[name]), name)
+		remedy := "give each a unique name under [node] in its granary.toml, and restart it"
+		if id := offline[name]; id != "" {
+			remedy = fmt.Sprintf("if the offline one has been replaced, run granary node remove %.8s once no layout "+
+				"uses it; otherwise %s", id, remedy)
 		}
+		warnings.AddIf(len(ids[name]) > 1, "duplicate-name", name,
+			"nodes %s share the name %s, so commands need their IDs: %s", joinNames(ids[name]), name, remedy)
 	}
 	return warnings
 }
@@ -67,7 +73,7 @@ func (h *Handler) findNode(c membership.Status, nameOrID string) (membership.Nod
 	}
 	return membership.NodeStatus{}, &Error{Status: http.StatusConflict, Code: "ambiguous_node",
 		Message: "more than one node matches " + nameOrID,
-		Hint:    "use a longer prefix of the node's ID: see granary status"}
+		Hint:    "use the node's ID, or a longer prefix of it: see granary status"}
 }
 
 func (h *Handler) removeNode(r request, _ NoBody) (EmptyResponse, error) {

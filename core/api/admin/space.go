@@ -103,7 +103,8 @@ func spaceWarnings(nodes []health.NodeSpace) health.Warnings {
 		remedy := "enlarge its disks"
 		switch {
 		case n.Used+n.Free >= n.Capacity:
-			remedy = "raise its capacity with granary layout assign " + n.Name + " --capacity SIZE"
+			remedy = fmt.Sprintf("raise its capacity with granary layout assign %.8s --capacity SIZE and granary "+
+				"layout apply", n.ID)
 		case n.Other > n.Used:
 			remedy = "remove other files from its disks, which use more space than granary does"
 		}

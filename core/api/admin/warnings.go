@@ -137,7 +137,7 @@ func (h *Handler) peerWarnings(c membership.Status) (list health.Warnings) {
 		reported := panicWarnings("node "+displayName(n), n.Panics)
 		reported.AddIf(n.Disks&membership.DisksFull != 0, "disk-full", "", "a disk of node %s is full, so the node "+
 			"rejects new data: free up space or enlarge the disk; to place less data on it, run granary layout "+
-			"assign %[1]s --capacity SIZE and granary layout apply", displayName(n))
+			"assign %s --capacity SIZE and granary layout apply", displayName(n), n.ID.Short())
 		reported.AddIf(n.Disks&membership.DisksFailed != 0, "disk-failed", "",
 			"a disk of node %s failed: run granary status on that node for details", displayName(n))
 		list = append(list, reported.ObservedBy(n.ID.String())...)
@@ -165,7 +165,8 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 	}
 	for _, n := range c.Nodes {
 		list.AddIf(n.Lost && !n.Removed, "node-lost", n.ID.String(),
-			"node %s is marked lost: remove it with granary node remove once no layout uses it", displayName(n))
+			"node %s is marked lost: remove it with granary node remove %s once no layout uses it", displayName(n),
+			n.ID.Short())
 		list.AddIf(c.Change == nil && n.Partitions > 0 && !n.Lost && n.Synced < c.Layout.Number, "node-syncing",
 			n.ID.String(), "node %s is still syncing and does not serve as a replica until it has finished: see "+
 				"granary job list on that node", displayName(n))
@@ -179,8 +180,8 @@ func underReplicationRemedy(c membership.Status) string {
 	markedLost := func(n membership.NodeStatus) bool { return n.Partitions > 0 && n.Lost }
 	switch {
 	case c.Undecided != "": // without a quorum no new layout can replace them
-		return "bring the offline nodes back online; if that is impossible, granary node accept-loss NODE lets " +
-			"the cluster continue without a node and the data that only it held"
+		return "bring the offline nodes back online; if that is impossible, granary node accept-loss NODE --yes " +
+			"lets the cluster continue without a node and the data that only it held"
 	case slices.ContainsFunc(c.Nodes, down):
 		return "bring the offline nodes back online; to replace a permanently lost node, add a new one, then " +
 			"run granary layout remove NODE and granary layout apply"
@@ -190,17 +191,18 @@ func underReplicationRemedy(c membership.Status) string {
 	return "the syncing nodes are creating more replicas: see granary job list on those nodes"
 }
 
-// replacementRemedy returns advice on how to replace a node that will not come back.
+// replacementRemedy returns advice on how to replace a node that will not come back. The commands use its ID,
+// because the replacement may have taken its name by the time they are run.
 func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided != "" { // without a quorum no new layout can replace it
-		return fmt.Sprintf("granary node accept-loss %s lets the cluster continue without it and the data that "+
-			"only it held", displayName(n))
+		return fmt.Sprintf("granary node accept-loss %s --yes lets the cluster continue without it and the "+
+			"data that only it held", n.ID.Short())
 	}
 	remedy := fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
-		"layout apply", displayName(n))
+		"layout apply", n.ID.Short())
 	if c.Change != nil { // an interrupted upload is enough to make the migration wait for the node
-		remedy += fmt.Sprintf("; if the current migration makes no progress, granary node accept-loss %s lets it "+
-			"finish without the data that only this node held", displayName(n))
+		remedy += fmt.Sprintf("; if the current migration makes no progress, granary node accept-loss %s --yes "+
+			"lets it finish without the data that only this node held", n.ID.Short())
 	}
 	return remedy
 }

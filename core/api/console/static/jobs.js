@@ -100,8 +100,8 @@ function togglePause(j) {
     submitLabel: verb,
     cliCommand: () =>
       j.paused
-        ? command`granary job resume ${j.name} --node ${displayName(j.node)}`
-        : command`granary job pause ${j.name} --node ${displayName(j.node)}`,
+        ? command`granary job resume ${j.name} --node ${j.node.id.slice(0, 8)}`
+        : command`granary job pause ${j.name} --node ${j.node.id.slice(0, 8)}`,
     run: () => callAPI("POST", path`jobs/${j.name}/${verb.toLowerCase()}?node=${j.node.id}`),
   });
 }

@@ -337,6 +337,6 @@ export async function showNodeDetails(n) {
     ),
     h("div.row", h("h3", "Stopping this node"), badge(tone, headline)),
     reasons.map(asParagraph),
-    command`granary node stop-check --dry-run ${displayName(n)}`,
+    command`granary node stop-check --dry-run ${n.id.slice(0, 8)}`,
   ]);
 }
