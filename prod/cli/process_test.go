@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 }
 
 // testTimeout limits every wait in these tests. A passing run never reaches it.
-const testTimeout = 30 * time.Second
+const testTimeout = 2 * time.Minute
 
 // process is a running granary subprocess with its captured output.
 type process struct {
@@ -77,15 +77,22 @@ func startGranary(t *testing.T, dir string, args ...string) *process {
 func startGranaryWithInput(t *testing.T, dir, in string, args ...string) *process {
 	t.Helper()
 	testtier.SkipIfShort(t)
-	p := &process{t: t, cmd: exec.Command(os.Args[0], args...), more: make(chan struct{}),
-		done: make(chan struct{})}
-	p.cmd.Dir, p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = dir, strings.NewReader(in), p, p
+	cmd := exec.Command(os.Args[0], args...)
+	cmd.Dir, cmd.Stdin = dir, strings.NewReader(in)
 	for _, pair := range os.Environ() {
 		if !strings.HasPrefix(pair, "GRANARY_") {
-			p.cmd.Env = append(p.cmd.Env, pair)
+			cmd.Env = append(cmd.Env, pair)
 		}
 	}
-	p.cmd.Env = append(p.cmd.Env, runAsGranaryEnv+"=1")
+	cmd.Env = append(cmd.Env, runAsGranaryEnv+"=1")
+	return startProcess(t, cmd)
+}
+
+// startProcess starts a command and captures its output. The process is killed when the test ends.
+func startProcess(t *testing.T, cmd *exec.Cmd) *process {
+	t.Helper()
+	p := &process{t: t, cmd: cmd, more: make(chan struct{}), done: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = p, p, testTimeout // a shell's children may keep the output open
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

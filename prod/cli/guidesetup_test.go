@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+
+	"granary/core/api/admin"
+)
+
+type hooks = map[string]func(*sandbox)
+
+// withBuckets returns commands that create the access key "me", its buckets, and a folder of files to upload.
+func withBuckets(names string) string {
+	return "granary key create me --create-buckets --set-dates\n" +
+		regexp.MustCompile(`(\S+) ?`).ReplaceAllString(names, "granary bucket create $1 --owner me\n") +
+		"mkdir -p files/2026 files/documents; echo x | tee files/cat.jpg files/2026/cat.jpg files/documents/a\n"
+}
+
+const (
+	withObjects = "granary import files photos\n"
+	// readPolicyJSON stands for the identity policies that the guides leave to the reader.
+	readPolicyJSON = `'{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:GetObject",` +
+		`"Resource":"arn:aws:s3:::photos/*"}}'`
+)
+
+func noNodes(*sandbox)     {}
+func useOwnKey(s *sandbox) { s.useKey("me") }
+
+// defines returns a function that defines placeholders. Its arguments are pairs of a placeholder and its value.
+func defines(pairs ...string) func(*sandbox) {
+	return func(s *sandbox) { s.values = slices.Concat(pairs, s.values) }
+}
+
+// defineRemoteStore makes the current node and one of its keys the other store of later commands.
+func defineRemoteStore(s *sandbox, key string) {
+	vars := s.clientSettings(key)
+	for _, host := range []string{"s3.example.org", "s3.example.net", "old.example.org"} {
+		s.define("https://"+host, vars["AWS_ENDPOINT_URL"])
+		s.define("https://"+host+":3900", vars["AWS_ENDPOINT_URL"])
+		s.define("https://"+host+":3904", vars["K2V_ENDPOINT"])
+	}
+	defines("--key KEY", "--key "+vars["AWS_ACCESS_KEY_ID"], "--region garage", "--region us-east-1",
+		"--region eu-1", "--region us-east-1", "/mnt/elsewhere/", "./")(s)
+	s.secret = vars["AWS_SECRET_ACCESS_KEY"]
+}
+
+// withRemoteStore returns a function that starts another store, prepares it, and then starts a single node.
+func withRemoteStore(setup string) func(*sandbox) {
+	return func(s *sandbox) {
+		s.startSingleNode("remote")
+		s.run(setup)
+		defineRemoteStore(s, "me")
+		s.startSingleNode("oak")
+	}
+}
+
+// startReceiver returns the address of a server that accepts all alerts and events.
+func startReceiver(s *sandbox) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte("{}"))
+	}))
+	s.t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+func adminURL(s *sandbox) string {
+	return s.awaitStatus(func(admin.Status) bool { return true }).Console.URL
+}
+
+// requestDelayedOperation makes the new token "stolen" ask for an operation that object lock delays, and returns the
+// ID of the request.
+func requestDelayedOperation(s *sandbox) string {
+	token := s.find(`granary-admin-\S+`, "granary token create stolen --scope admin")
+	s.run("! GRANARY_ADMIN_TOKEN=" + token + " granary node invite --admin " + adminURL(s))
+	return s.find(`object-lock cancel (\S+)`, "granary status")
+}
+
+// loseNode stops a node, and waits until the current node has noticed.
+func loseNode(s *sandbox, name string) {
+	s.stopNode(name)
+	s.awaitStatus(func(status admin.Status) bool {
+		return slices.ContainsFunc(status.Nodes, func(n admin.Node) bool { return n.Name == name && !n.Connected })
+	})
+}
+
+// checkHomeFolder checks that a user has everything that clients need in their own folder, and nothing in another.
+func checkHomeFolder(s *sandbox, name string) {
+	s.expectAccess("allowed", "user/"+name+" s3:GetBucketLocation home")
+	s.expectAccess("allowed", "user/"+name+" s3:ListBucket home --prefix "+name+"/")
+	for _, request := range []string{"s3:ListBucket home", "s3:ListBucket home --prefix " + name,
+		"s3:ListBucket home --prefix ben/", "s3:ListBucketMultipartUploads home", "s3:GetObject home/ben/a"} {
+		s.expectAccess("denied", "user/"+name+" "+request)
+	}
+}
+
+// checkBackupKey checks that a key can delete objects in the bucket vault, but cannot destroy their versions.
+func checkBackupKey(s *sandbox, key string) {
+	s.expectAccess("allowed", key+" s3:DeleteObject vault/a")
+	s.expectAccess("denied", key+" s3:DeleteObjectVersion vault/a")
+	s.expectAccess("denied", key+" s3:PutLifecycleConfiguration vault")
+}
+
+var guides = map[string]guide{
+	"access-control": {
+		setup: withBuckets("photos media") + withObjects + "granary key create ben; cp files/cat.jpg .",
+		files: map[string]string{"access.toml": "[keys.anna]"},
+		before: hooks{"aws s3api": useOwnKey,
+			"granary apply": func(s *sandbox) { s.run("granary key delete anna") }}, // the file is an alternative
+	},
+	"alerts": {before: hooks{"alert add": func(s *sandbox) {
+		s.define("ntfy.example.org/my-secret-topic", startReceiver(s)+"/topic?scheme=http")
+	}}},
+	"backup": {
+		start: withRemoteStore(withBuckets("photos-copy")),
+		setup: withBuckets("photos notes") + withObjects + "granary mail user add alice@example.org",
+		before: hooks{
+			"init --from":    func(s *sandbox) { s.stopNode("oak"); s.at = "" },
+			"granary import": useOwnKey,
+			"granary restore": func(s *sandbox) {
+				s.stopNode(s.at)
+				s.run("cd " + s.at + "; mkdir -p snapshots; cp metadata.db snapshots/2026-11-26T23-00-13.120Z.db")
+			},
+		},
+	},
+	"backup-bucket": {before: hooks{
+		"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal
+		"key create replica": func(s *sandbox) {
+			checkBackupKey(s, "backup")
+			s.run("mkdir -p files/documents; echo x > files/documents/a; granary import files vault --skip dates")
+			s.startSingleNode("remote")
+		},
+		"bucket replicate": func(s *sandbox) {
+			checkBackupKey(s, "replica")
+			defineRemoteStore(s, "replica")
+			s.at = "oak"
+		},
+	}, check: func(s *sandbox) {
+		s.run("granary bucket allow vault --key backup --delete-versions")
+		s.expectAccess("allowed", "backup s3:DeleteObjectVersion vault/a")
+		s.at = "remote"
+		s.awaitStatus(func(status admin.Status) bool { return status.Stored.Versions > 0 })
+	}},
+	"change-layout": {start: (*sandbox).startCluster, before: hooks{
+		"layout remove": func(s *sandbox) { s.define("NODE", "beta"); s.awaitSettled() },
+		"node remove":   (*sandbox).awaitSettled,
+	}},
+	"disk-space":     {before: hooks{"layout assign": defines("NODE", "oak", "SIZE", "3G")}},
+	"erasure-coding": {start: (*sandbox).startCluster, setup: withBuckets("archive")},
+	"event-notifications": {setup: withBuckets("photos"), before: hooks{"bucket notify": func(s *sandbox) {
+		s.define("https://example.org", "http://"+startReceiver(s))
+		useOwnKey(s)
+	}}},
+	"expand-single-node": {before: hooks{
+		"granary init": func(s *sandbox) {
+			s.startNode("node1", "granary server --dev")
+			s.stopNode("node1")
+			delete(s.nodes, "node1") // so that the next node gets its directory
+			s.at = ""
+		},
+		"--replicas 2": func(s *sandbox) {
+			s.awaitStatus(func(status admin.Status) bool { return status.Cluster.Replicas == 3 })
+			s.at = "oak"
+			s.startNode("elm", "granary join TOKEN --zone lyon")
+		},
+	}},
+	"hardening": {setup: withBuckets("vault")},
+	"import": {
+		start:  withRemoteStore(withBuckets("photos music") + withObjects),
+		setup:  "granary key create me; mkdir -p drive/cat.jpg pictures; touch drive/cat.jpg/xl.meta pictures/a",
+		before: hooks{"granary import": defines("/mnt/drive1/photos", "drive", "/srv/", "./")},
+		skip:   map[string]string{"--garage-admin": "it needs Garage", "user import": "it needs MinIO"},
+	},
+	"install":   {start: noNodes, before: hooks{"--replicas 3 --zone": func(s *sandbox) { s.at = "" }}},
+	"lifecycle": {setup: withBuckets("photos logs")},
+	"mail": {
+		start: withRemoteStore(withBuckets("backups") + "granary key create replica"),
+		before: hooks{
+			"server --dev":   func(s *sandbox) { s.at = "" },
+			"mail user list": func(s *sandbox) { s.run("granary mail user add bob@example.org") },
+			"alias bob":      func(s *sandbox) { s.run("granary mail user add bob@example.org") },
+			"backup restore": func(s *sandbox) { s.define("--at 2d", "--at 0s"); s.startSingleNode("restored") },
+			"create mail-ID": func(s *sandbox) {
+				s.define("mail-ID", s.find(`mail-\w+`, "granary bucket list"))
+				s.at = "remote"
+				s.run("granary mail user list")
+			},
+			"replicate mail-ID": func(s *sandbox) { defineRemoteStore(s, "replica"); s.at = "restored" },
+			"key delete replica": func(s *sandbox) {
+				s.at = "remote"
+				s.run("granary mail user add carol@example.org") // in place of replicating the bucket mail too
+			},
+			"key create alice": func(s *sandbox) { s.at = "oak" },
+			"mail init":        func(s *sandbox) { s.useKey("alice") },
+		},
+		skip: map[string]string{"mbsync -c": "it needs mbsync", "mail import": "it needs another IMAP server",
+			"mail serve": "it needs a relay and fixed ports"},
+	},
+	"monitoring": {before: hooks{"curl": func(s *sandbox) { s.define("http://127.0.0.1:3903", adminURL(s)) }}},
+	"object-lock": {
+		setup: withBuckets("vault"),
+		before: hooks{
+			"aws s3 rm": func(s *sandbox) {
+				checkBackupKey(s, "backup")
+				s.run("granary import files vault --skip dates")
+				s.define("aws ", `eval "$(granary env --key backup)"; aws `)
+				s.define("2026-12-21T16:49:13Z", "0s")
+			},
+			"object-lock cancel": func(s *sandbox) { defines("ID", requestDelayedOperation(s), "NAME", "stolen")(s) },
+		},
+		skip: map[string]string{"delete-objects": "it is an example of an error", "restic": "there is no repository"},
+	},
+	"offline-reads": {setup: withBuckets("photos")},
+	"plan-layout": {
+		start: func(s *sandbox) {
+			s.startCluster()
+			s.startNode("joe", "granary join TOKEN --zone lyon")
+			defines("3T", "3G", "assign eve", "assign gamma")(s)
+		},
+		files: map[string]string{"cluster.toml": "node = ["},
+		before: hooks{
+			// The transcript repeats the first commands.
+			"plan --bandwidth": defines("granary layout apply --version 2", "true"),
+			"assign eve":       (*sandbox).awaitSettled,
+		},
+	},
+	"quotas": {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
+	"recover": {start: (*sandbox).startCluster, before: hooks{"accept-loss": func(s *sandbox) {
+		s.startNode("delta", "granary join TOKEN --zone lille")
+		loseNode(s, "gamma")
+		s.define("NODE", "gamma")
+	}}},
+	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
+	"restart-nodes": {start: (*sandbox).startCluster},
+	"run-at-home":   {start: noNodes},
+	"security-incidents": {
+		start:  (*sandbox).startCluster,
+		setup:  "granary key create me; granary token create old --scope read",
+		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "NAME", "old")},
+	},
+	"share-links": {setup: withBuckets("photos"), before: hooks{"share delete": func(s *sandbox) {
+		s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
+	}}},
+	"single-sign-on": {
+		// The Ed25519 key is the example of RFC 8037. With fixed keys, no provider is contacted.
+		setup: `echo '{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a",` +
+			`"x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}' > jwks.json` + "\n" +
+			"granary user create anna; echo " + readPolicyJSON + " > deploy.json",
+		files: map[string]string{"home.json": "aws:username"},
+		before: hooks{"provider add": defines("--client-id granary", "--audience granary --jwks jwks.json",
+			"add github", "add --jwks jwks.json github")},
+		check: func(s *sandbox) {
+			s.run("granary group add family user/anna2")
+			checkHomeFolder(s, "anna2")
+		},
+	},
+	"slow-requests": {
+		setup:  withBuckets("photos") + "granary key create backup",
+		before: hooks{"socket=": defines("/var/lib/granary", "oak", "seconds=20", "seconds=1")},
+	},
+	"sse-c":   {setup: withBuckets("demo") + "echo x > file", before: hooks{"aws": useOwnKey}},
+	"upgrade": {start: (*sandbox).startCluster},
+	"users": {
+		setup: withBuckets("photos") + "granary user create ben; echo " + readPolicyJSON +
+			" | tee extra.json read-only.json notes.txt",
+		files: map[string]string{"home.json": "aws:username"},
+		before: hooks{"access explain": func(s *sandbox) {
+			key := s.find(`(GK\w+) .*laptop`, "granary key list")
+			s.define("KEY", key)
+			s.useKey(key)
+		}},
+		check: func(s *sandbox) { checkHomeFolder(s, "anna") },
+	},
+	"verify": {setup: withBuckets("photos") + withObjects, before: hooks{
+		"granary check": func(s *sandbox) { s.stopNode("oak") },
+	}},
+	"versioning": {setup: withBuckets("photos") + withObjects, before: hooks{"--at": defines("90m", "0s")}},
+	"website":    {setup: "granary key create me; mkdir public; echo x > public/index.html"},
+}
