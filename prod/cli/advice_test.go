@@ -45,7 +45,8 @@ func suggestedCommands(text string) (commands []string) {
 			}
 		}
 		for ; n < len(words) && (words[n] == "_" || strings.HasPrefix(words[n], "--")); n++ {
-			if slices.ContainsFunc(node.Flags, func(f *kong.Flag) bool { return "--"+f.Name == words[n] && !f.IsBool() }) {
+			takesValue := func(f *kong.Flag) bool { return "--"+f.Name == words[n] && !f.IsBool() }
+			if slices.ContainsFunc(node.Flags, takesValue) {
 				n++
 			}
 		}

@@ -227,9 +227,14 @@ var guides = map[string]guide{
 	},
 	"quotas": {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
 	"recover": {start: (*sandbox).startCluster, before: hooks{"accept-loss": func(s *sandbox) {
-		s.startNode("delta", "granary join TOKEN --zone lille")
+		loseNode(s, "beta")
 		loseNode(s, "gamma")
+		s.run("granary node accept-loss beta --yes")
 		s.define("NODE", "gamma")
+	}, "layout plan": func(s *sandbox) {
+		s.awaitStatus(func(status admin.Status) bool { return status.Ready })
+		s.startNode("delta", "granary join TOKEN --zone lyon")
+		s.startNode("epsilon", "granary join TOKEN --zone lille")
 	}}},
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},

@@ -23,7 +23,8 @@ func TestLifecycleRulesThatDeleteNeedConfirmation(t *testing.T) {
 		writeTestFile(t, filepath.Join(s.dir, "files", key), key)
 	}
 	s.run(0, "", "import DIR/files demo")
-	s.run(1, "(?s)at least 2 existing objects: 0 within a day.*--yes", "bucket lifecycle demo --prefix log/ --expire 9d")
+	s.run(1, "(?s)at least 2 existing objects: 0 within a day.*--yes",
+		"bucket lifecycle demo --prefix log/ --expire 9d")
 	s.run(0, "no lifecycle rules", "bucket lifecycle demo")
 	s.run(0, "^RULE", "bucket lifecycle demo --prefix tmp/ --expire 9d")
 	s.run(0, "at least 2 existing objects", "bucket lifecycle demo --prefix log/ --expire 9d --yes")

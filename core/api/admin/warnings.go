@@ -174,6 +174,9 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 	return list
 }
 
+// lossCaveat follows the advice to accept a loss, whose --yes skips the warning of the command itself.
+const lossCaveat = "; recent writes, deletions and revocations may then be undone"
+
 // underReplicationRemedy returns advice on how to restore missing replicas.
 func underReplicationRemedy(c membership.Status) string {
 	down := func(n membership.NodeStatus) bool { return n.Partitions > 0 && !n.Connected && !n.Lost }
@@ -181,7 +184,7 @@ func underReplicationRemedy(c membership.Status) string {
 	switch {
 	case c.Undecided != "": // without a quorum no new layout can replace them
 		return "bring the offline nodes back online; if that is impossible, granary node accept-loss NODE --yes " +
-			"lets the cluster continue without a node and the data that only it held"
+			"lets the cluster continue without a node and the data that only it held" + lossCaveat
 	case slices.ContainsFunc(c.Nodes, down):
 		return "bring the offline nodes back online; to replace a permanently lost node, add a new one, then " +
 			"run granary layout remove NODE and granary layout apply"
@@ -196,13 +199,13 @@ func underReplicationRemedy(c membership.Status) string {
 func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 	if c.Undecided != "" { // without a quorum no new layout can replace it
 		return fmt.Sprintf("granary node accept-loss %s --yes lets the cluster continue without it and the "+
-			"data that only it held", n.ID.Short())
+			"data that only it held", n.ID.Short()) + lossCaveat
 	}
 	remedy := fmt.Sprintf("add a new node with granary node invite, then run granary layout remove %s and granary "+
 		"layout apply", n.ID.Short())
 	if c.Change != nil { // an interrupted upload is enough to make the migration wait for the node
 		remedy += fmt.Sprintf("; if the current migration makes no progress, granary node accept-loss %s --yes "+
-			"lets it finish without the data that only this node held", n.ID.Short())
+			"lets it finish without the data that only this node held", n.ID.Short()) + lossCaveat
 	}
 	return remedy
 }
