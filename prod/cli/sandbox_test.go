@@ -107,15 +107,21 @@ var (
 // startNode runs init, join or server on the named machine, with free ports. The current node issues the join token.
 func (s *sandbox) startNode(name, command string) {
 	s.t.Helper()
-	command = advertiseFlag.ReplaceAllString(command, "--advertise "+freePort(s.t))
+	address, joins := freePort(s.t), joinToken.MatchString(command)
+	command = advertiseFlag.ReplaceAllString(command, "--advertise "+address)
 	command = joinToken.ReplaceAllStringFunc(command, func(string) string {
 		return s.find(`granary-join-\S+`, "granary node invite")
 	})
 	s.nodes[name] = s.start("exec env "+command, "GRANARY_DATA_FOLDER="+name, "GRANARY_NODE_NAME="+name,
-		"GRANARY_NODE_CAPACITY=2G", "GRANARY_PEERS_ADVERTISE="+freePort(s.t), "GRANARY_S3_LISTEN=127.0.0.1:0",
+		"GRANARY_NODE_CAPACITY=2G", "GRANARY_PEERS_ADVERTISE="+address, "GRANARY_S3_LISTEN=127.0.0.1:0",
 		"GRANARY_K2V_LISTEN=127.0.0.1:0", "GRANARY_WEB_LISTEN=127.0.0.1:0")
 	s.nodes[name].awaitOutput("This process is the node|Press Ctrl-C|is running in")
-	s.at = cmp.Or(s.at, name)
+	if s.at = cmp.Or(s.at, name); joins {
+		s.awaitStatus(func(status admin.Status) bool {
+			return slices.ContainsFunc(status.Nodes,
+				func(n admin.Node) bool { return n.Address == address && n.Connected })
+		})
+	}
 }
 
 func (s *sandbox) stopNode(name string) {
