@@ -129,6 +129,8 @@ type Config struct {
 	RemoveDelay time.Duration
 	// BlockSize is the size in bytes of the blocks of new objects; see object.Config. Only simulations set it.
 	BlockSize int
+	// Scan sizes the work of listings. Only tests set it.
+	Scan table.ScanLimits
 	// CodedSizeMin and TrimDelay are passed to block.Config. Only simulations set them.
 	CodedSizeMin int
 	TrimDelay    time.Duration
@@ -243,7 +245,7 @@ func (n *Node) createComponents(c Config) error {
 
 	rows := registerTables()
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
-		Quorum: n.quorum, UncountedStore: c.KV,
+		Quorum: n.quorum, UncountedStore: c.KV, Scan: c.Scan,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace: n.freeSpaceCheck(c.CheckFreeSpace), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
@@ -267,7 +269,9 @@ func (n *Node) createComponents(c Config) error {
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group, Cluster: n.cluster,
 		CheckStorageClasses: func() error { return n.cluster.RequireFeatureLevel(membership.LevelErasureCoding) },
-		Objects:             bucketContents{n.objects, n.items}})
+		// Uploads are aborted last, so that a bucket that is not empty keeps them.
+		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
+			n.items.CheckNoItems, n.objects.AbortUploads}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
@@ -325,26 +329,6 @@ func registerTables() *tableSet {
 	r.blocks = local.RegisterTables(&r.registry)
 	r.items = k2v.RegisterTables(&r.registry, r.buckets)
 	return r
-}
-
-// bucketContents combines the two kinds of data that a bucket can hold, S3 objects and K2V items, for bucket
-// deletion.
-type bucketContents struct {
-	objects *object.Store
-	items   *k2v.Store
-}
-
-// IsEmpty reports whether the bucket holds neither S3 objects nor K2V items.
-func (c bucketContents) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, error) {
-	if empty, err := c.objects.IsEmpty(ctx, b); err != nil || !empty {
-		return false, err
-	}
-	return c.items.Empty(ctx, b)
-}
-
-// AbortUploads aborts the bucket's multipart uploads in progress.
-func (c bucketContents) AbortUploads(ctx context.Context, b bucket.BucketID) error {
-	return c.objects.AbortUploads(ctx, b)
 }
 
 // rpcClock adapts the hybrid logical clock to rpc.Clock, which timestamps messages.

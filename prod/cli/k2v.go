@@ -214,12 +214,15 @@ func (c k2vListCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	found, err := k.ReadBatch(a.ctx, []k2v.Search{{PK: c.PK, Prefix: c.Prefix, Start: c.Start, End: c.End,
-		Limit: c.Limit, Reverse: c.Reverse, ConflictsOnly: c.Conflicts, Tombstones: c.Deleted}})
-	if err != nil {
-		return err
+	page := k2v.SearchResult{More: true, NextStart: c.Start}
+	for page.More && len(page.Items) == 0 {
+		found, err := k.ReadBatch(a.ctx, []k2v.Search{{PK: c.PK, Prefix: c.Prefix, Start: page.NextStart, End: c.End,
+			Limit: c.Limit, Reverse: c.Reverse, ConflictsOnly: c.Conflicts, Tombstones: c.Deleted}})
+		if err != nil {
+			return err
+		}
+		page = found[0]
 	}
-	page := found[0]
 	items := make([]k2vItemJSON, len(page.Items))
 	for i, item := range page.Items {
 		items[i] = k2vItemJSON(item)
@@ -253,11 +256,13 @@ func (c k2vIndexCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	page, err := k.ReadIndex(a.ctx, k2v.Search{Prefix: c.Prefix, Start: c.Start, End: c.End,
-		Limit:   c.Limit,
-		Reverse: c.Reverse})
-	if err != nil {
-		return err
+	page := k2v.IndexPage{More: true, NextStart: c.Start}
+	for page.More && len(page.Partitions) == 0 {
+		page, err = k.ReadIndex(a.ctx, k2v.Search{Prefix: c.Prefix, Start: page.NextStart, End: c.End,
+			Limit: c.Limit, Reverse: c.Reverse})
+		if err != nil {
+			return err
+		}
 	}
 	return a.printResult(page, func() {
 		t := a.newTable("PARTITION KEY", "ITEMS", "CONFLICTS", "VALUES", "BYTES")

@@ -69,6 +69,8 @@ type Options struct {
 	CheckRestart func(context.Context) (*config.Config, error)
 	// Signals, if not nil, holds the signals received before Run. Its capacity must be two.
 	Signals chan os.Signal
+
+	scan table.ScanLimits // lets tests get empty pages with few deleted keys
 }
 
 // Daemon is a running node, created by Start and shut down by Stop.
@@ -188,7 +190,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	}
 	gc := table.GCForRequestMax(c.Reclaim.RequestMax)
 	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk.Array,
-		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(),
+		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
 		CheckFreeSpace: d.space.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),

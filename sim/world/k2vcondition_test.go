@@ -163,7 +163,7 @@ func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				empty, err := n.K2VStore().Empty(ctx, b.ID)
+				empty, err := hasNoItems(ctx, n, b.ID)
 				if empty != (mutant != "") {
 					t.Errorf("mutant %q: the bucket is empty: %v", mutant, empty)
 				}

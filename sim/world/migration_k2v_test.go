@@ -231,7 +231,7 @@ func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 				return w.RunOn(ctx, w.Machines[3], func(ctx context.Context, n *node.Node) error {
 					b, err := n.Buckets().ByName(ctx, "photos")
 					if err == nil {
-						empty, err = n.K2VStore().Empty(ctx, b.ID)
+						empty, err = hasNoItems(ctx, n, b.ID)
 					}
 					return err
 				})

@@ -59,6 +59,8 @@ type Options struct {
 	PingInterval time.Duration
 	// GC configures tombstone garbage collection; the zero value disables it.
 	GC table.GCConfig
+	// Scan sizes the work of listings; the zero value selects the limits of production.
+	Scan table.ScanLimits
 	// StartTimeMax bounds the random delay between process start and opening the node.
 	StartTimeMax time.Duration
 	// LifecycleDay is the length of a day for lifecycle rules; zero means a calendar day.
@@ -196,7 +198,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool:    m.Disk.Spool,
 		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted,
-		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg,
+		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: w.opts.GC.Interval, Outbound: w.Outside.Client(env),
 		BlockSize: w.opts.BlockSize, CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,

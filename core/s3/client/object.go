@@ -246,16 +246,27 @@ func MultipartETag(parts []Part) string {
 
 // ListUploads returns the IDs of up to 1,000 incomplete multipart uploads for a key.
 func (b *Bucket) ListUploads(ctx context.Context, key string) (ids []string, err error) {
-	var doc struct {
-		Upload []struct{ Key, UploadId string }
-	}
-	err = b.getBucketXML(ctx, url.Values{"uploads": {""}, "prefix": {key}}, &doc)
-	for _, u := range doc.Upload {
-		if u.Key == key {
-			ids = append(ids, u.UploadId)
+	query := url.Values{"uploads": {""}, "prefix": {key}}
+	for {
+		var doc struct {
+			Upload                            []struct{ Key, UploadId string }
+			IsTruncated                       bool
+			NextKeyMarker, NextUploadIdMarker string
 		}
+		err = b.getBucketXML(ctx, query, &doc)
+		for _, u := range doc.Upload {
+			if u.Key == key {
+				ids = append(ids, u.UploadId)
+			}
+		}
+		// The key sorts before all others with its prefix. A store that ignores markers repeats the page.
+		if err != nil || !doc.IsTruncated || doc.NextKeyMarker != key ||
+			doc.NextUploadIdMarker == query.Get("upload-id-marker") {
+			return ids, err
+		}
+		query.Set("key-marker", key)
+		query.Set("upload-id-marker", doc.NextUploadIdMarker)
 	}
-	return ids, err
 }
 
 // CompleteUpload completes a multipart upload with the given parts. h may hold conditional headers.

@@ -142,6 +142,10 @@ func (w *Worker) checkDestination(ctx context.Context, b *bucket.Bucket, to buck
 		return err
 	}
 	local, err := w.Objects.ListUploads(ctx, b.ID, key, "", "", "", 1000)
+	for page := local; err == nil && page.Truncated; {
+		page, err = w.Objects.ListUploads(ctx, b.ID, key, "", page.NextKey, page.NextUpload, 1000)
+		local.Uploads = append(local.Uploads, page.Uploads...)
+	}
 	if abortErr := dest.AbortUpload(ctx, key, id); abortErr != nil {
 		w.Env.Warn("failed to abort the test upload at the replication destination", "bucket", b.Name, "err", abortErr)
 	}

@@ -27,22 +27,17 @@ type sourceVersionList struct {
 	complete bool
 }
 
-// readPage appends the next page of the key's versions.
+// readPage appends the next page of the key's versions, which may be empty.
 func (h *sourceVersionList) readPage(ctx context.Context) error {
 	if len(h.versions) >= versionsMax {
 		return errTooManyVersions
 	}
-	h.next.Prefix, h.next.Max = string(h.key), object.PageMax
+	h.next.Prefix, h.next.ExactKey, h.next.Max = string(h.key), true, object.PageMax
 	page, err := h.c.w.Objects.ListVersions(ctx, h.c.id, h.next)
 	if err != nil {
 		return err
 	}
-	for _, v := range page.Versions {
-		if h.complete = v.Key != h.key; h.complete { // the listing has reached a longer key with the same prefix
-			return nil
-		}
-		h.versions = append(h.versions, v)
-	}
+	h.versions = append(h.versions, page.Versions...)
 	h.complete = !page.Truncated
 	h.next.KeyMarker, h.next.VersionMarker = page.NextKey, page.NextVersion
 	return nil

@@ -42,6 +42,8 @@ type nameRecord struct {
 	ObjectLock bool `cbor:"6,keyasint,omitempty"`
 	// Consumers is the set of consumers of the bucket's object changes. Changing it increments WriteLock.
 	Consumers ChangeConsumers `cbor:"7,keyasint,omitempty"`
+	// Deletion is the progress of an unfinished deletion. It is zero unless Locked is set.
+	Deletion deletionProgress `cbor:"8,keyasint,omitzero"`
 }
 
 // toBucketRow converts the name record into a bucket row. For a live bucket, the row grants the owner all

@@ -29,15 +29,6 @@ import (
 // use half of the rate. All file lookups count as one address.
 const confirmRate = 40
 
-// ContentStore is the access to a bucket's content that bucket deletion needs.
-type ContentStore interface {
-	// IsEmpty reports whether a read quorum has no complete objects and no K2V items in the bucket.
-	IsEmpty(context.Context, BucketID) (bool, error)
-	// AbortUploads aborts all multipart uploads in progress in the bucket, which must be locked against
-	// writes.
-	AbortUploads(context.Context, BucketID) error
-}
-
 // FeatureGate reports which features all nodes of the cluster support. *membership.Cluster implements it.
 type FeatureGate interface {
 	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
@@ -52,8 +43,9 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
-	Objects   ContentStore
 	Cluster   FeatureGate
+	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
+	DeletionSteps []DeletionStep
 	// CheckStorageClasses fails while some nodes would drop default storage classes and lifecycle transitions.
 	CheckStorageClasses func() error
 }
@@ -70,7 +62,7 @@ type Store struct {
 	cluster    FeatureGate
 	policies   *policyCache
 	limits     *policyCache // separate, because any client can fill it with session policies
-	objects    ContentStore
+	deletion   []DeletionStep
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
 	running    runningRequests
 	buckets    *rowCache[bucketRow]
@@ -85,7 +77,7 @@ func New(c Config) *Store {
 	tables, rows := c.Tables, c.Rows
 	s := &Store{env: c.Env, tables: tables, rows: rows, registers: c.Registers, clock: c.Clock,
 		buckets: newRowCache[bucketRow](c.Env), keys: newRowCache[keyRow](c.Env),
-		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, objects: c.Objects,
+		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, deletion: c.DeletionSteps,
 		limiter:  limit.NewLimiter(c.Env, confirmRate, time.Second),
 		policies: newPolicyCache(c.Env), limits: newPolicyCache(c.Env), providers: newRowCache[providerRow](c.Env),
 		cluster: c.Cluster}
@@ -323,23 +315,22 @@ func fullGrant(stamp hlc.Stamp) crdt.LWW[uint8] {
 // Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before
 // checking that it is empty, and unlocks it if it is not.
 //
+// If the check takes too long because of tombstones, Delete fails with quorum.ErrUnavailable and leaves the bucket
+// locked. A retry within deletionTimeout, at any node, continues the check.
+//
 // Errors: ErrBucketNotEmpty; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error. After a
 // *quorum.Error the bucket may refuse writes for a few minutes and its uploads may have been aborted; if the
 // error matches quorum.ErrUnknown, the bucket may have been deleted.
 func (s *Store) Delete(ctx context.Context, b Bucket) error {
-	count, err := s.lockWrites(ctx, b)
+	count, progress, err := s.lockWrites(ctx, b)
 	if errors.Is(err, ErrNoSuchBucket) {
 		return err
 	}
-	empty := false
 	if err == nil {
-		empty, err = s.objects.IsEmpty(ctx, b.ID)
+		progress, err = s.runDeletionSteps(ctx, b, progress)
 	}
-	if err == nil && !empty {
-		err = fmt.Errorf("bucket %q: %w", b.Name, ErrBucketNotEmpty)
-	}
-	if err == nil { // before the deletion, so that no upload outlives its bucket
-		err = s.objects.AbortUploads(ctx, b.ID)
+	if err == nil && int(progress.Step) < len(s.deletion) {
+		return s.suspendDeletion(ctx, b, count, progress)
 	}
 	if err != nil {
 		if count == 0 {

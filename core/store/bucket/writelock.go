@@ -149,20 +149,21 @@ func (s *Store) changeWriteRulesIfUnlocked(ctx context.Context, b Bucket, f func
 }
 
 // lockWrites locks a bucket against writes on a write quorum of every partition, and returns the version of
-// the lock.
-func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, error) {
+// the lock. If the bucket was already locked, it also returns the progress of the earlier deletion.
+func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, deletionProgress, error) {
 	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		now.Locked = true
 		return nil
 	})
 	if err != nil {
-		return 0, err
+		return 0, deletionProgress{}, err
 	}
 	row, err := s.rows.writeLocks.EncodeRow(b.ID[:], n.toWriteLockRow(b.Name))
 	if err != nil {
-		return 0, err
+		return 0, deletionProgress{}, err
 	}
-	return n.WriteLock, s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name), []replica.Row{row})
+	err = s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name), []replica.Row{row})
+	return n.WriteLock, n.Deletion, err
 }
 
 // unlockWrites releases a bucket's write lock if the lock still has the version count.
@@ -171,11 +172,15 @@ func (s *Store) unlockWrites(ctx context.Context, name string, id BucketID, coun
 		if !now.Locked || now.WriteLock != count {
 			return errLockChanged
 		}
-		now.Locked = false
+		now.Locked, now.Deletion = false, deletionProgress{}
 		return nil
 	})
 	if errors.Is(err, errLockChanged) {
-		return nil
+		// The node that changed the lock may have failed before it wrote the row. Sweeps would then try the row's
+		// outdated version forever, so publish the current one.
+		if n, err = s.readNameRecord(ctx, name); err == nil && !bytes.Equal(n.Incarnation.ID, id[:]) {
+			return nil
+		}
 	}
 	if err != nil {
 		return err

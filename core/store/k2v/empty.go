@@ -1,7 +1,9 @@
 package k2v
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -23,21 +25,22 @@ type hasItemsRequest struct {
 	// Plans holds the layout plans of the partitions for which the node is in the read set: one plan, or two
 	// during a layout migration.
 	Plans []migration.Plan `cbor:"2,keyasint"`
+	// From is the local key at which the scan starts. An item has the same local key on every node.
+	From []byte `cbor:"3,keyasint,omitempty"`
 }
 
 type hasItemsResponse struct {
 	Live bool `cbor:"1,keyasint,omitempty"`
+	// Next is the first local key that the node has not examined, or nil if it has examined all.
+	Next []byte `cbor:"2,keyasint,omitempty"`
 }
 
 // methodHasItems asks a node whether it stores a live item of a bucket. It is sent to every node before the
 // bucket is deleted.
 var methodHasItems = rpc.NewMethod[hasItemsRequest, hasItemsResponse]("k2v.holds", rpc.Meta)
 
-// hasItemsPageSize is the number of items that handleHasItems reads per transaction.
-const hasItemsPageSize = 1024
-
 func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRequest) (*hasItemsResponse, error) {
-	resp := &hasItemsResponse{}
+	resp := &hasItemsResponse{Next: req.From}
 	admit := func(r kv.Reader) error {
 		for _, p := range req.Plans {
 			if err := migration.AdmitRead(s.env, r, p); err != nil {
@@ -53,14 +56,14 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 	if err != nil {
 		return nil, err
 	}
-	for from, more := []byte(nil), true; more && !resp.Live; more = from != nil {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		var err error
-		from, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], from, hasItemsPageSize, admit,
+	budget, pageRows := s.tables.NewScanBudget(), 4*s.tables.ScanLimits().RunRows
+	scanPage := func(context.Context) (err error) {
+		resp.Next, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], resp.Next, pageRows, admit,
 			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || statsOfItem(row.State).Entries > 0 })
-		if err != nil {
+		return err
+	}
+	for more := true; more && !resp.Live; more = resp.Next != nil && !budget.Exhausted() {
+		if _, err := budget.RunRound(ctx, false, scanPage); err != nil {
 			return nil, err
 		}
 	}
@@ -68,41 +71,42 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 }
 
 const (
-	// emptyAttempts is how many times Empty checks while a replica reports a live item, which may be one
+	// emptyAttempts is how many times CheckNoItems checks while a replica reports a live item, which may be one
 	// whose deletion has not reached it yet. emptyRetryDelay is the time between these checks.
 	emptyAttempts   = 3
 	emptyRetryDelay = 500 * time.Millisecond
 )
 
-// Empty reports whether a bucket has no live items, according to a read quorum of every partition. It is
-// called during bucket deletion, while the bucket is locked against writes.
+// CheckNoItems is a bucket.DeletionStep that fails if the bucket has a live item, according to a read quorum of
+// every partition.
 //
-// Errors: *quorum.Error.
+// Errors: bucket.ErrBucketNotEmpty, *quorum.Error.
 // Cost: one round trip to all nodes, each of which scans its items of the bucket; a few round trips if the
 // bucket is not empty.
-func (s *Store) Empty(ctx context.Context, b bucket.BucketID) (empty bool, err error) {
+func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
 	for attempt := 1; ; attempt++ {
-		if empty, err = s.checkEmpty(ctx, b); empty || err != nil || attempt == emptyAttempts {
-			return empty, err
+		next, err = s.checkEmpty(ctx, b, from)
+		if !errors.Is(err, bucket.ErrBucketNotEmpty) || attempt == emptyAttempts {
+			return next, err
 		}
 		if err := s.env.Sleep(ctx, emptyRetryDelay); err != nil {
-			return false, err
+			return nil, err
 		}
 	}
 }
 
-func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID) (empty bool, err error) {
+func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
 	err = quorum.RetryOnOldLayout(ctx, s.env, s.topology, s.topology.GlobalView,
 		func(migration.View) (fails []quorum.ReplicaFailure, err error) {
-			empty, fails, err = s.checkEmptyOnce(ctx, b)
+			next, fails, err = s.checkEmptyOnce(ctx, b, from)
 			return fails, err
 		})
-	return empty, err
+	return next, err
 }
 
 // checkEmptyOnce makes one attempt of checkEmpty with the current layout. fails lists the nodes that failed.
-func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bool, fails []quorum.ReplicaFailure,
-	err error) {
+func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, from []byte) (next []byte,
+	fails []quorum.ReplicaFailure, err error) {
 	var tallies []*quorum.Tally
 	var nodes []rt.NodeID
 	plans := map[rt.NodeID][]migration.Plan{}
@@ -120,14 +124,18 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bo
 	})
 	round := quorum.StartRound(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
-			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to]})
+			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to], from})
 		})
 	defer round.Close()
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
 		if reply.Err == nil && reply.Value.Live {
-			return false, nil, nil
+			return nil, nil, bucket.ErrBucketNotEmpty
+		}
+		// The quorum has covered only the keys that each of its nodes has covered.
+		if v := reply.Value; reply.Err == nil && v.Next != nil && (next == nil || bytes.Compare(v.Next, next) < 0) {
+			next = v.Next
 		}
 		for _, t := range tallies {
 			t.Add(reply.Node, reply.ToAnswer(quorum.Stored))
@@ -137,8 +145,8 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID) (empty bo
 		if t.Verdict(false) != quorum.Acked {
 			s.quorum.CountFailure("read")
 			subject := fmt.Sprintf("items of bucket %v", b)
-			return false, t.Failures(), t.QuorumError(subject, s.topology.Describe, false)
+			return nil, t.Failures(), t.QuorumError(subject, s.topology.Describe, false)
 		}
 	}
-	return true, nil, nil
+	return next, nil, nil
 }

@@ -436,8 +436,8 @@ type IndexEntry struct {
 	Counts PartitionStats
 }
 
-// IndexPage is a page of the index. If More is set, Next is the first partition key of the following
-// page.
+// IndexPage is a page of the index. If More is set, Next is the partition key at which the following page
+// starts, and Partitions may be empty.
 type IndexPage struct {
 	Partitions []IndexEntry
 	More       bool
@@ -449,7 +449,7 @@ type IndexPage struct {
 // Errors: ErrInvalid, *quorum.Error.
 func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r KeyRange) (page IndexPage, err error) {
 	left := AnswerMax
-	err = walkRange(ctx, s, s.rows.index, b[:], "k2v index of bucket "+b.String(), r,
+	next, err := s.walkIndex(ctx, b, r, true, s.tables.NewScanBudget(),
 		func(sort []byte, row indexRow) (bool, error) {
 			view, err := s.topology.View(layout.PrefixOf(itemPK(b, string(sort))))
 			if err != nil {
@@ -466,5 +466,9 @@ func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r KeyRange) (p
 			page.Partitions = append(page.Partitions, IndexEntry{string(sort), c})
 			return true, nil
 		})
+	if next != "" {
+		page.More, page.Next = true, next
+		page.Partitions = slices.DeleteFunc(page.Partitions, func(e IndexEntry) bool { return e.PK == next })
+	}
 	return page, err
 }

@@ -9,6 +9,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/kv"
+	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -75,30 +76,61 @@ func (r KeyRange) containsKey(sk string) bool {
 	return sk >= string(start) && (end == nil || sk < string(end))
 }
 
-// walkRange reads the rows of a range from a quorum and calls f for each, in order, until f returns false.
-func walkRange[T any](ctx context.Context, s *Store, t *replica.Table[T], pk []byte, subject string, r KeyRange,
-	f func(sort []byte, row T) (bool, error)) error {
+// rangeScan tracks the progress of a range read over several round trips.
+//
+// A client continues a truncated result at an inclusive start key. The neighbor of a key need not be a valid
+// key, so a scan that runs out of budget continues at the last key that it covered, and leaves that key to the
+// next page.
+type rangeScan struct {
+	rest  table.RangeRequest
+	start string // the client's start key
+	last  string // the last key covered so far
+}
+
+// hasAdvanced reports whether a client that continues at r.last would make progress.
+func (r *rangeScan) hasAdvanced() bool { return r.last != "" && r.last != r.start }
+
+// advance records a round that did not complete the result. Filters or a stale replica may have used up its
+// row limit, so the next round requests more rows.
+func (r *rangeScan) advance(rest table.RangeRequest, last []byte) {
+	if r.rest = rest; last != nil {
+		r.last, r.rest.Max = string(last), min(4*rest.Max, table.RangeMax)
+	}
+}
+
+// walkIndex reads a range of a bucket's index from a quorum and calls f for each row, in order, until f returns
+// false. With skipEmpty, it may omit partition keys without live items. If the budget runs out first, next is the
+// key at which to continue. f may already have been called for that key.
+func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, skipEmpty bool,
+	budget *table.ScanBudget, f func(sort []byte, row indexRow) (bool, error)) (next string, err error) {
 	if err := r.Validate(); err != nil {
-		return err
+		return "", err
 	}
-	q := table.RangeRequest{Subject: subject, PK: pk, Reverse: r.Reverse, Max: r.readLimit()}
+	q := table.RangeRequest{Subject: "k2v index of bucket " + b.String(), PK: b[:], Reverse: r.Reverse,
+		Max: r.readLimit(), SkipDead: skipEmpty}
 	if q.Start, q.End = r.keyBounds(); q.End != nil && string(q.Start) >= string(q.End) {
-		return nil
+		return "", nil
 	}
-	for {
-		part, err := table.ReadRange(ctx, s.tables, t, q)
-		if err != nil {
+	scan := rangeScan{rest: q, start: r.Start}
+	for rounds := 0; ; rounds++ {
+		var part table.RangeResult[indexRow]
+		scan.rest.Bytes = table.RoundBytes(rounds)
+		completed, err := budget.RunRound(ctx, scan.hasAdvanced(), func(ctx context.Context) (err error) {
+			part, err = table.ReadRange(ctx, s.tables, s.rows.index, scan.rest)
 			return err
+		})
+		if !completed {
+			return scan.last, err
 		}
 		for i, sort := range part.Sorts {
 			if more, err := f(sort, part.Rows[i]); err != nil || !more {
-				return err
+				return "", err
 			}
 		}
 		if part.Whole {
-			return nil
+			return "", nil
 		}
-		q = part.Rest
+		scan.advance(part.Rest, part.Last)
 	}
 }
 

@@ -86,6 +86,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			Decided: func(r itemRow) replica.Ballot { return r.Decided },
 			Decide:  itemRow.withDecided,
 		},
+		ListHooks: replica.ListHooks[itemRow]{Live: itemRow.isLive},
 		GCHooks: replica.GCHooks[itemRow]{
 			Newest: itemRow.newestStamp, Oldest: itemRow.oldestStamp,
 			Tombstone: func(r itemRow) bool { return !r.isLive() },
@@ -107,6 +108,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	})
 	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
 		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
+		ListHooks:  replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},
 		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newestStamp, Tombstone: indexRow.isEmpty},
 		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},
 	})

@@ -3,6 +3,7 @@ package k2v
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
@@ -22,8 +23,8 @@ type Search struct {
 	Nearest bool
 }
 
-// SearchResult holds the items that a Search found, in order. If More is set, Next is the sort key of the
-// first remaining item.
+// SearchResult holds the items that a Search found, in order. If More is set, Next is the sort key at which
+// the following page starts, and Items may be empty. The result of a Single search is always complete.
 type SearchResult struct {
 	Items []Item
 	More  bool
@@ -53,6 +54,7 @@ func (q Search) rangeRequest(b bucket.BucketID) (r table.RangeRequest, ok bool) 
 		r.Start, r.End, r.Max, r.Reverse = []byte(q.Start), append([]byte(q.Start), 0), 1, false
 		return r, true
 	}
+	r.SkipDead = !q.Tombstones
 	r.Start, r.End = q.keyBounds()
 	return r, r.End == nil || string(r.Start) < string(r.End)
 }
@@ -60,8 +62,8 @@ func (q Search) rangeRequest(b bucket.BucketID) (r table.RangeRequest, ok bool) 
 // searchState tracks a search in progress.
 type searchState struct {
 	Search
-	rest table.RangeRequest
-	out  *SearchResult
+	rangeScan
+	out *SearchResult
 }
 
 // itemOverhead is the approximate size of an item in a response, excluding its key, token and values.
@@ -87,8 +89,38 @@ func (q *searchState) addPage(part table.RangeResult[itemRow], left *int) (done 
 		}
 		q.out.Items = append(q.out.Items, item)
 	}
-	q.rest = part.Rest
+	q.advance(part.Rest, part.Last)
 	return part.Whole
+}
+
+// truncate ends the result at the last key covered, and reports whether the search has advanced enough for that.
+func (q *searchState) truncate() bool {
+	if !q.hasAdvanced() {
+		return false
+	}
+	q.out.More, q.out.Next = true, q.last
+	q.out.Items = slices.DeleteFunc(q.out.Items, func(i Item) bool { return i.SortKey == q.last })
+	return true
+}
+
+// readSearchRound reads the next rows of each search. It returns nil if the budget ran out, in which case all
+// searches can be truncated. rounds is the number of earlier rounds.
+func (s *Store) readSearchRound(ctx context.Context, open []*searchState, budget *table.ScanBudget, rounds int) (
+	parts []table.RangeResult[itemRow], err error) {
+	asks, optional, exhausted := make([]table.RangeRequest, len(open)), true, budget.Exhausted()
+	for i, q := range open {
+		if asks[i], optional = q.rest, optional && q.hasAdvanced(); !q.Single {
+			asks[i].Bytes = table.RoundBytes(rounds)
+		}
+		if exhausted { // the search only has to get past its start key
+			asks[i].Max, asks[i].SkipDead = 2, false
+		}
+	}
+	_, err = budget.RunRound(ctx, optional, func(ctx context.Context) (err error) {
+		parts, err = table.ReadRanges(ctx, s.tables, s.rows.items, asks)
+		return err
+	})
+	return parts, err
 }
 
 type reserveKey struct{}
@@ -99,10 +131,12 @@ func WithMemoryReservation(ctx context.Context, reserve func(bytes int) error) c
 	return context.WithValue(ctx, reserveKey{}, reserve)
 }
 
-// ReadBatch runs several searches in parallel.
+// ReadBatch runs several searches in parallel. They share one table.ScanBudget, and are truncated when it
+// runs out.
 //
 // Errors: ErrInvalid, *quorum.Error. An error fails the whole batch.
-// Cost: one round trip per 2 MiB of rows, with one message per replica for all searches of its replica set.
+// Cost: one round trip for the first 512 KiB of rows, rising to 2 MiB per round trip. Each sends one message per
+// replica for all searches of its replica set.
 func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]SearchResult, error) {
 	if len(searches) > BatchMax {
 		return nil, invalidf("%d searches; at most %d", len(searches), BatchMax)
@@ -114,23 +148,24 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 			return nil, err
 		}
 		if rows, ok := q.rangeRequest(b); ok {
-			open = append(open, &searchState{Search: q, rest: rows, out: &found[i]})
+			open = append(open, &searchState{Search: q, rangeScan: rangeScan{rest: rows, start: q.Start},
+				out: &found[i]})
 		}
 	}
-	for len(open) > 0 {
-		asks := make([]table.RangeRequest, len(open))
-		for i, q := range open {
-			asks[i] = q.rest
-		}
-		parts, err := table.ReadRanges(ctx, s.tables, s.rows.items, asks)
+	budget := s.tables.NewScanBudget()
+	for rounds := 0; len(open) > 0; rounds++ {
+		parts, err := s.readSearchRound(ctx, open, budget, rounds)
 		if err != nil {
 			return nil, err
 		}
 		var rest []*searchState
 		for i, q := range open {
-			if !q.addPage(parts[i], &left) {
+			if parts == nil || !q.addPage(parts[i], &left) {
 				rest = append(rest, q)
 			}
+		}
+		if parts == nil || budget.Exhausted() {
+			rest = slices.DeleteFunc(rest, (*searchState).truncate)
 		}
 		if open = rest; left < AnswerMax-AnswerLimit {
 			return nil, invalidf("searches: the results exceed %d bytes; send fewer searches per request", AnswerLimit)

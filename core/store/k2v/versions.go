@@ -21,7 +21,7 @@ type PartitionVersion struct {
 //
 // Errors: *quorum.Error. Cost: a quorum read of the bucket's whole index.
 func (s *Store) ListPartitionVersions(ctx context.Context, b bucket.BucketID) (all []PartitionVersion, err error) {
-	err = walkRange(ctx, s, s.rows.index, b[:], "k2v index of bucket "+b.String(), KeyRange{},
+	_, err = s.walkIndex(ctx, b, KeyRange{}, false, nil,
 		func(sort []byte, row indexRow) (bool, error) {
 			var state []byte
 			for _, c := range row.Replicas.All() {

@@ -33,7 +33,7 @@ func (s *Store) StartBackfill(ctx context.Context, b bucket.BucketID, c bucket.C
 // Errors: *quorum.Error. Cost: 3 round trips.
 func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
 	cursor Change) (n int64, more bool, err error) {
-	page, err := s.ListVersions(ctx, b, VersionsQuery{KeyMarker: string(cursor.Key), Max: PageMax})
+	versions, more, err := s.listVersionsAtLeast(ctx, b, VersionsQuery{KeyMarker: string(cursor.Key), Max: PageMax}, 1)
 	if err != nil {
 		return 0, false, err
 	}
@@ -43,20 +43,20 @@ func (s *Store) ContinueBackfill(ctx context.Context, b bucket.BucketID, c bucke
 	}
 	var rows []changeRow
 	last := cursor.Key
-	for _, v := range page.Versions {
+	for _, v := range versions {
 		if v.Key != last {
 			rows = append(rows, changeRow{Key: []byte(v.Key), Kind: BackfillKey, Stamp: now})
 		}
 		last = v.Key
 	}
 	n = cursor.Size + int64(len(rows))
-	if page.Truncated {
+	if more {
 		rows = append(rows, changeRow{Key: []byte(last), Kind: BackfillCursor, Stamp: now + 1, Size: n})
 	}
 	if len(rows) == 0 {
 		return n, false, nil
 	}
-	return n, page.Truncated, s.appendChanges(ctx, b, c, rows)
+	return n, more, s.appendChanges(ctx, b, c, rows)
 }
 
 // QueueKey appends a BackfillKey change to a consumer's feed, so that the consumer examines the key again.

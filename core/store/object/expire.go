@@ -336,11 +336,11 @@ func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiredI
 		return err
 	}
 	f.Close()
-	all, err := s.ListVersions(ctx, b.ID, VersionsQuery{Prefix: string(e.key), Max: 2})
+	q := VersionsQuery{Prefix: string(e.key), ExactKey: true, Max: 2}
+	keyVersions, _, err := s.listVersionsAtLeast(ctx, b.ID, q, q.Max)
 	if err != nil {
 		return err
 	}
-	keyVersions := slices.DeleteFunc(all.Versions, func(o VersionEntry) bool { return o.Key != e.key })
 	if v.head() != e.head || len(keyVersions) == 0 || (keyVersions[0].Version == e.name) != e.loneMarker ||
 		e.loneMarker && len(keyVersions) > 1 {
 		return errStateChanged

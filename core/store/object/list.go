@@ -1,6 +1,7 @@
 package object
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -19,7 +20,8 @@ import (
 )
 
 // List returns one page of a bucket's objects in key order. A monotonic listing writes back any rows on which
-// replicas disagree to a write quorum, and repeats until they agree.
+// replicas disagree to a write quorum, and repeats until they agree. Behind very many deleted keys, the page is
+// truncated early and may be empty.
 //
 // Errors: ErrBadToken, *quorum.Error.
 // Cost: 1 round trip if the replicas have converged.
@@ -30,7 +32,8 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	}
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
 	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: pkOf(b),
-		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max})
+		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max,
+		Budget: s.tables.NewScanBudget()})
 	if err != nil {
 		return ListPage{}, err
 	}
@@ -50,6 +53,12 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	if res.More {
 		page.NextToken = base64.RawURLEncoding.EncodeToString(res.Next.Encode())
 	}
+	if res.More && len(res.Items) == 0 {
+		key, prefix := res.Next.After()
+		if page.NextKey = string(key); !prefix {
+			page.NextKey = markerAtDeadKey(page.NextKey, q.Prefix, q.Delimiter)
+		}
+	}
 	return page, nil
 }
 
@@ -57,20 +66,45 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 // listing, so from the second attempt on, the page may be cut short before the first diverged key.
 func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, error), q table.ListRequest) (
 	table.ListResult[V], error) {
-	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
+	ctx, cancel := s.env.WithTimeout(ctx, 2*replica.ReadTimeout) // for the listing and its repetition
 	defer cancel()
-	for retried := false; ; retried = true {
+	var repaired [][]byte // by the previous attempt, in ascending order
+	for {
 		res, err := table.ListRowsAs(ctx, s.tables, s.rows.objects, q, decode)
 		if err != nil || len(res.Diverged) == 0 || table.ConsistencyOf(ctx) != table.Monotonic {
 			return res, err
 		}
-		if retried && res.TruncateAtDiverged() {
+		if repaired != nil && res.TruncateAtDiverged() {
 			return res, nil
 		}
-		if err := s.writeBackKeys(ctx, bucketOf(q.PK), res.Diverged); err != nil {
+
+		// A replica may have missed more deletions than one request can write back. No item precedes the first
+		// diverged key, so the repaired keys before it are dead on a write quorum, and an empty page can end there.
+		if n, _ := slices.BinarySearchFunc(repaired, res.Diverged[0], bytes.Compare); n > 0 && q.Budget.Exhausted() {
+			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1])}, nil
+		}
+		if repaired, err = s.writeBackWithinBudget(ctx, bucketOf(q.PK), res.Diverged, q.Budget); err != nil {
 			return res, err
 		}
 	}
+}
+
+// writeBackBatch is the number of diverged rows that a monotonic listing writes back concurrently.
+const writeBackBatch = 64
+
+// writeBackWithinBudget writes back the leading keys, at least one batch of them, and returns these keys.
+func (s *Store) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, keys [][]byte,
+	budget *table.ScanBudget) (written [][]byte, err error) {
+	for batch := range slices.Chunk(keys, writeBackBatch) {
+		completed, err := budget.RunRound(ctx, written != nil, func(ctx context.Context) error {
+			return s.writeBackKeys(ctx, b, batch)
+		})
+		if !completed {
+			return written, err
+		}
+		written = append(written, batch...)
+	}
+	return written, nil
 }
 
 // writeBackKeys reads the keys concurrently and monotonically, which brings their rows to a write quorum.
@@ -90,10 +124,11 @@ func (q ListQuery) resumePoint() (table.ListPosition, error) {
 		if q.After == "" {
 			return table.ListPosition{}, nil
 		}
-		if folder, ok := commonPrefixOf(q.After, q.Prefix, q.Delimiter); ok {
-			return table.AfterPrefix([]byte(folder)), nil
+		after, folder := parseMarker(q.After, q.Prefix, q.Delimiter)
+		if folder {
+			return table.AfterPrefix([]byte(after)), nil
 		}
-		return table.AfterKey([]byte(q.After)), nil
+		return table.AfterKey([]byte(after)), nil
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(q.Token)
 	if err != nil {
@@ -106,8 +141,31 @@ func (q ListQuery) resumePoint() (table.ListPosition, error) {
 	return from, nil
 }
 
-// commonPrefixOf returns the common prefix under which a listing reports key; ok is false if there is none. A
-// listing that resumes from such a key skips the whole prefix, because the prefix does not sort after the key.
+// resumeSuffix ends a key marker that continues a listing inside a common prefix. An ordinary marker skips the
+// whole common prefix that contains it, which would hide the prefix if live keys follow the deleted ones.
+const resumeSuffix = ".granary-resume"
+
+// markerAtDeadKey returns the key marker of an empty page whose scan ended at key.
+func markerAtDeadKey(key, prefix, delimiter string) string {
+	if _, inFolder := commonPrefixOf(key, prefix, delimiter); inFolder {
+		return key + resumeSuffix
+	}
+	return key
+}
+
+// parseMarker returns the key or, if folder is set, the common prefix after which a listing continues. No listed
+// key or common prefix can be mistaken for a marker with resumeSuffix, because neither extends past a delimiter.
+func parseMarker(marker, prefix, delimiter string) (after string, folder bool) {
+	if key, ok := strings.CutSuffix(marker, resumeSuffix); ok && markerAtDeadKey(key, prefix, delimiter) == marker {
+		return key, false
+	}
+	if common, ok := commonPrefixOf(marker, prefix, delimiter); ok {
+		return common, true // the prefix does not sort after the marker, so S3 does not list it
+	}
+	return marker, false
+}
+
+// commonPrefixOf returns the common prefix under which a listing reports key; ok is false if there is none.
 func commonPrefixOf(key, prefix, delimiter string) (folder string, ok bool) {
 	rest, ok := strings.CutPrefix(key, prefix)
 	i := strings.Index(rest, delimiter)
@@ -140,35 +198,52 @@ func decodeEntry(k Key, row []byte) (ListEntry, error) {
 		Class: cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
 }
 
-// IsEmpty reports whether a bucket contains no objects, versions or delete markers, according to a read
-// quorum. It takes 2 round trips.
-func (s *Store) IsEmpty(ctx context.Context, b bucket.BucketID) (bool, error) {
-	for _, of := range []*replica.Table[objectRow]{s.rows.objects, s.rows.versions} {
-		page, err := table.ListRows(ctx, s.tables, of, table.ListRequest{Subject: "objects", PK: pkOf(b),
-			Max: 1})
-		if err != nil || len(page.Items) > 0 {
-			return false, err
-		}
+// CheckNoObjects is a bucket.DeletionStep that fails if a read quorum has an object in the bucket. It must
+// precede CheckNoVersions, because it completes conditional writes whose version rows are not stored yet.
+func (s *Store) CheckNoObjects(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
+	next, err = s.checkNoLiveRows(ctx, s.rows.objects, b, from)
+	if err == nil && from == nil && next != nil {
+		// If the dead rows are delete markers, there is no need to keep the bucket locked while scanning them all.
+		_, err = s.CheckNoVersions(ctx, b, nil)
 	}
-	return true, nil
+	return next, err
+}
+
+// CheckNoVersions is a bucket.DeletionStep that fails if a read quorum has a version or a delete marker in the
+// bucket.
+func (s *Store) CheckNoVersions(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
+	return s.checkNoLiveRows(ctx, s.rows.versions, b, from)
+}
+
+func (s *Store) checkNoLiveRows(ctx context.Context, of *replica.Table[objectRow], b bucket.BucketID,
+	from []byte) (next []byte, err error) {
+	q := table.ListRequest{Subject: "objects", PK: pkOf(b), Max: 1, Budget: s.tables.NewScanBudget()}
+	if q.From, err = table.ParseListPosition(from); err != nil {
+		return nil, err
+	}
+	page, err := table.ListRows(ctx, s.tables, of, q)
+	if len(page.Items) > 0 {
+		return nil, bucket.ErrBucketNotEmpty
+	}
+	return page.Next.Encode(), err
 }
 
 // ListUploads returns one page of the multipart uploads in progress, ordered by key and then age. The
-// markers come from the previous page and are empty for the first page.
+// markers come from the previous page and are empty for the first page. A truncated page may be empty.
 //
 // Errors: ErrBadToken if uploadMarker is not an upload ID; *quorum.Error.
 // Cost: 1 round trip if the replicas have converged.
 func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, delimiter, keyMarker,
 	uploadMarker string, max int) (UploadsPage, error) {
+	if !utf8.ValidString(delimiter) {
+		delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
+	}
 	from, err := uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter)
 	if err != nil || max == 0 {
 		return UploadsPage{}, err
 	}
-	if !utf8.ValidString(delimiter) {
-		delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
-	}
 	res, err := table.ListRows(ctx, s.tables, s.rows.uploads, table.ListRequest{Subject: "uploads",
-		PK:     pkOf(b),
+		PK: pkOf(b), Budget: s.tables.NewScanBudget(),
 		Prefix: escapePrefix(prefix), Delimiter: escapePrefix(delimiter), From: from, Max: max})
 	if err != nil {
 		return UploadsPage{}, err
@@ -185,24 +260,36 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 		page.Uploads = append(page.Uploads, id.uploadInfo(k, item.Value))
 		page.NextKey, page.NextUpload = string(k), id.String()
 	}
+	if res.More && len(res.Items) == 0 {
+		if sort, folder := res.Next.After(); folder {
+			page.NextKey = unescapePrefix(sort)
+		} else { // the row of an upload that has ended, or of one of its parts
+			var id UploadID
+			copy(id[:], sortKeySuffix(sort))
+			page.NextKey, page.NextUpload = markerAtDeadKey(string(objectKeyOf(sort)), prefix, delimiter), id.String()
+		}
+	}
 	return page, nil
 }
 
+// sortKeySuffix returns the part of a composite sort key that follows the object key and its terminator.
+func sortKeySuffix(sort []byte) []byte { return sort[min(escapedKeyLen(sort)+2, len(sort)):] }
+
 // uploadsResumePoint returns the position after the given markers. Without an upload marker, that is after
-// all uploads of keyMarker, and in any case after the common prefix that contains keyMarker.
+// all uploads of keyMarker. For a marker inside a common prefix, see parseMarker.
 func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (table.ListPosition, error) {
-	folder, inFolder := commonPrefixOf(keyMarker, prefix, delimiter)
+	after, inFolder := parseMarker(keyMarker, prefix, delimiter)
 	switch {
 	case keyMarker == "":
 		return table.ListPosition{}, nil
 	case inFolder:
-		return table.AfterPrefix(escapePrefix(folder)), nil
+		return table.AfterPrefix(escapePrefix(after)), nil
 	case uploadMarker == "":
-		return table.AfterPrefix(escapeKey(Key(keyMarker))), nil
+		return table.AfterPrefix(escapeKey(Key(after))), nil
 	}
 	raw, err := hex.DecodeString(uploadMarker)
 	if err != nil || len(raw) != len(UploadID{}) {
 		return table.ListPosition{}, fmt.Errorf("upload id marker %.40q: %w", uploadMarker, ErrBadToken)
 	}
-	return table.AfterPrefix(uploadPrefix(Key(keyMarker), UploadID(raw))), nil
+	return table.AfterPrefix(uploadPrefix(Key(after), UploadID(raw))), nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/base64"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // VersionEntry is one version in a listing.
@@ -32,10 +32,12 @@ type VersionsQuery struct {
 	Prefix, Delimiter        string
 	KeyMarker, VersionMarker string
 	Max                      int // maximum number of entries plus common prefixes, 1 to PageMax
+	// ExactKey restricts the listing to the key that equals Prefix.
+	ExactKey bool
 }
 
 // VersionsPage is one page of a version listing. Versions are ordered by key and then newest first; common
-// prefixes are in ascending order.
+// prefixes are in ascending order. A truncated page may be empty; its markers then name the end of the scan.
 type VersionsPage struct {
 	Versions    []VersionEntry
 	Prefixes    []string
@@ -56,8 +58,36 @@ func (a listedVersion) compare(b listedVersion) int {
 	return cmp.Or(strings.Compare(a.key, b.key), bytes.Compare(b.order[:], a.order[:]))
 }
 
-// endOfKey returns a listing position that sorts after every version of key.
-func endOfKey(key string) listedVersion { return listedVersion{key: key} }
+// versionsEnd is the position up to which a scan of versions is complete.
+type versionsEnd struct {
+	key    string
+	prefix bool         // key is a common prefix, and all keys under it are covered
+	order  versionOrder // the oldest covered version of key; zero if all are covered
+}
+
+// covers reports whether v is listed at or before the position.
+func (e *versionsEnd) covers(v listedVersion) bool {
+	return v.prefix && v.key == e.key || v.compare(listedVersion{key: e.key, order: e.order}) <= 0
+}
+
+// sortKeyLimit returns the lowest sort key that follows all version rows of the position's key or prefix.
+func (e *versionsEnd) sortKeyLimit() []byte {
+	if e.prefix {
+		return prefixEnd(escapePrefix(e.key))
+	}
+	return prefixEnd(escapeKey(Key(e.key)))
+}
+
+// markers returns the markers of an empty page that ends at the position.
+func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
+	if e.prefix {
+		return e.key, ""
+	}
+	if e.order != (versionOrder{}) {
+		version = base64.RawURLEncoding.EncodeToString(e.order[:])
+	}
+	return markerAtDeadKey(e.key, q.Prefix, q.Delimiter), version
+}
 
 // ListVersions returns one page of a bucket's versions and delete markers.
 //
@@ -68,41 +98,88 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if q.Max == 0 {
 		return VersionsPage{}, nil
 	}
+	if !utf8.ValidString(q.Delimiter) {
+		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
+	}
+
+	// A delete marker is a dead object row but a live version row. Scanning the objects up to the next live one
+	// would therefore repeat the same long scan for every page of markers. The scan starts with one round instead,
+	// and grows only while the versions that it covers are dead too.
+	budget := s.tables.NewScanBudget()
+	var page VersionsPage
+	for rounds := 1; ; rounds *= 2 {
+		var next VersionsPage
+		completed, err := budget.RunRound(ctx, rounds > 1, func(ctx context.Context) (err error) {
+			next, err = s.scanVersions(ctx, b, q, budget, rounds)
+			return err
+		})
+		if !completed {
+			return page, err
+		}
+		if page = next; !page.Truncated || len(page.Versions)+len(page.Prefixes) > 0 {
+			return page, nil
+		}
+		q.KeyMarker, q.VersionMarker = page.NextKey, page.NextVersion
+	}
+}
+
+// listVersionsAtLeast follows short and empty pages until it has n versions or the listing ends. q must not have
+// a delimiter.
+func (s *Store) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q VersionsQuery, n int) (
+	all []VersionEntry, truncated bool, err error) {
+	for {
+		page, err := s.ListVersions(ctx, b, q)
+		if all = append(all, page.Versions...); err != nil || !page.Truncated || len(all) >= n {
+			return all, page.Truncated, err
+		}
+		q.KeyMarker, q.VersionMarker = page.NextKey, page.NextVersion
+	}
+}
+
+// scanVersions returns the versions of the keys that a scan of the object rows covers in the given number of
+// rounds.
+func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
+	rounds int) (VersionsPage, error) {
 	start, err := s.findVersionsStart(ctx, b, q)
 	if err != nil {
 		return VersionsPage{}, err
 	}
+
 	// List unversioned objects first: if one is overwritten meanwhile, it becomes a version and appears in
 	// the second listing.
-	unversioned, end, err := s.listUnversioned(ctx, b, q)
+	unversioned, end, err := s.listUnversioned(ctx, b, q, budget, rounds)
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	stored, last, err := s.listStoredVersions(ctx, b, q, start.from)
+	req := table.ListRequest{Subject: "versions", PK: pkOf(b), Prefix: escapePrefix(q.Prefix),
+		Delimiter: escapePrefix(q.Delimiter), From: start.from, Budget: budget,
+		Max: q.Max + 1} // one extra, since a null version is stored first but may belong on another page
+	if q.ExactKey {
+		req.Prefix = escapeKey(Key(q.Prefix))
+	}
+	if end != nil {
+		req.End = end.sortKeyLimit()
+	}
+	stored, storedEnd, err := s.listStoredVersions(ctx, b, req)
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	if end == nil || last != nil && last.compare(*end) < 0 {
-		end = last
-	}
+
 	all := slices.Concat(start.null, stored, unversioned)
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
-	if end != nil {
-		n, found := slices.BinarySearchFunc(all, *end, listedVersion.compare)
-		if found {
-			n++
-		}
-		all = all[:n]
+	if end = cmp.Or(storedEnd, end); end != nil {
+		all = slices.DeleteFunc(all, func(v listedVersion) bool { return !end.covers(v) })
 	}
 	return q.buildPage(all, end, start.current), nil
 }
 
 // buildPage builds a page from sorted versions. The input is complete up to end, or entirely if end is nil.
 // current is versionsStart.current.
-func (q VersionsQuery) buildPage(all []listedVersion, end *listedVersion, current string) (page VersionsPage) {
+func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current string) (page VersionsPage) {
 	if end != nil {
-		page.Truncated, page.NextKey, page.NextVersion = true, end.key, end.s3VersionID()
+		page.Truncated = true
+		page.NextKey, page.NextVersion = end.markers(q)
 	}
 	if len(all) > q.Max {
 		all, page.Truncated = all[:q.Max], true
@@ -140,17 +217,20 @@ type versionsStart struct {
 // version that they name still exists.
 func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q VersionsQuery) (start versionsStart,
 	err error) {
-	k := Key(q.KeyMarker)
+	after, inFolder := parseMarker(q.KeyMarker, q.Prefix, q.Delimiter)
+	k := Key(after)
 	var sort []byte
 	if q.VersionMarker != "" {
 		if sort, err = versionSortKey(k, q.VersionMarker); err != nil {
 			return start, err
 		}
 	}
-	_, inFolder := commonPrefixOf(q.KeyMarker, q.Prefix, q.Delimiter)
 	if sort == nil || inFolder || !strings.HasPrefix(q.KeyMarker, q.Prefix) {
 		start.from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
 		return start, err
+	}
+	if after != q.KeyMarker { // inside a common prefix, whose versions are not listed individually
+		return versionsStart{from: table.AfterKey(sort)}, nil
 	}
 	var null, current version
 	read := func(name string, into *version) func(context.Context) error {
@@ -187,48 +267,56 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 
 // listStoredVersions lists the versions that have their own version rows. The result is complete up to end,
 // or entirely if end is nil.
-func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, q VersionsQuery, from table.ListPosition) (
-	all []listedVersion, end *listedVersion, err error) {
-	if !utf8.ValidString(q.Delimiter) {
-		q.Delimiter = "" // invalid UTF-8 matches no key, but could match an escape sequence
+func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req table.ListRequest) (
+	all []listedVersion, end *versionsEnd, err error) {
+	res, err := s.listVersionRows(ctx, b, req)
+	if err != nil {
+		return nil, nil, err
 	}
-	for {
-		res, err := s.listVersionRows(ctx, b, table.ListRequest{Subject: "versions",
-			PK: pkOf(b), Prefix: escapePrefix(q.Prefix), Delimiter: escapePrefix(q.Delimiter), From: from,
-			Max: q.Max + 1}) // one extra, since a null version is stored first but may belong on another page
-		if err != nil {
-			return nil, nil, err
+	for _, item := range res.Items {
+		if item.Prefix {
+			all = append(all, listedVersion{key: unescapePrefix(item.Sort), prefix: true})
+			continue
 		}
-		for _, item := range res.Items {
-			if item.Prefix {
-				all = append(all, listedVersion{key: unescapePrefix(item.Sort), prefix: true})
-				continue
-			}
-			v := item.Value.Winner
-			all = append(all, listedVersion{key: string(objectKeyOf(item.Sort)), order: v.orderKey(), version: v})
-		}
-		if !res.More {
-			return all, nil, nil
-		}
-		if last := all[len(all)-1]; last.prefix || last.Versioning == bucket.Versioned {
-			return all, &last, nil
-		}
-		from = res.Next // newer versions of the key may follow its null version
+		v := item.Value.Winner
+		all = append(all, listedVersion{key: string(objectKeyOf(item.Sort)), order: v.orderKey(), version: v})
 	}
+	if !res.More {
+		return all, nil, nil
+	}
+
+	sort, prefix := res.Next.After()
+	if prefix {
+		return all, &versionsEnd{key: unescapePrefix(sort), prefix: true}, nil
+	}
+	end = &versionsEnd{key: string(objectKeyOf(sort))}
+	if suffix := sortKeySuffix(sort); len(suffix) == 1+len(end.order) {
+		for i := range end.order {
+			end.order[i] = ^suffix[1+i]
+		}
+		return all, end, nil
+	}
+
+	// The scan ended at the row of a null version, which is no position in the listing, because newer versions of
+	// the key may follow it. If the page is full without that key, it ends at the previous one. Otherwise the key's
+	// other rows are needed. They include no null version, so this recurses only once.
+	if n := len(all); n == req.Max {
+		return all, &versionsEnd{key: all[n-2].key, prefix: all[n-2].prefix}, nil
+	}
+	req.From, req.End = res.Next, end.sortKeyLimit()
+	rest, restEnd, err := s.listStoredVersions(ctx, b, req)
+	return append(all, rest...), cmp.Or(restEnd, end), err
 }
 
 // listVersionRows lists version rows. It finishes any pending deletions in the scanned range, since the page
 // reveals them.
 func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
 	table.ListResult[objectRow], error) {
-	var keys []Key
-	q.Observe = func(sort, row []byte) {
-		// version.Pending
-		if versionState(replica.PickUint(row, 1, 3)) == stateRemoved && replica.PickAt(row, 1, 25) != nil {
-			keys = append(keys, objectKeyOf(sort))
-		}
-	}
 	res, err := table.ListRows(ctx, s.tables, s.rows.versions, q)
+	var keys []Key
+	for _, sort := range res.Unfinished {
+		keys = append(keys, objectKeyOf(sort))
+	}
 	if keys = slices.Compact(keys); err != nil || len(keys) == 0 {
 		return res, err
 	}
@@ -238,14 +326,18 @@ func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 
 // listUnversioned is like listStoredVersions for objects that predate versioning and have not been
 // overwritten since.
-func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q VersionsQuery) (all []listedVersion,
-	end *listedVersion, err error) {
+func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q VersionsQuery, budget *table.ScanBudget,
+	rounds int) (all []listedVersion, end *versionsEnd, err error) {
 	from, err := ListQuery{Prefix: q.Prefix, Delimiter: q.Delimiter, After: q.KeyMarker}.resumePoint()
 	if err != nil {
 		return nil, nil, err
 	}
-	res, err := listObjects(ctx, s, s.rows.objects.Decode, table.ListRequest{Subject: "objects", PK: pkOf(b),
-		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max})
+	req := table.ListRequest{Subject: "objects", PK: pkOf(b), Prefix: []byte(q.Prefix),
+		Delimiter: []byte(q.Delimiter), From: from, Max: q.Max, Budget: budget, RoundsMax: rounds}
+	if q.ExactKey {
+		req.End = append([]byte(q.Prefix), 0)
+	}
+	res, err := listObjects(ctx, s, s.rows.objects.Decode, req)
 	for _, item := range res.Items {
 		v := item.Value.Winner
 		if item.Prefix {
@@ -258,6 +350,6 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 	if !res.More || err != nil {
 		return all, nil, err
 	}
-	last := endOfKey(string(res.Items[len(res.Items)-1].Sort))
-	return all, &last, nil
+	key, prefix := res.Next.After()
+	return all, &versionsEnd{key: string(key), prefix: prefix}, nil
 }

@@ -293,36 +293,33 @@ func (p partRow) partInfo(n int) PartInfo {
 // abortBatchMax is the number of uploads that AbortUploads aborts per batch.
 const abortBatchMax = 100
 
-// AbortUploads aborts all multipart uploads in a bucket that is closed to writes because it is being deleted.
-// Their space is freed later, as after AbortUpload.
+// AbortUploads is a bucket.DeletionStep that aborts the bucket's multipart uploads, up to 100 per call. Their
+// space is freed later, as after AbortUpload.
 //
 // Errors: *quorum.Error, after which some uploads may have been aborted.
-// Cost: 2 round trips per 100 uploads, or 1 if there are none.
-func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID) error {
-	q := table.ListRequest{Subject: "uploads", PK: pkOf(b), Max: abortBatchMax}
-	for more := true; more; {
-		page, err := table.ListRows(ctx, s.tables, s.rows.uploads, q)
-		if err != nil {
-			return err
-		}
-		ended, err := s.clock.Now(ctx)
-		if err != nil {
-			return err
-		}
-		rows := make([]replica.Row, len(page.Items))
-		for i, item := range page.Items {
-			up := item.Value
-			up.State, up.Ended = uploadAborted, ended
-			if rows[i], err = s.rows.uploads.EncodeRow(item.Sort, up); err != nil {
-				return err
-			}
-		}
-		if err := s.saveAbortedUploads(ctx, b, rows); err != nil {
-			return err
-		}
-		q.From, more = page.Next, page.More
+// Cost: 2 round trips, or 1 if there are no uploads.
+func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
+	q := table.ListRequest{Subject: "uploads", PK: pkOf(b), Max: abortBatchMax, Budget: s.tables.NewScanBudget()}
+	if q.From, err = table.ParseListPosition(from); err != nil {
+		return nil, err
 	}
-	return nil
+	page, err := table.ListRows(ctx, s.tables, s.rows.uploads, q)
+	if err != nil {
+		return nil, err
+	}
+	ended, err := s.clock.Now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rows := make([]replica.Row, len(page.Items))
+	for i, item := range page.Items {
+		up := item.Value
+		up.State, up.Ended = uploadAborted, ended
+		if rows[i], err = s.rows.uploads.EncodeRow(item.Sort, up); err != nil {
+			return nil, err
+		}
+	}
+	return page.Next.Encode(), s.saveAbortedUploads(ctx, b, rows)
 }
 
 // saveAbortedUploads writes the rows of aborted uploads as a read repair, so that replicas accept them

@@ -184,7 +184,11 @@ func TestReclaim(t *testing.T) {
 				return err
 			}
 		}
-		return s.AbortUploads(ctx, testBucket)
+		next, err := s.AbortUploads(ctx, testBucket, nil)
+		for next != nil && err == nil {
+			next, err = s.AbortUploads(ctx, testBucket, next)
+		}
+		return err
 	})
 	if len(c.leaks()) == 0 {
 		t.Error("nothing to reclaim")

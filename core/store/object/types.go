@@ -119,13 +119,14 @@ type ListQuery struct {
 	Max       int // maximum number of entries plus common prefixes, 1 to PageMax
 }
 
-// ListPage is a page of a listing: entries and common prefixes, each in ascending order.
+// ListPage is a page of a listing: entries and common prefixes, each in ascending order. A truncated page may
+// be empty.
 type ListPage struct {
 	Entries   []ListEntry
 	Prefixes  []string
 	Truncated bool
 	NextToken string // opaque; set when Truncated
-	NextKey   string // last key or common prefix of the page; NextMarker in ListObjects v1
+	NextKey   string // NextMarker in ListObjects v1: the last key or common prefix, unless the page is empty
 }
 
 // GetOptions selects the version to read and the position at which reading will start, so that Get can fetch

@@ -175,6 +175,9 @@ func (r *Tables) registerVersions(to *replica.Registry) {
 		ListHooks: replica.ListHooks[objectRow]{
 			Live:    func(o objectRow) bool { return o.Winner.isListable() },
 			Project: objectRow.projectForListing, Summary: projectEncodedVersion, Foldable: escapedKeyLen,
+			Unfinished: func(row []byte) bool { // the fields are version.State and version.Pending
+				return versionState(replica.PickUint(row, 1, 3)) == stateRemoved && replica.PickAt(row, 1, 25) != nil
+			},
 		},
 		PartHooks: replica.PartHooks[objectRow]{
 			Parts: func(reader *replica.Reader, at replica.Address, o objectRow, f func(replica.Row)) (bool, error) {

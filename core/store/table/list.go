@@ -42,9 +42,11 @@ type ListRequest struct {
 	// Max limits the number of items, counting both rows and common prefixes. Zero and values above ListMax
 	// mean ListMax.
 	Max int
-	// Observe, if not nil, is called with the encoded projection of every joined row that the listing
-	// examines, live or not.
-	Observe func(sort, row []byte)
+	// Budget truncates the page when it is exhausted, even if the page has no items yet. Without a budget, the
+	// listing continues until the page is full or the range ends, however long that takes.
+	Budget *ScanBudget
+	// RoundsMax, if not zero, likewise truncates the page after this many round trips.
+	RoundsMax int
 }
 
 // ListItem is an entry of a listing: a row, or the common prefix of a group of rows.
@@ -58,21 +60,24 @@ type ListItem[T any] struct {
 // of Sort.
 type ListResult[T any] struct {
 	Items []ListItem[T]
-	// More is set if further items may follow. Next is then the position at which to continue.
+	// More is set if further items may follow. Next is then the position at which to continue. It is always
+	// beyond the request's From, and may lie inside a group in which no live row has been found yet.
 	More bool
 	Next ListPosition
 	// Rounds is the number of quorum round trips that the page took.
 	Rounds int
 	// Diverged lists up to a few hundred sort keys in the page's range, live or not, for which the replicas
-	// returned different rows. Fetching such a row repairs it.
+	// returned different rows, in ascending order. Fetching such a row repairs it.
 	Diverged [][]byte
+	// Unfinished lists the sort keys of the examined dead rows that the table's Unfinished hook selects.
+	Unfinished [][]byte
 }
 
 // TruncateAtDiverged truncates the page before the first item that is, or contains, a row on which the
 // replicas disagreed. If no item would remain, it leaves the page unchanged and returns false. r.Diverged
 // must not be empty.
 func (r *ListResult[T]) TruncateAtDiverged() bool {
-	k := slices.MinFunc(r.Diverged, bytes.Compare)
+	k := r.Diverged[0]
 	n := slices.IndexFunc(r.Items, func(it ListItem[T]) bool {
 		return bytes.Compare(it.Sort, k) >= 0 || it.Prefix && bytes.HasPrefix(k, it.Sort)
 	})
@@ -92,14 +97,14 @@ func (r *ListResult[T]) TruncateAtDiverged() bool {
 }
 
 // ListRows returns a page of the live rows of a partition key in ascending order, joined over a read quorum.
-// A page with More set has at least one item, but may have fewer than q.Max.
+// A page with More set has q.Max items, unless q.Budget or q.RoundsMax truncated it. It may then be empty.
 //
 // The page includes every row in its range that was acknowledged before the call and has not been replaced
 // since, but it is not a snapshot. The returned sort keys and values keep the memory of the whole page alive.
 //
 // Errors: *quorum.Error, replica.ErrMalformedRow.
-// Cost: one round trip if the replicas agree. More are needed if a replica missed the deletion of a group's
-// first live row, or if thousands of tombstones precede a live row.
+// Cost: one round trip if the replicas agree. More are needed if a replica missed deletions, if the page spans
+// thousands of dead rows, or if its rows exceed 512 KiB.
 func ListRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
 	return listRows(ctx, t, tab, q, false, tab.Decode)
 }
@@ -120,27 +125,42 @@ func ScanRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q Li
 func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, all bool,
 	decode func([]byte) (T, error)) (ListResult[T], error) {
 	id, _, _ := tab.Describe()
-	l := newListMerger(tab, q, all)
-	ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
-	defer cancel()
-	req := pageRequest{Table: id, PK: q.PK, All: all}
-	for req.Queries = l.nextQueries(); req.Queries != nil; req.Queries = l.nextQueries() {
-		asked := req
-		answers, err := t.fetchPages(ctx, &asked, q.Subject)
+	l := newListMerger(tab, q, all, t.scan.RunRows)
+	for queries := l.nextQueries(); queries != nil; queries = l.nextQueries() {
+		req := &pageRequest{Table: id, PK: q.PK, All: all, Queries: queries, Bytes: RoundBytes(l.rounds)}
+		var answers [][]replicaPage
+		completed, err := q.Budget.RunRound(ctx, l.rounds > 0, func(ctx context.Context) (err error) {
+			ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
+			defer cancel()
+			answers, err = t.fetchPages(ctx, req, q.Subject)
+			return err
+		})
+		if completed {
+			err = l.mergeAnswers(answers)
+			t.env.Sometimes("a listing skipped dead rows by digest", !l.disputed && len(answers[0][0].runs) > 0)
+			t.env.Sometimes("replicas disagreed on a run of dead rows", l.disputed)
+		}
 		if err != nil {
 			return ListResult[T]{}, err
 		}
-		if err := l.mergeAnswers(answers); err != nil {
-			return ListResult[T]{}, err
+
+		// The caller has to repair these rows before it returns the page, which takes time too.
+		repairs := len(l.unfinished)
+		if ConsistencyOf(ctx) == Monotonic {
+			repairs += len(l.diverged)
+		}
+		if !l.done && (!completed || l.rounds == q.RoundsMax || q.Budget != nil && repairs >= divergedMax) {
+			l.truncate()
 		}
 	}
 	t.env.Sometimes("listing took a second round", l.rounds > 1)
+	t.env.Sometimes("a truncated page was empty", l.more && len(l.items) == 0)
 	return decodePage(l, decode)
 }
 
-func newListMerger(s replica.ListSchema, q ListRequest, all bool) *listMerger {
+func newListMerger(s replica.ListSchema, q ListRequest, all bool, runRows int) *listMerger {
 	l := &listMerger{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), prefixLen: len(q.Prefix),
-		delim: q.Delimiter, all: all, max: q.Max, deadLimit: pageDeadInitial, observe: q.Observe}
+		delim: q.Delimiter, all: all, max: q.Max, runRows: runRows, deadLimit: pageRunsInitial * runRows}
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
 	}
@@ -153,7 +173,7 @@ func newListMerger(s replica.ListSchema, q ListRequest, all bool) *listMerger {
 
 // decodePage converts a finished listing into a ListResult, decoding its rows.
 func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page ListResult[T], err error) {
-	page = ListResult[T]{More: l.more, Rounds: l.rounds, Diverged: l.diverged}
+	page = ListResult[T]{More: l.more, Rounds: l.rounds, Diverged: l.diverged, Unfinished: l.unfinished}
 	page.Items = make([]ListItem[T], len(l.items))
 	for i, it := range l.items {
 		item := &page.Items[i]
@@ -166,6 +186,10 @@ func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page List
 	}
 	if page.More {
 		page.Next = l.next
+		if start, ok := l.next.startKey(); ok {
+			n, _ := slices.BinarySearchFunc(page.Diverged, start, bytes.Compare)
+			page.Diverged = page.Diverged[:n]
+		}
 	}
 	return page, nil
 }

@@ -117,7 +117,7 @@ func (m marks) store(t testing.TB, tab *replica.Table[mark]) *heap {
 }
 
 // run lists one page from stores. pick names those that answer a round. With hasty, answers may stop long
-// before they have to.
+// before they have to, and the page may be truncated after any round.
 func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listMerger, max pageLimits, pick func() []int,
 	hasty *rand.Rand) ListResult[mark] {
 	t.Helper()
@@ -147,6 +147,9 @@ func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listMerger, 
 		}
 		if err := l.mergeAnswers(answers); err != nil {
 			t.Fatal(err)
+		}
+		if hasty != nil && !l.done && hasty.IntN(3) == 0 {
+			l.truncate()
 		}
 	}
 	page, err := decodePage(l, tab.Decode)
@@ -202,7 +205,7 @@ type world struct {
 	tab      *replica.Table[mark]
 	replicas []marks
 	q        ListRequest
-	dead     int
+	dead     int // ScanLimits.RunRows
 	max      pageLimits
 	hasty    *rand.Rand
 }
@@ -267,11 +270,10 @@ func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds [
 	}
 	q := w.q
 	for {
-		l := newListMerger(w.tab, q, false)
-		l.deadLimit = w.dead
+		l := newListMerger(w.tab, q, false, w.dead)
 		page := run(t, w.tab, stores, l, w.max, pick, w.hasty)
 		got := show(page)
-		if len(got) > w.q.Max || page.More && len(got) == 0 {
+		if len(got) > w.q.Max || page.More && len(got) < w.q.Max && w.hasty == nil {
 			t.Fatalf("page of %d items, max %d, more %v", len(got), w.q.Max, page.More)
 		}
 		items, rounds = append(items, got...), append(rounds, page.Rounds)
@@ -284,6 +286,10 @@ func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds [
 		from, err := ParseListPosition(page.Next.Encode())
 		if err != nil {
 			t.Fatal(err)
+		}
+		before, _ := q.From.startKey()
+		if after, ok := from.startKey(); ok && bytes.Compare(after, before) <= 0 {
+			t.Fatalf("the position moved from %q to %q", before, after)
 		}
 		q.From = from
 	}
@@ -436,7 +442,7 @@ func TestGroupWithConflictingLiveRows(t *testing.T) {
 // A page has more unresolved groups than fit into one request.
 func TestManyUnresolvedGroups(t *testing.T) {
 	const groups = 2*pageQueriesMax + 50
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 1000}, replicas: []marks{{}, {}}}
 	for i := range groups {
@@ -448,14 +454,14 @@ func TestManyUnresolvedGroups(t *testing.T) {
 	}
 	want := twin(join(w.replicas), w.q, w.def)
 	got, rounds := w.pages(t, all(2))
-	if !slices.Equal(got, want) || slices.Max(rounds) > 4 {
-		t.Fatalf("%d items in rounds %v, want %d in 4", len(got), rounds, len(want))
+	if !slices.Equal(got, want) || len(rounds) > 1 || rounds[0] > 6 {
+		t.Fatalf("%d items in rounds %v, want %d in one page of 6", len(got), rounds, len(want))
 	}
 }
 
 // Thousands of dead rows are covered in rounds of increasing size, and the page still has an item.
 func TestListingPastManyTombstones(t *testing.T) {
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: pageDeadInitial,
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
 		max: pageLimits{pageBytesMax, pageRowsPerTx},
 		q:   ListRequest{Max: 10}, replicas: []marks{{}, {}}}
 	for i := range 25_000 {
@@ -469,13 +475,29 @@ func TestListingPastManyTombstones(t *testing.T) {
 	}
 }
 
+// A replica that missed thousands of deletions costs rounds in proportion to their bytes, however small the page.
+func TestListingPastMissedDeletions(t *testing.T) {
+	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
+		max: pageLimits{pageBytesMax, pageRowsPerTx}, replicas: []marks{{"x": {Stamp: 7}}, {}}}
+	for i := range 4000 {
+		k := fmt.Sprintf("a/%04d", i)
+		w.replicas[0][k], w.replicas[1][k] = mark{Stamp: 2, Dead: true}, mark{Stamp: 1}
+	}
+	for _, delimiter := range []string{"", "/"} {
+		w.q = ListRequest{Max: 1, Delimiter: []byte(delimiter)}
+		if got, rounds := w.pages(t, all(2)); !slices.Equal(got, []string{"x=7"}) || rounds[0] > 15 {
+			t.Errorf("delimiter %q: got %q in rounds %v, want x in at most 15", delimiter, got, rounds)
+		}
+	}
+}
+
 // A scan returns every row, including dead rows, and reports the diverged keys.
 func TestScanShowsAll(t *testing.T) {
 	tab := replica.Register(&replica.Registry{}, markDef())
 	a := marks{"x": {Stamp: 1}, "y": {Stamp: 2, Dead: true}, "z": {Stamp: 1}}
 	b := marks{"x": {Stamp: 1}, "y": {Stamp: 1}}
 	stores := []*heap{a.store(t, tab), b.store(t, tab)}
-	l := newListMerger(tab, ListRequest{End: []byte("zz")}, true)
+	l := newListMerger(tab, ListRequest{End: []byte("zz")}, true, runRowsDefault)
 	page := run(t, tab, stores, l, pageLimits{1 << 20, 1000}, all(2), nil)
 	if got, want := show(page), []string{"x=1", "y=2", "z=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -89,7 +89,7 @@ func BenchmarkPage(b *testing.B) {
 			def.Summary = summary
 		}
 		tab := replica.Register(&replica.Registry{}, def)
-		l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false)
+		l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)
 		asks := l.nextQueries()
 		req := &pageRequest{Table: 201, PK: markPK, Queries: asks}
 		limits := pageLimits{pageBytesMax, pageRowsPerTx}
@@ -112,7 +112,7 @@ func BenchmarkPage(b *testing.B) {
 		b.Run("merge", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false)
+				l := newListMerger(tab, ListRequest{Delimiter: []byte("\x00")}, false, runRowsDefault)
 				l.nextQueries()
 				var answers [][]replicaPage
 				for range 2 {
@@ -145,7 +145,7 @@ func BenchmarkFoldedPage(b *testing.B) {
 	req := &pageRequest{Table: 200, PK: markPK}
 	b.ReportAllocs()
 	for b.Loop() {
-		l := newListMerger(tab, ListRequest{Delimiter: []byte("/")}, false)
+		l := newListMerger(tab, ListRequest{Delimiter: []byte("/")}, false, runRowsDefault)
 		req.Queries = l.nextQueries()
 		resp, err := scanLocalPage(context.Background(), h.View, tab, req, pageLimits{pageBytesMax, pageRowsPerTx})
 		if err != nil {

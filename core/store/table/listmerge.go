@@ -11,9 +11,6 @@ import (
 
 // Limits applied by the coordinator of a listing.
 const (
-	// listRoundsMax is the number of rounds after which a page ends at its first unresolved group, provided
-	// that an item precedes the group.
-	listRoundsMax = 6
 	// groupLiveInitial is the number of live rows that the first follow-up query requests for an unresolved
 	// group; the original page had one. Each further query requests groupLiveGrowth times as many, up to
 	// groupLiveMax.
@@ -26,7 +23,7 @@ const (
 
 // listMerger merges the pages of several replicas into one page. It is a state machine without I/O: nextQueries
 // returns the queries to send to every replica, mergeAnswers consumes the answers of a read quorum, and the
-// page is finished when nextQueries returns nil.
+// page is finished when nextQueries returns nil. After any round, truncate finishes it early.
 //
 // A group is the set of rows that share a prefix up to the delimiter. Invariants:
 //
@@ -36,7 +33,8 @@ const (
 //  2. A common prefix is listed if a row of its group up to m is live in the join. It is dropped only if
 //     every answer covers the whole group. Otherwise the group is unresolved, and is queried again from m.
 //  3. Items are emitted in order, and never ahead of a preceding unresolved group.
-//  4. Every page except the last has at least one item.
+//  4. A run of dead rows is skipped only if every answer has it. Otherwise its answer ends before the run.
+//  5. The first round decides at least one row, and the continuation point never passes an undecided row.
 type listMerger struct {
 	schema    replica.ListSchema
 	lo, hi    []byte // sort key range [lo, hi); a nil hi means no bound
@@ -44,18 +42,24 @@ type listMerger struct {
 	delim     []byte
 	all       bool
 	max       int
-	// observe, if not nil, is called with every merged row that the listing examines.
-	observe func(sort, mergeRow []byte)
+	runRows   int // see ScanLimits
 
+	// disputed is set if the answers of the last round had different runs. rangeDisputed is its value after the
+	// last round that queried the whole range.
+	disputed, rangeDisputed bool
+
+	stale     int // number of rows that were live in some answer, but dead in the join
 	deadLimit int // number of hidden rows, such as tombstones, that the next query may scan
 	rounds    int
 	items     []listEntry
 	queried   []int        // indexes of the groups in the last queries; empty if the whole range was queried
-	next      ListPosition // position after the last item
+	next      ListPosition // position after the last item and any dead rows that follow it
 	more      bool         // rows may follow the last item
 	done      bool
 	// diverged lists the sort keys of rows that differ between the replicas' answers.
 	diverged [][]byte
+	// unfinished becomes ListResult.Unfinished.
+	unfinished [][]byte
 }
 
 // listEntry is a candidate item of a page: a row, a group with a live row, or an unresolved group.
@@ -71,7 +75,6 @@ type listEntry struct {
 
 // startAfter positions the listing after from.
 func (l *listMerger) startAfter(from ListPosition) {
-	l.deadLimit = clampLimit(l.deadLimit, pageDeadLimit)
 	start, ok := from.startKey()
 	if bytes.Compare(start, l.lo) > 0 {
 		l.lo = start
@@ -93,14 +96,17 @@ func (l *listMerger) nextQueries() []pageQuery {
 		}
 	}
 	if len(l.queried) == 0 {
+		// A replica that missed deletions spends its limit on rows that turn out to be dead.
+		live := l.max + 1 - len(l.items) + groupLiveGrowth*l.stale
 		return []pageQuery{{Start: l.lo, End: l.hi, PrefixLen: l.prefixLen, Delimiter: l.delim,
-			LiveLimit: l.max + 1, DeadLimit: l.deadLimit}}
+			LiveLimit: live, DeadLimit: l.deadLimit, Runs: newRunPolicy(l.runRows, l.rangeDisputed)}}
 	}
 	asks := make([]pageQuery, len(l.queried))
 	for n, i := range l.queried {
 		it := &l.items[i]
 		start, _ := AfterKey(it.deadUpTo).startKey()
-		asks[n] = pageQuery{Start: start, End: l.groupEnd(it.sort), LiveLimit: it.liveLimit, DeadLimit: l.deadLimit}
+		asks[n] = pageQuery{Start: start, End: l.groupEnd(it.sort), LiveLimit: it.liveLimit, DeadLimit: l.deadLimit,
+			Runs: newRunPolicy(l.runRows, l.disputed)}
 	}
 	return asks
 }
@@ -118,17 +124,23 @@ func (l *listMerger) groupEnd(group []byte) []byte {
 // nextQueries.
 func (l *listMerger) mergeAnswers(answers [][]replicaPage) error {
 	l.rounds++
-	heads := make([]pageCursor, len(answers))
+	l.disputed = false
+	heads, runs := make([]pageCursor, len(answers)), make([][]deadRun, len(answers))
 	cursors := func(j int) []pageCursor {
 		for i := range answers {
-			heads[i] = pageCursor{replicaPage: answers[i][j]}
+			heads[i], runs[i] = pageCursor{replicaPage: answers[i][j]}, answers[i][j].runs
 		}
+		findDisputes(runs, func(i int, after []byte) {
+			heads[i].cutAfter(after)
+			l.disputed = true
+		})
 		return heads
 	}
 	if len(l.queried) == 0 {
 		if err := l.mergeRange(cursors(0)); err != nil {
 			return err
 		}
+		l.rangeDisputed = l.disputed
 	}
 	for j, i := range l.queried {
 		if err := l.resolveGroup(&l.items[i], cursors(j)); err != nil {
@@ -143,7 +155,7 @@ func (l *listMerger) mergeAnswers(answers [][]replicaPage) error {
 func (l *listMerger) mergeRange(heads []pageCursor) error {
 	e := minEndKey(heads)
 	l.items = slices.Grow(l.items, len(heads[0].rows))
-	certain := 0
+	certain := len(l.items) // the range is queried only while no group is unresolved
 	for certain <= l.max {
 		k := minCursorKey(heads, e)
 		if k == nil {
@@ -174,19 +186,12 @@ func (l *listMerger) mergeRange(heads []pageCursor) error {
 	return nil
 }
 
-// setContinuation sets the continuation point to e, the key up to which all answers are complete. If e lies inside the
-// last group, the next page starts after that group if the group is listed, and inside it otherwise.
+// setContinuation sets the continuation point to e, the key up to which all answers are complete. If e lies
+// inside the last group, the listing continues after that group, because follow-up queries cover its remainder.
 func (l *listMerger) setContinuation(e []byte) {
 	l.next = AfterKey(e)
-	n := len(l.items)
-	if n == 0 || !l.items[n-1].group || !bytes.HasPrefix(e, l.items[n-1].sort) {
-		return
-	}
-	if last := l.items[n-1]; last.unresolved {
-		l.next = AfterKey(last.deadUpTo)
-		l.items = l.items[:n-1]
-	} else {
-		l.next = AfterPrefix(last.sort)
+	if n := len(l.items); n > 0 && l.items[n-1].group && bytes.HasPrefix(e, l.items[n-1].sort) {
+		l.next = AfterPrefix(l.items[n-1].sort)
 	}
 }
 
@@ -258,7 +263,7 @@ func (l *listMerger) groupHasLiveRow(heads []pageCursor, m keyBound) (live bool,
 
 // joinRowsAt joins the replicas' rows at sort key k and advances the cursors past k.
 func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live bool, err error) {
-	have, differ, purged := 0, false, hlc.Stamp(0)
+	have, differ, anyLive, purged := 0, false, false, hlc.Stamp(0)
 	for i := range heads {
 		h := &heads[i]
 		purged = max(purged, h.purged)
@@ -268,6 +273,7 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 		r := &h.rows[h.at]
 		h.at++
 		have++
+		anyLive = anyLive || r.live
 		if have == 1 {
 			row, live = r.row, r.live
 		} else if !bytes.Equal(row, r.row) {
@@ -280,59 +286,64 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 	if differ && !l.all {
 		live, err = l.schema.Visible(row)
 	}
-	if (differ || have < len(heads)) && len(l.diverged) < divergedMax && !l.schema.BelowPurgeMark(row, purged) &&
-		!l.schema.HasZeroHead(row) {
-		l.diverged = append(l.diverged, k)
+	if anyLive && !live {
+		l.stale++
 	}
-	if l.observe != nil {
-		l.observe(k, row)
+	if (differ || have < len(heads)) && !l.schema.BelowPurgeMark(row, purged) && !l.schema.HasZeroHead(row) {
+		l.recordDiverged(k)
+	}
+	if !live && l.schema.IsUnfinished(row) {
+		l.unfinished = append(l.unfinished, k)
 	}
 	return row, live, err
 }
 
-// finishRound drops absent entries, decides whether the page is complete, and if so truncates it and sets its
-// continuation point.
-func (l *listMerger) finishRound() {
-	l.queried = l.queried[:0]
-	kept, certain, open := l.items[:0], 0, -1
-	for _, it := range l.items {
-		if it.absent {
-			continue
-		}
-		kept = append(kept, it)
-		if it.unresolved && open < 0 {
-			open = len(kept) - 1
-		}
-		if !it.unresolved {
-			certain++
-		}
-		if certain > l.max {
-			break
-		}
+// recordDiverged keeps the lowest divergedMax keys in order. Follow-up queries find them out of order.
+func (l *listMerger) recordDiverged(k []byte) {
+	if i, _ := slices.BinarySearchFunc(l.diverged, k, bytes.Compare); i < divergedMax {
+		l.diverged = slices.Insert(l.diverged[:min(len(l.diverged), divergedMax-1)], i, k)
 	}
-	l.items = kept
-	switch {
-	case open > 0 && (open >= l.max || l.rounds >= listRoundsMax):
-		l.next, l.more, l.items, open = AfterKey(l.items[open].deadUpTo), true, l.items[:open], -1
-	case open >= 0:
-		l.raiseDeadLimit()
-		return
-	}
-	if len(l.items) > l.max {
-		l.items, l.more = l.items[:l.max], true
-		l.next = l.items[l.max-1].resumeAfter()
-	}
-	if len(l.items) > 0 || !l.more {
-		l.done = true
-		return
-	}
-	l.raiseDeadLimit()
-	l.startAfter(l.next)
 }
 
-// raiseDeadLimit quadruples the number of hidden rows, such as tombstones, that the next queries may scan, up
-// to pageDeadLimit. It is called after a round that did not complete the page.
-func (l *listMerger) raiseDeadLimit() { l.deadLimit = min(4*l.deadLimit, pageDeadLimit) }
+// finishRound drops absent entries, and either completes the page or prepares the next round.
+func (l *listMerger) finishRound() {
+	l.queried = l.queried[:0]
+	l.items = slices.DeleteFunc(l.items, func(it listEntry) bool { return it.absent })
+
+	// Scan further ahead as long as the replicas agree. The rows behind a disputed run were read in vain.
+	if l.deadLimit = min(4*l.deadLimit, pageRunsMax*l.runRows); l.disputed {
+		l.deadLimit = pageRunsInitial * l.runRows
+	}
+
+	resolved := l.countResolved()
+	switch {
+	case resolved >= l.max && len(l.items) > l.max:
+		l.items, l.more, l.done = l.items[:l.max], true, true
+		l.next = l.items[l.max-1].resumeAfter()
+	case resolved < len(l.items): // the next round queries the unresolved groups
+	case l.more:
+		l.done = len(l.items) == l.max
+		l.startAfter(l.next)
+	default:
+		l.done = true
+	}
+}
+
+// countResolved returns the number of entries before the first unresolved group.
+func (l *listMerger) countResolved() int {
+	if i := slices.IndexFunc(l.items, func(it listEntry) bool { return it.unresolved }); i >= 0 {
+		return i
+	}
+	return len(l.items)
+}
+
+// truncate ends an unfinished page before its first undecided row. At least one round must have been merged.
+func (l *listMerger) truncate() {
+	if n := l.countResolved(); n < len(l.items) {
+		l.next, l.items = AfterKey(l.items[n].deadUpTo), l.items[:n]
+	}
+	l.more, l.done = true, true
+}
 
 // resumeAfter returns the listing position that follows the entry.
 func (it *listEntry) resumeAfter() ListPosition {

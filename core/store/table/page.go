@@ -2,6 +2,7 @@ package table
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,10 +21,12 @@ const (
 	// pageBytesMax limits the total size of the rows in a response, well below rpc.MessageMax. A single
 	// larger row is still sent.
 	pageBytesMax = 2 << 20
-	// pageDeadInitial is the number of dead rows (rows hidden from listings, such as tombstones) that the
-	// first query of a page may cover. Later queries cover up to pageDeadLimit.
-	pageDeadInitial = 2_000
-	pageDeadLimit   = 32_000
+	// pageRunsInitial limits the dead rows (rows hidden from listings, such as tombstones) that the first query
+	// of a page may cover, in units of ScanLimits.RunRows. Later queries cover up to pageRunsMax.
+	pageRunsInitial = 2
+	pageRunsMax     = 32
+	// pageDeadLimit is the number of dead rows that the queries of one request share.
+	pageDeadLimit = pageRunsMax * runRowsDefault
 	// pageQueriesMax is the maximum number of ranges in one request.
 	pageQueriesMax = 256
 	// pageRowsPerTx is the maximum number of rows that a listing reads in one transaction.
@@ -38,6 +41,7 @@ type pageRequest struct {
 	Table   replica.TableID `cbor:"1,keyasint"`
 	PK      []byte          `cbor:"2,keyasint"`
 	All     bool            `cbor:"3,keyasint,omitempty"` // treat every row as live, and ignore the Skip hook
+	Bytes   int             `cbor:"6,keyasint,omitempty"` // size limit of the response; 0 means pageBytesMax
 	Queries []pageQuery     `cbor:"4,keyasint"`
 	Plan    migration.Plan  `cbor:"5,keyasint,omitzero"`
 }
@@ -52,6 +56,8 @@ type pageQuery struct {
 	Delimiter []byte `cbor:"4,keyasint,omitempty"`
 	LiveLimit int    `cbor:"5,keyasint"` // stop after this many live rows
 	DeadLimit int    `cbor:"6,keyasint"` // stop after this many rows that are not live
+
+	Runs runPolicy `cbor:"7,keyasint,omitzero"`
 }
 
 type pageResponse struct {
@@ -69,6 +75,8 @@ type pageAnswer struct {
 	Count int    `cbor:"2,keyasint,omitempty"`
 	End   []byte `cbor:"3,keyasint,omitempty"`
 	Whole bool   `cbor:"4,keyasint,omitempty"`
+	// Runs stands for the dead rows that Rows omits.
+	Runs []deadRun `cbor:"5,keyasint,omitempty"`
 }
 
 // methodListPage asks a replica for one page of a listing, with common prefixes folded.
@@ -101,7 +109,8 @@ func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageReque
 			return scan(r)
 		})
 	}
-	resp, err := scanLocalPage(ctx, view, s, req, pageLimits{bytes: pageBytesMax, rowsPerTx: pageRowsPerTx})
+	limits := pageLimits{bytes: clampLimit(cmp.Or(req.Bytes, pageBytesMax), pageBytesMax), rowsPerTx: pageRowsPerTx}
+	resp, err := scanLocalPage(ctx, view, s, req, limits)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +146,8 @@ func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.
 type readTxFunc func(func(kv.Reader) error) error
 
 // scanLocalPage scans the requested ranges in turn, giving each an equal share of the remaining byte budget. It
-// returns dead rows too, because another replica may still hold an older, live version of the same row.
+// returns dead rows too, in full or as digests, because another replica may still hold an older, live version of
+// the same row.
 func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *pageRequest, max pageLimits) (
 	*pageResponse, error) {
 	if _, name, n := s.Describe(); len(req.PK) != n || len(req.Queries) > pageQueriesMax {
@@ -145,9 +155,10 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 			name, req.PK, len(req.Queries), replica.ErrMalformedRow)
 	}
 	resp := &pageResponse{Answers: make([]pageAnswer, len(req.Queries))}
-	left := max.bytes
+	left, dead := max.bytes, pageDeadLimit
 	for i, ask := range req.Queries {
-		if left <= 0 {
+		ask.DeadLimit = min(ask.DeadLimit, dead)
+		if left <= 0 || dead <= 0 {
 			break
 		}
 		scan := newPageScan(s, req.PK, ask, req.All, pageLimits{left / (len(req.Queries) - i), max.rowsPerTx})
@@ -159,8 +170,9 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 				return nil, err
 			}
 		}
+		scan.answer.Runs = scan.runs.finish()
 		resp.Answers[i] = scan.answer
-		left -= len(scan.answer.Rows)
+		left, dead = left-len(scan.answer.Rows)-scan.runs.size, dead-scan.dead
 	}
 	return resp, nil
 }
@@ -182,6 +194,7 @@ type pageScan struct {
 	done     bool
 	err      error
 	answer   pageAnswer
+	runs     runBuilder
 }
 
 func newPageScan(s replica.Schema, pk []byte, ask pageQuery, all bool, max pageLimits) *pageScan {
@@ -189,6 +202,7 @@ func newPageScan(s replica.Schema, pk []byte, ask pageQuery, all bool, max pageL
 	ask.LiveLimit = clampLimit(ask.LiveLimit, ListMax+1)
 	ask.DeadLimit = clampLimit(ask.DeadLimit, pageDeadLimit)
 	p := &pageScan{schema: s, query: ask, all: all, limits: max, sortOffset: rowkey.GroupLen + pkLen}
+	p.runs.policy = ask.Runs
 	p.from, p.to = replica.NewReader(nil, pk).KeyBounds(id, ask.Start, ask.End)
 	return p
 }
@@ -228,9 +242,12 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 		return false
 	}
 	live = live || p.all
-	if n := len(p.answer.Rows); n > 0 && n+len(sort)+len(p.row)+packOverheadMax > p.limits.bytes {
+	if n := len(p.answer.Rows) + p.runs.size; n > 0 && n+len(sort)+len(p.row)+packOverheadMax > p.limits.bytes {
 		p.done = true
 		return false
+	}
+	if p.runs.absorbRow(p.answer.End, sort, p.row, !live && !p.schema.IsUnfinished(p.row)) {
+		return p.markExamined(sort, false) && p.continueAfter(k)
 	}
 	p.answer.Rows = packRow(p.answer.Rows, sort, p.row, live)
 	if p.answer.Count++; p.answer.Count == pageSampleRows {

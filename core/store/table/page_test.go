@@ -102,6 +102,8 @@ func TestAnswersAreChecked(t *testing.T) {
 		"end outside":     {{End: []byte("e")}},
 		"count":           {{Count: 2, Rows: row("b").Rows, Whole: true}},
 		"rest":            {{Rows: row("b").Rows, Whole: true}},
+		"run outside":     {{Runs: []deadRun{{After: []byte("a")}}, Whole: true}},
+		"run at its end":  {{Runs: []deadRun{{After: []byte("c")}}, End: []byte("c")}},
 		"huge count":      {{Count: 1 << 60, Whole: true}},
 	} {
 		if _, err := (&pageResponse{Answers: answers}).unpackAnswers(ask); !errors.Is(err, replica.ErrMalformedRow) {

@@ -77,9 +77,18 @@ func cutVarintField(b []byte, shift uint) (field []byte, n uint64, rest []byte, 
 // replicaPage is the unpacked form of a replica's pageAnswer.
 type replicaPage struct {
 	rows   []pageRow
+	runs   []deadRun
 	end    []byte // last examined sort key; nil if whole is set or no row was examined
 	whole  bool
 	purged hlc.Stamp // the replica's purge mark
+}
+
+// cutAfter shortens the page as if the replica had stopped at the given sort key.
+func (p *replicaPage) cutAfter(sort []byte) {
+	for len(p.rows) > 0 && bytes.Compare(p.rows[len(p.rows)-1].sort, sort) > 0 {
+		p.rows = p.rows[:len(p.rows)-1]
+	}
+	p.end, p.whole = sort, false
 }
 
 // unpackAndCheck unpacks a replica's answer and verifies that its rows lie within the queried range.
@@ -91,7 +100,7 @@ func (a pageAnswer) unpackAndCheck(ask pageQuery) (replicaPage, error) {
 	inside := func(sort []byte) bool {
 		return bytes.Compare(sort, ask.Start) >= 0 && (ask.End == nil || bytes.Compare(sort, ask.End) < 0)
 	}
-	out := replicaPage{rows: rows, end: a.End, whole: a.Whole}
+	out := replicaPage{rows: rows, runs: a.Runs, end: a.End, whole: a.Whole}
 	if out.whole {
 		out.end = nil
 	}
@@ -99,6 +108,9 @@ func (a pageAnswer) unpackAndCheck(ask pageQuery) (replicaPage, error) {
 	if n := len(rows); ok && n > 0 {
 		last := rows[n-1].sort
 		ok = inside(rows[0].sort) && inside(last) && (out.whole || bytes.Compare(last, out.end) <= 0)
+	}
+	for _, run := range a.Runs {
+		ok = ok && len(run.After) > 0 && inside(run.After) && (out.whole || bytes.Compare(run.After, out.end) < 0)
 	}
 	if !ok {
 		return replicaPage{}, fmt.Errorf("page of %d rows up to %x is not inside [%x, %x): %w",

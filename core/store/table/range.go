@@ -2,6 +2,7 @@ package table
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,14 @@ type RangeRequest struct {
 	// Nearest reads from the nearest responsive replica instead of a quorum. The result may miss acknowledged
 	// writes.
 	Nearest bool
+	// SkipDead allows the result to omit rows that the table's Live hook rejects, and does not count them toward
+	// Max. Long runs of such rows then cause little traffic.
+	SkipDead bool
+	// Bytes, if not zero, lowers the size limit of the responses; see RoundBytes. Ranges that are read together
+	// share the highest of their limits.
+	Bytes int
+
+	disputed bool // the range starts at a run of dead rows on which the replicas disagreed
 }
 
 // RangeResult holds one page of the rows requested by a RangeRequest.
@@ -44,6 +53,8 @@ type RangeResult[T any] struct {
 	// Whole is set if the range is exhausted. Otherwise Rest is the request for the remaining rows.
 	Whole bool
 	Rest  RangeRequest
+	// Last is the last sort key that the page covers, or nil if it is Whole or covers none.
+	Last []byte
 }
 
 type rangesRequest struct {
@@ -60,6 +71,7 @@ type rangeRequest struct {
 	End     []byte          `cbor:"4,keyasint,omitempty"`
 	Reverse bool            `cbor:"5,keyasint,omitempty"`
 	Max     int             `cbor:"6,keyasint"`
+	Runs    runPolicy       `cbor:"7,keyasint,omitzero"`
 }
 
 func (q *rangeRequest) size() int { return len(q.PK) + len(q.Start) + len(q.End) + rangeOverhead }
@@ -75,6 +87,9 @@ type rangeRows struct {
 	Whole bool          `cbor:"2,keyasint,omitempty"`
 	// Purged is the replica's purge mark for the range's partition key.
 	Purged hlc.Stamp `cbor:"3,keyasint,omitempty"`
+	// Runs stands for the dead rows that Rows omits. If there are any, End is the last examined sort key.
+	Runs []deadRun `cbor:"4,keyasint,omitempty"`
+	End  []byte    `cbor:"5,keyasint,omitempty"`
 }
 
 // methodRanges asks a replica for the rows in several sort key ranges.
@@ -87,7 +102,10 @@ const (
 	// rangesBytesMin is the minimum byte budget of a response, however many requests share pageBytesMax.
 	rangesBytesMin = 64 << 10
 	// rangeOverhead is the maximum encoding overhead of a range or a part in bytes, excluding keys and rows.
-	rangeOverhead = 32
+	rangeOverhead = 48
+	// deadRowCharge is deducted from a response's byte budget for each row of a run. It bounds the scanning that
+	// the ranges of one request cause together.
+	deadRowCharge = pageBytesMax / pageDeadLimit
 	// nearestHedgeDelay is how long a read from the nearest replica waits before also querying the next
 	// replica.
 	nearestHedgeDelay = 20 * time.Millisecond
@@ -137,26 +155,44 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		return part, nil
 	}
 	lo, hi := replica.NewReader(nil, req.PK).KeyBounds(id, req.Start, req.End)
-	full := false
+	runs := runBuilder{policy: req.Runs}
+	var last []byte
+	full, counted, skipped := false, 0, 0
 	visit := func(k, stored []byte) bool {
 		var row []byte
-		if row, err = s.Unseal(stored); err != nil {
+		live := true
+		if row, err = s.Unseal(stored); err == nil && req.Runs.Rows > 0 {
+			live, err = s.Visible(row)
+		}
+		if err != nil {
 			err = replica.WrapUnreadable(k, err)
 			return false
 		}
-		n, size := len(part.Rows), len(k)+len(row)
-		if full = size > *budget && (n > 0 || !first) || n >= clampLimit(req.Max, RangeMax); full {
+		sort, size := k[rowkey.GroupLen+pkLen:], len(k)+len(row)
+		full = size+runs.size > *budget && (len(part.Rows) > 0 || !first) ||
+			counted >= clampLimit(req.Max, RangeMax) || skipped > pageRunsMax*req.Runs.Rows
+		if full {
 			return false
 		}
-		*budget -= size
-		part.Rows = append(part.Rows, replica.Row{Table: id, Sort: bytes.Clone(k[rowkey.GroupLen+pkLen:]),
-			Value: bytes.Clone(row)})
+
+		if runs.absorbRow(last, sort, row, !live) {
+			size, skipped = deadRowCharge, skipped+1
+		} else {
+			part.Rows = append(part.Rows, replica.Row{Table: id, Sort: bytes.Clone(sort), Value: bytes.Clone(row)})
+		}
+		if live {
+			counted++
+		}
+		*budget, last = *budget-size, append(last[:0], sort...)
 		return true
 	}
 	if req.Reverse {
 		r.Descend(lo, hi, visit)
 	} else {
 		r.Ascend(lo, hi, visit)
+	}
+	if part.Runs = runs.finish(); part.Runs != nil {
+		part.End, *budget = last, *budget-runs.size-len(last)
 	}
 	if part.Whole = !full; err == nil && s.Collectable() {
 		part.Purged, err = replica.NewReader(r, req.PK).PurgeMark()
@@ -173,7 +209,7 @@ func ReadRange[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q R
 	return out[0], nil
 }
 
-// ReadRanges returns the next rows of each range, including tombstones, joined over a read quorum. If the
+// ReadRanges returns the next rows of each range, by default with tombstones, joined over a read quorum. If the
 // responses fill up before reaching a range, its result has no rows and its Rest is the original request. At
 // least one result has rows or is Whole. Stale replicas are repaired in the background.
 //
@@ -261,6 +297,9 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 		if q.Max > 0 {
 			req.Max = min(q.Max, RangeMax)
 		}
+		if q.SkipDead {
+			req.Runs = newRunPolicy(t.scan.RunRows, q.disputed)
+		}
 		a := open[string(set)]
 		if a == nil || a.size+req.size() > rangesBytesMax || len(a.index) == rangesMax {
 			a = &rangesBatch{view: view, nearest: q.Nearest, subject: q.Subject}
@@ -268,10 +307,11 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 		}
 		a.index, a.size = append(a.index, i), a.size+req.size()
 		a.req.Ranges = append(a.req.Ranges, req)
+		a.req.Bytes = max(a.req.Bytes, cmp.Or(q.Bytes, pageBytesMax))
 	}
 	for _, a := range asks {
 		a.req.Plan = a.view.Plan()
-		a.req.Bytes = max(pageBytesMax/len(asks), rangesBytesMin)
+		a.req.Bytes = max(a.req.Bytes/len(asks), rangesBytesMin)
 		if more := len(a.index) - 1; more > 0 {
 			a.subject = fmt.Sprintf("%s and %d more", a.subject, more)
 		}
@@ -286,21 +326,30 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab *replica.Table[T
 	if err != nil {
 		return fails, err
 	}
+	runs := make([][]deadRun, len(replies))
 	for n, at := range a.index {
 		parts := make([]quorum.Reply[*fetchResponse], 0, len(replies))
 		cut := &rangeCutoff{reverse: a.req.Ranges[n].Reverse}
-		for _, reply := range replies {
+		for i, reply := range replies {
 			if n >= len(reply.Value.Parts) {
 				return nil, nil // a response filled up before this range
 			}
 			part := reply.Value.Parts[n]
 			cut.lowerToPartEnd(part)
+			runs[i] = part.Runs
 			parts = append(parts, quorum.Reply[*fetchResponse]{Node: reply.Node,
 				Value: &fetchResponse{Rows: part.Rows, Purged: part.Purged}})
 		}
+		rest := out[at].Rest
+		rest.disputed = false
+		findDisputes(runs, func(_ int, after []byte) {
+			cut.lowerTo(after)
+			rest.disputed = true
+		})
+		t.env.Sometimes("a range read skipped dead rows by digest", !rest.disputed && len(runs[0]) > 0)
 		f := &FetchResult{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
 			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t)}
-		if out[at], err = joinRange(f, tab, cut, out[at].Rest); err != nil {
+		if out[at], err = joinRange(f, tab, cut, rest); err != nil {
 			return nil, err
 		}
 	}
@@ -352,8 +401,18 @@ func (c *rangeCutoff) sortsAfter(a, b []byte) bool {
 }
 
 func (c *rangeCutoff) lowerToPartEnd(p rangeRows) {
-	if n := len(p.Rows); !p.Whole && n > 0 && (!c.cut || c.sortsAfter(c.edge, p.Rows[n-1].Sort)) {
-		c.cut, c.edge = true, p.Rows[n-1].Sort
+	switch {
+	case p.Whole:
+	case p.End != nil:
+		c.lowerTo(p.End)
+	case len(p.Rows) > 0:
+		c.lowerTo(p.Rows[len(p.Rows)-1].Sort)
+	}
+}
+
+func (c *rangeCutoff) lowerTo(sort []byte) {
+	if !c.cut || c.sortsAfter(c.edge, sort) {
+		c.cut, c.edge = true, sort
 	}
 }
 
@@ -361,7 +420,7 @@ func (c *rangeCutoff) lowerToPartEnd(p rangeRows) {
 // rows.
 func joinRange[T any](f *FetchResult, tab *replica.Table[T], c *rangeCutoff, q RangeRequest) (out RangeResult[T],
 	err error) {
-	out.Rest = q
+	out.Rest, out.Last = q, c.edge
 	defer f.Close()
 	for i := range f.replies {
 		v := f.replies[i].Value

@@ -48,6 +48,8 @@ type Config struct {
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
+	// Scan sizes the work of listings. Only tests set it.
+	Scan ScanLimits
 }
 
 // Tables is a node's entry point to the replicated tables. It coordinates quorum reads and writes, and serves
@@ -69,6 +71,7 @@ type Tables struct {
 	backgroundReads *rt.Semaphore
 	lease           *globalLease
 	recovery        *recoveryJob
+	scan            ScanLimits
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -111,7 +114,7 @@ func New(c Config) *Tables {
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
-		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC}
+		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}

@@ -212,6 +212,7 @@ func checkPagination(s *suiteRunner) {
 }
 
 // checkLargePages checks that a search without a limit stops at 8 MiB and returns the start of the next page.
+// It may stop earlier if it runs out of time.
 func checkLargePages(s *suiteRunner) {
 	ctx, c := s.w.Ctx, s.w.Client
 	const most = 12
@@ -220,6 +221,7 @@ func checkLargePages(s *suiteRunner) {
 		s.expectSuccess("a value of 1 MiB", err)
 	}
 	var sizes []int
+	total := 0
 	for start, more := "", true; more; {
 		found, err := c.ReadBatch(ctx, []client.Search{{PK: "large", Start: start}})
 		if err != nil {
@@ -227,9 +229,10 @@ func checkLargePages(s *suiteRunner) {
 			return
 		}
 		sizes, start, more = append(sizes, len(found[0].Items)), found[0].NextStart, found[0].More
+		total += len(found[0].Items)
 	}
-	if !slices.Equal(sizes, []int{7, 5}) {
-		s.t.Errorf("pages of %v items of 1 MiB, want 7 and 5", sizes)
+	if total != most || slices.Max(sizes) > 7 {
+		s.t.Errorf("pages of %v items of 1 MiB, want %d in pages of at most 7", sizes, most)
 	}
 }
 

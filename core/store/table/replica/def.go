@@ -68,6 +68,9 @@ type ListHooks[T any] struct {
 	// Summary is an optional fast path for Live and Project that works on the encoded row; see PickSubset and
 	// PickUint. It appends to dst exactly the encoding of Project's result.
 	Summary func(dst, row []byte) (projected []byte, live bool, err error)
+	// Unfinished reports whether a projected row that is not live records a deletion that readers must finish.
+	// Listings report the sort keys of such rows, and never replace them with a digest.
+	Unfinished func(row []byte) bool
 	// Foldable returns the length of the leading part of a sort key in which listings search for delimiters;
 	// the default is the whole key. If a prefix lies in the foldable part of one sort key, it must do so in
 	// every sort key that begins with it.

@@ -35,6 +35,11 @@ func (t *Table[T]) Visible(row []byte) (bool, error) {
 	return err == nil && t.def.Live(v), err
 }
 
+// IsUnfinished applies the table's Unfinished hook to a projected row.
+func (t *Table[T]) IsUnfinished(row []byte) bool {
+	return t.def.Unfinished != nil && t.def.Unfinished(row)
+}
+
 // FoldableLen returns the length of the leading part of a sort key in which listings search for delimiters.
 func (t *Table[T]) FoldableLen(sort []byte) int {
 	if t.def.Foldable == nil {

@@ -265,6 +265,8 @@ type ListSchema interface {
 	Join(a, b []byte) ([]byte, error)
 	// Visible reports whether a projected row appears in listings.
 	Visible(row []byte) (bool, error)
+	// IsUnfinished reports whether a projected row records a deletion that readers must finish.
+	IsUnfinished(row []byte) bool
 	// FoldableLen returns the length of the leading part of a sort key that is searched for delimiters.
 	FoldableLen(sort []byte) int
 	// BelowPurgeMark reports whether a projected row is a tombstone that some replicas may already have

@@ -1,0 +1,62 @@
+package bucket
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"granary/core/cluster/quorum"
+)
+
+// DeletionStep checks or cleans up one kind of content in a bucket that is locked for deletion. One call does a
+// bounded amount of work, starting at the cursor from, or at the beginning if from is nil. It returns the cursor
+// at which any node can continue, or nil if the step is complete.
+//
+// Errors: ErrBucketNotEmpty, *quorum.Error.
+type DeletionStep func(ctx context.Context, b BucketID, from []byte) (next []byte, err error)
+
+// deletionProgress is the position of a bucket deletion in its steps. It is valid only as long as the bucket stays
+// locked, because a write could otherwise land behind the cursor. It is therefore stored with the lock.
+type deletionProgress struct {
+	Step   uint8  `cbor:"1,keyasint,omitempty"` // index into Config.DeletionSteps
+	Cursor []byte `cbor:"2,keyasint,omitempty"`
+}
+
+// deletionTimeMax is the time after which a request leaves an incomplete step to a retry.
+const deletionTimeMax = 10 * time.Second
+
+// runDeletionSteps continues a deletion until all steps are complete or its time is up, and returns the new
+// position.
+func (s *Store) runDeletionSteps(ctx context.Context, b Bucket, p deletionProgress) (_ deletionProgress, err error) {
+	for start := s.env.Now(); int(p.Step) < len(s.deletion); {
+		if p.Cursor, err = s.deletion[p.Step](ctx, b.ID, p.Cursor); err != nil {
+			return p, fmt.Errorf("bucket %q: %w", b.Name, err)
+		}
+		if p.Cursor == nil {
+			p.Step++
+		} else if s.env.Now()-start >= deletionTimeMax {
+			break
+		}
+	}
+	return p, nil
+}
+
+// suspendDeletion stores the progress of a deletion, provided that the write lock still has the version count. It
+// returns the error for the client.
+func (s *Store) suspendDeletion(ctx context.Context, b Bucket, count uint64, p deletionProgress) error {
+	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
+		if !now.Locked || now.WriteLock != count {
+			return fmt.Errorf("bucket %q: %w: %w", b.Name, quorum.ErrUnavailable, errLockChanged)
+		}
+		now.Deletion = p
+		return nil
+	})
+	if err == nil {
+		err = s.setWriteLock(ctx, b.ID, n.toWriteLockRow(b.Name))
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("bucket %q: %w: it has too many recently deleted keys to check in one request; "+
+		"repeat the deletion within %.0f minutes to continue", b.Name, quorum.ErrUnavailable, deletionTimeout.Minutes())
+}
