@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/store/table"
 	"granary/sim/check"
 	"granary/sim/fault"
 	"granary/sim/workload"
@@ -40,6 +41,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 func drawMainPhases(seed uint64, o Options) *Plan {
 	stream := func(part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, part)) }
 	p := &Plan{Seed: seed, Mutants: o.Mutants, Flags: o.commandFlags()}
+	p.Config.drawScanLimits(stream(scanStream))
 	if o.Focus != "" {
 		p.Config.Topic = o.Focus
 		findTopic(o.Focus).draw(p, stream)
@@ -185,6 +187,17 @@ func nodeNames(n, zones int) (names []string) {
 		names = append(names, fmt.Sprintf("%c%d", 'a'+i%zones, 1+i/zones))
 	}
 	return names
+}
+
+// scanStream is the random stream of drawScanLimits.
+const scanStream = 36
+
+// drawScanLimits gives half of the plans tiny scan budgets, with which a few deleted keys lead to digests and
+// empty pages.
+func (c *Config) drawScanLimits(r *rand.Rand) {
+	if r.IntN(2) == 0 {
+		c.Scan = table.ScanLimits{Rounds: []int{1, 1, 2, 5}[r.IntN(4)], RunRows: []int{1, 1, 2, 3}[r.IntN(4)]}
+	}
 }
 
 // drawSimulatorSettings draws the behavior of the scheduler, the disks and the network.

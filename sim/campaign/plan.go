@@ -98,6 +98,8 @@ type Config struct {
 	ClockStart time.Duration `json:"clockstart,omitempty"`
 	// StartTime bounds the random startup delay of a node.
 	StartTime time.Duration `json:"starttime,omitempty"`
+	// Scan sizes the work of listings; the zero value selects the limits of production.
+	Scan table.ScanLimits `json:"scan,omitzero"`
 	// Webhook sends the event notifications of all buckets to two webhooks.
 	Webhook bool `json:"webhook,omitempty"`
 	// Replication replicates all buckets to an external store.
@@ -144,7 +146,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf
 	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GCConfig{
 		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: downloadDurationMax, Interval: gcInterval}
-	w.PingInterval = pingInterval
+	w.PingInterval, w.Scan = pingInterval, c.Scan
 	w.Sched.ClockStartMax, w.StartTimeMax = c.ClockStart, c.StartTime
 	if len(p.Expiring) > 0 {
 		w.LifecycleDay = shortDay

@@ -114,6 +114,7 @@ type ListPage struct {
 	Entries      []ListEntry
 	Prefixes     []string
 	Truncated    bool
+	Next         string // continuation token or marker of a truncated page
 }
 
 // ListEntry is one object in a listing.

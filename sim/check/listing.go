@@ -52,9 +52,13 @@ func (l *Listing) mergePages() (all []listItem, bad string) {
 			!strictlyAscending(len(page.Prefixes), func(i int) string { return page.Prefixes[i] }) {
 			return nil, fmt.Sprintf("page %d is not in ascending order", p+1)
 		}
-		if l.Max > 0 && len(lines) > l.Max || page.Truncated && len(lines) == 0 {
+		if l.Max > 0 && len(lines) > l.Max {
 			return nil, fmt.Sprintf("page %d has %d lines, truncated %v, at most %d were asked for",
 				p+1, len(lines), page.Truncated, l.Max)
+		}
+		repeated := slices.ContainsFunc(l.Pages[:p], func(earlier ListPage) bool { return earlier.Next == page.Next })
+		if page.Truncated && len(lines) == 0 && (page.Next == "" || repeated) {
+			return nil, fmt.Sprintf("page %d is empty, and its token %q does not advance", p+1, page.Next)
 		}
 		if !page.Truncated && p < len(l.Pages)-1 {
 			return nil, fmt.Sprintf("page %d follows the last one", p+2)

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"encoding/xml"
 	"fmt"
 	"net/http"
@@ -68,12 +69,12 @@ func (r *runner) listObjects(op *Op) {
 	i := r.beginOp(op, check.Op{Kind: check.List, Size: -1, Listing: l, Note: fmt.Sprintf("list %q", op.Prefix)})
 	outcome, token := check.Failed, ""
 	for range pagesMax {
-		page, next, ok := r.listPage(op, token)
+		page, ok := r.listPage(op, token)
 		if !ok {
 			break
 		}
 		l.Pages = append(l.Pages, page)
-		if token = next; !page.Truncated {
+		if token = page.Next; !page.Truncated {
 			outcome = check.OK
 			break
 		}
@@ -81,12 +82,15 @@ func (r *runner) listObjects(op *Op) {
 	r.endOp(i, outcome)
 }
 
-// listPage reads one page of a listing.
-func (r *runner) listPage(op *Op, token string) (page check.ListPage, next string, ok bool) {
-	query := ""
+// listPage reads one page of a listing. Every third operation uses version 1 of ListObjects.
+func (r *runner) listPage(op *Op, token string) (page check.ListPage, ok bool) {
+	query, listType, marker := "", "2", ""
+	if op.ID%3 == 0 {
+		listType, marker, token = "", token, ""
+	}
 	for _, p := range [][2]string{
-		{"continuation-token", token}, {"delimiter", op.Delim}, {"encoding-type", "url"}, {"list-type", "2"},
-		{"max-keys", strconv.Itoa(op.Max)}, {"prefix", op.Prefix},
+		{"continuation-token", token}, {"delimiter", op.Delim}, {"encoding-type", "url"}, {"list-type", listType},
+		{"marker", marker}, {"max-keys", strconv.Itoa(op.Max)}, {"prefix", op.Prefix},
 	} {
 		if p[1] != "" {
 			query += "&" + p[0] + "=" + auth.EscapeQuery(p[1])
@@ -99,6 +103,7 @@ func (r *runner) listPage(op *Op, token string) (page check.ListPage, next strin
 		XMLName     xml.Name `xml:"ListBucketResult"`
 		IsTruncated bool
 		NextToken   string `xml:"NextContinuationToken"`
+		NextMarker  string
 		Contents    []struct {
 			Key, ETag string
 			Size      int64
@@ -106,7 +111,7 @@ func (r *runner) listPage(op *Op, token string) (page check.ListPage, next strin
 		CommonPrefixes []struct{ Prefix string }
 	}
 	if ans.outcome != check.OK || !decodeXML(ans.xmlBody, &x) {
-		return page, "", false
+		return page, false
 	}
 	for _, c := range x.Contents {
 		page.Entries = append(page.Entries, check.ListEntry{Key: unescapeKey(c.Key), ETag: unquoteETag(c.ETag),
@@ -115,8 +120,8 @@ func (r *runner) listPage(op *Op, token string) (page check.ListPage, next strin
 	for _, c := range x.CommonPrefixes {
 		page.Prefixes = append(page.Prefixes, unescapeKey(c.Prefix))
 	}
-	page.Truncated = x.IsTruncated
-	return page, x.NextToken, true
+	page.Truncated, page.Next = x.IsTruncated, cmp.Or(x.NextToken, unescapeKey(x.NextMarker))
+	return page, true
 }
 
 // unescapeKey decodes a key returned with encoding-type=url. Malformed input is returned unchanged, and then

@@ -60,18 +60,27 @@ func (in BucketInspector) Contents() (*check.BucketContents, error) {
 	if listing.Outcome != check.OK {
 		return nil, fmt.Errorf("list the versions of bucket %s: %s", in.r.c.Bucket, listing.Note)
 	}
-	ans, err := in.doRequest(request{method: http.MethodGet, query: "uploads="})
-	if err != nil {
-		return nil, err
+	contents, query := &check.BucketContents{Bucket: in.r.c.Bucket, Versions: listing.Listed}, "uploads="
+	for range pagesMax {
+		ans, err := in.doRequest(request{method: http.MethodGet, query: query})
+		if err != nil {
+			return nil, err
+		}
+		var page struct {
+			IsTruncated                       bool
+			NextKeyMarker, NextUploadIdMarker string
+			Keys                              []string `xml:"Upload>Key"`
+		}
+		if !decodeXML(ans.xmlBody, &page) {
+			return nil, fmt.Errorf("the uploads of bucket %s are malformed: %.200s", in.r.c.Bucket, ans.xmlBody)
+		}
+		if contents.Uploads = append(contents.Uploads, page.Keys...); !page.IsTruncated {
+			return contents, nil
+		}
+		query = fmt.Sprintf("key-marker=%s&upload-id-marker=%s&uploads=", auth.EscapeQuery(page.NextKeyMarker),
+			page.NextUploadIdMarker)
 	}
-	var uploads struct {
-		IsTruncated bool
-		Keys        []string `xml:"Upload>Key"`
-	}
-	if !decodeXML(ans.xmlBody, &uploads) || uploads.IsTruncated {
-		return nil, fmt.Errorf("the uploads of bucket %s are not one page: %.200s", in.r.c.Bucket, ans.xmlBody)
-	}
-	return &check.BucketContents{Bucket: in.r.c.Bucket, Versions: listing.Listed, Uploads: uploads.Keys}, nil
+	return nil, fmt.Errorf("the uploads of bucket %s do not end after %d pages", in.r.c.Bucket, pagesMax)
 }
 
 // ReleaseHold removes the legal hold of a version, if it has one. It returns the version's retention date,

@@ -200,7 +200,7 @@ func (n *testNode) deleteMany(w http.ResponseWriter, body []byte) {
 }
 
 func (n *testNode) list(w http.ResponseWriter, q url.Values) {
-	prefix, delim, after := q.Get("prefix"), q.Get("delimiter"), q.Get("continuation-token")
+	prefix, delim, after := q.Get("prefix"), q.Get("delimiter"), q.Get("continuation-token")+q.Get("marker")
 	most, _ := strconv.Atoi(q.Get("max-keys"))
 	out, lines, last, truncated := "", 0, "", false
 	for i, key := range slices.Sorted(maps.Keys(n.s.objects)) {

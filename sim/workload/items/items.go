@@ -295,17 +295,21 @@ func (r *runner) pollRangeUntilDone(pk int) {
 func (r *runner) checkIndex() (found []check.Violation, err error) {
 	c, ctx := r.clientFor(0), r.Env.Background()
 	got, err := c.ReadIndex(ctx, client.Search{})
+	for page := got; err == nil && page.More; {
+		page, err = c.ReadIndex(ctx, client.Search{Start: page.NextStart})
+		got.Partitions = append(got.Partitions, page.Partitions...)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the index: %w", err)
 	}
 	var want []client.PartitionCounts
 	for pk := range r.partitionKeys {
 		p := client.PartitionCounts{PK: fmt.Sprint("pk", pk)}
-		all, err := c.ReadBatch(ctx, []client.Search{{PK: p.PK, Tombstones: true}})
+		all, err := readAllPages(ctx, c, client.Search{PK: p.PK, Tombstones: true})
 		if err != nil {
 			return nil, fmt.Errorf("read partition %s: %w", p.PK, err)
 		}
-		for _, item := range all[0].Items {
+		for _, item := range all {
 			live := slices.DeleteFunc(slices.Clone(item.Values),
 				func(v client.Value) bool { return v == nil })
 			for _, v := range live {

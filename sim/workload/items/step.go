@@ -1,6 +1,7 @@
 package items
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -171,18 +172,32 @@ func (w *simulatedClient) readPartition(node, pk int) {
 	for sk := range w.sortKeys {
 		ops = append(ops, w.History.Begin(w.Sched.Now(), check.ItemOp{Key: historyKey(pk, sk)}))
 	}
-	found, err := w.clientFor(node).ReadBatch(w.Env.Background(),
-		[]client.Search{{PK: fmt.Sprint("pk", pk), Tombstones: true, Reverse: w.random.IntN(2) == 0}})
+	found, err := readAllPages(w.Env.Background(), w.clientFor(node),
+		client.Search{PK: fmt.Sprint("pk", pk), Tombstones: true, Reverse: w.random.IntN(2) == 0})
 	for sk, i := range ops {
 		item := client.Item{}
 		if err == nil {
-			for _, f := range found[0].Items {
+			for _, f := range found {
 				if f.SortKey == fmt.Sprint("sk", sk) {
 					item = f
 				}
 			}
 		}
 		w.seen[historyKey(pk, sk)] = w.recordRead(i, item, err)
+	}
+}
+
+// readAllPages returns the items of all pages of a search.
+func readAllPages(ctx context.Context, c *client.Client, s client.Search) (all []client.Item, err error) {
+	for {
+		found, err := c.ReadBatch(ctx, []client.Search{s})
+		if err != nil {
+			return nil, err
+		}
+		if all = append(all, found[0].Items...); !found[0].More {
+			return all, nil
+		}
+		s.Start = found[0].NextStart
 	}
 }
 
