@@ -172,9 +172,13 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
+
+	// An earlier attempt has sent a value, on which another proposer may have built since. Calling f again could
+	// apply the change twice.
 	if newest.Accepted.compare(c.sent) > 0 && c.sent != (ballot{}) && !c.idempotent {
 		return nil, c.quorumError(c.lastTally, errSuperseded)
 	}
+
 	value, refused := f(bytes.Clone(newest.Value))
 	switch {
 	case refused != nil && decided:
@@ -187,6 +191,9 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 	if newest.Accepted == (ballot{}) && value == nil {
 		return nil, refused // the register was never set and stays unset
 	}
+
+	// Even an unchanged value must be accepted by a quorum before it is returned. Otherwise a later proposer could
+	// miss it.
 	if !decided || !bytes.Equal(value, newest.Value) {
 		if err := c.accept(ctx, b, value); err != nil {
 			return nil, err
@@ -224,6 +231,9 @@ func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState,
 	if err != nil {
 		return acceptorState{}, false, err
 	}
+
+	// The newest value may be on a single voter. It is known to be decided only if a quorum of every live set has
+	// accepted the same ballot.
 	same := quorum.NewTally(view, false)
 	for _, set := range view.Live {
 		for _, node := range set.Nodes {
@@ -272,6 +282,7 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 			return call(ctx, to, plan)
 		})
 	defer round.FinishInBackground(bytes)
+
 	tally := quorum.NewTally(view, false)
 	c.lastTally = tally
 	preempted := false
@@ -282,12 +293,14 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 		}
 		tally.Add(reply.Node, answer)
 	}
+
 	switch verdict := tally.Verdict(false); {
 	case verdict == quorum.Acked:
 		return view, nil
 	case verdict == quorum.Exhausted && (preempted || c.refreshLayout(ctx, view, tally)):
 		return view, errPreempted // possibly by a new layout; retry with its voters
 	case verdict == quorum.Waiting && tally.RetryWouldReachQuorum():
+		// The voters that have responded would suffice for another ballot, so do not wait for the silent ones.
 		c.refreshLayout(ctx, view, tally)
 		return view, errPreempted
 	}

@@ -102,6 +102,8 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if f.decided {
 		return true, f.propagateDecidedRow()
 	}
+
+	// If a write quorum already holds the rows, every later read will find them, and nothing needs to be sent.
 	voted, newest, err := f.newestVotedStamp()
 	if err != nil {
 		return false, err
@@ -117,6 +119,7 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if len(repairable.rows) == 0 {
 		return true, nil
 	}
+
 	t.env.Sometimes("monotonic read wrote back", true)
 	t.env.Count("table_writebacks_total", 1)
 	req := &writeRequest{PK: f.pk, Items: [][]replica.Row{repairable.buildRepairBatch(repairable.sortedRows())},
@@ -127,9 +130,12 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
 		})
 	defer round.FinishInBackground(req.size())
+
 	refused := false
 	for reply := range round.Gather(ctx, 0, tally) {
 		answer := writeVoteOf(reply, 0)
+
+		// A replica accepts no write below its closed timestamp, so it has to pull such rows itself.
 		if answer.Vote == quorum.TooOld {
 			refused = true
 			if err := f.requestPull(ctx, reply.Node); err != nil {
@@ -143,6 +149,8 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if tally.Verdict(true) == quorum.Acked {
 		return true, nil
 	}
+
+	// A pull or a newer layout may let the next read succeed, so neither is reported as a failure.
 	current := func() (migration.View, error) { return t.viewOfPK(f.pk) }
 	if refused || quorum.RefreshLayout(ctx, t.topology, tally.Failures(), quorum.PlanChanged(f.view.Plan(), current)) {
 		return false, nil

@@ -56,6 +56,9 @@ func (f *FetchResult) findDecidedProposal(row replica.RowQuery, abandoned replic
 		if p == nil || p.Head == abandoned || state.HasResolved(p) {
 			continue
 		}
+
+		// A replica that has not replied is in neither set: it proves nothing, but may have accepted the proposal. A
+		// fast proposal needs all replicas, so one that lacks it rules it out.
 		same, lack := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}
 		for _, other := range f.replies {
 			q := other.Value.Accepted

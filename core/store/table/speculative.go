@@ -136,6 +136,9 @@ func (s *speculativeAttempt) sendToReplica(ctx context.Context, to rt.NodeID, re
 		}
 		return methodWrite.Call(ctx, s.t.endpoint, to, req)
 	})
+
+	// The write has definitely failed on this replica only if both calls have. An unknown outcome therefore takes
+	// precedence over a definite failure.
 	var failed error
 	for range 2 {
 		reply, err := replies.Get(ctx)
