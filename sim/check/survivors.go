@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"granary/core/store/block/local"
-	"granary/core/store/table/replica"
 )
 
 // Violation kinds after the loss of more nodes than the quorums tolerate.
@@ -16,20 +15,20 @@ const (
 	ServedWithoutQuorum ViolationKind = "served without a quorum"
 )
 
-// SurvivingRow is the row of an object on one node that survived the loss of others.
+// SurvivingRow is the row of an object on one node that survived the loss of others. A list of the rows of a key
+// begins with the newest.
 type SurvivingRow struct {
-	Head replica.Head
 	ETag string // empty for a deletion
 	// Restorable is set if the survivors together have a copy or enough fragments of every block.
 	Restorable bool
 }
 
-// NewestRow returns the row that wins among the given ones, or a deletion if there are none.
+// NewestRow returns the first of the rows of a key, or a deletion if there are none.
 func NewestRow(rows []SurvivingRow) SurvivingRow {
 	if len(rows) == 0 {
 		return SurvivingRow{Restorable: true}
 	}
-	return slices.MaxFunc(rows, func(a, b SurvivingRow) int { return a.Head.Compare(b.Head) })
+	return rows[0]
 }
 
 // CanRestore reports whether the files of a block include a copy or enough fragments.

@@ -1,13 +1,9 @@
 package check
 
-import (
-	"testing"
-
-	"granary/core/store/table/replica"
-)
+import "testing"
 
 func TestSurvivorsServe(t *testing.T) {
-	versions := []SurvivingRow{{replica.Head{Stamp: 2}, "new", true}, {replica.Head{Stamp: 1}, "old", true}}
+	versions := []SurvivingRow{{"new", true}, {"old", true}}
 	rows := map[string][]SurvivingRow{"kept": versions, "undecided": versions, "damaged": {{ETag: "new"}}}
 	unsettled := []Op{{Kind: Put, Key: "undecided", Value: 7}}
 	for _, c := range []struct {

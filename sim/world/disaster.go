@@ -10,6 +10,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
 	"granary/sim/check"
 	"granary/sim/net"
 )
@@ -52,6 +53,7 @@ func (w *World) RemoveMember(ctx context.Context, id rt.NodeID) error {
 // stores and disks, and ignores the layout.
 func SurvivingRows(machines []*Machine, b bucket.BucketID) (map[string][]check.SurvivingRow, error) {
 	rows, reader := map[string][]check.SurvivingRow{}, local.NewRecordReader()
+	newest := map[string]replica.Head{}
 	for _, m := range machines {
 		inventory, err := m.Node.Objects().Inventory()
 		if err != nil {
@@ -61,13 +63,17 @@ func SurvivingRows(machines []*Machine, b bucket.BucketID) (map[string][]check.S
 			if o.Bucket != b {
 				continue
 			}
-			row := check.SurvivingRow{Head: o.Head, ETag: o.ETag, Restorable: true}
+			row := check.SurvivingRow{ETag: o.ETag, Restorable: true}
 			for _, owner := range o.Owners {
 				for _, h := range inventory.Needs[owner] {
 					row.Restorable = row.Restorable && canRestore(machines, reader, h, owner)
 				}
 			}
-			rows[string(o.Key)] = append(rows[string(o.Key)], row)
+			if key := string(o.Key); o.Head.Compare(newest[key]) > 0 {
+				rows[key], newest[key] = slices.Insert(rows[key], 0, row), o.Head
+			} else {
+				rows[key] = append(rows[key], row)
+			}
 		}
 	}
 	return rows, nil
