@@ -194,10 +194,11 @@ var defaultACLs = []string{"", "private", "bucket-owner-full-control"}
 // withRequestedACL returns the headers of a new object with the ACL of the request. As in S3, a copy
 // never keeps the ACL of its source.
 func (c *request) withRequestedACL(headers []object.Header) ([]object.Header, error) {
+	isDefault := len(c.headerGrants) == 0 && slices.Contains(defaultACLs, c.headers.Get(object.HeaderACL))
 	public, err := c.parseACLHeaders()
 	if err == nil && public {
 		err = c.authorizePublicRead("s3:PutObjectAcl")
-	} else if err == nil && (len(c.headerGrants) > 0 || !slices.Contains(defaultACLs, c.headers.Get(object.HeaderACL))) {
+	} else if err == nil && !isDefault {
 		err = c.authorizeExtraAction("s3:PutObjectAcl")
 	}
 	return object.WithPublicRead(headers, public), err
