@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/layout"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/stopwatch"
@@ -152,7 +152,7 @@ func bucketRows(n int) (rows []replica.Row) {
 	c := formCluster(1, 1e12, "source")
 	defer c.Close()
 	c.runOnMachine(c.Machines[0], func(ctx context.Context) {
-		store, key := c.Machines[0].Node.Buckets(), bucket.Key{}
+		store, key := c.Machines[0].Node.Buckets(), identity.Key{}
 		for i := range n {
 			if i%100 == 0 {
 				key = must(store.CreateKey(ctx, fmt.Sprintf("team-%02d", i/100), false))

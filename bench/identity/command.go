@@ -15,7 +15,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/harness"
 	"granary/bench/report"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 const (
@@ -35,7 +35,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	var binary string
 	h.GranaryFlag(&binary)
 	h.ResultsFlag()
-	users := h.Flags.Int("users", bucket.UsersMax, "users of the larger cluster")
+	users := h.Flags.Int("users", identity.UsersMax, "users of the larger cluster")
 	rounds := h.Flags.Int("rounds", 21, "turns of each kind of request")
 	settle := h.Flags.Duration("settle", 2*time.Minute, "pause before the idle time is measured")
 	idle := h.Flags.Duration("idle", 10*time.Minute, "idle time to measure")

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
@@ -18,7 +18,7 @@ const granary = "granary"
 type s3Client struct {
 	world       *world.World
 	zones       [zoneCount][]int // machine indices by zone
-	key         bucket.Key
+	key         identity.Key
 	lastRequest int // sequence number of the most recent request
 }
 

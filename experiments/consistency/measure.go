@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/workload/wire"
@@ -48,7 +48,7 @@ func (c *levelResult) meanMillis(total time.Duration) float64 {
 type client struct {
 	w       *world.World
 	machine int
-	key     bucket.Key
+	key     identity.Key
 }
 
 // measure runs the trials for one consistency level and writer delay sequentially, on a cluster of three

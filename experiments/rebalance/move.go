@@ -12,7 +12,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/rt"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
@@ -55,7 +55,7 @@ type requestCounts struct{ reads, stale, failed, writes int }
 // migrationRun is one layout migration under load, in which three nodes transfer all their data to three others.
 type migrationRun struct {
 	w             *world.World
-	key           bucket.Key
+	key           identity.Key
 	start         time.Duration // time at which the new layout is applied
 	seconds       map[int]*requestCounts
 	acked         map[string]int // newest acknowledged version by key

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // identityManifest declares a user, group or role. Its fields replace the current ones, so an absent field
@@ -45,10 +45,10 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 		current[i.ID], p.ids[i.ID] = i, i.ID
 	}
 	for at, declared := range [...]map[string]identityManifest{d.Groups, d.Roles, d.Users} {
-		kind := [...]bucket.Kind{bucket.KindGroup, bucket.KindRole, bucket.KindUser}[at]
+		kind := [...]identity.Kind{identity.KindGroup, identity.KindRole, identity.KindUser}[at]
 		for _, name := range slices.Sorted(maps.Keys(declared)) {
 			id := string(kind.ID(name))
-			if err := bucket.CheckIdentityName(name); err != nil {
+			if err := identity.CheckIdentityName(name); err != nil {
 				p.addProblem("%ss.%s: %v", kind, name, err)
 			}
 			have, exists := current[id]
@@ -85,7 +85,7 @@ func (p *applyPlan) diffIdentity(section string, have admin.Identity, want ident
 		p.addProblem("%s: policy: %v", section, err)
 	}
 	for _, group := range want.Groups {
-		if _, ok := p.ids[string(bucket.GroupID(group))]; !ok {
+		if _, ok := p.ids[string(identity.GroupID(group))]; !ok {
 			p.addProblem("%s: unknown group %q: declare it as [groups.%s]", section, group, group)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 type userCmd struct {
@@ -44,7 +44,7 @@ type roleCmd struct {
 
 // AfterApply selects the kind of identity for the subcommands that users, groups and roles share.
 func (c *userCmd) AfterApply() error {
-	const kind = bucket.KindUser
+	const kind = identity.KindUser
 	c.List.kind, c.Create.kind, c.Info.kind, c.SignOut.kind, c.Delete.kind = kind, kind, kind, kind, kind
 	c.Disable.kind, c.Enable.kind = kind, kind
 	return nil
@@ -52,14 +52,14 @@ func (c *userCmd) AfterApply() error {
 
 // AfterApply selects the kind of identity for the shared subcommands.
 func (c *groupCmd) AfterApply() error {
-	const kind = bucket.KindGroup
+	const kind = identity.KindGroup
 	c.List.kind, c.Create.kind, c.Info.kind, c.Delete.kind = kind, kind, kind, kind
 	return nil
 }
 
 // AfterApply selects the kind of identity for the shared subcommands.
 func (c *roleCmd) AfterApply() error {
-	const kind = bucket.KindRole
+	const kind = identity.KindRole
 	c.List.kind, c.Create.kind, c.Info.kind, c.SignOut.kind, c.Delete.kind = kind, kind, kind, kind, kind
 	return nil
 }
@@ -67,7 +67,7 @@ func (c *roleCmd) AfterApply() error {
 // identityArg is the argument that names a user, group or role.
 type identityArg struct {
 	Name string `arg:"" help:"Name."`
-	kind bucket.Kind
+	kind identity.Kind
 }
 
 func (c identityArg) id() string {
@@ -94,7 +94,7 @@ func readIdentityPolicy(file string) (string, error) {
 	return string(text), nil
 }
 
-type identityListCmd struct{ kind bucket.Kind }
+type identityListCmd struct{ kind identity.Kind }
 
 // Run lists the users, groups or roles.
 func (c identityListCmd) Run(a *app) error {
@@ -108,7 +108,7 @@ func (c identityListCmd) Run(a *app) error {
 			} else if i.Scope != "" {
 				note = "scope " + i.Scope
 			}
-			t.addRow(bucket.KeyID(i.ID).Name(), formatTime(i.Created), yesNo(i.Policy != ""),
+			t.addRow(identity.KeyID(i.ID).Name(), formatTime(i.Created), yesNo(i.Policy != ""),
 				joinOrDash(slices.Concat(i.Groups, i.ClaimedGroups)), len(i.Trust), note)
 		}
 		t.flush("no " + kind + "s; create one with granary " + kind + " create NAME")

@@ -17,7 +17,7 @@ import (
 
 	"granary/core/lib/golden"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/testtier"
 	"granary/sim/world"
@@ -61,7 +61,7 @@ func (s *simCluster) must(err error) {
 	}
 }
 
-func (s *simCluster) put(key bucket.Key, path string, size int) {
+func (s *simCluster) put(key identity.Key, path string, size int) {
 	var data []byte
 	for i := 0; len(data) < size; i++ {
 		data = fmt.Appendf(data, "%s %999d", path, i)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/prod/internal/minioiam"
 )
 
@@ -38,7 +38,7 @@ func (c userImportCmd) Run(a *app) error {
 	}
 	result := userImportResult{DryRun: !c.Yes, Imported: []string{},
 		Omitted: append([]minioiam.Omission{}, plan.Omitted...)}
-	imported := map[bucket.KeyID]bool{}
+	imported := map[identity.KeyID]bool{}
 	for _, k := range plan.Entries {
 		refusal := minioiam.CheckDependencies(k, imported)
 		if refusal == nil {
@@ -74,7 +74,7 @@ var errExistsDifferently = errors.New("it exists here with other settings")
 
 // importEntry creates a group, a user or an access key, unless an equal one exists. refusal is the reason for leaving
 // the entry out, and err a failure that ends the import.
-func (c userImportCmd) importEntry(a *app, k bucket.Key) (refusal, err error) {
+func (c userImportCmd) importEntry(a *app, k identity.Key) (refusal, err error) {
 	var groups []string
 	for _, id := range k.Groups {
 		groups = append(groups, id.Name())

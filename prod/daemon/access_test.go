@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/api/admin"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // createToken creates an admin token through a client, and returns a client that uses the token.
@@ -130,9 +130,10 @@ func TestDenyStopsNewCredentials(t *testing.T) {
 	h := startHousehold(t)
 	anna := h.signIn(t, 200, "1", "anna", "family")
 	key := callExpecting(t, 200, anna, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "laptop"})
-	if _, err := h.node.Buckets().CreateIdentity(t.Context(), bucket.Key{ID: "role/ci",
-		Groups: []bucket.KeyID{"group/family"},
-		Trust:  []bucket.TrustRule{{Issuer: h.provider.Issuer, Claims: map[string]string{"sub": "job"}}}}); err != nil {
+	if _, err := h.node.Buckets().CreateIdentity(t.Context(), identity.Key{ID: "role/ci",
+		Groups: []identity.KeyID{"group/family"},
+		Trust: []identity.TrustRule{{Issuer: h.provider.Issuer,
+			Claims: map[string]string{"sub": "job"}}}}); err != nil {
 		t.Fatal(err)
 	}
 	assumeRole := credentials.STSAssumeRole{STSEndpoint: h.S3URL(),

@@ -20,7 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/rt"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/prod/config"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
@@ -202,7 +202,7 @@ func TestAdminOverTCP(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Config.Admin = config.Admin{Listen: "127.0.0.1:0"}
 	d := start(t, opts)
-	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.AdminToken{Name: "test", Scope: "read"})
+	_, token, err := d.node.Buckets().CreateToken(t.Context(), identity.AdminToken{Name: "test", Scope: "read"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"granary/core/layout"
 	"granary/core/node"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // DevBucket is the bucket created in a new --dev store.
@@ -95,10 +96,10 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 	if _, err := n.Cluster().FinishUpgrade(ctx); err != nil {
 		return err
 	}
-	id := bucket.KeyID(c.KeyID)
+	id := identity.KeyID(c.KeyID)
 	have, err := n.Buckets().Key(ctx, id)
-	if errors.Is(err, bucket.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {
-		_, err = n.Buckets().PutKey(ctx, bucket.Key{ID: id, Secret: c.Secret, Name: "dev",
+	if errors.Is(err, identity.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {
+		_, err = n.Buckets().PutKey(ctx, identity.Key{ID: id, Secret: c.Secret, Name: "dev",
 			CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)

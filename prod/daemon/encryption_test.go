@@ -20,7 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"granary/core/layout"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/prod/config"
 	"granary/prod/internal/encryption"
@@ -69,7 +69,7 @@ func storeSecrets(t *testing.T, d *Daemon, all map[string][]byte) {
 		t.Fatal(err)
 	}
 	_, err = d.node.Buckets().PutKey(ctx,
-		bucket.Key{ID: "GKother", Secret: string(all["secret of an access key"])})
+		identity.Key{ID: "GKother", Secret: string(all["secret of an access key"])})
 	if err == nil { // certificates are such files
 		err = d.node.Buckets().WriteFile(ctx, "acme/key", all["file"])
 	}

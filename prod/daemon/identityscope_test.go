@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // A token with the scope keys manages users, but cannot let anybody into the cluster or its admin API.
@@ -16,9 +16,9 @@ func TestScopeKeysCannotRaiseItself(t *testing.T) {
 	opts.Config.Admin.Listen = "127.0.0.1:0"
 	d := start(t, opts)
 	s := d.node.Buckets()
-	_, secret, err := s.CreateToken(t.Context(), bucket.AdminToken{Name: "helper", Scope: "keys"})
+	_, secret, err := s.CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
 	if err == nil {
-		_, err = s.CreateIdentity(t.Context(), bucket.Key{ID: "group/admins", Scope: "admin"})
+		_, err = s.CreateIdentity(t.Context(), identity.Key{ID: "group/admins", Scope: "admin"})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/s3/auth"
 	"granary/core/s3/cors"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/prod/config"
 )
 
@@ -73,7 +73,7 @@ func TestK2VStory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	as := func(k bucket.Key) *client.Client {
+	as := func(k identity.Key) *client.Client {
 		return &client.Client{HTTP: &http.Client{Timeout: 2 * waitMax}, Endpoint: d.K2VURL(),
 			Bucket: "bucket", Region: "us-east-1", Key: auth.KeyID(k.ID), Secret: auth.Secret(k.Secret),
 			Now: time.Now}

@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Once a bucket has object lock, a token must wait for the configured delay to invite a node. Requests
@@ -23,7 +23,7 @@ func TestObjectLockDelaysTokens(t *testing.T) {
 	if err := bootstrapDevStore(t.Context(), d.node, key, 0); err != nil {
 		t.Fatal(err)
 	}
-	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.AdminToken{Name: "stolen", Scope: "admin"})
+	_, token, err := d.node.Buckets().CreateToken(t.Context(), identity.AdminToken{Name: "stolen", Scope: "admin"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"granary/core/api/k2v/client"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // TestRevocationEndsTransfers checks that revoking an access key aborts its K2V polls and its stalled
@@ -55,7 +55,7 @@ func TestRevocationEndsTransfers(t *testing.T) {
 	upload, answer := beginPut(t, d, "half", 100)
 	fmt.Fprint(upload, "half")
 
-	if err := d.node.Buckets().DeleteKey(t.Context(), bucket.KeyID(d.DevCredentials().KeyID)); err != nil {
+	if err := d.node.Buckets().DeleteKey(t.Context(), identity.KeyID(d.DevCredentials().KeyID)); err != nil {
 		t.Fatal(err)
 	}
 	resp, err := http.ReadResponse(answer, nil)

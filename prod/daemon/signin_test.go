@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/outside"
 	"granary/sim/testtier"
 )
@@ -89,8 +89,8 @@ func startHousehold(t *testing.T) household {
 	h := household{d, p, bearerClient{overSocket(d), "http://admin", ""}}
 	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"), admin.SetProviderRequest{ClientSecret: "secret",
 		ProviderSettings: admin.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"}})
-	for _, g := range []bucket.Key{{ID: "group/family", Policy: homePolicy}, {ID: "group/staff", Scope: "read"}} {
-		g.Trust = []bucket.TrustRule{{Issuer: p.Issuer, Claims: map[string]string{"groups": g.ID.Name()}}}
+	for _, g := range []identity.Key{{ID: "group/family", Policy: homePolicy}, {ID: "group/staff", Scope: "read"}} {
+		g.Trust = []identity.TrustRule{{Issuer: p.Issuer, Claims: map[string]string{"groups": g.ID.Name()}}}
 		if _, err := d.node.Buckets().CreateIdentity(t.Context(), g); err != nil {
 			t.Fatal(err)
 		}
@@ -263,7 +263,7 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 
 	callExpecting(t, 200, anna, admin.DeleteMyShareLink.For(inbox.ID), nil)
 	form.upload(t, 403, "", "four")
-	if _, err := h.node.Buckets().UpdateIdentity(t.Context(), "user/anna", func(k *bucket.Key) error {
+	if _, err := h.node.Buckets().UpdateIdentity(t.Context(), "user/anna", func(k *identity.Key) error {
 		k.Disabled = true
 		return nil
 	}); err != nil {
@@ -277,8 +277,9 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 
 func TestAssumeRoleWithWebIdentity(t *testing.T) {
 	h := startHousehold(t)
-	if _, err := h.node.Buckets().CreateIdentity(t.Context(), bucket.Key{ID: "role/deploy", Trust: []bucket.TrustRule{
-		{Issuer: h.provider.Issuer, Claims: map[string]string{"sub": "repo:acme/site:*"}}}}); err != nil {
+	if _, err := h.node.Buckets().CreateIdentity(t.Context(),
+		identity.Key{ID: "role/deploy", Trust: []identity.TrustRule{
+			{Issuer: h.provider.Issuer, Claims: map[string]string{"sub": "repo:acme/site:*"}}}}); err != nil {
 		t.Fatal(err)
 	}
 	stranger := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {

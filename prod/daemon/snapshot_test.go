@@ -154,8 +154,8 @@ func TestSnapshotJob(t *testing.T) {
 	}
 }
 
-// identity returns the record of a stopped node's store identity.
-func identity(t *testing.T, data string) (raw []byte) {
+// readNodeKey returns the record of a stopped node's store identity.
+func readNodeKey(t *testing.T, data string) (raw []byte) {
 	t.Helper()
 	_, err := bolt.CheckFile(filepath.Join(data, metadataName), bolt.Options{}, func(r kv.Reader) error {
 		raw = bytes.Clone(r.Get([]byte("\x01node/store")))
@@ -209,12 +209,12 @@ func TestRestore(t *testing.T) {
 		!strings.Contains(err.Error(), name) {
 		t.Errorf("restore of nothing: %v", err)
 	}
-	before := identity(t, data)
+	before := readNodeKey(t, data)
 	done, err := RestoreSnapshot(ctx, opts.Config, name)
 	if err != nil || done.MissingBlocks != 0 || done.Replaced == "" {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	if bytes.Equal(identity(t, data), before) {
+	if bytes.Equal(readNodeKey(t, data), before) {
 		t.Error("the restored store has the identity of the one before")
 	}
 	if faults := faultsOf(t, opts.Config); len(faults) > 0 {
@@ -270,11 +270,11 @@ func TestRestoreForgetsBlocks(t *testing.T) {
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	before := identity(t, data)
+	before := readNodeKey(t, data)
 	if _, err := RestoreSnapshot(ctx, opts.Config, name); !errors.Is(err, ErrSnapshotDamaged) {
 		t.Errorf("restore of a damaged snapshot: %v", err)
 	}
-	if !bytes.Equal(identity(t, data), before) {
+	if !bytes.Equal(readNodeKey(t, data), before) {
 		t.Error("the store was replaced by a damaged one")
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 const (
@@ -27,13 +27,13 @@ const (
 
 // createUsers creates the users u0, u1 and so on with home folders, and returns an access key of each of the
 // first ten.
-func createUsers(t testing.TB, d *Daemon, count int) (keys []bucket.Key) {
+func createUsers(t testing.TB, d *Daemon, count int) (keys []identity.Key) {
 	s, ctx := d.node.Buckets(), context.Background()
-	group, err := s.CreateIdentity(ctx, bucket.Key{ID: bucket.GroupID("family"), Policy: homeFolderPolicy})
+	group, err := s.CreateIdentity(ctx, identity.Key{ID: identity.GroupID("family"), Policy: homeFolderPolicy})
 	for i := 0; i < count && err == nil; i++ {
-		k := bucket.Key{ID: bucket.UserID(fmt.Sprint("u", i)), Groups: []bucket.KeyID{group.ID}}
+		k := identity.Key{ID: identity.UserID(fmt.Sprint("u", i)), Groups: []identity.KeyID{group.ID}}
 		if _, err = s.CreateIdentity(ctx, k); err == nil && i < 10 {
-			k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID})
+			k, err = s.PutKey(ctx, identity.Key{Parent: k.ID})
 			keys = append(keys, k)
 		}
 	}
@@ -77,7 +77,7 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 	reader = assume(readOnlyPolicy)
 	expect(reader, "GET", "u0/a", "")
 	if _, err := d.node.Buckets().UpdateIdentity(t.Context(), key.Parent,
-		func(k *bucket.Key) error { k.Disabled = true; return nil }); err != nil {
+		func(k *identity.Key) error { k.Disabled = true; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	expect(reader, "GET", "u0/a", "user/u0 is disabled")
@@ -87,7 +87,7 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
 	key := createUsers(t, d, 2)[0]
-	if _, err := d.node.Buckets().CreateIdentity(t.Context(), bucket.Key{ID: "role/deploy"}); err != nil {
+	if _, err := d.node.Buckets().CreateIdentity(t.Context(), identity.Key{ID: "role/deploy"}); err != nil {
 		t.Fatal(err)
 	}
 	assume := func(c credentials.Value, role string) (credentials.Value, error) {
@@ -121,7 +121,7 @@ func BenchmarkIdentity(b *testing.B) {
 		request *http.Request
 	}
 	var cases []benchCase
-	add := func(name string, d *Daemon, c bucket.Credentials) {
+	add := func(name string, d *Daemon, c identity.Credentials) {
 		r := httptest.NewRequest("GET", "/"+DevBucket+"/u0/a", nil)
 		signer := auth.Signer{Key: auth.KeyID(c.ID), Secret: auth.Secret(c.Secret), Token: c.Token,
 			Region: "us-east-1", Service: "s3"}
@@ -131,23 +131,23 @@ func BenchmarkIdentity(b *testing.B) {
 		}
 		cases = append(cases, benchCase{name, d, r})
 	}
-	for _, users := range []int{10, bucket.UsersMax} {
+	for _, users := range []int{10, identity.UsersMax} {
 		d := start(b, options(filepath.Join(b.TempDir(), "data")))
 		if err := request(s3Client(b, d), "PUT", "u0/a", make([]byte, 4<<10)); err != nil {
 			b.Fatal(err)
 		}
 		if users == 10 {
-			key := bucket.Key{ID: bucket.KeyID(d.DevCredentials().KeyID), Secret: d.DevCredentials().Secret}
+			key := identity.Key{ID: identity.KeyID(d.DevCredentials().KeyID), Secret: d.DevCredentials().Secret}
 			session, err := d.node.Buckets().IssueSession(key,
-				bucket.Session{Use: bucket.UseS3, Expires: time.Now().Add(time.Hour), Policy: readOnlyPolicy})
+				identity.Session{Use: identity.UseS3, Expires: time.Now().Add(time.Hour), Policy: readOnlyPolicy})
 			if err != nil {
 				b.Fatal(err)
 			}
-			add("key", d, bucket.Credentials{ID: key.ID, Secret: key.Secret})
+			add("key", d, identity.Credentials{ID: key.ID, Secret: key.Secret})
 			add("session", d, session)
 		}
 		key := createUsers(b, d, users)[0]
-		add(fmt.Sprint(users, "users"), d, bucket.Credentials{ID: key.ID, Secret: key.Secret})
+		add(fmt.Sprint(users, "users"), d, identity.Credentials{ID: key.ID, Secret: key.Secret})
 	}
 	const batch = 100
 	cpu := make([]float64, len(cases))

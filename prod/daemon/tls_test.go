@@ -23,7 +23,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/api/admin"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/prod/config"
 )
 
@@ -104,7 +104,7 @@ func TestTLS(t *testing.T) {
 	if got, err := io.ReadAll(o); err != nil || string(got) != "secret" {
 		t.Errorf("got %q over TLS: %v", got, err)
 	}
-	_, token, err := d.node.Buckets().CreateToken(t.Context(), bucket.AdminToken{Name: "test", Scope: "read"})
+	_, token, err := d.node.Buckets().CreateToken(t.Context(), identity.AdminToken{Name: "test", Scope: "read"})
 	if err != nil {
 		t.Fatal(err)
 	}

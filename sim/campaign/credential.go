@@ -12,6 +12,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/check"
 	"granary/sim/workload/wire"
 )
@@ -61,7 +62,7 @@ type credentialHolder struct {
 	Credential
 	all             []*credentialHolder
 	name            string
-	principal, row  bucket.KeyID
+	principal, row  identity.KeyID
 	rand            *rand.Rand
 	client          wire.S3Client
 	requests, steps check.CredentialHistory
@@ -98,17 +99,19 @@ func (r *simulation) issueAll(ctx context.Context, holders []*credentialHolder) 
 	}
 	err := r.retrySetup(ctx, func() error {
 		return r.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
-			return errors.Join(s.PutProvider(ctx, bucket.Provider{Issuer: issuers[0], Name: "stays", Audience: "sim"}),
-				s.PutProvider(ctx, bucket.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
-				ensureIdentity(ctx, s, bucket.Key{ID: bucket.GroupID("extra"),
-					Trust: []bucket.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
+			return errors.Join(s.PutProvider(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
+				Audience: "sim"}),
+				s.PutProvider(ctx, identity.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
+				ensureIdentity(ctx, s, identity.Key{ID: identity.GroupID("extra"),
+					Trust: []identity.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
 		})
 	})
 	err = errors.Join(err, r.w.Env.Sleep(ctx, propagationTime))
 	for i := 0; i < len(holders) && err == nil; i++ {
 		c := r.plan.Config.Credentials[i]
 		h := &credentialHolder{simulation: r, Credential: c, all: holders, name: fmt.Sprint("p", i),
-			rand: rand.New(rand.NewPCG(r.plan.Seed, uint64(1000+i))), client: r.w.S3Client(bucket.Key{}, 3*time.Second)}
+			rand:   rand.New(rand.NewPCG(r.plan.Seed, uint64(1000+i))),
+			client: r.w.S3Client(identity.Key{}, 3*time.Second)}
 		h.requests.Name = fmt.Sprintf("%s %+v", h.name, c)
 		h.steps.Name, holders[i] = "running request of "+h.requests.Name, h
 		err = r.retrySetup(ctx, func() error { return r.onStore(ctx, i%len(r.w.Machines), h.issue) })
@@ -127,31 +130,32 @@ func (r *simulation) retrySetup(ctx context.Context, step func() error) (err err
 }
 
 // ensureIdentity creates a user, group or role, or completes an earlier attempt to do so.
-func ensureIdentity(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+func ensureIdentity(ctx context.Context, s *bucket.Store, k identity.Key) error {
 	_, err := s.CreateIdentity(ctx, k)
-	if errors.Is(err, bucket.ErrIdentityExists) {
-		_, err = s.UpdateIdentity(ctx, k.ID, func(*bucket.Key) error { return nil })
+	if errors.Is(err, identity.ErrIdentityExists) {
+		_, err = s.UpdateIdentity(ctx, k.ID, func(*identity.Key) error { return nil })
 	}
 	return err
 }
 
 // createPrincipal creates the holder's group and its user or role, and returns the latter with its trust rule.
-func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store) (bucket.Key, bucket.RuleID, error) {
-	ruleOn := func(claim string) []bucket.TrustRule {
-		return []bucket.TrustRule{{Issuer: h.issuer(),
+func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store) (identity.Key, identity.RuleID,
+	error) {
+	ruleOn := func(claim string) []identity.TrustRule {
+		return []identity.TrustRule{{Issuer: h.issuer(),
 			Claims: map[string]string{claim: h.claims(false)[claim].(string)}}}
 	}
-	group := bucket.Key{ID: bucket.GroupID(h.name), Policy: readPolicy("Allow", objectInside, objectOutside),
+	group := identity.Key{ID: identity.GroupID(h.name), Policy: readPolicy("Allow", objectInside, objectOutside),
 		Trust: ruleOn("team")}
 	if err := ensureIdentity(ctx, s, group); err != nil {
-		return bucket.Key{}, "", err
+		return identity.Key{}, "", err
 	}
 	if h.SignsIn {
 		return s.SignIn(ctx, h.issuer(), h.claims(false), h.name)
 	}
-	k := bucket.Key{ID: bucket.UserID(h.name), Groups: []bucket.KeyID{group.ID}}
+	k := identity.Key{ID: identity.UserID(h.name), Groups: []identity.KeyID{group.ID}}
 	if h.Kind == "role session" {
-		k.ID, k.Trust = bucket.RoleID(h.name), ruleOn("sub")
+		k.ID, k.Trust = identity.RoleID(h.name), ruleOn("sub")
 	}
 	if err := ensureIdentity(ctx, s, k); err != nil || h.Kind != "role session" {
 		return k, "", err
@@ -168,17 +172,17 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 	limit, end := readPolicy("Allow", "shared/*"), h.w.Env.Wall().Add(12*time.Hour)
 	switch h.Kind {
 	case "key", "key session":
-		k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID})
+		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID})
 		rule = ""
 	case "limited key":
-		k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID, Limit: limit})
+		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID, Limit: limit})
 	case "link":
-		k, err = s.PutKey(ctx, bucket.Key{Parent: k.ID, Expires: end,
-			Share: &bucket.Share{Bucket: bucketName, Prefix: "shared/"}})
+		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID, Expires: end,
+			Share: &identity.Share{Bucket: bucketName, Prefix: "shared/"}})
 	}
-	c := bucket.Credentials{ID: k.ID, Secret: k.Secret}
+	c := identity.Credentials{ID: k.ID, Secret: k.Secret}
 	if h.row = k.ID; err == nil && strings.HasSuffix(h.Kind, "session") {
-		c, err = s.IssueSession(k, bucket.Session{Use: bucket.UseS3, Expires: end, Rule: rule, Policy: limit})
+		c, err = s.IssueSession(k, identity.Session{Use: identity.UseS3, Expires: end, Rule: rule, Policy: limit})
 	}
 	signer := &h.client.Signer
 	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
@@ -186,22 +190,22 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 }
 
 func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err error) {
-	update := func(id bucket.KeyID, change func(*bucket.Key)) error {
-		_, err := s.UpdateIdentity(ctx, id, func(k *bucket.Key) error { change(k); return nil })
+	update := func(id identity.KeyID, change func(*identity.Key)) error {
+		_, err := s.UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
 		return err
 	}
-	switch group := bucket.GroupID(h.name); h.Revocation {
+	switch group := identity.GroupID(h.name); h.Revocation {
 	case "disable":
-		return update(h.principal, func(k *bucket.Key) { k.Disabled = true })
+		return update(h.principal, func(k *identity.Key) { k.Disabled = true })
 	case "deny":
-		return update(h.principal, func(k *bucket.Key) { k.Policy = readPolicy("Deny", "*") })
+		return update(h.principal, func(k *identity.Key) { k.Policy = readPolicy("Deny", "*") })
 	case "remove rule":
-		return update(h.principal, func(k *bucket.Key) { k.Trust = nil })
+		return update(h.principal, func(k *identity.Key) { k.Trust = nil })
 	case "leave group":
 		if h.SignsIn {
-			return update(group, func(k *bucket.Key) { k.Trust = nil })
+			return update(group, func(k *identity.Key) { k.Trust = nil })
 		}
-		return update(h.principal, func(k *bucket.Key) { k.Groups = nil })
+		return update(h.principal, func(k *identity.Key) { k.Groups = nil })
 	case "delete principal":
 		return s.DeleteKey(ctx, h.principal)
 	case "delete row":

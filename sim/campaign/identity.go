@@ -13,6 +13,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/sim/check"
 	"granary/sim/fault"
@@ -134,7 +135,7 @@ func (r *simulation) raceForNames(ctx context.Context, racer int, signIns *[]che
 			if err == nil {
 				*signIns = append(*signIns, check.SignIn{Subject: subject, User: string(user.ID)})
 			}
-			r.w.Env.Sometimes("a subject lost the race for a name", errors.Is(err, bucket.ErrDenied))
+			r.w.Env.Sometimes("a subject lost the race for a name", errors.Is(err, identity.ErrDenied))
 			return nil
 		})
 	}
@@ -177,7 +178,7 @@ func (h *credentialHolder) revokeInTime(ctx context.Context) error {
 			}
 		}
 		err := h.onStore(ctx, h.anyNode(), h.revoke)
-		if err == nil || errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrNoSuchProvider) {
+		if err == nil || errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrNoSuchProvider) {
 			h.requests.RevocationAcked = h.w.Sched.Now()
 			break
 		}
@@ -196,7 +197,7 @@ func (h *credentialHolder) changeConcurrently(ctx context.Context) error {
 				_, _, err = s.SignIn(ctx, h.issuer(), h.claims(i%2 == 0), h.name)
 				return err
 			}
-			_, err = s.UpdateIdentity(ctx, h.principal, func(k *bucket.Key) error { k.QuotaBytes++; return nil })
+			_, err = s.UpdateIdentity(ctx, h.principal, func(k *identity.Key) error { k.QuotaBytes++; return nil })
 			return err
 		})
 	}
@@ -211,11 +212,11 @@ func (h *credentialHolder) runLongRequest(ctx context.Context) error {
 	}
 	at, signer := h.anyNode(), h.client.Signer
 	env := h.w.Machines[at].Env
-	mayRead := func(who *bucket.Caller, b *bucket.Bucket) bool {
-		return who.Decide(b, policy.Request{Action: "s3:GetObject", Object: objectInside}).Allowed
+	mayRead := func(who *identity.Caller, b *bucket.Bucket) bool {
+		return b.Decide(who, policy.Request{Action: "s3:GetObject", Object: objectInside}).Allowed
 	}
 	err := h.onStore(ctx, at, func(ctx context.Context, s *bucket.Store) error {
-		found, err := s.FindSigner(ctx, bucket.KeyID(signer.Key), signer.Token)
+		found, err := s.FindSigner(ctx, identity.KeyID(signer.Key), signer.Token)
 		who, errCaller := s.ResolveCaller(ctx, found, string(signer.Secret))
 		b, errBucket := s.ByName(ctx, bucketName)
 		if err = errors.Join(err, errCaller, errBucket); err != nil {

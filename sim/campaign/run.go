@@ -23,6 +23,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/sim/check"
 	"granary/sim/fault"
@@ -170,19 +171,19 @@ type simulation struct {
 	plan   *Plan
 	faults *world.Faults
 	items  *items.Workload
-	key    bucket.Key
+	key    identity.Key
 	since  int64 // event number at the start of the last phase
 
-	versionsKey bucket.Key // access key of the versioned bucket
+	versionsKey identity.Key // access key of the versioned bucket
 
-	expiringKey bucket.Key // access key of the bucket with lifecycle rules
+	expiringKey identity.Key // access key of the bucket with lifecycle rules
 	expiring    check.VersionHistory
 	webhook     flakyWebhook
 	lateWebhook flakyWebhook
 	destination flakyDestination
 
 	blocks     *world.BlockWatcher // nil unless the plan uses erasure coding
-	archiveKey bucket.Key
+	archiveKey identity.Key
 	archive    check.History
 }
 

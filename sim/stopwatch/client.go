@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
 )
@@ -24,7 +24,7 @@ type Client struct {
 }
 
 // NewClient returns a client for the machine with the given index that signs its requests with key.
-func NewClient(w *world.World, machine int, key bucket.Key) *Client {
+func NewClient(w *world.World, machine int, key identity.Key) *Client {
 	return &Client{
 		world: w, machine: machine, s3: w.S3Client(key, requestTimeout),
 		content: w.Sched.Rand(fmt.Sprintf("stopwatch/%d", machine)),

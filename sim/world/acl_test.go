@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // checkAnonymousRead checks the status of an unsigned GET on each of the given nodes.
@@ -15,7 +15,7 @@ func (c *client) checkAnonymousRead(status int, target string, nodes ...int) {
 	c.t.Helper()
 	for _, i := range nodes {
 		anonymous := c.from(i)
-		anonymous.key = bucket.Key{}
+		anonymous.key = identity.Key{}
 		if a := anonymous.do("GET", target, nil); a.Code != status {
 			c.t.Errorf("anonymous GET %s on node %d: %d %s, want %d", target, i, a.Code, a.Body, status)
 		}

@@ -15,7 +15,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 )
 
@@ -31,7 +31,7 @@ func cpuTime(b *testing.B) time.Duration {
 // benchClient sends signed requests to any node of a world, from a task outside the cluster.
 type benchClient struct {
 	w   *World
-	key bucket.Key
+	key identity.Key
 }
 
 // do sends one request. The answer must have a status below 300.

@@ -19,6 +19,7 @@ import (
 	"granary/core/node"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 func contentMD5(doc string) string {
@@ -32,7 +33,7 @@ func (e *elsewhere) count(pattern string) int {
 }
 
 // replicateTo sets the destination of the bucket photos through the admin API.
-func (e *elsewhere) replicateTo(t *testing.T, host, name string, key bucket.Key) (int, string) {
+func (e *elsewhere) replicateTo(t *testing.T, host, name string, key identity.Key) (int, string) {
 	t.Helper()
 	return operator(t, e.w, 1, "PUT", "/v1/buckets/photos/replication", fmt.Sprintf(
 		`{"endpoint":"http://%s","bucket":%q,"region":%q,"key":%q,"secret":%q,"deletions":true}`, host, name, Region,
@@ -50,13 +51,13 @@ func TestDestinationIsProbed(t *testing.T) {
 	const host = "s3.example.org"
 	for _, bad := range []struct {
 		host, name     string
-		key            bucket.Key
+		key            identity.Key
 		refuse, reason string
 	}{
 		{"nowhere", "there", e.key, "", "no server answers"},
 		{"www", "there", e.key, "", "not an S3 listing"},
 		{host, "missing", e.key, "", "NoSuchBucket"},
-		{host, "there", bucket.Key{ID: e.key.ID, Secret: "wrong"}, "", "SignatureDoesNotMatch"},
+		{host, "there", identity.Key{ID: e.key.ID, Secret: "wrong"}, "", "SignatureDoesNotMatch"},
 		{host, "there", e.key, "POST", "status 403"},
 		{host, "photos", c.key, "", "source bucket itself"},
 	} {

@@ -24,6 +24,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/s3/cors"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	items "granary/core/store/k2v"
 	"granary/core/store/table/replica"
 	"granary/netsim"
@@ -33,7 +34,7 @@ import (
 )
 
 // k2vClient returns a client of machine i.
-func k2vClient(w *World, i int, key bucket.Key) *k2v.Client {
+func k2vClient(w *World, i int, key identity.Key) *k2v.Client {
 	return &k2v.Client{HTTP: w.K2VHTTPClient(i), Endpoint: "http://sim", Bucket: "bucket", Region: Region,
 		Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: w.Env.Wall}
 }
@@ -51,7 +52,7 @@ func TestK2VStory(t *testing.T) {
 	}
 	story := ""
 	err = w.Do(time.Hour, func(ctx context.Context) error {
-		var reader, writer bucket.Key
+		var reader, writer identity.Key
 		err := buckets(ctx, func(ctx context.Context, b *bucket.Store) (err error) {
 			reader, writer, err = k2vtest.CreateKeys(ctx, b)
 			return err
@@ -355,7 +356,7 @@ func TestK2VIndexSkipsUnavailableBucket(t *testing.T) {
 	}
 	down := []*Machine{w.Machines[1], w.Machines[3]} // a2 and b2
 	err = w.Do(time.Hour, func(ctx context.Context) error {
-		stuck, free, err := twoBuckets(ctx, w, bucket.KeyID(key.ID), down)
+		stuck, free, err := twoBuckets(ctx, w, identity.KeyID(key.ID), down)
 		if err != nil {
 			return err
 		}
@@ -390,7 +391,7 @@ func TestK2VIndexSkipsUnavailableBucket(t *testing.T) {
 
 // twoBuckets creates buckets until two conditions hold. The index of one bucket lies on all of the given
 // machines. The index of another one, with a higher id, lies on at most one of them.
-func twoBuckets(ctx context.Context, w *World, owner bucket.KeyID, down []*Machine) (stuck, free string, err error) {
+func twoBuckets(ctx context.Context, w *World, owner identity.KeyID, down []*Machine) (stuck, free string, err error) {
 	var first bucket.BucketID
 	for i := 0; stuck == "" || free == ""; i++ {
 		err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {

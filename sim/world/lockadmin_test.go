@@ -13,6 +13,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // lockDelay is the waiting period in the tests of this file.
@@ -211,7 +212,7 @@ func TestEnablingObjectLockNeedsPermission(t *testing.T) {
 	withKey := func(request string) *client {
 		k := answerOf[admin.Key](c, "POST", "/v1/keys", request)
 		answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"`+k.ID+`","owner":true}`)
-		return &client{t: t, w: w, key: bucket.Key{ID: bucket.KeyID(k.ID), Secret: k.Secret}}
+		return &client{t: t, w: w, key: identity.Key{ID: identity.KeyID(k.ID), Secret: k.Secret}}
 	}
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
 	plain := withKey(`{"create_buckets":true}`)
@@ -284,7 +285,7 @@ func TestRemainingRetentionDaysCondition(t *testing.T) {
 
 	// With a policy, only the body decides. That must not let in a key without any permission.
 	k := answerOf[admin.Key](c, "POST", "/v1/keys", `{}`)
-	stranger := &client{t: t, w: c.w, key: bucket.Key{ID: bucket.KeyID(k.ID), Secret: k.Secret}}
+	stranger := &client{t: t, w: c.w, key: identity.Key{ID: identity.KeyID(k.ID), Secret: k.Secret}}
 	c.expectCode("stranger", "AccessDenied",
 		stranger.sendWithMD5("PUT", "/photos/k?retention", "<Retention/>"))
 }

@@ -13,6 +13,7 @@ import (
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/outside"
 	"granary/sim/sched"
@@ -28,7 +29,7 @@ const (
 // tasks of World.Do can call them and they survive node crashes.
 type MailWorld struct {
 	*World
-	Key    bucket.Key    // access key shared by all servers
+	Key    identity.Key  // access key shared by all servers
 	Stores []*mail.Store // one running server per machine
 }
 
@@ -69,10 +70,10 @@ func ThreeZoneOptions(seed uint64, roundTrip time.Duration) Options {
 }
 
 // MakeMailKey creates the access key used by mail servers, with permission to create buckets.
-func (w *World) MakeMailKey() (key bucket.Key, err error) {
+func (w *World) MakeMailKey() (key identity.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			key, err = n.Buckets().PutKey(ctx, bucket.Key{ID: bucket.MailKey, Name: "of the world",
+			key, err = n.Buckets().PutKey(ctx, identity.Key{ID: bucket.MailKey, Name: "of the world",
 				Secret: "secret of the mail key", CreateBuckets: true})
 			return err
 		})
@@ -82,7 +83,7 @@ func (w *World) MakeMailKey() (key bucket.Key, err error) {
 
 // MailConfig returns the configuration of a mail server that runs in env and sends its requests to machine i.
 // If env is that machine's Env, the server is part of the node: it shares the node's clock and dies with it.
-func (w *World) MailConfig(env *sched.Env, i int, key bucket.Key) mail.Config {
+func (w *World) MailConfig(env *sched.Env, i int, key identity.Key) mail.Config {
 	return mail.Config{Vault: FakeVault{},
 		K2V: k2v.Client{HTTP: directClient{env, i, w.ServeK2V}, Endpoint: "http://sim", Region: Region,
 			Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret), Now: env.Wall},

@@ -16,6 +16,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/sched"
 )
 
@@ -52,8 +53,8 @@ func TestOfflineReads(t *testing.T) {
 	}
 	cutOff(w, c)
 	c.from(1).expect(200, "PUT", "/photos/dog", []byte("woof"))
-	stranger := &client{t: t, w: w, key: bucket.Key{ID: "GKunknown", Secret: "secret"}}
-	forger := &client{t: t, w: w, key: bucket.Key{ID: c.key.ID, Secret: "wrong"}}
+	stranger := &client{t: t, w: w, key: identity.Key{ID: "GKunknown", Secret: "secret"}}
+	forger := &client{t: t, w: w, key: identity.Key{ID: c.key.ID, Secret: "wrong"}}
 	for _, r := range []struct {
 		c              *client
 		method, target string
@@ -219,7 +220,7 @@ func TestOfflineReadIsAbortedAtMaximumAge(t *testing.T) {
 			return err
 		}
 		read := bucket.RequestAuthorization{Bucket: b,
-			Allowed: func(*bucket.Caller, *bucket.Bucket) bool { return true }}
+			Allowed: func(*identity.Caller, *bucket.Bucket) bool { return true }}
 		_ = s.RunRevocable(ctx, read, func(ctx context.Context) error {
 			return w.Machines[0].Env.Sleep(ctx, time.Hour)
 		})

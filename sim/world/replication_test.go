@@ -20,6 +20,7 @@ import (
 	"granary/core/s3/ssec"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -29,7 +30,7 @@ type elsewhere struct {
 	// fails returns the status of a request that is not served, and whether its answer is lost.
 	fails func(*http.Request) (status int, lost bool)
 	log   []string
-	key   bucket.Key // of the bucket there
+	key   identity.Key // of the bucket there
 	// rewrite and respond, if set, make the store behave like another: they change each request with its body, and
 	// each response.
 	rewrite func(r *http.Request, body []byte)

@@ -17,7 +17,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/sched"
 )
 
@@ -30,7 +30,7 @@ type client struct {
 	t   *testing.T
 	w   *World
 	at  int
-	key bucket.Key
+	key identity.Key
 	// hangUp is the time after which the client disconnects; 0: never.
 	hangUp time.Duration
 }

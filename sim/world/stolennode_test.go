@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 )
 
@@ -79,7 +80,7 @@ func TestStolenNodeIsExcluded(t *testing.T) {
 			}
 		}
 		s.expect(200, "PUT", "/photos/new", []byte("secret"))
-		var key bucket.Key
+		var key identity.Key
 		s.ok(s.manage(s.honest[0], func(ctx context.Context, b *bucket.Store) (err error) {
 			if key, err = b.CreateKey(ctx, "new", false); err == nil {
 				_, err = b.ChangeGrant(ctx, "photos", key.ID, func(g *bucket.Grant) { g.Read = true })

@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/node"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -55,7 +56,7 @@ func (w *World) manage(m *Machine, f func(context.Context, *bucket.Store) error)
 // data.
 func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 	w, c := unevenWorld(t)
-	var revoked bucket.Key
+	var revoked identity.Key
 	b, d := w.Machines[2], w.Machines[4]
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) (err error) {
 		revoked, err = s.CreateKey(ctx, "thief", false)
@@ -148,7 +149,7 @@ func split(t *testing.T, mutants ...string) (made int) {
 		}
 	}
 	w.mustRun(t, 10*time.Second)
-	for i, owner := range []bucket.KeyID{"one", "other"} {
+	for i, owner := range []identity.KeyID{"one", "other"} {
 		err := w.manage(sides[i][1], func(ctx context.Context, s *bucket.Store) error {
 			_, err := s.Create(ctx, "films", owner)
 			return err

@@ -13,6 +13,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/check"
 )
 
@@ -127,7 +128,7 @@ func (c *client) postForm(key string) {
 	c.ok(form.WriteField("file", "x"))
 	c.ok(form.Close())
 	anonymous := *c
-	anonymous.key = bucket.Key{}
+	anonymous.key = identity.Key{}
 	if a := anonymous.do("POST", "/photos", body.Bytes(), "Content-Type", form.FormDataContentType()); a.Code != 204 {
 		c.t.Fatal(a.Code, a.Body)
 	}

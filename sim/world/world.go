@@ -27,6 +27,7 @@ import (
 	"granary/core/service/alert"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/core/store/table/repair"
 	"granary/netsim"
@@ -272,13 +273,13 @@ func (w *World) WithBucketStore(ctx context.Context, m *Machine, f func(context.
 }
 
 // keyWithAllRights returns a new access key that may create buckets and enable object lock.
-func keyWithAllRights(name string) bucket.Key {
-	return bucket.Key{Name: name, CreateBuckets: true, EnableObjectLock: true}
+func keyWithAllRights(name string) identity.Key {
+	return identity.Key{Name: name, CreateBuckets: true, EnableObjectLock: true}
 }
 
 // MakeBucket creates an access key and a bucket owned by it, through the first machine. It runs the
 // simulation until both exist.
-func (w *World) MakeBucket(name string) (key bucket.Key, err error) {
+func (w *World) MakeBucket(name string) (key identity.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
 			if key, err = n.Buckets().PutKey(ctx, keyWithAllRights("of the world")); err != nil {

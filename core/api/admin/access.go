@@ -8,6 +8,7 @@ import (
 
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -58,11 +59,11 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 		return AccessDecision{}, badRequest("an anonymous request has no session policy")
 	}
 	id, err := h.resolveKeyID(in.Key)
-	var who *bucket.Caller
+	var who *identity.Caller
 	if err == nil && id != "" {
 		who, err = h.Buckets.CallerFor(r.ctx, id, in.SessionPolicy)
 	}
-	if errors.Is(err, bucket.ErrDenied) {
+	if errors.Is(err, identity.ErrDenied) {
 		return AccessDecision{Rule: err.Error()}, nil
 	} else if err != nil {
 		return AccessDecision{}, err
@@ -91,7 +92,7 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 		public, err = h.hasPublicReadACL(r.ctx, &b, in.Object)
 		return public
 	}
-	d := who.Decide(&b, req)
+	d := b.Decide(who, req)
 	out := AccessDecision{Allowed: d.Allowed, Rule: d.Rule}
 	if err == nil && !d.Allowed {
 		out.Warning = versionAccessWarning(who, &b, req)
@@ -105,9 +106,9 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 
 // versionAccessWarning returns a warning if a denied request would be allowed with a version ID. As in AWS,
 // versioned access is a separate action that a Deny of s3:GetObject does not cover.
-func versionAccessWarning(who *bucket.Caller, b *bucket.Bucket, denied policy.Request) string {
+func versionAccessWarning(who *identity.Caller, b *bucket.Bucket, denied policy.Request) string {
 	denied.Action = denied.Action.WithVersionID()
-	d := who.Decide(b, denied)
+	d := b.Decide(who, denied)
 	if !d.Allowed {
 		return ""
 	}

@@ -22,6 +22,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // TestGuardedRequiresToken checks that every TCP request needs a token, except health probes and local
@@ -477,7 +478,7 @@ func TestErrorCodes(t *testing.T) {
 			w.cluster.status.Nodes[0].Member.Name, w.cluster.status.Nodes[1].Member.Name = "same", "same"
 		}, 409, "ambiguous_node"},
 		{"GET", "/v1/keys/twins", "", func(w *world) {
-			w.buckets.keys = []bucket.Key{{ID: "GKA", Name: "twins"}, {ID: "GKB", Name: "twins"}}
+			w.buckets.keys = []identity.Key{{ID: "GKA", Name: "twins"}, {ID: "GKB", Name: "twins"}}
 		}, 409, "ambiguous_key"},
 		{"POST", "/v1/layout/assign", `{"node":"here","gateway":true,"capacity_bytes":1}`, nil, 400,
 			"bad_request"},

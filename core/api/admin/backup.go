@@ -8,6 +8,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Backup holds the configuration needed to recreate a cluster without its objects. It contains secrets.
@@ -66,7 +67,7 @@ func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, 
 		_, err := h.putAlertDestination(r, in.Alert, string(in.Row))
 		return RestoreResult{}, err
 	}
-	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: bucket.KeyID(in.Key), Bucket: in.Bucket,
+	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: identity.KeyID(in.Key), Bucket: in.Bucket,
 		Webhook: in.Webhook, Provider: in.Provider, Row: in.Row})
 	if isUndecodable(err) {
 		e := badRequest("the backup entry is invalid: %v", err)

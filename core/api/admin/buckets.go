@@ -13,6 +13,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -68,7 +69,7 @@ func (h *Handler) createBucket(r request, in CreateBucketRequest) (Bucket, error
 
 // chooseOwner returns the access key that is to own a new bucket: the one with the given ID or name or, if that
 // is empty, the only key.
-func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (bucket.KeyID, error) {
+func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (identity.KeyID, error) {
 	owner, err := h.resolveKeyID(key)
 	if err != nil {
 		return "", err
@@ -87,7 +88,7 @@ func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (buck
 		owner = keys[0].ID
 	}
 	k, err := h.Buckets.Key(ctx, owner)
-	if k.Kind() == bucket.KindGroup || k.Kind() == bucket.KindShareLink {
+	if k.Kind() == identity.KindGroup || k.Kind() == identity.KindShareLink {
 		return "", badRequest("a %s cannot own a bucket", k.Kind())
 	}
 	return cmp.Or(k.Parent, owner), err
@@ -179,7 +180,7 @@ func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
 }
 
 // updateGrant applies change to an access key's grant on a bucket and returns the updated bucket.
-func (h *Handler) updateGrant(r request, id bucket.KeyID, in Grant, change func(*bucket.Grant)) (Bucket, error) {
+func (h *Handler) updateGrant(r request, id identity.KeyID, in Grant, change func(*bucket.Grant)) (Bucket, error) {
 	if id == "" {
 		return Bucket{}, badRequest("no access key specified")
 	}
@@ -233,7 +234,7 @@ func isVisibleASCII(s, forbidden string) bool {
 		!strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
-func (h *Handler) keyOf(k bucket.Key) Key {
+func (h *Handler) keyOf(k identity.Key) Key {
 	out := Key{ID: string(k.ID), Name: k.Name, CreateBuckets: k.CreateBuckets, Created: k.Created,
 		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
 		User: k.Parent.Name(), Limit: k.Limit, Disabled: k.Disabled}
@@ -244,7 +245,7 @@ func (h *Handler) keyOf(k bucket.Key) Key {
 }
 
 // keyWithSecret describes an access key like keyOf, but includes its secret.
-func (h *Handler) keyWithSecret(k bucket.Key) Key {
+func (h *Handler) keyWithSecret(k identity.Key) Key {
 	out := h.keyOf(k)
 	out.Secret = k.Secret
 	return out
@@ -276,7 +277,7 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	k, err := h.Buckets.PutKey(r.ctx, bucket.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
+	k, err := h.Buckets.PutKey(r.ctx, identity.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
 		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates, Parent: in.parent(),
 		Limit: in.Limit, Disabled: in.Disabled})
 	if err != nil {
@@ -286,18 +287,18 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 }
 
 // parent returns the ID of the user that a new key belongs to, or "".
-func (in CreateKeyRequest) parent() bucket.KeyID {
+func (in CreateKeyRequest) parent() identity.KeyID {
 	if in.User == "" {
 		return ""
 	}
-	return bucket.UserID(strings.TrimPrefix(in.User, "user/"))
+	return identity.UserID(strings.TrimPrefix(in.User, "user/"))
 }
 
 // checkKeyNameUnused rejects a name that would make commands ambiguous. It consults only this node's copy of the
 // keys, so simultaneous requests to different nodes can still choose the same name.
 func (h *Handler) checkKeyNameUnused(name string) error {
 	all, err := h.Buckets.Keys()
-	if name != "" && slices.ContainsFunc(all, func(k bucket.Key) bool { return k.Name == name && k.Parent == "" }) {
+	if name != "" && slices.ContainsFunc(all, func(k identity.Key) bool { return k.Name == name && k.Parent == "" }) {
 		return &Error{Status: http.StatusConflict, Code: "key_exists",
 			Message: "an access key named " + name + " already exists",
 			Hint:    "choose another name, or give that key a new secret with granary key rotate"}
@@ -326,7 +327,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 		return Key{}, err
 	}
 	k := old // a repeated import keeps the expiry, previous secret and quota
-	k.ID, k.Secret, k.Name, k.CreateBuckets = bucket.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
+	k.ID, k.Secret, k.Name, k.CreateBuckets = identity.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
 	k.EnableObjectLock, k.SetDates = in.EnableObjectLock, in.SetDates
 	k.Parent, k.Limit, k.Disabled = in.parent(), in.Limit, k.Disabled || in.Disabled
 	if !expires.IsZero() {
@@ -344,12 +345,12 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 
 // resolveKeyID returns the ID of the access key that text identifies, either by ID or by a unique name. The
 // keys of users are found only by ID. The ID of a user, group or role is returned unchanged.
-func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
-	if text == "" || bucket.KeyID(text).Kind() != bucket.KindAccessKey {
-		return bucket.KeyID(text), nil
+func (h *Handler) resolveKeyID(text string) (identity.KeyID, error) {
+	if text == "" || identity.KeyID(text).Kind() != identity.KindAccessKey {
+		return identity.KeyID(text), nil
 	}
 	all, err := h.Buckets.Keys()
-	var named []bucket.KeyID
+	var named []identity.KeyID
 	for _, k := range all {
 		if string(k.ID) == text {
 			return k.ID, nil
@@ -365,29 +366,29 @@ func (h *Handler) resolveKeyID(text string) (bucket.KeyID, error) {
 	case len(named) == 1:
 		return named[0], nil
 	}
-	return bucket.KeyID(text), err // possibly a new key that has not reached this node yet
+	return identity.KeyID(text), err // possibly a new key that has not reached this node yet
 }
 
 // findKey looks up an access key by ID, even if the key has expired.
-func (h *Handler) findKey(ctx context.Context, id string) (bucket.Key, error) {
-	k, err := h.Buckets.Key(ctx, bucket.KeyID(id))
-	if errors.Is(err, bucket.ErrKeyExpired) {
+func (h *Handler) findKey(ctx context.Context, id string) (identity.Key, error) {
+	k, err := h.Buckets.Key(ctx, identity.KeyID(id))
+	if errors.Is(err, identity.ErrKeyExpired) {
 		err = nil
 	}
-	if k.Kind() != bucket.KindAccessKey { // the secrets of other rows are never shown
-		return bucket.Key{}, badRequest("%s is a %s, not an access key", id, k.Kind())
+	if k.Kind() != identity.KindAccessKey { // the secrets of other rows are never shown
+		return identity.Key{}, badRequest("%s is a %s, not an access key", id, k.Kind())
 	}
 	return k, err
 }
 
 // resolveAccessKey is like resolveKeyID, but refuses the IDs of users, groups, roles and share links.
-func (h *Handler) resolveAccessKey(ctx context.Context, text string) (bucket.KeyID, error) {
+func (h *Handler) resolveAccessKey(ctx context.Context, text string) (identity.KeyID, error) {
 	id, err := h.resolveKeyID(text)
-	if kind := id.Kind(); kind != bucket.KindAccessKey {
+	if kind := id.Kind(); kind != identity.KindAccessKey {
 		return "", badRequest("%.80s is a %s, not an access key", id, kind)
 	}
 	if err == nil && strings.HasPrefix(string(id), "GL") { // an imported access key may have this prefix too
-		if _, err = h.findKey(ctx, string(id)); errors.Is(err, bucket.ErrNoSuchKey) {
+		if _, err = h.findKey(ctx, string(id)); errors.Is(err, identity.ErrNoSuchKey) {
 			err = nil
 		}
 	}
@@ -401,7 +402,7 @@ func (h *Handler) keySecret(r request, _ NoBody) (Key, error) {
 }
 
 // describeKey returns the access key named in the request path, with the buckets it has grants on.
-func (h *Handler) describeKey(r request, as func(bucket.Key) Key) (Key, error) {
+func (h *Handler) describeKey(r request, as func(identity.Key) Key) (Key, error) {
 	id, err := h.resolveAccessKey(r.ctx, r.http.PathValue("id"))
 	if err != nil {
 		return Key{}, err

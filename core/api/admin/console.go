@@ -6,6 +6,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // ConsoleOrigins holds the origins at which browsers reach a node's web console and S3 endpoint.
@@ -39,7 +40,7 @@ func (h *Handler) listDeniedRequests(request, NoBody) ([]audit.DeniedRequest, er
 }
 
 func (h *Handler) searchBuckets(r request, q BucketSearchQuery) (page BucketPage, err error) {
-	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.From, Text: q.Text, Key: bucket.KeyID(q.Key),
+	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.From, Text: q.Text, Key: identity.KeyID(q.Key),
 		Limit: pageSize + 1})
 	if err != nil {
 		return page, err

@@ -15,6 +15,7 @@ import (
 	"granary/core/layout"
 	"granary/core/service/health"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 const (
@@ -66,7 +67,7 @@ func (h *Handler) runProtected(r request, op protectedOperation, run func() erro
 	}
 	// a session would expire before the waiting period ends
 	secret := bearerSecret(r.http)
-	if _, isSession := h.sessions.find(secret, false); isSession || bucket.IsConsoleBearer(secret) {
+	if _, isSession := h.sessions.find(secret, false); isSession || identity.IsConsoleBearer(secret) {
 		return &Error{Status: http.StatusConflict, Code: "not_local", Hint: localHint,
 			Message: "a bucket has object lock, so a console session cannot " + op.text}
 	}

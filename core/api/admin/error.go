@@ -20,6 +20,7 @@ import (
 	"granary/core/service/restart"
 	"granary/core/service/verify"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -42,21 +43,21 @@ var errorKinds = []struct {
 	{bucket.ErrVersioningRequired, http.StatusConflict, "versioning_required", ""},
 	{lifecycle.ErrInvalid, http.StatusBadRequest, "invalid_lifecycle_rule", ""},
 	{tagging.ErrInvalid, http.StatusBadRequest, "invalid_tag", ""},
-	{bucket.ErrNoSuchIdentity, http.StatusNotFound, "no_such_identity",
+	{identity.ErrNoSuchIdentity, http.StatusNotFound, "no_such_identity",
 		"see granary user list, group list or role list"},
-	{bucket.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
-	{bucket.ErrIdentityExists, http.StatusConflict, "identity_exists", ""},
-	{bucket.ErrTooMany, http.StatusConflict, "limit_reached", ""},
-	{bucket.ErrSessionPolicyTooLarge, http.StatusBadRequest, "session_policy_too_large", ""},
-	{bucket.ErrKeyExpired, http.StatusConflict, "key_expired", "create a new key with granary key create"},
-	{bucket.ErrKeyExists, http.StatusConflict, "key_exists", "delete it first: granary key delete"},
-	{bucket.ErrNoSuchToken, http.StatusNotFound, "no_such_token", "see granary token list"},
-	{bucket.ErrTokenExists, http.StatusConflict, "token_exists",
+	{identity.ErrNoSuchKey, http.StatusNotFound, "no_such_key", "see granary key list"},
+	{identity.ErrIdentityExists, http.StatusConflict, "identity_exists", ""},
+	{identity.ErrTooMany, http.StatusConflict, "limit_reached", ""},
+	{identity.ErrSessionPolicyTooLarge, http.StatusBadRequest, "session_policy_too_large", ""},
+	{identity.ErrKeyExpired, http.StatusConflict, "key_expired", "create a new key with granary key create"},
+	{identity.ErrKeyExists, http.StatusConflict, "key_exists", "delete it first: granary key delete"},
+	{identity.ErrNoSuchToken, http.StatusNotFound, "no_such_token", "see granary token list"},
+	{identity.ErrTokenExists, http.StatusConflict, "token_exists",
 		"choose another name, or delete it first: granary token delete"},
-	{bucket.ErrInvalidToken, http.StatusBadRequest, "invalid_token", ""},
-	{bucket.ErrDenied, http.StatusForbidden, "denied", ""},
-	{bucket.ErrNoSuchProvider, http.StatusNotFound, "no_such_provider", "see granary provider list"},
-	{bucket.ErrInvalidProvider, http.StatusBadRequest, "invalid_provider", ""},
+	{identity.ErrInvalidToken, http.StatusBadRequest, "invalid_token", ""},
+	{identity.ErrDenied, http.StatusForbidden, "denied", ""},
+	{identity.ErrNoSuchProvider, http.StatusNotFound, "no_such_provider", "see granary provider list"},
+	{identity.ErrInvalidProvider, http.StatusBadRequest, "invalid_provider", ""},
 	{oidc.ErrProvider, http.StatusBadGateway, "provider_unusable", ""},
 	{oidc.ErrSignIn, http.StatusForbidden, "sign_in_failed", "sign in again"},
 	{oidc.ErrInvalidToken, http.StatusForbidden, "sign_in_failed", ""},
@@ -87,8 +88,8 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidStorageClass, http.StatusBadRequest, "invalid_storage_class", ""},
 	{bucket.ErrInvalidOfflineReads, http.StatusBadRequest, "invalid_offline_reads", ""},
 	{table.ErrBadConsistency, http.StatusBadRequest, "bad_consistency", ""},
-	{bucket.ErrInvalidKey, http.StatusBadRequest, "invalid_key", ""},
-	{bucket.ErrRotating, http.StatusConflict, "key_rotating",
+	{identity.ErrInvalidKey, http.StatusBadRequest, "invalid_key", ""},
+	{identity.ErrRotating, http.StatusConflict, "key_rotating",
 		"granary key info --show-secret shows the new secret; rotating with --overlap 0s revokes both secrets " +
 			"immediately"},
 	{bucket.ErrInvalidMaxRetention, http.StatusBadRequest, "invalid_max_retention", ""},

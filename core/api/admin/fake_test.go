@@ -24,6 +24,7 @@ import (
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -73,7 +74,7 @@ func (e *testEnv) logged(text string) bool {
 	return strings.Contains(strings.Join(e.lines, "\n"), text)
 }
 func (f *fakeBuckets) LocalBuckets() ([]bucket.Bucket, error) { return f.buckets, f.err }
-func (f *fakeBuckets) Keys() ([]bucket.Key, error)            { return f.keys, f.err }
+func (f *fakeBuckets) Keys() ([]identity.Key, error)          { return f.keys, f.err }
 func (f *fakeCluster) Status() membership.Status              { return f.status }
 func (f *fakeCluster) SyncWithVoters(context.Context) error   { return f.err }
 func (f *fakeCluster) LayoutHistory() []migration.PastVersion { return f.past }
@@ -82,8 +83,8 @@ func (f *fakeCluster) LayoutHistory() []migration.PastVersion { return f.past }
 type fakeBuckets struct {
 	Buckets // nil: the other methods are tested with real nodes
 	buckets []bucket.Bucket
-	keys    []bucket.Key
-	tokens  []bucket.AdminToken
+	keys    []identity.Key
+	tokens  []identity.AdminToken
 	stale   error // returned by AwaitLease
 	err     error // returned by all other methods
 }
@@ -105,7 +106,7 @@ func (f *fakeBuckets) ByNameFromQuorum(ctx context.Context, name string) (bucket
 	return f.ByName(ctx, name)
 }
 
-func (f *fakeBuckets) KeyName(id bucket.KeyID) string {
+func (f *fakeBuckets) KeyName(id identity.KeyID) string {
 	for _, k := range f.keys {
 		if k.ID == id {
 			return k.Name
@@ -114,7 +115,7 @@ func (f *fakeBuckets) KeyName(id bucket.KeyID) string {
 	return ""
 }
 
-func (f *fakeBuckets) Create(ctx context.Context, name string, owner bucket.KeyID) (bucket.Bucket, error) {
+func (f *fakeBuckets) Create(ctx context.Context, name string, owner identity.KeyID) (bucket.Bucket, error) {
 	if b, err := f.ByName(ctx, name); err == nil {
 		return b, fmt.Errorf("bucket %q: %w", name, bucket.ErrBucketExists)
 	}
@@ -159,10 +160,10 @@ func (f *fakeBuckets) SetQuota(_ context.Context, b bucket.Bucket, change func(*
 	return f.buckets[i].Quota, f.err
 }
 
-func (f *fakeBuckets) SetKeyQuota(_ context.Context, id bucket.KeyID, bytes int64) (bucket.Key, error) {
-	i := slices.IndexFunc(f.keys, func(x bucket.Key) bool { return x.ID == id })
+func (f *fakeBuckets) SetKeyQuota(_ context.Context, id identity.KeyID, bytes int64) (identity.Key, error) {
+	i := slices.IndexFunc(f.keys, func(x identity.Key) bool { return x.ID == id })
 	if i < 0 {
-		return bucket.Key{}, bucket.ErrNoSuchKey
+		return identity.Key{}, identity.ErrNoSuchKey
 	}
 	f.keys[i].QuotaBytes = bytes
 	return f.keys[i], f.err
@@ -186,7 +187,7 @@ func (f *fakeBuckets) SetConsistency(_ context.Context, b bucket.Bucket, level t
 	return f.err
 }
 
-func (f *fakeBuckets) ChangeGrant(ctx context.Context, name string, key bucket.KeyID, change func(*bucket.Grant)) (
+func (f *fakeBuckets) ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*bucket.Grant)) (
 	bucket.Bucket, error) {
 	b, err := f.ByName(ctx, name)
 	if err != nil {
@@ -203,16 +204,16 @@ func (f *fakeBuckets) ChangeGrant(ctx context.Context, name string, key bucket.K
 	return f.buckets[i], f.err
 }
 
-func (f *fakeBuckets) Key(_ context.Context, id bucket.KeyID) (bucket.Key, error) {
+func (f *fakeBuckets) Key(_ context.Context, id identity.KeyID) (identity.Key, error) {
 	for _, k := range f.keys {
 		if k.ID == id {
 			return k, f.err
 		}
 	}
-	return bucket.Key{}, cmp.Or(f.err, fmt.Errorf("access key %q: %w", id, bucket.ErrNoSuchKey))
+	return identity.Key{}, cmp.Or(f.err, fmt.Errorf("access key %q: %w", id, identity.ErrNoSuchKey))
 }
 
-func (f *fakeBuckets) PutKey(_ context.Context, k bucket.Key) (bucket.Key, error) {
+func (f *fakeBuckets) PutKey(_ context.Context, k identity.Key) (identity.Key, error) {
 	if k.ID == "" {
 		k.ID, k.Secret = "GKNEW", "new secret"
 	}
@@ -221,7 +222,7 @@ func (f *fakeBuckets) PutKey(_ context.Context, k bucket.Key) (bucket.Key, error
 	return k, f.err
 }
 
-func (f *fakeBuckets) RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key, error) {
+func (f *fakeBuckets) RotateKey(ctx context.Context, id identity.KeyID, overlap time.Duration) (identity.Key, error) {
 	k, err := f.Key(ctx, id)
 	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = k.Secret, epoch.Add(overlap), "rotated secret"
 	return k, err
@@ -235,25 +236,25 @@ func (f *fakeBuckets) BackupConfig(context.Context) (all []bucket.BackupEntry, e
 }
 
 func (f *fakeBuckets) RestoreEntry(_ context.Context, one bucket.BackupEntry) (*bucket.ReplicationTarget, error) {
-	f.keys = append(f.keys, bucket.Key{ID: one.Key, Secret: string(one.Row)})
+	f.keys = append(f.keys, identity.Key{ID: one.Key, Secret: string(one.Row)})
 	return nil, f.err
 }
 
 func (f *fakeBuckets) AwaitLease(context.Context) error { return f.stale }
 
-func (f *fakeBuckets) Tokens() ([]bucket.AdminToken, error) { return f.tokens, f.err }
+func (f *fakeBuckets) Tokens() ([]identity.AdminToken, error) { return f.tokens, f.err }
 
 // Token implements Buckets. The secret of a token is its name.
-func (f *fakeBuckets) Token(secret string) (bucket.AdminToken, error) {
+func (f *fakeBuckets) Token(secret string) (identity.AdminToken, error) {
 	for _, t := range f.tokens {
 		if t.Name == secret {
 			return t, nil
 		}
 	}
-	return bucket.AdminToken{}, bucket.ErrNoSuchToken
+	return identity.AdminToken{}, identity.ErrNoSuchToken
 }
 
-func (f *fakeBuckets) CreateToken(_ context.Context, t bucket.AdminToken) (bucket.AdminToken, string, error) {
+func (f *fakeBuckets) CreateToken(_ context.Context, t identity.AdminToken) (identity.AdminToken, string, error) {
 	t.Created = epoch
 	f.tokens = append(f.tokens, t)
 	return t, t.Name, f.err
@@ -261,13 +262,13 @@ func (f *fakeBuckets) CreateToken(_ context.Context, t bucket.AdminToken) (bucke
 
 func (f *fakeBuckets) DeleteToken(_ context.Context, name string) error {
 	_, err := f.Token(name)
-	f.tokens = slices.DeleteFunc(f.tokens, func(t bucket.AdminToken) bool { return t.Name == name })
+	f.tokens = slices.DeleteFunc(f.tokens, func(t identity.AdminToken) bool { return t.Name == name })
 	return err
 }
 
-func (f *fakeBuckets) DeleteKey(ctx context.Context, id bucket.KeyID) error {
+func (f *fakeBuckets) DeleteKey(ctx context.Context, id identity.KeyID) error {
 	_, err := f.Key(ctx, id)
-	f.keys = slices.DeleteFunc(f.keys, func(x bucket.Key) bool { return x.ID == id })
+	f.keys = slices.DeleteFunc(f.keys, func(x identity.Key) bool { return x.ID == id })
 	return err
 }
 
@@ -425,7 +426,7 @@ func newWorld() *world {
 			S3Listen: "127.0.0.1:3900", S3Region: "us-east-1",
 			MetadataFsync: true, BlocksFsync: true, DiskTotal: 100e9, DiskFree: 50e9,
 			Zone: "paris", Capacity: 99e9},
-		buckets: &fakeBuckets{keys: []bucket.Key{{ID: "GKA", Secret: aSecret, Name: "a", Created: epoch}}},
+		buckets: &fakeBuckets{keys: []identity.Key{{ID: "GKA", Secret: aSecret, Name: "a", Created: epoch}}},
 		cluster: &fakeCluster{status: membership.Status{ID: make([]byte, 16), Founder: self,
 			Params: layout.Params{Replicas: 2, Partitions: 8},
 			Nodes: []membership.NodeStatus{
@@ -443,7 +444,7 @@ func newWorld() *world {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "metrics!") })
 		}})
 	for _, scope := range Scopes {
-		w.buckets.CreateToken(context.Background(), bucket.AdminToken{Name: "for " + scope, Scope: scope})
+		w.buckets.CreateToken(context.Background(), identity.AdminToken{Name: "for " + scope, Scope: scope})
 	}
 	return w
 }
@@ -478,9 +479,9 @@ func bucketID(name string) (id bucket.BucketID) {
 	return id
 }
 
-func (f *fakeBuckets) CallerFor(ctx context.Context, id bucket.KeyID, _ string) (*bucket.Caller, error) {
+func (f *fakeBuckets) CallerFor(ctx context.Context, id identity.KeyID, _ string) (*identity.Caller, error) {
 	k, err := f.Key(ctx, id)
-	return bucket.NewCaller(k), err
+	return identity.NewCaller(k), err
 }
 
 func (*fakeBlocks) CorruptDisks() []repair.CorruptDisk { return nil }

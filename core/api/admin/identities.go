@@ -7,23 +7,23 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Directory provides the operations on users, groups and roles. *bucket.Store implements it.
 type Directory interface {
 	// Identities lists the rows of one kind, ordered by ID.
-	Identities(bucket.Kind) ([]bucket.Key, error)
+	Identities(identity.Kind) ([]identity.Key, error)
 	// Children lists the access keys and share links of a user.
-	Children(parent bucket.KeyID) ([]bucket.Key, error)
+	Children(parent identity.KeyID) ([]identity.Key, error)
 	// CreateIdentity creates a user, group or role.
-	CreateIdentity(context.Context, bucket.Key) (bucket.Key, error)
+	CreateIdentity(context.Context, identity.Key) (identity.Key, error)
 	// UpdateIdentity changes the policy, groups, trust rules, scope, status or permissions of a row.
-	UpdateIdentity(ctx context.Context, id bucket.KeyID, change func(*bucket.Key) error) (bucket.Key, error)
+	UpdateIdentity(ctx context.Context, id identity.KeyID, change func(*identity.Key) error) (identity.Key, error)
 	// EndSessions ends the sessions of a role, or of a user and its access keys. A share link gets a new URL.
-	EndSessions(context.Context, bucket.KeyID) error
+	EndSessions(context.Context, identity.KeyID) error
 	// Providers lists the identity providers.
-	Providers() ([]bucket.Provider, error)
+	Providers() ([]identity.Provider, error)
 }
 
 // Identity is a user, group or role. Some operations also describe access keys and share links in this form.
@@ -86,20 +86,20 @@ type CreateIdentityRequest struct {
 	IdentityChange
 }
 
-func namesOf(ids []bucket.KeyID) (names []string) {
+func namesOf(ids []identity.KeyID) (names []string) {
 	for _, id := range ids {
 		names = append(names, id.Name())
 	}
 	return names
 }
 
-func identityOf(k bucket.Key, providers []bucket.Provider) Identity {
+func identityOf(k identity.Key, providers []identity.Provider) Identity {
 	out := Identity{ID: string(k.ID), Created: k.Created, Policy: k.Policy, Groups: namesOf(k.Groups),
 		ClaimedGroups: namesOf(k.Claimed), SignedIn: k.SignedIn, Scope: k.Scope, Disabled: k.Disabled,
 		CreateBuckets: k.CreateBuckets, EnableObjectLock: k.EnableObjectLock, QuotaBytes: k.QuotaBytes}
 	for _, rule := range k.Trust {
 		name := rule.Issuer
-		if at := slices.IndexFunc(providers, func(p bucket.Provider) bool { return p.Issuer == name }); at >= 0 {
+		if at := slices.IndexFunc(providers, func(p identity.Provider) bool { return p.Issuer == name }); at >= 0 {
 			name = providers[at].Name
 		}
 		out.Trust = append(out.Trust, TrustRule{name, rule.Claims})
@@ -108,7 +108,7 @@ func identityOf(k bucket.Key, providers []bucket.Provider) Identity {
 }
 
 // knownProviders returns the identity providers, and fails on a node without a Directory.
-func (h *Handler) knownProviders() ([]bucket.Provider, error) {
+func (h *Handler) knownProviders() ([]identity.Provider, error) {
 	if h.Directory == nil {
 		return nil, errMissingComponent("has no users")
 	}
@@ -116,16 +116,16 @@ func (h *Handler) knownProviders() ([]bucket.Provider, error) {
 }
 
 func (h *Handler) listIdentities(_ request, in IdentityQuery) ([]Identity, error) {
-	kinds, ok := map[string][]bucket.Kind{"": {bucket.KindGroup, bucket.KindRole, bucket.KindUser},
-		"user": {bucket.KindUser}, "group": {bucket.KindGroup}, "role": {bucket.KindRole},
-		"link": {bucket.KindShareLink}}[in.Kind]
+	kinds, ok := map[string][]identity.Kind{"": {identity.KindGroup, identity.KindRole, identity.KindUser},
+		"user": {identity.KindUser}, "group": {identity.KindGroup}, "role": {identity.KindRole},
+		"link": {identity.KindShareLink}}[in.Kind]
 	if !ok {
 		return nil, badRequest("invalid kind %.40q: want user, group, role or link", in.Kind)
 	}
 	providers, err := h.knownProviders()
 	list := []Identity{}
 	for i := 0; i < len(kinds) && err == nil; i++ {
-		var all []bucket.Key
+		var all []identity.Key
 		all, err = h.Directory.Identities(kinds[i])
 		for _, k := range all {
 			list = append(list, identityOf(k, providers))
@@ -135,7 +135,7 @@ func (h *Handler) listIdentities(_ request, in IdentityQuery) ([]Identity, error
 }
 
 // findIdentity returns the row of any kind that the request path names, and the providers.
-func (h *Handler) findIdentity(r request) (k bucket.Key, providers []bucket.Provider, err error) {
+func (h *Handler) findIdentity(r request) (k identity.Key, providers []identity.Provider, err error) {
 	if providers, err = h.knownProviders(); err != nil {
 		return k, nil, err
 	}
@@ -155,14 +155,14 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 		return Identity{}, err
 	}
 	out := identityOf(k, providers)
-	if k.Kind() != bucket.KindGroup {
+	if k.Kind() != identity.KindGroup {
 		children, err := h.Directory.Children(k.ID)
 		for _, child := range children {
 			out.Keys = append(out.Keys, string(child.ID))
 		}
 		return out, err
 	}
-	for _, kind := range [...]bucket.Kind{bucket.KindUser, bucket.KindRole, bucket.KindAccessKey} {
+	for _, kind := range [...]identity.Kind{identity.KindUser, identity.KindRole, identity.KindAccessKey} {
 		all, err := h.Directory.Identities(kind)
 		if err != nil {
 			return out, err
@@ -178,7 +178,7 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 
 func (h *Handler) createIdentity(r request, in CreateIdentityRequest) (Identity, error) {
 	providers, err := h.knownProviders()
-	k := bucket.Key{ID: bucket.KeyID(in.ID)}
+	k := identity.Key{ID: identity.KeyID(in.ID)}
 	if err == nil {
 		err = h.applyIdentityChange(r, &k, in.IdentityChange, providers)
 	}
@@ -192,14 +192,14 @@ func (h *Handler) updateIdentity(r request, in IdentityChange) (Identity, error)
 	k, providers, err := h.findIdentity(r)
 	if err == nil {
 		k, err = h.Directory.UpdateIdentity(r.ctx, k.ID,
-			func(k *bucket.Key) error { return h.applyIdentityChange(r, k, in, providers) })
+			func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) })
 	}
 	return identityOf(k, providers), err
 }
 
 func (h *Handler) deleteIdentity(r request, _ NoBody) (EmptyResponse, error) {
-	id := bucket.KeyID(r.http.PathValue("id"))
-	if id.Kind() == bucket.KindAccessKey {
+	id := identity.KeyID(r.http.PathValue("id"))
+	if id.Kind() == identity.KindAccessKey {
 		return EmptyResponse{}, badRequest("invalid ID %.80q: want user/NAME, group/NAME or role/NAME", id)
 	}
 	if err := h.checkScopeHolder(r, id); err != nil {
@@ -210,10 +210,10 @@ func (h *Handler) deleteIdentity(r request, _ NoBody) (EmptyResponse, error) {
 
 func (h *Handler) signOutIdentity(r request, _ NoBody) (EmptyResponse, error) {
 	k, _, err := h.findIdentity(r)
-	if err == nil && k.Kind() == bucket.KindAccessKey {
+	if err == nil && k.Kind() == identity.KindAccessKey {
 		err = badRequest("the sessions of an access key end when its secret changes: use granary key rotate")
 	}
-	if err == nil && k.Kind() == bucket.KindUser {
+	if err == nil && k.Kind() == identity.KindUser {
 		err = h.checkScopeHolder(r, k.ID)
 	}
 	if err == nil && (k.Expires.IsZero() || h.Env.Wall().Before(k.Expires)) {
@@ -234,7 +234,7 @@ func requireAdminScope(r request, change string) error {
 
 // checkScopeHolder requires the scope admin if id names a group that has a scope, or a member of one. Otherwise the
 // scope keys could lock out the administrators who can revoke it.
-func (h *Handler) checkScopeHolder(r request, id bucket.KeyID) error {
+func (h *Handler) checkScopeHolder(r request, id identity.KeyID) error {
 	if hasScope(r.http, ScopeAdmin) {
 		return nil
 	}
@@ -242,11 +242,11 @@ func (h *Handler) checkScopeHolder(r request, id bucket.KeyID) error {
 	if err != nil {
 		return err
 	}
-	return h.checkScopedGroups(r, slices.Concat([]bucket.KeyID{id}, k.Groups, k.Claimed))
+	return h.checkScopedGroups(r, slices.Concat([]identity.KeyID{id}, k.Groups, k.Claimed))
 }
 
 // checkScopedGroups requires the scope admin if any of the IDs names a group that has a scope.
-func (h *Handler) checkScopedGroups(r request, ids []bucket.KeyID) error {
+func (h *Handler) checkScopedGroups(r request, ids []identity.KeyID) error {
 	for i := 0; i < len(ids) && !hasScope(r.http, ScopeAdmin); i++ {
 		k, err := h.Buckets.Key(r.ctx, ids[i])
 		if err != nil {
@@ -259,9 +259,9 @@ func (h *Handler) checkScopedGroups(r request, ids []bucket.KeyID) error {
 	return nil
 }
 
-func groupIDsOf(names []string) (ids []bucket.KeyID) {
+func groupIDsOf(names []string) (ids []identity.KeyID) {
 	for _, name := range names {
-		ids = append(ids, bucket.GroupID(strings.TrimPrefix(name, "group/")))
+		ids = append(ids, identity.GroupID(strings.TrimPrefix(name, "group/")))
 	}
 	return ids
 }
@@ -273,7 +273,8 @@ func assignIfSet[T any](to *T, from *T) {
 }
 
 // applyIdentityChange checks that the request may make a change, and applies it to k.
-func (h *Handler) applyIdentityChange(r request, k *bucket.Key, in IdentityChange, providers []bucket.Provider) error {
+func (h *Handler) applyIdentityChange(r request, k *identity.Key, in IdentityChange,
+	providers []identity.Provider) error {
 	if k.Scope != "" || in.Scope != nil || len(in.AddTrust)+len(in.RemoveTrust) > 0 {
 		if err := requireAdminScope(r, "changing trust rules, a scope or a group that has a scope"); err != nil {
 			return err
@@ -299,7 +300,7 @@ func (h *Handler) applyIdentityChange(r request, k *bucket.Key, in IdentityChang
 		}
 	}
 	k.Groups = slices.DeleteFunc(append(k.Groups, added...),
-		func(id bucket.KeyID) bool { return slices.Contains(removed, id) })
+		func(id identity.KeyID) bool { return slices.Contains(removed, id) })
 	slices.Sort(k.Groups)
 	k.Groups = slices.Compact(k.Groups)
 	assignIfSet(&k.Policy, in.Policy)
@@ -310,13 +311,13 @@ func (h *Handler) applyIdentityChange(r request, k *bucket.Key, in IdentityChang
 	return changeTrustRules(k, in, providers)
 }
 
-func changeTrustRules(k *bucket.Key, in IdentityChange, providers []bucket.Provider) error {
+func changeTrustRules(k *identity.Key, in IdentityChange, providers []identity.Provider) error {
 	for i, given := range slices.Concat(in.RemoveTrust, in.AddTrust) {
-		rule := bucket.TrustRule{Issuer: given.Provider, Claims: given.Claims}
-		if at := slices.IndexFunc(providers, func(p bucket.Provider) bool { return p.Name == rule.Issuer }); at >= 0 {
+		rule := identity.TrustRule{Issuer: given.Provider, Claims: given.Claims}
+		if at := slices.IndexFunc(providers, func(p identity.Provider) bool { return p.Name == rule.Issuer }); at >= 0 {
 			rule.Issuer = providers[at].Issuer
 		}
-		at := slices.IndexFunc(k.Trust, func(t bucket.TrustRule) bool { return t.ID() == rule.ID() })
+		at := slices.IndexFunc(k.Trust, func(t identity.TrustRule) bool { return t.ID() == rule.ID() })
 		switch removes := i < len(in.RemoveTrust); {
 		case removes && at < 0:
 			return badRequest("%s has no trust rule with this provider and exactly these claims", k.ID)

@@ -32,6 +32,7 @@ import (
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 	"granary/core/store/table"
 )
@@ -100,7 +101,7 @@ type Buckets interface {
 	// ByNameFromQuorum looks up a bucket, including every change that completed before the call.
 	ByNameFromQuorum(context.Context, string) (bucket.Bucket, error)
 	// KeyName returns the name of an access key, or "" if it is unknown.
-	KeyName(bucket.KeyID) string
+	KeyName(identity.KeyID) string
 	// SetVersioning enables or suspends versioning.
 	SetVersioning(context.Context, bucket.Bucket, bucket.Versioning) error
 	// SetObjectLock enables object lock on a versioned bucket, and replaces its default retention.
@@ -122,7 +123,7 @@ type Buckets interface {
 	// WebhookFor looks up a shared webhook on behalf of a bucket.
 	WebhookFor(ctx context.Context, bucket, name string) (bucket.Webhook, error)
 	// Create creates a bucket and grants its owner all permissions.
-	Create(context.Context, string, bucket.KeyID) (bucket.Bucket, error)
+	Create(context.Context, string, identity.KeyID) (bucket.Bucket, error)
 	// Delete removes an empty bucket.
 	Delete(context.Context, bucket.Bucket) error
 	// SetCORS replaces a bucket's CORS rules; an empty list removes them.
@@ -169,21 +170,21 @@ type Buckets interface {
 	// DeleteDelayedRequest removes a delayed request.
 	DeleteDelayedRequest(ctx context.Context, id string) error
 	// SetKeyQuota replaces the quota of an access key, in bytes.
-	SetKeyQuota(context.Context, bucket.KeyID, int64) (bucket.Key, error)
+	SetKeyQuota(context.Context, identity.KeyID, int64) (identity.Key, error)
 	// ChangeGrant modifies an access key's grant on a bucket.
-	ChangeGrant(ctx context.Context, name string, key bucket.KeyID, change func(*bucket.Grant)) (bucket.Bucket, error)
+	ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*bucket.Grant)) (bucket.Bucket, error)
 	// Keys lists the access keys, ordered by ID.
-	Keys() ([]bucket.Key, error)
+	Keys() ([]identity.Key, error)
 	// Key looks up an access key by ID.
-	Key(context.Context, bucket.KeyID) (bucket.Key, error)
+	Key(context.Context, identity.KeyID) (identity.Key, error)
 	// CallerFor returns the caller that a row would be, narrowed by a session policy unless that is empty.
-	CallerFor(ctx context.Context, id bucket.KeyID, sessionPolicy string) (*bucket.Caller, error)
+	CallerFor(ctx context.Context, id identity.KeyID, sessionPolicy string) (*identity.Caller, error)
 	// PutKey stores an access key as given. A key without an ID gets a random ID and secret.
-	PutKey(context.Context, bucket.Key) (bucket.Key, error)
+	PutKey(context.Context, identity.Key) (identity.Key, error)
 	// RotateKey gives an access key a new secret. The previous secret stays valid for the overlap.
-	RotateKey(ctx context.Context, id bucket.KeyID, overlap time.Duration) (bucket.Key, error)
+	RotateKey(ctx context.Context, id identity.KeyID, overlap time.Duration) (identity.Key, error)
 	// DeleteKey revokes an access key, and removes its grants.
-	DeleteKey(context.Context, bucket.KeyID) error
+	DeleteKey(context.Context, identity.KeyID) error
 	// BackupConfig returns all access keys and buckets, for a backup.
 	BackupConfig(context.Context) ([]bucket.BackupEntry, error)
 	// RestoreEntry restores an access key or bucket from a backup, and returns the bucket's former replication
@@ -192,11 +193,11 @@ type Buckets interface {
 	// AwaitLease blocks until this node has seen all bucket and key changes older than a few seconds.
 	AwaitLease(context.Context) error
 	// Tokens lists the admin tokens.
-	Tokens() ([]bucket.AdminToken, error)
+	Tokens() ([]identity.AdminToken, error)
 	// Token looks up an admin token by its secret in this node's local state.
-	Token(secret string) (bucket.AdminToken, error)
+	Token(secret string) (identity.AdminToken, error)
 	// CreateToken creates an admin token and returns it with its secret.
-	CreateToken(context.Context, bucket.AdminToken) (bucket.AdminToken, string, error)
+	CreateToken(context.Context, identity.AdminToken) (identity.AdminToken, string, error)
 	// DeleteToken revokes an admin token.
 	DeleteToken(ctx context.Context, name string) error
 }

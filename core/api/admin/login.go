@@ -11,7 +11,7 @@ import (
 
 	"granary/core/lib/limit"
 	"granary/core/lib/oidc"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Limits of sign-in, which is open to unauthenticated clients.
@@ -57,8 +57,8 @@ type LoginSession struct {
 }
 
 // findLoginProvider returns the provider with a client ID. ok is false if there is none.
-func findLoginProvider(all []bucket.Provider) (p bucket.Provider, ok bool) {
-	if i := slices.IndexFunc(all, func(p bucket.Provider) bool { return p.ClientID != "" }); i >= 0 {
+func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
+	if i := slices.IndexFunc(all, func(p identity.Provider) bool { return p.ClientID != "" }); i >= 0 {
 		return all[i], true
 	}
 	return p, false
@@ -125,7 +125,7 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 		return out, h.hideProviderError(err)
 	}
 	name := lowerASCII(claims.Text(usernameClaim))
-	if bucket.IsUnverifiedClaim(claims, usernameClaim) { // a name comes with the folders that policies give to it
+	if identity.IsUnverifiedClaim(claims, usernameClaim) { // a name comes with the folders that policies give to it
 		name = ""
 	}
 	user, rule, err := h.Accounts.SignIn(r.ctx, app.Issuer, claims, name)
@@ -138,7 +138,7 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 		return out, &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
 			Message: "too many sign-ins of " + string(user.ID), Hint: "try again in a minute"}
 	}
-	credentials, err := h.Accounts.IssueSession(user, bucket.Session{Use: bucket.UseConsole,
+	credentials, err := h.Accounts.IssueSession(user, identity.Session{Use: identity.UseConsole,
 		Expires: h.Env.Wall().Add(SessionLifetime), Rule: rule})
 	if err != nil {
 		return out, err

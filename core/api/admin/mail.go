@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // MailKeyID is the ID of the access key that owns the mail server's buckets.
@@ -92,7 +93,7 @@ func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, e
 
 // checkMailKeyUnused returns an error if id is the mail access key and still owns buckets. Deleting the key
 // would lock users out of their mail.
-func (h *Handler) checkMailKeyUnused(id bucket.KeyID) error {
+func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
 	if id != MailKeyID {
 		return nil
 	}

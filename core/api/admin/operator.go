@@ -9,7 +9,7 @@ import (
 
 	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // OperatorS3Path is the path at which the admin API serves S3 requests.
@@ -50,13 +50,13 @@ func (h *Handler) serveOperatorS3(w http.ResponseWriter, r *http.Request, q Oper
 	if h.S3 == nil {
 		return errMissingComponent("does not serve S3")
 	}
-	if bucket.IsConsoleBearer(bearerSecret(r)) { // Operator.Revoked must not block, and a person's lookup can
+	if identity.IsConsoleBearer(bearerSecret(r)) { // Operator.Revoked must not block, and a person's lookup can
 		return &Error{Status: http.StatusForbidden, Code: "forbidden",
 			Message: "the session of a person cannot send S3 requests through the admin API",
 			Hint:    "use an admin token"}
 	}
 	as := signer.Operator{ID: operatorKeyID, Revoked: func() bool { return false },
-		ChooseOwner: func(ctx context.Context, name string) (bucket.KeyID, error) {
+		ChooseOwner: func(ctx context.Context, name string) (identity.KeyID, error) {
 			id, err := h.chooseOwner(ctx, name, q.Owner)
 			if err != nil {
 				err = errors.New(strings.ReplaceAll(toError(err).Error(), "\n", ": "))
@@ -67,7 +67,7 @@ func (h *Handler) serveOperatorS3(w http.ResponseWriter, r *http.Request, q Oper
 	inner.URL, inner.RequestURI = target, q.Request
 	if token := requestToken(r); token.Name != "" {
 		secret := bearerSecret(r)
-		as.ID += bucket.KeyID(":" + auth.EscapeQuery(token.Name))
+		as.ID += identity.KeyID(":" + auth.EscapeQuery(token.Name))
 		as.Revoked = func() bool { return !h.isTokenValid(secret) }
 	}
 	h.S3.ServeOperator(&operatorWriter{ResponseWriter: w}, inner, as)

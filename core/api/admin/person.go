@@ -14,7 +14,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // creationInterval limits the keys and share links that one person creates through one node: an hour's worth at
@@ -46,14 +46,14 @@ type CreateMyKeyRequest struct {
 }
 
 // findPerson returns the person whose session is the request's bearer token, with their current groups.
-func (h *Handler) findPerson(ctx context.Context, r *http.Request) (*bucket.Caller, error) {
+func (h *Handler) findPerson(ctx context.Context, r *http.Request) (*identity.Caller, error) {
 	secret := bearerSecret(r)
-	if h.Accounts == nil || !bucket.IsConsoleBearer(secret) {
+	if h.Accounts == nil || !identity.IsConsoleBearer(secret) {
 		return nil, errNotPerson()
 	}
 	caller, err := h.Accounts.ConsoleCaller(ctx, secret)
-	if errors.Is(err, bucket.ErrInvalidSession) || errors.Is(err, bucket.ErrSessionExpired) ||
-		errors.Is(err, bucket.ErrDenied) || errors.Is(err, bucket.ErrNoSuchKey) {
+	if errors.Is(err, identity.ErrInvalidSession) || errors.Is(err, identity.ErrSessionExpired) ||
+		errors.Is(err, identity.ErrDenied) || errors.Is(err, identity.ErrNoSuchKey) {
 		return nil, &Error{Status: http.StatusUnauthorized, Code: "unauthorized", Message: err.Error(),
 			Hint: "sign in again"}
 	}
@@ -66,7 +66,7 @@ func errNotPerson() *Error {
 }
 
 // groupScope returns the name of the highest scope among a person's groups, or "" if they have none.
-func groupScope(c *bucket.Caller) string {
+func groupScope(c *identity.Caller) string {
 	highest := -1
 	for _, g := range c.Groups {
 		highest = max(highest, slices.Index(Scopes, g.Scope))
@@ -79,12 +79,12 @@ func groupScope(c *bucket.Caller) string {
 
 // authorizePerson is authorize for the session of a person. It describes the session as a token with the name of
 // the user and the scope of their groups.
-func (h *Handler) authorizePerson(r *http.Request, needed Scope) (t bucket.AdminToken, err error) {
+func (h *Handler) authorizePerson(r *http.Request, needed Scope) (t identity.AdminToken, err error) {
 	c, err := h.findPerson(r.Context(), r)
 	if err != nil {
 		return t, err
 	}
-	t = bucket.AdminToken{Name: string(c.Principal.ID), Scope: groupScope(c), Owner: c.TokenOwner(),
+	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: groupScope(c), Owner: c.TokenOwner(),
 		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
 		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
@@ -95,7 +95,7 @@ func (h *Handler) authorizePerson(r *http.Request, needed Scope) (t bucket.Admin
 
 // asPerson adapts a handler that acts for the person who has signed in.
 func asPerson[In, Out any](
-	handle func(*Handler, request, *bucket.Caller, In) (Out, error)) func(*Handler, request, In) (Out, error) {
+	handle func(*Handler, request, *identity.Caller, In) (Out, error)) func(*Handler, request, In) (Out, error) {
 	return func(h *Handler, r request, in In) (out Out, err error) {
 		c, err := h.findPerson(r.ctx, r.http)
 		if err != nil {
@@ -105,7 +105,7 @@ func asPerson[In, Out any](
 	}
 }
 
-func (h *Handler) accountOf(ctx context.Context, c *bucket.Caller) Account {
+func (h *Handler) accountOf(ctx context.Context, c *identity.Caller) Account {
 	out := Account{User: string(c.Principal.ID), Scope: groupScope(c), S3URL: h.Console.S3,
 		S3Region: h.ProcessInfo(ctx).S3Region}
 	for _, g := range c.Groups {
@@ -114,21 +114,21 @@ func (h *Handler) accountOf(ctx context.Context, c *bucket.Caller) Account {
 	return out
 }
 
-func (h *Handler) getMyAccount(r request, c *bucket.Caller, _ NoBody) (Account, error) {
+func (h *Handler) getMyAccount(r request, c *identity.Caller, _ NoBody) (Account, error) {
 	return h.accountOf(r.ctx, c), nil
 }
 
 // endMySessions keeps the temporary credentials of the person's access keys, so that leaving the console does not
 // interrupt their programs.
-func (h *Handler) endMySessions(r request, c *bucket.Caller, _ NoBody) (EmptyResponse, error) {
+func (h *Handler) endMySessions(r request, c *identity.Caller, _ NoBody) (EmptyResponse, error) {
 	_, err := h.Accounts.RotateKey(r.ctx, c.Principal.ID, 0)
 	return EmptyResponse{}, err
 }
 
-func (h *Handler) listMyBuckets(r request, c *bucket.Caller, _ NoBody) (out []MyBucket, err error) {
+func (h *Handler) listMyBuckets(r request, c *identity.Caller, _ NoBody) (out []MyBucket, err error) {
 	all, err := h.Accounts.BucketsVisibleTo(r.ctx, c)
 	for _, b := range all {
-		folders := c.Folders(&b)
+		folders := b.Folders(c)
 		if len(folders) == 0 { // access comes from a grant
 			folders = []string{""}
 		}
@@ -139,21 +139,21 @@ func (h *Handler) listMyBuckets(r request, c *bucket.Caller, _ NoBody) (out []My
 
 // presignMyURL signs an S3 request with temporary credentials of the person. It checks no permission, because the
 // S3 endpoint does so when the URL is used. The URL does not outlast the person's session.
-func (h *Handler) presignMyURL(r request, c *bucket.Caller, q PresignQuery) (out PresignedRequest, err error) {
+func (h *Handler) presignMyURL(r request, c *identity.Caller, q PresignQuery) (out PresignedRequest, err error) {
 	if q.Key != "" {
 		return out, badRequest("key=%.40q: the request is signed as %s", q.Key, c.Principal.ID)
 	}
 	valid := min(time.Duration(cmp.Or(q.Seconds, 60))*time.Second, c.Session.Expires.Sub(h.Env.Wall()))
 	q.Seconds = uint32(max(valid/time.Second, 1))
 	return h.presignWith(r, q, func(expires time.Time) (auth.Signer, error) {
-		s, err := h.Accounts.IssueSession(c.Principal, bucket.Session{Use: bucket.UseS3,
+		s, err := h.Accounts.IssueSession(c.Principal, identity.Session{Use: identity.UseS3,
 			Expires: expires, Name: "console", Rule: c.Session.Rule})
 		return auth.Signer{Key: auth.KeyID(s.ID), Secret: auth.Secret(s.Secret), Token: s.Token}, err
 	})
 }
 
 // admitCreation counts a new key or share link against a person's rate limit.
-func (h *Handler) admitCreation(c *bucket.Caller) error {
+func (h *Handler) admitCreation(c *identity.Caller) error {
 	if _, ok := h.creations.Reserve(string(c.Principal.ID), int(creationInterval/time.Second), 0); !ok {
 		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down", Hint: "try again in a minute",
 			Message: fmt.Sprintf("a user can create %d keys and share links in an hour", time.Hour/creationInterval)}
@@ -162,17 +162,17 @@ func (h *Handler) admitCreation(c *bucket.Caller) error {
 }
 
 // childrenOf returns a person's access keys or share links.
-func (h *Handler) childrenOf(c *bucket.Caller, kind bucket.Kind) ([]bucket.Key, error) {
+func (h *Handler) childrenOf(c *identity.Caller, kind identity.Kind) ([]identity.Key, error) {
 	all, err := h.Accounts.Children(c.Principal.ID)
-	return slices.DeleteFunc(all, func(k bucket.Key) bool { return k.Kind() != kind }), err
+	return slices.DeleteFunc(all, func(k identity.Key) bool { return k.Kind() != kind }), err
 }
 
 // deleteChild deletes one of a person's access keys or share links. The error for another's equals that for an
 // unknown ID.
-func (h *Handler) deleteChild(r request, c *bucket.Caller, kind bucket.Kind) (EmptyResponse, error) {
-	id := bucket.KeyID(r.http.PathValue("id"))
+func (h *Handler) deleteChild(r request, c *identity.Caller, kind identity.Kind) (EmptyResponse, error) {
+	id := identity.KeyID(r.http.PathValue("id"))
 	k, err := h.Accounts.Key(r.ctx, id)
-	if err != nil && !errors.Is(err, bucket.ErrKeyExpired) && !errors.Is(err, bucket.ErrNoSuchKey) {
+	if err != nil && !errors.Is(err, identity.ErrKeyExpired) && !errors.Is(err, identity.ErrNoSuchKey) {
 		return EmptyResponse{}, err
 	}
 	if k.Parent != c.Principal.ID || k.Kind() != kind {
@@ -182,15 +182,15 @@ func (h *Handler) deleteChild(r request, c *bucket.Caller, kind bucket.Kind) (Em
 	return EmptyResponse{}, h.Accounts.DeleteKey(r.ctx, id)
 }
 
-func (h *Handler) listMyKeys(_ request, c *bucket.Caller, _ NoBody) (out []Key, err error) {
-	all, err := h.childrenOf(c, bucket.KindAccessKey)
+func (h *Handler) listMyKeys(_ request, c *identity.Caller, _ NoBody) (out []Key, err error) {
+	all, err := h.childrenOf(c, identity.KindAccessKey)
 	for _, k := range all {
 		out = append(out, h.keyOf(k))
 	}
 	return out, err
 }
 
-func (h *Handler) createMyKey(r request, c *bucket.Caller, in CreateMyKeyRequest) (Key, error) {
+func (h *Handler) createMyKey(r request, c *identity.Caller, in CreateMyKeyRequest) (Key, error) {
 	expires, err := h.expiryAfter(in.ValidSeconds)
 	if err == nil && (in.Name == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
 		err = badRequest("the key needs a name without control characters")
@@ -201,10 +201,10 @@ func (h *Handler) createMyKey(r request, c *bucket.Caller, in CreateMyKeyRequest
 	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return Key{}, err
 	}
-	k, err := h.Accounts.PutKey(r.ctx, bucket.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})
+	k, err := h.Accounts.PutKey(r.ctx, identity.Key{Parent: c.Principal.ID, Name: in.Name, Expires: expires})
 	return h.keyWithSecret(k), err
 }
 
-func (h *Handler) deleteMyKey(r request, c *bucket.Caller, _ NoBody) (EmptyResponse, error) {
-	return h.deleteChild(r, c, bucket.KindAccessKey)
+func (h *Handler) deleteMyKey(r request, c *identity.Caller, _ NoBody) (EmptyResponse, error) {
+	return h.deleteChild(r, c, identity.KindAccessKey)
 }

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // listingMax is the maximum number of entries in a page of an S3 listing.
@@ -51,7 +52,7 @@ type PresignedRequest struct {
 // audit log.
 func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, err error) {
 	return h.presignWith(r, q, func(time.Time) (auth.Signer, error) {
-		key, err := h.Buckets.Key(r.ctx, bucket.KeyID(q.Key))
+		key, err := h.Buckets.Key(r.ctx, identity.KeyID(q.Key))
 		return auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret)}, err
 	})
 }

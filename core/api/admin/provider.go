@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"granary/core/lib/oidc"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // ProviderSettings holds the settings of an OpenID provider that are not secret.
@@ -41,7 +41,7 @@ type SetProviderRequest struct {
 	SkipCheck bool `json:"skip_check,omitempty"`
 }
 
-func (h *Handler) providerOf(p bucket.Provider) Provider {
+func (h *Handler) providerOf(p identity.Provider) Provider {
 	out := Provider{Name: p.Name, ProviderSettings: ProviderSettings{Issuer: p.Issuer, Audience: p.Audience,
 		ClientID: p.ClientID, Scopes: p.Scopes, UsernameClaim: p.UsernameClaim, JWKS: p.JWKS}}
 	if p.ClientID != "" && h.Console.URL != "" {
@@ -51,7 +51,7 @@ func (h *Handler) providerOf(p bucket.Provider) Provider {
 }
 
 // currentProviders returns the providers, including all changes that are older than a lease.
-func (h *Handler) currentProviders(ctx context.Context) ([]bucket.Provider, error) {
+func (h *Handler) currentProviders(ctx context.Context) ([]identity.Provider, error) {
 	if h.Accounts == nil {
 		return nil, errNoAccounts()
 	}
@@ -75,7 +75,7 @@ func (h *Handler) setProvider(r request, in SetProviderRequest) (Provider, error
 	if h.Accounts == nil {
 		return Provider{}, errNoAccounts()
 	}
-	p := bucket.Provider{Name: r.http.PathValue("name"), Issuer: in.Issuer, Audience: in.Audience,
+	p := identity.Provider{Name: r.http.PathValue("name"), Issuer: in.Issuer, Audience: in.Audience,
 		ClientID: in.ClientID, ClientSecret: in.ClientSecret, Scopes: in.Scopes, UsernameClaim: in.UsernameClaim,
 		JWKS: in.JWKS}
 	if !in.SkipCheck || in.JWKS != "" {
@@ -93,14 +93,14 @@ func (h *Handler) removeProvider(r request, _ NoBody) (EmptyResponse, error) {
 	}
 	name, found := r.http.PathValue("name"), false
 	// Concurrent requests to two nodes can give two providers the same name.
-	for _, p := range slices.DeleteFunc(all, func(p bucket.Provider) bool { return p.Name != name }) {
+	for _, p := range slices.DeleteFunc(all, func(p identity.Provider) bool { return p.Name != name }) {
 		if err := h.Accounts.DeleteProvider(r.ctx, p.Issuer); err != nil {
 			return EmptyResponse{}, err
 		}
 		found = true
 	}
 	if !found {
-		err = fmt.Errorf("provider %.70q: %w", name, bucket.ErrNoSuchProvider)
+		err = fmt.Errorf("provider %.70q: %w", name, identity.ErrNoSuchProvider)
 	}
 	return EmptyResponse{}, err
 }

@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // PublicPrefix is a key prefix under which everybody may read objects.
@@ -85,7 +86,7 @@ func (h *Handler) describePrefixGrants(b *bucket.Bucket, out *Bucket) {
 	for i, g := range grants {
 		switch {
 		case g.Key != "":
-			g.KeyName = h.Buckets.KeyName(bucket.KeyID(g.Key))
+			g.KeyName = h.Buckets.KeyName(identity.KeyID(g.Key))
 			out.PrefixGrants = append(out.PrefixGrants, g)
 		case g.Read:
 			out.PublicPrefixes = append(out.PublicPrefixes, PublicPrefix{g.Prefix, lists[i]})
@@ -164,7 +165,7 @@ func (h *Handler) makePrivate(r request, in MakePrivateRequest) (Bucket, error) 
 }
 
 // changePrefixGrant grants or revokes an access key's permissions on a prefix, by editing the bucket policy.
-func (h *Handler) changePrefixGrant(r request, id bucket.KeyID, in Grant, allow bool) (Bucket, error) {
+func (h *Handler) changePrefixGrant(r request, id identity.KeyID, in Grant, allow bool) (Bucket, error) {
 	var kinds []policy.Access
 	if in.Read {
 		kinds = append(kinds, policy.AccessRead, policy.AccessList)
@@ -189,7 +190,7 @@ func (h *Handler) changePrefixGrant(r request, id bucket.KeyID, in Grant, allow 
 }
 
 // changeVersionDeletion forbids an access key to delete versions, or lifts that ban, by editing the bucket policy.
-func (h *Handler) changeVersionDeletion(r request, id bucket.KeyID, in Grant, allow bool) (Bucket, error) {
+func (h *Handler) changeVersionDeletion(r request, id identity.KeyID, in Grant, allow bool) (Bucket, error) {
 	if in != (Grant{Key: in.Key, DeleteVersions: true}) {
 		return Bucket{}, badRequest("the permission to delete versions cannot be combined with a prefix or with " +
 			"other permissions")

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Scope is the permission level of an admin token. Each scope includes all lower scopes.
@@ -31,7 +31,7 @@ const (
 )
 
 // Scopes lists the names of the token scopes, from lowest to highest.
-var Scopes = []string{"metrics", "read", "keys", bucket.AdminScope}
+var Scopes = []string{"metrics", "read", "keys", identity.AdminScope}
 
 // String returns the name of the scope.
 func (s Scope) String() string {
@@ -109,20 +109,20 @@ func (h *Handler) denyRequest(w http.ResponseWriter, r *http.Request, e *Error) 
 // tokenContextKey is the context key for the token of a request.
 type tokenContextKey struct{}
 
-func withRequestToken(r *http.Request, t bucket.AdminToken) *http.Request {
+func withRequestToken(r *http.Request, t identity.AdminToken) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), tokenContextKey{}, t))
 }
 
 // requestToken returns the token that authorized a request, or the zero Token if none was required.
-func requestToken(r *http.Request) bucket.AdminToken {
-	t, _ := r.Context().Value(tokenContextKey{}).(bucket.AdminToken)
+func requestToken(r *http.Request) identity.AdminToken {
+	t, _ := r.Context().Value(tokenContextKey{}).(identity.AdminToken)
 	return t
 }
 
 // hasScope reports whether an authorized request has at least the given scope. Requests over the local socket
 // have every scope.
 func hasScope(r *http.Request, needed Scope) bool {
-	t, guarded := r.Context().Value(tokenContextKey{}).(bucket.AdminToken)
+	t, guarded := r.Context().Value(tokenContextKey{}).(identity.AdminToken)
 	has, _ := ParseScope(t.Scope)
 	return !guarded || has >= needed
 }
@@ -138,7 +138,7 @@ func bearerSecret(r *http.Request) string {
 }
 
 // authorize looks up the token of a request and checks that it has the required scope.
-func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken, err error) {
+func (h *Handler) authorize(r *http.Request, needed Scope) (t identity.AdminToken, err error) {
 	secret := bearerSecret(r)
 	if needed == ScopeNone || needed == ScopeMetrics && secret == "" && isLocalRequest(r) {
 		return t, nil
@@ -146,7 +146,7 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken,
 	if secret == "" {
 		return t, errUnauthorized()
 	}
-	if h.Accounts != nil && bucket.IsConsoleBearer(secret) {
+	if h.Accounts != nil && identity.IsConsoleBearer(secret) {
 		return h.authorizePerson(r, needed)
 	}
 	t, isSession := h.sessions.find(secret, false)
@@ -158,8 +158,8 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t bucket.AdminToken,
 			t, err = h.Buckets.Token(secret)
 		}
 	}
-	if errors.Is(err, bucket.ErrNoSuchToken) {
-		return bucket.AdminToken{}, errUnauthorized()
+	if errors.Is(err, identity.ErrNoSuchToken) {
+		return identity.AdminToken{}, errUnauthorized()
 	}
 	if err != nil {
 		return t, err

@@ -18,7 +18,7 @@ import (
 	"granary/core/api/audit"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/golden"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // ask sends a request from far away with a token, and returns the status.
@@ -184,9 +184,9 @@ func TestTokens(t *testing.T) {
 // the rotation overlap and quota.
 func TestKeyImportIsIdempotent(t *testing.T) {
 	w := newWorld()
-	want := bucket.Key{ID: "AKIA1", Secret: "sixteencharacters", Created: epoch, PreviousSecret: "former",
+	want := identity.Key{ID: "AKIA1", Secret: "sixteencharacters", Created: epoch, PreviousSecret: "former",
 		PreviousSecretUntil: epoch.Add(time.Hour), QuotaBytes: 7}
-	w.buckets.keys = []bucket.Key{want}
+	w.buckets.keys = []identity.Key{want}
 	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`, nil)
 	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters","name":"new"}`, nil)
 	want.Name = "new"
@@ -224,7 +224,7 @@ func TestKeyExpiryAndRotation(t *testing.T) {
 		nil); code != 409 {
 		t.Errorf("import a key that has expired: %d %s", code, text)
 	}
-	w.buckets.err = bucket.ErrKeyExpired
+	w.buckets.err = identity.ErrKeyExpired
 	if k, err := w.api.findKey(t.Context(), "GKA"); err != nil || k.ID != "GKA" {
 		t.Errorf("a key that has expired: %v, %v", k, err)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Limits for console sessions.
@@ -36,7 +36,7 @@ type ExpiringURL struct {
 // session is a console token that is kept only in this node's memory, so that operators can sign in even when
 // the cluster has no quorum.
 type session struct {
-	token  bucket.AdminToken
+	token  identity.AdminToken
 	hash   [sha256.Size]byte // hash of the secret
 	isLink bool              // the secret can only be exchanged for a session
 	expiry time.Duration
@@ -53,7 +53,7 @@ type sessionStore struct {
 func (s *sessionStore) add(scope string, link bool, valid time.Duration) Token {
 	secret := base64.RawURLEncoding.EncodeToString(s.env.Secret(32))
 	hash, now := sha256.Sum256([]byte(secret)), s.env.Wall()
-	t := bucket.AdminToken{Name: fmt.Sprintf("console-%.3x", hash), Scope: scope, Created: now,
+	t := identity.AdminToken{Name: fmt.Sprintf("console-%.3x", hash), Scope: scope, Created: now,
 		Expires: now.Add(valid)}
 	s.lock.Lock()
 	defer s.lock.Unlock()
@@ -64,7 +64,7 @@ func (s *sessionStore) add(scope string, link bool, valid time.Duration) Token {
 }
 
 // find returns the session or sign-in link for a secret. Finding a link consumes it.
-func (s *sessionStore) find(secret string, link bool) (t bucket.AdminToken, ok bool) {
+func (s *sessionStore) find(secret string, link bool) (t identity.AdminToken, ok bool) {
 	hash := sha256.Sum256([]byte(secret))
 	s.removeIf(func(one session) bool {
 		if s.env.Now() >= one.expiry {
@@ -115,7 +115,7 @@ func (h *Handler) signIn(w http.ResponseWriter, r *http.Request, _ NoBody) error
 			Message: "this link was used already, or has expired"}
 	}
 	t := h.sessions.add(link.Scope, false, SessionLifetime)
-	h.auditRequest(withRequestToken(r, bucket.AdminToken{Name: t.Name}), true, nil)
+	h.auditRequest(withRequestToken(r, identity.AdminToken{Name: t.Name}), true, nil)
 	writeJSON(w, t, nil)
 	return nil
 }
@@ -125,7 +125,7 @@ func (h *Handler) currentToken(r request, _ NoBody) (Token, error) {
 }
 
 func (h *Handler) signOut(r request, _ NoBody) (EmptyResponse, error) {
-	if bucket.IsConsoleBearer(bearerSecret(r.http)) {
+	if identity.IsConsoleBearer(bearerSecret(r.http)) {
 		return asPerson((*Handler).endMySessions)(h, r, nil)
 	}
 	hash := sha256.Sum256([]byte(bearerSecret(r.http)))

@@ -13,6 +13,7 @@ import (
 	"granary/core/api/share"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // ShareSettings describes what a share link gives access to.
@@ -49,12 +50,12 @@ type CreateShareLinkRequest struct {
 	Owner string `json:"owner,omitempty"`
 }
 
-func shareLinkOf(k bucket.Key) ShareLink {
+func shareLinkOf(k identity.Key) ShareLink {
 	return ShareLink{ID: string(k.ID), Owner: string(k.Parent), Created: k.Created, Expires: k.Expires,
 		ShareSettings: ShareSettings{k.Share.Bucket, k.Share.Prefix, k.Share.Upload, k.Share.FileBytesMax}}
 }
 
-func (h *Handler) shareLinkWithURL(k bucket.Key) ShareLink {
+func (h *Handler) shareLinkWithURL(k identity.Key) ShareLink {
 	out := shareLinkOf(k)
 	out.URL = share.URL(h.Console.S3, k)
 	return out
@@ -76,7 +77,7 @@ func (in CreateMyShareLinkRequest) validate() error {
 
 // checkShareable refuses a link that would not work, because its owner lacks the permissions. This is only a
 // courtesy: every use of the link is authorized again.
-func (h *Handler) checkShareable(r request, owner *bucket.Caller, b *bucket.Bucket, s ShareSettings) error {
+func (h *Handler) checkShareable(r request, owner *identity.Caller, b *bucket.Bucket, s ShareSettings) error {
 	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
 	actions := []policy.Action{"s3:ListBucket", "s3:GetObject"}
 	if s.Upload {
@@ -91,7 +92,7 @@ func (h *Handler) checkShareable(r request, owner *bucket.Caller, b *bucket.Buck
 				return value, sent
 			}
 		}
-		if d := owner.Decide(b, probe); !d.Allowed {
+		if d := b.Decide(owner, probe); !d.Allowed {
 			return &Error{Status: http.StatusForbidden, Code: "forbidden", Message: fmt.Sprintf(
 				"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule)}
 		}
@@ -100,7 +101,7 @@ func (h *Handler) checkShareable(r request, owner *bucket.Caller, b *bucket.Buck
 }
 
 // putShareLink creates a link that uses the permissions of owner.
-func (h *Handler) putShareLink(r request, owner *bucket.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
+func (h *Handler) putShareLink(r request, owner *identity.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
 	expires, err := h.expiryAfter(in.ValidSeconds)
 	if err := cmp.Or(in.validate(), err); err != nil {
 		return ShareLink{}, err
@@ -112,8 +113,8 @@ func (h *Handler) putShareLink(r request, owner *bucket.Caller, in CreateMyShare
 	if err != nil {
 		return ShareLink{}, err
 	}
-	k, err := h.Accounts.PutKey(r.ctx, bucket.Key{Parent: owner.Key.ID, Expires: expires,
-		Share: &bucket.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}})
+	k, err := h.Accounts.PutKey(r.ctx, identity.Key{Parent: owner.Key.ID, Expires: expires,
+		Share: &identity.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}})
 	if err != nil {
 		return ShareLink{}, err
 	}
@@ -144,7 +145,7 @@ func (h *Handler) listShareLinks(request, NoBody) (out []ShareLink, err error) {
 	if h.Accounts == nil {
 		return nil, errNoAccounts()
 	}
-	all, err := h.Accounts.Identities(bucket.KindShareLink)
+	all, err := h.Accounts.Identities(identity.KindShareLink)
 	for _, k := range all {
 		out = append(out, shareLinkOf(k))
 	}
@@ -155,33 +156,33 @@ func (h *Handler) deleteShareLink(r request, _ NoBody) (EmptyResponse, error) {
 	if h.Accounts == nil {
 		return EmptyResponse{}, errNoAccounts()
 	}
-	id := bucket.KeyID(r.http.PathValue("id"))
+	id := identity.KeyID(r.http.PathValue("id"))
 	k, err := h.Accounts.Key(r.ctx, id)
 	switch {
 	case k.Share != nil: // it may have expired
 		err = h.Accounts.DeleteKey(r.ctx, id)
-	case err == nil || errors.Is(err, bucket.ErrNoSuchKey) || errors.Is(err, bucket.ErrKeyExpired):
+	case err == nil || errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired):
 		err = &Error{Status: http.StatusNotFound, Code: "no_such_link", Hint: "see granary share list",
 			Message: fmt.Sprintf("no such share link: %.40q", id)}
 	}
 	return EmptyResponse{}, err
 }
 
-func (h *Handler) createMyShareLink(r request, c *bucket.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
+func (h *Handler) createMyShareLink(r request, c *identity.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
 	if err := h.admitCreation(c); err != nil {
 		return ShareLink{}, err
 	}
 	return h.putShareLink(r, c, in)
 }
 
-func (h *Handler) listMyShareLinks(_ request, c *bucket.Caller, _ NoBody) (out []ShareLink, err error) {
-	all, err := h.childrenOf(c, bucket.KindShareLink)
+func (h *Handler) listMyShareLinks(_ request, c *identity.Caller, _ NoBody) (out []ShareLink, err error) {
+	all, err := h.childrenOf(c, identity.KindShareLink)
 	for _, k := range all {
 		out = append(out, h.shareLinkWithURL(k))
 	}
 	return out, err
 }
 
-func (h *Handler) deleteMyShareLink(r request, c *bucket.Caller, _ NoBody) (EmptyResponse, error) {
-	return h.deleteChild(r, c, bucket.KindShareLink)
+func (h *Handler) deleteMyShareLink(r request, c *identity.Caller, _ NoBody) (EmptyResponse, error) {
+	return h.deleteChild(r, c, identity.KindShareLink)
 }

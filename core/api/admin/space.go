@@ -12,6 +12,7 @@ import (
 	"granary/core/rt"
 	"granary/core/service/health"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // UsageReport is the response of GET /v1/usage: the space used by nodes, zones, buckets and access keys.
@@ -132,10 +133,10 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 	if out.Buckets, err = h.bucketUsages(r.ctx, buckets); err != nil {
 		return out, err
 	}
-	keys = slices.DeleteFunc(keys, func(k bucket.Key) bool { return k.Parent != "" }) // their users own the buckets
-	owners := map[bucket.KeyID]UsageEntry{}
+	keys = slices.DeleteFunc(keys, func(k identity.Key) bool { return k.Parent != "" }) // their users own the buckets
+	owners := map[identity.KeyID]UsageEntry{}
 	for i, b := range buckets {
-		if _, seen := owners[b.Owner]; !seen && b.Owner.Kind() != bucket.KindAccessKey {
+		if _, seen := owners[b.Owner]; !seen && b.Owner.Kind() != identity.KindAccessKey {
 			if k, err := h.Buckets.Key(r.ctx, b.Owner); err == nil {
 				keys = append(keys, k)
 			}

@@ -3,7 +3,7 @@ package admin
 import (
 	"time"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // expiryAfter returns the expiry time of a key or token that is valid for the given seconds. For 0 it returns
@@ -22,7 +22,7 @@ func (h *Handler) expiryAfter(seconds int64) (time.Time, error) {
 // validitySecondsMax is the longest validity of a key or token: one hundred years.
 const validitySecondsMax = 100 * 366 * 24 * 3600
 
-func tokenOf(t bucket.AdminToken) Token {
+func tokenOf(t identity.AdminToken) Token {
 	return Token{Name: t.Name, Scope: t.Scope, Created: t.Created, Expires: t.Expires, Owner: string(t.Owner.User)}
 }
 
@@ -46,7 +46,7 @@ func (h *Handler) createToken(r request, in CreateTokenRequest) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	t, secret, err := h.Buckets.CreateToken(r.ctx, bucket.AdminToken{Name: in.Name, Scope: in.Scope,
+	t, secret, err := h.Buckets.CreateToken(r.ctx, identity.AdminToken{Name: in.Name, Scope: in.Scope,
 		Expires: expires, Owner: requestToken(r.http).Owner})
 	if err != nil {
 		return Token{}, err

@@ -16,6 +16,7 @@ import (
 	"granary/core/service/quota"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/k2v"
 )
 
@@ -52,7 +53,7 @@ var errorKinds = []struct {
 	{rpc.ErrOverloaded, "SlowDown"},
 	{quorum.ErrUnavailable, "ServiceUnavailable"},
 	{bucket.ErrRevoked, "AccessDenied"},
-	{bucket.ErrDenied, "AccessDenied"},
+	{identity.ErrDenied, "AccessDenied"},
 	{bucket.ErrNoSuchBucket, "NoSuchBucket"},
 	{bucket.ErrInvalidName, "InvalidBucketName"},
 }

@@ -19,6 +19,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/s3/cors"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/sim/sched"
 )
@@ -105,13 +106,13 @@ func (n nothing) CORS(context.Context, string) (cors.Rules, error) {
 }
 
 // FindSigner implements Buckets.
-func (n nothing) FindSigner(context.Context, bucket.KeyID, string) (bucket.Signer, error) {
-	return bucket.Signer{Key: bucket.Key{ID: "GK"}, Secrets: []string{"secret"}}, nil
+func (n nothing) FindSigner(context.Context, identity.KeyID, string) (identity.Signer, error) {
+	return identity.Signer{Key: identity.Key{ID: "GK"}, Secrets: []string{"secret"}}, nil
 }
 
 // ResolveCaller implements Buckets.
-func (n nothing) ResolveCaller(_ context.Context, s bucket.Signer, _ string) (*bucket.Caller, error) {
-	return bucket.NewCaller(s.Key), nil
+func (n nothing) ResolveCaller(_ context.Context, s identity.Signer, _ string) (*identity.Caller, error) {
+	return identity.NewCaller(s.Key), nil
 }
 
 func (n nothing) RunRevocable(ctx context.Context, _ bucket.RequestAuthorization, f func(context.Context) error) error {

@@ -23,6 +23,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/k2v"
 )
 
@@ -130,8 +131,8 @@ type request struct {
 	ctx           context.Context
 	parsedRequest               // parsed operation and arguments
 	verified      auth.Verified // result of authentication
-	signer        bucket.Signer
-	caller        *bucket.Caller
+	signer        identity.Signer
+	caller        *identity.Caller
 	bucket        bucket.Bucket
 	received      *intake.BodyReader // request body; nil if none was read
 	memory        intake.ResponseReservation
@@ -247,14 +248,14 @@ func (c *request) authenticateAndAuthorize() error {
 }
 
 // checkPermission checks that a caller may read or write the bucket, as the operation requires.
-func (c *request) checkPermission(who *bucket.Caller, b *bucket.Bucket) error {
+func (c *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error {
 	from, _ := netip.ParseAddrPort(c.http.RemoteAddr)
 	r := policy.Request{Action: policy.K2VRead, Peer: from.Addr().Unmap().WithZone(""), TLS: c.http.TLS != nil,
 		Time: c.Env.Wall(), Header: c.http.Header}
 	if c.op.writes {
 		r.Action = policy.K2VWrite
 	}
-	if d := who.Decide(b, r); !d.Allowed {
+	if d := b.Decide(who, r); !d.Allowed {
 		return newError("AccessDenied", "this key may not perform %s in bucket %s: %s", r.Action, b.Name, d.Rule)
 	}
 	return nil
@@ -267,7 +268,7 @@ func (c *request) run() error {
 	return c.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: c.caller,
 		Bucket: c.bucket, Writes: c.op.writes, Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes ||
 			c.op.longPoll),
-		Allowed: func(who *bucket.Caller, b *bucket.Bucket) bool { return c.checkPermission(who, b) == nil }},
+		Allowed: func(who *identity.Caller, b *bucket.Bucket) bool { return c.checkPermission(who, b) == nil }},
 		func(ctx context.Context) error {
 			c.memory = c.Documents.NewResponseReservation(ctx)
 			defer c.memory.Release()

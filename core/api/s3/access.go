@@ -12,6 +12,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 	"granary/core/store/table"
 )
@@ -118,7 +119,7 @@ func (c *request) authorizeBucket() error {
 }
 
 // checkBucketAccess checks that a caller may perform the request's operation in the bucket.
-func (c *request) checkBucketAccess(who *bucket.Caller, b *bucket.Bucket, tags *lazyTags) (err error) {
+func (c *request) checkBucketAccess(who *identity.Caller, b *bucket.Bucket, tags *lazyTags) (err error) {
 	// The keys of DeleteObjects, the tags of PutObjectTagging and the lock of PutObjectRetention and
 	// PutObjectLegalHold are in the body. If any policy applies, which may depend on them, these operations
 	// are authorized after the body is read.
@@ -217,7 +218,7 @@ func (c *request) authorizeExtraActionWithHeaders(action policy.Action, fields h
 
 // stillAllowed reports whether the running request is still allowed for the current state of its caller and
 // bucket. It is called from another task.
-func (c *request) stillAllowed(who *bucket.Caller, b *bucket.Bucket) bool {
+func (c *request) stillAllowed(who *identity.Caller, b *bucket.Bucket) bool {
 	for n := c.requiredActions.Load(); n != nil; n = n.next {
 		if c.authorizeCaller(who, b, n.action, c.key, n.fields, n.tags.snapshot()) != nil {
 			return false
@@ -262,18 +263,18 @@ func (c *request) evaluatePolicy(b *bucket.Bucket, action policy.Action, key obj
 }
 
 // decide returns the decision about one action of the request. It is invalid if tags.err is set afterwards.
-func (c *request) decide(who *bucket.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
+func (c *request) decide(who *identity.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
 	fields http.Header, tags *lazyTags) bucket.AccessDecision {
 	r := policy.Request{Action: action, Object: string(key), Peer: clientAddr(c.http), TLS: c.http.TLS != nil,
 		Time: c.h.env.Wall(), Header: fields, Param: c.params.lookup, Tags: tags.get, PublicRead: tags.isPublicRead}
 	if b.Policy != nil || who.HasPolicies() {
 		r = c.describeRequest(r)
 	}
-	return who.Decide(b, r)
+	return b.Decide(who, r)
 }
 
 // authorizeCaller is like evaluatePolicy for a given state of the caller.
-func (c *request) authorizeCaller(who *bucket.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
+func (c *request) authorizeCaller(who *identity.Caller, b *bucket.Bucket, action policy.Action, key object.Key,
 	fields http.Header, tags *lazyTags) error {
 	d := c.decide(who, b, action, key, fields, tags)
 	switch {
@@ -303,7 +304,7 @@ func clientAddr(r *http.Request) netip.Addr {
 // checkExpectedOwner checks that the bucket's owner matches the given expected-owner header, if present.
 func (c *request) checkExpectedOwner(b bucket.Bucket, header string) error {
 	for _, want := range c.headers[header] {
-		if bucket.KeyID(want) != b.Owner {
+		if identity.KeyID(want) != b.Owner {
 			return newError("AccessDenied", "The bucket "+b.Name+" is not owned by the expected owner.")
 		}
 	}

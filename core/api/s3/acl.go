@@ -8,6 +8,7 @@ import (
 
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -64,8 +65,8 @@ const placeholderKey object.Key = "any"
 
 // isPublic reports whether the bucket allows anonymous requests to perform the action on the key.
 func (c *request) isPublic(action policy.Action, key object.Key) bool {
-	var anonymous *bucket.Caller
-	return anonymous.Decide(&c.bucket, policy.Request{Action: action, Object: string(key),
+	var anonymous *identity.Caller
+	return c.bucket.Decide(anonymous, policy.Request{Action: action, Object: string(key),
 		Time: c.h.env.Wall()}).Allowed
 }
 

@@ -15,6 +15,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -336,7 +337,7 @@ func TestErrorMapping(t *testing.T) {
 		{full(2), 507, "InsufficientStorage", 507, "InsufficientStorage", ""},
 		{context.DeadlineExceeded, 503, "OutcomeUnknown", 503, "ServiceUnavailable", ""},
 		{block.ErrDisk, 500, "InternalError", 500, "InternalError", "disk error"},
-		{bucket.ErrDenied, 403, "AccessDenied", 403, "AccessDenied", ""},
+		{identity.ErrDenied, 403, "AccessDenied", 403, "AccessDenied", ""},
 	}
 	for _, tt := range tests {
 		w := newWorld(t)

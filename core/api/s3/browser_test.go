@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -48,7 +48,7 @@ func TestActiveContentIsSandboxed(t *testing.T) {
 // distinguishes the two.
 func TestExpiredKey(t *testing.T) {
 	w := newWorld(t)
-	w.store.keys[guestKey] = bucket.Key{ID: guestKey, Secret: "guest-secret", Expires: epoch}
+	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret", Expires: epoch}
 	resp := w.do(ask{method: "GET", target: "/bucket", key: guestKey})
 	text := text(resp)
 	if resp.StatusCode != 403 || errorCode(text) != "InvalidAccessKeyId" ||

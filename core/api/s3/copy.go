@@ -10,6 +10,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -97,7 +98,7 @@ func (c *request) resolveCopySource() (src object.CopySource, use bucket.Request
 		return c.reauthorizeIfTagsChanged(&from, action, &info, tags)
 	}
 	use = bucket.RequestAuthorization{Caller: c.caller, Bucket: from, Writes: true}
-	use.Allowed = func(who *bucket.Caller, b *bucket.Bucket) bool {
+	use.Allowed = func(who *identity.Caller, b *bucket.Bucket) bool {
 		return c.authorizeCaller(who, b, action, s.key, c.headers, tags.snapshot()) == nil
 	}
 	return object.CopySource{Bucket: from.ID, Key: s.key, Version: version, Check: check,

@@ -10,5 +10,5 @@ import (
 // whatever the signing key may do.
 func (c *request) mayDeduplicate() bool {
 	return c.verified.Mechanism == auth.ByHeader &&
-		c.caller.CanReadEverything(&c.bucket, policy.Request{Peer: clientAddr(c.http), TLS: c.http.TLS != nil})
+		c.bucket.IsFullyReadableBy(c.caller, policy.Request{Peer: clientAddr(c.http), TLS: c.http.TLS != nil})
 }

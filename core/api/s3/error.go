@@ -18,6 +18,7 @@ import (
 	"granary/core/service/quota"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -180,8 +181,8 @@ var errorKinds = []struct {
 	{policy.ErrMalformed, "MalformedPolicy", true},
 	{bucket.ErrVersioningRequired, "InvalidBucketState", true},
 	{bucket.ErrPublicBlocked, "AccessDenied", true},
-	{bucket.ErrNoSuchKey, "InvalidAccessKeyId", false},
-	{bucket.ErrDenied, "AccessDenied", true},
+	{identity.ErrNoSuchKey, "InvalidAccessKeyId", false},
+	{identity.ErrDenied, "AccessDenied", true},
 	{bucket.ErrRevoked, "AccessDenied", true},
 	{quota.ErrExceeded, "QuotaExceeded", true},
 	{cors.ErrInvalid, "InvalidRequest", true},

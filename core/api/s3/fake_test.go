@@ -15,6 +15,7 @@ import (
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -22,7 +23,7 @@ import (
 type fakeStore struct {
 	mu      sync.Mutex
 	now     func() time.Time
-	keys    map[bucket.KeyID]bucket.Key
+	keys    map[identity.KeyID]identity.Key
 	buckets map[string]bucket.Bucket
 	objects map[bucket.BucketID]map[object.Key]*fakeObject
 	uploads map[object.UploadID]*fakeUpload
@@ -60,7 +61,7 @@ type fakePart struct {
 }
 
 func newFakeStore(now func() time.Time) *fakeStore {
-	return &fakeStore{now: now, keys: map[bucket.KeyID]bucket.Key{}, buckets: map[string]bucket.Bucket{},
+	return &fakeStore{now: now, keys: map[identity.KeyID]identity.Key{}, buckets: map[string]bucket.Bucket{},
 		objects: map[bucket.BucketID]map[object.Key]*fakeObject{}, uploads: map[object.UploadID]*fakeUpload{}}
 }
 
@@ -79,7 +80,7 @@ func (s *fakeStore) ByNameLocal(ctx context.Context, name string) (bucket.Bucket
 	return s.ByName(ctx, name)
 }
 
-func (s *fakeStore) Create(_ context.Context, name string, owner bucket.KeyID) (bucket.Bucket, error) {
+func (s *fakeStore) Create(_ context.Context, name string, owner identity.KeyID) (bucket.Bucket, error) {
 	defer s.lock()()
 	if b, ok := s.buckets[name]; ok {
 		if b.Owner == owner {
@@ -105,7 +106,7 @@ func (s *fakeStore) Delete_(_ context.Context, b bucket.Bucket) error {
 
 func (s *fakeStore) ConfirmExists(context.Context, bucket.Bucket) error { return s.again }
 
-func (s *fakeStore) BucketsVisibleTo(_ context.Context, who *bucket.Caller) ([]bucket.Bucket, error) {
+func (s *fakeStore) BucketsVisibleTo(_ context.Context, who *identity.Caller) ([]bucket.Bucket, error) {
 	defer s.lock()()
 	var out []bucket.Bucket
 	for _, b := range s.buckets {
@@ -240,34 +241,34 @@ func (s *fakeStore) SetPublicRead(_ context.Context, b *bucket.Bucket, k object.
 	return err
 }
 
-func (s *fakeStore) FindSigner(_ context.Context, id bucket.KeyID, token string) (bucket.Signer, error) {
+func (s *fakeStore) FindSigner(_ context.Context, id identity.KeyID, token string) (identity.Signer, error) {
 	defer s.lock()()
 	k, ok := s.keys[id]
 	switch {
 	case token != "":
-		return bucket.Signer{}, bucket.ErrInvalidSession
+		return identity.Signer{}, identity.ErrInvalidSession
 	case !ok:
-		return bucket.Signer{}, bucket.ErrNoSuchKey
+		return identity.Signer{}, identity.ErrNoSuchKey
 	case !k.Expires.IsZero():
-		return bucket.Signer{}, bucket.ErrKeyExpired
+		return identity.Signer{}, identity.ErrKeyExpired
 	}
-	return bucket.Signer{Key: k, Secrets: []string{k.Secret}}, nil
+	return identity.Signer{Key: k, Secrets: []string{k.Secret}}, nil
 }
 
-func (s *fakeStore) ResolveCaller(_ context.Context, signer bucket.Signer, _ string) (*bucket.Caller, error) {
-	return bucket.NewCaller(signer.Key), nil
+func (s *fakeStore) ResolveCaller(_ context.Context, signer identity.Signer, _ string) (*identity.Caller, error) {
+	return identity.NewCaller(signer.Key), nil
 }
 
-func (s *fakeStore) RefreshCaller(ctx context.Context, who *bucket.Caller) (*bucket.Caller, error) {
+func (s *fakeStore) RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error) {
 	signer, err := s.FindSigner(ctx, who.ID(), "")
 	if err != nil {
-		return nil, bucket.ErrDenied
+		return nil, identity.ErrDenied
 	}
-	return bucket.NewCaller(signer.Key), nil
+	return identity.NewCaller(signer.Key), nil
 }
 
-func (s *fakeStore) IssueSession(bucket.Key, bucket.Session) (bucket.Credentials, error) {
-	return bucket.Credentials{}, bucket.ErrDenied
+func (s *fakeStore) IssueSession(identity.Key, identity.Session) (identity.Credentials, error) {
+	return identity.Credentials{}, identity.ErrDenied
 }
 
 func (s *fakeStore) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,

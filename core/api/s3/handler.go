@@ -25,6 +25,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -165,8 +166,8 @@ type request struct {
 	opName     string // also set for unimplemented operations
 
 	verified        auth.Verified
-	signer          bucket.Signer  // the row that the request names, whether or not its signature is valid
-	caller          *bucket.Caller // nil if the request is anonymous or not authenticated yet
+	signer          identity.Signer  // the row that the request names, whether or not its signature is valid
+	caller          *identity.Caller // nil if the request is anonymous or not authenticated yet
 	bucket          bucket.Bucket
 	policyTags      *lazyTags   // object tags that authorization was based on
 	uploadHeaders   http.Header // see policy.Request.UploadHeaders

@@ -14,6 +14,7 @@ import (
 	"granary/core/s3/website"
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -106,7 +107,7 @@ type Buckets interface {
 	// ByNameLocal looks up a bucket in this node's local state only. It is used for anonymous requests.
 	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
 	// Create creates a bucket and grants its owner all permissions.
-	Create(ctx context.Context, name string, owner bucket.KeyID) (bucket.Bucket, error)
+	Create(ctx context.Context, name string, owner identity.KeyID) (bucket.Bucket, error)
 	// Delete removes an empty bucket.
 	Delete(ctx context.Context, b bucket.Bucket) error
 	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
@@ -147,10 +148,10 @@ type Buckets interface {
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 	// BucketsVisibleTo returns the buckets that a caller can see, ordered by name.
-	BucketsVisibleTo(ctx context.Context, who *bucket.Caller) ([]bucket.Bucket, error)
+	BucketsVisibleTo(ctx context.Context, who *identity.Caller) ([]bucket.Bucket, error)
 	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
 	// RefreshCaller resolves the caller of a running request again.
-	RefreshCaller(ctx context.Context, who *bucket.Caller) (*bucket.Caller, error)
+	RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error)
 	sts.Store
 }

@@ -12,6 +12,7 @@ import (
 	"granary/core/api/internal/signer"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // operatorSecret signs an operator's requests. It need not be secret, because only an OperatorHandler accepts
@@ -64,21 +65,21 @@ func withOperatorGrant(b bucket.Bucket, as signer.Operator) bucket.Bucket {
 }
 
 // FindSigner returns the operator's key. It does not find stored keys.
-func (operatorBuckets) FindSigner(ctx context.Context, id bucket.KeyID, _ string) (bucket.Signer, error) {
+func (operatorBuckets) FindSigner(ctx context.Context, id identity.KeyID, _ string) (identity.Signer, error) {
 	if as := operatorOf(ctx); id == "" || id != as.ID || as.Revoked() {
-		return bucket.Signer{}, fmt.Errorf("access key %.40q: %w", id, bucket.ErrNoSuchKey)
+		return identity.Signer{}, fmt.Errorf("access key %.40q: %w", id, identity.ErrNoSuchKey)
 	}
-	return bucket.Signer{Key: bucket.Key{ID: id, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
+	return identity.Signer{Key: identity.Key{ID: id, CreateBuckets: true, EnableObjectLock: true, SetDates: true},
 		Secrets: []string{operatorSecret}}, nil
 }
 
 // ResolveCaller returns the operator as a caller.
-func (operatorBuckets) ResolveCaller(_ context.Context, s bucket.Signer, _ string) (*bucket.Caller, error) {
-	return bucket.NewCaller(s.Key), nil
+func (operatorBuckets) ResolveCaller(_ context.Context, s identity.Signer, _ string) (*identity.Caller, error) {
+	return identity.NewCaller(s.Key), nil
 }
 
 // RefreshCaller fails if the operator's token was revoked.
-func (operatorBuckets) RefreshCaller(ctx context.Context, who *bucket.Caller) (*bucket.Caller, error) {
+func (operatorBuckets) RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error) {
 	if operatorOf(ctx).Revoked() {
 		return nil, bucket.ErrRevoked
 	}
@@ -86,8 +87,9 @@ func (operatorBuckets) RefreshCaller(ctx context.Context, who *bucket.Caller) (*
 }
 
 // IssueSession refuses, because an operator has no row from which a session could be derived.
-func (operatorBuckets) IssueSession(bucket.Key, bucket.Session) (bucket.Credentials, error) {
-	return bucket.Credentials{}, newError("AccessDenied", "Operators have no temporary credentials: use an access key.")
+func (operatorBuckets) IssueSession(identity.Key, identity.Session) (identity.Credentials, error) {
+	return identity.Credentials{}, newError("AccessDenied",
+		"Operators have no temporary credentials: use an access key.")
 }
 
 // ByName looks up a bucket, and adds the operator's grant.
@@ -97,13 +99,13 @@ func (o operatorBuckets) ByName(ctx context.Context, name string) (bucket.Bucket
 }
 
 // BucketsVisibleTo refuses to list buckets, which the admin API does.
-func (operatorBuckets) BucketsVisibleTo(context.Context, *bucket.Caller) ([]bucket.Bucket, error) {
+func (operatorBuckets) BucketsVisibleTo(context.Context, *identity.Caller) ([]bucket.Bucket, error) {
 	return nil, newError("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
 }
 
 // Create creates a bucket that belongs to a stored access key. To an operator, every existing bucket counts as
 // already owned.
-func (o operatorBuckets) Create(ctx context.Context, name string, _ bucket.KeyID) (bucket.Bucket, error) {
+func (o operatorBuckets) Create(ctx context.Context, name string, _ identity.KeyID) (bucket.Bucket, error) {
 	if b, err := o.ByName(ctx, name); err == nil {
 		return b, fmt.Errorf("bucket %q: %w", name, bucket.ErrBucketOwned)
 	} else if !errors.Is(err, bucket.ErrNoSuchBucket) {
@@ -121,7 +123,7 @@ func (o operatorBuckets) RunRevocable(ctx context.Context, u bucket.RequestAutho
 	f func(context.Context) error) error {
 	as, who, allowed := operatorOf(ctx), u.Caller, u.Allowed
 	u.Caller = nil // it has no row to check
-	u.Allowed = func(_ *bucket.Caller, b *bucket.Bucket) bool {
+	u.Allowed = func(_ *identity.Caller, b *bucket.Bucket) bool {
 		granted := withOperatorGrant(*b, as)
 		return !as.Revoked() && allowed(who, &granted)
 	}

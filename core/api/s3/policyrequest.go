@@ -74,7 +74,7 @@ func (c *request) withUploadRequest(headers []object.Header) []object.Header {
 // policy depends on them. A missing upload has none, so that a client cannot learn whether it exists
 // before it is authorized.
 func (c *request) loadUploadHeaders(b *bucket.Bucket) error {
-	if !opsPart.has(c.opID) && c.opID != opCompleteMultipartUpload || !c.caller.NeedsUploadHeaders(b) {
+	if !opsPart.has(c.opID) && c.opID != opCompleteMultipartUpload || !b.NeedsUploadHeaders(c.caller) {
 		return nil
 	}
 	c.uploadHeaders = http.Header{}

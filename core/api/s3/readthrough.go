@@ -34,7 +34,7 @@ func (c *request) authorizeReadThroughBypass() error {
 	if c.bucket.Source == nil || !c.op.writes || c.importSourceClient(&c.bucket) != nil {
 		return nil
 	}
-	if c.caller.IsUnlimitedOwner(&c.bucket) && c.verified.PresignedSignature == "" {
+	if c.bucket.HasUnlimitedOwner(c.caller) && c.verified.PresignedSignature == "" {
 		return nil
 	}
 	return newError("AccessDenied", "Only an access key with the owner permission may write with read-through off.")

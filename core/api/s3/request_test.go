@@ -9,14 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7/pkg/signer"
+	"pgregory.net/rapid"
+
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
-
-	"github.com/minio/minio-go/v7/pkg/signer"
-	"pgregory.net/rapid"
 )
 
 // TestBodies sends content in every mode of Signature Version 4.
@@ -58,7 +59,7 @@ func TestCreateExistingBucket(t *testing.T) {
 	w.refused(409, "BucketAlreadyOwnedByYou", ask{method: "PUT", target: "/bucket"})
 	w.h.region = legacyRegion
 	w.must(200, ask{method: "PUT", target: "/bucket"})
-	w.store.keys[guestKey] = bucket.Key{ID: guestKey, Secret: "guest-secret", CreateBuckets: true}
+	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret", CreateBuckets: true}
 	w.refused(409, "BucketAlreadyExists", ask{method: "PUT", target: "/bucket", key: guestKey})
 }
 

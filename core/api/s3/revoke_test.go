@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -86,7 +87,7 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 	}
 	k := w.store.keys[adminKey]
 	for name, revoke := range map[string]func(){
-		"its right": func() { w.store.keys[adminKey] = bucket.Key{ID: k.ID, Secret: k.Secret} },
+		"its right": func() { w.store.keys[adminKey] = identity.Key{ID: k.ID, Secret: k.Secret} },
 		"the key":   func() { delete(w.store.keys, adminKey) },
 	} {
 		w.store.keys[adminKey] = k

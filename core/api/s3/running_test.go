@@ -13,6 +13,7 @@ import (
 	"granary/core/api/s3"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/world"
 )
@@ -47,7 +48,7 @@ func TestEveryOperationIsRechecked(t *testing.T) {
 		must(w.Sched.Run(5 * time.Second))
 	}
 	runOnNode(func(ctx context.Context) error {
-		_, err := node.Buckets().PutKey(ctx, bucket.Key{ID: s3.TestKeyID, Secret: s3.TestSecret, CreateBuckets: true})
+		_, err := node.Buckets().PutKey(ctx, identity.Key{ID: s3.TestKeyID, Secret: s3.TestSecret, CreateBuckets: true})
 		if err == nil {
 			_, err = node.Buckets().Create(ctx, "bucket", s3.TestKeyID)
 		}

@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // This file serves the requests for two other AWS services, which SDKs send to the S3 endpoint when
@@ -26,9 +26,9 @@ func (c *request) serveSTS() error {
 	}
 	release := func() {}
 	defer func() { release() }()
-	admit := func(who *bucket.Caller, v auth.Verified) (err error) {
+	admit := func(who *identity.Caller, v auth.Verified) (err error) {
 		if c.caller, c.verified = who, v; who != nil {
-			c.signer = bucket.Signer{Key: who.Key, Session: who.Session}
+			c.signer = identity.Signer{Key: who.Key, Session: who.Session}
 		}
 		if err = c.applyClientRateLimit(); err != nil || who != nil {
 			return err

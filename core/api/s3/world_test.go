@@ -20,6 +20,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -115,9 +116,9 @@ type world struct {
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, env: newTestEnv()}
 	w.store = newFakeStore(func() time.Time { return w.env.wall })
-	w.store.keys[adminKey] = bucket.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true,
+	w.store.keys[adminKey] = identity.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true,
 		EnableObjectLock: true}
-	w.store.keys[guestKey] = bucket.Key{ID: guestKey, Secret: "guest-secret"}
+	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret"}
 	w.h = New(Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Region: region,
 		SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"}, Ready: func() error { return w.ready }})
 	if _, err := w.store.Create(context.Background(), "bucket", adminKey); err != nil {
@@ -205,7 +206,7 @@ func (w *world) sign(r *http.Request, a *ask) string {
 		return a.body
 	}
 	if a.secret == "" {
-		a.secret = w.store.keys[bucket.KeyID(a.key)].Secret
+		a.secret = w.store.keys[identity.KeyID(a.key)].Secret
 	}
 	s := auth.Signer{Key: auth.KeyID(a.key), Secret: auth.Secret(a.secret), Region: region, Service: "s3"}
 	path, query, _ := strings.Cut(a.target, "?")

@@ -27,6 +27,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Path is the path of the page at the S3 endpoint. No bucket can have this name.
@@ -39,12 +40,12 @@ const bodyMax = 8 << 10
 var page string
 
 // URL returns the secret URL of a share link at an S3 endpoint.
-func URL(endpoint string, link bucket.Key) string {
+func URL(endpoint string, link identity.Key) string {
 	return endpoint + Path + "#" + string(link.ID) + "." + linkCode(link)
 }
 
 // linkCode returns the part of a link's URL that proves its possession.
-func linkCode(link bucket.Key) string {
+func linkCode(link identity.Key) string {
 	mac := hmac.New(sha256.New, []byte(link.Secret))
 	io.WriteString(mac, "granary share link 1")
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil)[:24])
@@ -174,19 +175,20 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 }
 
 // authenticate returns the share link that an Authorization header proves, if the link and its owner are valid.
-func (h *Handler) authenticate(ctx context.Context, authorization string) (link bucket.Key, err error) {
+func (h *Handler) authenticate(ctx context.Context, authorization string) (link identity.Key, err error) {
 	if err := errors.Join(h.Ready(), h.Rates.AdmitByAddress(ctx)); err != nil {
 		return link, err
 	}
 	id, code, ok := strings.Cut(strings.TrimPrefix(authorization, "Bearer "), ".")
-	if !ok || id == "" || len(id) > bucket.KeyIDMax {
+	if !ok || id == "" || len(id) > identity.KeyIDMax {
 		return link, errInvalidLink
 	}
 	ctx, cancel := h.Env.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	c, err := h.Buckets.CallerFor(ctx, bucket.KeyID(id), "")
+	c, err := h.Buckets.CallerFor(ctx, identity.KeyID(id), "")
 	switch {
-	case errors.Is(err, bucket.ErrNoSuchKey), errors.Is(err, bucket.ErrKeyExpired), errors.Is(err, bucket.ErrDenied):
+	case errors.Is(err, identity.ErrNoSuchKey), errors.Is(err, identity.ErrKeyExpired),
+		errors.Is(err, identity.ErrDenied):
 		return link, errInvalidLink
 	case err != nil:
 		return link, err

@@ -12,7 +12,7 @@ import (
 	"unicode"
 
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 const (
@@ -47,7 +47,7 @@ type signingResponse struct {
 }
 
 // signRequest signs an S3 request to the given host with a link's secret.
-func (h *Handler) signRequest(link bucket.Key, host string, in signingRequest) (out signingResponse, err error) {
+func (h *Handler) signRequest(link identity.Key, host string, in signingRequest) (out signingResponse, err error) {
 	s := link.Share
 	out = signingResponse{Bucket: s.Bucket, Prefix: s.Prefix, Upload: s.Upload, Expires: link.Expires,
 		FileBytesMax: cmp.Or(s.FileBytesMax, FileBytesMax)}
@@ -83,7 +83,7 @@ func isDotSegment(name string) bool { return name == "." || name == ".." }
 
 // signUpload returns the form of a POST that stores one file in a new folder, so that it replaces no object. Unlike
 // a presigned PUT, a POST policy also fixes the metadata: the file is never served as a web page.
-func (h *Handler) signUpload(signer *auth.Signer, s *bucket.Share, name string) (fields [][2]string, err error) {
+func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name string) (fields [][2]string, err error) {
 	if name == "" || len(name) > fileNameMax || isDotSegment(name) || strings.ContainsAny(name, `/\`) ||
 		strings.ContainsFunc(name, unicode.IsControl) || strings.Contains(name, "${filename}") {
 		return nil, badRequest("The file name %.80q is not allowed.", name)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // The range and the default of DurationSeconds.
@@ -34,8 +34,8 @@ type issuedCredentials struct {
 }
 
 // formatARN returns the ARN of a principal. That of a role includes the name of the session.
-func formatARN(principal bucket.KeyID, sessionName string) string {
-	if principal.Kind() == bucket.KindRole {
+func formatARN(principal identity.KeyID, sessionName string) string {
+	if principal.Kind() == identity.KindRole {
 		return "arn:aws:sts::" + AccountID + ":assumed-role/" + principal.Name() + "/" +
 			cmp.Or(sessionName, defaultSessionName)
 	}
@@ -50,15 +50,16 @@ func (c *call) assumeRole() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if who.Session != nil || who.Key.Kind() != bucket.KindAccessKey {
+	if who.Session != nil || who.Key.Kind() != identity.KindAccessKey {
 		return nil, newError("AccessDenied", "AssumeRole must be signed with a permanent access key.")
 	}
-	if arn := c.params.Get("RoleArn"); arn != "" && !strings.HasSuffix(arn, ":role/"+bucket.SelfRole) {
+	if arn := c.params.Get("RoleArn"); arn != "" && !strings.HasSuffix(arn, ":role/"+identity.SelfRole) {
 		return nil, newError("AccessDenied", "An access key can only assume its own rights: set RoleArn to "+
 			"arn:aws:iam::%s:role/%s, or omit it. Roles are assumed with AssumeRoleWithWebIdentity.", AccountID,
-			bucket.SelfRole)
+			identity.SelfRole)
 	}
-	if err := who.CheckIssuing(c.request.Describe(), bucket.RoleID(bucket.SelfRole), c.assumeActions()...); err != nil {
+	if err := who.CheckIssuing(c.request.Describe(), identity.RoleID(identity.SelfRole),
+		c.assumeActions()...); err != nil {
 		return nil, err
 	}
 	issued, err := c.issueCredentials(who.SigningKey(), "")
@@ -81,7 +82,7 @@ func (c *call) assumeActions() []policy.Action {
 }
 
 // issueCredentials issues a session of an access key or a role, according to the request's parameters.
-func (c *call) issueCredentials(k bucket.Key, rule bucket.RuleID) (issuedCredentials, error) {
+func (c *call) issueCredentials(k identity.Key, rule identity.RuleID) (issuedCredentials, error) {
 	session, err := c.parseSession()
 	if err != nil {
 		return issuedCredentials{}, err
@@ -100,7 +101,7 @@ func (c *call) issueCredentials(k bucket.Key, rule bucket.RuleID) (issuedCredent
 
 // parseSession reads the parameters that describe the session. It refuses those that would restrict the session at
 // AWS, and that this service cannot enforce.
-func (c *call) parseSession() (s bucket.Session, err error) {
+func (c *call) parseSession() (s identity.Session, err error) {
 	for _, name := range slices.Sorted(maps.Keys(c.params)) {
 		if c.params.Get(name) != "" && (strings.HasPrefix(name, "PolicyArns") || name == "SerialNumber") {
 			return s, newError("ValidationError", "%.40s is not supported: there are no managed policies and no MFA "+
@@ -111,12 +112,12 @@ func (c *call) parseSession() (s bucket.Session, err error) {
 	if c.params.Has("DurationSeconds") {
 		seconds, err = strconv.Atoi(c.params.Get("DurationSeconds"))
 	}
-	s = bucket.Session{Use: bucket.UseS3, Name: c.params.Get("RoleSessionName"), Policy: c.params.Get("Policy"),
+	s = identity.Session{Use: identity.UseS3, Name: c.params.Get("RoleSessionName"), Policy: c.params.Get("Policy"),
 		Expires: c.Env.Wall().Add(time.Duration(seconds) * time.Second)}
 	switch {
 	case err != nil || seconds < durationMin || seconds > durationMax:
 		return s, newError("ValidationError", "DurationSeconds must be between %d and %d.", durationMin, durationMax)
-	case !bucket.IsSessionName(s.Name):
+	case !identity.IsSessionName(s.Name):
 		return s, newError("ValidationError", "RoleSessionName must have at most 64 letters, digits and characters "+
 			"of _+=,.@-.")
 	case s.Policy == "" && c.params.Has("Policy"):

@@ -9,7 +9,7 @@ import (
 	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Error is an STS error response.
@@ -41,11 +41,11 @@ var errorCodes = []struct {
 	{auth.ErrUnknownKey, "InvalidClientTokenId"},
 	{auth.ErrKeyExpired, "InvalidClientTokenId"},
 	{auth.ErrSessionToken, "InvalidClientTokenId"},
-	{bucket.ErrDenied, "AccessDenied"},
+	{identity.ErrDenied, "AccessDenied"},
 	{oidc.ErrInvalidToken, "InvalidIdentityToken"},
 	{oidc.ErrExpiredToken, "ExpiredTokenException"},
 	{policy.ErrMalformed, "MalformedPolicyDocument"},
-	{bucket.ErrSessionPolicyTooLarge, "PackedPolicyTooLarge"},
+	{identity.ErrSessionPolicyTooLarge, "PackedPolicyTooLarge"},
 	{membership.ErrUpgradeUnfinished, "InvalidAction"},
 }
 

@@ -2,7 +2,7 @@
 // credentials. Clients send them as a POST to the root of the S3 endpoint, which reads the body, calls
 // [Service.Handle] and writes the response.
 //
-// Issuing credentials writes nothing and sends no message; see bucket.Session.
+// Issuing credentials writes nothing and sends no message; see identity.Session.
 //
 // Source: the AWS Security Token Service API reference, version 2011-06-15.
 //
@@ -21,7 +21,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 const (
@@ -37,7 +37,7 @@ const (
 type Store interface {
 	signer.KeyStore
 	// IssueSession returns temporary credentials for an access key, a user or a role.
-	IssueSession(bucket.Key, bucket.Session) (bucket.Credentials, error)
+	IssueSession(identity.Key, identity.Session) (identity.Credentials, error)
 }
 
 // Service serves STS on one node. It is safe for concurrent use.
@@ -54,7 +54,7 @@ type Request struct {
 	Form []byte // the body, of which more than FormMax bytes are refused
 	ID   string // the request ID
 	// Admit applies the endpoint's limits once the caller is known. who is nil for an unsigned request.
-	Admit func(who *bucket.Caller, v auth.Verified) error
+	Admit func(who *identity.Caller, v auth.Verified) error
 	// Describe returns the properties of the request that conditions can test. It is called after Admit.
 	Describe func() policy.Request
 }
@@ -65,7 +65,7 @@ type Response struct {
 	Action  string
 	Subject string // the claim sub of a verified web identity token
 	// Issued is the ID of the new temporary credentials, SessionName their name, and Key the row behind them.
-	Issued, Key bucket.KeyID
+	Issued, Key identity.KeyID
 	SessionName string
 }
 
@@ -129,11 +129,11 @@ func (c *call) parseParams() (err error) {
 
 // authenticate verifies the request's signature. It accepts any region, because STS is a global service for which
 // clients choose the region independently of that of S3. Most clients do not send the hash of the body.
-func (c *call) authenticate() (*bucket.Caller, error) {
+func (c *call) authenticate() (*identity.Caller, error) {
 	r := c.request.Request
 	r.PayloadHash = auth.PayloadHash(auth.Hashed, sha256.Sum256(c.request.Form))
 	verifier := auth.Verifier{AnyRegion: true, Service: "sts"}
-	var found bucket.Signer
+	var found identity.Signer
 	v, err := verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Store, &found))
 	if err != nil {
 		return nil, err

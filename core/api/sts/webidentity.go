@@ -9,6 +9,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // WebIdentity holds the dependencies of AssumeRoleWithWebIdentity.
@@ -24,7 +25,7 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 		return nil, err
 	}
 	_, name, _ := strings.Cut(c.params.Get("RoleArn"), ":role/")
-	if bucket.CheckIdentityName(name) != nil {
+	if identity.CheckIdentityName(name) != nil {
 		return nil, newError("ValidationError", "RoleArn must have the form arn:aws:iam::%s:role/NAME.", AccountID)
 	}
 	p, claims, err := c.verifyWebIdentity()
@@ -32,7 +33,7 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 		return nil, err
 	}
 	c.response.Subject = claims.Text("sub")
-	role, rule, err := c.WebIdentity.Roles.MatchRole(c.ctx, bucket.RoleID(name), p.Issuer, claims)
+	role, rule, err := c.WebIdentity.Roles.MatchRole(c.ctx, identity.RoleID(name), p.Issuer, claims)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 
 // verifyWebIdentity returns the provider and the verified claims of the request's token. It fetches nothing for an
 // issuer that is not configured.
-func (c *call) verifyWebIdentity() (p bucket.Provider, claims oidc.Claims, err error) {
+func (c *call) verifyWebIdentity() (p identity.Provider, claims oidc.Claims, err error) {
 	// Clients send the content of a file, which often ends with a newline.
 	token, err := oidc.ParseToken(strings.TrimSpace(c.params.Get("WebIdentityToken")))
 	if err != nil {
@@ -63,7 +64,7 @@ func (c *call) verifyWebIdentity() (p bucket.Provider, claims oidc.Claims, err e
 	if c.WebIdentity != nil {
 		p, err = c.WebIdentity.Roles.Provider(c.ctx, token.Issuer())
 	}
-	if err != nil && !errors.Is(err, bucket.ErrNoSuchProvider) {
+	if err != nil && !errors.Is(err, identity.ErrNoSuchProvider) {
 		return p, nil, err
 	}
 	if p.Audience == "" {

@@ -54,7 +54,7 @@ func (a *cachedUsage) chargedSize() Size {
 	return Size{a.usage.Objects, a.usage.ChargedBytes()}.plus(a.inFlight).plus(a.completed)
 }
 
-// cacheEntryFor returns the cached usage for id, a bucket.BucketID or a bucket.KeyID, creating an empty entry
+// cacheEntryFor returns the cached usage for id, a bucket.BucketID or a identity.KeyID, creating an empty entry
 // if necessary.
 func (k *Enforcer) cacheEntryFor(id any) *cachedUsage {
 	k.lock.Lock()

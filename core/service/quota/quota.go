@@ -9,6 +9,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 	"granary/core/store/table/merkle"
 )
@@ -30,7 +31,7 @@ type Items interface {
 // Buckets is the part of *bucket.Store that quota enforcement needs.
 type Buckets interface {
 	// KeyQuota returns the quota of an access key, and if it has one, the buckets that the key owns.
-	KeyQuota(bucket.KeyID) (bucket.Quota, []bucket.BucketID, error)
+	KeyQuota(identity.KeyID) (bucket.Quota, []bucket.BucketID, error)
 }
 
 // Config holds the dependencies of an Enforcer. All fields are required.
@@ -45,7 +46,7 @@ type Config struct {
 type Enforcer struct {
 	Config
 	lock  rt.Locker
-	cache map[any]*cachedUsage // keyed by bucket.BucketID or bucket.KeyID
+	cache map[any]*cachedUsage // keyed by bucket.BucketID or identity.KeyID
 }
 
 // New returns an Enforcer with an empty usage cache.
@@ -94,7 +95,7 @@ func SumUsage[U interface{ Add(U) U }](ctx context.Context, env rt.Env, list []b
 
 // ownerUsage returns the cached quota of an access key and, if it has one, the total usage of all buckets
 // that it owns.
-func (k *Enforcer) ownerUsage(ctx context.Context, id bucket.KeyID, age time.Duration) (*cachedUsage, error) {
+func (k *Enforcer) ownerUsage(ctx context.Context, id identity.KeyID, age time.Duration) (*cachedUsage, error) {
 	return k.refreshUsage(ctx, id, age, func(ctx context.Context) (now usageSnapshot, err error) {
 		quota, owned, err := k.Buckets.KeyQuota(id)
 		if err != nil {

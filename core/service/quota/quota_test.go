@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 	"granary/core/store/table/merkle"
 	"granary/sim/sched"
@@ -48,7 +49,7 @@ func (noItems) Usage(context.Context, bucket.BucketID) (merkle.Usage, error) {
 	return merkle.Usage{}, nil
 }
 
-func (w *town) KeyQuota(bucket.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
+func (w *town) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
 	if w.quota == q {
 		return q, nil, nil
 	}

@@ -49,7 +49,7 @@ func TestPolicy(t *testing.T) {
 		w.run(time.Second)
 		for i := range 3 {
 			got, err := w.find(i, "photos")
-			if d := callerOf(stranger.Key).Decide(&got, stranger); err != nil || d.Allowed != allowed {
+			if d := got.Decide(callerOf(stranger.Key), stranger); err != nil || d.Allowed != allowed {
 				t.Errorf("%s, node %d: %+v, %v", when, i, d, err)
 			}
 		}
@@ -115,7 +115,7 @@ func TestDecide(t *testing.T) {
 		{"GK1", "s3:Unknown", nil, bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"}},
 	} {
 		b.Policy = tt.policy
-		if got := callerOf(tt.key).Decide(&b, policy.Request{Action: tt.action, Object: "a"}); got != tt.want {
+		if got := b.Decide(callerOf(tt.key), policy.Request{Action: tt.action, Object: "a"}); got != tt.want {
 			t.Errorf("%s %s: %+v, want %+v", tt.key, tt.action, got, tt.want)
 		}
 	}
@@ -150,7 +150,7 @@ func TestWildcardPrincipal(t *testing.T) {
 	} {
 		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
 			PublicAccessBlock: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}
-		if got := callerOf(tt.key).Decide(&b, policy.Request{Action: tt.action}); got.Allowed != tt.want {
+		if got := b.Decide(callerOf(tt.key), policy.Request{Action: tt.action}); got.Allowed != tt.want {
 			t.Errorf("%+v: %+v", tt, got)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -23,7 +24,7 @@ func TestBackup(t *testing.T) {
 	before, after := newTown(t, 1), newTown(t, 2)
 	var saved []bucket.BackupEntry
 	var want bucket.Bucket
-	var key bucket.Key
+	var key identity.Key
 	err := before.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		if key, err = s.CreateKey(ctx, "anna", true); err != nil {
 			return err
@@ -101,7 +102,7 @@ func TestBackup(t *testing.T) {
 		if _, err := s.RotateKey(ctx, key.ID, 0); err != nil {
 			return err
 		}
-		if _, err := s.RestoreEntry(ctx, saved[0]); !errors.Is(err, bucket.ErrKeyExists) {
+		if _, err := s.RestoreEntry(ctx, saved[0]); !errors.Is(err, identity.ErrKeyExists) {
 			t.Errorf("a key that was rotated: %v", err)
 		}
 		return errors.Join(err, failed)

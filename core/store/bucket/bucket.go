@@ -1,4 +1,4 @@
-// Package bucket stores buckets and their settings, access keys, grants and admin tokens. They live in global
+// Package bucket stores buckets with their settings and grants, and decides who may access them. They live in global
 // tables, which are replicated to every node, so a lookup normally needs no round trip.
 //
 // A successful lookup is served from the local copy, under a lease that bounds the copy's staleness (see
@@ -7,9 +7,7 @@
 // OfflineReads setting allows. A miss is confirmed with a quorum of the voters, so that a bucket or key that
 // another node has just created is found. These confirmations are rate limited for unauthenticated requests.
 //
-// Users, groups, roles and share links are rows of the table of access keys, so grants, ownership, the lease and
-// backups treat them alike. Temporary credentials are no rows; see [Session]. [Store.ResolveCaller] collects the
-// rows behind a request, and [Caller.Decide] makes every access decision.
+// Package identity resolves the sender of a request, and [Bucket.Decide] makes every access decision.
 //
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
 // succeeds. The decision is then published to the bucket's row.
@@ -32,7 +30,6 @@
 package bucket
 
 import (
-	"cmp"
 	"encoding/hex"
 	"errors"
 	"time"
@@ -42,6 +39,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -56,7 +54,7 @@ func (b BucketID) String() string { return hex.EncodeToString(b[:]) }
 type Bucket struct {
 	ID      BucketID
 	Name    string
-	Owner   KeyID
+	Owner   identity.KeyID
 	Created time.Time // UTC, with millisecond precision
 	Grants  []Grant   // sorted by Key
 	// Consistency is the default consistency level of requests for the bucket's objects.
@@ -111,15 +109,9 @@ type Quota struct {
 	Objects int64 `cbor:"2,keyasint,omitempty"`
 }
 
-// KeyID is an access key ID, the public part of a key that appears in the Authorization header.
-type KeyID string
-
-// Compare orders key IDs bytewise.
-func (k KeyID) Compare(o KeyID) int { return cmp.Compare(k, o) }
-
 // Grant holds the permissions of an access key on a bucket.
 type Grant struct {
-	Key   KeyID
+	Key   identity.KeyID
 	Read  bool // get, head, list
 	Write bool // put, delete, multipart
 	Owner bool // delete the bucket and change its grants; does not imply Read or Write
@@ -132,10 +124,6 @@ var (
 	ErrBucketOwned        = errors.New("bucket already owned by you")
 	ErrBucketNotEmpty     = errors.New("bucket is not empty")
 	ErrInvalidName        = errors.New("invalid bucket name")
-	ErrNoSuchKey          = errors.New("no such access key")
-	ErrKeyExpired         = errors.New("the access key has expired")
-	ErrInvalidKey         = errors.New("invalid access key")
-	ErrDenied             = errors.New("access denied")
 	ErrInvalidQuota       = errors.New("invalid quota")
 	ErrInvalidVersioning  = errors.New("invalid versioning")
 	ErrInvalidReplication = errors.New("invalid replication target")

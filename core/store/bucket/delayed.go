@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/lib/codec"
+	"granary/core/store/global"
 )
 
 // delayedRequestPrefix is the name prefix of the files that store delayed requests.
@@ -71,7 +72,7 @@ func (s *Store) ClaimDelayedRequest(ctx context.Context, r DelayedRequest) (rele
 		return nil, err
 	}
 	var stored DelayedRequest
-	row, err := readQuorum(ctx, s, s.rows.files, "file", delayedRequestPrefix+r.ID)
+	row, err := global.ReadQuorum(ctx, s.global, s.rows.files, "file", delayedRequestPrefix+r.ID)
 	if err == nil && row.State.Value.Live {
 		err = codec.Unmarshal(row.State.Value.Data, &stored)
 	}

@@ -2,32 +2,31 @@ package bucket
 
 import (
 	"context"
-	"time"
+	"slices"
 
+	"granary/core/lib/codec"
+	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 )
 
-// StampKey writes an access key as a member whose clock is ahead would.
-func (s *Store) StampKey(ctx context.Context, k Key, ahead time.Duration) error {
-	_, err := s.writeKey(ctx, k, keyRow{}, s.clock.Wall().Add(ahead))
-	return err
-}
-
 // CopyKeyFrom applies another node's copy of one row, as if only that write had arrived.
-func (s *Store) CopyKeyFrom(ctx context.Context, other *Store, id KeyID) error {
-	v, err := readLocal(other, other.rows.keys, string(id))
+func (s *Store) CopyKeyFrom(ctx context.Context, other *Store, id identity.KeyID) error {
+	entries, err := other.BackupIdentities()
 	if err != nil {
 		return err
 	}
-	row, err := s.rows.keys.EncodeRow([]byte(id), v)
+	at := slices.IndexFunc(entries, func(e identity.BackupEntry) bool { return e.Key == id })
+	sealed := entries[at].Row
+	_, value, err := codec.Open(sealed, codec.Kind(sealed[0]))
 	if err != nil {
 		return err
 	}
+	row := replica.Row{Table: replica.Key, Sort: []byte(id), Value: value}
 	return s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row})
 }
 
 // ClaimUserName wins a name as a first sign-in does, without writing the user's row.
 func (s *Store) ClaimUserName(ctx context.Context, name, claimant string) error {
-	_, err := s.claimUserName(ctx, UserID(name), claimant)
+	_, err := s.registers.Decide(ctx, string(identity.UserID(name)), []byte(claimant))
 	return err
 }

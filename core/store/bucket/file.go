@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/store/global"
 	"granary/core/store/table/replica"
 )
 
@@ -47,7 +48,8 @@ type fileRow struct {
 // Join implements crdt.Lattice.
 func (f fileRow) Join(o fileRow) fileRow { return fileRow{State: f.State.Join(o.State)} }
 
-func (f fileRow) maxStamp() hlc.Stamp { return f.State.Stamp }
+// MaxStamp implements global.TimestampedRow.
+func (f fileRow) MaxStamp() hlc.Stamp { return f.State.Stamp }
 
 // ReadFile returns a replicated file. A miss is confirmed with a quorum. These confirmations are rate limited
 // per directory, because unauthenticated clients can trigger them.
@@ -55,12 +57,12 @@ func (s *Store) ReadFile(ctx context.Context, name string) (ReplicatedFile, erro
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return ReplicatedFile{}, fmt.Errorf("file %.80q: %w", name, err)
 	}
-	row, err := readLocal(s, s.rows.files, name)
+	row, err := global.ReadLocal(s.global, s.rows.files, name)
 	if err == nil && !row.State.Value.Live {
-		if err := s.rateLimitLookupMiss(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
+		if err := s.global.AdmitLookupMiss(ctx, "file in "+path.Dir(name), path.Base(name)); err != nil {
 			return ReplicatedFile{}, err
 		}
-		row, err = readQuorum(ctx, s, s.rows.files, "file", name)
+		row, err = global.ReadQuorum(ctx, s.global, s.rows.files, "file", name)
 	}
 	if state := row.State.Value; err == nil && state.Live {
 		return ReplicatedFile{Data: state.Data, Modified: time.UnixMilli(state.Modified).UTC()}, nil
@@ -73,7 +75,7 @@ func (s *Store) ReadFile(ctx context.Context, name string) (ReplicatedFile, erro
 
 // LocalFile returns the data of a file from this node's copy, or nil if the file is not there.
 func (s *Store) LocalFile(name string) ([]byte, error) {
-	row, err := readLocal(s, s.rows.files, name)
+	row, err := global.ReadLocal(s.global, s.rows.files, name)
 	return row.State.Value.Data, err
 }
 
@@ -86,15 +88,15 @@ func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
 		return fmt.Errorf("file %.80q of %d bytes: want a name of 1 to %d bytes and at most %d bytes of data",
 			name, len(data), fileNameMax, fileMax)
 	}
-	_, stamp, err := readForChange(ctx, s, s.rows.files, "file", name)
+	_, stamp, err := global.ReadForChange(ctx, s.global, s.rows.files, "file", name)
 	if err != nil {
 		return err
 	}
 	row := fileRow{State: crdt.LWW[fileState]{Stamp: stamp}}
 	if data != nil {
-		row.State.Value = fileState{Live: true, Data: data, Modified: stampMillis(stamp)}
+		row.State.Value = fileState{Live: true, Data: data, Modified: stamp.Time().UnixMilli()}
 	}
-	return writeRow(ctx, s, s.rows.files, name, row)
+	return global.Write(ctx, s.global, s.rows.files, name, row)
 }
 
 // ListFiles returns the sorted names of the files in this node's copy that start with prefix.

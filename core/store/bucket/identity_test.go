@@ -10,6 +10,7 @@ import (
 
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/sim/sched"
 )
@@ -17,7 +18,7 @@ import (
 const issuer = "https://id.example"
 
 var (
-	anna, staff = bucket.UserID("anna"), bucket.GroupID("staff")
+	anna, staff = identity.UserID("anna"), identity.GroupID("staff")
 	annaClaims  = map[string]any{"sub": "1", "groups": []any{"other", "staff"}}
 	readHome    = policy.Request{Action: "s3:GetObject", Object: "anna/a"}
 )
@@ -31,19 +32,19 @@ func statement(effect, action, resource string) string {
 type office struct {
 	*town
 	home      bucket.Bucket
-	user, key bucket.Key
-	rule      bucket.RuleID
+	user, key identity.Key
+	rule      identity.RuleID
 }
 
 func newOffice(t *testing.T, mutant string) *office {
 	o := &office{town: newTown(t, 0, mutant)}
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		errProvider := s.PutProvider(ctx, bucket.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
-		_, errGroup := s.CreateIdentity(ctx, bucket.Key{ID: staff,
+		errProvider := s.PutProvider(ctx, identity.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
+		_, errGroup := s.CreateIdentity(ctx, identity.Key{ID: staff,
 			Policy: statement("Allow", "*", "home/${aws:username}/*"),
-			Trust:  []bucket.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}}})
+			Trust:  []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}}})
 		if o.user, o.rule, err = s.SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
-			o.key, err = s.PutKey(ctx, bucket.Key{Parent: anna})
+			o.key, err = s.PutKey(ctx, identity.Key{Parent: anna})
 		}
 		if err == nil {
 			o.home, err = s.Create(ctx, "home", "GKowner")
@@ -54,7 +55,7 @@ func newOffice(t *testing.T, mutant string) *office {
 	return o
 }
 
-func (o *office) session(k bucket.Key, session bucket.Session) bucket.Credentials {
+func (o *office) session(k identity.Key, session identity.Session) identity.Credentials {
 	o.t.Helper()
 	session.Expires = o.Env.Wall().Add(time.Hour)
 	c, err := o.Machines[0].Node.Buckets().IssueSession(k, session)
@@ -65,20 +66,20 @@ func (o *office) session(k bucket.Key, session bucket.Session) bucket.Credential
 }
 
 // assumeRole returns a session of anna's access key, as STS issues it.
-func (o *office) assumeRole() bucket.Credentials {
-	var who *bucket.Caller
+func (o *office) assumeRole() identity.Credentials {
+	var who *identity.Caller
 	o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
 		who, err = authenticate(ctx, s, permanent(o.key))
 		return err
 	})
-	return o.session(who.SigningKey(), bucket.Session{Use: bucket.UseS3})
+	return o.session(who.SigningKey(), identity.Session{Use: identity.UseS3})
 }
 
-func permanent(k bucket.Key) bucket.Credentials {
-	return bucket.Credentials{ID: k.ID, Secret: k.Secret}
+func permanent(k identity.Key) identity.Credentials {
+	return identity.Credentials{ID: k.ID, Secret: k.Secret}
 }
 
-func authenticate(ctx context.Context, s *bucket.Store, c bucket.Credentials) (*bucket.Caller, error) {
+func authenticate(ctx context.Context, s *bucket.Store, c identity.Credentials) (*identity.Caller, error) {
 	signer, err := s.FindSigner(ctx, c.ID, c.Token)
 	if err != nil {
 		return nil, err
@@ -87,11 +88,11 @@ func authenticate(ctx context.Context, s *bucket.Store, c bucket.Credentials) (*
 }
 
 // decide returns the decision of node 2 about a request. An error counts as a refusal.
-func (o *office) decide(c bucket.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
+func (o *office) decide(c identity.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
 	if err := o.on(2, func(ctx context.Context, s *bucket.Store) error {
 		who, err := authenticate(ctx, s, c)
 		if err == nil {
-			d = who.Decide(&b, r)
+			d = b.Decide(who, r)
 		}
 		return err
 	}); err != nil {
@@ -100,12 +101,12 @@ func (o *office) decide(c bucket.Credentials, b bucket.Bucket, r policy.Request)
 	return d
 }
 
-func update(ctx context.Context, s *bucket.Store, id bucket.KeyID, change func(*bucket.Key)) error {
-	_, err := s.UpdateIdentity(ctx, id, func(k *bucket.Key) error { change(k); return nil })
+func update(ctx context.Context, s *bucket.Store, id identity.KeyID, change func(*identity.Key)) error {
+	_, err := s.UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
 	return err
 }
 
-func (o *office) change(id bucket.KeyID, change func(*bucket.Key)) {
+func (o *office) change(id identity.KeyID, change func(*identity.Key)) {
 	o.t.Helper()
 	o.must(0, func(ctx context.Context, s *bucket.Store) error { return update(ctx, s, id, change) })
 	o.run(time.Second)
@@ -119,23 +120,23 @@ var identityScenarios = []struct {
 	{"identity: a change rewrites every permission", concurrentChangesAllHold},
 	{"identity: a withheld claim lifts a restriction", withheldClaimsGainNothing},
 	{"identity: limit skipped", func(o *office) bool {
-		c := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
+		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
 		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
 	}},
 	{"identity: limit after the owner's exception", func(o *office) bool {
-		c := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:GetObject", "*")})
+		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:GetObject", "*")})
 		o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
 		r := policy.Request{Action: policy.PutBucketPolicy}
 		return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
 	}},
 	{"identity: parent not checked", func(o *office) bool {
-		o.change(anna, func(k *bucket.Key) { k.Disabled = true })
+		o.change(anna, func(k *identity.Key) { k.Disabled = true })
 		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
 	}},
 	{"identity: rule not checked", func(o *office) bool {
-		c := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
+		c := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
 		before := o.decide(c, o.home, readHome).Allowed
-		o.change(anna, func(k *bucket.Key) { k.Trust = nil })
+		o.change(anna, func(k *identity.Key) { k.Trust = nil })
 		return before && !o.decide(c, o.home, readHome).Allowed
 	}},
 	{"identity: sign-out spares the sessions of keys", func(o *office) bool {
@@ -153,7 +154,7 @@ var identityScenarios = []struct {
 	{"identity: sign-in enables the user", func(o *office) bool {
 		o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			if s == o.Machines[0].Node.Buckets() {
-				return update(ctx, s, anna, func(k *bucket.Key) { k.Disabled = true })
+				return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
 			}
 			_ = o.Machines[1].Env.Sleep(ctx, 5*time.Millisecond) // its read precedes the other write
 			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
@@ -166,8 +167,9 @@ var identityScenarios = []struct {
 		// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
 		o.isolate(2)
 		o.must(0, func(ctx context.Context, s *bucket.Store) error {
-			banned, err := s.CreateIdentity(ctx, bucket.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
-			return errors.Join(err, update(ctx, s, anna, func(k *bucket.Key) { k.Groups = []bucket.KeyID{banned.ID} }))
+			banned, err := s.CreateIdentity(ctx, identity.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
+			return errors.Join(err, update(ctx, s, anna,
+				func(k *identity.Key) { k.Groups = []identity.KeyID{banned.ID} }))
 		})
 		o.must(2, func(ctx context.Context, s *bucket.Store) error {
 			return s.CopyKeyFrom(ctx, o.Machines[0].Node.Buckets(), anna)
@@ -188,20 +190,20 @@ var identityScenarios = []struct {
 			_, _, late = s.SignIn(ctx, issuer, map[string]any{"sub": "late", "groups": "staff"}, "carl")
 			return nil
 		})
-		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, bucket.ErrDenied)
+		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
 	}},
 	{"identity: running request keeps its caller", func(o *office) bool {
 		m, outcome := o.Machines[2], error(nil)
 		m.Env.Go("request", func() {
 			s, ctx := m.Node.Buckets(), m.Env.Background()
 			who, _ := authenticate(ctx, s, permanent(o.key))
-			allowed := func(who *bucket.Caller, b *bucket.Bucket) bool { return who.Decide(b, readHome).Allowed }
+			allowed := func(who *identity.Caller, b *bucket.Bucket) bool { return b.Decide(who, readHome).Allowed }
 			outcome = s.RunRevocable(ctx, bucket.RequestAuthorization{Caller: who, Bucket: o.home, Allowed: allowed},
 				func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })
 		})
 		o.run(2 * time.Second)
 		before := outcome
-		o.change(staff, func(k *bucket.Key) { k.Policy = "" })
+		o.change(staff, func(k *identity.Key) { k.Policy = "" })
 		o.run(2 * time.Second)
 		return before == nil && errors.Is(outcome, bucket.ErrRevoked)
 	}},
@@ -219,10 +221,10 @@ func TestIdentityScenarios(t *testing.T) {
 
 func TestDecideForUsersAndLinks(t *testing.T) {
 	o := newOffice(t, "")
-	var link bucket.Key
+	var link identity.Key
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		link, err = s.PutKey(ctx, bucket.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
-			Share: &bucket.Share{Bucket: "home", Prefix: "anna/*/"}})
+		link, err = s.PutKey(ctx, identity.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
+			Share: &identity.Share{Bucket: "home", Prefix: "anna/*/"}})
 		return err
 	})
 	o.run(time.Second)
@@ -239,7 +241,7 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 	get := func(key string) policy.Request { return policy.Request{Action: "s3:GetObject", Object: key} }
 	start := o.Sched.Now()
 	for i, c := range []struct {
-		who     bucket.Key
+		who     identity.Key
 		b       bucket.Bucket
 		r       policy.Request
 		allowed bool
@@ -264,7 +266,7 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 			t.Errorf("case %d: got %+v, want %v, %q", i, got, c.allowed, c.rule)
 		}
 	}
-	if !o.decide(o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule}), o.home, readHome).Allowed {
+	if !o.decide(o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule}), o.home, readHome).Allowed {
 		t.Error("a session does not work in another zone")
 	}
 	if took := o.Sched.Now() - start; took >= 10*time.Millisecond {
@@ -275,13 +277,13 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 // Credentials work only where, when and for whom they were issued, and names cannot be taken over.
 func TestIdentityThreats(t *testing.T) {
 	o := newOffice(t, "")
-	console := o.session(o.user, bucket.Session{Use: bucket.UseConsole, Rule: o.rule})
-	s3 := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
-	limited := o.session(o.key, bucket.Session{Use: bucket.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
-	widened := o.session(o.key, bucket.Session{Use: bucket.UseS3})
+	console := o.session(o.user, identity.Session{Use: identity.UseConsole, Rule: o.rule})
+	s3 := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
+	limited := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
+	widened := o.session(o.key, identity.Session{Use: identity.UseS3})
 	widened.Secret = limited.Secret
-	forged := o.session(bucket.Key{ID: anna, Secret: o.key.Secret},
-		bucket.Session{Use: bucket.UseConsole, Rule: o.rule})
+	forged := o.session(identity.Key{ID: anna, Secret: o.key.Secret},
+		identity.Session{Use: identity.UseConsole, Rule: o.rule})
 	o.must(1, func(ctx context.Context, s *bucket.Store) error {
 		expect := func(name string, want error) func(any, error) {
 			return func(_ any, err error) {
@@ -295,40 +297,42 @@ func TestIdentityThreats(t *testing.T) {
 			return k, err
 		}
 		role := func(sub string) (any, error) {
-			return s.CreateIdentity(ctx, bucket.Key{ID: "role/ci",
-				Trust: []bucket.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}}})
+			return s.CreateIdentity(ctx, identity.Key{ID: "role/ci",
+				Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}}})
 		}
 		offline := table.WithOfflineReads(ctx)
 		expect("console token at the console", nil)(s.ConsoleCaller(ctx, console.Bearer()))
-		expect("console token at S3", bucket.ErrInvalidSession)(authenticate(ctx, s, console))
-		expect("S3 token at the console", bucket.ErrInvalidSession)(s.ConsoleCaller(ctx, s3.Bearer()))
-		expect("console token made with a key", bucket.ErrInvalidSession)(s.ConsoleCaller(ctx, forged.Bearer()))
-		expect("token without its policy", bucket.ErrDenied)(authenticate(ctx, s, widened))
-		expect("user without a token", bucket.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.user)))
+		expect("console token at S3", identity.ErrInvalidSession)(authenticate(ctx, s, console))
+		expect("S3 token at the console", identity.ErrInvalidSession)(s.ConsoleCaller(ctx, s3.Bearer()))
+		expect("console token made with a key", identity.ErrInvalidSession)(s.ConsoleCaller(ctx, forged.Bearer()))
+		expect("token without its policy", identity.ErrDenied)(authenticate(ctx, s, widened))
+		expect("user without a token", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.user)))
 		expect("offline key", nil)(authenticate(offline, s, permanent(o.key)))
 		expect("offline session", table.ErrOffline)(authenticate(offline, s, s3))
-		expect("rule for every repository", bucket.ErrInvalidKey)(role("repo:*"))
+		expect("rule for every repository", identity.ErrInvalidKey)(role("repo:*"))
 		expect("rule for one owner", nil)(role("repo:acme/*"))
 		_, _, err := s.MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})
-		expect("another repository", bucket.ErrDenied)(nil, err)
+		expect("another repository", identity.ErrDenied)(nil, err)
 		provider := func(url, audience string) (any, error) {
-			return nil, s.PutProvider(ctx, bucket.Provider{Issuer: url, Name: "b", ClientID: "app", Audience: audience})
+			return nil, s.PutProvider(ctx, identity.Provider{Issuer: url, Name: "b", ClientID: "app",
+				Audience: audience})
 		}
-		expect("audience equal to the client ID", bucket.ErrInvalidProvider)(provider("https://b.example", "app"))
-		expect("issuer without TLS", bucket.ErrInvalidProvider)(provider("http://b.example", "roles"))
+		expect("audience equal to the client ID", identity.ErrInvalidProvider)(provider("https://b.example", "app"))
+		expect("issuer without TLS", identity.ErrInvalidProvider)(provider("http://b.example", "roles"))
 		expect("valid provider", nil)(provider("https://b.example", "roles"))
-		expect("second subject", bucket.ErrDenied)(signIn("2", "anna"))
-		expect("wildcard in a name", bucket.ErrDenied)(signIn("2", "a*"))
-		expect("import", nil)(s.PutKey(ctx, bucket.Key{ID: "backup", Secret: "secret"}))
-		expect("name of an access key", bucket.ErrDenied)(signIn("2", "backup"))
+		expect("second subject", identity.ErrDenied)(signIn("2", "anna"))
+		expect("wildcard in a name", identity.ErrDenied)(signIn("2", "a*"))
+		expect("import", nil)(s.PutKey(ctx, identity.Key{ID: "backup", Secret: "secret"}))
+		expect("name of an access key", identity.ErrDenied)(signIn("2", "backup"))
 		expect("delete", nil)(nil, s.DeleteKey(ctx, anna))
-		expect("name of a deleted user", bucket.ErrDenied)(signIn("1", "anna"))
-		expect("operator takes the name", nil)(s.CreateIdentity(ctx, bucket.Key{ID: anna}))
-		expect("key of the former user", bucket.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.key)))
-		_, err = s.IssueSession(o.key, bucket.Session{Use: bucket.UseConsole})
-		expect("console session of a key", bucket.ErrInvalidSession)(nil, err)
-		expired, _ := s.IssueSession(o.key, bucket.Session{Use: bucket.UseS3, Expires: o.Env.Wall().Add(-time.Minute)})
-		expect("expired session", bucket.ErrSessionExpired)(authenticate(ctx, s, expired))
+		expect("name of a deleted user", identity.ErrDenied)(signIn("1", "anna"))
+		expect("operator takes the name", nil)(s.CreateIdentity(ctx, identity.Key{ID: anna}))
+		expect("key of the former user", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.key)))
+		_, err = s.IssueSession(o.key, identity.Session{Use: identity.UseConsole})
+		expect("console session of a key", identity.ErrInvalidSession)(nil, err)
+		expired, _ := s.IssueSession(o.key, identity.Session{Use: identity.UseS3,
+			Expires: o.Env.Wall().Add(-time.Minute)})
+		expect("expired session", identity.ErrSessionExpired)(authenticate(ctx, s, expired))
 		return nil
 	})
 }
@@ -337,14 +341,14 @@ func TestIdentityThreats(t *testing.T) {
 func TestKeysAreListedAroundOtherKinds(t *testing.T) {
 	o := newOffice(t, "")
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		want := []bucket.KeyID{o.key.ID, "group", "group0", "role", "role0", "user", "user0"}
+		want := []identity.KeyID{o.key.ID, "group", "group0", "role", "role0", "user", "user0"}
 		for _, id := range want[1:] {
-			if _, err := s.PutKey(ctx, bucket.Key{ID: id, Secret: "secret"}); err != nil {
+			if _, err := s.PutKey(ctx, identity.Key{ID: id, Secret: "secret"}); err != nil {
 				return err
 			}
 		}
 		got, err := s.Keys()
-		if !slices.EqualFunc(got, want, func(k bucket.Key, id bucket.KeyID) bool { return k.ID == id }) {
+		if !slices.EqualFunc(got, want, func(k identity.Key, id identity.KeyID) bool { return k.ID == id }) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 		return err
@@ -363,7 +367,7 @@ func TestBackupOfIdentities(t *testing.T) {
 		return err
 	})
 	o.run(time.Second)
-	session, ofKey := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule}), o.assumeRole()
+	session, ofKey := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule}), o.assumeRole()
 	var entries []bucket.BackupEntry
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		entries, err = s.BackupConfig(ctx)
@@ -377,7 +381,7 @@ func TestBackupOfIdentities(t *testing.T) {
 		})
 	}
 	o.run(time.Second)
-	for _, c := range []bucket.Credentials{permanent(o.key), session, ofKey} {
+	for _, c := range []identity.Credentials{permanent(o.key), session, ofKey} {
 		if d := o.decide(c, o.home, readHome); !d.Allowed {
 			t.Errorf("%v: %s", c, d.Rule)
 		}
@@ -391,14 +395,14 @@ func TestBackupOfIdentities(t *testing.T) {
 // rotation by asking for a session.
 func TestSessionEndsWithPreviousSecret(t *testing.T) {
 	o := newOffice(t, "")
-	var who *bucket.Caller
+	var who *identity.Caller
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		if _, err = s.RotateKey(ctx, o.key.ID, 10*time.Second); err == nil {
 			who, err = authenticate(ctx, s, permanent(o.key))
 		}
 		return err
 	})
-	c := o.session(who.SigningKey(), bucket.Session{Use: bucket.UseS3})
+	c := o.session(who.SigningKey(), identity.Session{Use: identity.UseS3})
 	o.run(time.Second)
 	if d := o.decide(c, o.home, readHome); !d.Allowed {
 		t.Errorf("refused during the overlap: %s", d.Rule)

@@ -17,14 +17,3 @@ func (s *Store) ByNameFromQuorum(ctx context.Context, name string) (Bucket, erro
 	b, _ := row.toBucket(name, s.policies)
 	return b, nil
 }
-
-// KeyName returns the name of an access key in this node's copy, for display. It returns "" if the key has no
-// name, is unknown or cannot be read.
-func (s *Store) KeyName(id KeyID) string {
-	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
-	if err != nil {
-		return ""
-	}
-	k, _ := row.toKey(id)
-	return k.Name
-}

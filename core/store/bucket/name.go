@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -44,33 +43,3 @@ const MailKey = "granary-mail"
 // MailDirectory is the name of the bucket that holds the mail addresses. Only MailKey may create it, because
 // another owner could block the setup of mail or route mail to their own buckets.
 const MailDirectory = "mail"
-
-// Length limits of the fields of an access key, in bytes.
-const (
-	KeyIDMax     = 128
-	KeySecretMax = 128
-	KeyNameMax   = 128
-)
-
-// Validate checks the ID, secret and name of k, and reports all violations together.
-//
-// Errors: ErrInvalidKey.
-func (k Key) Validate() error {
-	var faults []error
-	check := func(ok bool, why string, most int) {
-		if !ok {
-			faults = append(faults, fmt.Errorf("access key %.40q: %w: %s %d", k.ID, ErrInvalidKey, why, most))
-		}
-	}
-	check(isPrintable(string(k.ID)) && !strings.ContainsAny(string(k.ID), "/,= ") && len(k.ID) <= KeyIDMax,
-		"the ID must be printable ASCII without spaces, '/', ',' or '=', with a length of 1 to", KeyIDMax)
-	check(isPrintable(k.Secret) && len(k.Secret) <= KeySecretMax,
-		"the secret must be printable ASCII, with a length of 1 to", KeySecretMax)
-	check(len(k.Name) <= KeyNameMax, "the length of the name in bytes must be at most", KeyNameMax)
-	return errors.Join(faults...)
-}
-
-// isPrintable reports whether s is non-empty and consists only of visible ASCII characters and spaces.
-func isPrintable(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
-}

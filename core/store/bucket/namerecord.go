@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
+	"granary/core/store/global"
 	"granary/core/store/table/replica"
 )
 
@@ -72,13 +73,13 @@ func (n nameRecord) orNewer(published nameRecord) nameRecord {
 
 // readPublishedRecord reconstructs the record of a bucket name from this node's rows.
 func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
-	row, err := readLocal(s, s.rows.buckets, name)
+	row, err := global.ReadLocal(s.global, s.rows.buckets, name)
 	n := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
 	b, live := row.toBucket(name, s.policies)
 	if err != nil || !live {
 		return n, err
 	}
-	lock, err := readLocal(s, s.rows.writeLocks, string(b.ID[:]))
+	lock, err := global.ReadLocal(s.global, s.rows.writeLocks, string(b.ID[:]))
 	n.WriteLock, n.Locked = lock.Count, lock.State != writesOpen
 	n.Versioning, n.Consumers, n.ObjectLock = lock.Versioning, lock.Consumers, b.ObjectLock != nil
 	return n, err
@@ -143,7 +144,7 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 			}
 			next.Stamp = stamp
 			if incarnation.Live {
-				next.Incarnation.Created = stampMillis(stamp)
+				next.Incarnation.Created = stamp.Time().UnixMilli()
 			}
 			decided = next
 			return codec.Seal(kindNameRecord, 1, next)
@@ -176,7 +177,7 @@ func (s *Store) readNameRecord(ctx context.Context, name string) (nameRecord, er
 // publishName writes a decided name record to the bucket's row: locally before it returns, and to the other
 // nodes in the background. If that fails, the sweep on a node that accepted the record publishes it later.
 func (s *Store) publishName(ctx context.Context, name string, n nameRecord) error {
-	known, err := readLocal(s, s.rows.buckets, name)
+	known, err := global.ReadLocal(s.global, s.rows.buckets, name)
 	if err != nil || known.Incarnation.Stamp >= n.Stamp {
 		return err
 	}
@@ -188,7 +189,7 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 		return err
 	}
 	s.group.Go("publish bucket", func(ctx context.Context) error {
-		if err := s.writeGlobal(ctx, name, row); err != nil {
+		if err := s.global.WriteEncoded(ctx, name, row); err != nil {
 			s.env.Debug("failed to publish a bucket name; the sweep will retry", "bucket", name, "err", err)
 		}
 		return nil
@@ -234,7 +235,7 @@ func (s *Store) publishAcceptedNames(ctx context.Context) error {
 	}
 	published := 0
 	for _, name := range names {
-		known, err := readLocal(s, s.rows.buckets, name)
+		known, err := global.ReadLocal(s.global, s.rows.buckets, name)
 		if err != nil {
 			return err
 		}

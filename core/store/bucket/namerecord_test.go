@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // One of two concurrent creations of a bucket succeeds, and the other fails with the appropriate error.
@@ -15,8 +16,8 @@ func TestOneCreatorWins(t *testing.T) {
 	contended := 0
 	for seed := range uint64(20) {
 		w := newTown(t, seed)
-		owners := []bucket.KeyID{"ann", "bob", "eve"}
-		var won []bucket.KeyID
+		owners := []identity.KeyID{"ann", "bob", "eve"}
+		var won []identity.KeyID
 		next := 0
 		errs := w.both([]int{0, 1, 2}, func(ctx context.Context, s *bucket.Store) error {
 			owner := owners[next]

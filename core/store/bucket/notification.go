@@ -8,6 +8,8 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt/outbound"
+	"granary/core/store/global"
+	"granary/core/store/identity"
 )
 
 // SetPrivateWebhook adds a private webhook to a bucket, or changes the events and filters of the one with the same
@@ -31,7 +33,7 @@ func (s *Store) SetPrivateWebhook(ctx context.Context, b Bucket, n NotificationR
 	if err := n.validate(); err != nil {
 		return n, err
 	}
-	n.Secret = s.newSecret()
+	n.Secret = identity.NewSecret(s.env)
 	err := s.changeRules(ctx, b, privateWebhooksSetting, privateFeeds, func(all []NotificationRule) []NotificationRule {
 		i := slices.IndexFunc(all, func(o NotificationRule) bool { return o.URL == n.URL })
 		if i < 0 {
@@ -107,7 +109,7 @@ func (s *Store) changeRules(ctx context.Context, b Bucket, list setting[ruleList
 	if err != nil || len(now.all())+len(next.Rules) == 0 {
 		return err
 	}
-	if err := writeRow(ctx, s, s.rows.buckets, b.Name, list.delta(row, stamp, next)); err != nil {
+	if err := global.Write(ctx, s.global, s.rows.buckets, b.Name, list.delta(row, stamp, next)); err != nil {
 		return err
 	}
 	return quorum.WrapPartialFailure(fmt.Sprintf("notifications of bucket %q", b.Name), s.SyncNotificationFeeds(ctx, b))

@@ -63,7 +63,7 @@ func (s *Store) checkOfflineRead(name string, margin time.Duration) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
-	row, err := s.buckets.readLocal(s, s.rows.buckets, name)
+	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,9 @@ package bucket
 import (
 	"context"
 	"fmt"
+
+	"granary/core/store/global"
+	"granary/core/store/identity"
 )
 
 func (q Quota) validate() error {
@@ -26,37 +29,24 @@ func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Qu
 	if change(&q); q.validate() != nil {
 		return Quota{}, q.validate()
 	}
-	return q, writeRow(ctx, s, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
+	return q, global.Write(ctx, s.global, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
 }
 
 // SetKeyQuota sets the limit on the total size of all buckets that an access key owns; 0 removes it.
 //
-// Errors: ErrInvalidQuota, ErrNoSuchKey, *quorum.Error.
-func (s *Store) SetKeyQuota(ctx context.Context, id KeyID, bytes int64) (Key, error) {
+// Errors: ErrInvalidQuota, identity.ErrNoSuchKey, *quorum.Error.
+func (s *Store) SetKeyQuota(ctx context.Context, id identity.KeyID, bytes int64) (identity.Key, error) {
 	if err := (Quota{Bytes: bytes}).validate(); err != nil {
-		return Key{}, err
+		return identity.Key{}, err
 	}
-	row, stamp, err := s.readKeyForChange(ctx, id)
-	if err != nil {
-		return Key{}, err
-	}
-	k, ok := row.toKey(id)
-	if !ok {
-		return Key{}, errMissing(id)
-	}
-	k.QuotaBytes = bytes
-	if err := k.validateIdentity(); err != nil {
-		return Key{}, err
-	}
-	return s.writeKey(ctx, k, row, stamp)
+	return s.SetQuotaBytes(ctx, id, bytes)
 }
 
 // KeyQuota returns the quota of an access key and, if it has a quota, the buckets that it owns, according to
 // this node's copy.
-func (s *Store) KeyQuota(id KeyID) (q Quota, owned []BucketID, err error) {
-	row, err := readLocal(s, s.rows.keys, string(id))
-	k, ok := row.toKey(id)
-	if err != nil || !ok || k.QuotaBytes == 0 {
+func (s *Store) KeyQuota(id identity.KeyID) (q Quota, owned []BucketID, err error) {
+	k, err := s.LocalKey(id)
+	if err != nil || k.QuotaBytes == 0 {
 		return q, nil, err
 	}
 	all, err := s.LocalBuckets()

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Every node sees the quotas of buckets and keys. A key's quota survives rotation and covers the buckets that
 // the key owns.
 func TestQuota(t *testing.T) {
 	w := newTown(t, 13)
-	var key bucket.Key
+	var key identity.Key
 	if err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		key, err = s.CreateKey(ctx, "anna", true)
 		return err
@@ -46,7 +47,7 @@ func TestQuota(t *testing.T) {
 		if err != nil || got != want {
 			t.Errorf("after two changes: %+v, %v, want %+v", got, err, want)
 		}
-		if _, err := s.SetKeyQuota(ctx, "GKX", 1); !errors.Is(err, bucket.ErrNoSuchKey) {
+		if _, err := s.SetKeyQuota(ctx, "GKX", 1); !errors.Is(err, identity.ErrNoSuchKey) {
 			t.Errorf("no such key: %v", err)
 		}
 		if _, err = s.SetKeyQuota(ctx, key.ID, 7); err == nil {

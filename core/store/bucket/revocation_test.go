@@ -10,46 +10,47 @@ import (
 
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // keyChange is one of the ways to write the row of an access key or a user.
 type keyChange struct {
 	name  string
-	apply func(ctx context.Context, s *bucket.Store, before bucket.Key) error
-	holds func(before, after bucket.Key) bool
+	apply func(ctx context.Context, s *bucket.Store, before identity.Key) error
+	holds func(before, after identity.Key) bool
 }
 
-func attributeChange(name string, change func(*bucket.Key), holds func(bucket.Key) bool) keyChange {
+func attributeChange(name string, change func(*identity.Key), holds func(identity.Key) bool) keyChange {
 	return keyChange{name,
-		func(ctx context.Context, s *bucket.Store, k bucket.Key) error { return update(ctx, s, k.ID, change) },
-		func(_, k bucket.Key) bool { return holds(k) }}
+		func(ctx context.Context, s *bucket.Store, k identity.Key) error { return update(ctx, s, k.ID, change) },
+		func(_, k identity.Key) bool { return holds(k) }}
 }
 
 var keyChanges = []keyChange{
-	attributeChange("revoke create-buckets", func(k *bucket.Key) { k.CreateBuckets = false },
-		func(k bucket.Key) bool { return !k.CreateBuckets }),
-	attributeChange("revoke enable-object-lock", func(k *bucket.Key) { k.EnableObjectLock = false },
-		func(k bucket.Key) bool { return !k.EnableObjectLock }),
-	attributeChange("revoke set-dates", func(k *bucket.Key) { k.SetDates = false },
-		func(k bucket.Key) bool { return !k.SetDates }),
-	attributeChange("disable", func(k *bucket.Key) { k.Disabled = true },
-		func(k bucket.Key) bool { return k.Disabled }),
-	{"set a quota", func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+	attributeChange("revoke create-buckets", func(k *identity.Key) { k.CreateBuckets = false },
+		func(k identity.Key) bool { return !k.CreateBuckets }),
+	attributeChange("revoke enable-object-lock", func(k *identity.Key) { k.EnableObjectLock = false },
+		func(k identity.Key) bool { return !k.EnableObjectLock }),
+	attributeChange("revoke set-dates", func(k *identity.Key) { k.SetDates = false },
+		func(k identity.Key) bool { return !k.SetDates }),
+	attributeChange("disable", func(k *identity.Key) { k.Disabled = true },
+		func(k identity.Key) bool { return k.Disabled }),
+	{"set a quota", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		_, err := s.SetKeyQuota(ctx, k.ID, 1)
 		return err
-	}, func(_, k bucket.Key) bool { return k.QuotaBytes == 1 }},
-	{"import with an expiry", func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+	}, func(_, k identity.Key) bool { return k.QuotaBytes == 1 }},
+	{"import with an expiry", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		k.Expires = k.Created.Add(time.Hour)
 		_, err := s.PutKey(ctx, k)
 		return err
-	}, func(_, k bucket.Key) bool { return !k.Expires.IsZero() }},
-	{"end sessions", func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+	}, func(_, k identity.Key) bool { return !k.Expires.IsZero() }},
+	{"end sessions", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		return s.EndSessions(ctx, k.ID)
-	}, func(old, k bucket.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret }},
-	{"rotate with an overlap", func(ctx context.Context, s *bucket.Store, k bucket.Key) error {
+	}, func(old, k identity.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret }},
+	{"rotate with an overlap", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		_, err := s.RotateKey(ctx, k.ID, time.Hour)
 		return err
-	}, func(old, k bucket.Key) bool { return k.Secret != old.Secret }},
+	}, func(old, k identity.Key) bool { return k.Secret != old.Secret }},
 }
 
 // concurrentChangesAllHold makes every ordered pair of changes through two nodes, so that both read the row before
@@ -58,9 +59,9 @@ func concurrentChangesAllHold(o *office) bool {
 	holds := true
 	for i, first := range keyChanges {
 		for _, second := range slices.Delete(slices.Clone(keyChanges), i, i+1) {
-			var before, after bucket.Key
+			var before, after identity.Key
 			o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-				before, err = s.PutKey(ctx, bucket.Key{CreateBuckets: true, EnableObjectLock: true, SetDates: true})
+				before, err = s.PutKey(ctx, identity.Key{CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 				return err
 			})
 			errs := o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
@@ -89,7 +90,7 @@ func TestStaleImportKeepsRotation(t *testing.T) {
 	o := newOffice(t, "")
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		_, err := s.RotateKey(ctx, o.key.ID, 0)
-		if _, err := s.PutKey(ctx, o.key); !errors.Is(err, bucket.ErrKeyExists) {
+		if _, err := s.PutKey(ctx, o.key); !errors.Is(err, identity.ErrKeyExists) {
 			t.Errorf("got %v, want ErrKeyExists", err)
 		}
 		return err
@@ -102,9 +103,9 @@ func withheldClaimsGainNothing(o *office) bool {
 	type claims = map[string]any
 	const address, other = "a@example.org", "b@example.org"
 	byTeam, byAddress := map[string]string{"team": "x"}, map[string]string{"email": address}
-	const group bucket.KeyID = "group/contractors"
+	const group identity.KeyID = "group/contractors"
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.CreateIdentity(ctx, bucket.Key{ID: group, Policy: `{"Statement":[
+		_, err := s.CreateIdentity(ctx, identity.Key{ID: group, Policy: `{"Statement":[
 			{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/by-group"},
 			{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/*/by-group"}]}`})
 		return err
@@ -134,7 +135,7 @@ func withheldClaimsGainNothing(o *office) bool {
 			claims{"email": other, "email_verified": false}, false, true},
 		{map[string]string{"phone_number": "1"}, claims{"phone_number": "1"}, false, true},
 	} {
-		o.change(group, func(k *bucket.Key) { k.Trust = []bucket.TrustRule{{Issuer: issuer, Claims: c.rule}} })
+		o.change(group, func(k *identity.Key) { k.Trust = []identity.TrustRule{{Issuer: issuer, Claims: c.rule}} })
 		name := fmt.Sprint("person", i)
 		c.claims["sub"], c.claims["groups"] = name, "staff"
 		o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
@@ -142,7 +143,7 @@ func withheldClaimsGainNothing(o *office) bool {
 			return err
 		})
 
-		session := o.session(o.user, bucket.Session{Use: bucket.UseS3, Rule: o.rule})
+		session := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
 		mayRead := func(key string) bool {
 			return o.decide(session, o.home, policy.Request{Action: "s3:GetObject", Object: key}).Allowed
 		}
@@ -161,7 +162,7 @@ func TestDenyOfAssumeRoleEndsSessions(t *testing.T) {
 	o := newOffice(t, "")
 	session := o.assumeRole()
 	for _, condition := range []string{``, `"NotIpAddress":{"aws:SourceIp":"192.0.2.1"}`} {
-		o.change(anna, func(k *bucket.Key) {
+		o.change(anna, func(k *identity.Key) {
 			k.Policy = `{"Statement":{"Effect":"Deny","Action":"sts:*","Resource":"*","Condition":{` + condition + `}}}`
 		})
 		if d := o.decide(session, o.home, readHome); d.Allowed != (condition != "") {
@@ -178,7 +179,7 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 	o := newOffice(t, "")
 	var entries []bucket.BackupEntry
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.PutKey(ctx, bucket.Key{ID: "scanner", Secret: "secret"})
+		_, err := s.PutKey(ctx, identity.Key{ID: "scanner", Secret: "secret"})
 		if err = errors.Join(err, s.DeleteKey(ctx, "scanner"), s.DeleteKey(ctx, anna)); err == nil {
 			entries, err = s.BackupConfig(ctx)
 		}
@@ -202,7 +203,7 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 		}
 
 		// An operator may reuse the name, and a repeated restore leaves that user alone.
-		_, err := s.CreateIdentity(ctx, bucket.Key{ID: anna})
+		_, err := s.CreateIdentity(ctx, identity.Key{ID: anna})
 		if err = errors.Join(err, restore(ctx, s)); err == nil {
 			_, err = s.Key(ctx, anna)
 		}

@@ -12,6 +12,8 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/store/global"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -20,10 +22,10 @@ var kindBucket = codec.Register(0x50, 1, "bucket row")
 
 // bucketIncarnation is the latest creation or deletion of a bucket name.
 type bucketIncarnation struct {
-	Live    bool   `cbor:"1,keyasint,omitempty"`
-	ID      []byte `cbor:"2,keyasint,omitempty"`
-	Owner   KeyID  `cbor:"3,keyasint,omitempty"`
-	Created int64  `cbor:"4,keyasint,omitempty"` // Unix milliseconds
+	Live    bool           `cbor:"1,keyasint,omitempty"`
+	ID      []byte         `cbor:"2,keyasint,omitempty"`
+	Owner   identity.KeyID `cbor:"3,keyasint,omitempty"`
+	Created int64          `cbor:"4,keyasint,omitempty"` // Unix milliseconds
 }
 
 func (l bucketIncarnation) equal(o bucketIncarnation) bool {
@@ -40,9 +42,9 @@ const (
 // bucketRow is a row of the bucket table. Its sort key is the bucket name. Grants and settings belong to the
 // latest incarnation and are discarded with it, regardless of their timestamps.
 type bucketRow struct {
-	Incarnation crdt.LWW[bucketIncarnation]      `cbor:"1,keyasint"`
-	Grants      crdt.Map[KeyID, crdt.LWW[uint8]] `cbor:"2,keyasint"`
-	CORS        crdt.LWW[cors.Rules]             `cbor:"3,keyasint,omitzero"`
+	Incarnation crdt.LWW[bucketIncarnation]               `cbor:"1,keyasint"`
+	Grants      crdt.Map[identity.KeyID, crdt.LWW[uint8]] `cbor:"2,keyasint"`
+	CORS        crdt.LWW[cors.Rules]                      `cbor:"3,keyasint,omitzero"`
 	// Consistency is the default consistency level of requests.
 	Consistency crdt.LWW[table.Consistency] `cbor:"4,keyasint,omitzero"`
 	// Policy is the bucket policy's original JSON document, or empty.
@@ -92,8 +94,8 @@ func (b bucketRow) Join(o bucketRow) bucketRow {
 	return out
 }
 
-// maxStamp returns the newest timestamp in the row, which an update must exceed.
-func (b bucketRow) maxStamp() hlc.Stamp {
+// MaxStamp returns the newest timestamp in the row, which an update must exceed.
+func (b bucketRow) MaxStamp() hlc.Stamp {
 	newest := b.Incarnation.Stamp
 	for _, s := range allSettings {
 		newest = max(newest, s.stamp(&b))
@@ -104,14 +106,14 @@ func (b bucketRow) maxStamp() hlc.Stamp {
 	return newest
 }
 
-func (b bucketRow) toBucket(name string, cache *policyCache) (Bucket, bool) {
+func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, bool) {
 	incarnation := b.Incarnation.Value
 	if !incarnation.Live || len(incarnation.ID) != len(BucketID{}) {
 		return Bucket{}, false
 	}
 	out := Bucket{ID: BucketID(incarnation.ID), Name: name, Owner: incarnation.Owner,
 		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
-		Consistency: b.Consistency.Value, Policy: cache.load(name, b.Policy.Value),
+		Consistency: b.Consistency.Value, Policy: cache.Load(name, b.Policy.Value),
 		PublicAccessBlock: b.PublicAccessBlock.Value, OfflineReads: b.OfflineReads.Value,
 		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
@@ -144,41 +146,29 @@ func (g Grant) permissionBits() (b uint8) {
 	return b
 }
 
-// Tables holds the replicated tables of buckets, access keys, write locks, files, admin tokens, shared
-// webhooks and identity providers.
+// Tables holds the replicated tables of buckets, write locks, files and shared webhooks, and those of package
+// identity.
 type Tables struct {
+	identities *identity.Tables
 	buckets    *replica.Table[bucketRow]
-	keys       *replica.Table[keyRow]
 	writeLocks *replica.Table[writeLockRow]
 	files      *replica.Table[fileRow]
-	tokens     *replica.Table[tokenRow]
 	webhooks   *replica.Table[webhookRow]
-	providers  *replica.Table[providerRow]
 }
 
 // RegisterTables adds this package's tables to a node's registry.
 func RegisterTables(r *replica.Registry) *Tables {
 	return &Tables{
+		identities: identity.RegisterTables(r),
 		buckets: replica.Register(r, replica.TableDef[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
-			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.maxStamp}),
-		keys: replica.Register(r, replica.TableDef[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
-			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.maxStamp}),
+			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp}),
 		writeLocks: replica.Register(r, replica.TableDef[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
 			Kind: kindWriteLock, Version: 1,
 			PKLen: 1, Global: true, Join: writeLockRow.Join}),
 		files: replica.Register(r, replica.TableDef[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
-			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.maxStamp}),
-		tokens: replica.Register(r, replica.TableDef[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
-			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
-			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
+			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.MaxStamp}),
 		webhooks: replica.Register(r, replica.TableDef[webhookRow]{ID: replica.Webhook, Name: "webhook",
-			Kind: kindWebhook, Version: 1, PKLen: 1, Global: true, Join: webhookRow.Join, Stamp: webhookRow.maxStamp}),
-		providers: replica.Register(r, replica.TableDef[providerRow]{ID: replica.Provider, Name: "provider",
-			Kind: kindProvider, Version: 1, PKLen: 1, Global: true, Join: providerRow.Join,
-			Stamp: providerRow.maxStamp}),
+			Kind: kindWebhook, Version: 1, PKLen: 1, Global: true, Join: webhookRow.Join, Stamp: webhookRow.MaxStamp}),
 	}
 }
-
-// stampMillis converts an HLC timestamp to Unix milliseconds, the unit in which rows store times.
-func stampMillis(s hlc.Stamp) int64 { return s.Time().UnixMilli() }

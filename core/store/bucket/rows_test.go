@@ -3,7 +3,6 @@ package bucket
 import (
 	"errors"
 	"flag"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -16,6 +15,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/store/identity"
 )
 
 // init asks for more random cases than rapid's default; -rapid.checks on the command line still wins.
@@ -33,11 +33,11 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 		if rapid.Bool().Draw(t, "live") {
 			id := BucketID{1, 2, 3}
 			row.Incarnation.Value = bucketIncarnation{Live: true, ID: id[:],
-				Owner: KeyID(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "owner"))}
+				Owner: identity.KeyID(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "owner"))}
 		}
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "grants") {
-		key := KeyID(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key"))
+		key := identity.KeyID(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key"))
 		row.Grants = row.Grants.JoinKey(key, crdt.LWW[uint8]{Stamp: drawStamp(t),
 			Value: uint8(rapid.IntRange(0, 7).Draw(t, "bits"))})
 	}
@@ -80,21 +80,6 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 
 func TestBucketRowLaws(t *testing.T) { crdttest.CheckLaws(t, rapid.Custom(drawBucketRow)) }
 
-func TestKeyRowLaws(t *testing.T) {
-	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) (row keyRow) {
-		if rapid.Bool().Draw(t, "written") {
-			row.State = crdt.LWW[keyState]{Stamp: drawStamp(t),
-				Value: keyState{Live: rapid.Bool().Draw(t, "live"),
-					Secret: rapid.SampledFrom([]string{"", "s", "t"}).Draw(t, "secret")}}
-			row.Generation = rapid.Uint64Range(0, 2).Draw(t, "generation")
-			row.SignedOut = rapid.Int64Range(0, 2).Draw(t, "signed out")
-			row.SecretRevoked = drawStamp(t)
-			row.Settings.CreateBuckets = crdt.LWW[bool]{Stamp: drawStamp(t), Value: rapid.Bool().Draw(t, "creates")}
-		}
-		return row
-	}))
-}
-
 func TestWriteLockRowLaws(t *testing.T) {
 	crdttest.CheckLaws(t, rapid.Custom(func(t *rapid.T) writeLockRow {
 		return writeLockRow{Count: uint64(rapid.IntRange(0, 3).Draw(t, "count")),
@@ -112,7 +97,7 @@ func TestFormerIncarnation(t *testing.T) {
 		if ok != row.Incarnation.Value.Live {
 			t.Fatalf("live %v: %v", ok, row)
 		}
-		if s := row.maxStamp(); row.Incarnation.Stamp > s || row.CORS.Stamp > s {
+		if s := row.MaxStamp(); row.Incarnation.Stamp > s || row.CORS.Stamp > s {
 			t.Fatalf("stamp %d of %+v", s, row)
 		}
 		if !ok {
@@ -126,7 +111,7 @@ func TestFormerIncarnation(t *testing.T) {
 				want = bucketRow{Grants: want.Grants.Join(r.Grants), CORS: want.CORS.Join(r.CORS)}
 			}
 		}
-		last := KeyID("")
+		last := identity.KeyID("")
 		for _, g := range shown.Grants {
 			if lww, _ := want.Grants.Get(g.Key); g.permissionBits() == 0 || g.permissionBits() != lww.Value ||
 				g.Key <= last {
@@ -177,25 +162,4 @@ func FuzzCheckName(f *testing.F) {
 			t.Errorf("%q: %v", name, err)
 		}
 	})
-}
-
-func TestKeyValidate(t *testing.T) {
-	good := Key{ID: "GK0123", Secret: "secret+/=", Name: "for backups"}
-	if err := good.Validate(); err != nil {
-		t.Error(err)
-	}
-	for _, bad := range []Key{{ID: "GK", Secret: ""}, {Secret: "s"}, {ID: "a/b", Secret: "s"},
-		{ID: "a b", Secret: "s"},
-		{ID: "a\n", Secret: "s"}, {ID: KeyID(strings.Repeat("a", KeyIDMax+1)), Secret: "s"},
-		{ID: "a", Secret: strings.Repeat("s", KeySecretMax+1)}, {ID: "a", Secret: "s",
-			Name: strings.Repeat("n", KeyNameMax+1)}} {
-		if err := bad.Validate(); !errors.Is(err, ErrInvalidKey) || strings.Contains(err.Error(), "sss") {
-			t.Errorf("%#v: %v", bad, err)
-		}
-	}
-	for _, format := range []string{"%v", "%+v", "%#v", "%s"} {
-		if s := fmt.Sprintf(format, good); strings.Contains(s, "secret") {
-			t.Errorf("%s tells the secret: %s", format, s)
-		}
-	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
+	"granary/core/store/global"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -19,11 +21,11 @@ var ErrRevoked = errors.New("authorization was revoked while the request was run
 
 // RequestAuthorization records the credentials and the bucket under which a running request was allowed.
 type RequestAuthorization struct {
-	Caller *Caller // nil if the request is anonymous
+	Caller *identity.Caller // nil if the request is anonymous
 	Bucket Bucket
 	Writes bool
 	// Allowed reports whether the request is still allowed for the current state of its caller and bucket.
-	Allowed func(*Caller, *Bucket) bool
+	Allowed func(*identity.Caller, *Bucket) bool
 	// Abort, if not nil, interrupts the request's I/O with its client. It may be called more than once.
 	Abort func()
 }
@@ -143,13 +145,13 @@ func (c *revocationCheck) checkRequest(r *runningRequest) error {
 
 // isRevoked reports whether a request's caller or its permission on the bucket has been revoked.
 func (c *revocationCheck) isRevoked(r *runningRequest) bool {
-	caller, ok := c.s.recheckCaller(r.Caller)
+	caller, ok := c.s.RecheckCaller(r.Caller)
 	if !ok {
 		return true
 	}
 	b, seen := c.buckets[r.Bucket.Name]
 	if !seen {
-		row, err := readLocal(c.s, c.s.rows.buckets, r.Bucket.Name)
+		row, err := global.ReadLocal(c.s.global, c.s.rows.buckets, r.Bucket.Name)
 		if known, ok := row.toBucket(r.Bucket.Name, c.s.policies); ok && err == nil {
 			b = &known
 		}

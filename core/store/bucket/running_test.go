@@ -8,17 +8,18 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // A panic while one request is checked or aborted ends that request, and the same pass checks the others.
 func TestPanicAbortsOnlyItsRequest(t *testing.T) {
 	w := newTown(t, 15)
 	w.run(5 * time.Second)
-	answer := func(allowed bool) func(*bucket.Caller, *bucket.Bucket) bool {
-		return func(*bucket.Caller, *bucket.Bucket) bool { return allowed }
+	answer := func(allowed bool) func(*identity.Caller, *bucket.Bucket) bool {
+		return func(*identity.Caller, *bucket.Bucket) bool { return allowed }
 	}
 	requests := []bucket.RequestAuthorization{
-		{Allowed: func(*bucket.Caller, *bucket.Bucket) bool { panic(rt.InjectedPanic("check")) }},
+		{Allowed: func(*identity.Caller, *bucket.Bucket) bool { panic(rt.InjectedPanic("check")) }},
 		{Allowed: answer(false), Abort: func() { panic(rt.InjectedPanic("abort")) }},
 		{Allowed: answer(false)},
 		{Allowed: answer(true)},

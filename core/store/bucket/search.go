@@ -4,15 +4,16 @@ import (
 	"bytes"
 	"errors"
 
+	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 )
 
 // SearchQuery is a filter for listing buckets. Empty fields match every bucket.
 type SearchQuery struct {
-	From  string // lowest name to return
-	Text  string // substring of the name
-	Key   KeyID  // access key that must have a grant or be named in the policy
-	Limit int    // maximum number of results; at least 1
+	From  string         // lowest name to return
+	Text  string         // substring of the name
+	Key   identity.KeyID // access key that must have a grant or be named in the policy
+	Limit int            // maximum number of results; at least 1
 }
 
 // Search returns the matching buckets from this node's copy, sorted by name. It decodes only rows that can

@@ -30,7 +30,7 @@ func TestEverySettingIsDeclared(t *testing.T) {
 			if !reflect.DeepEqual(empty.Join(row), row) || !reflect.DeepEqual(row.Join(empty), row) {
 				t.Error("Join loses the setting: declare it in settings.go")
 			}
-			if got, want := row.maxStamp() == stamp, field.Name != "Versioning"; got != want {
+			if got, want := row.MaxStamp() == stamp, field.Name != "Versioning"; got != want {
 				t.Errorf("counts for the row's timestamp: %v, want %v", got, want)
 			}
 			if b, _ := row.toBucket("name", nil); reflect.DeepEqual(b, defaults) {

@@ -6,34 +6,22 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
+	"granary/core/store/global"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
-
-// confirmRate limits the quorum confirmations of lookup misses, per second and kind of lookup, for
-// unauthenticated requests such as those with an unknown key and CORS preflights. A single client address may
-// use half of the rate. All file lookups count as one address.
-const confirmRate = 40
-
-// FeatureGate reports which features all nodes of the cluster support. *membership.Cluster implements it.
-type FeatureGate interface {
-	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
-	RequireFeatureLevel(membership.FeatureLevel) error
-}
 
 // Config holds the dependencies of a Store. All fields are required.
 type Config struct {
@@ -43,31 +31,30 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
-	Cluster   FeatureGate
+	Cluster   identity.FeatureGate
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
 	// CheckStorageClasses fails while some nodes would drop default storage classes and lifecycle transitions.
 	CheckStorageClasses func() error
 }
 
-// Store is a node's interface to buckets, access keys, grants and tokens. It is safe for concurrent use.
+// Store is a node's interface to buckets and grants. It includes the identity store, because every endpoint needs
+// both to authorize a request. It is safe for concurrent use.
 type Store struct {
+	*identity.Store
+
+	global     *global.Client
 	env        rt.Env
 	tables     *table.Tables
 	rows       *Tables
 	registers  *paxos.Registers
 	clock      *hlc.Clock
 	group      *rt.Group
-	limiter    *limit.Limiter
-	cluster    FeatureGate
-	policies   *policyCache
-	limits     *policyCache // separate, because any client can fill it with session policies
+	policies   *global.PolicyCache
 	deletion   []DeletionStep
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
 	running    runningRequests
-	buckets    *rowCache[bucketRow]
-	keys       *rowCache[keyRow]
-	providers  *rowCache[providerRow]
+	buckets    *global.RowCache[bucketRow]
 
 	checkStorageClasses func() error
 }
@@ -76,128 +63,22 @@ type Store struct {
 func New(c Config) *Store {
 	tables, rows := c.Tables, c.Rows
 	s := &Store{env: c.Env, tables: tables, rows: rows, registers: c.Registers, clock: c.Clock,
-		buckets: newRowCache[bucketRow](c.Env), keys: newRowCache[keyRow](c.Env),
+		buckets: global.NewRowCache[bucketRow](c.Env), global: global.NewClient(c.Env, tables, c.Clock),
 		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, deletion: c.DeletionSteps,
-		limiter:  limit.NewLimiter(c.Env, confirmRate, time.Second),
-		policies: newPolicyCache(c.Env), limits: newPolicyCache(c.Env), providers: newRowCache[providerRow](c.Env),
-		cluster: c.Cluster}
+		policies: global.NewPolicyCache(c.Env)}
 	s.checkStorageClasses = c.CheckStorageClasses
-	tables.RegisterFetch("bucket", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
-		return singleRow(rows.buckets.GetRow(r, name))
-	})
-	tables.RegisterFetch("key", func(r *replica.Reader, id []byte) ([]replica.Row, error) {
-		return singleRow(rows.keys.GetRow(r, id))
-	})
-	tables.RegisterFetch("webhook", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
-		return singleRow(rows.webhooks.GetRow(r, name))
-	})
-	tables.RegisterFetch("provider", func(r *replica.Reader, issuer []byte) ([]replica.Row, error) {
-		return singleRow(rows.providers.GetRow(r, issuer))
-	})
-	tables.RegisterFetch("file", func(r *replica.Reader, name []byte) ([]replica.Row, error) {
-		return singleRow(rows.files.GetRow(r, name))
-	})
+	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
+		Clock: c.Clock, Cluster: c.Cluster, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets})
+	global.RegisterFetch(s.global, rows.buckets, "bucket")
+	global.RegisterFetch(s.global, rows.webhooks, "webhook")
+	global.RegisterFetch(s.global, rows.files, "file")
 	return s
-}
-
-func singleRow(row replica.Row, ok bool, err error) ([]replica.Row, error) {
-	if !ok || err != nil {
-		return nil, err
-	}
-	return []replica.Row{row}, nil
-}
-
-// readLocal reads a row of a global table from this node's copy. It returns the zero value if the row is
-// missing.
-func readLocal[T any](s *Store, t *replica.Table[T], sort string) (v T, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		v, _, err = t.Get(r, []byte(sort))
-		return err
-	})
-	return v, err
-}
-
-// rowCache caches the decoded form of rows that every request reads. An entry is valid as long as the stored
-// row has the same bytes.
-type rowCache[T any] struct {
-	lock  rt.Locker
-	rows  map[string]cachedRow[T]
-	bytes int // of all entries added since the cache was last cleared
-}
-
-type cachedRow[T any] struct {
-	value []byte
-	row   T // shared; must not be modified
-}
-
-const (
-	// rowCacheBytesMax limits the size of a rowCache. It holds UsersMax typical users with an access key each.
-	rowCacheBytesMax = 16 << 20
-	// cacheEntryBytes estimates the memory of a cache entry apart from its text.
-	cacheEntryBytes = 512
-)
-
-func newRowCache[T any](env rt.Env) *rowCache[T] {
-	return &rowCache[T]{lock: env.NewLock(), rows: map[string]cachedRow[T]{}}
-}
-
-// readLocal reads a row of a global table from this node's copy, through the cache. The caller must not
-// modify the result.
-func (d *rowCache[T]) readLocal(s *Store, t *replica.Table[T], sort string) (v T, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		row, ok, err := t.GetRow(r, []byte(sort))
-		if !ok || err != nil {
-			return err
-		}
-		d.lock.Lock()
-		defer d.lock.Unlock()
-		known, ok := d.rows[sort]
-		if !ok || !bytes.Equal(known.value, row.Value) {
-			if known.row, err = t.Decode(row.Value); err != nil {
-				return err
-			}
-			size := len(row.Value) + cacheEntryBytes
-			if d.bytes += size; d.bytes > rowCacheBytesMax {
-				clear(d.rows)
-				d.bytes = size
-			}
-			known.value = bytes.Clone(row.Value)
-			d.rows[sort] = known
-		}
-		v = known.row
-		return nil
-	})
-	return v, err
-}
-
-// timestampedRow is implemented by rows that can report their newest timestamp.
-type timestampedRow interface{ maxStamp() hlc.Stamp }
-
-// readQuorum reads a row of a global table from a quorum of the voters.
-func readQuorum[T any](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T, err error) {
-	f, err := s.tables.FetchGlobal(ctx, fetch, []byte(sort), fmt.Sprintf("%s %q", fetch, sort))
-	if err != nil {
-		return v, err
-	}
-	defer f.Close()
-	v, _, err = table.DecodeRow(f, t, []byte(sort))
-	return v, err
-}
-
-// readForChange reads a row of a global table from a quorum, and also returns a timestamp above all
-// timestamps in the row, so that an update wins despite clock skew.
-func readForChange[T timestampedRow](ctx context.Context, s *Store, t *replica.Table[T], fetch, sort string) (v T,
-	stamp hlc.Stamp, err error) {
-	if v, err = readQuorum(ctx, s, t, fetch, sort); err == nil {
-		stamp, err = s.clock.NowAfter(ctx, v.maxStamp())
-	}
-	return v, stamp, err
 }
 
 // readBucketForChange is like readForChange, but for a bucket that must exist. It falls back to the name's
 // register, because the row of a new bucket may not have reached a quorum yet.
 func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow, hlc.Stamp, error) {
-	row, stamp, err := readForChange(ctx, s, s.rows.buckets, "bucket", name)
+	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.buckets, "bucket", name)
 	if _, ok := row.toBucket(name, s.policies); ok || err != nil {
 		return row, stamp, err
 	}
@@ -209,7 +90,7 @@ func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow
 	if _, ok := row.toBucket(name, s.policies); !ok {
 		return row, stamp, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 	}
-	stamp, err = s.clock.NowAfter(ctx, row.maxStamp())
+	stamp, err = s.clock.NowAfter(ctx, row.MaxStamp())
 	return row, stamp, err
 }
 
@@ -224,7 +105,7 @@ func (s *Store) ByName(ctx context.Context, name string) (Bucket, error) {
 // CORS returns a bucket's CORS rules for an unauthenticated request. The quorum read that confirms that a
 // bucket does not exist is rate limited.
 func (s *Store) CORS(ctx context.Context, name string) (cors.Rules, error) {
-	b, err := s.findBucket(ctx, name, func() error { return s.rateLimitLookupMiss(ctx, "bucket", name) })
+	b, err := s.findBucket(ctx, name, func() error { return s.global.AdmitLookupMiss(ctx, "bucket", name) })
 	return b.CORS, err
 }
 
@@ -243,7 +124,7 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
-	row, err := s.buckets.readLocal(s, s.rows.buckets, name)
+	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
 	if err != nil {
 		return Bucket{}, err
 	}
@@ -264,27 +145,12 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 	return b, nil
 }
 
-// rateLimitLookupMiss limits how often unauthenticated requests for unknown names may trigger a quorum read.
-// It returns quorum.ErrUnavailable if the limit is exceeded.
-func (s *Store) rateLimitLookupMiss(ctx context.Context, kind, name string) error {
-	_, ok := s.limiter.Reserve(kind+" for "+limit.ClientFrom(ctx).Address, 2, 0)
-	if ok {
-		_, ok = s.limiter.Reserve(kind, 1, 0)
-	}
-	if ok {
-		return nil
-	}
-	s.env.Count("confirmations_refused_total", 1)
-	return fmt.Errorf("%s %.40q: %w: too many requests for unknown names, try again in a second", kind, name,
-		quorum.ErrUnavailable)
-}
-
 // Create creates a bucket and grants owner all permissions. The bucket gets a new ID, so it contains nothing
 // from an earlier bucket with the same name. Cost: two round trips.
 //
 // Errors: ErrInvalidName; ErrBucketOwned, returned together with the bucket; ErrBucketExists; *quorum.Error,
 // which matches quorum.ErrUnknown if the bucket may have been created.
-func (s *Store) Create(ctx context.Context, name string, owner KeyID) (Bucket, error) {
+func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (Bucket, error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
@@ -373,7 +239,7 @@ func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
 // ChangeGrant applies change to an access key's grant on a bucket, as read from a quorum, and returns the
 // updated bucket. A grant without permissions is removed. Concurrent updates for the same key are resolved by
 // last writer wins. Cost: two round trips.
-func (s *Store) ChangeGrant(ctx context.Context, name string, key KeyID, change func(*Grant)) (Bucket, error) {
+func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*Grant)) (Bucket, error) {
 	row, stamp, err := s.readBucketForChange(ctx, name)
 	if err != nil {
 		return Bucket{}, err
@@ -381,9 +247,9 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key KeyID, change 
 	b, _ := row.toBucket(name, s.policies)
 	g, _ := b.Grant(key)
 	change(&g)
-	delta := bucketRow{Incarnation: row.Incarnation, Grants: crdt.Map[KeyID, crdt.LWW[uint8]]{}.JoinKey(key,
+	delta := bucketRow{Incarnation: row.Incarnation, Grants: crdt.Map[identity.KeyID, crdt.LWW[uint8]]{}.JoinKey(key,
 		crdt.LWW[uint8]{Stamp: stamp, Value: g.permissionBits()})}
-	if err := writeRow(ctx, s, s.rows.buckets, name, delta); err != nil {
+	if err := global.Write(ctx, s.global, s.rows.buckets, name, delta); err != nil {
 		return Bucket{}, err
 	}
 	b, _ = row.Join(delta).toBucket(name, s.policies)
@@ -467,13 +333,13 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 		if slices.Contains(known, id) {
 			continue
 		}
-		_, err := s.Key(ctx, KeyID(id))
-		if errors.Is(err, ErrNoSuchKey) && CheckIdentityName(id) == nil {
-			if _, asUser := s.Key(ctx, UserID(id)); !errors.Is(asUser, ErrNoSuchKey) {
+		_, err := s.Key(ctx, identity.KeyID(id))
+		if errors.Is(err, identity.ErrNoSuchKey) && identity.CheckIdentityName(id) == nil {
+			if _, asUser := s.Key(ctx, identity.UserID(id)); !errors.Is(asUser, identity.ErrNoSuchKey) {
 				err = asUser
 			}
 		}
-		if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrKeyExpired) {
+		if errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired) {
 			return fmt.Errorf("%w: Principal: %w", policy.ErrMalformed, err)
 		} else if err != nil {
 			return err
@@ -509,7 +375,7 @@ func (s *Store) changeSettings(ctx context.Context, b Bucket, set func(*bucketRo
 	}
 	delta := bucketRow{Incarnation: row.Incarnation}
 	set(&delta, stamp)
-	return writeRow(ctx, s, s.rows.buckets, b.Name, delta)
+	return global.Write(ctx, s.global, s.rows.buckets, b.Name, delta)
 }
 
 // LocalBuckets returns the buckets in this node's copy, sorted by name.
@@ -525,10 +391,10 @@ func (s *Store) LocalBuckets() (buckets []Bucket, err error) {
 	return buckets, err
 }
 
-// BucketsVisibleTo returns the buckets that a caller can see, sorted by name; see Caller.CanSee.
+// BucketsVisibleTo returns the buckets that a caller can see, sorted by name; see Bucket.IsVisibleTo.
 //
 // Errors: *quorum.Error. Cost: no round trip while this node holds its lease.
-func (s *Store) BucketsVisibleTo(ctx context.Context, c *Caller) ([]Bucket, error) {
+func (s *Store) BucketsVisibleTo(ctx context.Context, c *identity.Caller) ([]Bucket, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, fmt.Errorf("list of buckets: %w", err)
 	}
@@ -538,7 +404,7 @@ func (s *Store) BucketsVisibleTo(ctx context.Context, c *Caller) ([]Bucket, erro
 	}
 	var visible []Bucket
 	for _, b := range all {
-		if c.CanSee(&b) {
+		if b.IsVisibleTo(c) {
 			visible = append(visible, b)
 		}
 	}
@@ -552,31 +418,11 @@ func (s *Store) BucketsVisibleTo(ctx context.Context, c *Caller) ([]Bucket, erro
 func (s *Store) AwaitLease(ctx context.Context) error { return s.tables.AwaitLease(ctx) }
 
 // Grant returns an access key's grant on the bucket. ok is false if the key has no grant.
-func (b Bucket) Grant(id KeyID) (g Grant, ok bool) {
+func (b Bucket) Grant(id identity.KeyID) (g Grant, ok bool) {
 	for _, g := range b.Grants {
 		if g.Key == id {
 			return g, true
 		}
 	}
 	return Grant{Key: id}, false
-}
-
-func writeRow[T any](ctx context.Context, s *Store, t *replica.Table[T], sort string, v T) error {
-	row, err := t.EncodeRow([]byte(sort), v)
-	if err != nil {
-		return err
-	}
-	if err := s.writeGlobal(ctx, sort, row); err != nil {
-		return err
-	}
-	// Apply the row locally too, so that later requests to this node see the change even if it was not part
-	// of the quorum.
-	return s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row})
-}
-
-// writeGlobal sends a row of a global table to all nodes, and waits for a write quorum of the voters.
-func (s *Store) writeGlobal(ctx context.Context, subject string, row replica.Row) error {
-	_, err := s.tables.WriteOne(ctx, table.Write{Subject: fmt.Sprintf("%q", subject), PK: replica.GlobalPK(),
-		Global: true, Items: []table.WriteItem{{With: []replica.Row{row}}}})
-	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/testtier"
 	"granary/sim/world"
@@ -60,7 +61,7 @@ func (w *town) both(nodes []int, f func(ctx context.Context, s *bucket.Store) er
 	return errs
 }
 
-func (w *town) create(i int, name string, owner bucket.KeyID) (b bucket.Bucket, err error) {
+func (w *town) create(i int, name string, owner identity.KeyID) (b bucket.Bucket, err error) {
 	w.t.Helper()
 	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		b, err = s.Create(ctx, name, owner)
@@ -104,11 +105,11 @@ func (w *town) isolate(i int) {
 }
 
 // callerOf returns the caller for an access key ID, or the anonymous caller for an empty one.
-func callerOf[ID ~string](id ID) *bucket.Caller {
+func callerOf[ID ~string](id ID) *identity.Caller {
 	if id == "" {
 		return nil
 	}
-	return bucket.NewCaller(bucket.Key{ID: bucket.KeyID(id)})
+	return identity.NewCaller(identity.Key{ID: identity.KeyID(id)})
 }
 
 func TestBuckets(t *testing.T) {
@@ -149,7 +150,7 @@ func TestBuckets(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.run(time.Second)
-		visible := func(i int, key bucket.KeyID) (n int) {
+		visible := func(i int, key identity.KeyID) (n int) {
 			err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
 				list, err := s.BucketsVisibleTo(ctx, callerOf(key))
 				n = len(list)
@@ -248,7 +249,7 @@ func TestCatchUp(t *testing.T) {
 	}
 	w.Boot(w.Machines[2])
 	w.run(time.Second)
-	known := func(i int) (keys []bucket.Key) {
+	known := func(i int) (keys []identity.Key) {
 		keys, err := w.Machines[i].Node.Buckets().Keys()
 		if err != nil {
 			t.Fatal(err)
@@ -256,7 +257,7 @@ func TestCatchUp(t *testing.T) {
 		return keys
 	}
 	w.run(30 * time.Second)
-	var have, want []bucket.Key
+	var have, want []identity.Key
 	if err := w.on(2, func(context.Context, *bucket.Store) error {
 		have = known(2)
 		return nil
@@ -281,7 +282,7 @@ func TestCatchUp(t *testing.T) {
 
 func TestKeys(t *testing.T) {
 	w := newTown(t, 7)
-	var key bucket.Key
+	var key identity.Key
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		key, err = s.CreateKey(ctx, "mine", true)
 		return err
@@ -307,18 +308,18 @@ func TestKeys(t *testing.T) {
 	}
 	w.run(time.Second)
 	for i := range 3 {
-		if err := w.on(i, get); !errors.Is(err, bucket.ErrNoSuchKey) {
+		if err := w.on(i, get); !errors.Is(err, identity.ErrNoSuchKey) {
 			t.Errorf("revoked, node %d: %v", i, err)
 		}
 	}
-	if err := w.on(2, revoke); !errors.Is(err, bucket.ErrNoSuchKey) {
+	if err := w.on(2, revoke); !errors.Is(err, identity.ErrNoSuchKey) {
 		t.Errorf("revoked twice: %v", err)
 	}
 	bad := func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.PutKey(ctx, bucket.Key{ID: "x"})
+		_, err := s.PutKey(ctx, identity.Key{ID: "x"})
 		return err
 	}
-	if err := w.on(2, bad); !errors.Is(err, bucket.ErrInvalidKey) {
+	if err := w.on(2, bad); !errors.Is(err, identity.ErrInvalidKey) {
 		t.Errorf("a key without secret: %v", err)
 	}
 }
@@ -326,7 +327,7 @@ func TestKeys(t *testing.T) {
 // Guessing access keys causes only a few quorum rounds, and valid keys are still served.
 func TestUnknownKeysAreLimited(t *testing.T) {
 	w := newTown(t, 8)
-	var key bucket.Key
+	var key identity.Key
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		key, err = s.CreateKey(ctx, "mine", true)
 		return err
@@ -339,11 +340,11 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	denied, refused := 0, 0
 	for _, err := range w.both(nodes, func(ctx context.Context, s *bucket.Store) error {
 		asked++
-		_, err := s.Key(ctx, bucket.KeyID(fmt.Sprint("guess", asked)))
+		_, err := s.Key(ctx, identity.KeyID(fmt.Sprint("guess", asked)))
 		return err
 	}) {
 		switch {
-		case errors.Is(err, bucket.ErrNoSuchKey):
+		case errors.Is(err, identity.ErrNoSuchKey):
 			denied++
 		case errors.Is(err, quorum.ErrUnavailable):
 			refused++
@@ -368,7 +369,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 			err := s.Key(ctx, "again")
 		return err
 	})
-	if !errors.Is(err, bucket.ErrNoSuchKey) {
+	if !errors.Is(err, identity.ErrNoSuchKey) {
 		t.Errorf("later: %v", err)
 	}
 }

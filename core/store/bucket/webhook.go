@@ -12,6 +12,8 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt/outbound"
+	"granary/core/store/global"
+	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 )
 
@@ -93,7 +95,8 @@ type webhookRow struct {
 // Join implements crdt.Lattice.
 func (w webhookRow) Join(o webhookRow) webhookRow { return webhookRow{State: w.State.Join(o.State)} }
 
-func (w webhookRow) maxStamp() hlc.Stamp { return w.State.Stamp }
+// MaxStamp implements global.TimestampedRow.
+func (w webhookRow) MaxStamp() hlc.Stamp { return w.State.Stamp }
 
 // SetWebhook creates or changes a shared webhook, and returns it with its secret. If w has no secret, it gets a
 // random one, unless it exists with the same URL and newSecret is not set: another receiver must not learn the
@@ -104,16 +107,17 @@ func (s *Store) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webh
 	if err := w.validate(); err != nil {
 		return w, err
 	}
-	row, stamp, err := readForChange(ctx, s, s.rows.webhooks, "webhook", w.Name)
+	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.webhooks, "webhook", w.Name)
 	if err != nil {
 		return w, err
 	}
 	if now := row.State.Value; w.Secret == "" && now.URL == w.URL && !newSecret {
 		w.Secret = now.Secret
 	} else if w.Secret == "" {
-		w.Secret = s.newSecret()
+		w.Secret = identity.NewSecret(s.env)
 	}
-	return w, writeRow(ctx, s, s.rows.webhooks, w.Name, webhookRow{crdt.LWW[Webhook]{Stamp: stamp, Value: w}})
+	return w, global.Write(ctx, s.global, s.rows.webhooks, w.Name,
+		webhookRow{crdt.LWW[Webhook]{Stamp: stamp, Value: w}})
 }
 
 // DeleteWebhook deletes a shared webhook. Rules that name it remain, and their events wait for a new webhook of
@@ -121,14 +125,14 @@ func (s *Store) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webh
 //
 // Errors: ErrNoSuchWebhook; *quorum.Error.
 func (s *Store) DeleteWebhook(ctx context.Context, name string) error {
-	row, stamp, err := readForChange(ctx, s, s.rows.webhooks, "webhook", name)
+	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.webhooks, "webhook", name)
 	if err != nil {
 		return err
 	}
 	if row.State.Value.URL == "" {
 		return fmt.Errorf("%w: %.90q", ErrNoSuchWebhook, name)
 	}
-	return writeRow(ctx, s, s.rows.webhooks, name, webhookRow{crdt.LWW[Webhook]{Stamp: stamp}})
+	return global.Write(ctx, s.global, s.rows.webhooks, name, webhookRow{crdt.LWW[Webhook]{Stamp: stamp}})
 }
 
 // WebhookFor looks up a shared webhook on behalf of a bucket. The result is at most a few seconds old, and a
@@ -139,9 +143,9 @@ func (s *Store) WebhookFor(ctx context.Context, bucket, name string) (Webhook, e
 	if err := s.AwaitLease(ctx); err != nil {
 		return Webhook{}, err
 	}
-	row, err := readLocal(s, s.rows.webhooks, name)
+	row, err := global.ReadLocal(s.global, s.rows.webhooks, name)
 	if err == nil && !row.State.Value.isAvailableTo(bucket) {
-		row, err = readQuorum(ctx, s, s.rows.webhooks, "webhook", name)
+		row, err = global.ReadQuorum(ctx, s.global, s.rows.webhooks, "webhook", name)
 	}
 	if err == nil && !row.State.Value.isAvailableTo(bucket) {
 		return Webhook{}, fmt.Errorf("%w for bucket %q: %q", ErrNoSuchWebhook, bucket, name)

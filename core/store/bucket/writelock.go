@@ -204,7 +204,7 @@ func (s *Store) setWriteLock(ctx context.Context, id BucketID, g writeLockRow) e
 	if err != nil {
 		return err
 	}
-	return s.writeGlobal(ctx, "write lock of bucket "+g.Name, row)
+	return s.global.WriteEncoded(ctx, "write lock of bucket "+g.Name, row)
 }
 
 // deletionTimeout is how long a bucket deletion may hold the write lock before other nodes release it.

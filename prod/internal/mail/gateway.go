@@ -18,6 +18,7 @@ import (
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // Gateway is an in-process HTTP client that routes a mail store's requests to the node's S3 and K2V handlers.
@@ -42,7 +43,7 @@ func NewStoreConfig(env rt.Env, gateway outbound.Client) mail.Config {
 // EnsureAccessKey creates the mail server's access key if it does not exist. A cluster-wide lock serializes
 // creation. Should two nodes both hold the lock, the later secret wins and both use it.
 func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
-	if _, err := g.accessKey(ctx); !errors.Is(err, bucket.ErrNoSuchKey) {
+	if _, err := g.accessKey(ctx); !errors.Is(err, identity.ErrNoSuchKey) {
 		return err
 	}
 	release, err := g.Keys.AcquireClusterLock(ctx, "mail key")
@@ -50,20 +51,20 @@ func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
 		return err
 	}
 	defer release()
-	if _, err = g.accessKey(ctx); errors.Is(err, bucket.ErrNoSuchKey) {
-		_, err = g.Keys.PutKey(ctx, bucket.Key{ID: admin.MailKeyID, Secret: rand.Text() + rand.Text(),
+	if _, err = g.accessKey(ctx); errors.Is(err, identity.ErrNoSuchKey) {
+		_, err = g.Keys.PutKey(ctx, identity.Key{ID: admin.MailKeyID, Secret: rand.Text() + rand.Text(),
 			Name: "mail server", CreateBuckets: true})
 	}
 	return err
 }
 
 // accessKey returns the mail server's access key.
-func (g *Gateway) accessKey(ctx context.Context) (bucket.Key, error) {
+func (g *Gateway) accessKey(ctx context.Context) (identity.Key, error) {
 	if err := g.Ready(); err != nil {
-		return bucket.Key{}, err
+		return identity.Key{}, err
 	}
 	k, err := g.Keys.Key(ctx, admin.MailKeyID)
-	if errors.Is(err, bucket.ErrNoSuchKey) {
+	if errors.Is(err, identity.ErrNoSuchKey) {
 		err = fmt.Errorf("mail has no users yet (create one with granary mail user add): %w", err)
 	}
 	return k, err

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // fileBytesMax limits the uncompressed size of each file in an export.
@@ -29,7 +29,7 @@ const fileBytesMax = 256 << 20
 // Plan is the result of a conversion.
 type Plan struct {
 	// Entries holds the groups, then the users, and then the access keys. Each depends only on earlier ones.
-	Entries []bucket.Key
+	Entries []identity.Key
 	Omitted []Omission
 }
 
@@ -70,9 +70,9 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 		return nil, err
 	}
 	p := &Plan{}
-	memberships := map[string][]bucket.KeyID{}
-	imported := map[bucket.KeyID]bool{}
-	add := func(k bucket.Key, err error) {
+	memberships := map[string][]identity.KeyID{}
+	imported := map[identity.KeyID]bool{}
+	add := func(k identity.Key, err error) {
 		if err = cmp.Or(CheckDependencies(k, imported), err); err != nil {
 			p.Omitted = append(p.Omitted, Omission{string(k.ID), err.Error()})
 		} else {
@@ -81,7 +81,7 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 	}
 	for _, name := range sortedNames(e.groups) {
 		g := e.groups[name]
-		k, err := e.convertIdentity(bucket.GroupID(name), name, e.groupPolicies[name].Policy, g.Status)
+		k, err := e.convertIdentity(identity.GroupID(name), name, e.groupPolicies[name].Policy, g.Status)
 		if k.Disabled { // it has no effect in MinIO, so its members do not depend on it
 			add(k, errors.New("it is disabled"))
 			continue
@@ -92,12 +92,12 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 		}
 	}
 	for _, name := range sortedNames(e.users) {
-		k, err := e.convertIdentity(bucket.UserID(name), name, e.userPolicies[name].Policy, e.users[name].Status)
+		k, err := e.convertIdentity(identity.UserID(name), name, e.userPolicies[name].Policy, e.users[name].Status)
 		k.Groups = memberships[name]
 		add(k, err)
 	}
 	for _, name := range sortedNames(e.users) {
-		add(bucket.Key{ID: bucket.KeyID(name), Secret: e.users[name].SecretKey, Parent: bucket.UserID(name)}, nil)
+		add(identity.Key{ID: identity.KeyID(name), Secret: e.users[name].SecretKey, Parent: identity.UserID(name)}, nil)
 	}
 	for _, id := range sortedNames(e.accounts) {
 		add(e.accounts[id].convert(id, now))
@@ -107,8 +107,8 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 }
 
 // CheckDependencies returns an error unless the groups and the user that an entry depends on are imported.
-func CheckDependencies(k bucket.Key, imported map[bucket.KeyID]bool) error {
-	for _, id := range append([]bucket.KeyID{k.Parent}, k.Groups...) {
+func CheckDependencies(k identity.Key, imported map[identity.KeyID]bool) error {
+	for _, id := range append([]identity.KeyID{k.Parent}, k.Groups...) {
 		if id != "" && !imported[id] {
 			return fmt.Errorf("it belongs to %s, which is not imported", id)
 		}
@@ -132,9 +132,9 @@ func readFile(archive *zip.Reader, name string, into any) error {
 }
 
 // convertIdentity converts a user or a group, given the comma-separated names of its policies.
-func (e *export) convertIdentity(id bucket.KeyID, name, policies, status string) (k bucket.Key, err error) {
-	k = bucket.Key{ID: id, Disabled: status != "enabled"}
-	if err := bucket.CheckIdentityName(name); err != nil {
+func (e *export) convertIdentity(id identity.KeyID, name, policies, status string) (k identity.Key, err error) {
+	k = identity.Key{ID: id, Disabled: status != "enabled"}
+	if err := identity.CheckIdentityName(name); err != nil {
 		return k, err
 	}
 	var statements []map[string]json.RawMessage
@@ -159,8 +159,8 @@ func (e *export) convertIdentity(id bucket.KeyID, name, policies, status string)
 }
 
 // convert returns the access key that replaces a service account.
-func (a serviceAccount) convert(id string, now time.Time) (k bucket.Key, err error) {
-	k = bucket.Key{ID: bucket.KeyID(id), Secret: a.SecretKey, Parent: bucket.UserID(a.Parent),
+func (a serviceAccount) convert(id string, now time.Time) (k identity.Key, err error) {
+	k = identity.Key{ID: identity.KeyID(id), Secret: a.SecretKey, Parent: identity.UserID(a.Parent),
 		Name: a.Name, Disabled: a.Status != "on"}
 	if a.Expiration.Unix() > 0 {
 		if k.Expires = a.Expiration; !now.Before(k.Expires) {
@@ -179,12 +179,12 @@ func (e *export) externalIdentities() (all []Omission) {
 	const reason = "it is defined outside MinIO: use a trust rule instead"
 	for _, name := range sortedNames(e.groupPolicies) {
 		if _, ok := e.groups[name]; !ok {
-			all = append(all, Omission{string(bucket.GroupID(name)), reason})
+			all = append(all, Omission{string(identity.GroupID(name)), reason})
 		}
 	}
 	for _, name := range append(sortedNames(e.userPolicies), sortedNames(e.externalPolicies)...) {
 		if _, ok := e.users[name]; !ok {
-			all = append(all, Omission{string(bucket.UserID(name)), reason})
+			all = append(all, Omission{string(identity.UserID(name)), reason})
 		}
 	}
 	return all

@@ -13,7 +13,7 @@ import (
 
 	"granary/core/mail"
 	"granary/core/rt"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/sim/check"
 	"granary/sim/world"
 )
@@ -31,7 +31,7 @@ type Config struct {
 // healed. These methods advance the simulation.
 type Workload struct {
 	Config
-	key        bucket.Key
+	key        identity.Key
 	inbox      mail.MailboxInfo
 	servers    []*server // by node
 	clients    []*client

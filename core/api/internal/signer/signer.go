@@ -11,30 +11,30 @@ import (
 
 	"granary/core/api/audit"
 	"granary/core/s3/auth"
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // KeyStore looks up the senders of requests. *bucket.Store implements it.
 type KeyStore interface {
 	// FindSigner returns the row behind an access key ID and an optional session token, and the valid secrets.
-	FindSigner(ctx context.Context, id bucket.KeyID, token string) (bucket.Signer, error)
+	FindSigner(ctx context.Context, id identity.KeyID, token string) (identity.Signer, error)
 	// ResolveCaller returns the caller of a request whose signature was verified with one of those secrets.
-	ResolveCaller(ctx context.Context, s bucket.Signer, secret string) (*bucket.Caller, error)
+	ResolveCaller(ctx context.Context, s identity.Signer, secret string) (*identity.Caller, error)
 }
 
 // SecretLookup returns an auth.SecretLookup for signature verification that is backed by keys. It stores the signer
 // that it finds in found.
-func SecretLookup(ctx context.Context, keys KeyStore, found *bucket.Signer) auth.SecretLookup {
+func SecretLookup(ctx context.Context, keys KeyStore, found *identity.Signer) auth.SecretLookup {
 	return func(id auth.KeyID, token string) ([]auth.Secret, error) {
-		s, err := keys.FindSigner(ctx, bucket.KeyID(id), token)
+		s, err := keys.FindSigner(ctx, identity.KeyID(id), token)
 		switch {
-		case errors.Is(err, bucket.ErrNoSuchKey):
+		case errors.Is(err, identity.ErrNoSuchKey):
 			return nil, auth.ErrUnknownKey
-		case errors.Is(err, bucket.ErrKeyExpired):
+		case errors.Is(err, identity.ErrKeyExpired):
 			return nil, auth.ErrKeyExpired
-		case errors.Is(err, bucket.ErrInvalidSession):
+		case errors.Is(err, identity.ErrInvalidSession):
 			return nil, auth.ErrSessionToken
-		case errors.Is(err, bucket.ErrSessionExpired):
+		case errors.Is(err, identity.ErrSessionExpired):
 			return nil, auth.ErrSessionExpired
 		case err != nil:
 			return nil, err
@@ -50,12 +50,12 @@ func SecretLookup(ctx context.Context, keys KeyStore, found *bucket.Signer) auth
 
 // RateCredential returns the name under which a request counts against rate limits: the signature of a presigned
 // request, or else the principal, so that more keys or sessions do not raise a principal's limit.
-func RateCredential(v *auth.Verified, who *bucket.Caller) string {
+func RateCredential(v *auth.Verified, who *identity.Caller) string {
 	return cmp.Or(v.PresignedSignature, string(who.ID()))
 }
 
 // Describe adds to an audit entry the row that a request named as its signer, and its principal and session.
-func Describe(e *audit.Entry, s *bucket.Signer) {
+func Describe(e *audit.Entry, s *identity.Signer) {
 	e.Key, e.Principal = cmp.Or(string(s.Key.ID), e.Key), string(s.Key.Parent)
 	if s.Session != nil {
 		e.Session, e.SessionName = string(s.Session.ID()), s.Session.Name

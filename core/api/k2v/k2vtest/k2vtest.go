@@ -8,6 +8,7 @@ package k2vtest
 
 import (
 	"context"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,8 +24,7 @@ import (
 	"granary/core/api/k2v/client"
 	"granary/core/s3/cors"
 	"granary/core/store/bucket"
-
-	_ "embed"
+	"granary/core/store/identity"
 )
 
 //go:embed testdata/answers.txt
@@ -48,10 +48,10 @@ type Fixture struct {
 }
 
 // CreateKeys creates the access keys for Fixture.Reader and Fixture.Writer, and grants them their permissions.
-func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer bucket.Key, err error) {
+func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer identity.Key, err error) {
 	for _, k := range []struct {
 		name string
-		key  *bucket.Key
+		key  *identity.Key
 		may  bucket.Grant
 	}{{"reader", &reader, bucket.Grant{Read: true}}, {"writer", &writer, bucket.Grant{Write: true}}} {
 		if *k.key, err = b.CreateKey(ctx, k.name, false); err != nil {

@@ -1,17 +1,17 @@
-package bucket
+package global
 
 import (
 	"granary/core/rt"
 	"granary/core/s3/policy"
 )
 
-// policyCacheBytesMax limits the total size of the documents in a policyCache. A parsed policy takes a small
+// policyCacheBytesMax limits the total size of the documents in a PolicyCache. A parsed policy takes a small
 // multiple of its document.
 const policyCacheBytesMax = 256 * policy.SizeMax
 
-// policyCache caches parsed policies, because every request needs those of its bucket and its caller. A nil cache
+// PolicyCache caches parsed policies, because every request needs those of its bucket and its caller. A nil cache
 // is valid and caches no entries.
-type policyCache struct {
+type PolicyCache struct {
 	lock   rt.Locker
 	parsed map[policyCacheKey]*policy.Policy
 	bytes  int
@@ -20,8 +20,9 @@ type policyCache struct {
 // policyCacheKey holds the inputs that determine a parsed policy. bucket is empty for an identity policy.
 type policyCacheKey struct{ bucket, document string }
 
-func newPolicyCache(env rt.Env) *policyCache {
-	return &policyCache{lock: env.NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}
+// NewPolicyCache returns an empty cache.
+func NewPolicyCache(env rt.Env) *PolicyCache {
+	return &PolicyCache{lock: env.NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}
 }
 
 func (k policyCacheKey) parse() *policy.Policy {
@@ -31,11 +32,11 @@ func (k policyCacheKey) parse() *policy.Policy {
 	return policy.ParseOrDenyAll(k.bucket, k.document)
 }
 
-// loadIdentity returns the result of policy.ParseIdentityOrDenyAll, from the cache if possible.
-func (c *policyCache) loadIdentity(document string) *policy.Policy { return c.load("", document) }
+// LoadIdentity returns the result of policy.ParseIdentityOrDenyAll, from the cache if possible.
+func (c *PolicyCache) LoadIdentity(document string) *policy.Policy { return c.Load("", document) }
 
-// load returns the result of policy.ParseOrDenyAll, from the cache if possible.
-func (c *policyCache) load(bucket, document string) *policy.Policy {
+// Load returns the result of policy.ParseOrDenyAll, from the cache if possible.
+func (c *PolicyCache) Load(bucket, document string) *policy.Policy {
 	text := policyCacheKey{bucket, document}
 	if c == nil || document == "" {
 		return text.parse()

@@ -1,19 +1,26 @@
-package bucket
+package identity
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
+	"granary/core/store/global"
 )
+
+// KeyID is an access key ID, the public part of a key that appears in the Authorization header.
+type KeyID string
+
+// Compare orders key IDs bytewise.
+func (k KeyID) Compare(o KeyID) int { return cmp.Compare(k, o) }
 
 // Key is a row of the table of access keys: an access key, a share link, a user, a role or a group. Grants,
 // policies and bucket ownership refer to its ID, which does not change when the secret is rotated. Only the secret
@@ -150,9 +157,10 @@ func (k keyRow) Join(o keyRow) keyRow {
 		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked)}
 }
 
-func (k keyRow) maxStamp() hlc.Stamp {
+// MaxStamp implements global.TimestampedRow.
+func (k keyRow) MaxStamp() hlc.Stamp {
 	newest := max(k.State.Stamp, k.Policy.Stamp, k.Claimed.Stamp, k.Scope.Stamp, k.Disabled.Stamp,
-		k.Settings.maxStamp())
+		k.Settings.MaxStamp())
 	for _, m := range k.Groups.All() {
 		newest = max(newest, m.Stamp)
 	}
@@ -237,14 +245,15 @@ func (s *Store) findKeyRow(ctx context.Context, id KeyID) (keyRow, error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return keyRow{}, fmt.Errorf("access key %.40q: %w", id, err)
 	}
-	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
+	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
 	if err != nil || row.State.Value.Live {
 		return row, err
 	}
-	if err := s.rateLimitLookupMiss(ctx, "access key", string(id)); err != nil {
+	if err := s.global.AdmitLookupMiss(ctx, "access key", string(id)); err != nil {
 		return keyRow{}, err
 	}
-	if row, err = readQuorum(ctx, s, s.rows.keys, "key", string(id)); err == nil && !row.State.Value.Live {
+	row, err = global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	if err == nil && !row.State.Value.Live {
 		return keyRow{}, errMissing(id)
 	}
 	return row, err
@@ -255,8 +264,8 @@ func (s *Store) CreateKey(ctx context.Context, name string, createBuckets bool) 
 	return s.PutKey(ctx, Key{Name: name, CreateBuckets: createBuckets})
 }
 
-// newSecret generates a random secret for an access key or a webhook.
-func (s *Store) newSecret() string { return base64.RawURLEncoding.EncodeToString(s.env.Secret(30)) }
+// NewSecret generates a random secret for an access key or a webhook.
+func NewSecret(env rt.Env) string { return base64.RawURLEncoding.EncodeToString(env.Secret(30)) }
 
 // PutKey creates or replaces an access key or share link with the given ID and secret, for imported or
 // preconfigured keys. If the ID is empty, a random ID and secret are generated. Policy, Groups and Disabled are
@@ -270,9 +279,12 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		if k.Share != nil {
 			prefix = "GL"
 		}
-		k.ID, k.Secret = KeyID(prefix+hex.EncodeToString(s.env.Secret(12))), s.newSecret()
+		k.ID, k.Secret = KeyID(prefix+hex.EncodeToString(s.env.Secret(12))), NewSecret(s.env)
 	}
 	err := errors.Join(k.Validate(), k.validateIdentity())
+	if k.Share != nil {
+		err = errors.Join(err, s.checkBucketName(k.Share.Bucket))
+	}
 	if err == nil && k.needsIdentityLevel() {
 		err = s.requireIdentityLevel()
 	}
@@ -288,7 +300,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 			row.State.Value.ParentReference, err = s.attachToParent(ctx, k)
 		}
 	} else if old.Parent != k.Parent || old.Limit != k.Limit || old.Share.limit() != k.Share.limit() {
-		err = invalidError(old.describe() + " exists with another user or limit, which cannot change: delete it first")
+		err = invalidError(old.Describe() + " exists with another user or limit, which cannot change: delete it first")
 	} else if k.Created.Equal(old.Created) && k.Secret != old.Secret {
 		err = fmt.Errorf("access key %.40q: %w", k.ID, ErrKeyExists)
 	}
@@ -303,7 +315,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 
 // readKeyForChange is readForChange for the table of access keys.
 func (s *Store) readKeyForChange(ctx context.Context, id KeyID) (keyRow, hlc.Stamp, error) {
-	return readForChange(ctx, s, s.rows.keys, "key", string(id))
+	return global.ReadForChange(ctx, s.global, s.rows.keys, "key", string(id))
 }
 
 // writeKey writes row with the secrets and settings of k. Only those that differ from row get the new timestamp, so
@@ -331,7 +343,7 @@ func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp
 
 	row.SignedOut = max(row.SignedOut, k.SignedOut)
 	k, _ = s.currentKey(k.ID, row)
-	return k, writeRow(ctx, s, s.rows.keys, string(k.ID), row)
+	return k, global.Write(ctx, s.global, s.rows.keys, string(k.ID), row)
 }
 
 // ErrRotating rejects a rotation with an overlap while the overlap of a previous rotation is still in effect.
@@ -374,21 +386,17 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 		return Key{}, fmt.Errorf("access key %.40q: %w, until %s", id, ErrRotating,
 			k.PreviousSecretUntil.Format(time.RFC3339))
 	}
-	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, s.newSecret()
+	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, NewSecret(s.env)
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
 	} else {
 		row.SecretRevoked = row.State.Stamp
 	}
 	if signOut {
-		k.SignedOut = max(stampMillis(stamp), k.SignedOut+1)
+		k.SignedOut = max(stamp.Time().UnixMilli(), k.SignedOut+1)
 	}
 	return s.writeKey(ctx, k, row, stamp)
 }
-
-// keyCleanupConcurrency is the number of buckets from which a deleted key's permissions are removed in
-// parallel.
-const keyCleanupConcurrency = 8
 
 // DeleteKey revokes a row of any kind. It also deletes the row's access keys, share links, admin tokens and grants,
 // and the statements of bucket policies that apply only to it. Every node stops accepting the row and its children
@@ -413,7 +421,7 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1}
 	}
 	if row.Generation > 0 { // an interrupted deletion may not have reached a quorum
-		if err := writeRow(ctx, s, s.rows.keys, string(id), row); err != nil {
+		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
 			return err
 		}
 	}
@@ -423,7 +431,7 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 	if err := s.deleteTokensOf(ctx, id, row.Generation); err != nil {
 		return err
 	}
-	if err = s.removeFromBuckets(ctx, id); err == nil && !found {
+	if err = s.removeAccess(ctx, id); err == nil && !found {
 		err = errMissing(id)
 	}
 	return err
@@ -442,10 +450,10 @@ func (s *Store) deleteChildren(ctx context.Context, parent KeyID, generation uin
 	return err
 }
 
-// removeFromBuckets removes the grants and policy statements of a deleted row. In a policy, a bare name stands for
+// removeAccess removes the grants and policy statements of a deleted row. In a policy, a bare name stands for
 // an access key and a user alike, so its statements stay while either exists.
-func (s *Store) removeFromBuckets(ctx context.Context, id KeyID) error {
-	if err := s.AwaitLease(ctx); err != nil {
+func (s *Store) removeAccess(ctx context.Context, id KeyID) error {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return err
 	}
 	names, namesake := []string{string(id)}, UserID(string(id))
@@ -453,50 +461,47 @@ func (s *Store) removeFromBuckets(ctx context.Context, id KeyID) error {
 		names, namesake = append(names, id.Name()), KeyID(id.Name())
 	}
 	if CheckIdentityName(namesake.Name()) == nil {
-		if row, err := readQuorum(ctx, s, s.rows.keys, "key", string(namesake)); err != nil {
+		if row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(namesake)); err != nil {
 			return err
 		} else if row.State.Value.Live {
 			names = names[:len(names)-1]
 		}
 	}
-	buckets, err := s.LocalBuckets()
-	if err != nil {
-		return err
-	}
-	buckets = slices.DeleteFunc(buckets, func(b Bucket) bool {
-		_, ok := b.Grant(id)
-		return !ok && !slices.ContainsFunc(names, b.Policy.NamesAccessKey)
-	})
-	return rt.Each(ctx, s.env, "forget key", keyCleanupConcurrency, len(buckets),
-		func(ctx context.Context, i int) error { return s.removeKeyAccess(ctx, buckets[i].Name, id, names) })
-}
-
-// removeKeyAccess removes from a bucket the grant of id and the policy statements for the principals in names,
-// based on a quorum read of the bucket's row.
-func (s *Store) removeKeyAccess(ctx context.Context, name string, id KeyID, names []string) error {
-	row, stamp, err := s.readBucketForChange(ctx, name)
-	if errors.Is(err, ErrNoSuchBucket) {
-		return nil // the bucket was deleted concurrently
-	}
-	if err != nil {
-		return err
-	}
-	b, _ := row.toBucket(name, s.policies)
-	p := b.Policy
-	for _, principal := range names {
-		if p, err = p.WithoutAccessKey(name, principal); err != nil {
-			return err
-		}
-	}
-	delta := bucketRow{Incarnation: row.Incarnation}
-	if _, ok := b.Grant(id); ok {
-		delta.Grants = delta.Grants.JoinKey(id, crdt.LWW[uint8]{Stamp: stamp})
-	}
-	if p != b.Policy {
-		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}
-	}
-	return writeRow(ctx, s, s.rows.buckets, name, delta)
+	return s.removeFromBuckets(ctx, id, names)
 }
 
 // Keys returns the access keys in this node's copy, sorted by ID.
 func (s *Store) Keys() ([]Key, error) { return s.Identities(KindAccessKey) }
+
+// LocalKey returns a row from this node's copy, without waiting for the lease. A missing row is the zero Key.
+func (s *Store) LocalKey(id KeyID) (Key, error) {
+	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
+	k, _ := row.toKey(id)
+	return k, err
+}
+
+// KeyName returns the name of an access key in this node's copy, for display. It returns "" if the key has no
+// name, is unknown or cannot be read.
+func (s *Store) KeyName(id KeyID) string {
+	k, _ := s.LocalKey(id)
+	return k.Name
+}
+
+// SetQuotaBytes sets Key.QuotaBytes. Unlike UpdateIdentity, it works at every feature level.
+//
+// Errors: ErrInvalidKey, ErrNoSuchKey; *quorum.Error.
+func (s *Store) SetQuotaBytes(ctx context.Context, id KeyID, bytes int64) (Key, error) {
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil {
+		return Key{}, err
+	}
+	k, ok := row.toKey(id)
+	if !ok {
+		return Key{}, errMissing(id)
+	}
+	k.QuotaBytes = bytes
+	if err := k.validateIdentity(); err != nil {
+		return Key{}, err
+	}
+	return s.writeKey(ctx, k, row, stamp)
+}

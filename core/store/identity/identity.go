@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/store/global"
 	"granary/core/store/table/replica"
 )
 
@@ -89,15 +90,16 @@ func (k Key) Kind() Kind {
 	return k.ID.Kind()
 }
 
-// describe names the row in messages, such as "key GK12" or "user/anna".
-func (k Key) describe() string {
+// Describe names the row in messages, such as "key GK12" or "user/anna".
+func (k Key) Describe() string {
 	if k.Share != nil {
 		return "share link " + string(k.ID)
 	}
-	return k.ID.describe()
+	return k.ID.Describe()
 }
 
-func (k KeyID) describe() string {
+// Describe is like Key.Describe, but cannot recognize a share link.
+func (k KeyID) Describe() string {
 	if k.Kind() == KindAccessKey {
 		return "key " + string(k)
 	}
@@ -135,7 +137,7 @@ func (s *Store) requireIdentityLevel() error {
 // policy.ErrMalformed, membership.ErrUpgradeUnfinished; *quorum.Error.
 func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.Secret == "" && k.Kind() != KindGroup {
-		k.Secret = s.newSecret()
+		k.Secret = NewSecret(s.env)
 	}
 	if k.ID.Kind() == KindAccessKey {
 		return k, fmt.Errorf("%.70q: %w: want user/NAME, role/NAME or group/NAME", k.ID, ErrInvalidKey)
@@ -222,7 +224,7 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 		if m, _ := row.Groups.Get(id); m.Value != nil && !s.isDeleted(id, *m.Value) {
 			continue
 		}
-		group, err := readQuorum(ctx, s, s.rows.keys, "key", string(id))
+		group, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
 		if err != nil {
 			return row, err
 		}
@@ -236,7 +238,7 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 
 // isDeleted reports whether this node knows that the target of a reference was deleted.
 func (s *Store) isDeleted(id KeyID, ref reference) bool {
-	row, err := s.keys.readLocal(s, s.rows.keys, string(id))
+	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
 	return err == nil && row.Generation > ref.Generation
 }
 
@@ -355,7 +357,7 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 
 // attachToParent checks that k.Parent exists and can have another key or link, and returns a reference to it.
 func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
-	row, err := readQuorum(ctx, s, s.rows.keys, "key", string(k.Parent))
+	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(k.Parent))
 	if err != nil {
 		return reference{}, err
 	}
@@ -370,7 +372,7 @@ func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
 	children, err := s.Children(k.Parent)
 	if err == nil && len(children) >= ChildrenMax {
 		err = fmt.Errorf("%w: %s has %d access keys and share links; delete one first", ErrTooMany,
-			parent.describe(), len(children))
+			parent.Describe(), len(children))
 	}
 	return reference{row.Generation}, err
 }

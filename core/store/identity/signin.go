@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/store/global"
 )
 
 // operatorClaim is the value that operators propose for the register of a user name.
@@ -95,7 +96,7 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	now, last := s.env.Wall(), row.Claimed.Value
 	if !slices.Equal(groups, last.Groups) || now.Sub(time.UnixMilli(last.At).UTC()) >= claimedRefreshInterval {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{Groups: groups, At: now.UnixMilli()})
-		if err := writeRow(ctx, s, s.rows.keys, string(id), row); err != nil {
+		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
 			return Key{}, "", err
 		}
 	}
@@ -134,7 +135,7 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	error) {
 	taken := refusal("the name %s is or was in use: ask an operator to create a user for the subject %.100q",
 		id.Name(), rule.Claims["sub"])
-	key, err := readQuorum(ctx, s, s.rows.keys, "key", id.Name())
+	key, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", id.Name())
 	if err != nil {
 		return row, err
 	}
@@ -152,7 +153,7 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	// The lowest timestamp loses against every later change, should this write be delayed while another sign-in
 	// of the same person creates the user.
 	const first hlc.Stamp = 1
-	row.State = row.State.Set(first, keyState{Live: true, Secret: s.newSecret(), Created: stampMillis(stamp)})
+	row.State = row.State.Set(first, keyState{Live: true, Secret: NewSecret(s.env), Created: stamp.Time().UnixMilli()})
 	row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: first, Value: &rule})
 	return row, nil
 }

@@ -1,10 +1,11 @@
-package bucket
+package identity
 
 import (
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"granary/core/s3/policy"
 )
@@ -45,7 +46,7 @@ func (k Key) validateIdentity() error {
 	kind := k.Kind()
 	refuse := func(wrong bool, format string, args ...any) {
 		if wrong {
-			faults = append(faults, invalidError(fmt.Sprintf("%.80s: ", k.describe())+fmt.Sprintf(format, args...)))
+			faults = append(faults, invalidError(fmt.Sprintf("%.80s: ", k.Describe())+fmt.Sprintf(format, args...)))
 		}
 	}
 	if kind >= KindUser {
@@ -74,7 +75,7 @@ func (k Key) validateIdentity() error {
 	if k.Share != nil {
 		refuse(k.Parent == "" || k.Expires.IsZero(), "a share link needs a parent and an expiry time")
 		refuse(k.Share.FileBytesMax < 0, "the maximum size of a file must not be negative")
-		faults, documents = append(faults, CheckName(k.Share.Bucket)), append(documents, k.Share.limit())
+		documents = append(documents, k.Share.limit())
 	}
 	for _, document := range documents {
 		if document != "" {
@@ -83,4 +84,34 @@ func (k Key) validateIdentity() error {
 		}
 	}
 	return errors.Join(faults...)
+}
+
+// Length limits of the fields of an access key, in bytes.
+const (
+	KeyIDMax     = 128
+	KeySecretMax = 128
+	KeyNameMax   = 128
+)
+
+// Validate checks the ID, secret and name of k, and reports all violations together.
+//
+// Errors: ErrInvalidKey.
+func (k Key) Validate() error {
+	var faults []error
+	check := func(ok bool, why string, most int) {
+		if !ok {
+			faults = append(faults, fmt.Errorf("access key %.40q: %w: %s %d", k.ID, ErrInvalidKey, why, most))
+		}
+	}
+	check(isPrintable(string(k.ID)) && !strings.ContainsAny(string(k.ID), "/,= ") && len(k.ID) <= KeyIDMax,
+		"the ID must be printable ASCII without spaces, '/', ',' or '=', with a length of 1 to", KeyIDMax)
+	check(isPrintable(k.Secret) && len(k.Secret) <= KeySecretMax,
+		"the secret must be printable ASCII, with a length of 1 to", KeySecretMax)
+	check(len(k.Name) <= KeyNameMax, "the length of the name in bytes must be at most", KeyNameMax)
+	return errors.Join(faults...)
+}
+
+// isPrintable reports whether s is non-empty and consists only of visible ASCII characters and spaces.
+func isPrintable(s string) bool {
+	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
 }

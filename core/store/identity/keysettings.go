@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"granary/core/lib/crdt"
@@ -28,7 +28,8 @@ func (s keySettings) Join(o keySettings) keySettings {
 	}
 }
 
-func (s keySettings) maxStamp() hlc.Stamp {
+// MaxStamp implements global.TimestampedRow.
+func (s keySettings) MaxStamp() hlc.Stamp {
 	return max(s.Name.Stamp, s.Expires.Stamp, s.QuotaBytes.Stamp, s.CreateBuckets.Stamp, s.ObjectLock.Stamp,
 		s.SetDates.Stamp)
 }

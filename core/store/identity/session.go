@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"bytes"
@@ -145,7 +145,7 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 		return Credentials{}, err
 	}
 	if !session.suits(k.Kind()) || k.Secret == "" {
-		return Credentials{}, fmt.Errorf("%w: %s cannot have such a session", ErrInvalidSession, k.describe())
+		return Credentials{}, fmt.Errorf("%w: %s cannot have such a session", ErrInvalidSession, k.Describe())
 	}
 	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
 		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,

@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/store/global"
 	"granary/core/store/table/replica"
 )
 
@@ -55,7 +56,8 @@ type providerRow struct {
 // Join implements crdt.Lattice.
 func (p providerRow) Join(o providerRow) providerRow { return providerRow{p.State.Join(o.State)} }
 
-func (p providerRow) maxStamp() hlc.Stamp { return p.State.Stamp }
+// MaxStamp implements global.TimestampedRow.
+func (p providerRow) MaxStamp() hlc.Stamp { return p.State.Stamp }
 
 // validate checks a provider, also against the others of the cluster.
 func (p Provider) validate(all []Provider) error {
@@ -98,7 +100,7 @@ func isIssuerURL(issuer string) bool {
 //
 // Errors: ErrInvalidProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
 func (s *Store) PutProvider(ctx context.Context, p Provider) error {
-	if err := errors.Join(s.requireIdentityLevel(), s.AwaitLease(ctx)); err != nil {
+	if err := errors.Join(s.requireIdentityLevel(), s.tables.AwaitLease(ctx)); err != nil {
 		return err
 	}
 	all, err := s.Providers()
@@ -108,11 +110,12 @@ func (s *Store) PutProvider(ctx context.Context, p Provider) error {
 	if err := p.validate(all); err != nil {
 		return err
 	}
-	_, stamp, err := readForChange(ctx, s, s.rows.providers, "provider", p.Issuer)
+	_, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", p.Issuer)
 	if err != nil {
 		return err
 	}
-	return writeRow(ctx, s, s.rows.providers, p.Issuer, providerRow{crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})
+	return global.Write(ctx, s.global, s.rows.providers, p.Issuer,
+		providerRow{crdt.LWW[*Provider]{Stamp: stamp, Value: &p}})
 }
 
 // DeleteProvider removes a provider. Within table.LeaseDuration, the sessions and group memberships that its
@@ -123,12 +126,12 @@ func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
 	if err := s.requireIdentityLevel(); err != nil {
 		return err
 	}
-	row, stamp, err := readForChange(ctx, s, s.rows.providers, "provider", issuer)
+	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", issuer)
 	if err != nil {
 		return err
 	}
 	if row.State.Stamp != 0 { // also completes an interrupted deletion
-		err = writeRow(ctx, s, s.rows.providers, issuer, providerRow{crdt.LWW[*Provider]{Stamp: stamp}})
+		err = global.Write(ctx, s.global, s.rows.providers, issuer, providerRow{crdt.LWW[*Provider]{Stamp: stamp}})
 	}
 	if err == nil && row.State.Value == nil {
 		err = fmt.Errorf("provider %.100q: %w", issuer, ErrNoSuchProvider)
@@ -140,11 +143,11 @@ func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
 //
 // Errors: ErrNoSuchProvider; quorum.ErrUnavailable.
 func (s *Store) Provider(ctx context.Context, issuer string) (Provider, error) {
-	if err := s.AwaitLease(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return Provider{}, err
 	}
 	if len(issuer) <= issuerBytesMax {
-		row, err := readLocal(s, s.rows.providers, issuer)
+		row, err := global.ReadLocal(s.global, s.rows.providers, issuer)
 		if err != nil {
 			return Provider{}, err
 		}

@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
+	"granary/core/store/global"
 )
 
 // Caller is the authenticated sender of a request, with all that Decide needs to know about it. A nil *Caller
@@ -57,9 +58,9 @@ func (c *Caller) SigningKey() Key {
 	return k
 }
 
-func (c *Caller) addPolicy(cache *policyCache, list *[]namedPolicy, document, title string, of *Key) {
+func (c *Caller) addPolicy(cache *global.PolicyCache, list *[]namedPolicy, document, title string, of *Key) {
 	if document != "" {
-		*list = append(*list, namedPolicy{Policy: cache.loadIdentity(document), name: title + of.describe()})
+		*list = append(*list, namedPolicy{Policy: cache.LoadIdentity(document), name: title + of.Describe()})
 	}
 }
 
@@ -111,7 +112,7 @@ func (s *Store) CallerFor(ctx context.Context, id KeyID, sessionPolicy string) (
 //
 // Errors: as for ResolveCaller.
 func (s *Store) RefreshCaller(ctx context.Context, c *Caller) (*Caller, error) {
-	if err := s.AwaitLease(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
 	r := resolver{s: s, ctx: ctx, known: c.rows}
@@ -142,7 +143,7 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 		return nil, err
 	}
 	if secret != "" && !slices.Contains(c.Key.validSecrets(r.s.env.Wall()), secret) {
-		return nil, refusal("the secret of %s was replaced", c.Key.describe())
+		return nil, refusal("the secret of %s was replaced", c.Key.Describe())
 	}
 	if session != nil && session.Rule != "" {
 		if ok, err := r.isRuleActive(row.keyRow, session.Rule); err != nil {
@@ -179,7 +180,7 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 		}
 	}
 	if session != nil && session.Policy != "" {
-		limit := r.s.limits.loadIdentity(session.Policy)
+		limit := r.s.limits.LoadIdentity(session.Policy)
 		c.limits = append(c.limits, namedPolicy{Policy: limit, name: "the session policy"})
 	}
 	return c, nil
@@ -190,11 +191,11 @@ func (r *resolver) usableKey(row namedRow) (Key, error) {
 	k, ok := row.toKey(row.id)
 	switch {
 	case !ok:
-		return k, refusal("%s was deleted", row.id.describe())
+		return k, refusal("%s was deleted", row.id.Describe())
 	case k.Disabled:
-		return k, refusal("%s is disabled", k.describe())
+		return k, refusal("%s is disabled", k.Describe())
 	case hasExpired(k.Expires, r.s.env.Wall()):
-		return k, refusal("%s has expired", k.describe())
+		return k, refusal("%s has expired", k.Describe())
 	}
 	return k, nil
 }
@@ -230,7 +231,7 @@ func (r *resolver) addGroups(c *Caller, principal keyRow) error {
 		}
 		c.possibleGroups = append(c.possibleGroups, string(row.id))
 		if group.Policy != "" {
-			c.policies = append(c.policies, namedPolicy{Policy: r.s.policies.loadIdentity(group.Policy), denyOnly: true,
+			c.policies = append(c.policies, namedPolicy{Policy: r.s.policies.LoadIdentity(group.Policy), denyOnly: true,
 				name: "the policy of " + string(row.id) + " (the last sign-in lacked the claims to rule it out)"})
 		}
 	}
@@ -238,7 +239,7 @@ func (r *resolver) addGroups(c *Caller, principal keyRow) error {
 }
 
 func (r *resolver) readLocal(id KeyID) (keyRow, error) {
-	row, err := r.s.keys.readLocal(r.s, r.s.rows.keys, string(id))
+	row, err := r.s.keys.ReadLocal(r.s.global, r.s.rows.keys, string(id))
 	if at := slices.IndexFunc(r.known, func(k namedRow) bool { return k.id == id }); at >= 0 {
 		row = row.Join(r.known[at].keyRow)
 	}
@@ -250,9 +251,9 @@ func (r *resolver) readLocal(id KeyID) (keyRow, error) {
 func (r *resolver) follow(id KeyID, ref reference) (namedRow, error) {
 	row, err := r.readLocal(id)
 	if err == nil && row.precedes(ref) && r.ctx != nil {
-		row, err = readQuorum(r.ctx, r.s, r.s.rows.keys, "key", string(id))
+		row, err = global.ReadQuorum(r.ctx, r.s.global, r.s.rows.keys, "key", string(id))
 		if err == nil && row.precedes(ref) {
-			err = fmt.Errorf("%s has not reached a quorum yet: %w", id.describe(), quorum.ErrUnavailable)
+			err = fmt.Errorf("%s has not reached a quorum yet: %w", id.Describe(), quorum.ErrUnavailable)
 		}
 	}
 	if row.Generation != ref.Generation {
@@ -267,18 +268,18 @@ func (r *resolver) isRuleActive(row keyRow, id RuleID) (bool, error) {
 	if rule == nil {
 		return false, nil
 	}
-	provider, err := r.s.providers.readLocal(r.s, r.s.rows.providers, rule.Issuer)
+	provider, err := r.s.providers.ReadLocal(r.s.global, r.s.rows.providers, rule.Issuer)
 	if err == nil && provider.State.Stamp == 0 { // it has not reached this node yet
 		if r.ctx == nil {
 			return true, nil
 		}
-		provider, err = readQuorum(r.ctx, r.s, r.s.rows.providers, "provider", rule.Issuer)
+		provider, err = global.ReadQuorum(r.ctx, r.s.global, r.s.rows.providers, "provider", rule.Issuer)
 	}
 	return provider.State.Value != nil, err
 }
 
-// recheckCaller resolves the caller of a running request from this node's copy. ok is false if it was revoked.
-func (s *Store) recheckCaller(c *Caller) (_ *Caller, ok bool) {
+// RecheckCaller resolves the caller of a running request from this node's copy. ok is false if it was revoked.
+func (s *Store) RecheckCaller(c *Caller) (_ *Caller, ok bool) {
 	if c == nil {
 		return nil, true
 	}

@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/store/global"
 )
 
 // Limits on a trust rule.
@@ -155,7 +156,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 		if row.findRule(rule.ID()) != nil {
 			continue
 		}
-		provider, err := readQuorum(ctx, s, s.rows.providers, "provider", rule.Issuer)
+		provider, err := global.ReadQuorum(ctx, s.global, s.rows.providers, "provider", rule.Issuer)
 		if err != nil {
 			return row, err
 		}

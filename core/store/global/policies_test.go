@@ -1,4 +1,4 @@
-package bucket
+package global
 
 import (
 	"fmt"
@@ -13,19 +13,19 @@ import (
 func TestPolicyCache(t *testing.T) {
 	s := sched.New(sched.Options{})
 	t.Cleanup(s.Stop)
-	c := &policyCache{lock: s.NewEnv(rt.NodeID{1}, "node").NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}
+	c := &PolicyCache{lock: s.NewEnv(rt.NodeID{1}, "node").NewLock(), parsed: map[policyCacheKey]*policy.Policy{}}
 	const document = `{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",` +
 		`"Resource":"arn:aws:s3:::a/*"}}`
-	p := c.load("a", document)
-	if c.load("a", document) != p || !p.IsPublic() {
+	p := c.Load("a", document)
+	if c.Load("a", document) != p || !p.IsPublic() {
 		t.Errorf("%+v", p)
 	}
-	if other := c.load("b", document); other.IsPublic() || c.load("b", "") != nil {
+	if other := c.Load("b", document); other.IsPublic() || c.Load("b", "") != nil {
 		t.Errorf("of another bucket: %+v", other)
 	}
 	const policiesMax = policyCacheBytesMax / (len(document) + cacheEntryBytes)
 	for i := range policiesMax + 2 {
-		c.load(fmt.Sprint("bucket", i), document)
+		c.Load(fmt.Sprint("bucket", i), document)
 		if len(c.parsed) > policiesMax {
 			t.Fatalf("%d are kept", len(c.parsed))
 		}

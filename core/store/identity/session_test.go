@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"encoding/base64"

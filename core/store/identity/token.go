@@ -1,4 +1,4 @@
-package bucket
+package identity
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/store/global"
 	"granary/core/store/table/replica"
 )
 
@@ -100,7 +101,7 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 		return t, "", fmt.Errorf("token %.70q: %w: the name must have 1 to %d printable characters", t.Name,
 			ErrInvalidToken, tokenNameMax)
 	}
-	if err := s.AwaitLease(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return t, "", err
 	}
 	all, err := s.Tokens()
@@ -121,8 +122,8 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 		return t, "", err
 	}
 	row := tokenRow{crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
-		Scope: t.Scope, Created: stampMillis(stamp), Expires: toMillis(t.Expires), Owner: t.Owner}}}
-	return row.toToken(), secret, writeRow(ctx, s, s.rows.tokens, hashSecret(secret), row)
+		Scope: t.Scope, Created: stamp.Time().UnixMilli(), Expires: toMillis(t.Expires), Owner: t.Owner}}}
+	return row.toToken(), secret, global.Write(ctx, s.global, s.rows.tokens, hashSecret(secret), row)
 }
 
 // Token looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
@@ -130,7 +131,7 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 //
 // Errors: ErrNoSuchToken, including when the token has expired or its owner is no administrator; kv store errors.
 func (s *Store) Token(secret string) (AdminToken, error) {
-	row, err := readLocal(s, s.rows.tokens, hashSecret(secret))
+	row, err := global.ReadLocal(s.global, s.rows.tokens, hashSecret(secret))
 	if err != nil {
 		return AdminToken{}, err
 	}
@@ -167,7 +168,7 @@ func (s *Store) checkTokenOwner(owner TokenOwner) error {
 //
 // Errors: ErrNoSuchToken; *quorum.Error.
 func (s *Store) DeleteToken(ctx context.Context, name string) error {
-	if err := s.AwaitLease(ctx); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return err
 	}
 	count, err := s.deleteTokens(ctx, func(t tokenState) bool { return t.Name == name })
@@ -203,7 +204,7 @@ func (s *Store) deleteTokens(ctx context.Context, matches func(tokenState) bool)
 			return 0, err
 		}
 		revoked := tokenRow{crdt.LWW[tokenState]{Stamp: stamp}}
-		if err := writeRow(ctx, s, s.rows.tokens, hash, revoked); err != nil {
+		if err := global.Write(ctx, s.global, s.rows.tokens, hash, revoked); err != nil {
 			return 0, err
 		}
 	}

@@ -1,0 +1,57 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"granary/core/lib/crdt"
+	"granary/core/rt"
+	"granary/core/store/global"
+	"granary/core/store/identity"
+)
+
+// keyCleanupConcurrency is the number of buckets from which a deleted key's permissions are removed in
+// parallel.
+const keyCleanupConcurrency = 8
+
+// removeFromBuckets implements identity.Config.RemoveFromBuckets.
+func (s *Store) removeFromBuckets(ctx context.Context, id identity.KeyID, names []string) error {
+	buckets, err := s.LocalBuckets()
+	if err != nil {
+		return err
+	}
+	buckets = slices.DeleteFunc(buckets, func(b Bucket) bool {
+		_, ok := b.Grant(id)
+		return !ok && !slices.ContainsFunc(names, b.Policy.NamesAccessKey)
+	})
+	return rt.Each(ctx, s.env, "forget key", keyCleanupConcurrency, len(buckets),
+		func(ctx context.Context, i int) error { return s.removeKeyAccess(ctx, buckets[i].Name, id, names) })
+}
+
+// removeKeyAccess removes from a bucket the grant of id and the policy statements for the principals in names,
+// based on a quorum read of the bucket's row.
+func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.KeyID, names []string) error {
+	row, stamp, err := s.readBucketForChange(ctx, name)
+	if errors.Is(err, ErrNoSuchBucket) {
+		return nil // the bucket was deleted concurrently
+	}
+	if err != nil {
+		return err
+	}
+	b, _ := row.toBucket(name, s.policies)
+	p := b.Policy
+	for _, principal := range names {
+		if p, err = p.WithoutAccessKey(name, principal); err != nil {
+			return err
+		}
+	}
+	delta := bucketRow{Incarnation: row.Incarnation}
+	if _, ok := b.Grant(id); ok {
+		delta.Grants = delta.Grants.JoinKey(id, crdt.LWW[uint8]{Stamp: stamp})
+	}
+	if p != b.Policy {
+		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}
+	}
+	return global.Write(ctx, s.global, s.rows.buckets, name, delta)
+}

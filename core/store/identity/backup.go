@@ -1,0 +1,172 @@
+package identity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/store/global"
+	"granary/core/store/table/replica"
+)
+
+// BackupEntry is an identity provider or a row of the table of access keys, with its secrets.
+type BackupEntry struct {
+	Provider string // the issuer; empty if Key is set
+	Key      KeyID
+	Row      []byte // the encoded table row
+	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
+	Deleted bool
+}
+
+// BackupIdentities returns the entries in this node's copy, in an order in which they can be restored. The caller must
+// have waited for the lease.
+func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
+	keys, err := s.keysInRestoreOrder()
+	if err != nil {
+		return nil, err
+	}
+	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		var failed error
+		add := func(one BackupEntry, kind codec.Kind, row any) bool {
+			one.Row, failed = codec.Seal(kind, 1, row)
+			all = append(all, one)
+			return failed == nil
+		}
+
+		// Deleted names come first, because people can sign in as soon as the provider and a group are restored.
+		err := s.rows.keys.Scan(r, nil, nil, func(id []byte, row keyRow) bool {
+			return row.State.Value.Live || !KeyID(id).reservesUserName() ||
+				add(BackupEntry{Key: KeyID(id), Deleted: true}, kindKey, row)
+		})
+		if err == nil && failed == nil {
+			err = s.rows.providers.Scan(r, nil, nil, func(issuer []byte, row providerRow) bool {
+				return row.State.Value == nil || add(BackupEntry{Provider: string(issuer)}, kindProvider, row)
+			})
+		}
+		for i := 0; i < len(keys) && err == nil && failed == nil; i++ {
+			add(BackupEntry{Key: keys[i].id}, kindKey, keys[i].keyRow)
+		}
+		return errors.Join(err, failed)
+	})
+	return all, err
+}
+
+// keysInRestoreOrder returns the live rows of the table of access keys, each after the rows that it refers to. A
+// restore resolves references by name, so those to deleted rows and removed providers are left out.
+func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
+	providers, err := s.Providers()
+	if err != nil {
+		return nil, err
+	}
+	var all, children []namedRow
+	for _, kind := range [...]Kind{KindGroup, KindRole, KindUser, KindAccessKey} {
+		rows, err := s.scanKeys(kind, "")
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			row.Groups = row.Groups.FilterMap(func(id KeyID, m crdt.LWW[*reference]) (crdt.LWW[*reference], bool) {
+				return m, m.Value != nil && !s.isDeleted(id, *m.Value)
+			})
+			row.Trust = row.Trust.FilterMap(func(_ RuleID, r crdt.LWW[*TrustRule]) (crdt.LWW[*TrustRule], bool) {
+				return r, r.Value != nil &&
+					slices.ContainsFunc(providers, func(p Provider) bool { return p.Issuer == r.Value.Issuer })
+			})
+			claimed := &row.Claimed.Value.Groups
+			*claimed = slices.DeleteFunc(*claimed,
+				func(c claimedGroup) bool { return s.isDeleted(c.Group, c.Reference) })
+			if state := row.State.Value; state.Parent == "" {
+				all = append(all, row)
+			} else if !s.isDeleted(state.Parent, state.ParentReference) {
+				children = append(children, row)
+			}
+		}
+	}
+	return append(all, children...), nil
+}
+
+// RestoreProvider recreates a provider from the Row of its BackupEntry. It is idempotent.
+//
+// Errors: those of codec.Load and PutProvider.
+func (s *Store) RestoreProvider(ctx context.Context, saved []byte) error {
+	row, err := codec.Load[providerRow](saved, kindProvider)
+	if err != nil || row.State.Value == nil {
+		return cmp.Or(err, ErrInvalidProvider)
+	}
+	return s.PutProvider(ctx, *row.State.Value)
+}
+
+// RestoreKey recreates a row of any kind from the Row of its BackupEntry. It is idempotent.
+//
+// Errors: ErrKeyExists; those of codec.Load and CreateIdentity.
+func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
+	row, err := codec.Load[keyRow](saved, kindKey)
+	if err != nil {
+		return err
+	}
+	k, ok := row.toKey(id)
+	if !ok {
+		return s.restoreDeletedName(ctx, id)
+	}
+	now, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	if err != nil {
+		return err
+	}
+	if existing, ok := now.toKey(id); ok && existing.Secret != k.Secret {
+		return fmt.Errorf("access key %.40q: %w", id, ErrKeyExists)
+	}
+	if k.Kind() < KindUser {
+		_, err = s.PutKey(ctx, k)
+		return err
+	}
+	if _, err = s.CreateIdentity(ctx, k); err != nil && !errors.Is(err, ErrIdentityExists) {
+		return err
+	}
+	return s.restoreSignIn(ctx, k.ID, row.Claimed.Value)
+}
+
+// reservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The
+// generated IDs of access keys and share links do not, because they contain capital letters.
+func (k KeyID) reservesUserName() bool {
+	return (k.Kind() == KindUser || k.Kind() == KindAccessKey) && CheckIdentityName(k.Name()) == nil
+}
+
+// restoreDeletedName records that a user or access key once existed, unless the cluster has a row with its ID.
+func (s *Store) restoreDeletedName(ctx context.Context, id KeyID) error {
+	if !id.reservesUserName() {
+		return errMissing(id)
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil {
+		return err
+	}
+	if row.State.Stamp == 0 {
+		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: 1}
+	}
+	return global.Write(ctx, s.global, s.rows.keys, string(id), row) // an earlier attempt may not have reached a quorum
+}
+
+// restoreSignIn restores the groups of a user's last sign-in, whose policies may restrict the user's keys. It
+// keeps the record of a later sign-in.
+func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord) error {
+	if record.At == 0 {
+		return nil
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil || !row.State.Value.Live || row.Claimed.Stamp != 0 {
+		return err
+	}
+	for i, claimed := range record.Groups {
+		group, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(claimed.Group))
+		if err != nil || !group.State.Value.Live {
+			return cmp.Or(err, errMissing(claimed.Group))
+		}
+		record.Groups[i].Reference = reference{group.Generation}
+	}
+	row.Claimed = row.Claimed.Set(stamp, record)
+	return global.Write(ctx, s.global, s.rows.keys, string(id), row)
+}

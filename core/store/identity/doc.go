@@ -1,0 +1,15 @@
+// Package identity stores access keys, users, groups, roles, share links, OpenID providers and admin tokens. It
+// resolves the credentials of a request to a [Caller], and knows buckets only by name.
+//
+// Users, groups, roles and share links are rows of the table of access keys, so grants, ownership and backups treat
+// them alike. Temporary credentials are not stored; see [Session]. The package keeps these invariants:
+//
+//  1. Lookups read this node's copy under a lease, so a revocation takes effect everywhere within table.LeaseDuration.
+//  2. Each setting of a row is merged separately, so no change undoes a concurrent revocation of another setting. A
+//     deletion wins against all concurrent changes.
+//  3. A reference to a parent, group or token owner names one incarnation, so a namesake inherits nothing.
+//  4. A sign-in never takes a name that is or was in use.
+//  5. A missing or unverified claim grants nothing, and lifts no restriction.
+//
+// This package is not public API, and may change at any time.
+package identity

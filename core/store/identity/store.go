@@ -1,0 +1,97 @@
+package identity
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/cluster/membership"
+	"granary/core/cluster/paxos"
+	"granary/core/lib/hlc"
+	"granary/core/rt"
+	"granary/core/store/global"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// Sentinel errors, for use with errors.Is.
+var (
+	ErrNoSuchKey  = errors.New("no such access key")
+	ErrKeyExpired = errors.New("the access key has expired")
+	ErrInvalidKey = errors.New("invalid access key")
+	ErrDenied     = errors.New("access denied")
+)
+
+// ErrKeyExists means that an access key with the same ID but a different secret already exists.
+var ErrKeyExists = errors.New("access key exists with another secret")
+
+// Tables holds the replicated tables of access keys, admin tokens and identity providers.
+type Tables struct {
+	keys      *replica.Table[keyRow]
+	tokens    *replica.Table[tokenRow]
+	providers *replica.Table[providerRow]
+}
+
+// RegisterTables adds this package's tables to a node's registry.
+func RegisterTables(r *replica.Registry) *Tables {
+	return &Tables{
+		keys: replica.Register(r, replica.TableDef[keyRow]{ID: replica.Key, Name: "key", Kind: kindKey, Version: 1,
+			PKLen: 1, Global: true, Join: keyRow.Join, Stamp: keyRow.MaxStamp}),
+		tokens: replica.Register(r, replica.TableDef[tokenRow]{ID: replica.Token, Name: "token", Kind: kindToken,
+			Version: 1, PKLen: 1, Global: true, Join: tokenRow.Join,
+			Stamp: func(t tokenRow) hlc.Stamp { return t.State.Stamp }}),
+		providers: replica.Register(r, replica.TableDef[providerRow]{ID: replica.Provider, Name: "provider",
+			Kind: kindProvider, Version: 1, PKLen: 1, Global: true, Join: providerRow.Join,
+			Stamp: providerRow.MaxStamp}),
+	}
+}
+
+// FeatureGate reports which features all nodes of the cluster support. *membership.Cluster implements it.
+type FeatureGate interface {
+	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
+	RequireFeatureLevel(membership.FeatureLevel) error
+}
+
+// Config holds the dependencies of a Store. All fields are required.
+type Config struct {
+	Env       rt.Env // its wall clock determines the expiry of keys and tokens
+	Tables    *table.Tables
+	Rows      *Tables
+	Registers *paxos.Registers
+	Clock     *hlc.Clock
+	Cluster   FeatureGate
+	// CheckBucketName validates the bucket of a share link.
+	CheckBucketName func(name string) error
+	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
+	// principals from their policies. It must be idempotent.
+	RemoveFromBuckets func(ctx context.Context, id KeyID, principals []string) error
+}
+
+// Store is a node's interface to identities and their credentials. It is safe for concurrent use.
+type Store struct {
+	env       rt.Env
+	tables    *table.Tables
+	global    *global.Client
+	rows      *Tables
+	registers *paxos.Registers
+	clock     *hlc.Clock
+	cluster   FeatureGate
+	keys      *global.RowCache[keyRow]
+	providers *global.RowCache[providerRow]
+	policies  *global.PolicyCache
+	limits    *global.PolicyCache // separate, because any client can fill it with session policies
+
+	checkBucketName   func(string) error
+	removeFromBuckets func(context.Context, KeyID, []string) error
+}
+
+// New returns the node's identity store.
+func New(c Config) *Store {
+	s := &Store{env: c.Env, tables: c.Tables, global: global.NewClient(c.Env, c.Tables, c.Clock), rows: c.Rows,
+		registers: c.Registers, clock: c.Clock, cluster: c.Cluster,
+		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
+		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env),
+		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets}
+	global.RegisterFetch(s.global, c.Rows.keys, "key")
+	global.RegisterFetch(s.global, c.Rows.providers, "provider")
+	return s
+}

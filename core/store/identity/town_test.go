@@ -1,0 +1,71 @@
+package identity_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/store/identity"
+	"granary/netsim"
+	"granary/sim/testtier"
+	"granary/sim/world"
+)
+
+// town is a cluster of three nodes, each in a zone of its own, 20 ms apart.
+type town struct {
+	t *testing.T
+	*world.World
+}
+
+func newTown(t *testing.T, seed uint64, mutants ...string) *town {
+	t.Helper()
+	testtier.SkipIfShort(t)
+	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
+		netsim.Path{}))
+	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50
+	o.Sched.Mutants = slices.DeleteFunc(mutants, func(name string) bool { return name == "" })
+	w, err := world.New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Close)
+	if err := w.FormCluster(); err != nil {
+		t.Fatal(err)
+	}
+	return &town{t, w}
+}
+
+// on runs f as a task of node i.
+func (w *town) on(i int, f func(ctx context.Context, s *identity.Store) error) (err error) {
+	w.t.Helper()
+	return w.both([]int{i}, f)[0]
+}
+
+// both runs f on several nodes at once.
+func (w *town) both(nodes []int, f func(ctx context.Context, s *identity.Store) error) []error {
+	w.t.Helper()
+	errs, left := make([]error, len(nodes)), len(nodes)
+	for i, n := range nodes {
+		m := w.Machines[n]
+		m.Env.Go("test", func() { errs[i] = f(m.Env.Background(), m.Node.Buckets().Store); left-- })
+	}
+	if err := w.Sched.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
+		w.t.Fatal(err)
+	}
+	return errs
+}
+
+func (w *town) run(d time.Duration) {
+	w.t.Helper()
+	if err := w.Sched.Run(d); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *town) isolate(i int) {
+	w.t.Helper()
+	if err := w.Net.Model().Isolate(w.Machines[i].Name); err != nil {
+		w.t.Fatal(err)
+	}
+}
