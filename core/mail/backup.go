@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,14 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 	directory, users, err := s.readDirectory(ctx)
 	if err != nil {
 		return nil, err
+	}
+	// Snapshots are ordered by their dates. After the clock was set back, a new one would be pruned as the oldest.
+	earlier, err := ListSnapshots(ctx, archive, cmp.Or(s.config.Bucket, DirectoryBucket))
+	if err != nil {
+		return nil, err
+	}
+	if n := len(earlier); n > 0 && !at.After(earlier[n-1]) {
+		at = earlier[n-1].Add(time.Millisecond)
 	}
 	for i := range users {
 		r := &users[i]

@@ -46,3 +46,20 @@ func TestResyncBacklogAfterFailedCommit(t *testing.T) {
 		}
 	}
 }
+
+// A removal that was queued while the clock was years ahead does not wait for that date.
+func TestRemovalAfterClockWasAhead(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 1})
+	n, data := c.nodes[0], some(1, 3000)[0]
+	if err := n.put(data, 1); err != nil {
+		t.Fatal(err)
+	}
+	n.Env.SetWallOffset(50_000 * time.Hour)
+	if err := n.release(1, block.HashOf(data)); err != nil {
+		t.Fatal(err)
+	}
+	n.Env.SetWallOffset(0)
+	if c.Run(2 * removeDelay); n.whole(block.HashOf(data)) {
+		t.Error("the block was not removed")
+	}
+}

@@ -94,7 +94,7 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 		return Key{}, "", refusal("%s is disabled", id)
 	}
 	now, last := s.env.Wall(), row.Claimed.Value
-	if !slices.Equal(groups, last.Groups) || now.Sub(time.UnixMilli(last.At).UTC()) >= claimedRefreshInterval {
+	if !slices.Equal(groups, last.Groups) || now.Sub(time.UnixMilli(last.At).UTC()).Abs() >= claimedRefreshInterval {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{Groups: groups, At: now.UnixMilli()})
 		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
 			return Key{}, "", err

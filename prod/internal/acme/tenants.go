@@ -86,7 +86,7 @@ func (l *tenantOrderLimiter) reserveTenantName(ctx context.Context, files certma
 		return fmt.Errorf("read %s: %w", namesFile, err)
 	}
 	now, own := l.Env.Wall(), 0
-	names = slices.DeleteFunc(names, func(n tenantNameRecord) bool { return now.Sub(n.Time) >= namesWindow })
+	names = slices.DeleteFunc(names, func(n tenantNameRecord) bool { return now.Sub(n.Time).Abs() >= namesWindow })
 	for _, n := range names {
 		if n.Name == name {
 			return nil
