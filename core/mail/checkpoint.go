@@ -155,7 +155,7 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 
 // isPastRetention reports whether an expunged message is too old for any server to restore or copy it.
 func (s *server) isPastRetention(m Message) bool {
-	return m.ModSeq < stampAt(s.env.Wall().Add(-s.config.KeepDeleted-clockSkewMax))
+	return m.ModSeq < stampAt(s.config.ConfirmedDate().Add(-s.config.KeepDeleted-clockSkewMax))
 }
 
 // buildCheckpoint returns the next checkpoint, made of the current view and the list of log rows that the
@@ -191,7 +191,7 @@ func (m *Mailbox) buildCheckpoint() *checkpoint {
 // occupied, since a competing write to that key may still be in flight.
 func (s *server) canDeleteRow(r *logRow, next UID) bool {
 	if strings.HasPrefix(r.key, conditionalPrefix) {
-		return r.Stamp < stampAt(s.env.Wall().Add(-clockSkewMax))
+		return r.Stamp < stampAt(s.config.ConfirmedDate().Add(-clockSkewMax))
 	}
 	return !r.isClaim() || r.last < next-1
 }

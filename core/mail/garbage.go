@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 		return err
 	}
 	last, err := decodeUnencrypted[int64](firstLiveValue(found[0]...), kindLastGC)
-	if err != nil || a.env.Wall().Sub(time.Unix(max(last, a.created), 0).UTC()) < gcInterval {
+	if err != nil || a.env.Wall().Sub(time.Unix(cmp.Or(last, a.created), 0).UTC()).Abs() < gcInterval {
 		return err
 	}
 	if err := a.collectGarbage(ctx); err != nil {
@@ -53,7 +54,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 // Recent objects are kept, because the log rows that reference them may still be in flight.
 func (a *Account) collectGarbage(ctx context.Context) error {
 	began := a.env.Wall()
-	before := began.Add(-a.config.KeepDeleted - clockSkewMax)
+	before := a.config.ConfirmedDate().Add(-a.config.KeepDeleted - clockSkewMax)
 	t, err := a.purgeMailboxes(ctx, before)
 	if err != nil {
 		return err

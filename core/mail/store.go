@@ -46,6 +46,9 @@ type Config struct {
 	// CheckUpgrade returns an error while servers that predate mail filing may share the buckets. Until then, the
 	// Store writes nothing that those would drop or misread. Nil means that there are none.
 	CheckUpgrade func() error
+	// ConfirmedDate returns a time that is not ahead of the true time, by which deleted mail is purged. Nil means
+	// the wall clock.
+	ConfirmedDate func() time.Time
 }
 
 // Store is one server's handle on the mail of all users. It is safe for concurrent use.
@@ -70,6 +73,9 @@ type server struct {
 func New(env rt.Env, c Config) *Store {
 	c.MessageMax, c.MailboxMax = cmp.Or(c.MessageMax, 50<<20), cmp.Or(c.MailboxMax, 2_000_000)
 	c.KeepDeleted = max(cmp.Or(c.KeepDeleted, 7*24*time.Hour), clockSkewMax)
+	if c.ConfirmedDate == nil {
+		c.ConfirmedDate = env.Wall
+	}
 	return &Store{&server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()),
 		coders: env.NewPool(), lock: env.NewLock(), addresses: map[string]cachedAddress{},
 		users: map[string]*user{}}}

@@ -17,7 +17,8 @@ func (n *Node) createAlertWorker(c Config) {
 		once.Do(func() { handler = n.newAdminHandler(admin.Config{ProcessInfo: c.ProcessInfo}) })
 		return handler
 	}
-	n.alerts = alert.New(alert.Config{Env: n.Env(), KV: c.KV, Files: n.buckets, Members: n.cluster,
+	env := wallClockEnv{n.env, n.clock.Estimate}
+	n.alerts = alert.New(alert.Config{Env: env, KV: c.KV, Files: n.buckets, Members: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, Sender: c.AlertSender, NodeName: c.Name,
 		LocalWarnings:  func(ctx context.Context) (health.Warnings, error) { return status().LocalWarnings(ctx) },
 		StatusWarnings: func(ctx context.Context) (health.Warnings, error) { return status().StatusWarnings(ctx) }})

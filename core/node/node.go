@@ -273,13 +273,14 @@ func (n *Node) createComponents(c Config) error {
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
 			n.items.CheckNoItems, n.objects.AbortUploads}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
-	n.expirer = expiration.New(expiration.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
-		Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
+	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: n.kv,
+		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
 	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
-		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region})
-	n.replicator = replication.New(replication.Config{Env: env, KV: n.kv, Objects: n.objects, Buckets: n.buckets,
-		Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound, Jobs: n.jobs, Items: n.items,
-		DialItems: remoteItemsDialer(env, c.Outbound)})
+		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,
+		ConfirmedDate: n.clock.Confirmed})
+	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
+		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
+		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env, c.Outbound)})
 	n.oidc = oidc.NewClient(env, c.Outbound)
 	n.createAdminComponents(c)
 	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
@@ -290,6 +291,7 @@ func (n *Node) createComponents(c Config) error {
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
 		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets, Tracer: n.tracer}
 	n.s3Config.WebIdentity = &sts.WebIdentity{Roles: n.buckets, OIDC: n.oidc}
+	n.s3Config.OnClientTime = n.clock.ObserveClient
 	s3Handler := s3.New(n.s3Config)
 	n.s3 = share.New(share.Config{Env: env, Buckets: n.buckets, S3: s3Handler, Region: c.Region, Domains: c.Domains,
 		Ready: n.Ready, Rates: c.Rates, Audit: c.Audit})
@@ -297,7 +299,7 @@ func (n *Node) createComponents(c Config) error {
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,
-		NewRequestID: s3Handler.NewRequestID}
+		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient}
 	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
 }
@@ -404,6 +406,9 @@ func (n *Node) Start() {
 
 func (n *Node) renewClockCeilingLoop(ctx context.Context) error {
 	for n.env.Sleep(ctx, hlc.RenewInterval) == nil {
+		if !n.cluster.IsInCluster() {
+			continue // nothing has checked the wall clock yet
+		}
 		if err := n.clock.RenewCeiling(ctx); err != nil && ctx.Err() == nil {
 			n.env.Error("failed to persist the clock ceiling", "err", err)
 		}
@@ -422,19 +427,19 @@ func (n *Node) Stop(ctx context.Context) {
 	n.group.Wait()
 }
 
-// clusterTimeEnv is an rt.Env whose wall clock is corrected if a majority of the storage nodes report that it
-// is off by more than hlc.SkewMax. Signatures, access keys and tokens expire by this clock, so that a node
-// with a wrong clock does not accept them for too long.
-type clusterTimeEnv struct {
+// wallClockEnv is an rt.Env whose wall clock is replaced by one of the dates of hlc.Clock.
+type wallClockEnv struct {
 	rt.Env
-	clock *hlc.Clock
+	wall func() time.Time
 }
 
-// Wall returns the wall-clock time, corrected by the other nodes' clocks if this node's is far off.
-func (t clusterTimeEnv) Wall() time.Time { return t.clock.Wall().Time() }
+// Wall returns the time of the replacement clock.
+func (e wallClockEnv) Wall() time.Time { return e.wall() }
 
-// Env returns the environment for the node's endpoints, which uses the cluster-corrected wall clock.
-func (n *Node) Env() rt.Env { return clusterTimeEnv{n.env, n.clock} }
+// Env returns the environment for the node's endpoints. Its wall clock is corrected if a majority of the storage
+// nodes report that it is off by more than hlc.SkewMax. Signatures, access keys and tokens expire by this clock, so
+// that a node with a wrong clock does not accept them for too long.
+func (n *Node) Env() rt.Env { return wallClockEnv{n.env, n.clock.Corrected} }
 
 // Ready returns nil if the node can serve requests, and otherwise an error with the reason.
 func (n *Node) Ready() error {
@@ -468,6 +473,10 @@ func (n *Node) InternalEndpoints() (objects, items http.Handler) {
 	s.Offline = nil // mail must never act on a stale or missing object
 	k.Rates, k.Audit = nil, nil
 	s.Tracer, k.Tracer = nil, nil
+	// These services sign with the node's own clock, so their signatures are no check on the dates that they store.
+	s.OnClientTime, k.OnClientTime = nil, nil
+	s.Ready = func() error { return errors.Join(n.Ready(), n.clock.CheckLeap()) }
+	k.Ready = s.Ready
 	k.Quotas = nil // deleting mail writes K2V items, which must work even at a full quota
 	return s3.New(s), k2vapi.New(k)
 }
@@ -480,6 +489,9 @@ func (n *Node) K2VStore() *k2v.Store { return n.items }
 
 // Cluster returns the node's view of the cluster's membership and layout.
 func (n *Node) Cluster() *membership.Cluster { return n.cluster }
+
+// Clock returns the node's hybrid logical clock.
+func (n *Node) Clock() *hlc.Clock { return n.clock }
 
 // Tables returns the replicated metadata tables.
 func (n *Node) Tables() *table.Tables { return n.tables }

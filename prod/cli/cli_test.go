@@ -174,6 +174,8 @@ func TestGolden(t *testing.T) {
 		"status-json":      {"status --json", map[string]string{"GET /v1/status": aloneJSON}, ""},
 		"bucket-list":      {"bucket list", map[string]string{"GET /v1/buckets": "[" + bucketJSON + "]"}, ""},
 		"bucket-empty":     {"bucket list", map[string]string{"GET /v1/buckets": "[]"}, ""},
+		"clock-confirm": {"clock confirm 2027-03-14",
+			map[string]string{"POST /v1/clock/confirm": `{"time":"2027-03-14T09:30:00Z"}`}, ""},
 		"bucket-create": {"bucket create photos --owner GKA",
 			map[string]string{"POST /v1/buckets": bucketJSON}, ""},
 		"bucket-delete": {"bucket delete photos", map[string]string{"DELETE /v1/buckets/photos": "{}"}, ""},

@@ -39,6 +39,7 @@ type commandGrammar struct {
 	Node    nodeCmd    `cmd:"" topic:"Cluster" help:"Invite, list, restart and remove nodes."`
 	Layout  layoutCmd  `cmd:"" help:"Plan and change the placement of data on nodes."`
 	Upgrade upgradeCmd `cmd:"" help:"Finish a rolling upgrade."`
+	Clock   clockCmd   `cmd:"" help:"Confirm the date after a clock jump or a long downtime."`
 	Config  configCmd  `cmd:"" help:"Check and show the configuration."`
 
 	Status         statusCmd         `cmd:"" topic:"Monitoring" help:"Show the health of this node and its cluster."`
@@ -155,6 +156,10 @@ type layoutCmd struct {
 
 type upgradeCmd struct {
 	Finish upgradeFinishCmd `cmd:"" help:"Enable new features once all nodes are upgraded (irreversible)."`
+}
+
+type clockCmd struct {
+	Confirm clockConfirmCmd `cmd:"" help:"Confirm today's date, and expire the data that is due by it."`
 }
 
 type configCmd struct {

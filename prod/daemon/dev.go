@@ -93,6 +93,7 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 			return fmt.Errorf("create a single-node cluster: %w", err)
 		}
 	}
+	n.Clock().Confirm(n.Clock().Corrected()) // a --dev store is off most of the time, and has no operator to ask
 	if _, err := n.Cluster().FinishUpgrade(ctx); err != nil {
 		return err
 	}

@@ -148,6 +148,7 @@ func (d *Daemon) serveMail() {
 	c, env := d.opts.Config.Mail, d.mail.Env
 	store := mail.NewStoreConfig(env, d.mail.Gateway)
 	store.MessageMax, store.KeepDeleted = int64(c.MessageMax), c.KeepDeleted
+	store.ConfirmedDate = d.node.Clock().Confirmed
 	store.CheckUpgrade = func() error { return d.node.Cluster().RequireFeatureLevel(membership.LevelMailFiling) }
 	d.mail.config.Store = coremail.New(env, store)
 	d.mail.server = mail.New(d.mail.config)

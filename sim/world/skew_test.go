@@ -71,12 +71,14 @@ func TestSkewedClocks(t *testing.T) {
 	}
 }
 
-// TestWritesBeyondMaxSkewAreRejected checks that writes from a node whose clock is ten minutes ahead are
+// TestWritesBeyondMaxSkewAreRejected checks that writes from a node whose timestamps are ten minutes ahead are
 // rejected, without affecting other nodes' writes.
 func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
 	w, c := flatWorld(t, 4)
 	c.expect(200, "PUT", "/bucket", nil)
 	w.Machines[3].SetWallOffset(10 * time.Minute)
+	clock := w.Machines[3].Node.Clock()
+	clock.Merge(clock.Wall().Add(10 * time.Minute)) // its timestamps would not follow the jump by themselves
 	wrong, right := c.from(3), c.from(0)
 	right.expect(200, "PUT", "/bucket/before", []byte("one"))
 	if a := wrong.do("PUT", "/bucket/ahead", []byte("x")); a.Code != http.StatusServiceUnavailable ||
@@ -135,6 +137,7 @@ func TestClocksCorrected(t *testing.T) {
 	for _, m := range w.Machines {
 		m.SetWallOffset(10 * time.Minute)
 	}
+	w.mustRun(t, 10*time.Second) // until the nodes have accepted the jump
 	c.expect(200, "PUT", "/bucket", nil)
 	c.expect(200, "PUT", "/bucket/key", []byte("later"))
 	for _, m := range w.Machines {

@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/hlc"
 	"granary/core/lib/oidc"
 	"granary/core/lib/rpc"
 	"granary/core/s3/cors"
@@ -133,6 +134,8 @@ var errorKinds = []struct {
 		"check whether the change took effect; it is safe to retry"},
 	{rpc.ErrUnreachable, http.StatusBadGateway, "peer_unreachable",
 		"the other node must listen for peers at an address that this node can reach: see peers.advertise"},
+	{hlc.ErrDate, http.StatusServiceUnavailable, "date_unconfirmed", ""},
+	{membership.ErrOtherDate, http.StatusConflict, "other_date", "give today's date in UTC, or correct the clocks"},
 	{membership.ErrNotReady, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{membership.ErrNoLayout, http.StatusServiceUnavailable, "not_ready", "see granary status"},
 	{quorum.ErrUnavailable, http.StatusServiceUnavailable, "unavailable",

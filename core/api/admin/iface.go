@@ -82,6 +82,8 @@ type Cluster interface {
 	// RemoveNow permanently removes a node that still stores data and may still be running, such as a stolen
 	// machine.
 	RemoveNow(context.Context, rt.NodeID) (membership.RemovalResult, error)
+	// ConfirmDate confirms that the clocks are right if they show the given day, and returns the current time.
+	ConfirmDate(ctx context.Context, day time.Time) (time.Time, error)
 	// RetentionTime returns the value that the compliance clock, which times object lock retention
 	// independently of wall clocks, has reached on a majority of the nodes.
 	RetentionTime() time.Duration

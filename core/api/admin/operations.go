@@ -14,6 +14,8 @@ var (
 	InitCluster = newOperation(ScopeAdmin, "POST /v1/init", (*Handler).initCluster)
 	// JoinCluster makes the responding node a member of the cluster that issued a join token.
 	JoinCluster = newOperation(ScopeAdmin, "POST /v1/join", (*Handler).joinCluster)
+	// ConfirmDate confirms the date after a jump of the clocks or a long downtime, so that expiration catches up.
+	ConfirmDate = newOperation(ScopeAdmin, "POST /v1/clock/confirm", (*Handler).confirmDate)
 	// FinishUpgrade raises the feature level to the highest that all nodes support.
 	FinishUpgrade = newOperation(ScopeAdmin, "POST /v1/upgrade/finish", (*Handler).finishUpgrade)
 	// CreateBackup returns the cluster's configuration, including secrets.

@@ -33,6 +33,7 @@ func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warn
 		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
 		c.ClockOffset.Round(time.Millisecond))
 	list = append(list, panicWarnings("this node", h.Env.PanicCount())...)
+	list = append(list, dateWarnings(c.Date)...)
 	var err error
 	if h.Blocks != nil {
 		var lost int64

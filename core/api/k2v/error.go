@@ -9,6 +9,7 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
@@ -52,6 +53,7 @@ var errorKinds = []struct {
 	{intake.ErrFull, "SlowDown"},
 	{rpc.ErrOverloaded, "SlowDown"},
 	{quorum.ErrUnavailable, "ServiceUnavailable"},
+	{hlc.ErrDate, "ServiceUnavailable"},
 	{bucket.ErrRevoked, "AccessDenied"},
 	{identity.ErrDenied, "AccessDenied"},
 	{bucket.ErrNoSuchBucket, "NoSuchBucket"},

@@ -86,6 +86,8 @@ type Config struct {
 	Region  string // the only region accepted in signatures
 	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error
+	// OnClientTime, if not nil, receives the signing time of each authentic request that was not presigned.
+	OnClientTime func(time.Time)
 	// Documents is the memory budget for request and response bodies, which may be shared with other
 	// endpoints. If nil, the handler creates its own.
 	Documents *intake.MemoryBudget
@@ -230,6 +232,9 @@ func (c *request) authenticateAndAuthorize() error {
 	case v.Mechanism == auth.Anonymous:
 		return newError("AccessDenied",
 			"anonymous access is not supported: sign the request for the service k2v")
+	}
+	if c.OnClientTime != nil && v.PresignedSignature == "" {
+		c.OnClientTime(v.At)
 	}
 	c.verified = v
 	if c.caller, err = c.Buckets.ResolveCaller(c.ctx, c.signer, string(v.Secret)); err != nil {

@@ -32,6 +32,9 @@ func (c *request) authenticate() error {
 	if err != nil {
 		return hideLookupFailure(err)
 	}
+	if c.h.onSigned != nil && v.Mechanism != auth.Anonymous && v.PresignedSignature == "" {
+		c.h.onSigned(v.At)
+	}
 	if c.verified = v; !c.isAnonymous() {
 		c.caller, err = c.h.buckets.ResolveCaller(c.ctx, c.signer, string(v.Secret))
 	}

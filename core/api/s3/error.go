@@ -7,6 +7,7 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/s3/auth"
@@ -150,6 +151,7 @@ var errorKinds = []struct {
 	{rpc.ErrOverloaded, "SlowDown", true},
 	{block.ErrLost, "BlockLost", true},
 	{quorum.ErrUnavailable, "ServiceUnavailable", true},
+	{hlc.ErrDate, "ServiceUnavailable", true},
 	{object.ErrNoSuchKey, "NoSuchKey", false},
 	{object.ErrDeleteMarker, "MethodNotAllowed", false},
 	{object.ErrNoSuchVersion, "NoSuchVersion", false},

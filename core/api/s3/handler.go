@@ -47,6 +47,8 @@ type Config struct {
 	// Ready returns an error while requests cannot be served. Clients receive its text with status 503. If
 	// nil, the handler is always ready.
 	Ready func() error
+	// OnClientTime, if not nil, receives the signing time of each authentic request that was not presigned.
+	OnClientTime func(time.Time)
 	// Encrypted reports whether all storage nodes encrypt data at rest. If nil, they are assumed not to.
 	Encrypted func() bool
 	// UnsignedMax limits concurrent anonymous requests; 0 means 1024. Further anonymous requests get
@@ -95,6 +97,7 @@ type Handler struct {
 	creating   *limit.Semaphore // counts each access key's CreateBucket requests in flight
 	// The remaining fields are documented in Config.
 	ready      func() error
+	onSigned   func(time.Time) // Config.OnClientTime
 	encrypted  func() bool
 	documents  *intake.MemoryBudget
 	rates      *limit.ClientRateLimiter
@@ -119,7 +122,7 @@ func New(c Config) *Handler {
 	h := &Handler{
 		env: c.Env, objects: c.Objects, buckets: c.Buckets, region: c.Region, domain: c.Domain,
 		websiteURL: c.WebsiteURL,
-		ready:      c.Ready, encrypted: c.Encrypted,
+		ready:      c.Ready, encrypted: c.Encrypted, onSigned: c.OnClientTime,
 		host: c.Env.Self().Short(), ids: c.Env.Rand("s3 request id"),
 		verifier:   auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
 		sts:        &sts.Service{Env: c.Env, Store: c.Buckets, WebIdentity: c.WebIdentity},

@@ -29,6 +29,7 @@ type OperatorHandler struct{ handler *Handler }
 func NewOperatorHandler(c Config) *OperatorHandler {
 	c.Buckets = operatorBuckets{c.Buckets}
 	c.Domain, c.Offline, c.Rates, c.BucketsMax = nil, nil, nil, 0
+	c.OnClientTime = nil // the handler signs with the node's own clock
 	return &OperatorHandler{New(c)}
 }
 

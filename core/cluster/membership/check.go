@@ -23,9 +23,9 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		_, err := codec.Load[[]removalRequest](value, kindRequests)
 		return true, err
 	}
-	if bytes.Equal(key, keyCompliance) {
+	if bytes.Equal(key, keyCompliance) || bytes.Equal(key, keyDates) {
 		if len(value) != 16 {
-			err = fmt.Errorf("compliance clock of %d bytes", len(value))
+			err = fmt.Errorf("clock record of %d bytes", len(value))
 		}
 		return true, err
 	}

@@ -155,7 +155,7 @@ func Open(c Config) (*Cluster, error) {
 			return err
 		}
 		cl.loadTokens(r)
-		c.Clock.Merge(cl.compliance.load(r, c.Env.Now()))
+		cl.loadClocks(r)
 		return cl.incarnations.load(r, cl.doc, c.Env.Self(), c.StoreID)
 	})
 	if err != nil {
@@ -356,13 +356,20 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 		return false, err
 	}
 	guard := c.guardOf(next)
+	isFirst := len(before.ID) == 0
 	err = c.store.Update(c.env.Background(), func(w kv.Writer) error {
+		if isFirst {
+			putDates(w, after.initialDates())
+		}
 		w.Put(keyDocument, sealed)
 		guard.Put(w)
 		return nil
 	})
 	if err != nil {
 		return false, fmt.Errorf("store the cluster document: %w", err)
+	}
+	if isFirst {
+		c.resumeClock(after, after.initialDates(), 0)
 	}
 	c.lock.Lock()
 	c.doc, c.cache = after, next

@@ -84,9 +84,9 @@ func (c *Cluster) RetentionTime() time.Duration {
 // 292 years away.
 //
 // Errors: ErrClocks while too few clock readings are available, or while they disagree by more than
-// hlc.SkewMax.
+// hlc.SkewMax, or show a date that this node has not accepted.
 func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
-	now, wall := c.env.Now(), c.env.Wall()
+	now, wall, accepted := c.env.Now(), c.env.Wall(), c.clock.Wall().Time()
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	voters, fresh := c.retentionReadings(now, wall)
@@ -105,6 +105,9 @@ func (c *Cluster) RetentionEnd(date time.Time) (time.Duration, error) {
 			len(voters), majority)
 	}
 	first, last := dates[len(dates)-majority], dates[majority-1]
+	if d := first.Add(now).Sub(accepted); d.Abs() > hlc.ClientSkewMax {
+		return 0, fmt.Errorf("%w: they have jumped by %v", ErrClocks, d)
+	}
 	if d := last.Sub(first); d > hlc.SkewMax {
 		return 0, fmt.Errorf("%w: they differ by %v: synchronize them", ErrClocks, d)
 	}
@@ -154,19 +157,21 @@ func (c *Cluster) advanceComplianceClock(voters []rt.NodeID) {
 	}
 }
 
-// persistComplianceClock persists the compliance clock and the HLC's reached timestamp, at most once per
+// persistComplianceClock persists the compliance clock and the HLC's dates and reached timestamp, at most once per
 // complianceStoreInterval.
 func (c *Cluster) persistComplianceClock(ctx context.Context) error {
 	now := c.ComplianceTime()
 	c.lock.Lock()
 	due := now >= rt.AddDurations(c.compliance.stored, complianceStoreInterval)
 	c.lock.Unlock()
-	if !due {
+	if !due || !c.IsInCluster() { // outside a cluster, nothing has checked the wall clock
 		return nil
 	}
 	err := c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
 		raw := binary.BigEndian.AppendUint64(nil, uint64(now))
 		w.Put(keyCompliance, binary.BigEndian.AppendUint64(raw, uint64(c.clock.Reached())))
+		dates, _ := c.clock.Dates()
+		putDates(w, dates)
 		return nil
 	})
 	if err == nil {

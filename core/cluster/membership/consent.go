@@ -99,7 +99,7 @@ func (r removalRequest) hasValidProof() bool {
 // newRemovalRequest returns an unsigned request by one member to remove node, with the current time.
 func (c *Cluster) newRemovalRequest(by, node rt.NodeID) removalRequest {
 	doc := c.currentDocument()
-	return removalRequest{Node: node, By: by, At: c.clock.Wall(),
+	return removalRequest{Node: node, By: by, At: hlc.At(c.clock.Corrected()),
 		Stores: doc.Layout != nil && (doc.Layout.IsStorageNode(node) || doc.Migrating() &&
 			doc.Before.IsStorageNode(node))}
 }
@@ -158,7 +158,7 @@ func (c *Cluster) resendConsentRequests(peer rt.NodeID, ours, theirs document) {
 	c.lock.Lock()
 	requests := c.consents.requests
 	c.lock.Unlock()
-	now := c.clock.Wall()
+	now := hlc.At(c.clock.Corrected())
 	for _, r := range requests {
 		if r.By != c.env.Self() || now.Sub(r.At) >= removalWindow || r.Node == peer || !ours.isRemoved(r.Node) ||
 			!theirs.isMember(r.Node) {
@@ -222,7 +222,7 @@ func withRemovalRequest(known []removalRequest, r removalRequest) []removalReque
 // if f returns true.
 func (c *Cluster) updateRemovalRequests(by rt.NodeID, f func([]removalRequest) ([]removalRequest, bool)) (ok bool) {
 	var own, others []removalRequest
-	now := c.clock.Wall()
+	now := hlc.At(c.clock.Corrected())
 	c.lock.Lock()
 	for _, r := range c.consents.requests {
 		if recent := now.Sub(r.At).Abs() < removalWindow; recent && r.By == by {
@@ -291,7 +291,8 @@ func (c *Cluster) handleRemovalRequestLog(_ context.Context, _ rt.NodeID,
 // of that member's known requests.
 func (c *Cluster) mergeRemovalRequests(by rt.NodeID, shown []removalRequest) *removalRequestLog {
 	shown = slices.DeleteFunc(shown[:min(len(shown), requestsMax)], func(r removalRequest) bool {
-		return r.By != by || !r.Stores || c.clock.Wall().Sub(r.At).Abs() >= removalWindow || !r.hasValidProof()
+		return r.By != by || !r.Stores || hlc.At(c.clock.Corrected()).Sub(r.At).Abs() >= removalWindow ||
+			!r.hasValidProof()
 	})
 	all := &removalRequestLog{By: by}
 	c.updateRemovalRequests(by, func(known []removalRequest) ([]removalRequest, bool) {

@@ -46,6 +46,9 @@ type gossipResponse struct {
 	// Compliance is the responder's compliance clock.
 	Compliance time.Duration `cbor:"5,keyasint,omitempty"`
 	Version    string        `cbor:"6,keyasint,omitempty"` // responder's program version
+	// Accepted and Confirmed are the responder's hlc.Dates, or zero while those are not current.
+	Accepted  hlc.Stamp `cbor:"7,keyasint,omitempty"`
+	Confirmed hlc.Stamp `cbor:"8,keyasint,omitempty"`
 }
 
 // methodGossip is sent between any two members. It compares their cluster documents by digest, merges them if
@@ -85,6 +88,9 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 	}
 	resp := &gossipResponse{Wall: c.env.Wall().UnixMilli(), Stamp: c.clock.Reached(),
 		LastHeard: c.peerStoreRecordOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
+	if dates, current := c.clock.Dates(); current {
+		resp.Accepted, resp.Confirmed = dates.Accepted, dates.Confirmed
+	}
 	if _, cache := c.snapshot(); cache.digest != req.Digest {
 		resp.Doc = cache.raw
 	}
@@ -142,6 +148,7 @@ func (c *Cluster) runGossip(ctx context.Context) error {
 	for {
 		c.runPeriodicTasks(ctx)
 		c.keepConnected()
+		c.refreshClockReadings()
 		c.gossipWithPendingWitnesses()
 		if peer, ok := c.nextGossipPeer(); ok {
 			if err := c.gossipWith(ctx, peer, false); err != nil {

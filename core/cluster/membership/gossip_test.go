@@ -237,6 +237,10 @@ func TestBadClockMovesNoOther(t *testing.T) {
 	w.form(5)
 	w.machines[1].env.SetWallOffset(24 * time.Hour)
 	w.machines[2].env.SetWallOffset(-24 * time.Hour)
+	w.must(w.machines[1], func(_ context.Context, c *Cluster) error {
+		c.clock.Merge(hlc.At(c.env.Wall())) // its timestamps would not follow the jump by themselves
+		return nil
+	})
 	right := func() hlc.Stamp { return hlc.At(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(w.s.Now())) }
 	for range 30 {
 		for _, m := range w.machines {

@@ -27,6 +27,8 @@ type joinRequest struct {
 
 type joinResponse struct {
 	Doc document `cbor:"1,keyasint"`
+	// Confirmed is the inviter's confirmed date; see hlc.Dates.
+	Confirmed hlc.Stamp `cbor:"2,keyasint,omitempty"`
 }
 
 // methodJoin is sent by a new node to a member. It consumes a join token and adds the node to the cluster.
@@ -59,6 +61,9 @@ type issuedToken struct {
 // isValid reports whether the token admits a node. It ends with its requester's membership, because a stolen
 // node could otherwise collect tokens, and return under a new key after its removal.
 func (t issuedToken) isValid(doc document, now time.Time) bool {
+	if t.until.Sub(now) > 2*TokenTTL { // issued while the clock was ahead
+		return false
+	}
 	return t.until.After(now) && (t.requester.IsZero() || !doc.isRemoved(t.requester))
 }
 
@@ -253,7 +258,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	}
 	c.env.Info("node joined", "node", req.Node.Short(), "name", req.Member.Name, "addr", req.Member.Addr)
 	doc, _ := c.snapshot()
-	return &joinResponse{Doc: doc}, nil
+	return &joinResponse{Doc: doc, Confirmed: hlc.At(c.clock.Confirmed())}, nil
 }
 
 // roleOnJoin returns the role to stage for a joining node. A member that rejoins after losing its store keeps
@@ -307,8 +312,11 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 	if len(resp.Doc.ID) == 0 || !resp.Doc.isMember(self) {
 		return fmt.Errorf("join through %s: the response does not list this node as a member", t.Addr)
 	}
-	_, err = c.mergeDocument(ctx, t.Node, resp.Doc)
-	return err
+	if _, err = c.mergeDocument(ctx, t.Node, resp.Doc); err != nil {
+		return err
+	}
+	c.clock.ObservePeer(hlc.Dates{Accepted: resp.Doc.newestStamp(), Confirmed: resp.Confirmed})
+	return c.persistDates(ctx)
 }
 
 // callJoin calls cluster.join with the token's identity, over a separate connection.

@@ -76,9 +76,10 @@ type Status struct {
 	// parameter changes are staged too.
 	Pending       []layout.RoleChange
 	PendingParams bool
-	// ClockOffset is how far this node's clock is ahead of the median. Beyond hlc.SkewMax, its writes are
-	// rejected.
+	// ClockOffset is how far this node's clock is ahead of the median. Beyond hlc.SkewMax, the node uses the
+	// clock of the majority.
 	ClockOffset time.Duration
+	Date        DateStatus
 	Level       FeatureLevel
 	Growth      *AutoGrowthStatus // nil unless the layout has a single storage node
 	Uplink      rpc.UplinkStatus
@@ -130,7 +131,7 @@ type NodeStatus struct {
 func (c *Cluster) Status() Status {
 	doc, cache := c.snapshot()
 	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.NotReadyReason(),
-		ClockOffset: c.ClockOffset(), Removed: doc.isRemoved(c.env.Self())}
+		ClockOffset: c.ClockOffset(), Date: c.dateStatus(), Removed: doc.isRemoved(c.env.Self())}
 	s.Level, s.Growth, s.Uplink = doc.Level, doc.growthStatus(), c.endpoint.Uplink()
 	if doc.Migrating() {
 		s.Before = doc.Before

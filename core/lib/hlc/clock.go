@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
@@ -27,6 +26,11 @@ const (
 	// RenewInterval is the interval at which a node should call Clock.RenewCeiling, so that Now does not have
 	// to wait for the store.
 	RenewInterval = CeilingStep / 4
+	// FarAhead is the distance from the accepted date beyond which timestamps no longer serve as dates.
+	FarAhead = time.Hour
+	// dateWaitMax is how long Now waits for a restarted node to compare its clock with its peers'.
+	dateWaitMax      = 2 * time.Second
+	datePollInterval = 20 * time.Millisecond
 )
 
 var (
@@ -48,14 +52,17 @@ type Clock struct {
 	persist   PersistCeilingFunc
 	persistMu *rt.Mutex // serializes calls of persist
 
-	correction atomic.Int64 // added to the wall clock, in ns
-
 	lock    rt.Locker
 	last    Stamp // the highest timestamp issued or merged
 	ceiling Stamp // durable; every issued timestamp is <= ceiling
 	// reached is the highest timestamp reached by this node's wall clock or by a majority of members.
 	// Timestamps of individual messages do not advance it.
 	reached Stamp
+	// reachedAt is the monotonic time up to which advanceReached has accounted.
+	reachedAt time.Duration
+	// majority is the highest timestamp that a majority of members has reported since the start.
+	majority Stamp
+	calendar calendar
 }
 
 // New returns a clock that issues timestamps above stored, which is the last durable ceiling, or zero for a
@@ -72,10 +79,14 @@ func New(env rt.Env, stored Stamp, persist PersistCeilingFunc) *Clock {
 // after a jump of the wall clock, or if RenewCeiling falls behind. This happens more often while another
 // node's clock is more than CeilingStep ahead.
 //
-// Errors: the error of the PersistCeilingFunc or of ctx; ErrExhausted. No timestamp is issued on error.
+// Errors: the error of the PersistCeilingFunc or of ctx; ErrExhausted; ErrDate. No timestamp is issued on error.
 func (c *Clock) Now(ctx context.Context) (Stamp, error) {
-	for {
+	for waited := time.Duration(0); ; {
 		next, ok, err := c.tryIssueStamp()
+		if errors.Is(err, ErrDate) && waited < dateWaitMax && c.env.Sleep(ctx, datePollInterval) == nil {
+			waited += datePollInterval
+			continue
+		}
 		if ok || err != nil {
 			return next, err
 		}
@@ -100,18 +111,15 @@ func (c *Clock) NowAfter(ctx context.Context, head Stamp) (Stamp, error) {
 	return max(stamp, head+1), err
 }
 
-// SetCorrection sets an offset that is added to the wall clock, for a node whose wall clock is wrong. Zero
-// removes the correction. Timestamps never decrease, regardless of d.
-func (c *Clock) SetCorrection(d time.Duration) { c.correction.Store(int64(d)) }
-
-// Wall returns the corrected wall clock time as a timestamp with a zero counter.
-func (c *Clock) Wall() Stamp { return At(c.env.Wall().Add(time.Duration(c.correction.Load()))) }
-
 // tryIssueStamp returns the next timestamp. If that exceeds the ceiling, it is not issued and ok is false.
 func (c *Clock) tryIssueStamp() (next Stamp, ok bool, err error) {
-	wall := c.Wall()
-	c.lock.Lock()
+	now := c.lockAndRead()
 	defer c.lock.Unlock()
+	// A timestamp also dates its object, which would expire early if the accepted date were out of date.
+	if !c.calendar.current || c.calendar.hasLeaped() {
+		return 0, false, c.calendar.newDateError(now)
+	}
+	wall := At(c.calendar.accepted.Add(now))
 	c.reached = max(c.reached, wall)
 	if c.last >= StampMax {
 		return 0, false, fmt.Errorf("hlc: next after %v: %w; a member sent a forged timestamp", c.last, ErrExhausted)
@@ -157,28 +165,67 @@ func (c *Clock) raiseCeiling(ctx context.Context, next, required Stamp) error {
 func (c *Clock) Merge(s Stamp) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.last, c.reached = max(c.last, s), max(c.reached, s)
+	c.last, c.reached, c.majority = max(c.last, s), max(c.reached, s), max(c.majority, s)
 }
 
 // MergeBounded merges the timestamp of a message, but ignores it if it exceeds MergeLimit. A single member
 // can therefore advance this clock by at most SkewMax, however many messages it sends. It never blocks.
 func (c *Clock) MergeBounded(s Stamp) {
-	if s > c.MergeLimit() {
-		return
-	}
-	c.lock.Lock()
+	now := c.lockAndRead()
 	defer c.lock.Unlock()
-	c.last = max(c.last, s)
+	// The sender has accepted the date that this clock shows. Waiting for gossip to say so would fail its writes.
+	if k := &c.calendar; k.shown.After(k.accepted) && isWithin(SkewMax, k.shown.Add(now), s.Time()) {
+		k.acceptShown()
+	}
+	if s <= c.advanceReached(now).Add(SkewMax) {
+		c.last = max(c.last, s)
+	}
 }
 
 // Reached returns the highest timestamp reached by this node's wall clock or by a majority of members. Nodes
 // report this value to each other instead of Last, so that one member's clock is not counted twice towards a
 // majority.
 func (c *Clock) Reached() Stamp {
+	now := c.lockAndRead()
+	defer c.lock.Unlock()
+	return c.advanceReached(now)
+}
+
+// advanceReached implements Reached. Timestamps that are far ahead of the date must keep advancing, or no tombstone
+// would become old enough to be collected. They do so at half speed, so that the date catches up eventually. The
+// caller must hold c.lock.
+func (c *Clock) advanceReached(now time.Duration) Stamp {
+	wall := At(c.calendar.accepted.Add(now))
+	if elapsed := now - c.reachedAt; elapsed >= time.Second {
+		if c.reachedAt = now; c.reached > wall.Add(FarAhead) {
+			c.reached = c.reached.Add(min(elapsed, CeilingStep) / 2)
+		}
+	}
+	return max(c.reached, wall)
+}
+
+// Present returns the timestamp from which the age of other timestamps is measured. That is Wall, unless the
+// timestamps of a majority are far ahead of it.
+func (c *Clock) Present() Stamp {
 	wall := c.Wall()
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return max(c.reached, wall)
+	if c.majority > wall.Add(FarAhead) {
+		return c.majority
+	}
+	return wall
+}
+
+// Lead returns how far this node's timestamps are ahead of both the date and the timestamps of a majority. Peers
+// reject its writes while that exceeds SkewMax. It is zero until a majority has reported.
+func (c *Clock) Lead() time.Duration {
+	wall := c.Wall()
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if c.majority == 0 {
+		return 0
+	}
+	return max(0, c.last.Sub(max(wall, c.majority)))
 }
 
 // MergeLimit returns Reached plus SkewMax: the highest timestamp that another member can legitimately have

@@ -291,14 +291,14 @@ func TestAfter(t *testing.T) {
 	})
 }
 
-// TestSetCorrection checks that timestamps follow the corrected wall clock and never decrease.
-func TestSetCorrection(t *testing.T) {
+// TestCorrection checks that timestamps follow the corrected wall clock and never decrease.
+func TestCorrection(t *testing.T) {
 	inSim(t, 1, func(env *sched.Env) {
 		st := &store{t: t}
 		clock := hlc.New(env, 0, st.persist)
 		last := hlc.Stamp(0)
 		for _, d := range []time.Duration{-time.Hour, 0, time.Hour, -time.Hour, 2 * time.Hour, 0} {
-			clock.SetCorrection(d)
+			clock.SetComparison(hlc.Comparison{Corrected: env.Wall().Add(d - env.Now())})
 			if got, want := clock.Wall(), hlc.At(env.Wall().Add(d)); got != want {
 				t.Errorf("corrected by %v: %v, want %v", d, got, want)
 			}

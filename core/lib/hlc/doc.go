@@ -23,6 +23,8 @@
 //     The limit of rule 2 would be too strict here: a clock that was briefly wrong leaves rows with future
 //     timestamps on its own node. These rows must reach the other replicas immediately. If they were accepted
 //     only once their time had come, they would overwrite every write made in between.
+//  5. Timestamps follow a jump of the wall clock only if there is evidence that the new date is right, because they
+//     can never go back. DESIGN.md describes the evidence, and the dates that a Clock derives from it.
 //
 // Source: Kulkarni et al., "Logical Physical Clocks" (2014).
 //

@@ -58,7 +58,7 @@ type Buckets interface {
 
 // Config holds the dependencies of a Worker. All fields except Day are required.
 type Config struct {
-	Env      rt.Env // its wall clock determines the current day
+	Env      rt.Env // its wall clock determines the current day, and must never be ahead
 	KV       kv.Store
 	Objects  Objects
 	Buckets  Buckets

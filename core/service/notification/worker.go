@@ -105,6 +105,9 @@ type Config struct {
 	Outbound outbound.Client
 	Jobs     *job.Registry
 	Region   string // reported as awsRegion in events
+	// ConfirmedDate returns a time that is not ahead of the true time, by which old changes are dropped. Nil means
+	// the wall clock.
+	ConfirmedDate func() time.Time
 }
 
 // Worker delivers the event notifications of the buckets assigned to one node. It is safe for concurrent use.
@@ -146,6 +149,9 @@ type deliveryProgress struct {
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
+	if c.ConfirmedDate == nil {
+		c.ConfirmedDate = c.Env.Wall
+	}
 	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "changes"), lock: c.Env.NewLock()}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
@@ -282,7 +288,7 @@ func (w *Worker) dropChanges(ctx context.Context, h *webhookState, page []object
 // backlog is too long.
 func (w *Worker) countChangesToDrop(page []object.Change, backlog int64) int {
 	n := int(min(max(backlog-BacklogMax, 0), int64(len(page))))
-	for limit := w.Env.Wall().Add(-BacklogAgeMax); n < len(page) && page[n].At.Before(limit); {
+	for limit := w.ConfirmedDate().Add(-BacklogAgeMax); n < len(page) && page[n].At.Before(limit); {
 		n++
 	}
 	return n

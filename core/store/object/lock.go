@@ -46,14 +46,14 @@ func (l LockState) validComplianceEnd() time.Duration {
 // RetainUntil returns the end of the retention period, in UTC.
 func (l LockState) RetainUntil() time.Time { return time.UnixMilli(l.Until).UTC() }
 
-// clockReading is a node's wall clock and compliance clock, read at the same time.
+// clockReading is a node's confirmed date and compliance clock, read at the same time.
 type clockReading struct {
 	wall       time.Time
 	compliance time.Duration
 }
 
 func (s *Store) readClocks() clockReading {
-	return clockReading{s.env.Wall(), s.topology.RetentionTime()}
+	return clockReading{s.clock.Confirmed(), s.topology.RetentionTime()}
 }
 
 // isRetained reports whether the retention period is still in effect.

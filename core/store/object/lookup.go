@@ -74,7 +74,7 @@ func (l *orphanScanner) groupByOwner(page []local.BlockRef) (buckets []bucket.Bu
 	all map[bucket.BucketID][]*ownerRefs) {
 	all = map[bucket.BucketID][]*ownerRefs{}
 	known := map[block.Owner]*ownerRefs{}
-	cutoff := l.s.clock.Wall().Add(-l.s.gc.WriteMax)
+	cutoff := l.s.clock.Present().Add(-l.s.gc.WriteMax)
 	for _, r := range page {
 		rank, replicas, ok := l.s.blocks.ReplicaIndex(r.Hash)
 		if !ok || r.Created > cutoff || (rank+l.passes)%replicas != 0 {

@@ -34,7 +34,7 @@ type objectWrite struct {
 // newObjectWrite combines a request's options with the bucket's settings. A default retention starts now.
 func (s *Store) newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
 	if d := b.ObjectLock; d != nil && d.Mode != bucket.NoRetention && o.Lock.Mode == bucket.NoRetention {
-		o.Lock.Mode, o.Lock.Until = d.Mode, d.DefaultRetainUntil(s.env.Wall()).UnixMilli()
+		o.Lock.Mode, o.Lock.Until = d.Mode, d.DefaultRetainUntil(s.clock.Estimate()).UnixMilli()
 	}
 	return objectWrite{WriteOptions: o, bucket: b.ID, key: k, versioning: b.Versioning}
 }

@@ -118,7 +118,8 @@ func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest)
 	var v version
 	r.Err = retryOnVersioningChange(b.Versioning, true, func(versioning bucket.Versioning) (err error) {
 		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
-			version{ID: s.newID(), State: stateMarker, Versioning: versioning, Modified: q.Modified, Cause: q.cause},
+			version{ID: s.newID(), State: stateMarker, Versioning: versioning, Cause: q.cause,
+				Modified: s.chooseExplicitDate(q.Modified)},
 			func(v version) ([]replica.Row, error) { return s.buildRows(q.Key, v) })
 		return err
 	})
@@ -142,7 +143,8 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 	for _, i := range indexes {
 		if k := removals[i].Key; markers[k].stampHistory == nil {
 			first[k], keys = i, append(keys, k)
-			markers[k] = version{ID: s.newID(), State: stateMarker, Modified: removals[i].Modified,
+			markers[k] = version{ID: s.newID(), State: stateMarker,
+				Modified:     s.chooseExplicitDate(removals[i].Modified),
 				stampHistory: &attemptStamps{}}
 		}
 	}

@@ -153,6 +153,7 @@ func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, wit
 func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	speculative *table.SpeculativeCommit, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
 	v.Headers, v.Modified = extractModified(v.Headers)
+	v.Modified = s.chooseExplicitDate(v.Modified)
 	v.Class, v.Cause = headerValue(v.Headers, HeaderClass), w.Cause
 	if v.Lock, err = s.buildVersionLock(v.Lock, w.Lock); err != nil {
 		return Info{}, err

@@ -308,8 +308,8 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 		return replica.Head{}, err
 	}
 	b, err := c.nextBallot(ctx)
-	if err != nil {
-		return replica.Head{}, err
+	if err != nil { // an earlier proposal may still be decided
+		return replica.Head{}, coordinatorError("write", c.subject, err, c.proposal != nil)
 	}
 	f, used, err := c.runPrepare(ctx, view, b)
 	if err != nil {

@@ -88,7 +88,7 @@ func (c *Collector) runPass(ctx context.Context) error {
 // Errors: the errors of failed rounds, which name the unreachable replicas.
 func (c *Collector) CollectOnce(ctx context.Context) error {
 	minAge, _ := c.currentSettings()
-	at := c.Clock.Wall().Add(-minAge)
+	at := c.Clock.Present().Add(-minAge)
 	var due []layout.Prefix
 	from := layout.Prefix(0)
 	for more := true; more; {

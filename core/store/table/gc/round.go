@@ -55,7 +55,7 @@ func (c *Collector) handleCloseTimestamp(ctx context.Context, _ rt.NodeID, req *
 	if err := req.validate(); err != nil {
 		return nil, err
 	}
-	if req.At > c.Clock.Wall() {
+	if req.At > c.Clock.Present() {
 		return nil, fmt.Errorf("GC round up to %v: %w", req.At, hlc.ErrAhead)
 	}
 	return &roundResponse{}, c.Rows.ChangeGCStates(ctx, req.Version, req.Prefixes,

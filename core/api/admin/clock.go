@@ -1,0 +1,48 @@
+package admin
+
+import (
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+)
+
+// stampLeadWarn is the lead of a node's timestamps from which it is not worth waiting for the others to catch up.
+const stampLeadWarn = 10 * time.Minute
+
+// DateConfirmation is an operator's statement of the current date.
+type DateConfirmation struct {
+	// Date is today's date in UTC, as YYYY-MM-DD. The cluster's clocks must show the same date.
+	Date string `json:"date"`
+}
+
+// ConfirmedDate is the result of confirming the date.
+type ConfirmedDate struct {
+	// Time is the time that the cluster's clocks showed.
+	Time time.Time `json:"time"`
+}
+
+func (h *Handler) confirmDate(r request, in DateConfirmation) (ConfirmedDate, error) {
+	day, err := time.Parse(time.DateOnly, in.Date)
+	if err != nil {
+		return ConfirmedDate{}, badRequest("the date %.40q is not of the form YYYY-MM-DD", in.Date)
+	}
+	now, err := h.Cluster.ConfirmDate(r.ctx, day)
+	return ConfirmedDate{now}, err
+}
+
+// dateWarnings returns the warnings about a date that the node doubts, and about timestamps that a wrong date has left.
+func dateWarnings(d membership.DateStatus) (list health.Warnings) {
+	effect, shown := "expiration is delayed", d.Shown.Format(time.DateOnly)
+	if d.Leaped {
+		effect = "writes and mail are refused"
+	}
+	list.AddIf(d.NeedsConfirmation, "date-unconfirmed", "",
+		"%s, because the date has jumped from %s to %s: correct the clocks or, if they are right, run "+
+			"granary clock confirm %s", effect, d.Confirmed.Format(time.DateOnly), shown, shown)
+	list.AddIf(d.StampLead > stampLeadWarn, "future-timestamps", "",
+		"the other nodes reject this node's writes, because a wrong clock has left its timestamps %v ahead: "+
+			"rebuild its data directory as the guide \"Recover from wrong clocks\" describes",
+		d.StampLead.Round(time.Minute))
+	return list
+}

@@ -1,0 +1,102 @@
+package membership
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+)
+
+// keyDates is the key under which the accepted date (8 bytes) and the confirmed date (8 bytes) are stored.
+var keyDates = []byte("\x01cluster/dates")
+
+// ErrOtherDate means that an operator tried to confirm a date that the cluster's clocks do not show.
+var ErrOtherDate = errors.New("the clocks show another date")
+
+func putDates(w kv.Writer, d hlc.Dates) {
+	raw := binary.BigEndian.AppendUint64(nil, uint64(d.Accepted))
+	w.Put(keyDates, binary.BigEndian.AppendUint64(raw, uint64(d.Confirmed)))
+}
+
+// loadClocks restores the compliance clock and, on a member of a cluster, the dates of the HLC.
+func (c *Cluster) loadClocks(r kv.Reader) {
+	reached := c.compliance.load(r, c.env.Now())
+	if len(c.doc.ID) == 0 {
+		return
+	}
+	newest := max(c.clock.Ceiling(), c.doc.newestStamp())
+	d := hlc.Dates{Accepted: newest, Confirmed: newest} // for a store of an older version
+	if raw := r.Get(keyDates); len(raw) == 16 {
+		d.Accepted, d.Confirmed = hlc.Stamp(binary.BigEndian.Uint64(raw)), hlc.Stamp(binary.BigEndian.Uint64(raw[8:]))
+	}
+	c.resumeClock(c.doc, d, reached)
+}
+
+func (c *Cluster) resumeClock(doc document, d hlc.Dates, reached hlc.Stamp) {
+	c.clock.SetComparison(hlc.Comparison{Alone: doc.decidesDateAlone(c.env.Self())})
+	c.clock.Resume(d, reached)
+}
+
+// initialDates returns the dates of a node whose first cluster document is d. Only the founder has to believe its
+// own clock. Any other node starts from the time of its admission, and learns the confirmed date from its peers.
+func (d document) initialDates() hlc.Dates {
+	dates := hlc.Dates{Accepted: d.newestStamp()}
+	if len(d.memberIDs()) == 1 {
+		dates.Confirmed = dates.Accepted
+	}
+	return dates
+}
+
+// IsInCluster reports whether the node has founded or joined a cluster.
+func (c *Cluster) IsInCluster() bool { return len(c.currentDocument().ID) > 0 }
+
+// ConfirmDate records an operator's statement that today is the given day in UTC, and returns the current time. The
+// other nodes learn of it by gossip. Data that is due by that date then expires.
+//
+// Errors: ErrNoCluster, ErrOtherDate, store errors.
+func (c *Cluster) ConfirmDate(ctx context.Context, day time.Time) (time.Time, error) {
+	if !c.IsInCluster() {
+		return time.Time{}, ErrNoCluster
+	}
+	shown, ok := c.clock.Confirm(day)
+	if !ok {
+		return shown, fmt.Errorf("%w: %s UTC", ErrOtherDate, shown.Format(time.DateTime))
+	}
+	return shown, c.persistDates(ctx)
+}
+
+// persistDates stores the dates at once. They are also stored periodically, with the compliance clock.
+func (c *Cluster) persistDates(ctx context.Context) error {
+	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
+		dates, _ := c.clock.Dates()
+		putDates(w, dates)
+		return nil
+	})
+}
+
+// DateStatus reports how far a node trusts its wall clock.
+type DateStatus struct {
+	// Shown is the corrected wall clock, and Confirmed the date by which data expires.
+	Shown, Confirmed time.Time
+	// NeedsConfirmation is set if only an operator can bring the two together.
+	NeedsConfirmation bool
+	// Leaped is set if the node refuses writes because of the difference.
+	Leaped bool
+	// StampLead is the value of hlc.Clock.Lead.
+	StampLead time.Duration
+}
+
+func (c *Cluster) dateStatus() DateStatus {
+	dates, current := c.clock.Dates()
+	s := DateStatus{Shown: c.clock.Corrected(), Confirmed: dates.Confirmed.Time(), Leaped: c.clock.CheckLeap() != nil,
+		StampLead: c.clock.Lead()}
+	c.lock.Lock()
+	compared := len(c.clocks.readings) > 0 || c.doc.decidesDateAlone(c.env.Self())
+	c.lock.Unlock()
+	s.NeedsConfirmation = compared && (s.Leaped || current && dates.Accepted.Sub(dates.Confirmed) > hlc.UnconfirmedMax)
+	return s
+}

@@ -1,0 +1,18 @@
+package cli
+
+import (
+	"time"
+
+	"granary/core/api/admin"
+)
+
+type clockConfirmCmd struct {
+	Date string `arg:"" help:"Today's date in UTC, as YYYY-MM-DD. Do not take it from this machine."`
+}
+
+// Run confirms that the cluster's clocks show the right date.
+func (c clockConfirmCmd) Run(a *app) error {
+	return callAndPrint(a, admin.ConfirmDate, admin.DateConfirmation{Date: c.Date}, func(d admin.ConfirmedDate) {
+		a.printf("Confirmed that it is %s UTC.\n", d.Time.UTC().Format(time.DateTime))
+	})
+}
