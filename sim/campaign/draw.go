@@ -54,11 +54,12 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 	}
 	if r := stream(focusStream); o.Swarm && r.IntN(broadPlanInterval) > 0 {
 		p.drawFocused(r, stream)
+		p.drawWrongClocks(stream(wrongClocksStream), p.Config.Span, o.Clocks)
 		return p
 	}
 	homes := stream(homesStream)
 	atHome := homes.IntN(3) == 0 && !o.NoHomes || o.Homes
-	calm := atHome && homes.IntN(6) == 0 && len(o.Always) == 0 || o.NoFaults
+	calm := atHome && homes.IntN(6) == 0 && len(o.Always) == 0 && !o.Clocks || o.NoFaults
 	p.Config.drawNodes(stream(1), atHome)
 	p.Config.drawSimulatorSettings(stream(2))
 	if atHome {
@@ -80,6 +81,7 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 			Permanent: r.IntN(2) == 0, Always: o.Always}
 		victims := scope.DrawVictims(r)
 		p.Faults = fault.DrawPlan(r, scope, victims)
+		p.drawWrongClocks(stream(wrongClocksStream), span, o.Clocks)
 		if scope.Permanent {
 			p.Config.Victims = victims
 		}
@@ -125,7 +127,7 @@ func (o *Options) commandFlags() (s string) {
 		on   bool
 		text string
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
-		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"},
+		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}, {o.Clocks, " -clocks"},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
 		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {

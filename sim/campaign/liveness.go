@@ -79,7 +79,8 @@ func (r *simulation) createExpiringBucket() (err error) {
 	}
 	filter := lifecycle.Filter{Prefix: workload.ExpiringPrefix}
 	rules := lifecycle.Rules{{Filter: filter, Days: 1, NoncurrentDays: 1, UploadDays: 1},
-		{Filter: filter, Markers: true}}
+		{Filter: filter, Markers: true},
+		{Days: int(30 * 24 * time.Hour / shortDay.Duration())}} // only a wrong clock makes this rule due
 	return errors.Join(err, r.w.WithBucket(expiringBucket,
 		func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			return s.SetLifecycle(ctx, b, rules)

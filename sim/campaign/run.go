@@ -86,6 +86,8 @@ type Options struct {
 	Versions bool
 	Locks    bool // like Versions, with object lock
 	Mail     bool // only mail servers and their clients
+	// Clocks makes clocks wrong by years in every seed, not just some. It also applies to focused plans.
+	Clocks bool
 	// Background adds a webhook and a bucket with lifecycle rules; by default only some seeds have them.
 	Background bool
 	// Replication replicates every bucket to an external store. No seed does so by default.
@@ -227,6 +229,9 @@ func (r *simulation) runPhases() error {
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
 	}
+	if err := r.checkNoFutureStamps(); err != nil {
+		return err
+	}
 	if r.plan.Config.SafetyOnly {
 		return r.checkSafetyOnly()
 	}
@@ -295,13 +300,14 @@ func (r *simulation) enableVersioning() (err error) {
 // medianClockErrorMax returns the error that the plan's faults may cause in the cluster's median clock. If most clocks
 // are wrong when a version is locked, the cluster cannot know the true time until the retention date.
 func (p *Plan) medianClockErrorMax() time.Duration {
-	wrong := map[string]bool{}
+	wrong, plausible := map[string]bool{}, false
 	for _, e := range p.Faults {
 		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps {
 			wrong[e.On] = true
+			plausible = plausible || time.Duration(e.Amount).Abs() < year // an error of years excuses nothing
 		}
 	}
-	if 2*len(wrong) < len(p.Config.Nodes)-len(p.Config.Gateways) {
+	if !plausible || 2*len(wrong) < len(p.Config.Nodes)-len(p.Config.Gateways) {
 		return 0
 	}
 	return hlc.SkewMax
@@ -448,6 +454,9 @@ func (r *simulation) migrationNeedsVictims() bool {
 
 // verifyAfterHealing compares the replicas, reads back all data and waits for background work to finish.
 func (r *simulation) verifyAfterHealing() error {
+	if err := r.checkNoFutureStamps(); err != nil {
+		return err
+	}
 	differ, err := r.awaitConvergence() // first, because the verification triggers read repair
 	if err != nil {
 		return err

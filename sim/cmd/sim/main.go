@@ -58,6 +58,7 @@ type flags struct {
 	resting     bool
 	versions    bool
 	locks, mail bool
+	clocks      bool
 	collect     bool
 	background  bool
 	replication bool
@@ -91,6 +92,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
+	flag.BoolVar(&f.clocks, "clocks", false, "make clocks wrong by years in every seed, except with -mail or -focus")
 	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
 	flag.BoolVar(&f.replication, "replication", false, "replicate every bucket to an external store")
 	flag.BoolVar(&f.homes, "homes", false, "give the zones of every seed slow uplinks, and some of them NAT")
@@ -105,6 +107,7 @@ func parseFlags() (f flags) {
 
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
+		Clocks:   f.clocks,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
 		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster}
 	if f.mutant != "" {

@@ -138,7 +138,7 @@ func checkDeterminism(f flags, seed uint64) error {
 		fmt.Sprintf("-resting=%v", f.resting), fmt.Sprintf("-collect=%v", f.collect),
 		fmt.Sprintf("-versions=%v", f.versions), fmt.Sprintf("-locks=%v", f.locks),
 		fmt.Sprintf("-mail=%v", f.mail), fmt.Sprintf("-background=%v", f.background),
-		fmt.Sprintf("-disaster=%v", f.disaster),
+		fmt.Sprintf("-disaster=%v", f.disaster), fmt.Sprintf("-clocks=%v", f.clocks),
 		fmt.Sprintf("-homes=%v", f.homes), fmt.Sprintf("-replication=%v", f.replication), "-always", f.always)
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
 	var out bytes.Buffer
