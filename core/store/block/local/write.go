@@ -55,6 +55,8 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 		if err != nil {
 			return err
 		}
+		// A file without a record would take up space until a scrub finds it, so finish even if the caller has left.
+		ctx := s.env.Background()
 		once.Do(release)
 
 		// Only a refusal proves that nothing was committed. After any other error, the file has to stay.
