@@ -59,6 +59,16 @@ func (r itemRow) isLive() bool {
 	return false
 }
 
+// hasValuesOf reports whether merging o into r would add nothing but deletions.
+func (r itemRow) hasValuesOf(o itemRow) bool {
+	for _, v := range r.State.Join(o.State).AllValues {
+		if !v.Deleted && !r.State.HasWrite(v.ID) {
+			return false
+		}
+	}
+	return true
+}
+
 // isEmpty reports whether the row has no values, and only records Paxos state.
 func (r itemRow) isEmpty() bool {
 	for range r.State.AllValues {
@@ -104,7 +114,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			},
 			OnMove: rows.onItemMove, Verify: verifyItem,
 		},
-		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive},
+		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive, HasDataOf: itemRow.hasValuesOf},
 	})
 	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
 		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,

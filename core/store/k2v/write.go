@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -97,17 +98,46 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 	if err := s.validateWrites(writes); err != nil {
 		return nil, err
 	}
+	needed, err := s.selectNeededWrites(ctx, writes)
+	if err != nil {
+		return nil, err
+	}
 	b := &writeBatch{writes: make([]wireWrite, len(writes)), results: make([]writeResult, len(writes))}
-	all := make([]int, len(writes))
 	for i, w := range writes {
 		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,
 			ID: crdt.WriteID(s.env.Secret(len(crdt.WriteID{}))), Deleted: w.Value.Deleted,
 			Bytes: w.Value.Bytes}
-		all[i] = i
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
-	return b.results, s.dispatchWrites(ctx, b, all, false)
+	return b.results, s.dispatchWrites(ctx, b, needed, false)
+}
+
+// selectNeededWrites returns the indexes of all writes except the deletions that need no tombstone.
+func (s *Store) selectNeededWrites(ctx context.Context, writes []Write) (needed []int, err error) {
+	var deletions []table.Deletion
+	for _, w := range writes {
+		if w.Value.Deleted {
+			// A token may cover a value that the client has read from the only replica that has it.
+			deletions = append(deletions, table.Deletion{AllReplicas: len(w.Seen) > 0,
+				Bytes: int64(valueCharge + len(w.PK) + len(w.SK) + 16*len(w.Seen)),
+				Row: replica.RowQuery{PK: itemPK(w.Bucket, w.PK),
+					Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}})
+		}
+	}
+	needless, err := s.tables.FindNeedlessDeletions(ctx, deletions)
+	if err != nil {
+		return nil, err
+	}
+	for i, w := range writes {
+		if !w.Value.Deleted || !needless[0] {
+			needed = append(needed, i)
+		}
+		if w.Value.Deleted {
+			needless = needless[1:]
+		}
+	}
+	return needed, nil
 }
 
 // writeBatch holds the writes of one call and their results. Write IDs stay the same across retries.

@@ -66,11 +66,37 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 			versions = append(versions, i)
 		}
 	}
+	if b.Versioning == bucket.Unversioned {
+		objects = s.selectNeededDeletions(ctx, b.ID, removals, objects, results)
+	}
 	if len(objects) > 0 {
 		s.writeDeletions(ctx, b, removals, objects, results)
 	}
 	s.removeVersions(ctx, b.ID, removals, versions, results)
 	return results
+}
+
+// selectNeededDeletions returns those of the selected objects that need a tombstone. If that cannot be determined,
+// it records the error in their results and returns none.
+func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
+	results []RemoveResult) (needed []int) {
+	var err error
+	deletions := make([]table.Deletion, len(indexes))
+	for n := 0; n < len(indexes) && err == nil; n++ {
+		k := removals[indexes[n]].Key
+		deletions[n].Bytes = EstimateQuotaBytes(k, nil)
+		deletions[n].Row, err = rowQuery(b, k, "", fetchObjectArgs{})
+	}
+	var needless []bool
+	if err == nil {
+		needless, err = s.tables.FindNeedlessDeletions(ctx, deletions)
+	}
+	for n, i := range indexes {
+		if results[i].Err = err; err == nil && !needless[n] {
+			needed = append(needed, i)
+		}
+	}
+	return needed
 }
 
 // removeVersions permanently deletes the selected versions. If a key's current version is among them, its

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/gc"
@@ -45,6 +46,8 @@ type Config struct {
 	// CheckSpace returns an error that wraps replica.ErrFull if the node has no free space for more data. It
 	// must not block. If it is nil, space is unlimited.
 	CheckSpace func() error
+	// CheckRepairSpace is optional; see replica.StoreConfig.
+	CheckRepairSpace func() error
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
@@ -72,6 +75,7 @@ type Tables struct {
 	lease           *globalLease
 	recovery        *recoveryJob
 	scan            ScanLimits
+	tombstoneBudget *limit.Limiter
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -107,7 +111,7 @@ func New(c Config) *Tables {
 	unreadable := repair.NewUnreadableQueue(c.Env, c.Jobs)
 	rows := replica.NewStore(replica.StoreConfig{Env: c.Env, KV: c.Store, Clock: c.Clock,
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
-		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add})
+		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
@@ -115,6 +119,7 @@ func New(c Config) *Tables {
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
+	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}

@@ -227,10 +227,8 @@ func (t *Table[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 	if err != nil {
 		return err
 	}
-	if tx.checkSpace != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.hasExactRow(t, at.Sort, in) {
-		if err := tx.checkSpace(); err != nil {
-			return err
-		}
+	if err := t.checkSpaceForRow(tx, at, incoming, in); err != nil {
+		return err
 	}
 	old, ok, err := t.Get(&tx.Reader, at.Sort)
 	if err != nil {

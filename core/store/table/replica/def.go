@@ -135,6 +135,9 @@ type SpaceHooks[T any] struct {
 	// Data reports whether a row carries content that occupies space permanently. Such rows, from any sender,
 	// are rejected while StoreConfig.CheckSpace returns an error.
 	Data func(T) bool
+	// HasDataOf reports whether the stored row already has all content of an incoming row, which a full node then
+	// accepts. It lets a client delete a part of a row's content.
+	HasDataOf func(stored, in T) bool
 	// Usage returns the counters that an encoded row contributes to Store.LocalUsage. It runs on every change,
 	// so it should extract fields with PickUint instead of decoding the row.
 	Usage func(sort, row []byte) merkle.Usage

@@ -171,6 +171,20 @@ func (tx *Tx) MergeFrom(origin Origin, rows []Row) (purged hlc.Stamp, err error)
 	return 0, err
 }
 
+// checkSpaceForRow returns an error if a row would add data to a full node. encoded is the encoding of row.
+func (t *Table[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) error {
+	if tx.checkSpace == nil || t.def.Data == nil || !t.def.Data(row) || tx.hasExactRow(t, at.Sort, encoded) {
+		return nil
+	}
+	full := tx.checkSpace(tx.origin)
+	if full != nil && t.def.HasDataOf != nil {
+		if stored, ok, err := t.Get(&tx.Reader, at.Sort); err != nil || ok && t.def.HasDataOf(stored, row) {
+			return err
+		}
+	}
+	return full
+}
+
 // applyRow checks the encoded row in, merges it into the local row, and returns this replica's vote.
 func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, error) {
 	incoming, err := t.Decode(in)
@@ -182,10 +196,8 @@ func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, 
 			return quorum.WriteAnswer{}, err
 		}
 	}
-	if tx.checkSpace != nil && t.def.Data != nil && t.def.Data(incoming) && !tx.hasExactRow(t, at.Sort, in) {
-		if err := tx.checkSpace(); err != nil {
-			return quorum.WriteAnswer{}, err
-		}
+	if err := t.checkSpaceForRow(tx, at, incoming, in); err != nil {
+		return quorum.WriteAnswer{}, err
 	}
 	var rec storedRow
 	var old *T

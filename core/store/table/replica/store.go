@@ -22,6 +22,10 @@ type StoreConfig struct {
 	// CheckSpace returns an error that wraps ErrFull if the node has no free space for more data. It must not
 	// block. If it is nil, space is unlimited.
 	CheckSpace func() error
+	// CheckRepairSpace, if not nil, replaces CheckSpace for rows that some replica has already accepted, and should
+	// fail later. GC rounds need identical replicas, and listings and migrations must complete pending conditional
+	// writes, so a full replica that refused these rows could not be emptied.
+	CheckRepairSpace func() error
 	// MinAge is the minimum age at which a tombstone may be collected. Zero disables collection.
 	MinAge time.Duration
 	// PurgeDelay is the time between raising the GC watermark and purging the tombstones below it, measured
@@ -32,26 +36,46 @@ type StoreConfig struct {
 	OnUnreadable func(key []byte)
 }
 
+// checkSpace returns an error if the node has no free space for data of the given origin.
+func (c StoreConfig) checkSpace(origin Origin) error {
+	switch {
+	case origin != Coordinator && origin != Local && c.CheckRepairSpace != nil:
+		return c.CheckRepairSpace()
+	case c.CheckSpace != nil:
+		return c.CheckSpace()
+	}
+	return nil
+}
+
 // Store holds one node's local copy of the table rows.
 type Store struct {
 	env        rt.Env
 	kv         kv.Store
 	clock      *hlc.Clock
 	registry   *Registry
-	checkSpace func() error
+	checkSpace func(Origin) error
 	minAge     time.Duration
 	closed     *closedStampSummary
 	// purgeDelay is the time between raising the GC watermark and purging, as measured by complianceClock.
 	complianceClock func() time.Duration
 	purgeDelay      time.Duration
 	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
+	onExpedite      func()
 }
 
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
 const ExpeditedRequestMax = time.Minute
 
 // ExpediteGC caps the purge delay at ExpeditedRequestMax for the duration d.
-func (s *Store) ExpediteGC(d time.Duration) { s.expeditedUntil.Store(int64(s.env.Now() + d)) }
+func (s *Store) ExpediteGC(d time.Duration) {
+	s.expeditedUntil.Store(int64(s.env.Now() + d))
+	if s.onExpedite != nil {
+		s.onExpedite()
+	}
+}
+
+// OnExpediteGC sets a function that ExpediteGC calls, and that must not block. Call it before the node starts.
+func (s *Store) OnExpediteGC(f func()) { s.onExpedite = f }
 
 // GCExpedited reports whether garbage collection is currently expedited.
 func (s *Store) GCExpedited() bool { return int64(s.env.Now()) < s.expeditedUntil.Load() }
@@ -70,7 +94,7 @@ func NewStore(c StoreConfig) *Store {
 		c.ComplianceClock = c.Env.Now
 	}
 	return &Store{env: c.Env, kv: corruptionReportingStore{c.KV, c.OnUnreadable}, clock: c.Clock, registry: c.Registry,
-		checkSpace: c.CheckSpace, minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
+		checkSpace: c.checkSpace, minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
 		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay}
 }
 
