@@ -9,6 +9,7 @@ import (
 	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // reserveQuota checks a write against the quotas and reserves its size. replaces is the key that the write
@@ -65,22 +66,26 @@ func (c *request) reserveTagQuota(tags string) error {
 }
 
 // reserveDeleteMarkerQuota reserves quota for the delete marker that a deletion adds, if any. The reservation
-// lasts until
-// done is called.
+// lasts until done is called. The marker of an existing object may exceed the quota, which adds at most one
+// marker to each version that the quota has admitted.
 func (c *request) reserveDeleteMarkerQuota(ctx context.Context, key object.Key, version string) (done func(),
 	err error) {
 	if c.h.quotas == nil || version != "" || c.bucket.Versioning == bucket.Unversioned {
 		return func() {}, nil
 	}
 	w := quota.WriteRequest{Bucket: &c.bucket, Size: quota.Size{Bytes: quota.ObjectMetadataBytes(&c.bucket, key, nil)}}
-	if c.bucket.Versioning == bucket.Suspended { // the marker replaces the null version
-		w.Replaces = key
+	done, refusal := c.h.quotas.Admit(ctx, w)
+	if refusal == nil {
+		return done, nil
 	}
-	done, err = c.h.quotas.Admit(ctx, w)
-	if errors.Is(err, quota.ErrExceeded) {
-		err = fmt.Errorf("%w for a delete marker; to free up space, delete versions by their IDs", err)
+	_, err = c.h.objects.Head(table.WithConsistency(ctx, table.ReadAfterWrite), c.bucket.ID, key, "")
+	if !errors.Is(err, object.ErrNoSuchKey) {
+		return func() {}, err
 	}
-	return done, err
+	if errors.Is(refusal, quota.ErrExceeded) {
+		refusal = fmt.Errorf("%w for a delete marker; to free up space, delete versions by their IDs", refusal)
+	}
+	return nil, refusal
 }
 
 // reserveDeleteMarkerQuotas calls reserveDeleteMarkerQuota for each object of a DeleteObjects request that

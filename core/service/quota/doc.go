@@ -10,7 +10,7 @@
 // exceeded by at most the writes that other nodes admit within ten seconds, plus their requests in progress.
 //
 // Writes that do not grow a bucket are never refused. These are deletions that add no delete marker, and
-// overwrites with an object that is no larger.
+// overwrites with an object that is no larger. The S3 API also admits the delete marker of an existing object.
 //
 // This package is not public API, and may change at any time.
 package quota
