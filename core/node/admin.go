@@ -26,9 +26,9 @@ func (n *Node) createAdminComponents(c Config) {
 
 // freeSpaceCheck returns a function that fails if the node cannot accept more data. It checks the node's
 // capacity first, and then calls disk if that is not nil.
-func (n *Node) freeSpaceCheck(disk func() error) func() error {
+func (n *Node) freeSpaceCheck(capacity func(*health.Monitor) error, disk func() error) func() error {
 	return func() error {
-		if err := n.health.CheckCapacity(); err != nil || disk == nil {
+		if err := capacity(n.health); err != nil || disk == nil {
 			return err
 		}
 		return disk()

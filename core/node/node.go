@@ -100,7 +100,9 @@ type Config struct {
 	ValueMax       int            // maximum size of a K2V value in bytes; 0 means k2v.ValueMax
 	RPC            *rpc.Config    // nil means rpc.DefaultConfig
 	CheckFreeSpace func() error   // fails if the metadata disk is full; may be nil
-	Audit          audit.Sink     // audit log for client requests; may be nil
+	// CheckRepairSpace is like CheckFreeSpace for rows of other replicas, which may use a part of the reserve.
+	CheckRepairSpace func() error
+	Audit            audit.Sink // audit log for client requests; may be nil
 	// Program is the version and feature level of this node. The level is membership.LevelMax except in
 	// simulations.
 	Program membership.BuildInfo
@@ -247,17 +249,23 @@ func (n *Node) createComponents(c Config) error {
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
 		Quorum: n.quorum, UncountedStore: c.KV, Scan: c.Scan,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
-		CheckSpace: n.freeSpaceCheck(c.CheckFreeSpace), GC: c.GC, ComplianceClock: n.cluster.ComplianceTime})
+		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
+		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
+		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime})
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
-		Compress: c.Compress, CheckSpace: n.freeSpaceCheck(nil), CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay})
+		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
+		CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize)})
+		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize),
+		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
+			return n.health.CheckUploadFits(ctx, size, coded)
+		}})
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.objects.FindUnusedOwners})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,

@@ -14,12 +14,14 @@ type pingPayload struct {
 	Rows  []byte                      `cbor:"1,keyasint,omitempty"` // heartbeat of table.Tables; only in ping responses
 	Store membership.StoreIncarnation `cbor:"2,keyasint"`
 	Disks membership.DiskState        `cbor:"3,keyasint,omitempty"`
+	Free  *int64                      `cbor:"8,keyasint,omitempty"` // see health.Monitor.ScarceSpace
 }
 
 // encodePiggyback returns the state to attach to a ping or its response. It is the Piggyback hook of
 // rpc.Hooks.
 func (n *Node) encodePiggyback(isResponse bool) []byte {
 	state := pingPayload{Store: n.cluster.Heartbeat(), Disks: n.cluster.DiskStateOf(n.env.Self())}
+	state.Free = n.health.ScarceSpace()
 	if isResponse {
 		state.Rows = n.tables.Heartbeat()
 	}
@@ -38,5 +40,6 @@ func (n *Node) onPiggyback(from rt.NodeID, raw []byte, asked time.Duration) {
 	}
 	n.cluster.OnHeartbeat(from, state.Store)
 	n.cluster.SetDiskState(from, state.Disks)
+	n.health.SetScarceSpace(from, state.Free)
 	n.tables.OnHeartbeat(from, state.Rows, asked)
 }

@@ -65,6 +65,9 @@ type Monitor struct {
 
 	contacts atomic.Pointer[map[rt.NodeID]time.Time] // replaced, never modified; see LastContact
 
+	scarceMu rt.Locker
+	scarce   map[rt.NodeID]int64 // free bytes of the nodes that have less than ampleSpace
+
 	surveyMu   *rt.Mutex // guards the fields below
 	reports    map[rt.NodeID]nodeReport
 	surveyedAt time.Duration // on the Env.Now clock
@@ -75,7 +78,8 @@ var methodReport = rpc.NewMethod[struct{}, nodeReport]("health.report", rpc.Meta
 
 // New returns a node's Monitor and registers its RPC handler with the endpoint.
 func New(c Config) *Monitor {
-	m := &Monitor{Config: c, surveyMu: rt.NewMutex(c.Env)}
+	m := &Monitor{Config: c, surveyMu: rt.NewMutex(c.Env), scarceMu: c.Env.NewLock(),
+		scarce: map[rt.NodeID]int64{}}
 	m.contacts.Store(&map[rt.NodeID]time.Time{})
 	rpc.Handle(c.Endpoint, methodReport, m.handleReport)
 	return m
@@ -91,8 +95,16 @@ func (m *Monitor) usedBytes() int64 { return m.Blocks.Local.Index.UsedBytes() + 
 
 // CheckCapacity returns an error that wraps replica.ErrFull if the node's data has reached its capacity. Writes in
 // progress may exceed the capacity. It does not block.
-func (m *Monitor) CheckCapacity() error {
-	if limit := m.limit.Load(); limit > 0 && m.usedBytes() >= limit {
+func (m *Monitor) CheckCapacity() error { return m.checkCapacityPlus(0) }
+
+// CheckRepairCapacity is like CheckCapacity, but for rows of other replicas, which may exceed the capacity by 5 % or
+// by 64 MiB, whichever is more; see replica.StoreConfig.CheckRepairSpace.
+func (m *Monitor) CheckRepairCapacity() error {
+	return m.checkCapacityPlus(max(m.limit.Load()/20, 64<<20))
+}
+
+func (m *Monitor) checkCapacityPlus(allowance int64) error {
+	if limit := m.limit.Load(); limit > 0 && m.usedBytes()-allowance >= limit {
 		return fmt.Errorf("%w: the node has reached its capacity of %d bytes: see granary usage",
 			replica.ErrFull, limit)
 	}
@@ -121,6 +133,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limit)
 		m.Cluster.SetAtCapacity(m.CheckCapacity() != nil)
+		m.measureFreeSpace(ctx)
 		peers = m.logPeerChanges(peers)
 		m.OnMeasure()
 		m.recordContacts(layouts.Layout)

@@ -141,6 +141,7 @@ func (c *blockCopier) copyPart(ctx context.Context, p objectPart, ref block.Ref)
 		if err := c.acquireBlockSlot(ctx); err != nil {
 			return err
 		}
+		c.recordReference(ref.Owner, h)
 		c.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {
 			defer c.slots.Release(1)
 			return c.s.blocks.AddReference(ctx, h, ref, pending)

@@ -31,6 +31,8 @@ type orphanScanner struct {
 	s      *Store
 	job    *job.Job
 	passes int
+	// expedited is set if garbage collection was expedited at any time during the current pass.
+	expedited bool
 }
 
 func newOrphanScanner(s *Store, jobs *job.Registry) *orphanScanner {
@@ -44,15 +46,18 @@ type ownerRefs struct {
 }
 
 // runPass checks this node's share of its block references. The share rotates among a block's replicas, so
-// each node checks all of its references within as many passes as there are replicas.
+// each node checks all of its references within as many passes as there are replicas. An expedited pass checks all
+// of them.
 func (l *orphanScanner) runPass(ctx context.Context) (failed error) {
 	l.passes++
+	l.expedited = false
 	l.job.BeginPass(0)
 	for from, more := []byte(nil), true; more; {
 		page, next, err := l.s.blocks.Local.Index.ListReferences(from, findOrphansOwnersMax)
 		if err != nil {
 			return err
 		}
+		l.expedited = l.expedited || l.s.tables.GCExpedited()
 		buckets, owners := l.groupByOwner(page)
 		for _, b := range buckets {
 			if err := l.releaseOrphans(ctx, b, owners[b]); err != nil && failed == nil {
@@ -75,9 +80,12 @@ func (l *orphanScanner) groupByOwner(page []local.BlockRef) (buckets []bucket.Bu
 	all = map[bucket.BucketID][]*ownerRefs{}
 	known := map[block.Owner]*ownerRefs{}
 	cutoff := l.s.clock.Present().Add(-l.s.gc.WriteMax)
+	if l.expedited {
+		cutoff = max(cutoff, l.s.clock.Present().Add(-replica.ExpeditedRequestMax))
+	}
 	for _, r := range page {
 		rank, replicas, ok := l.s.blocks.ReplicaIndex(r.Hash)
-		if !ok || r.Created > cutoff || (rank+l.passes)%replicas != 0 {
+		if !ok || r.Created > cutoff || (rank+l.passes)%replicas != 0 && !l.expedited {
 			continue
 		}
 		o := known[r.Owner]
@@ -196,7 +204,12 @@ func (r *Tables) isOrphaned(tx *replica.Tx, o ownerQuery) (bool, error) {
 	return false, r.markUnreferenced(tx, o.Key, o.Owner, o.NewestRef)
 }
 
-// jitteredInterval returns a function that yields random intervals with mean d.
-func (s *Store) jitteredInterval(d time.Duration) func() time.Duration {
-	return func() time.Duration { return rt.Jitter(s.env.Rand("object/references"), d) }
+// nextInterval returns the delay before the next pass. While garbage collection is expedited the scan repeats,
+// because the first look-up of an orphan only triggers the GC round that lets a later one release it.
+func (l *orphanScanner) nextInterval() time.Duration {
+	mean := 2 * l.s.gc.ReadMax
+	if l.s.tables.GCExpedited() {
+		mean = min(mean, replica.ExpeditedRequestMax)
+	}
+	return rt.Jitter(l.s.env.Rand("object/references"), mean)
 }

@@ -145,6 +145,9 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
 	}
+	if err := s.checkUploadFits(ctx, max(size, 1), ref.Coded); err != nil {
+		return PartInfo{}, err
+	}
 	w, err := s.newUploadWriter(ctx, b, ref, key, size, opts.Deduplicate)
 	if err != nil {
 		return PartInfo{}, err

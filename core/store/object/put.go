@@ -17,8 +17,9 @@ import (
 //
 // Round trips after the last byte: 1 for up to InlineMax bytes, else 2, or about 1 with a speculative commit;
 // one more if the versioning state in b is out of date.
-// Errors: ErrBadKey, ErrTooLarge, errors of body, *quorum.Error; with a condition also ErrPrecondition,
-// ErrNoSuchKey and ErrConflict. A failed write does not become visible, unless the error is quorum.ErrUnknown.
+// Errors: ErrBadKey, ErrTooLarge, block.ErrDiskFull, errors of body, *quorum.Error; with a condition also
+// ErrPrecondition, ErrNoSuchKey and ErrConflict. A failed write does not become visible,
+// unless the error is quorum.ErrUnknown.
 func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Header, size int64, body Body,
 	opts WriteOptions) (Info, error) {
 	w := s.newObjectWrite(b, k, opts)
@@ -37,6 +38,11 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 		}
 		return s.putInline(ctx, w, v, data, body)
 	}
+	if size > 0 {
+		if err := s.checkUploadFits(ctx, size, s.shouldCode(headers)); err != nil {
+			return Info{}, err
+		}
+	}
 	first, eof, err := s.blocks.Buffers.BufferUpload(ctx, body, s.blockCapacity(body.SSEC()))
 	if err != nil {
 		return Info{}, err
@@ -48,6 +54,12 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 			return Info{}, err
 		}
 		return s.putInline(ctx, w, v, data, body)
+	}
+	if size < 0 {
+		if err := s.checkUploadFits(ctx, int64(len(first.Data)), false); err != nil {
+			first.Release()
+			return Info{}, err
+		}
 	}
 	return s.putBlocks(ctx, w, v, first, eof, size, body)
 }

@@ -19,7 +19,7 @@ const ReclaimJob = "reclaim"
 // scan.
 const releaseQueueBytesMax = 16 << 20
 
-// freedOwner is an owner whose content rows this node has dropped, with the hashes of its blocks.
+// freedOwner is an owner that no row will ever list again, with the hashes of its blocks.
 type freedOwner struct {
 	owner  block.Owner
 	hashes []byte
@@ -75,15 +75,42 @@ func (q *releaseQueue) releaseNext(ctx context.Context) (rest time.Duration, err
 	if !ok {
 		return job.Idle, nil
 	}
-	var hashes []block.Hash
-	for h := range slices.Chunk(o.hashes, hashLen) {
-		hashes = append(hashes, block.Hash(h))
-	}
-	hashes = slices.Compact(hashes) // consecutive identical blocks share one reference
-	if err = q.s.blocks.DeleteReferences(ctx, o.owner, hashes); err == nil {
+	if err = q.s.releaseOwner(ctx, o); err == nil {
 		q.s.env.Count("object_reclaimed_total", 1)
 		q.s.env.Sometimes("a replaced version was reclaimed", true)
 	}
 	q.job.AddDone(1)
 	return 0, err
+}
+
+func (s *Store) releaseOwner(ctx context.Context, o freedOwner) error {
+	var hashes []block.Hash
+	for h := range slices.Chunk(o.hashes, hashLen) {
+		hashes = append(hashes, block.Hash(h))
+	}
+	hashes = slices.Compact(hashes) // consecutive identical blocks share one reference
+	return s.blocks.DeleteReferences(ctx, o.owner, hashes)
+}
+
+// failedUploadsMax is the number of failed uploads whose references a node releases concurrently.
+const failedUploadsMax = 1024
+
+// releaseFailedUpload releases the references of an upload that never sent a commit, in the background. It
+// bypasses the release queue, which can be hours long after a mass deletion. The orphan scan finds the references
+// that it cannot release.
+func (s *Store) releaseFailedUpload(owners []freedOwner) {
+	if len(owners) == 0 || !s.failedUploads.TryAcquire(1) {
+		return
+	}
+	s.group.Go("release failed upload", func(ctx context.Context) error {
+		defer s.failedUploads.Release(1)
+		for _, o := range owners {
+			if err := s.releaseOwner(ctx, o); err != nil {
+				s.env.Debug("cannot release the blocks of a failed upload", "err", err)
+				return nil
+			}
+		}
+		s.env.Sometimes("a failed upload was released", true)
+		return nil
+	})
 }

@@ -51,6 +51,9 @@ type Config struct {
 	BlockSize int64
 	// LifecycleDay is the length of a day in lifecycle rules.
 	LifecycleDay lifecycle.DayLength
+	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
+	// blocks. If it is nil, only the replicas refuse blocks.
+	CheckUploadFits func(ctx context.Context, size int64, coded bool) error
 }
 
 // Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
@@ -71,6 +74,9 @@ type Store struct {
 	orphans  *orphanScanner
 	versions *versionRepairJob
 
+	checkUploadFits func(ctx context.Context, size int64, coded bool) error
+	failedUploads   *rt.Semaphore // failed uploads whose references are being released
+
 	blockSize    int64
 	lifecycleDay lifecycle.DayLength
 }
@@ -90,6 +96,11 @@ func New(c Config) *Store {
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	s.releases, s.orphans = newReleaseQueue(s, c.Jobs), newOrphanScanner(s, c.Jobs)
 	s.versions = newVersionRepairJob(s, c.Jobs)
+	s.failedUploads = rt.NewSemaphore(c.Env, failedUploadsMax)
+	if s.checkUploadFits = c.CheckUploadFits; s.checkUploadFits == nil {
+		s.checkUploadFits = func(context.Context, int64, bool) error { return nil }
+	}
+	c.Tables.OnExpediteGC(s.orphans.job.Wake)
 	s.rows.onFreed = s.releases.add
 	s.rows.readClocks = s.readClocks
 	rpc.Handle(c.Endpoint, methodFindOrphans, s.handleFindOrphans)
@@ -115,7 +126,7 @@ func (s *Store) Start() {
 	s.releases.job.Start(s.group, s.releases.releaseNext)
 	s.versions.job.StartEvery(s.group, s.versions.nextInterval, s.versions.runPass)
 	if s.gc.WriteMax > 0 {
-		s.orphans.job.StartEvery(s.group, s.jitteredInterval(2*s.gc.ReadMax), s.orphans.runPass)
+		s.orphans.job.StartEvery(s.group, s.orphans.nextInterval, s.orphans.runPass)
 	}
 }
 

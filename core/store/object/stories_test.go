@@ -62,6 +62,7 @@ var stories = []story{
 		replacedAfterItsUpload},
 	{"repaired, then replaced", "reclaim: content that was looked for goes with its key",
 		replacedAfterRepair},
+	{"client that left during the commit", "space: a failed speculative commit is released", leftDuringCommit},
 	{"part uploaded twice", "reclaim: references keyed by upload", partTwice},
 	{"coordinator that slept", "gc: a request that began too early is committed", sleeper},
 	{"completion that slept", "gc: a forgotten upload goes on", lateCompletion},
@@ -617,6 +618,27 @@ func versionsDeleted(c *testCluster) error {
 		if got := a.version(k, ""); got != "old" {
 			return fmt.Errorf("the object is %q after %d attempts", got, i+1)
 		}
+	}
+	return nil
+}
+
+// leftDuringCommit: the client disconnects after the replicas have merged a speculative commit, but before the
+// coordinator has their replies. The upload has failed, yet its object is visible and needs its blocks.
+func leftDuringCommit(c *testCluster) error {
+	c.open()
+	a, data, before := c.nodes[0], content(1, 50*kib), c.nodes[1].references()
+	err := a.do(func(ctx context.Context, s *Store) error {
+		request, cancel := a.Env.WithCancel(ctx)
+		a.Env.Go("disconnect", func() { a.Env.Sleep(ctx, roundTrip*8/10); cancel() })
+		_, err := put(request, s, "k", data)
+		return err
+	})
+	c.Run(5 * time.Second)
+	if read := c.nodes[1].reads("k", data); err == nil || read != nil {
+		c.T.Fatalf("want a failed upload of a visible object: upload: %v; read: %v", err, read)
+	}
+	if n := c.nodes[1].references() - before; n != 4 {
+		return fmt.Errorf("%d references are left of 4", n)
 	}
 	return nil
 }

@@ -76,11 +76,24 @@ func (e boundedTasks) doneFuture(env rt.Env, node *rt.Group, wait timing.Wait) *
 }
 
 // cancelUnlessCommitted cancels the writes in progress, unless the object has been committed and they may
-// finish in the background.
+// finish in the background. If no commit was ever sent, no row can list the upload's owners, so it also releases
+// their references. Any commit, even a speculative one that failed, may have been merged by some replica.
 func (g *uploadWriter) cancelUnlessCommitted() {
 	if !g.committed {
 		g.boundedTasks.cancelAndWait()
 	}
+	if !g.commitSent {
+		g.s.releaseFailedUpload(g.references)
+	}
+}
+
+// recordReference notes that a reference to a block is about to be sent.
+func (g *uploadWriter) recordReference(owner block.Owner, h block.Hash) {
+	if n := len(g.references); n == 0 || g.references[n-1].owner != owner {
+		g.references = append(g.references, freedOwner{owner: owner})
+	}
+	last := &g.references[len(g.references)-1]
+	last.hashes = append(last.hashes, h[:]...)
 }
 
 // cancelAndWait cancels all tasks and waits for them to end.
@@ -114,6 +127,8 @@ type uploadWriter struct {
 	blocks        int
 	size          int64
 	began         hlc.Stamp
+	references    []freedOwner // all references that replicas may have stored
+	commitSent    bool         // a commit may have left this node
 
 	lock      rt.Locker
 	started   int                   // number of writes started
@@ -231,6 +246,7 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 		buf.Release()
 		return err
 	}
+	g.recordReference(g.ref.Owner, h)
 	g.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
 		defer g.slots.Release(1)
 		defer buf.Release()
@@ -282,6 +298,7 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 			return err
 		}
 
+		g.commitSent = true
 		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
 		g.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
@@ -301,6 +318,7 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 	}
 
 	if _, err = ready.Get(ctx); err == nil {
+		g.commitSent = true
 		err = write(with, nil)
 	}
 
