@@ -88,6 +88,7 @@ type Daemon struct {
 	transport *tcp.Transport
 	kv        *bolt.Store
 	ballast   *ballast
+	snapshots *snapshotSpace
 	space     metadataSpaceChecker
 	disk      *blockDisks
 	probes    diskProbes
@@ -189,11 +190,12 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return fmt.Errorf("bandwidth limits: %w", err)
 	}
 	gc := table.GCForRequestMax(c.Reclaim.RequestMax)
-	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk.Array,
+	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk,
 		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
-		CheckFreeSpace: d.space.check, GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
+		CheckFreeSpace: d.space.check, CheckRepairSpace: d.space.checkRepair,
+		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.BucketsMax, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
@@ -220,6 +222,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	d.startSnapshots()
 	d.ballast.createIfRoom()
 	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
+	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
 	if !d.opts.Dev {
 		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
 		return nil
@@ -256,6 +259,10 @@ func (d *Daemon) startSnapshots() {
 // openStores opens the metadata store and the disks concurrently, because either may take long.
 func (d *Daemon) openStores() error {
 	c := d.opts.Config
+	d.snapshots = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) {
+		_, free, err := diskfs.UsableSpace(d.dir.path, int64(c.Data.Reserve))
+		return free, err
+	}}
 	var disk error
 	var wg sync.WaitGroup
 	wg.Go(func() { disk = d.openBlockDisks() })
@@ -265,7 +272,8 @@ func (d *Daemon) openStores() error {
 	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
 	if err == nil {
 		d.kv = kv
-		d.space = metadataSpaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), stats: kv.Stats}
+		d.space = metadataSpaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), stats: kv.Stats,
+			snapshots: d.snapshots}
 	}
 	wg.Wait()
 	return errors.Join(err, disk)
@@ -276,6 +284,7 @@ func (d *Daemon) openBlockDisks() (err error) {
 	disk, err := d.dir.openDisks(d.env, d.opts.Config.Data, d.onStoreFailure, false)
 	if err == nil {
 		d.disk = disk
+		disk.shareSpaceWith(d.snapshots)
 	}
 	return err
 }
@@ -462,6 +471,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	if err := d.space.check(); err != nil {
 		f.MetadataFull = err.Error()
 	}
+	f.SnapshotsStarved = d.snapshots.starved.Load()
 	f.LostDisks = d.probeDisks()
 	f.Disks = d.disk.diskStatuses(ctx)
 	usage, err := d.disk.Usage(ctx)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 
 	"granary/core/api/admin"
 	"granary/core/store/block"
@@ -26,6 +27,42 @@ const disksName = "DISKS"
 type blockDisks struct {
 	*array.Array
 	open []*diskfs.Disk
+	// snapshots is nil unless a disk shares its file system with the metadata snapshots.
+	snapshots *snapshotSpace
+}
+
+// shareSpaceWith lets blocks displace snapshots, if a disk that receives blocks is on their file system.
+func (b *blockDisks) shareSpaceWith(s *snapshotSpace) {
+	for _, d := range b.MemberDisks() {
+		var disk, data syscall.Stat_t
+		if d.Weight > 0 && syscall.Stat(d.Name, &disk) == nil && syscall.Stat(s.dataDir, &data) == nil &&
+			disk.Dev == data.Dev {
+			b.snapshots = s
+		}
+	}
+}
+
+// Write implements local.Disk. If all disks are full, it deletes snapshots to make room.
+func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error {
+	// Concurrent writes can take the freed space. The attempts are bounded because a disk can also be full in
+	// ways that snapshots do not help with, such as a lack of inodes.
+	const attemptsMax = 8
+	for attempt := 1; ; attempt++ {
+		err := b.Array.Write(ctx, h, data)
+		if !errors.Is(err, block.ErrDiskFull) || b.snapshots == nil || attempt == attemptsMax ||
+			!b.snapshots.makeRoom(int64(len(data))) {
+			return err
+		}
+	}
+}
+
+// Usage implements local.Disk. The space of snapshots that Write would delete counts as free.
+func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
+	usage, err := b.Array.Usage(ctx)
+	if err == nil && b.snapshots != nil {
+		usage.Free += b.snapshots.expendableBytes()
+	}
+	return usage, err
 }
 
 // Close closes all block disks.
@@ -200,7 +237,7 @@ func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 		s.disks[i] = disk
 		s.parts[i] = local.MemberDisk{ID: disk.ID().String(), Name: d.Path, Disk: disk, Weight: int64(d.Capacity)}
 		if d.Capacity < 0 {
-			var u block.DiskUsage
+			var u local.DiskUsage
 			if u, err = disk.Usage(s.env.Background()); err == nil {
 				s.parts[i].Weight = u.Total
 			}

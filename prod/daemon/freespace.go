@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -13,9 +14,10 @@ import (
 // metadataSpaceChecker checks whether the metadata store has free space for small objects and K2V items. They are
 // subject to the same reserve as blocks. Deletions and the metadata of larger objects may use the reserve.
 type metadataSpaceChecker struct {
-	path    string
-	reserve int64
-	stats   func() kv.Stats
+	path      string
+	reserve   int64
+	stats     func() kv.Stats
+	snapshots *snapshotSpace
 
 	mu        sync.Mutex
 	checkedAt time.Time
@@ -45,8 +47,21 @@ func (r *metadataSpaceChecker) checkUncached() error {
 		return fmt.Errorf("cannot determine the free space of %s: %w", r.path, err)
 	}
 	inside := r.stats().FreeBytes - deletionReserve
-	if free > 0 || inside > 0 {
+	if free > 0 || inside > 0 || r.snapshots.makeRoom(1) {
 		return nil
 	}
 	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, r.path)
+}
+
+// checkRepair is like check for rows of other replicas, which may use half of the reserve.
+func (r *metadataSpaceChecker) checkRepair() error {
+	full := r.check()
+	if full == nil {
+		return nil
+	}
+	total, free, err := diskfs.UsableSpace(r.path, -1)
+	if err == nil && free > cmp.Or(r.reserve, diskfs.DefaultReserve(total))/2 {
+		return nil
+	}
+	return full
 }

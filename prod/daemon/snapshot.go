@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -15,9 +14,7 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/rt"
-	"granary/core/store/block"
 	"granary/prod/bolt"
-	"granary/prod/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/point"
 )
@@ -85,6 +82,9 @@ func ListSnapshots(data string) ([]MetadataSnapshot, error) {
 			continue
 		}
 		info, err := e.Info()
+		if errors.Is(err, os.ErrNotExist) { // deleted meanwhile
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -107,7 +107,7 @@ type snapshotter struct {
 	keep     int
 	prefix   string        // file name prefix
 	pause    time.Duration // sleep after every snapshotStep bytes written
-	reserve  int64
+	space    *snapshotSpace
 	noSync   bool
 }
 
@@ -125,7 +125,7 @@ func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := d.opts.Config
 	return &snapshotter{env: d.env, job: jobs.NewJob("metadata snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
-		pause: snapshotPause, reserve: int64(c.Data.Reserve), noSync: !c.Metadata.Fsync}
+		pause: snapshotPause, space: d.snapshots, noSync: !c.Metadata.Fsync}
 }
 
 // nextDelay returns the time until the next snapshot is due.
@@ -188,7 +188,7 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	}
 	list, err := s.listSnapshots()
 	for ; err == nil && len(list) > s.keep; list = list[1:] {
-		err = os.Remove(filepath.Join(dir, list[0].Name+snapshotSuffix))
+		err = os.RemoveAll(filepath.Join(dir, list[0].Name+snapshotSuffix)) // it may just have made room for data
 	}
 	return err
 }
@@ -200,14 +200,20 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	err = s.kv.WriteSnapshot(&pacedSnapshotWriter{snapshotter: s, ctx: ctx, file: f}, s.checkSpaceAndBeginPass)
+	err = s.kv.WriteSnapshot(&pacedSnapshotWriter{snapshotter: s, ctx: ctx, file: f}, func(bytes int64) error {
+		err := s.space.admitSnapshot(f, bytes, s.prefix == upgradePrefix)
+		if err == nil {
+			s.job.BeginPass(bytes)
+		}
+		return err
+	})
 	if err == nil {
 		err = point.Pass("daemon/snapshot-written")
 	}
 	if err == nil && !s.noSync {
 		err = f.Sync()
 	}
-	err = errors.Join(err, f.Close())
+	err = errors.Join(s.space.closeSnapshot(f), err)
 	if err == nil {
 		err = point.Pass("daemon/snapshot-synced")
 	}
@@ -221,20 +227,6 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(path))
-}
-
-// checkSpaceAndBeginPass fails if a snapshot of the given size does not fit on the disk. Otherwise it starts
-// tracking the snapshot's progress as a pass of the background job.
-func (s *snapshotter) checkSpaceAndBeginPass(bytes int64) error {
-	_, free, err := diskfs.UsableSpace(s.dataDir, s.reserve)
-	if err == nil && free < bytes {
-		err = fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
-			bytes, free)
-	}
-	if err == nil {
-		s.job.BeginPass(bytes)
-	}
-	return err
 }
 
 // pacedSnapshotWriter writes a snapshot file with periodic syncs and pauses. It fails once ctx is done.
@@ -269,15 +261,9 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 var _ io.Writer = (*pacedSnapshotWriter)(nil)
 
 // snapshotBytes returns the total size of the snapshots in a data directory.
-func snapshotBytes(data string) (sum int64) {
-	list, err := ListSnapshots(data)
-	if err != nil {
-		return 0
-	}
-	for _, s := range list {
-		sum += s.Bytes
-	}
-	return sum
+func snapshotBytes(data string) int64 {
+	list, _ := ListSnapshots(data)
+	return totalSize(list)
 }
 
 // createPrivateDir durably creates a directory with mode 0700, unless it exists.

@@ -21,7 +21,7 @@ import (
 // taker returns the snapshots of a daemon, with a job of their own.
 func taker(d *Daemon) *snapshotter {
 	return &snapshotter{env: d.env, job: job.NewRegistry(d.env).NewJob("metadata snapshot", "bytes"), kv: d.kv,
-		dataDir: d.dir.path, interval: time.Hour, keep: 3, noSync: true}
+		dataDir: d.dir.path, interval: time.Hour, keep: 3, noSync: true, space: d.snapshots}
 }
 
 // names lists the snapshots in a data folder.
@@ -126,13 +126,13 @@ func TestSnapshots(t *testing.T) {
 	if f := d.collectProcessInfo(ctx); f.SnapshotBytes < 3*4096 {
 		t.Errorf("status counts %d bytes", f.SnapshotBytes)
 	}
-	s.reserve = 1 << 60
+	s.space = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) { return 0, nil }}
 	if err := s.takeSnapshot(ctx); !errors.Is(err, block.ErrDiskFull) {
 		t.Errorf("without room: %v", err)
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
-	s.reserve = 0
+	s.space = d.snapshots
 	err := s.writeSnapshot(ended, filepath.Join(t.TempDir(), "copy"))
 	if err == nil || !strings.Contains(err.Error(), context.Canceled.Error()) { // bbolt wraps no errors
 		t.Error("a snapshot goes on when the node stops")

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
@@ -45,4 +47,19 @@ func (d *Daemon) snapshotBeforeUpgrade(ctx context.Context) error {
 		}
 	}
 	return writeDurable(d.dir.filePath(versionName), now)
+}
+
+// watchUpgradeLoop protects the pre-upgrade snapshots from a full disk while an upgrade is unfinished.
+func (d *Daemon) watchUpgradeLoop(ctx context.Context) error {
+	for d.env.Sleep(ctx, time.Minute) == nil {
+		d.snapshots.upgradeFinished.Store(isUpgradeFinished(d.node.Cluster().Status(), d.programInfo()))
+	}
+	return nil
+}
+
+// isUpgradeFinished reports whether all members are known to run the given program, at its feature level.
+func isUpgradeFinished(c membership.Status, program membership.BuildInfo) bool {
+	return c.Level >= program.Level && !slices.ContainsFunc(c.Nodes, func(n membership.NodeStatus) bool {
+		return !n.Removed && !n.Lost && (n.Program == nil || n.Program.Version != program.Version)
+	})
 }

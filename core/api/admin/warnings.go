@@ -64,6 +64,8 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 	list.AddIf(intact && f.DiskError != "", "free-space-unknown", "", "the free space is unknown: %s", f.DiskError)
 	list.AddIf(intact && f.MetadataFull != "", "disk-full", "metadata",
 		"the metadata disk is full, so small objects and K2V items are rejected: %s", f.MetadataFull)
+	list.AddIf(f.SnapshotsStarved, "disk-nearly-full", "snapshots", "the disk has no room for a metadata snapshot, "+
+		"so this node has no recent one to restore: free up space")
 	list.AddIf(f.dataDiskFull(), "disk-full", "data",
 		"the disk is full: uploads are rejected; reads and deletions still work")
 	list.AddIf(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
