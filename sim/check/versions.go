@@ -243,7 +243,8 @@ func (j *versionChecker) checkList(i int, op *VersionOp) {
 		if listed[name] = true; v.Latest {
 			// Between two pages, a deletion of the latest version makes the next one the latest.
 			previous := j.lifetimes[versionMapKey(v.Key, j.latest[v.Key])]
-			if previous != nil && previous.deleteCalledAt < op.Return {
+			// An unacknowledged version may also be visible to the read quorum of one page, and not to the next.
+			if previous == nil || previous.createdAt > op.Call || previous.deleteCalledAt < op.Return {
 				latest[v.Key] = 0
 			}
 			latest[v.Key]++
