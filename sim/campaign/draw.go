@@ -55,6 +55,7 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 	if r := stream(focusStream); o.Swarm && r.IntN(broadPlanInterval) > 0 {
 		p.drawFocused(r, stream)
 		p.drawWrongClocks(stream(wrongClocksStream), p.Config.Span, o.Clocks)
+		p.drawSmallDisks(stream(smallDisksStream), o)
 		return p
 	}
 	homes := stream(homesStream)
@@ -118,6 +119,7 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 	workload.DrawReadConsistency(r, p.Ops)
 	p.Items = items.DrawSteps(stream(5), o.k2vOpCount(ops), span)
 	p.drawTimingAndBackgroundWork(stream(livenessStream), o)
+	p.drawSmallDisks(stream(smallDisksStream), o)
 	return p
 }
 
@@ -128,6 +130,7 @@ func (o *Options) commandFlags() (s string) {
 		text string
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}, {o.Clocks, " -clocks"},
+		{o.SmallDisks, " -small-disks"},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
 		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {

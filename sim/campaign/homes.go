@@ -99,7 +99,8 @@ func (r *simulation) survivorsCanConnect() bool {
 // erasure coding is never calm, because its uploads share blocks.
 func (p *Plan) isCalm() bool {
 	abandons := slices.ContainsFunc(p.Ops, func(op workload.Op) bool { return op.Kind == workload.Abandon })
-	return len(p.Faults) == 0 && !p.Config.Buggify && !p.Config.Mail && !abandons && !p.Config.Erasure.isEnabled()
+	return len(p.Faults) == 0 && !p.Config.Buggify && !p.Config.Mail && !abandons && !p.Config.Erasure.isEnabled() &&
+		p.Config.SmallDisks.Capacity == 0
 }
 
 // missingCopyInterval is the interval at which a calm run asks every node for missing blocks.

@@ -108,6 +108,8 @@ type Config struct {
 	Erasure Erasure `json:"erasure,omitzero"`
 	// Disaster is the zero value unless the plan ends with the loss of an arbitrary subset of the nodes.
 	Disaster Disaster `json:"disaster,omitzero"`
+	// SmallDisks is the zero value unless the nodes run out of space.
+	SmallDisks SmallDisks `json:"smalldisks,omitzero"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
@@ -152,6 +154,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 		w.LifecycleDay = shortDay
 	}
 	c.Erasure.applyTo(&w)
+	w.Capacity = cmp.Or(uint64(c.SmallDisks.Capacity), w.Capacity)
 	if c.SSD {
 		w.Disk = disk.SSDTiming()
 	}

@@ -14,6 +14,8 @@ import (
 var RareStates = []string{
 	"a block's lanes failed it",
 	"a cluster was rebuilt from one node",
+	"a failed upload was released",
+	"a full node was emptied",
 	"a layout was applied under faults",
 	"a look-up found references without an owner",
 	"a layout was closed in parts",

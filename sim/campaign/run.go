@@ -90,6 +90,8 @@ type Options struct {
 	Clocks bool
 	// Background adds a webhook and a bucket with lifecycle rules; by default only some seeds have them.
 	Background bool
+	// SmallDisks makes the nodes run out of space in every seed, also with Swarm.
+	SmallDisks bool
 	// Replication replicates every bucket to an external store. No seed does so by default.
 	Replication bool
 	// Homes makes the zones homes in every seed, and NoHomes in none. Neither applies to Mail.
@@ -177,6 +179,7 @@ type simulation struct {
 	since  int64 // event number at the start of the last phase
 
 	versionsKey identity.Key // access key of the versioned bucket
+	filler      filler
 
 	expiringKey identity.Key // access key of the bucket with lifecycle rules
 	expiring    check.VersionHistory
@@ -215,6 +218,9 @@ func (r *simulation) runPhases() error {
 	if err := r.configureErasure(); err != nil {
 		return fmt.Errorf("configure erasure coding: %w", err)
 	}
+	if err := r.fillDisks(); err != nil {
+		return fmt.Errorf("fill the disks: %w", err)
+	}
 	r.startedAt = r.w.Sched.Now()
 	r.faults = r.w.InjectFaults(r.plan.Faults)
 	for _, change := range r.plan.Config.Erasure.Changes {
@@ -247,6 +253,9 @@ func (r *simulation) runPhases() error {
 		return err
 	}
 	stopWatching()
+	if err := r.emptyDisks(); err != nil {
+		return fmt.Errorf("empty the disks: %w", err)
+	}
 	if err := r.verifyAfterHealing(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
@@ -411,7 +420,9 @@ func (r *simulation) checkWhileVictimsDown() error {
 	var since int64
 	err := r.w.Do(phaseTimeout, func(context.Context) error {
 		since = r.History.Tick()
-		workload.Run(c, newWorkloadPlan(r.plan.Late))
+		if r.plan.Config.SmallDisks.Capacity == 0 { // a full cluster cannot free space without the victims
+			workload.Run(c, newWorkloadPlan(r.plan.Late))
+		}
 		workload.ReadBackAll(c)
 		return nil
 	})

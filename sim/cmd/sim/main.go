@@ -60,6 +60,7 @@ type flags struct {
 	locks, mail bool
 	clocks      bool
 	collect     bool
+	smallDisks  bool
 	background  bool
 	replication bool
 	homes       bool
@@ -91,6 +92,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.calm, "calm", false, "inject no faults")
 	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
+	flag.BoolVar(&f.smallDisks, "small-disks", false, "make the nodes run out of space in every seed")
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
 	flag.BoolVar(&f.clocks, "clocks", false, "make clocks wrong by years in every seed, except with -mail or -focus")
 	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
@@ -109,7 +111,7 @@ func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
 		Clocks:   f.clocks,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
-		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster}
+		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster, SmallDisks: f.smallDisks}
 	if f.mutant != "" {
 		o.Mutants = strings.Split(f.mutant, ",")
 	}

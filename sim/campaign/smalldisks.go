@@ -1,0 +1,113 @@
+package campaign
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+
+	"granary/core/store/identity"
+	"granary/sim/check"
+	"granary/sim/workload"
+	"granary/sim/workload/wire"
+	"granary/sim/world"
+)
+
+const (
+	// smallDisksStream is the random stream of drawSmallDisks.
+	smallDisksStream = 57
+	// fillerPrefix is the key prefix of the objects that fill the disks.
+	fillerPrefix = "/" + fillerBucket + "/"
+	fillerBucket = "filler"
+	// fillerSize is the size of a filler object, and the largest object that the clients of such a plan write.
+	fillerSize = 256 << 10
+)
+
+// SmallDisks makes the nodes run out of space while faults are injected. Filler objects take up most of the
+// capacity before the clients start, and are deleted after healing. The zero value means ample space.
+type SmallDisks struct {
+	Capacity int64 `json:"capacity"` // of each node, in bytes
+	Free     int64 `json:"free"`     // bytes that the filler leaves on the fullest node
+}
+
+// filler records the objects that fill the disks. Their keys are the numbers below count.
+type filler struct {
+	key   identity.Key
+	count int
+}
+
+// drawSmallDisks gives small disks to an eighth of the plans. It leaves out homes, whose uplinks make the filler
+// expensive, and plans without faults, in which no request may fail.
+func (p *Plan) drawSmallDisks(r *rand.Rand, o Options) {
+	if drawn := r.IntN(8) == 0 && len(p.Config.Homes) == 0 && len(p.Faults) > 0; !drawn && !o.SmallDisks {
+		return
+	}
+	p.Ops = slices.DeleteFunc(p.Ops, func(op workload.Op) bool { return op.Size > fillerSize || op.Parts > 1 })
+
+	// Without the filler, half of a node must hold everything that the clients write, and its metadata.
+	written := int64(0)
+	for _, op := range slices.Concat(p.Ops, p.Versions, p.Expiring) {
+		written += op.Size
+	}
+	p.Config.SmallDisks = SmallDisks{Capacity: 2 * (written + 1<<20), Free: r.Int64N(written/4 + 10_000)}
+}
+
+// fillDisks writes filler objects until the fullest node has only the planned free space.
+func (r *simulation) fillDisks() (err error) {
+	disks := r.plan.Config.SmallDisks
+	if disks.Capacity == 0 {
+		return nil
+	}
+	if r.filler.key, err = r.w.MakeBucket(fillerBucket); err != nil {
+		return err
+	}
+	for ; r.filler.count < int(8*disks.Capacity/fillerSize); r.filler.count++ {
+		size := min(fillerSize, disks.Capacity-disks.Free-r.w.UsedBytesMax())
+		if size <= 0 {
+			break
+		}
+		// Buggify can fail a request even now. The next one makes up for it.
+		req := world.RandomUpload(fmt.Sprint(fillerPrefix, r.filler.count), size)
+		if _, err := r.w.SendS3(0, r.filler.key, req); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emptyDisks checks that the healed cluster lets the filler be deleted, frees its space, and accepts uploads again.
+func (r *simulation) emptyDisks() error {
+	capacity := r.plan.Config.SmallDisks.Capacity
+	if capacity == 0 {
+		return nil
+	}
+	r.w.Env.Sometimes("a full node was emptied", r.w.UsedBytesMax() >= capacity)
+	expect := func(want, i int, req wire.Request) error {
+		status, err := r.w.SendS3(i%len(r.w.Machines), r.filler.key, req)
+		if err == nil && status != want {
+			err = fmt.Errorf("%s %s: status %d, want %d", req.Method, req.Target, status, want)
+		}
+		return err
+	}
+	for i := range r.filler.count {
+		req := wire.Request{Method: "DELETE", Target: fmt.Sprint(fillerPrefix, i)}
+		if err := expect(http.StatusNoContent, i, req); err != nil {
+			return err
+		}
+	}
+
+	err := r.pollUntilClean(func() ([]check.Violation, error) {
+		if used := r.w.UsedBytesMax(); used > capacity/2 {
+			return []check.Violation{{Kind: check.Leaked, Op: -1, By: -1,
+				Text: fmt.Sprintf("a node still uses %d of %d bytes without the filler", used, capacity)}}, nil
+		}
+		return nil, nil
+	})
+	if err == nil {
+		err = r.w.Sched.Run(propagationTime)
+	}
+	if err != nil {
+		return err
+	}
+	return expect(http.StatusOK, r.filler.count, world.RandomUpload(fillerPrefix+"last", fillerSize))
+}
