@@ -81,10 +81,12 @@ e2e: ## Test real processes with real clients while nodes are killed
 	$(GO) run ./bench e2e -granary $(BIN)/granary
 
 # TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
-# which can miss their deadlines under the race detector; bench/race has K2V in its load instead.
+# which can miss their deadlines under the race detector; bench/race has K2V in its load instead. TestGuides and
+# TestStatusAdvice check documentation, and would start hundreds of instrumented processes.
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m -skip '^(TestQuestions|TestK2VStory)$$' ./prod/...
+	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m \
+		-skip '^(TestQuestions|TestK2VStory|TestGuides|TestStatusAdvice)$$' ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
 mutants: ## Check that the tests detect deliberately broken protocol steps

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/alecthomas/kong"
 
@@ -150,7 +151,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow("granary layout assign beta --capacity 2G")
 	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
-		"granary verify")
+		"granary verify", "granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
 	all := adviceInSource(t)
 	for _, command := range all {
 		if !strings.Contains(command, "_") && !slices.Contains(f.followed, command) && command != "granary check" {
