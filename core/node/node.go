@@ -288,7 +288,7 @@ func (n *Node) createComponents(c Config) error {
 		ConfirmedDate: n.clock.Confirmed})
 	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
-		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env, c.Outbound)})
+		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes})
 	n.oidc = oidc.NewClient(env, c.Outbound)
 	n.createAdminComponents(c)
 	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,

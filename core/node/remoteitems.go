@@ -24,8 +24,8 @@ type remoteItems struct {
 	client client.Client
 }
 
-func remoteItemsDialer(env rt.Env, http outbound.Client) func(bucket.ReplicationTarget) replication.RemoteItems {
-	return func(to bucket.ReplicationTarget) replication.RemoteItems {
+func remoteItemsDialer(env rt.Env) func(bucket.ReplicationTarget, outbound.Client) replication.RemoteItems {
+	return func(to bucket.ReplicationTarget, http outbound.Client) replication.RemoteItems {
 		return &remoteItems{env, client.Client{HTTP: http, Endpoint: to.K2VEndpoint, Bucket: to.Bucket,
 			Region: cmp.Or(to.Region, "us-east-1"), Key: auth.KeyID(to.Key), Secret: auth.Secret(to.Secret),
 			Now: env.Wall}}

@@ -65,6 +65,19 @@ func (c *Cluster) MarkNodeLost(ctx context.Context, node rt.NodeID) error {
 	})
 }
 
+// DepartedNodes returns the nodes that were marked as lost, even if they were removed later, and the other removed
+// nodes. Both lists are sorted.
+func (c *Cluster) DepartedNodes() (lost, removed []rt.NodeID) {
+	for id, m := range c.currentDocument().Members.All() {
+		if m.Progress.Lost {
+			lost = append(lost, id)
+		} else if m.Removed {
+			removed = append(removed, id)
+		}
+	}
+	return lost, removed
+}
+
 // probeNode reports whether a node responds to a call, even if only with an error.
 func (c *Cluster) probeNode(ctx context.Context, node rt.NodeID) bool {
 	err := c.gossipWith(ctx, node, false)

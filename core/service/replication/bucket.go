@@ -145,6 +145,9 @@ func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket,
 	if b.Replication == nil || err != nil {
 		return nil, err
 	}
+	if err := c.w.checkNotSuspended(*b.Replication); err != nil {
+		return nil, err
+	}
 	return &b, c.probeDestination(ctx, &b)
 }
 

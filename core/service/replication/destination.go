@@ -81,8 +81,9 @@ const (
 // probe checks that a destination bucket exists, and determines whether it supports versioning and object lock.
 func (w *Worker) probe(ctx context.Context, to bucket.ReplicationTarget, source sourceFeatures) (*destination, error) {
 	dest := &destination{target: to, source: source, probedAt: w.Env.Now(),
-		Bucket: s3client.Bucket{Env: w.Env, HTTP: w.HTTP, Endpoint: to.Endpoint, Name: to.Bucket, Region: to.Region,
-			Key: to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments},
+		Bucket: s3client.Bucket{Env: w.Env, HTTP: suspendableClient{w, to}, Endpoint: to.Endpoint, Name: to.Bucket,
+			Region: to.Region,
+			Key:    to.Key, Secret: to.Secret, RefuseDotSegments: !to.AllowDotSegments},
 		observations: &observations{lock: w.Env.NewLock(), keyProbes: rt.NewSemaphore(w.Env, 1),
 			literal: map[string]bool{}}}
 	server, err := dest.Probe(ctx, to.Prefix)

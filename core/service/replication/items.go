@@ -68,7 +68,7 @@ func (c *bucketReplicator) replicateItems(ctx context.Context) error {
 			target, progress, compareAt = *to, map[string]*partitionProgress{}, c.w.Env.Now()+itemCompareInterval
 		}
 		began := c.w.Env.Wall()
-		err := c.syncChangedPartitions(ctx, c.w.DialItems(target), progress)
+		err := c.syncChangedPartitions(ctx, c.w.DialItems(target, suspendableClient{c.w, target}), progress)
 		c.lock.Lock()
 		if err == nil {
 			c.items, c.itemsSince, failures = ItemStatus{SyncedAt: began.UnixMilli()}, began, 0
@@ -209,7 +209,7 @@ func (w *Worker) checkItemDestination(ctx context.Context, b *bucket.Bucket, to 
 	}
 	ctx, cancel := w.Env.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	dest, name := w.DialItems(to), probeName(b.ID)
+	dest, name := w.DialItems(to, w.HTTP), probeName(b.ID)
 	probe := k2v.Item{SortKey: name, Values: []k2v.Value{{Bytes: []byte{1}}}}
 	if err := dest.Replace(ctx, name, []k2v.Item{probe}); err != nil {
 		return fmt.Errorf("K2V: %w", err)

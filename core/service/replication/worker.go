@@ -60,7 +60,9 @@ type Config struct {
 	Jobs     *job.Registry
 	Items    *k2v.Store
 	// DialItems returns a client for the K2V endpoint of a destination, without making a request.
-	DialItems func(bucket.ReplicationTarget) RemoteItems
+	DialItems func(bucket.ReplicationTarget, outbound.Client) RemoteItems
+	// DepartedNodes returns the nodes that were declared lost, and the other removed nodes.
+	DepartedNodes func() (lost, removed []rt.NodeID)
 }
 
 // Worker replicates the buckets assigned to one node.
@@ -92,12 +94,13 @@ func (w *Worker) Start(g *rt.Group) {
 }
 
 // SetDestination sets a bucket's replication destination, or disables replication if to is nil. All existing
-// objects are then compared with the destination.
+// objects are then compared with the destination. It also resumes replication that a loss of nodes has suspended.
 //
 // Errors: bucket.ErrInvalidReplication, including when the destination fails a test; any error from storing the
 // bucket's setting or starting the backfill.
 func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket.ReplicationTarget) error {
 	if to != nil {
+		to = w.withDepartedNodes(*to)
 		if err := to.Validate(b.Name); err != nil {
 			return err
 		}

@@ -22,6 +22,9 @@ type ReplicationTarget struct {
 	AllowDotSegments bool `cbor:"8,keyasint,omitempty"`
 	// K2VEndpoint is the K2V endpoint of the same store. If it is empty, K2V items are not replicated.
 	K2VEndpoint string `cbor:"9,keyasint,omitempty"`
+	// DepartedNodes holds the short IDs of the nodes that were already lost or removed when the target was set,
+	// separated by spaces. The loss of any other node suspends replication.
+	DepartedNodes string `cbor:"10,keyasint,omitempty"`
 }
 
 // String returns the destination's URL, without credentials.
