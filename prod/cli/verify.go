@@ -77,7 +77,7 @@ var verdictAdvice = map[verify.Verdict]string{
 		"verify again later",
 	verify.Unknown: "some buckets could not be read: see granary status for offline nodes",
 	verify.Unreadable: "some objects are unreadable. Bring offline nodes and disks back online; if there are none, " +
-		"see granary block lost",
+		"upload the objects again or delete them",
 }
 
 func (a *app) printLastVerifications() error {
