@@ -43,10 +43,10 @@ type eventRecord struct {
 		SourceIP string `json:"sourceIPAddress"`
 	} `json:"requestParameters"`
 	Response struct {
-RequestID string `json:"x-amz-request-id"`
-HostID string `json:"x-amz-id-2"`
-} `json:"responseElements"`
-	S3       s3Entity `json:"s3"`
+		RequestID string `json:"x-amz-request-id"`
+		HostID    string `json:"x-amz-id-2"`
+	} `json:"responseElements"`
+	S3 s3Entity `json:"s3"`
 }
 
 // servicePrincipal is the name that S3 reports in place of a client if it caused an event itself.
