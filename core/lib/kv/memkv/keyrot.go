@@ -7,6 +7,7 @@ import (
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keysum"
+	"granary/core/rt"
 )
 
 // FlipKeyBitFrom flips one bit in the key of a random record among those with keys >= from, using draw as the
@@ -83,7 +84,7 @@ func (r *verifyingReader) newCursor() keysum.Cursor {
 func (r *verifyingReader) panicOnCorruption(err error) {
 	if err != nil {
 		r.damage = err
-		panic(err)
+		panic(rt.InjectedPanic(err.Error())) // only an injected fault can flip a key
 	}
 }
 
