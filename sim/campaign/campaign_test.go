@@ -72,7 +72,7 @@ func TestCorpus(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !strings.Contains(string(text), "\n# ") {
+			if !strings.Contains("\n"+string(text), "\n# ") {
 				t.Error("no comment says what it found")
 			}
 			if r := Run(p, Options{}); r.Failed() {
