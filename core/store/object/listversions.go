@@ -78,6 +78,16 @@ func (e *versionsEnd) sortKeyLimit() []byte {
 	return prefixEnd(escapeKey(Key(e.key)))
 }
 
+// noLatestSuffix ends a version marker if the listing has passed only deleted versions of the marker's key. The next
+// version is then reported as the latest one. A version that is written meanwhile sorts before the marker and is not
+// listed, so comparing with the current version instead would show the key without any latest version.
+const noLatestSuffix = ".first"
+
+// mayHaveListed reports whether an earlier page may have contained a version of a key.
+func (q VersionsQuery) mayHaveListed(key string) bool {
+	return key == q.KeyMarker && !strings.HasSuffix(q.VersionMarker, noLatestSuffix)
+}
+
 // markers returns the markers of an empty page that ends at the position.
 func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 	if e.prefix {
@@ -85,6 +95,9 @@ func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 	}
 	if e.order != (versionOrder{}) {
 		version = base64.RawURLEncoding.EncodeToString(e.order[:])
+		if !q.mayHaveListed(e.key) {
+			version += noLatestSuffix
+		}
 	}
 	return markerAtDeadKey(e.key, q.Prefix, q.Delimiter), version
 }
@@ -191,7 +204,7 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 			page.Prefixes = append(page.Prefixes, v.key)
 			continue
 		}
-		latest := v.key != prevKey && (v.key != q.KeyMarker || v.s3VersionID() == current)
+		latest := v.key != prevKey && (!q.mayHaveListed(v.key) || v.s3VersionID() == current)
 		page.Versions = append(page.Versions, VersionEntry{ListEntry: v.listEntry(Key(v.key)), ID: v.ID,
 			Version: v.s3VersionID(), Latest: latest, Marker: v.State == stateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
@@ -221,7 +234,7 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 	k := Key(after)
 	var sort []byte
 	if q.VersionMarker != "" {
-		if sort, err = versionSortKey(k, q.VersionMarker); err != nil {
+		if sort, err = versionSortKey(k, strings.TrimSuffix(q.VersionMarker, noLatestSuffix)); err != nil {
 			return start, err
 		}
 	}
