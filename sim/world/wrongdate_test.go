@@ -232,3 +232,14 @@ func TestWrongDateInTheTimestampsOfOneNode(t *testing.T) {
 		t.Error("a warning remains")
 	}
 }
+
+// A client that shares a clock which is years behind cannot store an object that would expire at once.
+func TestWrongDateInThePastIsSharedByClient(t *testing.T) {
+	w, c := withExpiringObject(t, 1)
+	w.Env.SetWallOffset(-fiveYears)
+	c.setClocks(w.Machines, -fiveYears, time.Second)
+	c.expect(503, "PUT", "/photos/new", []byte("dated five years ago"))
+	w.Env.SetWallOffset(0)
+	c.setClocks(w.Machines, 0, 0)
+	c.expectCurrentWrites()
+}

@@ -33,13 +33,13 @@ func (h *Handler) confirmDate(r request, in DateConfirmation) (ConfirmedDate, er
 
 // dateWarnings returns the warnings about a date that the node doubts, and about timestamps that a wrong date has left.
 func dateWarnings(d membership.DateStatus) (list health.Warnings) {
-	effect, shown := "expiration is delayed", d.Shown.Format(time.DateOnly)
+	effect, from, shown := "expiration is delayed", d.Confirmed, d.Shown.Format(time.DateOnly)
 	if d.Leaped {
-		effect = "writes and mail are refused"
+		effect, from = "writes and mail are refused", d.Accepted
 	}
 	list.AddIf(d.NeedsConfirmation, "date-unconfirmed", "",
 		"%s, because the date has jumped from %s to %s: correct the clocks or, if they are right, run "+
-			"granary clock confirm %s", effect, d.Confirmed.Format(time.DateOnly), shown, shown)
+			"granary clock confirm %s", effect, from.Format(time.DateOnly), shown, shown)
 	list.AddIf(d.StampLead > stampLeadWarn, "future-timestamps", "",
 		"the other nodes reject this node's writes, because a wrong clock has left its timestamps %v ahead: "+
 			"rebuild its data directory as the guide \"Recover from wrong clocks\" describes",

@@ -80,8 +80,8 @@ func (c *Cluster) persistDates(ctx context.Context) error {
 
 // DateStatus reports how far a node trusts its wall clock.
 type DateStatus struct {
-	// Shown is the corrected wall clock, and Confirmed the date by which data expires.
-	Shown, Confirmed time.Time
+	// Shown is the corrected wall clock, Accepted the date of timestamps, and Confirmed the date by which data expires.
+	Shown, Accepted, Confirmed time.Time
 	// NeedsConfirmation is set if only an operator can bring the two together.
 	NeedsConfirmation bool
 	// Leaped is set if the node refuses writes because of the difference.
@@ -93,7 +93,7 @@ type DateStatus struct {
 func (c *Cluster) dateStatus() DateStatus {
 	dates, current := c.clock.Dates()
 	s := DateStatus{Shown: c.clock.Corrected(), Confirmed: dates.Confirmed.Time(), Leaped: c.clock.CheckLeap() != nil,
-		StampLead: c.clock.Lead()}
+		Accepted: dates.Accepted.Time(), StampLead: c.clock.Lead()}
 	c.lock.Lock()
 	compared := len(c.clocks.readings) > 0 || c.doc.decidesDateAlone(c.env.Self())
 	c.lock.Unlock()

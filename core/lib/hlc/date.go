@@ -159,6 +159,12 @@ func (c *Clock) ObserveClient(signed time.Time) {
 	if !k.hasQuorum() || !isWithin(ClientSkewMax, k.shown, client) {
 		return
 	}
+
+	// A machine that starts in 1970 takes its local clients along. Objects written under that date would expire as soon
+	// as the clock is corrected, so only an operator may take the confirmed date back.
+	if k.confirmed.Sub(k.shown) > LeapMax {
+		return
+	}
 	if k.acceptShown(); client.Sub(k.confirmed) <= UnconfirmedMax {
 		k.confirmUpTo(client)
 	}
