@@ -263,6 +263,7 @@ func (n *Node) createComponents(c Config) error {
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize),
+		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
 		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
 			return n.health.CheckUploadFits(ctx, size, coded)
 		}})

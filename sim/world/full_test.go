@@ -278,3 +278,21 @@ func TestDeletionBeyondTombstoneBudget(t *testing.T) {
 		}
 	}
 }
+
+// Writes without content cannot use up the reserve that a full store needs for deletions.
+func TestFullStoreRefusesRowsWithoutContent(t *testing.T) {
+	w, c := withSmallDisks(t)
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.store("large", smallCapacity*9/10)
+	for c.do("PUT", "/photos/small", content(30<<10)).Code == 200 {
+		w.mustRun(t, time.Second)
+	}
+	w.mustRun(t, 5*time.Second)
+
+	c.expect(507, "PUT", "/photos/empty", nil)
+	c.expect(507, "POST", "/photos/upload?uploads", nil)
+	c.expectCode("copy", "InsufficientStorage", c.do("PUT", "/photos/copy", nil, "X-Amz-Copy-Source", "photos/large"))
+	c.expect(507, "DELETE", "/photos/missing", nil)
+	c.expect(204, "DELETE", "/photos/small", nil)
+	c.expect(507, "DELETE", "/photos/small", nil)
+}

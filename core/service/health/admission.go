@@ -92,6 +92,26 @@ func (m *Monitor) CheckUploadFits(ctx context.Context, size int64, coded bool) e
 		strings.Join(names, ", "))
 }
 
+// CheckRowFits returns an error that wraps replica.ErrFull if the replicas of a partition key have no write quorum
+// without those that are full. It sends no message, and its information is a few seconds old.
+func (m *Monitor) CheckRowFits(pk []byte) error {
+	view, err := m.Cluster.View(layout.PrefixOf(pk))
+	if err != nil {
+		return nil // the write itself reports the missing layout
+	}
+	set := view.ReadSet()
+	var full []string
+	for _, node := range set.Nodes {
+		if m.Cluster.DiskStateOf(node).Full() {
+			full = append(full, m.Cluster.Describe(node))
+		}
+	}
+	if len(full) == 0 || len(set.Nodes)-len(full) >= set.Write {
+		return nil
+	}
+	return fmt.Errorf("%w: no free space on %s: see granary usage", replica.ErrFull, strings.Join(full, ", "))
+}
+
 // countBlockedPartitions returns the number of partitions that have no write quorum without the full nodes.
 func countBlockedPartitions(v *layout.Version, full []rt.NodeID) (blocked int64) {
 	for p := range v.Params.Partitions {

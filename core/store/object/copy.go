@@ -24,7 +24,7 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	opts WriteOptions) (Info, error) {
 	opts.Cause = CauseCopy
 	w := s.newObjectWrite(b, k, opts)
-	if err := CheckKey(k); err != nil {
+	if err := cmp.Or(CheckKey(k), s.checkRowFits(pkOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 	if src.Body != nil {

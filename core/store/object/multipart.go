@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -33,7 +34,7 @@ func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, erro
 // Errors: ErrBadKey, *quorum.Error.
 func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
 	typ string, key *ssec.Key, asked LockState) (UploadID, error) {
-	if err := CheckKey(k); err != nil {
+	if err := cmp.Or(CheckKey(k), s.checkRowFits(pkOf(b))); err != nil {
 		return UploadID{}, err
 	}
 	id := UploadID(s.env.Secret(len(UploadID{}))).withCoding(s.shouldCode(headers))

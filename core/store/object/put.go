@@ -90,6 +90,9 @@ func readInlineBody(body io.Reader, size int) ([]byte, error) {
 func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []byte, body Body) (Info, error) {
 	b, k := w.bucket, w.key
 	sums, err := body.Sums()
+	if err == nil && len(data) == 0 {
+		err = s.checkRowFits(pkOf(b))
+	}
 	if err != nil {
 		return Info{}, err
 	}

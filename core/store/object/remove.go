@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -45,7 +46,8 @@ const versionDeletesMax = 64
 
 // Remove deletes up to DeleteMax objects and versions of a bucket. Objects without a condition are deleted
 // together in 1 round, even if listed twice; those with a condition, one after another. If the bucket keeps
-// versions, each deletion of an object creates a delete marker. A missing object or version is not an error.
+// versions, each deletion of an object creates a delete marker. A missing object or version is not an error,
+// except that a full store refuses its marker with replica.ErrFull.
 //
 // Errors: ErrBadKey, ErrBadVersion, ErrLocked, *quorum.Error; with a condition also ErrPrecondition,
 // ErrNoSuchKey and ErrConflict.
@@ -68,6 +70,8 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 	}
 	if b.Versioning == bucket.Unversioned {
 		objects = s.selectNeededDeletions(ctx, b.ID, removals, objects, results)
+	} else {
+		objects = s.selectAdmittedMarkers(ctx, b.ID, removals, objects, results)
 	}
 	if len(objects) > 0 {
 		s.writeDeletions(ctx, b, removals, objects, results)
@@ -97,6 +101,27 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 		}
 	}
 	return needed
+}
+
+// selectAdmittedMarkers returns those of the selected objects that may get a delete marker, and records an error in the
+// results of the others. A full store admits a marker only for an existing object, which bounds their number.
+func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
+	results []RemoveResult) []int {
+	full := s.checkRowFits(pkOf(b))
+	if full == nil {
+		return indexes
+	}
+	ctx = table.WithConsistency(ctx, table.ReadAfterWrite)
+	_ = rt.Each(ctx, s.env, "look up deleted key", versionDeletesMax, len(indexes),
+		func(ctx context.Context, n int) error {
+			_, err := s.Head(ctx, b, removals[indexes[n]].Key, "")
+			if errors.Is(err, ErrNoSuchKey) {
+				err = full
+			}
+			results[indexes[n]].Err = err
+			return nil
+		})
+	return slices.DeleteFunc(indexes, func(i int) bool { return results[i].Err != nil })
 }
 
 // removeVersions permanently deletes the selected versions. If a key's current version is among them, its

@@ -54,6 +54,9 @@ type Config struct {
 	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
 	// blocks. If it is nil, only the replicas refuse blocks.
 	CheckUploadFits func(ctx context.Context, size int64, coded bool) error
+	// CheckRowFits, if not nil, returns such an error if the replicas of a partition key are full. Replicas refuse only
+	// content, so this keeps empty objects, copies, uploads and needless delete markers from using up their reserve.
+	CheckRowFits func(pk []byte) error
 }
 
 // Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
@@ -75,6 +78,7 @@ type Store struct {
 	versions *versionRepairJob
 
 	checkUploadFits func(ctx context.Context, size int64, coded bool) error
+	checkRowFits    func(pk []byte) error
 	failedUploads   *rt.Semaphore // failed uploads whose references are being released
 
 	blockSize    int64
@@ -99,6 +103,9 @@ func New(c Config) *Store {
 	s.failedUploads = rt.NewSemaphore(c.Env, failedUploadsMax)
 	if s.checkUploadFits = c.CheckUploadFits; s.checkUploadFits == nil {
 		s.checkUploadFits = func(context.Context, int64, bool) error { return nil }
+	}
+	if s.checkRowFits = c.CheckRowFits; s.checkRowFits == nil {
+		s.checkRowFits = func([]byte) error { return nil }
 	}
 	c.Tables.OnExpediteGC(s.orphans.job.Wake)
 	s.rows.onFreed = s.releases.add
