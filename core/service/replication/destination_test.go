@@ -28,7 +28,8 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env, remote := s.NewEnv(rt.NodeID{1}, "a"), &lockedDestination{}
-	c := &bucketReplicator{w: &Worker{Config: Config{Env: env, HTTP: remote}}, lock: env.NewLock()}
+	none := func() (lost, removed []rt.NodeID) { return nil, nil }
+	c := &bucketReplicator{w: &Worker{Config: Config{Env: env, HTTP: remote, DepartedNodes: none}}, lock: env.NewLock()}
 	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
 	check := func(step string, probed, versions, locks bool) {
 		remote.requests = 0
