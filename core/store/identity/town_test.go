@@ -62,10 +62,3 @@ func (w *town) run(d time.Duration) {
 		w.t.Fatal(err)
 	}
 }
-
-func (w *town) isolate(i int) {
-	w.t.Helper()
-	if err := w.Net.Model().Isolate(w.Machines[i].Name); err != nil {
-		w.t.Fatal(err)
-	}
-}
