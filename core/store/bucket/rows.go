@@ -150,10 +150,10 @@ func (g Grant) permissionBits() (b uint8) {
 // identity.
 type Tables struct {
 	identities *identity.Tables
-	buckets    *replica.Table[bucketRow]
-	writeLocks *replica.Table[writeLockRow]
-	files      *replica.Table[fileRow]
-	webhooks   *replica.Table[webhookRow]
+	buckets    replica.Table[bucketRow]
+	writeLocks replica.Table[writeLockRow]
+	files      replica.Table[fileRow]
+	webhooks   replica.Table[webhookRow]
 }
 
 // RegisterTables adds this package's tables to a node's registry.

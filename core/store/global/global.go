@@ -39,7 +39,7 @@ func NewClient(env rt.Env, tables *table.Tables, clock *hlc.Clock) *Client {
 }
 
 // RegisterFetch makes this node answer the quorum reads of a table, which refer to it by the name fetch.
-func RegisterFetch[T any](c *Client, t *replica.Table[T], fetch string) {
+func RegisterFetch[T any](c *Client, t replica.Table[T], fetch string) {
 	c.tables.RegisterFetch(fetch, func(r *replica.Reader, sort []byte) ([]replica.Row, error) {
 		row, ok, err := t.GetRow(r, sort)
 		if !ok || err != nil {
@@ -51,7 +51,7 @@ func RegisterFetch[T any](c *Client, t *replica.Table[T], fetch string) {
 
 // ReadLocal reads a row of a global table from this node's copy. It returns the zero value if the row is
 // missing.
-func ReadLocal[T any](c *Client, t *replica.Table[T], sort string) (v T, err error) {
+func ReadLocal[T any](c *Client, t replica.Table[T], sort string) (v T, err error) {
 	err = c.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		v, _, err = t.Get(r, []byte(sort))
 		return err
@@ -66,7 +66,7 @@ type TimestampedRow interface {
 }
 
 // ReadQuorum reads a row of a global table from a quorum of the voters.
-func ReadQuorum[T any](ctx context.Context, c *Client, t *replica.Table[T], fetch, sort string) (v T, err error) {
+func ReadQuorum[T any](ctx context.Context, c *Client, t replica.Table[T], fetch, sort string) (v T, err error) {
 	f, err := c.tables.FetchGlobal(ctx, fetch, []byte(sort), fmt.Sprintf("%s %q", fetch, sort))
 	if err != nil {
 		return v, err
@@ -78,7 +78,7 @@ func ReadQuorum[T any](ctx context.Context, c *Client, t *replica.Table[T], fetc
 
 // ReadForChange reads a row of a global table from a quorum, and also returns a timestamp above all
 // timestamps in the row, so that an update wins despite clock skew.
-func ReadForChange[T TimestampedRow](ctx context.Context, c *Client, t *replica.Table[T], fetch, sort string) (v T,
+func ReadForChange[T TimestampedRow](ctx context.Context, c *Client, t replica.Table[T], fetch, sort string) (v T,
 	stamp hlc.Stamp, err error) {
 	if v, err = ReadQuorum(ctx, c, t, fetch, sort); err == nil {
 		stamp, err = c.clock.NowAfter(ctx, v.MaxStamp())
@@ -102,7 +102,7 @@ func (c *Client) AdmitLookupMiss(ctx context.Context, kind, name string) error {
 }
 
 // Write merges v into a row of a global table, at a write quorum of the voters and at this node.
-func Write[T any](ctx context.Context, c *Client, t *replica.Table[T], sort string, v T) error {
+func Write[T any](ctx context.Context, c *Client, t replica.Table[T], sort string, v T) error {
 	row, err := t.EncodeRow([]byte(sort), v)
 	if err != nil {
 		return err

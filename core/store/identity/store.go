@@ -26,9 +26,9 @@ var ErrKeyExists = errors.New("access key exists with another secret")
 
 // Tables holds the replicated tables of access keys, admin tokens and identity providers.
 type Tables struct {
-	keys      *replica.Table[keyRow]
-	tokens    *replica.Table[tokenRow]
-	providers *replica.Table[providerRow]
+	keys      replica.Table[keyRow]
+	tokens    replica.Table[tokenRow]
+	providers replica.Table[providerRow]
 }
 
 // RegisterTables adds this package's tables to a node's registry.

@@ -80,8 +80,8 @@ func (r itemRow) isEmpty() bool {
 // Tables holds the replicated item and index tables, and implements their replica-side hooks. Create it with
 // RegisterTables.
 type Tables struct {
-	items      *replica.Table[itemRow]
-	index      *replica.Table[indexRow]
+	items      replica.Table[itemRow]
+	index      replica.Table[indexRow]
 	writeLocks *bucket.Tables
 	store      *Store // set before the node starts; the table hooks use it to count items
 }

@@ -110,7 +110,7 @@ func (s *Store) appendFirstContentRow(r *replica.Reader, row replica.Row, v vers
 
 // pruneContent removes the content rows of losing versions from a fetch result, so that read repair does not
 // send them to replicas.
-func (s *Store) pruneContent(f *table.FetchResult, rowTable *replica.Table[objectRow]) {
+func (s *Store) pruneContent(f *table.FetchResult, rowTable replica.Table[objectRow]) {
 	rows, versions, err := table.DecodeRows(f, rowTable)
 	if err != nil || len(rows) != 1 {
 		return
@@ -127,7 +127,7 @@ func (s *Store) pruneContent(f *table.FetchResult, rowTable *replica.Table[objec
 	})
 }
 
-func appendRow[T any](rows []replica.Row, t *replica.Table[T], r *replica.Reader, sort []byte) ([]replica.Row, error) {
+func appendRow[T any](rows []replica.Row, t replica.Table[T], r *replica.Reader, sort []byte) ([]replica.Row, error) {
 	row, ok, err := t.GetRow(r, sort)
 	if ok {
 		rows = append(rows, row)

@@ -76,7 +76,7 @@ func (h *inventoryBuilder) addUsage(at replica.Address, u Usage) {
 }
 
 // quotaBytesOf returns the metadata bytes that a decoded row counts toward quotas.
-func quotaBytesOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
+func quotaBytesOf[T any](t replica.Table[T], at replica.Address, v T) int64 {
 	row, err := t.EncodeRow(at.Sort, v)
 	if err != nil {
 		rt.Break("a stored row cannot be encoded again: %v", err)
@@ -85,7 +85,7 @@ func quotaBytesOf[T any](t *replica.Table[T], at replica.Address, v T) int64 {
 }
 
 // forEachRow calls f for every local row of table t.
-func forEachRow[T any](s *Store, t *replica.Table[T], f func(replica.Address, T)) error {
+func forEachRow[T any](s *Store, t replica.Table[T], f func(replica.Address, T)) error {
 	for from, more := []byte(nil), true; more; more = from != nil {
 		var err error
 		if from, err = t.Walk(s.tables.Store, from, scanPageRows, f); err != nil {

@@ -215,7 +215,7 @@ func (s *Store) CheckNoVersions(ctx context.Context, b bucket.BucketID, from []b
 	return s.checkNoLiveRows(ctx, s.rows.versions, b, from)
 }
 
-func (s *Store) checkNoLiveRows(ctx context.Context, of *replica.Table[objectRow], b bucket.BucketID,
+func (s *Store) checkNoLiveRows(ctx context.Context, of replica.Table[objectRow], b bucket.BucketID,
 	from []byte) (next []byte, err error) {
 	q := table.ListRequest{Subject: "objects", PK: pkOf(b), Max: 1, Budget: s.tables.NewScanBudget()}
 	if q.From, err = table.ParseListPosition(from); err != nil {

@@ -334,12 +334,12 @@ func ownerOfSortKey(sort []byte) (owner block.Owner, ok bool) {
 // Tables holds the replicated tables of objects, versions, content, uploads, garbage and changes, and
 // implements their replica-side hooks. Create it with RegisterTables.
 type Tables struct {
-	objects    *replica.Table[objectRow]
-	garbage    *replica.Table[garbageRow]
-	contents   *replica.Table[contentRow]
-	uploads    *replica.Table[uploadRow]
-	versions   *replica.Table[objectRow]
-	changes    *replica.Table[changeRow]
+	objects    replica.Table[objectRow]
+	garbage    replica.Table[garbageRow]
+	contents   replica.Table[contentRow]
+	uploads    replica.Table[uploadRow]
+	versions   replica.Table[objectRow]
+	changes    replica.Table[changeRow]
 	writeLocks *bucket.Tables
 	// onFreed is called for each owner whose content this node has dropped. New sets it before any row is
 	// merged.

@@ -80,7 +80,7 @@ func (j *versionRepairJob) runPass(ctx context.Context) error {
 	seen := map[string]bool{}
 	var due []func(context.Context) error
 	for _, kind := range []struct {
-		table  *replica.Table[objectRow]
+		table  replica.Table[objectRow]
 		repair func(context.Context, replica.Address) error
 	}{{j.s.rows.versions, j.s.finishPendingVersionEdit}, {j.s.rows.objects, j.s.repairObjectRow}} {
 		flagged, err := kind.table.FlaggedRows(j.s.tables.Store)

@@ -35,10 +35,10 @@ type testCluster struct {
 type testNode struct {
 	*testcluster.Host
 	tables *Tables
-	marks  *replica.Table[mark]
-	lists  *replica.Table[mark]
-	cells  *replica.Table[cell]
-	locks  *replica.Table[lock]
+	marks  replica.Table[mark]
+	lists  replica.Table[mark]
+	cells  replica.Table[cell]
+	locks  replica.Table[lock]
 	store  *memkv.Store
 	image  *memkv.DiskImage
 	full   error // why there is no room
@@ -151,7 +151,7 @@ func (c *testCluster) do(n *testNode, f func(ctx context.Context)) int {
 }
 
 // have merges rows into the store of one node.
-func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, rows marks) {
+func (c *testCluster) have(n *testNode, tab replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		err := n.tables.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
@@ -169,7 +169,7 @@ func (c *testCluster) have(n *testNode, tab *replica.Table[mark], pk []byte, row
 }
 
 // place merges a row into a store without a check.
-func place[T any](tx *replica.Tx, tab *replica.Table[T], sort string, v T) error {
+func place[T any](tx *replica.Tx, tab replica.Table[T], sort string, v T) error {
 	row, err := tab.EncodeRow([]byte(sort), v)
 	if err == nil {
 		_, err = tx.MergeFrom(replica.Bootstrap, []replica.Row{row})
@@ -178,12 +178,12 @@ func place[T any](tx *replica.Tx, tab *replica.Table[T], sort string, v T) error
 }
 
 // keyOf returns the local key of a row under markPK.
-func keyOf[T any](tab *replica.Table[T], sort string) []byte {
+func keyOf[T any](tab replica.Table[T], sort string) []byte {
 	return rowkey.Append(nil, layout.PrefixOf(markPK), byte(tab.ID()), markPK, []byte(sort))
 }
 
 // local returns the rows of one node.
-func (c *testCluster) local(n *testNode, tab *replica.Table[mark], pk []byte) marks {
+func (c *testCluster) local(n *testNode, tab replica.Table[mark], pk []byte) marks {
 	c.T.Helper()
 	all := marks{}
 	c.do(n, func(context.Context) {

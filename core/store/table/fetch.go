@@ -70,7 +70,7 @@ func (t *Tables) RegisterPruner(name string, f func(*FetchResult)) { t.pruners[n
 
 // PruneRows removes from a read result the rows of table t whose sort keys keep rejects; see
 // Tables.RegisterPruner.
-func PruneRows[T any](f *FetchResult, t *replica.Table[T], keep func(sort []byte) bool) {
+func PruneRows[T any](f *FetchResult, t replica.Table[T], keep func(sort []byte) bool) {
 	for key, row := range f.rows { //det:ok every row is judged by itself
 		if key.table == t.ID() && !keep(row.Sort) {
 			delete(f.rows, key)
@@ -344,7 +344,7 @@ func (f *FetchResult) AwaitReply(ctx context.Context) bool {
 
 // DecodeRow decodes the row of table t with the given sort key from a read result. ok is false if no replica
 // returned such a row.
-func DecodeRow[T any](f *FetchResult, t *replica.Table[T], sort []byte) (v T, ok bool, err error) {
+func DecodeRow[T any](f *FetchResult, t replica.Table[T], sort []byte) (v T, ok bool, err error) {
 	row, ok := f.rows[rowKey{t.ID(), string(sort)}]
 	if !ok {
 		return v, false, nil
@@ -354,7 +354,7 @@ func DecodeRow[T any](f *FetchResult, t *replica.Table[T], sort []byte) (v T, ok
 }
 
 // DecodeRows decodes all rows of table t in a read result, ordered by sort key.
-func DecodeRows[T any](f *FetchResult, t *replica.Table[T]) (sorts [][]byte, values []T, err error) {
+func DecodeRows[T any](f *FetchResult, t replica.Table[T]) (sorts [][]byte, values []T, err error) {
 	for _, row := range f.sortedRows() {
 		if row.Table != t.ID() {
 			continue

@@ -105,7 +105,7 @@ func (r *ListResult[T]) TruncateAtDiverged() bool {
 // Errors: *quorum.Error, replica.ErrMalformedRow.
 // Cost: one round trip if the replicas agree. More are needed if a replica missed deletions, if the page spans
 // thousands of dead rows, or if its rows exceed 512 KiB.
-func ListRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
+func ListRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest) (ListResult[T], error) {
 	return listRows(ctx, t, tab, q, false, tab.Decode)
 }
 
@@ -117,7 +117,7 @@ func ListRowsAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q Lis
 
 // ScanRows is like ListRows, but returns every row in the range, including tombstones. It ignores the
 // delimiter and the table's Live and Skip hooks. Rows are projected as in a listing.
-func ScanRows[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q ListRequest) (ListResult[T], error) {
+func ScanRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest) (ListResult[T], error) {
 	q.Delimiter = nil
 	return listRows(ctx, t, tab, q, true, tab.Decode)
 }

@@ -98,7 +98,7 @@ func (r heapReader) Ascend(start, end []byte, f func(k, v []byte) bool) {
 	}
 }
 
-func (m marks) store(t testing.TB, tab *replica.Table[mark]) *heap {
+func (m marks) store(t testing.TB, tab replica.Table[mark]) *heap {
 	h := &heap{}
 	prefix := layout.PrefixOf(markPK)
 	for _, k := range m.keys() {
@@ -118,7 +118,7 @@ func (m marks) store(t testing.TB, tab *replica.Table[mark]) *heap {
 
 // run lists one page from stores. pick names those that answer a round. With hasty, answers may stop long
 // before they have to, and the page may be truncated after any round.
-func run(t testing.TB, tab *replica.Table[mark], stores []*heap, l *listMerger, max pageLimits, pick func() []int,
+func run(t testing.TB, tab replica.Table[mark], stores []*heap, l *listMerger, max pageLimits, pick func() []int,
 	hasty *rand.Rand) ListResult[mark] {
 	t.Helper()
 	for asks := l.nextQueries(); asks != nil; asks = l.nextQueries() {
@@ -202,7 +202,7 @@ func show(page ListResult[mark]) (items []string) {
 // world is a random case.
 type world struct {
 	def      replica.TableDef[mark]
-	tab      *replica.Table[mark]
+	tab      replica.Table[mark]
 	replicas []marks
 	q        ListRequest
 	dead     int // ScanLimits.RunRows

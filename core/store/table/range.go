@@ -201,7 +201,7 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 }
 
 // ReadRange is like Ranges, but reads a single range.
-func ReadRange[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q RangeRequest) (RangeResult[T], error) {
+func ReadRange[T any](ctx context.Context, t *Tables, tab replica.Table[T], q RangeRequest) (RangeResult[T], error) {
 	out, err := ReadRanges(ctx, t, tab, []RangeRequest{q})
 	if err != nil {
 		return RangeResult[T]{Rest: q}, err
@@ -216,7 +216,7 @@ func ReadRange[T any](ctx context.Context, t *Tables, tab *replica.Table[T], q R
 // Errors: *quorum.Error; replica.ErrMalformedRow; errors from Topology.View.
 // Cost: one round trip, in which each replica receives one message for all ranges of its replica set. The
 // rows total up to 2 MiB, or 64 KiB per replica set if that is more.
-func ReadRanges[T any](ctx context.Context, t *Tables, tab *replica.Table[T], qs []RangeRequest) ([]RangeResult[T],
+func ReadRanges[T any](ctx context.Context, t *Tables, tab replica.Table[T], qs []RangeRequest) ([]RangeResult[T],
 	error) {
 	for len(qs) > 0 {
 		out := make([]RangeResult[T], len(qs))
@@ -253,7 +253,7 @@ func (t *Tables) rangePlansChanged(qs []RangeRequest, asks []*rangesBatch) bool 
 
 // readRangesOnce sends all batches of a Ranges call in parallel and fills in out. fails lists the replicas
 // that failed.
-func readRangesOnce[T any](ctx context.Context, t *Tables, tab *replica.Table[T], asks []*rangesBatch,
+func readRangesOnce[T any](ctx context.Context, t *Tables, tab replica.Table[T], asks []*rangesBatch,
 	out []RangeResult[T]) (fails []quorum.ReplicaFailure, err error) {
 	if len(asks) == 1 {
 		return readRangesBatch(ctx, t, tab, asks[0], out)
@@ -320,7 +320,7 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 }
 
 // readRangesBatch sends a batch to its replicas and stores the joined results of its ranges in out.
-func readRangesBatch[T any](ctx context.Context, t *Tables, tab *replica.Table[T], a *rangesBatch,
+func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T], a *rangesBatch,
 	out []RangeResult[T]) ([]quorum.ReplicaFailure, error) {
 	replies, fails, err := t.gatherRangeReplies(ctx, a)
 	if err != nil {
@@ -418,7 +418,7 @@ func (c *rangeCutoff) lowerTo(sort []byte) {
 
 // joinRange joins the replicas' rows of a range up to the cut, and computes the request for the remaining
 // rows.
-func joinRange[T any](f *FetchResult, tab *replica.Table[T], c *rangeCutoff, q RangeRequest) (out RangeResult[T],
+func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q RangeRequest) (out RangeResult[T],
 	err error) {
 	out.Rest, out.Last = q, c.edge
 	defer f.Close()

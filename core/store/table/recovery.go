@@ -72,7 +72,7 @@ func (t *Tables) eachPending(in rowkey.Range, f func(replica.RowQuery, replica.A
 
 // EachProposedRow calls f for each row of a table that this node has accepted as the proposal of a conditional
 // write, and that may still be decided.
-func EachProposedRow[T any](t *Tables, of *replica.Table[T], f func(at replica.Address, v T)) (failed error) {
+func EachProposedRow[T any](t *Tables, of replica.Table[T], f func(at replica.Address, v T)) (failed error) {
 	err := t.eachPending(rowkey.RangeOfPrefixes(0, 0xffff), func(row replica.RowQuery, a replica.Acceptor) bool {
 		if row.Table != of.ID() || a.Accepted == nil {
 			return true

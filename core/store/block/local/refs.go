@@ -76,7 +76,7 @@ var ErrReferenceDeleted = errors.New("the upload of this block was aborted")
 
 // RefTable holds the reference table of this package, as registered by RegisterTables.
 type RefTable struct {
-	refs *replica.Table[refRow]
+	refs replica.Table[refRow]
 	// index owns the queues that the table hooks update. New sets it before any row is merged.
 	index *Index
 }

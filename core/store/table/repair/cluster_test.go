@@ -58,9 +58,9 @@ type node struct {
 	*Repairer
 	*testcluster.Host
 	image *memkv.DiskImage
-	voted *replica.Table[mark]
-	plain *replica.Table[mark] // without votes
-	full  error                // why there is no room
+	voted replica.Table[mark]
+	plain replica.Table[mark] // without votes
+	full  error               // why there is no room
 }
 
 func newCluster(t *testing.T, seed uint64) *cluster {
@@ -94,7 +94,7 @@ func bootNode(h *testcluster.Host) *node {
 }
 
 // have merges rows into the store of one node.
-func (c *cluster) have(n *node, tab *replica.Table[mark], pk []byte, rows marks) {
+func (c *cluster) have(n *node, tab replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	n.Do(func(ctx context.Context) {
 		err := n.rows.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
@@ -116,7 +116,7 @@ func (c *cluster) have(n *node, tab *replica.Table[mark], pk []byte, rows marks)
 }
 
 // local returns the rows of one node.
-func (c *cluster) local(n *node, tab *replica.Table[mark], pk []byte) marks {
+func (c *cluster) local(n *node, tab replica.Table[mark], pk []byte) marks {
 	c.T.Helper()
 	all := marks{}
 	n.Do(func(context.Context) {
@@ -174,6 +174,6 @@ func (c *cluster) guard(n *node, g migration.Guard) {
 }
 
 // keyOf returns the local key of a row under markPK.
-func keyOf(tab *replica.Table[mark], sort string) []byte {
+func keyOf(tab replica.Table[mark], sort string) []byte {
 	return rowkey.Append(nil, layout.PrefixOf(markPK), byte(tab.ID()), markPK, []byte(sort))
 }

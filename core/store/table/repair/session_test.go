@@ -41,14 +41,14 @@ func TestSyncIsAJoin(t *testing.T) {
 		a, b := c.nodes[0], c.nodes[1]
 		r := rand.New(rand.NewPCG(seed, 31))
 		n := []int{3, 300, 3000}[r.IntN(3)]
-		each := func(f func(id string, x, y *replica.Table[mark], pk []byte)) {
+		each := func(f func(id string, x, y replica.Table[mark], pk []byte)) {
 			for _, pk := range [][]byte{{1}, {2}, {3}} {
 				f(fmt.Sprint(pk, " voted"), a.voted, b.voted, pk)
 				f(fmt.Sprint(pk, " not voted"), a.plain, b.plain, pk)
 			}
 		}
 		want := map[string]marks{}
-		each(func(id string, x, y *replica.Table[mark], pk []byte) {
+		each(func(id string, x, y replica.Table[mark], pk []byte) {
 			mine, theirs := randomMarks(r, seed, n), randomMarks(r, seed, n)
 			c.have(a, x, pk, mine)
 			c.have(b, y, pk, theirs)
@@ -58,7 +58,7 @@ func TestSyncIsAJoin(t *testing.T) {
 			}
 		})
 		done := c.mustSync(a, b)
-		each(func(id string, x, y *replica.Table[mark], pk []byte) {
+		each(func(id string, x, y replica.Table[mark], pk []byte) {
 			at, bt := c.local(a, x, pk), c.local(b, y, pk)
 			if !maps.EqualFunc(at, want[id], mark.equal) || !maps.EqualFunc(bt, want[id], mark.equal) {
 				t.Errorf("seed %d, %s: %d and %d rows, want %d", seed, id, len(at), len(bt), len(want[id]))

@@ -181,10 +181,10 @@ func (s PaxosState) HasResolved(p *Proposal) bool {
 }
 
 // SupportsConditional reports whether the table supports conditional writes.
-func (t *Table[T]) SupportsConditional() bool { return t.def.Decide != nil }
+func (t *typedTable[T]) SupportsConditional() bool { return t.def.Decide != nil }
 
 // State returns the version and the Paxos state of an encoded row. A nil row means that the row is missing.
-func (t *Table[T]) State(row []byte) (PaxosState, error) {
+func (t *typedTable[T]) State(row []byte) (PaxosState, error) {
 	if row == nil {
 		return PaxosState{Absent: true}, nil
 	}
@@ -195,7 +195,7 @@ func (t *Table[T]) State(row []byte) (PaxosState, error) {
 	return t.stateOf(v), nil
 }
 
-func (t *Table[T]) stateOf(v T) PaxosState {
+func (t *typedTable[T]) stateOf(v T) PaxosState {
 	if !t.Voted() {
 		return PaxosState{Head: t.def.Last(v), Absent: true, Decided: t.def.Decided(v)}
 	}
@@ -209,7 +209,7 @@ func (t *Table[T]) stateOf(v T) PaxosState {
 
 // RaiseDecidedBallot returns the encoded row with its highest resolved Paxos ballot raised to at least b. A
 // nil row means that the row is missing.
-func (t *Table[T]) RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error) {
+func (t *typedTable[T]) RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error) {
 	var v T
 	if row != nil {
 		var err error
@@ -222,7 +222,7 @@ func (t *Table[T]) RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error) {
 
 // checkProposed implements Schema. It applies the free space and validation checks of a coordinator's write
 // to a proposed row, without storing the row.
-func (t *Table[T]) checkProposed(tx *Tx, at Address, in []byte) error {
+func (t *typedTable[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 	incoming, err := t.Decode(in)
 	if err != nil {
 		return err
@@ -242,7 +242,7 @@ func (t *Table[T]) checkProposed(tx *Tx, at Address, in []byte) error {
 
 // pruneAcceptor runs after every merge of a row. It drops the accepted proposal once that is resolved, and
 // deletes the acceptor once the promised ballot is resolved too.
-func (t *Table[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
+func (t *typedTable[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 	if !t.SupportsConditional() {
 		return nil
 	}

@@ -63,7 +63,7 @@ func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 
 // verifyStored implements Schema. It checks the encoding, votes, parts and tombstone index entry of a stored
 // row, and runs the Verify hook.
-func (t *Table[T]) verifyStored(r *Reader, at Address, stored []byte) error {
+func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	rec, err := codec.Load[storedRow](stored, t.def.Kind)
 	if err != nil {
 		return err
@@ -97,9 +97,8 @@ func (t *Table[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	return errors.Join(faults...)
 }
 
-// Each calls f for every row of the table in a kv store, ordered by hash prefix, until f returns false. It
-// skips rows that cannot be decoded; Check reports them.
-func (t *Table[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
+// Each implements Table.
+func (t *typedTable[T]) Each(r kv.Reader, f func(at Address, v T) bool) {
 	for from := []byte{rowkey.First}; from != nil; {
 		var next []byte
 		r.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
@@ -128,20 +127,19 @@ func (r *Registry) TableName(id TableID) string {
 	return name
 }
 
-// ScanKV is like Scan, but reads all rows of a partition key directly from a kv store that is not in use by a
-// node.
-func (t *Table[T]) ScanKV(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
+// ScanKV implements Table.
+func (t *typedTable[T]) ScanKV(r kv.Reader, pk []byte, f func(sort []byte, v T) bool) error {
 	return t.Scan(NewReader(r, pk), nil, nil, f)
 }
 
-// GetKV is like Get, but reads from a kv transaction that the caller supplies.
-func (t *Table[T]) GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
+// GetKV implements Table.
+func (t *typedTable[T]) GetKV(r kv.Reader, pk, sort []byte) (v T, ok bool, err error) {
 	return t.Get(NewReader(r, pk), sort)
 }
 
 // nextCandidateKey returns the lowest key after key at which this table can have rows, or nil if there is no
 // such key. key must not be a row of this table.
-func (t *Table[T]) nextCandidateKey(key []byte) []byte {
+func (t *typedTable[T]) nextCandidateKey(key []byte) []byte {
 	if len(key) < rowkey.GroupLen {
 		return append(bytes.Clone(key), 0)
 	}

@@ -21,7 +21,7 @@ func (r *Registry) rowDigest(key, stored []byte) merkle.Digest {
 
 // digestOf implements Schema. It returns the Merkle digest of a stored row. The digest of an unreadable row
 // differs from the digest of any readable row.
-func (t *Table[T]) digestOf(key, stored []byte) merkle.Digest {
+func (t *typedTable[T]) digestOf(key, stored []byte) merkle.Digest {
 	if t.def.Derived {
 		return merkle.Digest{}
 	}
@@ -33,7 +33,7 @@ func (t *Table[T]) digestOf(key, stored []byte) merkle.Digest {
 }
 
 // digestOfRecord returns the Merkle digest of a decoded record.
-func (t *Table[T]) digestOfRecord(key []byte, rec storedRow) merkle.Digest {
+func (t *typedTable[T]) digestOfRecord(key []byte, rec storedRow) merkle.Digest {
 	if t.def.Derived {
 		return merkle.Digest{}
 	}
@@ -51,7 +51,9 @@ const rowOverhead = 128
 // these lengths.
 func RowCharge(sortLen, valueLen int) int64 { return int64(rowOverhead + sortLen + valueLen) }
 
-func (t *Table[T]) merkleTree(tx *Tx) merkle.Tree { return merkle.Tree{Writer: tx.w, Hash: t.digestOf} }
+func (t *typedTable[T]) merkleTree(tx *Tx) merkle.Tree {
+	return merkle.Tree{Writer: tx.w, Hash: t.digestOf}
+}
 
 const (
 	// listMax is the largest number of rows for which anti-entropy lists a key range instead of splitting it.

@@ -16,15 +16,15 @@ import (
 // digested has tables for tests of digests: two whose rows are compared, and one of parts between them.
 type digested struct {
 	registry    *Registry
-	first, last *Table[mark]
-	parts       *Table[mark]
+	first, last *typedTable[mark]
+	parts       *typedTable[mark]
 }
 
 func newDigested() *digested {
 	d := &digested{registry: &Registry{}}
 	def := markDef()
 	def.ID, def.Name, def.Derived = 201, "part", true
-	d.parts = Register(d.registry, def)
+	d.parts = registerTyped(d.registry, def)
 	def = markDef()
 	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
 	def.Parts = func(r *Reader, at Address, m mark, f func(Row)) (bool, error) {
@@ -42,10 +42,10 @@ func newDigested() *digested {
 		}
 		return nil
 	}
-	d.first = Register(d.registry, def)
+	d.first = registerTyped(d.registry, def)
 	def = markDef()
 	def.ID, def.Name = 202, "last"
-	d.last = Register(d.registry, def)
+	d.last = registerTyped(d.registry, def)
 	return d
 }
 
@@ -53,7 +53,7 @@ func newDigested() *digested {
 func partOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
 
 // merge writes a row of one table, with its part if with is set.
-func (d *digested) merge(t *testing.T, w kv.Writer, tab *Table[mark], pk, sort []byte, m mark, with bool) {
+func (d *digested) merge(t *testing.T, w kv.Writer, tab *typedTable[mark], pk, sort []byte, m mark, with bool) {
 	t.Helper()
 	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
 	if with && tab == d.first {
@@ -199,11 +199,16 @@ func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []by
 }
 
 // remove deletes a row as the collection of tombstones will.
-func (d *digested) remove(w kv.Writer, tab *Table[mark], pk, sort []byte) {
+func (d *digested) remove(w kv.Writer, tab *typedTable[mark], pk, sort []byte) {
 	key := NewReader(nil, pk).KeyOf(tab.def.ID, sort)
 	stored := w.Get(key)
 	if stored == nil {
 		return
 	}
 	tab.removeRow(&Tx{w: w}, key, stored)
+}
+
+// registerTyped is Register for tests that need the table's unexported fields and methods.
+func registerTyped(r *Registry, def TableDef[mark]) *typedTable[mark] {
+	return Register(r, def).(*typedTable[mark])
 }

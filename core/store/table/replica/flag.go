@@ -18,9 +18,8 @@ func flagKey(id TableID, row []byte) []byte {
 	return append(append(bytes.Clone(keyFlag), byte(id)), row...)
 }
 
-// SetFlag sets or clears the node-local flag that marks a row for a background job. A flag may outlive its
-// row, in which case the job must clear it.
-func (t *Table[T]) SetFlag(tx *Tx, sort []byte, on bool) {
+// SetFlag implements Table.
+func (t *typedTable[T]) SetFlag(tx *Tx, sort []byte, on bool) {
 	key := flagKey(t.def.ID, tx.KeyOf(t.def.ID, sort))
 	switch was := tx.w.Get(key) != nil; {
 	case on && !was:
@@ -30,10 +29,8 @@ func (t *Table[T]) SetFlag(tx *Tx, sort []byte, on bool) {
 	}
 }
 
-// FlaggedRows returns the addresses of the table's flagged rows on this node, in local key order.
-//
-// Cost: proportional to the number of flags.
-func (t *Table[T]) FlaggedRows(s *Store) (all []Address, err error) {
+// FlaggedRows implements Table.
+func (t *typedTable[T]) FlaggedRows(s *Store) (all []Address, err error) {
 	prefix := flagKey(t.def.ID, nil)
 	err = s.kv.View(func(r kv.Reader) error {
 		r.Ascend(prefix, kv.PrefixEnd(prefix), func(k, _ []byte) bool {

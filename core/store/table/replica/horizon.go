@@ -10,7 +10,7 @@ import (
 func (h Head) maxStamp() hlc.Stamp { return max(h.Stamp, h.Root.Stamp, h.Base.Stamp) }
 
 // maxStamp returns the highest timestamp in a row that a later write may have to exceed.
-func (t *Table[T]) maxStamp(v T) (at hlc.Stamp) {
+func (t *typedTable[T]) maxStamp(v T) (at hlc.Stamp) {
 	for _, stamp := range []func(T) hlc.Stamp{t.def.Stamp, t.def.Newest} {
 		if stamp != nil {
 			at = max(at, stamp(v))
@@ -25,13 +25,13 @@ func (t *Table[T]) maxStamp(v T) (at hlc.Stamp) {
 }
 
 // hasStamps reports whether the table's rows contain timestamps that later writes must exceed.
-func (t *Table[T]) hasStamps() bool {
+func (t *typedTable[T]) hasStamps() bool {
 	return t.def.Stamp != nil || t.def.Newest != nil || t.def.Head != nil || t.def.Last != nil
 }
 
 // checkStamp returns hlc.ErrAhead if an encoded row from another node has a timestamp so far in the future
 // that later writes could not exceed it.
-func (t *Table[T]) checkStamp(clock *hlc.Clock, row []byte) error {
+func (t *typedTable[T]) checkStamp(clock *hlc.Clock, row []byte) error {
 	if !t.hasStamps() {
 		return nil
 	}

@@ -172,7 +172,7 @@ func (tx *Tx) MergeFrom(origin Origin, rows []Row) (purged hlc.Stamp, err error)
 }
 
 // checkSpaceForRow returns an error if a row would add data to a full node. encoded is the encoding of row.
-func (t *Table[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) error {
+func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) error {
 	if tx.checkSpace == nil || t.def.Data == nil || !t.def.Data(row) || tx.hasExactRow(t, at.Sort, encoded) {
 		return nil
 	}
@@ -186,7 +186,7 @@ func (t *Table[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []byte) e
 }
 
 // applyRow checks the encoded row in, merges it into the local row, and returns this replica's vote.
-func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, error) {
+func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, error) {
 	incoming, err := t.Decode(in)
 	if err != nil {
 		return quorum.WriteAnswer{}, err
@@ -225,7 +225,7 @@ func (t *Table[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, 
 
 // validateWrite checks that the timestamp of a coordinator's write is not too far in the future, and runs the
 // table's Validate hook.
-func (t *Table[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) error {
+func (t *typedTable[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) error {
 	if t.def.Head != nil {
 		if s := t.def.Head(incoming).Stamp; s > tx.stampMax {
 			return fmt.Errorf("table %s: timestamp %v exceeds the local limit %v: %w; check the clocks of both "+
@@ -245,7 +245,7 @@ var errMissingParts = errors.New("row is missing its parts")
 // joinAndStore joins above, the portion of the incoming row that passed checkAge, with the local row. It
 // stores the result, updates the Merkle tree and the tombstone index, and runs the OnMerge hook. in is the
 // encoding of above.
-func (t *Table[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, incoming, above T,
+func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, incoming, above T,
 	in []byte) (quorum.WriteAnswer, error) {
 	key := tx.KeyOf(t.def.ID, at.Sort)
 	var was merkle.Digest

@@ -26,14 +26,14 @@ func TestRecordIsGolden(t *testing.T) {
 // voter applies writes of one voted row to one replica.
 type voter struct {
 	t   *testing.T
-	tab *Table[mark]
+	tab *typedTable[mark]
 	w   kv.Writer
 }
 
 func newVoter(t *testing.T) *voter {
 	def := markDef()
 	def.Head = func(m mark) Head { return Head{Stamp: hlc.Stamp(m.Stamp)} }
-	return &voter{t: t, tab: &Table[mark]{def: def}, w: newWriter()}
+	return &voter{t: t, tab: &typedTable[mark]{def: def}, w: newWriter()}
 }
 
 func newWriter() *overlay.Overlay {
@@ -207,7 +207,7 @@ func TestMirrorDeletions(t *testing.T) {
 		def.Newest = func(mark) hlc.Stamp { return max(tt.head, tt.decided) }
 		def.Oldest = func(mark) hlc.Stamp { return tt.oldest }
 		def.Tombstone = func(mark) bool { return false }
-		v := &voter{t: t, tab: Register(&Registry{}, def), w: newWriter()}
+		v := &voter{t: t, tab: registerTyped(&Registry{}, def), w: newWriter()}
 		v.apply(mark{Stamp: uint64(tt.head)}, false)
 		tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w}
 		left, err := v.tab.mirrorDeletion(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false)

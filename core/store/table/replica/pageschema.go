@@ -3,7 +3,7 @@ package replica
 import "granary/core/lib/codec"
 
 // ProjectForListing appends the listing projection of a stored row to dst, and reports whether the row is live.
-func (t *Table[T]) ProjectForListing(dst, stored []byte) (projected []byte, live bool, err error) {
+func (t *typedTable[T]) ProjectForListing(dst, stored []byte) (projected []byte, live bool, err error) {
 	row, err := t.Unseal(stored)
 	if err != nil {
 		return dst, false, err
@@ -27,7 +27,7 @@ func (t *Table[T]) ProjectForListing(dst, stored []byte) (projected []byte, live
 }
 
 // Visible reports whether an encoded row appears in listings, according to the table's Live hook.
-func (t *Table[T]) Visible(row []byte) (bool, error) {
+func (t *typedTable[T]) Visible(row []byte) (bool, error) {
 	if t.def.Live == nil {
 		return true, nil
 	}
@@ -36,12 +36,12 @@ func (t *Table[T]) Visible(row []byte) (bool, error) {
 }
 
 // IsUnfinished applies the table's Unfinished hook to a projected row.
-func (t *Table[T]) IsUnfinished(row []byte) bool {
+func (t *typedTable[T]) IsUnfinished(row []byte) bool {
 	return t.def.Unfinished != nil && t.def.Unfinished(row)
 }
 
 // FoldableLen returns the length of the leading part of a sort key in which listings search for delimiters.
-func (t *Table[T]) FoldableLen(sort []byte) int {
+func (t *typedTable[T]) FoldableLen(sort []byte) int {
 	if t.def.Foldable == nil {
 		return len(sort)
 	}
@@ -50,7 +50,7 @@ func (t *Table[T]) FoldableLen(sort []byte) int {
 
 // SkipTarget returns the sort key at which a listing continues if the table hides the row at sort, and
 // otherwise nil.
-func (t *Table[T]) SkipTarget(sort []byte) []byte {
+func (t *typedTable[T]) SkipTarget(sort []byte) []byte {
 	if t.def.Skip == nil {
 		return nil
 	}

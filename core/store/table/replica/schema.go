@@ -45,8 +45,8 @@ type Address struct {
 	Sort []byte
 }
 
-// Table provides typed access to the local rows of a registered table. Create it with Register.
-type Table[T any] struct {
+// typedTable implements Table and Schema with the hooks of a TableDef.
+type typedTable[T any] struct {
 	def         TableDef[T]
 	splitsByAge bool // rows hold values of different ages, which the Above hook separates
 }
@@ -106,8 +106,8 @@ type Registry struct {
 }
 
 // Register adds a table to the registry and returns it. It panics if the ID is already registered.
-func Register[T any](r *Registry, def TableDef[T]) *Table[T] {
-	t := &Table[T]{def: def, splitsByAge: def.Above != nil}
+func Register[T any](r *Registry, def TableDef[T]) Table[T] {
+	t := &typedTable[T]{def: def, splitsByAge: def.Above != nil}
 	if def.Newest != nil && def.Oldest == nil {
 		t.def.Oldest = def.Newest
 	}
@@ -171,8 +171,8 @@ type Row struct {
 	Value []byte  `cbor:"3,keyasint"`
 }
 
-// EncodeRow encodes a row for a write.
-func (t *Table[T]) EncodeRow(sort []byte, v T) (Row, error) {
+// EncodeRow implements Table.
+func (t *typedTable[T]) EncodeRow(sort []byte, v T) (Row, error) {
 	value, err := codec.Marshal(v)
 	if err != nil {
 		return Row{}, fmt.Errorf("table %s: row %x: %w", t.def.Name, sort, err)
@@ -180,8 +180,8 @@ func (t *Table[T]) EncodeRow(sort []byte, v T) (Row, error) {
 	return Row{Table: t.def.ID, Sort: sort, Value: value}, nil
 }
 
-// Decode decodes the Value of a Row.
-func (t *Table[T]) Decode(value []byte) (T, error) {
+// Decode implements Table.
+func (t *typedTable[T]) Decode(value []byte) (T, error) {
 	var v T
 	if err := codec.Unmarshal(value, &v); err != nil {
 		return v, fmt.Errorf("table %s: %w: %w", t.def.Name, ErrMalformedRow, err)
@@ -189,31 +189,31 @@ func (t *Table[T]) Decode(value []byte) (T, error) {
 	return v, nil
 }
 
-// ID returns the table's ID.
-func (t *Table[T]) ID() TableID { return t.def.ID }
+// ID implements Table.
+func (t *typedTable[T]) ID() TableID { return t.def.ID }
 
 // addressOf returns the row address contained in a local key of this table.
-func (t *Table[T]) addressOf(key []byte) Address { return addressFromKey(key, t.def.PKLen) }
+func (t *typedTable[T]) addressOf(key []byte) Address { return addressFromKey(key, t.def.PKLen) }
 
 // Describe returns the table's ID, name and partition key length.
-func (t *Table[T]) Describe() (TableID, string, int) { return t.def.ID, t.def.Name, t.def.PKLen }
+func (t *typedTable[T]) Describe() (TableID, string, int) { return t.def.ID, t.def.Name, t.def.PKLen }
 
 // Global reports whether the table is replicated to every node.
-func (t *Table[T]) Global() bool { return t.def.Global }
+func (t *typedTable[T]) Global() bool { return t.def.Global }
 
 // Voted reports whether the table's rows carry a version, which replicas must confirm as the newest before a
 // write succeeds.
-func (t *Table[T]) Voted() bool { return t.def.Head != nil }
+func (t *typedTable[T]) Voted() bool { return t.def.Head != nil }
 
 // Collectable reports whether the table has tombstones that garbage collection removes.
-func (t *Table[T]) Collectable() bool { return t.def.Newest != nil }
+func (t *typedTable[T]) Collectable() bool { return t.def.Newest != nil }
 
 // Derived reports whether the table's rows depend on rows of other tables, and so are not compared separately
 // by anti-entropy.
-func (t *Table[T]) Derived() bool { return t.def.Derived }
+func (t *typedTable[T]) Derived() bool { return t.def.Derived }
 
 // Head returns the version of an encoded row, on which replicas vote.
-func (t *Table[T]) Head(row []byte) (Head, error) {
+func (t *typedTable[T]) Head(row []byte) (Head, error) {
 	v, err := t.Decode(row)
 	if err != nil {
 		return Head{}, err
@@ -223,7 +223,7 @@ func (t *Table[T]) Head(row []byte) (Head, error) {
 
 // HasZeroHead reports whether an encoded row of a voted table has no version yet, and so is invisible to
 // readers.
-func (t *Table[T]) HasZeroHead(row []byte) bool {
+func (t *typedTable[T]) HasZeroHead(row []byte) bool {
 	if !t.Voted() {
 		return false
 	}
@@ -232,7 +232,7 @@ func (t *Table[T]) HasZeroHead(row []byte) bool {
 }
 
 // Parts calls f for each locally stored part of an encoded row, and reports whether all parts are present.
-func (t *Table[T]) Parts(r *Reader, at Address, row []byte, f func(Row)) (whole bool, err error) {
+func (t *typedTable[T]) Parts(r *Reader, at Address, row []byte, f func(Row)) (whole bool, err error) {
 	if t.def.Parts == nil {
 		return true, nil
 	}
@@ -244,7 +244,7 @@ func (t *Table[T]) Parts(r *Reader, at Address, row []byte, f func(Row)) (whole 
 }
 
 // Join merges two encoded rows with the table's Join hook, and returns the encoded result.
-func (t *Table[T]) Join(a, b []byte) ([]byte, error) {
+func (t *typedTable[T]) Join(a, b []byte) ([]byte, error) {
 	if bytes.Equal(a, b) {
 		return a, nil
 	}

@@ -54,7 +54,7 @@ func (s *Store) dropRows(w kv.Writer, at rowkey.Range, limit int, after *[]func(
 }
 
 // dropMoved removes a row that has moved to other nodes, updates the Merkle tree and runs the OnMove hook.
-func (t *Table[T]) dropMoved(tx *Tx, key, stored []byte) error {
+func (t *typedTable[T]) dropMoved(tx *Tx, key, stored []byte) error {
 	row, err := t.Unseal(stored)
 	t.removeRow(tx, key, stored)
 	if t.def.OnMove == nil {

@@ -34,7 +34,7 @@ func tombstoneStamp(key []byte) hlc.Stamp {
 }
 
 // tombstoneEntry returns a row's key in the tombstone index, or nil if the row is not a tombstone.
-func (t *Table[T]) tombstoneEntry(key []byte, v T) []byte {
+func (t *typedTable[T]) tombstoneEntry(key []byte, v T) []byte {
 	if t.def.Newest == nil || !t.def.Tombstone(v) {
 		return nil
 	}
@@ -55,7 +55,7 @@ func updateTombstoneIndex(w kv.Writer, oldEntry, newEntry []byte) {
 }
 
 // removeRow deletes a stored row, readable or not, and updates the Merkle tree and the tombstone index.
-func (t *Table[T]) removeRow(tx *Tx, key, stored []byte) {
+func (t *typedTable[T]) removeRow(tx *Tx, key, stored []byte) {
 	was := t.digestOf(key, stored)
 	if v, err := t.decodeStored(stored); err != nil {
 		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
@@ -67,7 +67,7 @@ func (t *Table[T]) removeRow(tx *Tx, key, stored []byte) {
 }
 
 // NewestStamp returns the newest timestamp in an encoded row, and whether the row is a tombstone.
-func (t *Table[T]) NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, err error) {
+func (t *typedTable[T]) NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, err error) {
 	v, err := t.Decode(row)
 	if err != nil {
 		return 0, false, err
@@ -77,7 +77,7 @@ func (t *Table[T]) NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, er
 
 // RetainsTombstone reports whether the tombstone at a local key must be kept regardless of its age, because a
 // pending conditional write or the table's Retain hook needs it.
-func (t *Table[T]) RetainsTombstone(r kv.Reader, key []byte) (bool, error) {
+func (t *typedTable[T]) RetainsTombstone(r kv.Reader, key []byte) (bool, error) {
 	// a pending conditional write builds on the tombstone
 	if t.SupportsConditional() && r.Get(acceptorKey(key)) != nil {
 		return true, nil
@@ -95,7 +95,7 @@ func (t *Table[T]) RetainsTombstone(r kv.Reader, key []byte) (bool, error) {
 
 // BelowPurgeMark reports whether an encoded row is a tombstone no newer than the purge mark purged, so that
 // some replicas may already have removed it.
-func (t *Table[T]) BelowPurgeMark(row []byte, purged hlc.Stamp) bool {
+func (t *typedTable[T]) BelowPurgeMark(row []byte, purged hlc.Stamp) bool {
 	if purged == 0 || !t.Collectable() {
 		return false
 	}
@@ -105,7 +105,7 @@ func (t *Table[T]) BelowPurgeMark(row []byte, purged hlc.Stamp) bool {
 
 // collectRow implements Schema. It removes a row that all replicas have deleted or will delete, and runs the
 // OnCollect hook.
-func (t *Table[T]) collectRow(tx *Tx, key []byte) error {
+func (t *typedTable[T]) collectRow(tx *Tx, key []byte) error {
 	stored := tx.w.Get(key)
 	v, err := t.decodeStored(stored)
 	if err != nil {
@@ -122,7 +122,7 @@ func (t *Table[T]) collectRow(tx *Tx, key []byte) error {
 // row at or below the source's GC watermark, and reports whether anything remains. atSource is true if the
 // source has a different row under the same key, which has already been merged locally, and false if the
 // source has no such row.
-func (t *Table[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error) {
+func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error) {
 	v, err := t.decodeStored(tx.w.Get(key))
 	if err != nil {
 		return true, WrapUnreadable(key, err)

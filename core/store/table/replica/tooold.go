@@ -34,7 +34,7 @@ func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 //
 // A row at or below the closed timestamp is accepted only if it was pulled from an in-sync replica or would
 // not change the local row. Tombstones that this replica has already purged are never accepted.
-func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byte, error) {
+func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byte, error) {
 	check := checksByOrigin[tx.origin]
 	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged ||
 		t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
@@ -75,7 +75,7 @@ func (t *Table[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byt
 // refuseOldRow rejects a row at or below the closed timestamp, unless merging it would not change the local row.
 // An old tombstone without a local row is acknowledged but not stored, because this replica had it and purged
 // it.
-func (t *Table[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, in []byte) error {
+func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, in []byte) error {
 	if old != nil {
 		joined, err := t.Join(old, in)
 		if err != nil || bytes.Equal(joined, old) {

@@ -79,8 +79,8 @@ func (tx *Tx) Now() hlc.Stamp { return tx.closed.now() }
 // Origin returns the origin of the rows being merged.
 func (tx *Tx) Origin() Origin { return tx.origin }
 
-// Get returns the local row at sort. An unreadable row is reported as an error, never as missing.
-func (t *Table[T]) Get(r *Reader, sort []byte) (v T, ok bool, err error) {
+// Get implements Table.
+func (t *typedTable[T]) Get(r *Reader, sort []byte) (v T, ok bool, err error) {
 	stored := r.storedRecord(t.def.ID, sort)
 	if stored == nil {
 		return v, false, nil
@@ -93,9 +93,8 @@ func (t *Table[T]) Get(r *Reader, sort []byte) (v T, ok bool, err error) {
 	return v, err == nil, err
 }
 
-// GetRow is like Get, but returns the row encoded, for sending to another node. The value aliases the store's
-// memory and is valid until the transaction ends.
-func (t *Table[T]) GetRow(r *Reader, sort []byte) (row Row, ok bool, err error) {
+// GetRow implements Table.
+func (t *typedTable[T]) GetRow(r *Reader, sort []byte) (row Row, ok bool, err error) {
 	stored := r.storedRecord(t.def.ID, sort)
 	if stored == nil {
 		return row, false, nil
@@ -104,9 +103,8 @@ func (t *Table[T]) GetRow(r *Reader, sort []byte) (row Row, ok bool, err error) 
 	return Row{Table: t.def.ID, Sort: sort, Value: value}, err == nil, WrapUnreadable(r.key, err)
 }
 
-// Scan calls f for the local rows of the partition key with sort keys in [start, end), in ascending order,
-// until f returns false. A nil end means no upper bound.
-func (t *Table[T]) Scan(r *Reader, start, end []byte, f func(sort []byte, v T) bool) error {
+// Scan implements Table.
+func (t *typedTable[T]) Scan(r *Reader, start, end []byte, f func(sort []byte, v T) bool) error {
 	var failed error
 	err := t.ScanRows(r, start, end, func(row Row) bool {
 		v, err := t.Decode(row.Value)
@@ -119,9 +117,8 @@ func (t *Table[T]) Scan(r *Reader, start, end []byte, f func(sort []byte, v T) b
 	return errors.Join(err, failed)
 }
 
-// ScanRows is like Scan, but passes the rows encoded, for sending to another node. They are valid until the
-// transaction ends.
-func (t *Table[T]) ScanRows(r *Reader, start, end []byte, f func(Row) bool) error {
+// ScanRows implements Table.
+func (t *typedTable[T]) ScanRows(r *Reader, start, end []byte, f func(Row) bool) error {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
 	var failed error
 	r.kv.Ascend(lo, hi, func(k, stored []byte) bool {
@@ -135,8 +132,8 @@ func (t *Table[T]) ScanRows(r *Reader, start, end []byte, f func(Row) bool) erro
 	return failed
 }
 
-// ScanReadable is like Scan, but skips unreadable rows.
-func (t *Table[T]) ScanReadable(r *Reader, start, end []byte, f func(sort []byte, v T) bool) error {
+// ScanReadable implements Table.
+func (t *typedTable[T]) ScanReadable(r *Reader, start, end []byte, f func(sort []byte, v T) bool) error {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
 	var failed error
 	r.kv.Ascend(lo, hi, func(k, stored []byte) bool {
@@ -153,9 +150,8 @@ func (t *Table[T]) ScanReadable(r *Reader, start, end []byte, f func(sort []byte
 	return failed
 }
 
-// SortKeys returns the sort keys of the partition key's local rows in [start, end), in ascending order,
-// including unreadable rows. A nil end means no upper bound.
-func (t *Table[T]) SortKeys(r *Reader, start, end []byte) (sorts [][]byte) {
+// SortKeys implements Table.
+func (t *typedTable[T]) SortKeys(r *Reader, start, end []byte) (sorts [][]byte) {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
 	r.kv.Ascend(lo, hi, func(k, _ []byte) bool {
 		sorts = append(sorts, bytes.Clone(t.addressOf(k).Sort))
@@ -164,8 +160,8 @@ func (t *Table[T]) SortKeys(r *Reader, start, end []byte) (sorts [][]byte) {
 	return sorts
 }
 
-// HasRowInRange reports whether there is a local row of the partition key in [start, end), readable or not.
-func (t *Table[T]) HasRowInRange(r *Reader, start, end []byte) (found bool) {
+// HasRowInRange implements Table.
+func (t *typedTable[T]) HasRowInRange(r *Reader, start, end []byte) (found bool) {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
 	r.kv.Ascend(lo, hi, func([]byte, []byte) bool {
 		found = true
@@ -183,9 +179,8 @@ func (r *Reader) KeyBounds(id TableID, start, end []byte) (lo, hi []byte) {
 	return lo, kv.PrefixEnd(r.KeyOf(id, nil))
 }
 
-// Merge joins v into the local row at sort, inside a transaction. Hooks use it to maintain rows that depend
-// on other rows.
-func (t *Table[T]) Merge(tx *Tx, sort []byte, v T) error {
+// Merge implements Table.
+func (t *typedTable[T]) Merge(tx *Tx, sort []byte, v T) error {
 	value, err := codec.Marshal(v)
 	if err != nil {
 		return err
@@ -196,9 +191,8 @@ func (t *Table[T]) Merge(tx *Tx, sort []byte, v T) error {
 	return err
 }
 
-// Drop removes the local row at sort without leaving a tombstone. It is allowed only for derived tables,
-// because anti-entropy would restore any other row.
-func (t *Table[T]) Drop(tx *Tx, sort []byte) {
+// Drop implements Table.
+func (t *typedTable[T]) Drop(tx *Tx, sort []byte) {
 	if !t.def.Derived {
 		rt.Break("table %s: Drop on a table that is not derived", t.def.Name)
 	}
@@ -206,7 +200,7 @@ func (t *Table[T]) Drop(tx *Tx, sort []byte) {
 }
 
 // Unseal verifies the checksum of a stored record and returns the encoded row, which aliases stored.
-func (t *Table[T]) Unseal(stored []byte) ([]byte, error) {
+func (t *typedTable[T]) Unseal(stored []byte) ([]byte, error) {
 	_, payload, err := codec.Open(stored, t.def.Kind)
 	if err == nil {
 		if row, ok := rowInRecord(payload); ok {

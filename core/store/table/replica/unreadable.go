@@ -65,7 +65,7 @@ func (s corruptionReportingStore) reportUnreadable(err error) error {
 
 // ReplaceUnreadable implements Schema. It stores value in place of an unreadable row, or removes the row if value is
 // nil. OnMerge is not called, because it already ran when the row was first merged.
-func (t *Table[T]) ReplaceUnreadable(tx *Tx, key, stored, value []byte) error {
+func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value []byte) error {
 	at := t.addressOf(key)
 	was := t.merkleTree(tx).RecountCorruptRow(key, stored)
 	var digest merkle.Digest
@@ -94,7 +94,7 @@ func (t *Table[T]) ReplaceUnreadable(tx *Tx, key, stored, value []byte) error {
 
 // putRepaired stores a row recovered from other replicas and returns its digest. This replica's earlier votes
 // on the row are marked as forgotten.
-func (t *Table[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (digest merkle.Digest, err error) {
+func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (digest merkle.Digest, err error) {
 	rec := storedRow{Row: value}
 	if t.def.Head != nil {
 		rec.ForgottenUpTo = t.def.Head(v).Stamp
@@ -117,7 +117,7 @@ func (t *Table[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) (dige
 
 // PartOf returns the local keys of the rows that need the part at an address, such as the object and the version
 // that share a block list.
-func (t *Table[T]) PartOf(r *Reader, at Address) (keys [][]byte, err error) {
+func (t *typedTable[T]) PartOf(r *Reader, at Address) (keys [][]byte, err error) {
 	if t.def.PartOf == nil {
 		return nil, nil
 	}

@@ -30,7 +30,7 @@ const (
 // castVote returns this replica's vote on an incoming head: Newest if the head was the newest when it was
 // first merged here, whatever its origin, and otherwise Superseded. A head always receives the same vote, or
 // Stored once the vote has been forgotten. Only Batch.VoteAgain forces a new vote.
-func (t *Table[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quorum.WriteAnswer {
+func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quorum.WriteAnswer {
 	if t.def.Head == nil {
 		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}

@@ -10,21 +10,15 @@ import (
 // WalkPrefixesMax limits the number of hash prefixes that one call of Walk visits, to keep its transaction short.
 const WalkPrefixesMax = 1024
 
-// Walk calls f for up to max local rows of the table, across all partition keys, in local key order. It
-// starts at from, or at the beginning if from is nil, and returns the key at which to continue, or nil at the
-// end. The arguments of f are valid until Walk returns.
-//
-// Errors: kv store errors; ErrUnreadable.
-// Cost: one short read transaction.
-func (t *Table[T]) Walk(s *Store, from []byte, max int, f func(at Address, v T)) (next []byte, err error) {
+// Walk implements Table.
+func (t *typedTable[T]) Walk(s *Store, from []byte, max int, f func(at Address, v T)) (next []byte, err error) {
 	return t.WalkUnder(s, nil, from, max, acceptAll, f)
 }
 
 func acceptAll(kv.Reader) error { return nil }
 
-// WalkUnder is like Walk, but visits only partition keys that start with pkPrefix. It first calls admit in
-// the same transaction, and fails if admit does.
-func (t *Table[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admit func(kv.Reader) error,
+// WalkUnder implements Table.
+func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admit func(kv.Reader) error,
 	f func(at Address, v T)) (next []byte, err error) {
 	key := bytes.Clone(from)
 	if key == nil {
@@ -66,7 +60,7 @@ func (t *Table[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admit fun
 }
 
 // decodeStored verifies the checksum of a stored record and decodes its row.
-func (t *Table[T]) decodeStored(stored []byte) (v T, err error) {
+func (t *typedTable[T]) decodeStored(stored []byte) (v T, err error) {
 	row, err := t.Unseal(stored)
 	if err != nil {
 		return v, err

@@ -27,7 +27,7 @@ func TestWalk(t *testing.T) {
 		for i := range 300 {
 			pk, sort := []byte{byte(r.IntN(60))}, fmt.Appendf(nil, "%d", i)
 			err := store.Update(context.Background(), func(w kv.Writer) error {
-				for _, tab := range []*Table[mark]{d.first, d.last} {
+				for _, tab := range []*typedTable[mark]{d.first, d.last} {
 					d.merge(t, w, tab, pk, sort, mark{Stamp: uint64(i + 1)}, i%2 == 0)
 				}
 				return nil
@@ -38,7 +38,7 @@ func TestWalk(t *testing.T) {
 			want = append(want, string(NewReader(nil, pk).KeyOf(0, sort)))
 		}
 		slices.Sort(want)
-		for _, tab := range []*Table[mark]{d.first, d.last} {
+		for _, tab := range []*typedTable[mark]{d.first, d.last} {
 			for _, max := range []int{1, 7, 1000} {
 				var got []string
 				for from, more := []byte(nil), true; more; {
