@@ -24,7 +24,19 @@ type Client interface {
 //
 // Errors: *Error if the node rejected the request. After any other error, the request may have taken effect.
 func (o Operation[In, Out]) Call(ctx context.Context, c Client, in In, out *Out) error {
-	body, err := o.Open(ctx, c, in)
+	if out == nil {
+		return endpoint(o).call(ctx, c, in, nil)
+	}
+	var result Out // decoding into out would keep its old values for absent fields
+	err := endpoint(o).call(ctx, c, in, &result)
+	if err == nil {
+		*out = result
+	}
+	return err
+}
+
+func (o endpoint) call(ctx context.Context, c Client, in, out any) error {
+	body, err := o.open(ctx, c, in)
 	if err != nil {
 		return err
 	}
@@ -36,17 +48,19 @@ func (o Operation[In, Out]) Call(ctx context.Context, c Client, in In, out *Out)
 	if out == nil {
 		return nil
 	}
-	var result Out // decoding into out would keep its old values for absent fields
-	if err := json.Unmarshal(raw, &result); err != nil {
+	if err := json.Unmarshal(raw, out); err != nil {
 		return fmt.Errorf("invalid response from %s (does it run a different version?): %w", c, err)
 	}
-	*out = result
 	return nil
 }
 
 // Open starts an operation and returns the body of its response, which the caller must close. It is meant for
 // streams and for responses that are not JSON. Its errors are those of Call.
 func (o Operation[In, Out]) Open(ctx context.Context, c Client, in In) (io.ReadCloser, error) {
+	return endpoint(o).open(ctx, c, in)
+}
+
+func (o endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, error) {
 	d, target := o.description, o.path
 	if query := d.encodeQuery(in); query != "" {
 		target += "?" + query

@@ -58,7 +58,11 @@ func Operations() []*Description {
 //
 // Fields of In with the tags `query:"NAME" json:"-"` are query parameters (see [QueryParam]). If In has other
 // fields, it is also sent as the JSON body.
-type Operation[In, Out any] struct {
+type Operation[In, Out any] endpoint
+
+// endpoint is an Operation without its types. Code that does not need them belongs here, because generic code is
+// compiled once for each operation in each importing package.
+type endpoint struct {
 	description *Description
 	path        string // with the escaped value in place of the parameter
 }
@@ -68,13 +72,18 @@ type ResourceOperation[In, Out any] struct{ description *Description }
 
 // For returns the operation on the resource with the given name or ID.
 func (o ResourceOperation[In, Out]) For(name string) Operation[In, Out] {
-	before, rest, _ := strings.Cut(o.description.Path, "{")
+	return Operation[In, Out]{o.description, o.description.pathFor(name)}
+}
+
+// pathFor returns the path with name in place of its parameter.
+func (d *Description) pathFor(name string) string {
+	before, rest, _ := strings.Cut(d.Path, "{")
 	_, after, _ := strings.Cut(rest, "}")
 	segment := url.PathEscape(name)
 	if name == "." || name == ".." { // the server would redirect to another operation's path
 		segment = strings.Repeat("%2E", len(name))
 	}
-	return Operation[In, Out]{o.description, before + segment + after}
+	return before + segment + after
 }
 
 // NoBody is the input of operations that have neither a body nor query parameters. Callers pass nil.
@@ -92,7 +101,7 @@ func (RevertRequest) optional() {}
 // newOperation declares a JSON operation. The pattern is a method and a path without a parameter.
 func newOperation[In, Out any](scope Scope, pattern string,
 	handle func(*Handler, request, In) (Out, error)) Operation[In, Out] {
-	d := describe[In, Out](scope, pattern, MediaJSON, 0)
+	d := describe(reflect.TypeFor[In](), reflect.TypeFor[Out](), scope, pattern, MediaJSON, 0)
 	d.serve = jsonHandler(d, handle)
 	return Operation[In, Out]{d, d.Path}
 }
@@ -100,7 +109,7 @@ func newOperation[In, Out any](scope Scope, pattern string,
 // newResourceOperation declares a JSON operation whose path has one parameter.
 func newResourceOperation[In, Out any](scope Scope, pattern string,
 	handle func(*Handler, request, In) (Out, error)) ResourceOperation[In, Out] {
-	d := describe[In, Out](scope, pattern, MediaJSON, 1)
+	d := describe(reflect.TypeFor[In](), reflect.TypeFor[Out](), scope, pattern, MediaJSON, 1)
 	d.serve = jsonHandler(d, handle)
 	return ResourceOperation[In, Out]{d}
 }
@@ -111,7 +120,7 @@ func newResourceOperation[In, Out any](scope Scope, pattern string,
 // successful request itself, if that belongs in the audit log.
 func newRawOperation[Out, In any](scope Scope, pattern, mediaType string,
 	handle func(*Handler, http.ResponseWriter, *http.Request, In) error) Operation[In, Out] {
-	d := describe[In, Out](scope, pattern, mediaType, 0)
+	d := describe(reflect.TypeFor[In](), reflect.TypeFor[Out](), scope, pattern, mediaType, 0)
 	if d.Body != nil {
 		rt.Break("admin: raw operation %s has a JSON body", pattern)
 	}
@@ -129,24 +138,22 @@ func newRawOperation[Out, In any](scope Scope, pattern, mediaType string,
 }
 
 // describe adds an operation to descriptions. It panics unless the path has the given number of parameters.
-func describe[In, Out any](scope Scope, pattern, mediaType string, pathParams int) *Description {
-	d := &Description{Path: pattern, Scope: scope, Output: reflect.TypeFor[Out](), MediaType: mediaType}
+func describe(in, out reflect.Type, scope Scope, pattern, mediaType string, pathParams int) *Description {
+	d := &Description{Path: pattern, Scope: scope, Output: out, MediaType: mediaType}
 	if method, path, ok := strings.Cut(pattern, " "); ok {
 		d.Method, d.Path = method, path
 	}
 	if n := strings.Count(d.Path, "{"); n != pathParams {
 		rt.Break("admin: %s has %d path parameters, want %d", pattern, n, pathParams)
 	}
-	var in In
-	switch any(in).(type) {
-	case NoBody:
-	case Unparsed:
+	switch in {
+	case reflect.TypeFor[NoBody]():
+	case reflect.TypeFor[Unparsed]():
 		d.Unparsed = true
 	default:
 		var hasBody bool
-		if d.Query, hasBody = queryParamsOf(reflect.TypeFor[In]()); hasBody {
-			d.Body = reflect.TypeFor[In]()
-			_, d.BodyOptional = any(in).(optionalBody)
+		if d.Query, hasBody = queryParamsOf(in); hasBody {
+			d.Body, d.BodyOptional = in, in.Implements(reflect.TypeFor[optionalBody]())
 		}
 	}
 	descriptions = append(descriptions, d)
