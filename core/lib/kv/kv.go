@@ -86,6 +86,9 @@ type Writer interface {
 	Put(key, value []byte)
 	// Delete removes key. Deleting an absent key is a no-op.
 	Delete(key []byte)
+	// Try runs f as a nested transaction: if f returns an error, the writes that it made are discarded, and Try
+	// returns the error. It does not read the values that f replaces.
+	Try(f func() error) error
 }
 
 // Keys returns copies of the keys in [start, end) in ascending order, so the caller may write while iterating

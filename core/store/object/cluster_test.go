@@ -40,6 +40,7 @@ type testCluster struct {
 	blockSize int64
 	compress  bool
 	gc        table.GCConfig
+	cost      storeCost
 }
 
 // testNode is a machine and the store that runs on it.
@@ -101,7 +102,7 @@ func (n *testNode) compose() {
 	if err != nil {
 		panic(err)
 	}
-	n.local = memkv.Open(n.Env, n.kv, memkv.Options{})
+	n.local = meteredStore{memkv.Open(n.Env, n.kv, memkv.Options{}), &n.c.cost}
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
 	rows, refs := RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,

@@ -219,6 +219,11 @@ func testReadsOwnWrites(t *testing.T, env rt.Env, s kv.Store) {
 		w.Put([]byte("c"), []byte("three"))
 		w.Delete([]byte("a"))
 		w.Delete([]byte("nothing"))
+		_ = w.Try(func() error {
+			w.Put([]byte("a"), []byte("discarded"))
+			w.Delete([]byte("c"))
+			return kv.ErrClosed
+		})
 		checkEqual(t, "up", dumpAscending(w, nil, nil), "b=2 c=three")
 		checkEqual(t, "down", dumpDescending(w, nil, nil), "c=three b=2")
 		if w.Get([]byte("a")) != nil {

@@ -45,14 +45,31 @@ func (o *Overlay) Savepoint() {
 
 // Rollback undoes all writes since the last Savepoint.
 func (o *Overlay) Rollback() {
-	for i := len(o.undoLog) - 1; i >= 0; i-- {
+	o.undoTo(0)
+	o.Savepoint()
+}
+
+// Try implements kv.Writer.
+func (o *Overlay) Try(f func() error) error {
+	start := len(o.undoLog)
+	err := f()
+	if err != nil {
+		o.undoTo(start)
+	}
+	return err
+}
+
+// undoTo undoes writes, newest first, until n remain in the undo log.
+func (o *Overlay) undoTo(n int) {
+	for i := len(o.undoLog) - 1; i >= n; i-- {
 		u := o.undoLog[i]
 		o.removeWrite(u.key)
 		if u.found {
 			o.Set(u.prev)
 		}
 	}
-	o.Savepoint()
+	clear(o.undoLog[n:])
+	o.undoLog = o.undoLog[:n]
 }
 
 // Put buffers a copy of key and value. It panics if key is empty, if either exceeds its size limit, or if a

@@ -86,15 +86,17 @@ func TestDigestsEqualARecount(t *testing.T) {
 		for i := range 4000 {
 			tab, pk, sort := choose(r, d.first, d.last), choose(r, pks...), choose(r, keys...)
 			m := mark{Stamp: 1 + r.Uint64N(9), Dead: r.IntN(4) == 0}
-			u := &undoWriter{Writer: w}
-			if r.IntN(4) == 0 {
-				d.remove(u, tab, pk, sort)
-			} else {
-				d.merge(t, u, tab, pk, sort, m, r.IntN(3) > 0)
-			}
-			if r.IntN(5) == 0 {
-				u.rollback()
-			}
+			_ = w.Try(func() error {
+				if r.IntN(4) == 0 {
+					d.remove(w, tab, pk, sort)
+				} else {
+					d.merge(t, w, tab, pk, sort, m, r.IntN(3) > 0)
+				}
+				if r.IntN(5) == 0 {
+					return ErrFull
+				}
+				return nil
+			})
 			if i%100 > 0 {
 				continue
 			}

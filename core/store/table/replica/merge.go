@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -148,12 +149,13 @@ func (tx *Tx) applyRow(s Schema, row Row, answer *quorum.WriteAnswer) error {
 }
 
 // applyAtomically merges rows, and rolls all of them back if any merge fails.
-func (tx *Tx) applyAtomically(rows []Row) (quorum.WriteAnswer, error) {
-	undo, after := &undoWriter{Writer: tx.w}, len(*tx.afterCommit)
-	tx.w = undo
-	answer, err := tx.applyItem(rows)
+func (tx *Tx) applyAtomically(rows []Row) (answer quorum.WriteAnswer, err error) {
+	after := len(*tx.afterCommit)
+	err = tx.w.Try(func() (err error) {
+		answer, err = tx.applyItem(rows)
+		return err
+	})
 	if err != nil {
-		undo.rollback()
 		*tx.afterCommit = (*tx.afterCommit)[:after]
 	}
 	return answer, err
@@ -263,6 +265,8 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 			return quorum.WriteAnswer{}, err
 		}
 	}
+	// A part accompanies every change of the row that owns it, and may be large, so it is not stored again.
+	unchangedPart := t.def.Derived && old != nil && bytes.Equal(rec.Row, row)
 	rec.Row = row
 	if t.def.Parts != nil {
 		whole, err := t.def.Parts(&tx.Reader, at, joined, func(Row) {})
@@ -273,11 +277,13 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 			return quorum.WriteAnswer{}, errMissingParts
 		}
 	}
-	stored, err := codec.Seal(t.def.Kind, t.def.Version, rec)
-	if err != nil {
-		return quorum.WriteAnswer{}, err
+	if !unchangedPart {
+		stored, err := codec.Seal(t.def.Kind, t.def.Version, rec)
+		if err != nil {
+			return quorum.WriteAnswer{}, err
+		}
+		tx.w.Put(key, stored)
 	}
-	tx.w.Put(key, stored)
 	t.merkleTree(tx).UpdateRow(key, was, t.digestOfRecord(key, rec))
 	updateTombstoneIndex(tx.w, entry, t.tombstoneEntry(key, joined))
 	if t.def.OnMerge != nil {

@@ -160,9 +160,11 @@ func TestUndoRestoresAllKeys(t *testing.T) {
 		}
 		change(w)
 		before := dump()
-		u := &undoWriter{Writer: w}
-		change(u)
-		u.rollback()
+		_ = w.Try(func() error {
+			change(w)
+			_ = w.Try(func() error { change(w); return choose(r, nil, ErrFull) })
+			return ErrFull
+		})
 		if after := dump(); !slices.Equal(before, after) {
 			t.Fatalf("seed %d: %q, then %q", seed, before, after)
 		}
