@@ -97,18 +97,17 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 		if aged, more, err = c.Rows.SummarizeTombstones(from); err != nil {
 			return err
 		}
+		var purgeable []layout.Prefix
 		for _, summary := range aged {
 			from = summary.Prefix + 1
 			if summary.Purgeable {
-				if err := c.PurgeTombstones(ctx, summary.Prefix); err != nil {
-					return err
-				}
+				purgeable = append(purgeable, summary.Prefix)
 			}
 			if summary.Oldest > 0 && c.roundIsDue(summary.Prefix, summary.Oldest, at, minAge/4) {
 				due = append(due, summary.Prefix)
 			}
 		}
-		if err := c.throttle(ctx); err != nil {
+		if err := errors.Join(c.PurgeTombstones(ctx, purgeable...), c.throttle(ctx, 0)); err != nil {
 			return err
 		}
 	}
@@ -125,22 +124,23 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 	return errors.Join(fails...)
 }
 
-// PurgeTombstones removes the tombstones of a hash prefix up to its purge mark, in small, throttled transactions.
-func (c *Collector) PurgeTombstones(ctx context.Context, p layout.Prefix) error {
-	next, err := c.Rows.PurgeTombstones(ctx, p, nil)
-	for err == nil && next != nil {
-		if err = c.throttle(ctx); err == nil {
-			next, err = c.Rows.PurgeTombstones(ctx, p, next)
+// PurgeTombstones removes the tombstones of hash prefixes up to their purge marks, in small, throttled
+// transactions.
+func (c *Collector) PurgeTombstones(ctx context.Context, prefixes ...layout.Prefix) (err error) {
+	for next := (replica.PurgeCursor{Prefixes: prefixes}); err == nil && len(next.Prefixes) > 0; {
+		var written int64
+		if next, written, err = c.Rows.PurgeTombstones(ctx, next); err == nil {
+			err = c.throttle(ctx, written)
 		}
 	}
-	return errors.Join(err, c.throttle(ctx))
+	return err
 }
 
-func (c *Collector) throttle(ctx context.Context) error {
+func (c *Collector) throttle(ctx context.Context, bytes int64) error {
 	if err := c.Env.Sleep(ctx, purgePause); err != nil {
 		return err
 	}
-	return c.job.WaitWhilePaused(ctx)
+	return c.job.Throttle(ctx, bytes)
 }
 
 // roundIsDue reports whether this node should start a GC round for a hash prefix. The first replica starts

@@ -226,10 +226,8 @@ func (s *Store) AdoptPurgeMark(ctx context.Context, p layout.Prefix, at hlc.Stam
 		})
 		return err
 	})
-	for next := []byte(nil); err == nil; {
-		if next, err = s.PurgeTombstones(ctx, p, next); next == nil {
-			return err
-		}
+	for next := (PurgeCursor{Prefixes: []layout.Prefix{p}}); err == nil && len(next.Prefixes) > 0; {
+		next, _, err = s.PurgeTombstones(ctx, next)
 	}
 	if errors.Is(err, errNotInSync) {
 		return nil

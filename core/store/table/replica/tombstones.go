@@ -234,52 +234,91 @@ func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones,
 	return all, more, err
 }
 
-// purgeMax is the maximum number of tombstones that one transaction removes.
-const purgeMax = 256
+const (
+	// purgeMax is the maximum number of tombstones that one transaction examines.
+	purgeMax = 256
+	// purgeBytesMax is the size of the writes at which a transaction takes no further tombstone.
+	purgeBytesMax = 1 << 20
+)
 
-// PurgeTombstones advances the purge mark of a hash prefix if it is due, and removes one batch of the tombstones below
-// the mark. from is nil for the first call, and afterwards the previous result. next is nil after the last
-// batch.
-func (s *Store) PurgeTombstones(ctx context.Context, p layout.Prefix, from []byte) (next []byte, err error) {
-	purged := 0
-	var after []func()
-	err = s.kv.Update(ctx, func(w kv.Writer) error {
-		next, purged, after = nil, 0, nil
-		g, err := s.changeGCState(w, p, func(*GCState) error { return nil })
-		if err != nil {
-			return err
-		}
-		lo := from
-		if lo == nil {
-			lo = tombstoneKey(p, 1, nil)
-		}
-		var entries [][]byte
-		w.Ascend(lo, tombstoneKey(p, g.Purged+1, nil), func(k, _ []byte) bool {
-			if len(entries) == purgeMax {
-				next = bytes.Clone(k)
-				return false
-			}
-			entries = append(entries, bytes.Clone(k))
-			return true
-		})
-		for _, entry := range entries {
-			gone, err := s.purgeEntry(w, entry, &after)
-			if err != nil {
+// PurgeCursor is the position of a purge that takes several transactions.
+type PurgeCursor struct {
+	// Prefixes are the hash prefixes that remain. The purge is complete when there are none.
+	Prefixes []layout.Prefix
+	next     []byte // index key at which the first prefix continues; nil at its start
+}
+
+// purgeBatch is the transaction of one call of PurgeTombstones.
+type purgeBatch struct {
+	kv.Writer
+	examined, purged int
+	written          int64 // bytes
+	after            []func()
+}
+
+// Put implements kv.Writer.
+func (b *purgeBatch) Put(key, value []byte) {
+	b.written += int64(len(key) + len(value))
+	b.Writer.Put(key, value)
+}
+
+// Delete implements kv.Writer.
+func (b *purgeBatch) Delete(key []byte) {
+	b.written += int64(len(key))
+	b.Writer.Delete(key)
+}
+
+// PurgeTombstones removes one batch of the tombstones below the purge marks, after advancing the marks that are
+// due. It returns the position of the next batch, and the number of bytes written. A batch spans hash prefixes,
+// because the tombstones of block references are spread thinly over all of them.
+func (s *Store) PurgeTombstones(ctx context.Context, at PurgeCursor) (next PurgeCursor, written int64, err error) {
+	var b purgeBatch
+	err = s.kv.Update(ctx, func(w kv.Writer) (err error) {
+		for b.Writer = w; len(at.Prefixes) > 0; at.Prefixes = at.Prefixes[1:] {
+			if at.next, err = s.purgePrefix(&b, at.Prefixes[0], at.next); at.next != nil || err != nil {
 				return err
-			}
-			if gone {
-				purged++
-			}
-			if w.Get(entry) != nil && gone { // OnCollect merged part of the row back in
-				next = entry
-				break
 			}
 		}
 		return nil
 	})
-	s.env.Sometimes("tombstones went", purged > 0 && err == nil)
-	s.env.Count("table_tombstones_total", float64(purged))
-	return next, runAfterCommit(after, err)
+	s.env.Sometimes("tombstones went", b.purged > 0 && err == nil)
+	s.env.Count("table_tombstones_total", float64(b.purged))
+	return at, b.written, runAfterCommit(b.after, err)
+}
+
+// purgePrefix removes the tombstones of a hash prefix until the batch is full. It returns the index key at which
+// to continue, or nil if the prefix is finished.
+func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next []byte, err error) {
+	g, err := s.changeGCState(b, p, func(*GCState) error { return nil })
+	if err != nil {
+		return nil, err
+	}
+	if from == nil {
+		from = tombstoneKey(p, 1, nil)
+	}
+	var entries [][]byte
+	b.Ascend(from, tombstoneKey(p, g.Purged+1, nil), func(k, _ []byte) bool {
+		entries = append(entries, bytes.Clone(k))
+		return b.examined+len(entries) <= purgeMax // one entry more, at which the next batch begins
+	})
+
+	for _, entry := range entries {
+		if b.examined == purgeMax || b.written >= purgeBytesMax {
+			return entry, nil
+		}
+		b.examined++
+		gone, err := s.purgeEntry(b, entry, &b.after)
+		if err != nil {
+			return nil, err
+		}
+		if !gone {
+			continue
+		}
+		if b.purged++; b.Get(entry) != nil { // OnCollect merged part of the row back in
+			return entry, nil
+		}
+	}
+	return nil, nil
 }
 
 // purgeEntry removes the tombstone to which an index entry refers. The repair of an unreadable row can leave
