@@ -21,6 +21,7 @@ import (
 	"granary/core/store/block/local"
 	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/k2v"
+	"granary/core/store/object"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
@@ -115,7 +116,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord} {
+			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, object.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.AddFault("record %.160q: %w", key, err)

@@ -217,7 +217,11 @@ func refOf(owner byte) block.Ref {
 // release marks the owner's reference to a block deleted.
 func (h *testNode) release(owner byte, hashes ...block.Hash) error {
 	return h.do(func(ctx context.Context, s *testStore) error {
-		return s.DeleteReferences(ctx, block.Owner{owner}, hashes)
+		var refs []block.RefID
+		for _, h := range hashes {
+			refs = append(refs, block.RefID{Hash: h, Owner: block.Owner{owner}})
+		}
+		return s.DeleteReferences(ctx, refs)
 	})
 }
 

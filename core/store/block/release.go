@@ -22,9 +22,9 @@ const (
 	markTimeout = 10 * time.Second
 )
 
-// releaseRequest asks a replica to mark an owner's references to some blocks as deleted.
+// releaseRequest asks a replica to mark block references as deleted.
 type releaseRequest struct {
-	Owner  Owner    `cbor:"1,keyasint"`
+	Owners []Owner  `cbor:"1,keyasint"` // one for each hash
 	Hashes [][]byte `cbor:"2,keyasint"`
 	// At is the timestamp of the deletion.
 	At hlc.Stamp `cbor:"4,keyasint"`
@@ -34,35 +34,44 @@ type releaseRequest struct {
 
 type releaseResponse struct{}
 
-// methodRelease is sent by a coordinator to the replicas of blocks to permanently delete an owner's
-// references.
+// methodRelease is sent by a coordinator to the replicas of blocks to permanently delete references.
 var methodRelease = rpc.NewMethod[releaseRequest, releaseResponse]("block.release", rpc.Meta)
 
-// DeleteReferences permanently marks an owner's references to the given blocks as deleted. The caller must have
-// established that the owner no longer exists. Release returns once a write quorum of every live replica set
-// of each block has the marks, and updates the remaining replicas in the background. References that a
-// replica has not seen are marked too, so that a late write is refused. Release is idempotent.
+// RefID identifies the reference of one owner to one block.
+type RefID struct {
+	Hash  Hash
+	Owner Owner
+}
+
+// DeleteReferences permanently marks references as deleted. The caller must have established that their owners no
+// longer exist. It returns once a write quorum of every live replica set of each block has the marks, and updates
+// the remaining replicas in the background. References that a replica has not seen are marked too, so that a late
+// write is refused. It is idempotent.
 //
 // Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been released.
-// Cost: 1 round trip per 256 hashes.
-func (s *Store) DeleteReferences(ctx context.Context, owner Owner, hashes []Hash) error {
-	for page := range slices.Chunk(hashes, ReleaseBatchMax) {
-		if err := s.releaseBatch(ctx, owner, page); err != nil {
+// Cost: 1 round trip per ReleaseBatchMax references.
+func (s *Store) DeleteReferences(ctx context.Context, refs []RefID) error {
+	for batch := range slices.Chunk(refs, ReleaseBatchMax) {
+		if err := s.releaseBatch(ctx, batch); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Store) releaseBatch(ctx context.Context, owner Owner, page []Hash) error {
+func (s *Store) releaseBatch(ctx context.Context, refs []RefID) error {
+	page := make([]Hash, len(refs))
+	for i, r := range refs {
+		page[i] = r.Hash
+	}
 	now, err := s.clock.Now(ctx)
 	if err != nil {
 		return err
 	}
 	return s.UpdateReferences(ctx, page, func(ctx context.Context, to transfer.ReplicaBatch) error {
-		req := &releaseRequest{Owner: owner, Plan: to.Plan, At: now}
+		req := &releaseRequest{Plan: to.Plan, At: now}
 		for _, at := range to.Indexes {
-			req.Hashes = append(req.Hashes, page[at][:])
+			req.Hashes, req.Owners = append(req.Hashes, page[at][:]), append(req.Owners, refs[at].Owner)
 		}
 		_, err := methodRelease.Call(ctx, s.endpoint, to.Node, req)
 		return err
@@ -137,10 +146,10 @@ func (s *Store) handleRelease(ctx context.Context, _ rt.NodeID, req *releaseRequ
 	if err != nil {
 		return nil, err
 	}
-	if req.Owner == (Owner{}) || req.At == 0 {
+	if len(req.Owners) != len(hashes) || slices.Contains(req.Owners, Owner{}) || req.At == 0 {
 		return nil, fmt.Errorf("release request has no owner or no timestamp: %w", rpc.ErrMalformed)
 	}
-	return nil, s.Local.Index.ReleaseRefs(ctx, req.Owner, hashes, req.At, req.Plan)
+	return nil, s.Local.Index.ReleaseRefs(ctx, req.Owners, hashes, req.At, req.Plan)
 }
 
 // markCodedRequest asks a replica to mark an owner's references to some blocks as coded.

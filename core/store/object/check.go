@@ -1,8 +1,10 @@
 package object
 
 import (
+	"bytes"
 	"fmt"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/core/store/table/replica"
@@ -54,4 +56,17 @@ func verifyContent(_ *replica.Reader, at replica.Address, c contentRow) error {
 // directly, for offline checks.
 func (r *Tables) HasContent(at kv.Reader, ref block.Ref) bool {
 	return r.hasContent(replica.NewReader(at, pkOf(ref.Bucket)), []byte(ref.Key), ref.Owner)
+}
+
+// CheckRecord validates a node-local record of this package. known is false for any other key.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	switch {
+	case bytes.HasPrefix(key, keyRelease):
+		_, _, err = decodeReleaseEntry(key, value)
+	case bytes.Equal(key, keyOrphanCursor):
+		_, err = codec.Load[orphanCursor](value, kindOrphanCursor)
+	default:
+		return false, nil
+	}
+	return true, err
 }

@@ -187,7 +187,9 @@ func (r *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) e
 			}
 		}
 		if !referenced {
-			r.freeOwnerContent(tx, key, owner)
+			if err := r.freeOwnerContent(tx, key, owner); err != nil {
+				return err
+			}
 		}
 	}
 	if n == len(g.Owners) {
@@ -277,7 +279,7 @@ func (r *Tables) isListedAsGarbage(reader *replica.Reader, key []byte, owner blo
 
 // freeOwnerContent drops an owner's content rows and schedules the release of its block references. References
 // listed only in a corrupt block list are left for the orphan scan to find.
-func (r *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner) {
+func (r *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner) error {
 	start := garbageSortKey(key, owner)
 	var hashes []byte
 	_ = r.contents.ScanReadable(&tx.Reader, start, prefixEnd(start), func(_ []byte, c contentRow) bool {
@@ -287,9 +289,10 @@ func (r *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner)
 	for _, sort := range r.contents.SortKeys(&tx.Reader, start, prefixEnd(start)) {
 		r.contents.Drop(tx, sort)
 	}
-	if b := bucketOf(tx.PK()); len(hashes) > 0 && r.onFreed != nil {
-		tx.AfterCommit(func() { r.onFreed(b, owner, hashes) })
+	if len(hashes) == 0 || r.onFreed == nil {
+		return nil
 	}
+	return r.onFreed(tx, owner, hashes)
 }
 
 // onAttemptCollect runs when a part attempt of an ended upload is collected. It records the attempt's content

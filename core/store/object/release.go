@@ -1,114 +1,213 @@
 package object
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/job"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
-	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
 )
 
 // ReclaimJob is the name of the background job that releases the block references of freed owners.
 const ReclaimJob = "reclaim"
 
-// releaseQueueBytesMax limits the total size of the queued block hashes. Any excess is left to the orphan
-// scan.
-const releaseQueueBytesMax = 16 << 20
+const (
+	// releaseRefBytes is the size of one reference in a release request.
+	releaseRefBytes = hashLen + ownerLen
+	// releaseSpeed is the default speed limit, in bytes per second and replica: about 2,700 references.
+	releaseSpeed = 128 << 10
+	// releaseBatchesMax is the number of requests in flight to one replica, of 12 KiB each.
+	releaseBatchesMax = 4
+	// releasePageRefs is the number of references at which a page of the queue ends.
+	releasePageRefs = 16 * block.ReleaseBatchMax
+)
 
-// freedOwner is an owner that no row will ever list again, with the hashes of its blocks.
-type freedOwner struct {
-	owner  block.Owner
-	hashes []byte
+var (
+	// keyRelease is the key prefix of the release queue. It is followed by:
+	//
+	//	owner, 16 bytes | number of the entry among those of its owner, 4 bytes
+	keyRelease  = []byte("\x02object/release/")
+	kindRelease = codec.Register(0x36, 1, "release queue entry")
+)
+
+// releaseEntry lists up to block.ReleaseBatchMax blocks of an owner that no row will ever reference again.
+type releaseEntry struct {
+	Hashes []byte `cbor:"1,keyasint"`
 }
 
-// releaseQueue holds the freed owners whose block references this node must release. The queue is not
-// persistent; the orphan scan finds any references that a restart leaves behind.
+// decodeReleaseEntry returns the references of a queue entry, and whether it is the first entry of its owner.
+func decodeReleaseEntry(key, value []byte) (refs []block.RefID, first bool, err error) {
+	e, err := codec.Load[releaseEntry](value, kindRelease)
+	if err != nil {
+		return nil, false, err
+	}
+	id := key[len(keyRelease):]
+	if len(id) != ownerLen+4 || len(e.Hashes)%hashLen != 0 {
+		return nil, false, fmt.Errorf("malformed release queue entry with %d bytes of hashes", len(e.Hashes))
+	}
+	for h := range slices.Chunk(e.Hashes, hashLen) {
+		refs = append(refs, block.RefID{Hash: block.Hash(h), Owner: block.Owner(id)})
+	}
+	// consecutive identical blocks share one reference
+	return slices.Compact(refs), binary.BigEndian.Uint32(id[ownerLen:]) == 0, nil
+}
+
+// releaseQueue is the durable queue of the block references that this node must release.
 type releaseQueue struct {
-	s     *Store
-	job   *job.Job
-	lock  rt.Locker
-	queue []freedOwner
-	bytes int
+	s    *Store
+	job  *job.Job
+	next []byte // key at which the current pass continues; nil between passes
 }
 
 func newReleaseQueue(s *Store, jobs *job.Registry) *releaseQueue {
-	return &releaseQueue{s: s, lock: s.env.NewLock(), job: jobs.NewJob(ReclaimJob, "block owners released")}
+	q := &releaseQueue{s: s, job: jobs.NewJob(ReclaimJob, "block lists released")}
+	q.job.SetSpeedLimit(releaseSpeed)
+	return q
 }
 
-// add queues a freed owner. Every replica of the bucket frees the owner, but only one of them, chosen by the
-// bucket's hash prefix, releases the references.
-func (q *releaseQueue) add(b bucket.BucketID, owner block.Owner, hashes []byte) {
-	p := layout.PrefixOf(pkOf(b))
+// add queues the references of an owner, in the transaction that drops its block list. Every replica of the
+// bucket frees the owner, but only one of them, chosen by the bucket's hash prefix, releases the references.
+func (q *releaseQueue) add(tx *replica.Tx, owner block.Owner, hashes []byte) error {
+	p := layout.PrefixOf(tx.PK())
 	view, err := q.s.topology.View(p)
 	if err != nil || view.Live[0].Nodes[int(p)%len(view.Live[0].Nodes)] != q.s.env.Self() {
-		return
+		return err
 	}
-	q.lock.Lock()
-	defer q.lock.Unlock()
-	if q.bytes+len(hashes) > releaseQueueBytesMax {
-		return
+	number := uint32(0)
+	for chunk := range slices.Chunk(hashes, block.ReleaseBatchMax*hashLen) {
+		value, err := codec.Seal(kindRelease, 1, releaseEntry{chunk})
+		if err != nil {
+			return err
+		}
+		tx.Records().Put(binary.BigEndian.AppendUint32(slices.Concat(keyRelease, owner[:]), number), value)
+		number++
 	}
-	q.queue, q.bytes = append(q.queue, freedOwner{owner, hashes}), q.bytes+len(hashes)
-	q.job.AddToTotal(1)
-	q.job.Wake()
+	tx.AfterCommit(q.job.Wake)
+	return nil
 }
 
-// pop removes and returns the oldest queued owner; ok is false if the queue is empty.
-func (q *releaseQueue) pop() (o freedOwner, ok bool) {
-	q.lock.Lock()
-	defer q.lock.Unlock()
-	if len(q.queue) == 0 {
-		return o, false
+// countEntries returns the length of the queue, which it reads in short transactions.
+func (q *releaseQueue) countEntries() (n int64, err error) {
+	for next := keyRelease; next != nil && err == nil; {
+		err = q.s.tables.KV().View(func(r kv.Reader) error {
+			from := next
+			next = nil
+			r.Ascend(from, kv.PrefixEnd(keyRelease), func(k, _ []byte) bool {
+				if n++; n%scanPageRows == 0 {
+					next = append(bytes.Clone(k), 0)
+				}
+				return next == nil
+			})
+			return nil
+		})
 	}
-	o = q.queue[0]
-	q.queue, q.bytes = q.queue[1:], q.bytes-len(o.hashes)
-	return o, true
+	return n, err
 }
 
-// releaseNext releases the block references of the next queued owner.
-func (q *releaseQueue) releaseNext(ctx context.Context) (rest time.Duration, err error) {
-	o, ok := q.pop()
-	if !ok {
-		return job.Idle, nil
+// releasePage is a run of queue entries that are released and removed together.
+type releasePage struct {
+	keys   [][]byte
+	refs   []block.RefID
+	owners int
+	next   []byte // nil at the end of the queue
+}
+
+func (q *releaseQueue) readPage() (page releasePage, err error) {
+	err = q.s.tables.KV().View(func(r kv.Reader) error {
+		r.Ascend(q.next, kv.PrefixEnd(keyRelease), func(k, value []byte) bool {
+			if len(page.refs) >= releasePageRefs {
+				page.next = bytes.Clone(k)
+				return false
+			}
+			refs, first, err := decodeReleaseEntry(k, value)
+			if err != nil {
+				q.s.env.Warn("a release queue entry is corrupt; the references job will free its blocks", "err", err)
+			}
+			if first {
+				page.owners++
+			}
+			page.keys, page.refs = append(page.keys, bytes.Clone(k)), append(page.refs, refs...)
+			return true
+		})
+		return nil
+	})
+	return page, err
+}
+
+// releaseNextPage releases the references of one page of the queue, and then removes its entries. A page that fails
+// stays in the queue for the next pass, so that it does not hold up the others.
+func (q *releaseQueue) releaseNextPage(ctx context.Context) (rest time.Duration, err error) {
+	if q.next == nil {
+		total, err := q.countEntries()
+		if err != nil || total == 0 {
+			return job.Idle, err
+		}
+		q.job.BeginPass(total)
+		q.next = keyRelease
 	}
-	if err = q.s.releaseOwner(ctx, o); err == nil {
-		q.s.env.Count("object_reclaimed_total", 1)
+	page, err := q.readPage()
+	if q.next = page.next; err != nil {
+		return 0, err
+	}
+	if err := q.s.releaseReferences(ctx, q.job, page.refs); err != nil {
+		return 0, err
+	}
+
+	err = q.s.tables.KV().Update(ctx, func(w kv.Writer) error {
+		for _, k := range page.keys {
+			w.Delete(k)
+		}
+		return nil
+	})
+	if err == nil {
+		q.s.env.Count("object_reclaimed_total", float64(page.owners))
 		q.s.env.Sometimes("a replaced version was reclaimed", true)
+		q.job.AddDone(int64(len(page.keys)))
 	}
-	q.job.AddDone(1)
 	return 0, err
 }
 
-func (s *Store) releaseOwner(ctx context.Context, o freedOwner) error {
-	var hashes []block.Hash
-	for h := range slices.Chunk(o.hashes, hashLen) {
-		hashes = append(hashes, block.Hash(h))
-	}
-	hashes = slices.Compact(hashes) // consecutive identical blocks share one reference
-	return s.blocks.DeleteReferences(ctx, o.owner, hashes)
+// releaseReferences deletes block references in concurrent batches, within the speed limit of a job.
+func (s *Store) releaseReferences(ctx context.Context, j *job.Job, refs []block.RefID) error {
+	batches := slices.Collect(slices.Chunk(refs, block.ReleaseBatchMax))
+	return rt.Each(ctx, s.env, "release blocks", releaseBatchesMax, len(batches),
+		func(ctx context.Context, i int) error {
+			if err := j.Throttle(ctx, int64(len(batches[i])*releaseRefBytes)); err != nil {
+				return err
+			}
+			return s.blocks.DeleteReferences(ctx, batches[i])
+		})
 }
 
 // failedUploadsMax is the number of failed uploads whose references a node releases concurrently.
 const failedUploadsMax = 1024
 
 // releaseFailedUpload releases the references of an upload that never sent a commit, in the background. It
-// bypasses the release queue, which can be hours long after a mass deletion. The orphan scan finds the references
-// that it cannot release.
-func (s *Store) releaseFailedUpload(owners []freedOwner) {
-	if len(owners) == 0 || !s.failedUploads.TryAcquire(1) {
+// bypasses the release queue, which can be long after a mass deletion. The orphan scan finds the references that
+// it cannot release.
+func (s *Store) releaseFailedUpload(refs []block.RefID) {
+	if len(refs) == 0 {
+		return
+	}
+	const postponed = "the blocks of a failed upload are left to the references job"
+	if !s.failedUploads.TryAcquire(1) {
+		s.env.Info(postponed, "err", "too many uploads have failed")
 		return
 	}
 	s.group.Go("release failed upload", func(ctx context.Context) error {
 		defer s.failedUploads.Release(1)
-		for _, o := range owners {
-			if err := s.releaseOwner(ctx, o); err != nil {
-				s.env.Debug("cannot release the blocks of a failed upload", "err", err)
-				return nil
-			}
+		if err := s.blocks.DeleteReferences(ctx, refs); err != nil {
+			s.env.Info(postponed, "err", err)
+			return nil
 		}
 		s.env.Sometimes("a failed upload was released", true)
 		return nil

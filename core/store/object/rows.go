@@ -341,9 +341,9 @@ type Tables struct {
 	versions   replica.Table[objectRow]
 	changes    replica.Table[changeRow]
 	writeLocks *bucket.Tables
-	// onFreed is called for each owner whose content this node has dropped. New sets it before any row is
-	// merged.
-	onFreed func(bucket.BucketID, block.Owner, []byte)
+	// onFreed is called with the block hashes of each owner whose content a transaction drops. New sets it before
+	// any row is merged.
+	onFreed func(*replica.Tx, block.Owner, []byte) error
 	// readClocks reads this node's wall and compliance clocks. New sets it.
 	readClocks func() clockReading
 }

@@ -130,10 +130,10 @@ func New(c Config) *Store {
 
 // Start launches the background jobs that reclaim space and finish interrupted version changes.
 func (s *Store) Start() {
-	s.releases.job.Start(s.group, s.releases.releaseNext)
+	s.releases.job.Start(s.group, s.releases.releaseNextPage)
 	s.versions.job.StartEvery(s.group, s.versions.nextInterval, s.versions.runPass)
 	if s.gc.WriteMax > 0 {
-		s.orphans.job.StartEvery(s.group, s.orphans.nextInterval, s.orphans.runPass)
+		s.orphans.job.Start(s.group, s.orphans.runPassIfDue)
 	}
 }
 

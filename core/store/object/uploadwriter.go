@@ -89,11 +89,10 @@ func (g *uploadWriter) cancelUnlessCommitted() {
 
 // recordReference notes that a reference to a block is about to be sent.
 func (g *uploadWriter) recordReference(owner block.Owner, h block.Hash) {
-	if n := len(g.references); n == 0 || g.references[n-1].owner != owner {
-		g.references = append(g.references, freedOwner{owner: owner})
+	// consecutive identical blocks share one reference
+	if n, ref := len(g.references), (block.RefID{Hash: h, Owner: owner}); n == 0 || g.references[n-1] != ref {
+		g.references = append(g.references, ref)
 	}
-	last := &g.references[len(g.references)-1]
-	last.hashes = append(last.hashes, h[:]...)
 }
 
 // cancelAndWait cancels all tasks and waits for them to end.
@@ -127,8 +126,8 @@ type uploadWriter struct {
 	blocks        int
 	size          int64
 	began         hlc.Stamp
-	references    []freedOwner // all references that replicas may have stored
-	commitSent    bool         // a commit may have left this node
+	references    []block.RefID // all references that replicas may have stored
+	commitSent    bool          // a commit may have left this node
 
 	lock      rt.Locker
 	started   int                   // number of writes started

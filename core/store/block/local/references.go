@@ -116,15 +116,15 @@ func (ix *Index) NewRefRow(ctx context.Context, ref Ref) (row replica.Row, err e
 	return ix.rows.encodeRef(ref)
 }
 
-// ReleaseRefs marks an owner's references to the given blocks as deleted, including those that have not arrived yet.
+// ReleaseRefs marks the reference of each owners[i] to hashes[i] as deleted, even if it has not arrived yet.
 //
 // Errors: migration.ErrOldLayout if the plan is outdated.
-func (ix *Index) ReleaseRefs(ctx context.Context, owner Owner, hashes []Hash, at hlc.Stamp, p migration.Plan) error {
-	row, err := ix.rows.tombstoneRow(owner, at)
-	if err != nil {
-		return err
-	}
-	return ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, _ int) error {
+func (ix *Index) ReleaseRefs(ctx context.Context, owners []Owner, hashes []Hash, at hlc.Stamp, p migration.Plan) error {
+	return ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, i int) error {
+		row, err := ix.rows.tombstoneRow(owners[i], at)
+		if err != nil {
+			return err
+		}
 		return ix.tables.MergeUnvoted(tx, []replica.Row{row})
 	})
 }
