@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
-	"iter"
 	"slices"
 
 	"granary/core/lib/hlc"
@@ -143,11 +142,18 @@ func (r *Tables) markKeyContentAsGarbage(tx *replica.Tx, key []byte) error {
 			owners = append(owners, owner[:])
 		}
 	}
-	if len(owners) == 0 {
-		return nil
+	// The rows are numbered, and small enough that collecting one does not have to rewrite it.
+	number := uint64(0)
+	for chunk := range slices.Chunk(packOwners(owners), freeOwnersMax*ownerLen) {
+		var id [16]byte
+		binary.BigEndian.PutUint64(id[8:], number)
+		number++
+		err := r.garbage.Merge(tx, garbageSortKey(key, id), garbageRow{At: tx.Now(), Owners: chunk, Unreferenced: true})
+		if err != nil {
+			return err
+		}
 	}
-	return r.garbage.Merge(tx, garbageSortKey(key, [16]byte{}),
-		garbageRow{At: tx.Now(), Owners: packOwners(owners), Unreferenced: true})
+	return nil
 }
 
 // retainGarbage keeps a garbage row until all replicas are known to have the overwriting version. It also
@@ -168,19 +174,25 @@ const freeOwnersMax = 256
 // references.
 func (r *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) error {
 	key := []byte(objectKeyOf(at.Sort))
-	needed, err := r.referencedOwners(&tx.Reader, key)
+	needed, err := r.currentOwners(&tx.Reader, key)
 	if err != nil {
 		return err
-	}
-	if _, id, ok := parseGarbageSortKey(at.Sort); ok && g.OfUpload {
-		if err := r.addOwnersOfCompletions(&tx.Reader, key, id, needed); err != nil {
-			return err
-		}
 	}
 	n := min(len(g.Owners), freeOwnersMax*ownerLen)
 	for raw := range slices.Chunk(g.Owners[:n], ownerLen) {
 		owner := block.Owner(raw)
-		referenced := needed[owner]
+		// An upload can still be open after its object was stored here and overwritten, if the only replica that
+		// recorded the completion was lost.
+		referenced := needed[owner] || r.findAttemptByOwner(&tx.Reader, key, owner) != nil
+
+		// Another completion of the same upload may share the owner.
+		if !referenced && g.OfUpload {
+			other, err := r.findVersionByOwner(&tx.Reader, key, owner)
+			if err != nil {
+				return err
+			}
+			referenced = other != nil
+		}
 		if !referenced && g.Unreferenced {
 			if referenced, err = r.hasOtherReference(&tx.Reader, key, owner); err != nil {
 				return err
@@ -199,10 +211,8 @@ func (r *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g garbageRow) e
 	return r.garbage.Merge(tx, at.Sort, g)
 }
 
-// referencedOwners returns the owners referenced by a key's object row and by the part attempts of its
-// uploads. An upload can still be open after its object was stored here and overwritten, if the only replica
-// that recorded the completion was lost.
-func (r *Tables) referencedOwners(reader *replica.Reader, key []byte) (map[block.Owner]bool, error) {
+// currentOwners returns the owners that a key's object row references.
+func (r *Tables) currentOwners(reader *replica.Reader, key []byte) (map[block.Owner]bool, error) {
 	all := map[block.Owner]bool{}
 	object, _, err := r.objects.Get(reader, key)
 	if object.Winner.exists() {
@@ -210,46 +220,7 @@ func (r *Tables) referencedOwners(reader *replica.Reader, key []byte) (map[block
 			all[owner] = true
 		}
 	}
-	for owner := range r.partAttempts(reader, key) {
-		all[owner] = true
-	}
 	return all, err
-}
-
-// addOwnersOfCompletions adds to owners those of every existing version that was completed from an upload.
-//
-// Cost: a scan of all versions of the key.
-func (r *Tables) addOwnersOfCompletions(reader *replica.Reader, key []byte, id UploadID,
-	owners map[block.Owner]bool) (err error) {
-	prefix := escapeKey(Key(key))
-	failed := r.versions.ScanRows(reader, prefix, prefixEnd(prefix), func(row replica.Row) bool {
-		if !bytes.Contains(row.Value, id[:]) {
-			return true
-		}
-		var o objectRow
-		if o, err = r.versions.Decode(row.Value); err == nil && o.Winner.exists() {
-			for _, owner := range o.Winner.blockOwners() {
-				owners[owner] = true
-			}
-		}
-		return err == nil
-	})
-	return errors.Join(failed, err)
-}
-
-// partAttempts yields the owner and sort key of every part attempt in all multipart uploads of a key.
-func (r *Tables) partAttempts(reader *replica.Reader, key []byte) iter.Seq2[block.Owner, []byte] {
-	return func(yield func(block.Owner, []byte) bool) {
-		prefix := escapeKey(Key(key))
-		for _, sort := range r.uploads.SortKeys(reader, prefix, prefixEnd(prefix)) {
-			if skipParts(sort) == nil {
-				continue
-			}
-			if _, owner := parsePartSortKey(sort); !yield(owner, sort) {
-				return
-			}
-		}
-	}
 }
 
 // hasContent reports whether an owner has any local content row, even a corrupt one.
@@ -264,17 +235,6 @@ func (r *Tables) hasOtherReference(reader *replica.Reader, key []byte, owner blo
 		return true, err
 	}
 	return r.isListedAsGarbage(reader, key, owner)
-}
-
-// isListedAsGarbage reports whether any garbage row of the key lists owner. Such a row may be newer than the one
-// being collected, and then protects the content for longer.
-func (r *Tables) isListedAsGarbage(reader *replica.Reader, key []byte, owner block.Owner) (found bool, err error) {
-	prefix := escapeKey(Key(key))
-	err = r.garbage.ScanRows(reader, prefix, prefixEnd(prefix), func(row replica.Row) bool {
-		found = bytes.Contains(row.Value, owner[:])
-		return !found
-	})
-	return found, err
 }
 
 // freeOwnerContent drops an owner's content rows and schedules the release of its block references. References

@@ -20,9 +20,10 @@ import (
 
 // Names of the fetch functions that replicas run for object reads.
 const (
-	fetchObject  = "object"
-	fetchVersion = "version"
-	fetchSegment = "block list"
+	fetchObject      = "object"
+	fetchVersion     = "version"
+	fetchSegment     = "block list"
+	fetchNextVersion = "next version"
 )
 
 // fetchObjectArgs are the arguments of fetchObject.

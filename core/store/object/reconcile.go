@@ -185,15 +185,50 @@ func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, 
 	return err
 }
 
+// fetchNextVersion runs at a replica. It returns the listing projection of the first existing version of a key
+// after a sort key.
+func (s *Store) fetchNextVersion(r *replica.Reader, after []byte) ([]replica.Row, error) {
+	v, err := s.rows.nextLiveVersion(r, after)
+	if err != nil || !v.isListable() {
+		return nil, err
+	}
+	row, err := s.rows.versions.EncodeRow(v.sortKey(objectKeyOf(after)), objectRow{Winner: v}.projectForListing())
+	return []replica.Row{row}, err
+}
+
+// findNextVersion returns the projection of the first version after a sort key that exists on any replica that
+// answers, or the zero version. Another replica may know that it was deleted.
+func (s *Store) findNextVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (version, error) {
+	f, err := s.tables.Fetch(ctx, fetchNextVersion, pkOf(b), after, "versions of "+quoteKey(k))
+	if err != nil {
+		return version{}, err
+	}
+	defer f.Close()
+	_, rows, err := table.DecodeRows(f, s.rows.versions)
+	if len(rows) == 0 {
+		return version{}, err
+	}
+	return rows[0].Winner, err
+}
+
+// deletedCandidatesMax is the number of deleted versions that newestVersion rules out one by one.
+const deletedCandidatesMax = 2
+
 // newestVersion returns the newest remaining version of a key, among the null version and the versions that
 // sort after the sort key after. It returns the zero versionWithContent if there is none.
 //
-// A single replica may lack versions, so only a quorum listing can identify the version. Listings return
-// partial rows, so the full row of the nearest replica's candidate is read concurrently.
+// A single replica may lack versions, so each replica of a quorum names its first one, and the newest of these is
+// read at a quorum. That read starts early for the nearest replica's candidate. A replica that has missed many
+// deletions would name one deleted version after another, so the search then falls back to a listing, which
+// reads the tombstones.
 //
 // Cost: 1 round trip if the nearest replica is up to date.
 func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (versionWithContent, error) {
+	deleted := 0
 	list := func(ctx context.Context, level table.Consistency) (first version, err error) {
+		if deleted < deletedCandidatesMax {
+			return s.findNextVersion(table.WithConsistency(ctx, level), b, k, after)
+		}
 		page, err := table.ListRows(table.WithConsistency(ctx, level), s.tables, s.rows.versions,
 			table.ListRequest{Subject: "versions of " + quoteKey(k), PK: pkOf(b), Prefix: escapeKey(k),
 				From: table.AfterKey(after), Max: 1})
@@ -229,8 +264,9 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 			guess = first
 		case guessed.isListable():
 			return guessed, nil
-		default: // the version was deleted concurrently
+		default: // the version was deleted
 			after = first.sortKey(k)
+			deleted++
 		}
 	}
 }

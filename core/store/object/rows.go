@@ -366,7 +366,7 @@ func bucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	rows := &Tables{writeLocks: writeLocks}
 	rows.garbage = replica.Register(r, replica.TableDef[garbageRow]{ID: replica.Garbage, Name: "garbage",
-		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: garbageRow.Join,
+		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: garbageRow.Join, Index: indexGarbage,
 		GCHooks: replica.GCHooks[garbageRow]{
 			Newest:    func(g garbageRow) hlc.Stamp { return g.At },
 			Tombstone: func(garbageRow) bool { return true },
@@ -385,7 +385,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		SpaceHooks: replica.SpaceHooks[contentRow]{Data: func(c contentRow) bool { return len(c.Data) > 0 }},
 	})
 	rows.uploads = replica.Register(r, replica.TableDef[uploadRow]{ID: replica.Upload, Name: "upload",
-		Kind: kindUpload, Version: 1, PKLen: pkLen, Join: uploadRow.Join,
+		Kind: kindUpload, Version: 1, PKLen: pkLen, Join: uploadRow.Join, Index: indexAttempt,
 		ListHooks: replica.ListHooks[uploadRow]{Live: uploadRow.isOpen, Foldable: escapedKeyLen, Skip: skipParts},
 		PartHooks: replica.PartHooks[uploadRow]{Parts: rows.forEachAttemptSegment},
 		GCHooks: replica.GCHooks[uploadRow]{
@@ -494,10 +494,8 @@ func (r *Tables) findContentParents(reader *replica.Reader, part replica.Address
 	if keys != nil {
 		return keys, nil
 	}
-	for by, attempt := range r.partAttempts(reader, sort) {
-		if by == owner {
-			return [][]byte{reader.KeyOf(replica.Upload, attempt)}, nil
-		}
+	if attempt := r.findAttemptByOwner(reader, sort, owner); attempt != nil {
+		return [][]byte{reader.KeyOf(replica.Upload, attempt)}, nil
 	}
 	return nil, nil
 }

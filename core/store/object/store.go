@@ -115,6 +115,7 @@ func New(c Config) *Store {
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, s.handlePreviewExpiration)
 	c.Tables.RegisterFetch(fetchObject, s.fetchObject)
 	c.Tables.RegisterFetch(fetchVersion, s.fetchVersion)
+	c.Tables.RegisterFetch(fetchNextVersion, s.fetchNextVersion)
 	c.Tables.RegisterFetch(fetchSegment, s.fetchSegment)
 	c.Tables.RegisterFetch(fetchUpload, s.fetchUpload)
 	c.Tables.RegisterFetch(fetchParts, s.fetchParts)
@@ -124,6 +125,10 @@ func New(c Config) *Store {
 	// replica.
 	c.Tables.RegisterPruner(fetchSegment, func(f *table.FetchResult) {
 		table.PruneRows(f, s.rows.contents, func([]byte) bool { return false })
+	})
+	// A replica that names another version does not necessarily lack this one, and the rows are only projections.
+	c.Tables.RegisterPruner(fetchNextVersion, func(f *table.FetchResult) {
+		table.PruneRows(f, s.rows.versions, func([]byte) bool { return false })
 	})
 	return s
 }

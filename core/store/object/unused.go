@@ -117,8 +117,8 @@ func (r *Tables) isUsed(reader *replica.Reader, o ownerQuery) (bool, error) {
 	if err != nil || open.Accepted != nil {
 		return true, err
 	}
-	named, err := r.referencedOwners(reader, o.Key)
-	if err != nil || named[o.Owner] {
+	named, err := r.currentOwners(reader, o.Key)
+	if err != nil || named[o.Owner] || r.findAttemptByOwner(reader, o.Key, o.Owner) != nil {
 		return true, err
 	}
 	of, err := r.findVersionByOwner(reader, o.Key, o.Owner)

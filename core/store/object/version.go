@@ -1,7 +1,6 @@
 package object
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -96,7 +95,7 @@ const (
 // Errors: ErrBadVersion.
 func versionSortKey(k Key, name string) ([]byte, error) {
 	if name == NullVersion {
-		return append(escapeKey(k), sortNull), nil
+		return nullSortKey(k), nil
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(name)
 	if err != nil || len(raw) != ballotOrderLen && len(raw) != 2*ballotOrderLen {
@@ -106,6 +105,9 @@ func versionSortKey(k Key, name string) ([]byte, error) {
 	copy(p[:], raw)
 	return p.sortKey(k), nil
 }
+
+// nullSortKey returns the sort key of a key's null version, which precedes those of its other versions.
+func nullSortKey(k Key) []byte { return append(escapeKey(k), sortNull) }
 
 func (p versionOrder) sortKey(k Key) []byte {
 	for i := range p {
@@ -119,7 +121,7 @@ func (v version) sortKey(k Key) []byte {
 	if v.Versioning == bucket.Versioned {
 		return v.orderKey().sortKey(k)
 	}
-	return append(escapeKey(k), sortNull)
+	return nullSortKey(k)
 }
 
 // buildRows returns the rows that write v as the new state of a key: the version row, unless the write is
@@ -166,7 +168,7 @@ func (r *attemptStamps) buildAttemptRows(s *Store, k Key, v version) (rows []rep
 // do not vote on timestamps: a version is written once and changed only by conditional writes.
 func (r *Tables) registerVersions(to *replica.Registry) {
 	r.versions = replica.Register(to, replica.TableDef[objectRow]{ID: replica.Version, Name: "version",
-		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: objectRow.joinVersion,
+		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: objectRow.joinVersion, Index: indexVersion,
 		VoteHooks: replica.VoteHooks[objectRow]{
 			Last:    func(o objectRow) replica.Head { return o.Winner.head() },
 			Decided: func(o objectRow) replica.Ballot { return o.Decided },
@@ -323,24 +325,4 @@ func (r *Tables) discardUnlessCurrent(tx *replica.Tx, key []byte, v version, at 
 		return err
 	}
 	return r.discardContent(tx, key, v, at, unreferenced)
-}
-
-// findVersionByOwner returns the sort key of an existing version that references owner, or nil if there is
-// none.
-//
-// Cost: a scan of all versions of the key.
-func (r *Tables) findVersionByOwner(reader *replica.Reader, key []byte, owner block.Owner) (sort []byte, err error) {
-	prefix := escapeKey(Key(key))
-	failed := r.versions.ScanRows(reader, prefix, prefixEnd(prefix), func(row replica.Row) bool {
-		var o objectRow
-		if !bytes.Contains(row.Value, owner[:]) {
-			return true
-		}
-		if o, err = r.versions.Decode(row.Value); err != nil || o.Winner.exists() && o.Winner.hasOwner(owner) {
-			sort = bytes.Clone(row.Sort)
-			return false
-		}
-		return true
-	})
-	return sort, errors.Join(failed, err)
 }

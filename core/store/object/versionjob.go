@@ -8,7 +8,6 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/rt"
-	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
 
@@ -47,18 +46,10 @@ func (r *Tables) isObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	hides, prefix := false, escapeKey(k)
-	var row objectRow
-	failed := r.versions.ScanRows(reader, prefix, prefixEnd(prefix), func(raw replica.Row) bool {
-		if s := versionState(replica.PickUint(raw.Value, 1, 3)); s != stateComplete && s != stateMarker {
-			return true
-		}
-		row, err = r.versions.Decode(raw.Value)
-		hides = now.hidesNewerVersion(row.Winner) || now.missedWriteOf(row.Winner)
-		// the null version sorts first, so continue past it
-		return err == nil && !hides && row.Winner.Versioning != bucket.Versioned
-	})
-	return hides, errors.Join(failed, err)
+	null, _, nullErr := r.versions.Get(reader, nullSortKey(k))
+	newest, err := r.nextLiveVersion(reader, nullSortKey(k))
+	hides := now.hidesNewerVersion(null.Winner) || now.hidesNewerVersion(newest) || now.missedWriteOf(newest)
+	return hides, errors.Join(nullErr, err)
 }
 
 // versionRepairJob repairs the object and version rows that remain flagged on this node.
@@ -159,7 +150,7 @@ func (s *Store) repairObjectRow(ctx context.Context, at replica.Address) error {
 	if err != nil {
 		return err
 	}
-	newest, err := s.newestVersion(ctx, b, k, version{}.sortKey(k))
+	newest, err := s.newestVersion(ctx, b, k, nullSortKey(k))
 	if err == nil && now.missedWriteOf(newest.version) {
 		return s.restoreMissingObjectRow(ctx, at, newest.version)
 	}

@@ -61,7 +61,7 @@ func checkRow(r kv.Reader, s Schema, key, stored []byte) error {
 	return s.verifyStored(NewReader(r, at.PK), at, stored)
 }
 
-// verifyStored implements Schema. It checks the encoding, votes, parts and tombstone index entry of a stored
+// verifyStored implements Schema. It checks the encoding, votes, parts and index records of a stored
 // row, and runs the Verify hook.
 func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error {
 	rec, err := codec.Load[storedRow](stored, t.def.Kind)
@@ -88,8 +88,11 @@ func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error
 		}
 		faults = append(faults, err)
 	}
-	if entry := t.tombstoneEntry(r.KeyOf(t.def.ID, at.Sort), v); entry != nil && r.kv.Get(entry) == nil {
-		faults = append(faults, errors.New("tombstone is missing from the tombstone index"))
+	for _, key := range t.indexKeys(r.KeyOf(t.def.ID, at.Sort), v) {
+		if r.kv.Get(key) == nil {
+			faults = append(faults, fmt.Errorf("index record %.160q is missing", key))
+			break
+		}
 	}
 	if t.def.Verify != nil {
 		faults = append(faults, t.def.Verify(r, at, v))
@@ -160,7 +163,7 @@ func (t *typedTable[T]) nextCandidateKey(key []byte) []byte {
 // for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
 	checks := []func(_, _ []byte) (bool, error){checkGCStateRecord, checkTombstoneRecord, checkAcceptorRecord,
-		checkFlagRecord}
+		checkFlagRecord, checkIndexRecord}
 	for _, check := range checks {
 		if known, err = check(key, value); known {
 			return known, err

@@ -30,6 +30,9 @@ type TableDef[T any] struct {
 	// Stamp returns the newest timestamp that a later change of the row must exceed. It may be nil if there
 	// is no such timestamp, or if Newest, Head or Last returns it.
 	Stamp func(T) hlc.Stamp
+	// Index, if not nil, returns the entries of a row in the table's node-local secondary index, which
+	// Table.ScanIndex reads. No two entries under a partition key may be equal.
+	Index func(sort []byte, v T) [][]byte
 
 	VoteHooks[T]
 	ListHooks[T]

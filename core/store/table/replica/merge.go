@@ -245,15 +245,15 @@ func (t *typedTable[T]) validateWrite(tx *Tx, at Address, old *T, incoming T) er
 var errMissingParts = errors.New("row is missing its parts")
 
 // joinAndStore joins above, the portion of the incoming row that passed checkAge, with the local row. It
-// stores the result, updates the Merkle tree and the tombstone index, and runs the OnMerge hook. in is the
+// stores the result, updates the Merkle tree and the indexes, and runs the OnMerge hook. in is the
 // encoding of above.
 func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, incoming, above T,
 	in []byte) (quorum.WriteAnswer, error) {
 	key := tx.KeyOf(t.def.ID, at.Sort)
 	var was merkle.Digest
-	var entry []byte
+	var indexed [][]byte
 	if old != nil { // computed before Join, which may modify old
-		was, entry = t.digestOfRecord(key, rec), t.tombstoneEntry(key, *old)
+		was, indexed = t.digestOfRecord(key, rec), t.indexKeys(key, *old)
 	}
 	vote := t.castVote(tx, &rec, old, above)
 	joined, row := above, in
@@ -285,7 +285,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 		tx.w.Put(key, stored)
 	}
 	t.merkleTree(tx).UpdateRow(key, was, t.digestOfRecord(key, rec))
-	updateTombstoneIndex(tx.w, entry, t.tombstoneEntry(key, joined))
+	updateIndexes(tx.w, indexed, t.indexKeys(key, joined))
 	if t.def.OnMerge != nil {
 		if err := t.def.OnMerge(tx, at, old, incoming, joined); err != nil {
 			return quorum.WriteAnswer{}, err

@@ -44,6 +44,11 @@ type Table[T any] interface {
 	// HasRowInRange reports whether there is a local row of the partition key in [start, end), readable or not.
 	HasRowInRange(r *Reader, start, end []byte) (found bool)
 
+	// ScanIndex calls f for the partition key's entries in [start, end) of the secondary index, until f returns
+	// false. No entry of a stored row is ever missing. But the entries of an unreadable row are unknown and outlive
+	// it, so the caller must check each entry against its row.
+	ScanIndex(r *Reader, start, end []byte, descending bool, f func(entry []byte) bool)
+
 	// Merge joins v into the local row at sort, inside a transaction. Hooks use it to maintain rows that depend
 	// on other rows.
 	Merge(tx *Tx, sort []byte, v T) error

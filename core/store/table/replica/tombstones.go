@@ -41,26 +41,13 @@ func (t *typedTable[T]) tombstoneEntry(key []byte, v T) []byte {
 	return tombstoneKey(rowkey.Prefix(key), t.def.Newest(v), key)
 }
 
-// updateTombstoneIndex replaces oldEntry with newEntry in the tombstone index. Either may be nil.
-func updateTombstoneIndex(w kv.Writer, oldEntry, newEntry []byte) {
-	if bytes.Equal(oldEntry, newEntry) {
-		return
-	}
-	if oldEntry != nil {
-		w.Delete(oldEntry)
-	}
-	if newEntry != nil {
-		w.Put(newEntry, []byte{})
-	}
-}
-
-// removeRow deletes a stored row, readable or not, and updates the Merkle tree and the tombstone index.
+// removeRow deletes a stored row, readable or not, and updates the Merkle tree and the indexes.
 func (t *typedTable[T]) removeRow(tx *Tx, key, stored []byte) {
 	was := t.digestOf(key, stored)
 	if v, err := t.decodeStored(stored); err != nil {
 		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
 	} else {
-		updateTombstoneIndex(tx.w, t.tombstoneEntry(key, v), nil)
+		updateIndexes(tx.w, t.indexKeys(key, v), nil)
 	}
 	tx.w.Delete(key)
 	t.merkleTree(tx).UpdateRow(key, was, merkle.Digest{})

@@ -68,6 +68,9 @@ func (s corruptionReportingStore) reportUnreadable(err error) error {
 func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value []byte) error {
 	at := t.addressOf(key)
 	was := t.merkleTree(tx).RecountCorruptRow(key, stored)
+	if old, err := t.decodeStored(stored); err == nil { // the row is intact, but one of its parts is lost
+		updateIndexes(tx.w, t.indexKeys(key, old), nil)
+	}
 	var digest merkle.Digest
 	var row *T
 	if value == nil {
@@ -111,7 +114,7 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 		return digest, err
 	}
 	tx.w.Put(key, sealed)
-	updateTombstoneIndex(tx.w, nil, t.tombstoneEntry(key, v))
+	updateIndexes(tx.w, nil, t.indexKeys(key, v))
 	return t.digestOfRecord(key, rec), nil
 }
 
