@@ -1,6 +1,7 @@
 package expiration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,5 +73,5 @@ func (w *Worker) scanRequestedPage(ctx context.Context) (worked bool, err error)
 func (w *Worker) scanPage(ctx context.Context, b *bucket.Bucket, from []byte) (next []byte, err error) {
 	page, err := w.Objects.ExpirePage(ctx, b, w.Env.Wall(), from)
 	w.recordMetrics(page)
-	return page.Next, err
+	return page.Next, cmp.Or(err, w.job.Throttle(ctx, page.Traffic))
 }

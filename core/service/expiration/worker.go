@@ -11,6 +11,7 @@ package expiration
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,6 +36,9 @@ const (
 	pollsPerDay = 24
 	// pagePause is the pause between two pages of a scan.
 	pagePause = 100 * time.Millisecond
+	// defaultSpeed is the default speed limit, in bytes per second of object.ExpirationStats.Traffic. The job waits
+	// only between pages, so that it never acts on rules that it read before a long pause.
+	defaultSpeed = 2 << 20
 )
 
 // Objects is the part of *object.Store that deletes expired objects.
@@ -97,8 +101,10 @@ type scanCursor struct {
 
 // New returns a node's Worker and registers its job.
 func New(c Config) *Worker {
-	return &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{},
+	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "buckets scanned"), done: map[bucket.BucketID]bool{},
 		lock: c.Env.NewLock()}
+	w.job.SetSpeedLimit(defaultSpeed)
+	return w
 }
 
 // Start runs the job in group g.
@@ -151,7 +157,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.job.AddDone(1)
 	}
 	w.recordMetrics(page)
-	return pagePause, w.saveCursor(ctx)
+	return pagePause, cmp.Or(w.saveCursor(ctx), w.job.Throttle(ctx, page.Traffic))
 }
 
 // nextBucket returns the bucket of the next page with its current rules, or nil if the pass is finished.

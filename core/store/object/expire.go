@@ -21,13 +21,8 @@ import (
 
 const (
 	// expirePageRows is the number of rows read per page of a lifecycle scan. A page may read more to finish
-	// the current key or upload.
+	// the current upload.
 	expirePageRows = 1000
-	// expirePageItems is the maximum number of expired items per page. Further versions of the same key wait
-	// for the next pass.
-	expirePageItems = 10_000
-	// expireTasks is the number of items deleted concurrently.
-	expireTasks = 16
 	// previewPages is the number of pages that a replica scans per preview request.
 	previewPages = 100
 )
@@ -42,6 +37,8 @@ type ExpirationStats struct {
 	// Transitions counts the versions that move to another storage class, and TransitionBytes is their size.
 	Transitions     int64 `cbor:"6,keyasint,omitempty"`
 	TransitionBytes int64 `cbor:"7,keyasint,omitempty"`
+	// Traffic is the estimated number of bytes that ExpirePage exchanged with each replica.
+	Traffic int64 `cbor:"-"`
 	// Next is the cursor at which the scan resumes, or nil if the scan is complete.
 	Next []byte `cbor:"5,keyasint,omitempty"`
 }
@@ -57,7 +54,8 @@ type expiredItem struct {
 	size       int64        // bytes freed by the deletion
 	// class, if not empty, is the target of a transition of the version called name, which has size bytes.
 	class   string
-	skipped bool
+	traffic int64 // see estimateTraffic
+	skipped bool  // the item had changed, or the request failed
 }
 
 // lifecycleScan evaluates lifecycle rules on one page of a bucket's local rows: first objects, then multipart
@@ -75,6 +73,7 @@ type lifecycleScan struct {
 const (
 	scanPhaseObjects = iota
 	scanPhaseUploads
+	scanPhaseVersions // among the objects, after a version of a key that did not fit on one page
 )
 
 // HashPrefixOf returns the hash prefix of a bucket, which determines the partition that stores its object
@@ -104,8 +103,11 @@ func (s *Store) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
 		if len(from) == 0 {
 			from = []byte{scanPhaseObjects}
 		}
-		if from[0] == scanPhaseObjects {
+		switch from[0] {
+		case scanPhaseObjects:
 			return w.scanObjects(r, from[1:])
+		case scanPhaseVersions:
+			return w.resumeVersions(r, from[1:])
 		}
 		return w.scanUploads(r, from[1:])
 	})
@@ -114,7 +116,7 @@ func (s *Store) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
 // endPageIfFull reports whether the page must end before the given row, and if so records that row as the next
 // cursor.
 func (w *lifecycleScan) endPageIfFull(kind byte, sort []byte) bool {
-	if w.rows < expirePageRows && len(w.expired) < expirePageItems {
+	if w.rows < w.s.expirePageRows {
 		return false
 	}
 	w.next = append([]byte{kind}, sort...)
@@ -138,7 +140,7 @@ func (w *lifecycleScan) scanObjects(r *replica.Reader, from []byte) error {
 		if o.Winner.isListable() || o.Winner.exists() {
 			failed = w.evaluateObject(r, Key(sort), o.Winner)
 		}
-		return failed == nil
+		return failed == nil && w.next[0] != scanPhaseVersions
 	})
 	return errors.Join(err, failed)
 }
@@ -151,19 +153,12 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 		if newest.State == 0 {
 			newest = v
 		}
-		tags, _ := tagging.Parse(TaggingOf(v.Headers))
-		due := evaluator.Add(lifecycle.Version{Marker: v.State == stateMarker, Size: v.Size, Tags: tags,
-			Modified: modifiedTime(v.Modified, v.Stamp)})
-		if due && len(w.expired) < expirePageItems && v.Lock.checkDelete(w.s.readClocks(), false) == nil {
-			w.expired = append(w.expired, expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size})
-		} else if class := evaluator.TargetClass(); class != "" && w.s.needsTransition(v, class) {
-			w.addTransition(expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size, class: class})
-		}
+		w.evaluateVersion(evaluator, k, v)
 	}
 	first := len(w.expired)
 	if current.Versioning == bucket.Unversioned {
 		add(current)
-	} else if err := w.forEachVersion(r, k, add); err != nil {
+	} else if err := w.forEachVersion(r, nullSortKey(k), add); err != nil {
 		return err
 	}
 	switch evaluator.CurrentAction() {
@@ -171,51 +166,98 @@ func (w *lifecycleScan) evaluateObject(r *replica.Reader, k Key, current version
 		if len(w.expired) > first && w.expired[first].class != "" && w.expired[first].head == newest.head() {
 			w.expired = slices.Delete(w.expired, first, first+1) // expiration takes precedence over a transition
 		}
-		e := expiredItem{key: k, head: current.head()}
+		e := expiredItem{key: k, head: current.head(), traffic: estimateTraffic(current.Size)}
 		if w.b.Versioning == bucket.Unversioned {
 			e.size = current.Size
 		}
 		w.expired = append(w.expired, e)
 	case lifecycle.RemoveMarker:
 		w.expired = append(w.expired, expiredItem{key: k, name: newest.s3VersionID(), head: newest.head(),
-			loneMarker: true})
+			loneMarker: true, traffic: estimateTraffic(0)})
 	}
 	return nil
 }
 
-// addTransition adds a version that is due for a transition, unless the page is full.
-func (w *lifecycleScan) addTransition(e expiredItem) {
-	if len(w.expired) < expirePageItems {
-		w.expired = append(w.expired, e)
-	}
+// forLifecycle returns the properties of the version that lifecycle rules depend on.
+func (v version) forLifecycle() lifecycle.Version {
+	tags, _ := tagging.Parse(TaggingOf(v.Headers))
+	return lifecycle.Version{Marker: v.State == stateMarker, Size: v.Size, Tags: tags,
+		Modified: modifiedTime(v.Modified, v.Stamp)}
 }
 
-// forEachVersion calls f for each version of a key, newest first. The null version is stored first regardless
-// of its age, so it is held back until its turn.
-func (w *lifecycleScan) forEachVersion(r *replica.Reader, k Key, f func(version)) error {
-	var null *version
-	prefix := escapeKey(k)
-	err := w.s.rows.versions.Scan(r, prefix, prefixEnd(prefix), func(_ []byte, o objectRow) bool {
-		w.rows++
-		v := o.Winner
-		if !v.isListable() {
-			return true
+// evaluateVersion adds the next older version of a key to its evaluator, and collects it if it has expired as a
+// noncurrent version or is due for a transition.
+func (w *lifecycleScan) evaluateVersion(evaluator *lifecycle.Evaluator, k Key, v version) {
+	class := ""
+	if !evaluator.Add(v.forLifecycle()) || v.Lock.checkDelete(w.s.readClocks(), false) != nil {
+		if class = evaluator.TargetClass(); class == "" || !w.s.needsTransition(v, class) {
+			return
 		}
-		if v.Versioning != bucket.Versioned {
-			null = &v
-			return true
+	}
+	w.expired = append(w.expired, expiredItem{key: k, name: v.s3VersionID(), head: v.head(), size: v.Size,
+		class: class, traffic: estimateTraffic(v.Size)})
+}
+
+// resumeVersions evaluates the versions of a key that follow the sort key after.
+//
+// The rules depend on the date of the next newer version, and on the number of newer versions up to a small bound.
+// These versions are read again rather than remembered in the cursor, because clients may have deleted them since.
+func (w *lifecycleScan) resumeVersions(r *replica.Reader, after []byte) error {
+	k := objectKeyOf(after)
+	w.next = slices.Concat([]byte{scanPhaseObjects}, []byte(k), []byte{0})
+	var newer []version // oldest first
+	err := w.s.rows.scanLiveVersions(r, after, towardNewer, func(v version) bool {
+		newer = append(newer, v)
+		return len(newer) <= lifecycle.NoncurrentKeptMax
+	})
+	null, _, nullErr := w.s.rows.versions.Get(r, nullSortKey(k))
+	if err := errors.Join(err, nullErr); err != nil {
+		return err
+	}
+	if v := null.Winner; v.isListable() && !v.isListedAfter(after) {
+		i := 0
+		for i < len(newer) && v.newerThan(newer[i]) {
+			i++
 		}
-		if null != nil {
-			if a, b := null.orderKey(), v.orderKey(); bytes.Compare(a[:], b[:]) > 0 {
-				f(*null)
-				null = nil
-			}
+		newer = slices.Insert(newer, i, v)
+	}
+
+	evaluator := w.b.Lifecycle.NewEvaluator(w.s.lifecycleDay, w.now, string(k))
+	for _, v := range slices.Backward(newer) {
+		evaluator.Add(v.forLifecycle())
+	}
+	return w.forEachVersion(r, after, func(v version) { w.evaluateVersion(evaluator, k, v) })
+}
+
+// isListedAfter reports whether the version's age places it after a sort key of its object key.
+func (v version) isListedAfter(sort []byte) bool {
+	return bytes.Compare(v.orderKey().sortKey(objectKeyOf(sort)), sort) > 0
+}
+
+// forEachVersion calls f for the versions of a key that follow the sort key after, newest first, until the page
+// is full. The null version is stored first regardless of its age, so it is held back until its turn.
+func (w *lifecycleScan) forEachVersion(r *replica.Reader, after []byte, f func(version)) error {
+	k := objectKeyOf(after)
+	null, _, err := w.s.rows.versions.Get(r, nullSortKey(k))
+	if err != nil {
+		return err
+	}
+	held := null.Winner.isListable() && null.Winner.isListedAfter(after)
+	seen, full := 0, false
+	err = w.s.rows.scanLiveVersions(r, after, towardOlder, func(v version) bool {
+		if held && null.Winner.newerThan(v) {
+			f(null.Winner)
+			held = false
 		}
 		f(v)
-		return true
+		w.rows++
+		seen++
+		// If the page ended after the first version, a delete marker would appear to be the only one.
+		full = seen > 1 && w.endPageIfFull(scanPhaseVersions, v.sortKey(k))
+		return !full
 	})
-	if null != nil {
-		f(*null)
+	if held && !full {
+		f(null.Winner)
 	}
 	return err
 }
@@ -227,6 +269,7 @@ func (w *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 	var began, last time.Time
 	end := func() {
 		if open != nil && w.b.Lifecycle.ShouldAbortUpload(w.s.lifecycleDay, w.now, string(open.key), began, last) {
+			open.traffic = estimateTraffic(open.size)
 			w.expired = append(w.expired, *open)
 		}
 		open = nil
@@ -288,64 +331,10 @@ func (s *Store) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time,
 	if err != nil {
 		return ExpirationStats{}, err
 	}
-	err = rt.Each(ctx, s.env, "expire", expireTasks, len(page.expired), func(ctx context.Context, i int) error {
-		return s.expireItem(ctx, b, &page.expired[i])
-	})
 	done := ExpirationStats{Next: page.next}
-	if err == nil {
-		done.addItems(page.expired)
-	}
+	done.Traffic, err = s.expireItems(ctx, b, page.expired)
+	done.addItems(page.expired)
 	return done, err
-}
-
-// expireItem deletes or transitions one item, unless it has changed since the rules were evaluated.
-func (s *Store) expireItem(ctx context.Context, b *bucket.Bucket, e *expiredItem) (err error) {
-	timeout := replica.WriteTimeout
-	if e.class != "" { // a transition makes a few requests for each part
-		timeout *= time.Duration(2 + e.size/PartSizeMin/16)
-	}
-	ctx, cancel := s.env.WithTimeout(ctx, timeout)
-	defer cancel()
-	switch {
-	case e.class != "":
-		err = s.transitionVersion(ctx, b, e)
-	case e.upload != nil:
-		err = s.AbortUpload(ctx, b.ID, e.key, *e.upload)
-	case e.name != "":
-		err = s.expireVersion(ctx, b, e)
-	default:
-		err = s.removeIf(ctx, b, RemoveRequest{Key: e.key, Condition: Condition{ETag: "*", expectedHead: e.head},
-			cause: CauseExpiration}).Err
-	}
-	for _, changed := range []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked,
-		ErrNoSuchVersion, ErrDeleteMarker, bucket.ErrClosed} {
-		if errors.Is(err, changed) {
-			e.skipped = true
-			return nil
-		}
-	}
-	return err
-}
-
-// expireVersion permanently deletes an expired version. It first rereads the key's versions at a quorum,
-// because this replica may have missed that the version is current again, or that older versions remain
-// behind a delete marker.
-func (s *Store) expireVersion(ctx context.Context, b *bucket.Bucket, e *expiredItem) error {
-	v, f, err := s.readRowState(ctx, b.ID, e.key, e.name, fetchObjectArgs{})
-	if err != nil {
-		return err
-	}
-	f.Close()
-	q := VersionsQuery{Prefix: string(e.key), ExactKey: true, Max: 2}
-	keyVersions, _, err := s.listVersionsAtLeast(ctx, b.ID, q, q.Max)
-	if err != nil {
-		return err
-	}
-	if v.head() != e.head || len(keyVersions) == 0 || (keyVersions[0].Version == e.name) != e.loneMarker ||
-		e.loneMarker && len(keyVersions) > 1 {
-		return errStateChanged
-	}
-	return s.Remove(ctx, b, []RemoveRequest{{Key: e.key, Version: e.name, cause: CauseExpiration}})[0].Err
 }
 
 type previewRequest struct {

@@ -29,6 +29,10 @@ type RemoveRequest struct {
 	Modified int64
 
 	cause Cause // reported for a conditional deletion or the deletion of a version
+	// The deletion of a version fails with errStateChanged if expectedHead is neither zero nor the head of its row,
+	// or if onlyNoncurrent is set and the key's current version is not newer.
+	expectedHead   replica.Head
+	onlyNoncurrent bool
 }
 
 // RemoveResult is the outcome of one RemoveRequest.
@@ -129,9 +133,19 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
 	edits := make([]*versionEdit, len(removals))
+	lock, currentReads := s.env.NewLock(), map[Key]*rt.Future[version]{}
+	startEdit := func(r RemoveRequest) *versionEdit { // the edits of a key share one read of its object row
+		lock.Lock()
+		defer lock.Unlock()
+		if currentReads[r.Key] == nil {
+			currentReads[r.Key] = s.startCurrentRead(ctx, b, r.Key)
+		}
+		return &versionEdit{bucket: b, key: r.Key, name: r.Version, onlyNoncurrent: r.onlyNoncurrent,
+			currentRead: currentReads[r.Key]}
+	}
 	_ = rt.Each(ctx, s.env, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
 		i := indexes[n]
-		edits[i], results[i] = s.removeVersion(ctx, b, removals[i])
+		edits[i], results[i] = s.removeVersion(ctx, startEdit(removals[i]), removals[i])
 		return nil
 	})
 	var keys []Key
@@ -237,10 +251,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 
 // removeVersion decides the deletion of a version. It returns the edit that the caller must apply, or nil if
 // no version was deleted.
-func (s *Store) removeVersion(ctx context.Context, b bucket.BucketID, r RemoveRequest) (*versionEdit, RemoveResult) {
-	e := s.startVersionEdit(ctx, b, r.Key, r.Version)
+func (s *Store) removeVersion(ctx context.Context, e *versionEdit, r RemoveRequest) (*versionEdit, RemoveResult) {
 	isMarker := false
 	err := s.decideVersionEdit(ctx, e, func(v *version) error {
+		if r.expectedHead != (replica.Head{}) && v.head() != r.expectedHead {
+			return errStateChanged
+		}
 		isMarker = v.State == stateMarker
 		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = stateRemoved, nil, nil, LockState{}, r.Bypass
 		v.Cause = r.cause

@@ -81,8 +81,9 @@ type Store struct {
 	checkRowFits    func(pk []byte) error
 	failedUploads   *rt.Semaphore // failed uploads whose references are being released
 
-	blockSize    int64
-	lifecycleDay lifecycle.DayLength
+	blockSize      int64
+	lifecycleDay   lifecycle.DayLength
+	expirePageRows int
 }
 
 // copiesMax is the number of copies that may stream content through a node concurrently. A copy holds read
@@ -94,7 +95,7 @@ const copiesMax = 8
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
 		copies: limit.NewSemaphore(c.Env, copiesMax).WithReserve(1), blockSize: c.BlockSize,
-		lifecycleDay: c.LifecycleDay}
+		lifecycleDay: c.LifecycleDay, expirePageRows: expirePageRows}
 	s.blockSize = cmp.Or(s.blockSize, block.SizeMax)
 	s.topology, s.endpoint, s.gc = c.Topology, c.Endpoint, c.Tables.GC()
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)

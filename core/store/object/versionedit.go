@@ -25,6 +25,8 @@ type versionEdit struct {
 	name   string
 	// onlyCurrent makes the edit fail with errStateChanged unless the version is the key's current version.
 	onlyCurrent bool
+	// onlyNoncurrent makes it fail likewise unless the current version is newer.
+	onlyNoncurrent bool
 	// onlyID, if not zero, makes an amendment fail with errStateChanged unless the row holds this version. A null
 	// version and an unversioned object can be replaced under the same name.
 	onlyID VersionID
@@ -39,17 +41,22 @@ func (e *versionEdit) appliesTo(v *version) bool { return e.onlyID == VersionID{
 
 // startVersionEdit creates a version edit and starts its read of the object row.
 func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
-	e := &versionEdit{bucket: b, key: k, name: name, currentRead: rt.NewFuture[version](s.env)}
+	return &versionEdit{bucket: b, key: k, name: name, currentRead: s.startCurrentRead(ctx, b, k)}
+}
+
+// startCurrentRead runs readCurrentVersion in the background.
+func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) *rt.Future[version] {
+	read := rt.NewFuture[version](s.env)
 	s.group.Go("read current version", func(context.Context) error {
 		var v version
 		err := rt.Guard(s.env, "read current version", func() (err error) {
 			v, err = s.readCurrentVersion(ctx, b, k)
 			return err
 		})
-		e.currentRead.Set(v, err)
+		read.Set(v, err)
 		return nil
 	})
-	return e
+	return read
 }
 
 // decideVersionEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
@@ -94,6 +101,8 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 	case err != nil:
 		return err
 	case e.onlyCurrent && (!now.exists() || now.rowVersionID() != e.name):
+		return errStateChanged
+	case e.onlyNoncurrent && !(now.isListable() && now.newerThan(found.version)):
 		return errStateChanged
 	case found.Versioning != bucket.Versioned || found.Amended != (replica.Head{}) ||
 		now.head().Compare(found.head()) >= 0:
