@@ -12,32 +12,37 @@ import (
 	"granary/core/store/object"
 )
 
-// versionsMax is the maximum number of source versions read for one key.
-const versionsMax = 100_000
-
-var errTooManyVersions = errors.New("the key has more than 100,000 versions that have not been replicated")
+// sourceVersion is the part of a listed version that replication needs. It is small, because all versions of a key
+// may be in memory at once.
+type sourceVersion struct {
+	Version string
+	ID      object.VersionID
+	Size    int64
+	Marker  bool
+}
 
 // sourceVersionList is the list of a key's versions in the source bucket, newest first. It is read lazily, page
 // by page.
 type sourceVersionList struct {
 	c        *bucketReplicator
 	key      object.Key
-	versions []object.VersionEntry
+	versions []sourceVersion
+	indexes  map[string]int // of the versions, by client-visible ID
 	next     object.VersionsQuery
 	complete bool
 }
 
 // readPage appends the next page of the key's versions, which may be empty.
 func (h *sourceVersionList) readPage(ctx context.Context) error {
-	if len(h.versions) >= versionsMax {
-		return errTooManyVersions
-	}
 	h.next.Prefix, h.next.ExactKey, h.next.Max = string(h.key), true, object.PageMax
 	page, err := h.c.w.Objects.ListVersions(ctx, h.c.id, h.next)
 	if err != nil {
 		return err
 	}
-	h.versions = append(h.versions, page.Versions...)
+	for _, v := range page.Versions {
+		h.indexes[v.Version] = len(h.versions)
+		h.versions = append(h.versions, sourceVersion{v.Version, v.ID, v.Size, v.Marker})
+	}
 	h.complete = !page.Truncated
 	h.next.KeyMarker, h.next.VersionMarker = page.NextKey, page.NextVersion
 	return nil
@@ -56,13 +61,14 @@ func (h *sourceVersionList) readAll(ctx context.Context) error {
 // findVersion returns the index, at or after from, of the version whose sourceVersionID is sourceID, or -1 if
 // there is none.
 func (h *sourceVersionList) findVersion(ctx context.Context, sourceID string, from int) (int, error) {
+	name, _, _ := strings.Cut(sourceID, ".")
 	for {
-		for i := from; i < len(h.versions); i++ {
+		if i, ok := h.indexes[name]; ok && i >= from {
 			if v := h.versions[i]; !v.Marker && sourceVersionID(v.Version, v.ID) == sourceID {
 				return i, nil
 			}
 		}
-		if from = len(h.versions); h.complete {
+		if h.complete {
 			return -1, nil
 		}
 		if err := h.readPage(ctx); err != nil {
@@ -99,7 +105,7 @@ type versionReconciler struct {
 	// anonymous holds the destination's anonymous versions since the latest match, newest first.
 	anonymous []remoteVersion
 	// missing holds the source versions that are newer than all that the destination has, newest first.
-	missing []object.VersionEntry
+	missing []sourceVersion
 	// refused is the first change of an existing version that the destination has refused. It does not keep newer
 	// versions from being replicated.
 	refused error
@@ -109,7 +115,7 @@ type versionReconciler struct {
 // changes to the versions that the destination already has.
 func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
 	s := &versionReconciler{c: c, dest: dest, key: dest.target.Prefix + string(it.key),
-		source: &sourceVersionList{c: c, key: it.key}, changed: map[string]bool{}, last: -1}
+		source: &sourceVersionList{c: c, key: it.key, indexes: map[string]int{}}, changed: map[string]bool{}, last: -1}
 	for _, change := range it.changes {
 		if change.Kind == object.BackfillKey {
 			s.fullScan = true
@@ -235,7 +241,7 @@ func (s *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 // findCounterpart returns the index of the oldest candidate that an anonymous destination version equals, or -1,
 // and its metadata unless it is a delete marker. With adjacent, it does not skip a candidate that the destination
 // should have, because that one would then never be replicated.
-func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion, candidates []object.VersionEntry,
+func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion, candidates []sourceVersion,
 	adjacent bool) (int, *object.Info, error) {
 	for i, c := range slices.Backward(candidates) {
 		switch {
@@ -305,14 +311,14 @@ func replicatedFrom(info *object.Info) string {
 }
 
 // replicateVersion replicates one version or delete marker.
-func (s *versionReconciler) replicateVersion(ctx context.Context, v object.VersionEntry) error {
+func (s *versionReconciler) replicateVersion(ctx context.Context, v sourceVersion) error {
 	if v.Marker {
 		if !s.dest.target.Deletions {
 			return nil
 		}
 		return s.dest.Delete(ctx, s.key, "")
 	}
-	o, err := s.c.w.Objects.Get(ctx, s.c.id, v.Key, object.GetOptions{Version: v.Version})
+	o, err := s.c.w.Objects.Get(ctx, s.c.id, s.source.key, object.GetOptions{Version: v.Version})
 	if isVersionGone(err) {
 		return nil // a later change reports the deletion
 	} else if err != nil {
