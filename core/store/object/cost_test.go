@@ -3,12 +3,16 @@ package object
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"granary/core/lib/kv"
-	"granary/core/rt"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
 )
 
 // storeCost is the work of the metadata stores of a cluster.
@@ -71,14 +75,6 @@ func (c *testCluster) measure(f func()) storeCost {
 	return c.cost
 }
 
-// each calls f concurrently for the numbers below count.
-func (n *testNode) each(count int, f func(ctx context.Context, s *Store, i int) error) {
-	n.c.T.Helper()
-	n.must(func(ctx context.Context, s *Store) error {
-		return rt.Each(ctx, n.Env, "test", 64, count, func(ctx context.Context, i int) error { return f(ctx, s, i) })
-	})
-}
-
 // removeAll deletes objects or versions in one call.
 func (n *testNode) removeAll(all []RemoveRequest) {
 	n.c.T.Helper()
@@ -116,4 +112,80 @@ func TestDeletionDoesNotCopyContent(t *testing.T) {
 	check("current version", true, func() { a.removes("k", newer) })
 	check("null version", true, func() { a.removes("5", NullVersion) })
 	check("delete marker", true, func() { a.removes("6", "") })
+}
+
+// phaseCost is the number of records that one phase of a test has read.
+type phaseCost struct {
+	name  string
+	reads int
+}
+
+// measureVersions takes a key with n multipart versions through everything that happens to versions.
+func measureVersions(t *testing.T, n int) (costs []phaseCost) {
+	c := newClusterOf(t, 1, 0, flat(), quick())
+	c.setVersioning(bucket.Versioned)
+	a, k := c.nodes[0], Key(strings.Repeat("long key ", 12))
+	phase := func(name string, f func()) { costs = append(costs, phaseCost{name, c.measure(f).reads}) }
+	var names []string
+	phase("upload", func() {
+		for i := range n {
+			u := c.upload(k)
+			parts := u.parts([]byte(fmt.Sprint(i)), []byte(fmt.Sprint("unused ", i)))
+			a.must(func(ctx context.Context, s *Store) error {
+				info, err := u.complete(ctx, s, parts[0])
+				names = append(names, info.VersionName)
+				return err
+			})
+		}
+	})
+	phase("look up owners", func() {
+		a.must(func(ctx context.Context, s *Store) error {
+			refs, _, err := s.blocks.Local.Index.ListReferences(nil, 2*n)
+			for _, ref := range refs {
+				s.FindUnusedOwners(ctx, []block.Ref{ref.Ref})
+			}
+			return err
+		})
+	})
+	phase("collect uploads", c.purge)
+	phase("list", func() { a.versions(VersionsQuery{Max: 2}) })
+	phase("collect after a repair", func() {
+		a.update(func(open func([]byte) *replica.Tx) error {
+			return a.store.rows.markKeyContentAsGarbage(open(pkOf(testBucket)), []byte(k))
+		})
+		c.purge()
+	})
+	phase("delete the newest", func() {
+		for _, name := range slices.Backward(names[n/2:]) {
+			a.removes(k, name)
+		}
+	})
+	phase("write and delete", func() {
+		for range n / 2 {
+			a.removes(k, a.writes(k, "text"))
+		}
+	})
+	phase("collect versions", c.purge)
+	phase("expire", func() { a.expireFrom(lifecycle.Rule{NoncurrentDays: 1}, nil) })
+	a.wants(k, []byte(fmt.Sprint(n/2-1)))
+
+	a.removes(k, names[n/2-1])
+	c.purge()
+	index := []byte("\x01table/index/")
+	if left := kv.Keys(a.kv.Reader(), index, kv.PrefixEnd(index)); len(left) > 0 {
+		t.Errorf("index records outlive their rows: %q", left)
+	}
+	return costs
+}
+
+// The cost per version does not grow with the number of versions of a key.
+func TestCostIsLinearInVersions(t *testing.T) {
+	const few, factor = 16, 6
+	small, large := measureVersions(t, few), measureVersions(t, few*factor)
+	for i, phase := range small {
+		t.Logf("%s: %d reads, then %d", phase.name, phase.reads, large[i].reads)
+		if large[i].reads > phase.reads*factor*13/10 {
+			t.Errorf("%s: the reads grow faster than the versions", phase.name)
+		}
+	}
 }

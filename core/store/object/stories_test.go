@@ -71,6 +71,12 @@ var stories = []story{
 	{"version replaced before it was learned", "versions: a decided version is not stored",
 		versionOverwritten},
 	{"two deletions of versions", "versions: a change ignores the current version", versionsDeleted},
+	{"release without a quorum", "reclaim: a failed release is forgotten", releaseInterrupted},
+	{"orphan scan without a replica", "reclaim: an offline replica has no say", orphanScanWithoutReplica},
+	{"expiry of a restored version", "lifecycle: a version that is current again expires", expiryMissedDeletion},
+	{"expiry of a tagged version", "lifecycle: a changed version expires", expiryMissedTags},
+	{"expiry of a marker", "lifecycle: a marker is taken to be alone", expiryMissedVersion},
+	{"successor at a stale replica", "versions: one replica names the successor", successorAtStaleReplica},
 }
 
 // TestStories runs every story against both the correct code and its mutants.

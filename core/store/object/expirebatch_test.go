@@ -1,0 +1,165 @@
+package object
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/s3/lifecycle"
+	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
+)
+
+// expirePage applies a rule to one page of the versioned test bucket, two days from now.
+func (n *testNode) expirePage(rule lifecycle.Rule, from []byte) (page ExpirationStats) {
+	n.c.T.Helper()
+	b := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned, Lifecycle: lifecycle.Rules{rule}}
+	n.must(func(ctx context.Context, s *Store) (err error) {
+		page, err = s.ExpirePage(ctx, b, n.Env.Wall().Add(48*time.Hour), from)
+		return err
+	})
+	return page
+}
+
+// expireFrom is like expirePage, but continues to the end of the bucket.
+func (n *testNode) expireFrom(rule lifecycle.Rule, from []byte) {
+	n.c.T.Helper()
+	for more := true; more; more = from != nil {
+		from = n.expirePage(rule, from).Next
+	}
+}
+
+// A window of versions expires in three round trips, whether they belong to one key or to many.
+func TestExpirationRate(t *testing.T) {
+	const half = expireWindowBytes / expireTrafficMin / 2
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	a.writes("hot", "text")
+	for i := range half {
+		for _, k := range []string{"hot", fmt.Sprint(i), fmt.Sprint(i)} {
+			a.writes(Key(k), "text")
+		}
+	}
+	began := a.Env.Now()
+	page := a.expirePage(lifecycle.Rule{NoncurrentDays: 1}, nil)
+	if took := a.Env.Now() - began; page.Versions != 2*half || page.Traffic != expireWindowBytes || took > 4*roundTrip {
+		t.Errorf("%+v took %v", page, took)
+	}
+}
+
+// One pass expires exactly the due versions of a key, wherever its pages end and its null version lies.
+func TestExpirationAcrossPages(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	a := c.nodes[0]
+	a.store.expirePageRows = 1
+	var want []string
+	for null := 1; null <= 7; null++ {
+		for size := 1; size <= 7; size++ {
+			if size == null {
+				c.setVersioning(bucket.Suspended)
+			} else {
+				c.setVersioning(bucket.Versioned)
+			}
+			a.writes(Key(fmt.Sprint(null)), strings.Repeat("x", size))
+		}
+		want = append(want, fmt.Sprintf("%d:7* %[1]d:6 %[1]d:5 %[1]d:4", null))
+	}
+	c.setVersioning(bucket.Versioned)
+	a.expireFrom(lifecycle.Rule{NoncurrentDays: 1, NoncurrentKept: 3}, nil)
+	got := strings.ReplaceAll(a.versions(VersionsQuery{Max: PageMax}), "0", "") // which marks a null version
+	if got != strings.Join(want, " ") {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// Versions that are deleted between two pages do not count toward those that a rule retains.
+func TestExpirationRecountsNewerVersions(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a, newest := c.nodes[0], ""
+	a.store.expirePageRows = 1
+	for size := 1; size <= 5; size++ {
+		newest = a.writes("k", strings.Repeat("x", size))
+	}
+	rule := lifecycle.Rule{NoncurrentDays: 1, NoncurrentKept: 2}
+	next := a.expirePage(rule, nil).Next
+	a.removes("k", newest)
+	a.expireFrom(rule, next)
+	a.lists("k:4* k:3 k:2")
+}
+
+// miss runs f while the last node is down, and returns that node.
+func (c *testCluster) miss(f func()) *testNode {
+	last := c.nodes[2]
+	c.Run(time.Second)
+	last.crash()
+	f()
+	c.Run(2 * replica.WriteTimeout)
+	last.boot()
+	c.Run(10 * time.Second)
+	return last
+}
+
+func (n *testNode) checkVersions(want string) error {
+	if got := n.versions(VersionsQuery{Max: PageMax}); got != want {
+		return fmt.Errorf("the versions are %q, want %q", got, want)
+	}
+	return nil
+}
+
+// expiryMissedDeletion: the node that applies the rules has missed that a version is current again.
+func expiryMissedDeletion(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	a.writes("k", "1")
+	a.writes("k", "22")
+	newest := a.writes("k", "333")
+	c.miss(func() { a.removes("k", newest) }).expireFrom(lifecycle.Rule{NoncurrentDays: 1}, nil)
+	return a.checkVersions("k:2*")
+}
+
+// expiryMissedTags: it has missed a change of the tags, on which rules can depend.
+func expiryMissedTags(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	old := a.writes("k", "1")
+	a.writes("k", "22")
+	c.miss(func() {
+		a.must(func(ctx context.Context, s *Store) error { return setTags(ctx, s, "k", old, "keep=yes") })
+	}).expireFrom(lifecycle.Rule{NoncurrentDays: 1}, nil)
+	return a.checkVersions("k:2* k:1")
+}
+
+// expiryMissedVersion: it has a delete marker, but has missed the version that the marker hides.
+func expiryMissedVersion(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	last := c.miss(func() { a.writes("k", "1") })
+	last.removes("k", "")
+	last.expireFrom(lifecycle.Rule{Markers: true}, nil)
+	return a.checkVersions("k:marker* k:1")
+}
+
+// successorAtStaleReplica: a node deletes the current version. It has missed the write of the successor, and the
+// deletion of more versions than it could rule out one by one.
+func successorAtStaleReplica(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	a.writes("k", "oldest")
+	last := c.miss(func() { a.writes("k", "successor") })
+	var deleted []RemoveRequest
+	for range 20 {
+		deleted = append(deleted, RemoveRequest{Key: "k", Version: last.writes("k", "deleted")})
+	}
+	newest := last.writes("k", "newest")
+	c.miss(func() { a.removeAll(deleted) })
+	began := last.Env.Now()
+	last.removes("k", newest)
+	if took := last.Env.Now() - began; took > 20*roundTrip {
+		return fmt.Errorf("the deletion took %v", took)
+	}
+	return a.reads("k", []byte("successor"))
+}
