@@ -13,6 +13,8 @@ type KillPlan struct {
 	Node int
 	// Point is the failpoint at which the node kills itself. The zero Point means an immediate SIGKILL.
 	Point Failpoint
+	// MustReach makes it an error if the running node does not reach Point.
+	MustReach bool
 	// AtStart kills the node with SIGKILL and arms Point for its next startup.
 	AtStart bool
 	// DownFor is how long the node stays down. UpFor is how long Load.KillAndRestart waits after the restart.
@@ -47,8 +49,10 @@ func (l *Load) KillAndRestart(ctx context.Context, k KillPlan) (KillResult, erro
 		if err := k.Point.arm(n, true); err != nil {
 			return d, err
 		}
-		if n.WaitExit(ctx, failpointTimeout) {
+		if n.WaitExit(ctx, failpointTimeout) || k.MustReach && n.WaitExit(ctx, time.Minute) {
 			d.Cause = k.Point.String()
+		} else if k.MustReach {
+			return d, fmt.Errorf("%s did not reach the failpoint %s", n.Name, k.Point)
 		}
 	}
 	if err := n.Kill(ctx); err != nil {

@@ -32,8 +32,20 @@ var Failpoints = []Failpoint{
 	{"diskfs", "rename-before", 20}, {"diskfs", "rename-after", 20},
 	{"diskfs", "folder-before", 20}, {"diskfs", "folder-after", 20},
 	{"daemon", "snapshot-written", 1}, {"daemon", "snapshot-synced", 1}, {"daemon", "snapshot-renamed", 1},
+	{"daemon", "snapshot-linked", 1}, {"daemon", "snapshot-unlisted", 1},
 	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
 }
+
+// compactionFailpoints lists the failpoints of value files and of both compactions of the metadata store.
+var compactionFailpoints = []Failpoint{
+	{"bolt", "merge-committed", 1}, {"bolt", "tree-renamed", 1}, {"bolt", "values-remove", 1},
+	{"bolt", "tree-synced", 1}, {"bolt", "merge-copied", 1}, {"bolt", "tree-copied", 1},
+	{"bolt", "values-synced", 1}, {"bolt", "values-written", 1},
+}
+
+// forceCompaction is the environment variable that makes a binary with failpoints rewrite all of its metadata in
+// every compaction. The stores of the tests would otherwise be too small to need one.
+const forceCompaction = `GO_FAILPOINTS=bolt/force-compaction=return("yes")`
 
 // StartupFailpoints lists the failpoints that a node reaches during startup.
 var StartupFailpoints = []Failpoint{

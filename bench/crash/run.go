@@ -39,6 +39,9 @@ type KillStats struct {
 // disk usage and the size of the history.
 const killsPerRound = 25
 
+// One in compactionKillEvery kills is at a failpoint of compaction. These are taken in turn.
+const compactionKillEvery = 4
+
 // The timing of client operations, kills and restarts.
 const (
 	operationPause = 20 * time.Millisecond
@@ -54,7 +57,7 @@ const (
 // The directory of the failing cluster is kept.
 func RunKillRounds(ctx context.Context, o Options) (KillStats, error) {
 	sums := KillStats{KillsByCause: map[string]int{}}
-	env := []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s"}
+	env := []string{"GRANARY_METADATA_SNAPSHOT_EVERY=2s", forceCompaction}
 	if o.coded {
 		env = append(env, shortTrimDelay)
 	}
@@ -95,7 +98,12 @@ func (o Options) runRound(ctx context.Context, c *cluster.Cluster, r *rand.Rand,
 	stop := l.Start(ctx)
 	defer stop()
 	for range kills {
-		d, err := l.KillAndRestart(ctx, randomKill(r, points))
+		k := randomKill(r, points)
+		if points && sums.Kills%compactionKillEvery == 0 {
+			k.Point = compactionFailpoints[sums.Kills/compactionKillEvery%len(compactionFailpoints)]
+			k.AtStart, k.MustReach = false, true
+		}
+		d, err := l.KillAndRestart(ctx, k)
 		if err != nil {
 			return err
 		}

@@ -54,6 +54,8 @@ type CheckReport struct {
 	Faulty  int64    // total number of faults
 	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
 	RowsMissing bool `json:"-"`
+	// LocalStateDamaged is set if a record other than a row is faulty. Other nodes cannot repair it.
+	LocalStateDamaged bool `json:"-"`
 }
 
 // TableRowCount is the number of rows in a table.
@@ -87,6 +89,7 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	report := &CheckReport{}
 	rows := registerTables()
 	s.checkRecords(report)
+	report.LocalStateDamaged = report.Faulty > 0
 	for id, n := range replica.Check(s.KV, &rows.registry, report.AddFault) {
 		if n > 0 {
 			report.Rows = append(report.Rows, TableRowCount{rows.registry.TableName(replica.TableID(id)), n})
@@ -108,11 +111,8 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 
 // checkRecords validates all records other than table rows, using each package's record checker.
 func (s OfflineChecker) checkRecords(report *CheckReport) {
-	s.KV.Ascend(nil, nil, func(key, value []byte) bool {
-		report.Records++
-		if key[0] >= rowkey.First {
-			return true
-		}
+	s.KV.AscendKeys(nil, nil, func([]byte) bool { report.Records++; return true })
+	s.KV.Ascend(nil, []byte{rowkey.First}, func(key, value []byte) bool {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"granary/core/lib/kv"
+	"granary/core/store/table/rowkey"
 	"granary/prod/internal/encryption"
 )
 
@@ -228,6 +229,44 @@ func BenchmarkLookup(b *testing.B) {
 				}
 			}
 			b.ReportMetric((used(b).cpuMicros-before.cpuMicros)*1000/float64(b.N), "cpu-ns/op")
+		})
+	}
+}
+
+// BenchmarkLargeValues compares the two places for values of 16 KiB. It writes each together with a small row at a
+// random key, like a small object, and then reads and deletes them all.
+func BenchmarkLargeValues(b *testing.B) {
+	for name, threshold := range map[string]int{"tree": kv.ValueMax, "files": DefaultOptions().LargeValueBytes} {
+		b.Run(name, func(b *testing.B) {
+			opts := DefaultOptions()
+			opts.LargeValueBytes = threshold
+			s, _ := open(b, filepath.Join(b.TempDir(), "kv"), opts)
+			key := func(table byte, n int) []byte { return append([]byte{rowkey.First, table}, randomKey(n)...) }
+			measure := func(op string, batch int, f func(w kv.Writer, n int)) {
+				before := used(b)
+				for n := 0; n < b.N; {
+					err := s.Update(b.Context(), func(w kv.Writer) error {
+						for end := min(n+batch, b.N); n < end; n++ {
+							f(w, n)
+						}
+						return nil
+					})
+					if err != nil {
+						b.Fatal(err)
+					}
+				}
+				if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
+					b.Fatal(err)
+				}
+				after := used(b)
+				b.ReportMetric((after.cpuMicros-before.cpuMicros)/float64(b.N), "cpu-µs/"+op)
+				b.ReportMetric((after.written-before.written)/float64(b.N), "B-written/"+op)
+				b.ReportMetric(float64(s.Stats().SizeBytes)/1e6, "MB-after-"+op)
+			}
+			value := make([]byte, 16<<10)
+			measure("put", 8, func(w kv.Writer, n int) { w.Put(key(0, n), value[:150]); w.Put(key(1, n), value) })
+			measure("get", 4, func(w kv.Writer, n int) { copy(value, w.Get(key(1, n*7919%b.N))) })
+			measure("delete", 1000, func(w kv.Writer, n int) { w.Put(key(0, n), value[:50]); w.Delete(key(1, n)) })
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -20,6 +21,7 @@ import (
 	"granary/core/lib/kv/group"
 	"granary/core/lib/kv/keysum"
 	"granary/core/rt"
+	"granary/core/store/table/rowkey"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/wal"
@@ -36,6 +38,16 @@ type Options struct {
 	// CheckpointBytes is the size of the in-memory writes that triggers a checkpoint into the bbolt file. The
 	// same amount can accumulate again during the checkpoint. Larger values reduce write amplification.
 	CheckpointBytes int64
+	// FirstRowKey is the lowest key of a row, which is a record that can be repaired from other nodes. The
+	// values of lower keys always stay in the bbolt file, so that a node survives the loss of any value file.
+	FirstRowKey []byte
+	// LargeValueBytes is the size from which the value of a row is stored in a value file.
+	LargeValueBytes int
+	// FreeSpace, if not nil, returns the free space of the disk outside its reserve, and the part of the reserve
+	// that compaction may use temporarily, in bytes. It must not call the store.
+	FreeSpace func() (spare, borrowable int64)
+	// IsBookkeeping, if not nil, selects the keys whose changes do not advance Store.Revision.
+	IsBookkeeping func(key []byte) bool
 	// VerifyBytes is the file size up to which Open verifies all keys and pages. A larger file is verified
 	// only after a transaction has detected corruption in it.
 	VerifyBytes int64
@@ -52,12 +64,15 @@ type Options struct {
 // DefaultOptions returns the options for production use.
 func DefaultOptions() Options {
 	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 6 << 20, VerifyBytes: 64 << 20,
-		LockTimeout: time.Second}
+		FirstRowKey: []byte{rowkey.First}, LargeValueBytes: 2 << 10, LockTimeout: time.Second}
 }
 
 // mmapBytes is the minimum address space reserved for the file; a large file gets four times its size. The
 // reservation uses no memory. Small ARM machines have only 512 GiB of address space.
 const mmapBytes = 128 << 30
+
+// growthBytes is the step by which the bbolt file grows.
+const growthBytes = 4 << 20
 
 // Validate reports all invalid options at once.
 func (o Options) Validate() error {
@@ -68,7 +83,17 @@ func (o Options) Validate() error {
 	if o.CheckpointBytes <= 0 {
 		errs = append(errs, fmt.Errorf("bolt: CheckpointBytes %d, want more than 0", o.CheckpointBytes))
 	}
+	if o.LargeValueBytes <= 0 {
+		errs = append(errs, fmt.Errorf("bolt: LargeValueBytes %d, want more than 0", o.LargeValueBytes))
+	}
 	return errors.Join(errs...)
+}
+
+func (o Options) freeSpace() (spare, borrowable int64) {
+	if o.FreeSpace == nil {
+		return math.MaxInt64, 0
+	}
+	return o.FreeSpace()
 }
 
 // valueKey returns the key that encrypts values, or nil if encryption is disabled.
@@ -82,21 +107,25 @@ func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
 	if bucket := tx.Bucket(bucketName); bucket != nil {
 		return bucket, nil
 	}
-	if tx.Bucket([]byte("kv")) != nil {
-		return nil, errors.New("the file has an older format without key checksums")
-	}
 	return nil, newDamageError("the bucket is missing")
 }
 
-// Store implements kv.Store with a bbolt file and a write-ahead log. Committed writes stay in the log and in
-// memory until a checkpoint moves them into the file.
+// Store implements kv.Store with a bbolt file (the tree), value files and a write-ahead log. Committed writes stay
+// in the log and in memory until a checkpoint moves them into the other files.
+//
+// The mutexes are declared in the order in which they are acquired.
 type Store struct {
 	env     rt.Env
 	opts    Options
+	path    string
 	key     *encryption.Key // encrypts values; nil if encryption is disabled
-	db      *bbolt.DB
+	values  *valueFileCache
 	commits *group.Committer
 	views   viewManager
+
+	compactMu     sync.Mutex      // held during Compact; guards the fields below
+	unmovable     map[fileID]bool // damaged value files, which compaction does not try again
+	postponements int             // consecutive calls of Compact that found a mass deletion in progress
 
 	commitMu       sync.Mutex // held during a commit and to start a checkpoint; guards the fields below
 	log            *wal.Log
@@ -105,24 +134,37 @@ type Store struct {
 	closed         bool
 	oldestWrite    time.Duration // lower bound on the time of the writes since the last checkpoint
 
-	batchSize int // maximum number of writes in the next checkpoint transaction
+	treeMu         sync.Mutex // held during a checkpoint or a step of compaction; guards the fields below
+	db             *bbolt.DB
+	treeErr        error       // set if a change of the tree failed, which may have left it incomplete
+	applied        logPosition // the position that the tree records
+	usage          usageTable
+	copy           *treeCopy // nil unless the tree is being compacted
+	batchSize      int       // maximum number of writes in the next checkpoint transaction
+	peakDirtyBytes int64     // most page bytes written by one checkpoint since the last Compact
+	peakLiveBytes  int64     // highest liveValueBytes since the last Compact
 
-	size, free, logged atomic.Int64 // size of the file and of its free pages at the last checkpoint, in bytes;
-	// logged is the number of bytes appended to the write-ahead log since then
+	// Sizes after the last change of the tree.
+	treeBytes, freePageBytes, valueBytes, liveValueBytes atomic.Int64
+
+	logged       atomic.Int64 // bytes appended to the log since the last checkpoint began
+	rowsLogged   atomic.Bool  // whether they include a row
+	revision     atomic.Uint64
+	removedFiles atomic.Uint64
 }
 
 // Open opens the store in the file at path and its write-ahead log. It creates missing files.
 //
 // Errors: ErrDamaged if a file is corrupt, or a lock timeout if another process has the store open.
 //
-// Cost: a few syncs, plus verification (see Options.VerifyBytes). After a crash, Open also replays the last
-// minute of writes, at most 12 MiB.
+// Cost: a few syncs, plus verification (see Options.VerifyBytes). After a crash, Open also replays at most
+// 12 MiB of writes, and reads the bbolt file once if more than 32 MiB of it were free.
 func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
 	s := &Store{env: env, opts: opts, key: opts.valueKey(), checkpointTask: rt.NewGroup(env, env.Background()),
-		batchSize: batchInitial}
+		path: path, values: newValueFileCache(path), unmovable: map[fileID]bool{}, batchSize: batchInitial}
 	if err := s.openFile(path); err != nil {
 		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
@@ -136,47 +178,75 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 }
 
 func (s *Store) openFile(path string) (err error) {
+	_, err = os.Stat(path + markerSuffix)
+	marked := err == nil
 	size, err := fileSize(path)
+	if err == nil && size > 0 {
+		err = s.restoreFreelist()
+	}
 	if err == nil {
-		err = s.verifyFile(path, size)
+		err = s.verifyFile(path, size, marked)
 	}
 	if err != nil {
 		return err
 	}
-	mapped := max(mmapBytes, 4*size)
 	defer func() {
 		if v := recover(); v != nil {
 			err = newDamageError(v)
 		}
 	}()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
-		Timeout:         s.opts.LockTimeout,
-		NoSync:          !s.opts.Fsync,
-		FreelistType:    bbolt.FreelistMapType,
-		InitialMmapSize: int(mapped),
-		MaxSize:         int(mapped), // remapping would wait forever for the read transaction that viewManager holds
-	})
-	if err != nil {
+	if s.db, err = s.openBolt(path, size); err != nil {
 		return explainOpenError(err)
 	}
-	s.db = db
-	if err = s.ensureRecordsBucket(path); err == nil {
+
+	// Leftovers are removed before the replay, which may need their space.
+	if err = os.RemoveAll(path + compactSuffix); err == nil {
+		err = s.ensureRecordsBucket()
+	}
+	if err == nil && s.opts.Fsync {
+		err = durable.SyncDir(filepath.Dir(path)) // the file may be new, or just renamed by a killed process
+	}
+	if err == nil {
+		err = s.loadUsage(marked)
+	}
+	if err == nil {
+		err = s.removeUnreferencedFiles()
+	}
+	if err == nil {
+		s.updateSizes()
 		err = (*commitEngine)(s).replayLog(path)
 	}
 	if err == nil {
-		err = s.views.init(db)
+		err = s.views.init(s.db)
 	}
 	if err != nil {
 		return errors.Join(err, s.closeFiles())
 	}
 	s.updateSizes()
+	s.runCleanups()
 	return nil
 }
 
-// ensureRecordsBucket initializes a new file: it creates the records bucket and syncs the directory. For an existing
-// store, it only checks that the bucket is present.
-func (s *Store) ensureRecordsBucket(path string) error {
+// openBolt opens a bbolt file for writing, with a memory map that suits the given size.
+func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
+	mapped := int(max(mmapBytes, 4*size))
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+		Timeout:         s.opts.LockTimeout,
+		NoSync:          !s.opts.Fsync,
+		FreelistType:    bbolt.FreelistMapType,
+		InitialMmapSize: mapped,
+		MaxSize:         mapped, // remapping would wait forever for the read transaction that viewManager holds
+	})
+	if err == nil {
+		db.AllocSize = growthBytes
+	}
+	return db, err
+}
+
+// ensureRecordsBucket creates the records bucket in a new file. For an existing store, it only checks
+// that the bucket is present.
+func (s *Store) ensureRecordsBucket() error {
 	fresh := false
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		first, _ := tx.Cursor().First()
@@ -189,14 +259,13 @@ func (s *Store) ensureRecordsBucket(path string) error {
 	if err != nil || !fresh {
 		return err
 	}
-	err = s.db.Update(func(tx *bbolt.Tx) error {
+	if err := s.setAsideValueFiles(); err != nil {
+		return err
+	}
+	return s.db.Update(func(tx *bbolt.Tx) error {
 		_, err := tx.CreateBucket(bucketName)
 		return err
 	})
-	if err != nil || !s.opts.Fsync {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(path))
 }
 
 // explainOpenError adds error kinds and explanations to the errors of bbolt.Open.
@@ -240,30 +309,54 @@ func (s *Store) Update(ctx context.Context, f func(kv.Writer) error) error {
 // Stats implements kv.Store.
 func (s *Store) Stats() kv.Stats {
 	stats := s.commits.Stats()
-	stats.SizeBytes, stats.FreeBytes = s.size.Load()+s.logged.Load(), s.free.Load()
+	tree, values := s.FileBytes()
+	stats.SizeBytes = tree + values + s.logged.Load()
+	stats.FreeBytes = s.FreePageBytes() + max(0, values-s.liveValueBytes.Load())
 	return stats
 }
 
-// WriteSnapshot writes a consistent copy of the store, as a single file that Open can read. Commits and views
-// continue meanwhile, and the store's file grows because pages replaced by checkpoints cannot be reused. If
-// begin is not nil, it is first called with the size of the copy, and can abort the snapshot by returning an
-// error.
-func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64) error) error {
+// FileBytes returns the sizes of the bbolt file and of all value files.
+func (s *Store) FileBytes() (tree, values int64) { return s.treeBytes.Load(), s.valueBytes.Load() }
+
+// FreePageBytes returns the part of kv.Stats.FreeBytes that can be reused without a compaction.
+func (s *Store) FreePageBytes() int64 { return s.freePageBytes.Load() }
+
+// Revision returns a number that increases when a new snapshot becomes useful: after a commit that is not mere
+// bookkeeping, and after a compaction, whose gain older snapshots withhold. It restarts at every Open.
+func (s *Store) Revision() uint64 { return s.revision.Load() }
+
+// RemovedValueFiles returns the number of value files removed since Open.
+func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }
+
+// WriteSnapshot writes a consistent copy of the bbolt file. Commits and views continue meanwhile, and the store's
+// file grows because pages replaced by checkpoints cannot be reused.
+//
+// It first calls begin with the size of the copy and the paths of the value files that the copy references. begin
+// must link or copy these into the copy's own directory (see ValueDirSuffix), or abort by returning an error.
+func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []string) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
 	}
 	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
 		return err
 	}
-	snap, _, err := s.views.acquire()
+	var files []string
+	var snap *sharedReadTx
+	s.treeMu.Lock() // the usage table must match the view
+	for id := range s.usage {
+		files = append(files, id.pathIn(s.values.dir))
+	}
+	err := s.treeErr
+	if err == nil {
+		snap, _, err = s.views.acquire()
+	}
+	s.treeMu.Unlock()
 	if err != nil {
 		return err
 	}
 	defer s.views.release(snap)
-	if begin != nil {
-		if err := begin(snap.tx.Size()); err != nil {
-			return err
-		}
+	if err := begin(snap.tx.Size(), files); err != nil {
+		return err
 	}
 	if _, err := snap.tx.WriteTo(w); err != nil {
 		return fmt.Errorf("kv: snapshot: %w", err)
@@ -271,9 +364,11 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64) error) error 
 	return nil
 }
 
-// Close implements kv.Store. It checkpoints and removes the log, so a cleanly closed store is a single file.
+// Close implements kv.Store. It checkpoints and removes the log, and writes the freelist.
 func (s *Store) Close() error {
 	err := s.commits.Close()
+	s.compactMu.Lock() // a compaction stops after its current step
+	defer s.compactMu.Unlock()
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
 	if s.closed {
@@ -283,14 +378,20 @@ func (s *Store) Close() error {
 	if err = errors.Join(err, s.checkpointTask.Wait()); err == nil {
 		err = (*commitEngine)(s).runCheckpoint((*commitEngine)(s).sealSegment())
 	}
+	if err == nil && s.db.NoFreelistSync {
+		s.db.NoFreelistSync = false
+		err = s.db.Update(func(*bbolt.Tx) error { return nil })
+	}
 	s.views.close()
+	s.runCleanups()
 	if err == nil {
-		err = wal.RemoveFiles(s.db.Path()) // while the file lock is still held
+		err = wal.RemoveFiles(s.path) // while the file lock is still held
 	}
 	return errors.Join(err, s.closeFiles())
 }
 
 func (s *Store) closeFiles() error {
+	s.values.closeAll()
 	err := s.db.Close()
 	if s.log != nil {
 		err = errors.Join(err, s.log.Close())
@@ -298,12 +399,29 @@ func (s *Store) closeFiles() error {
 	return err
 }
 
-// updateSizes refreshes the sizes that Stats returns. Call it only between write transactions.
+// updateSizes refreshes the sizes that Stats returns. The caller holds treeMu.
 func (s *Store) updateSizes() {
-	info, err := os.Stat(s.db.Path())
-	if err == nil {
-		s.size.Store(info.Size())
-	}
+	_ = s.db.View(func(tx *bbolt.Tx) error { // fails only if the file is closed
+		s.treeBytes.Store(tx.Size())
+		return nil
+	})
 	st := s.db.Stats()
-	s.free.Store(int64(st.FreePageN+st.PendingPageN) * int64(s.db.Info().PageSize))
+	s.freePageBytes.Store(int64(st.FreePageN+st.PendingPageN) * int64(s.db.Info().PageSize))
+
+	var size, live int64
+	for _, u := range s.usage {
+		size, live = size+u.size, live+u.live
+	}
+	s.valueBytes.Store(size)
+	s.liveValueBytes.Store(live)
+	s.peakLiveBytes = max(s.peakLiveBytes, live)
+}
+
+// runCleanups releases the files that no view needs any more. The next Open removes those for which this fails.
+func (s *Store) runCleanups() {
+	for _, c := range s.views.takeDueCleanups() {
+		if err := c.run(); err != nil {
+			s.env.Warn("cannot remove an obsolete file of the metadata store", "err", err)
+		}
+	}
 }

@@ -45,7 +45,7 @@ func (p place) Do(t kvtest.T, f func(env rt.Env, s kv.Store)) {
 	if report, err := CheckFile(p.path, Options{}, nil); err != nil {
 		t.Errorf("after close: %+v: %v", report, err)
 	}
-	if left, _ := filepath.Glob(p.path + "-*"); left != nil {
+	if left, _ := filepath.Glob(p.path + "-log*"); left != nil {
 		t.Errorf("a closed store left %v", left)
 	}
 }
@@ -61,6 +61,7 @@ func TestConformance(t *testing.T) {
 	testtier.SkipIfShort(t)
 	busy := fast()
 	busy.CheckpointBytes = 1 // a checkpoint for every commit
+	busy.FirstRowKey, busy.LargeValueBytes = nil, 2
 	encrypted := fast()
 	encrypted.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
 	for name, opts := range map[string]Options{"default": fast(), "checkpoints": busy,
@@ -220,7 +221,7 @@ func TestSnapshot(t *testing.T) {
 	}
 	for n := range 5 {
 		var buf bytes.Buffer
-		if err := s.WriteSnapshot(&buf, nil); err != nil {
+		if err := s.WriteSnapshot(&buf, func(int64, []string) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		path := filepath.Join(t.TempDir(), fmt.Sprint("copy", n))
@@ -279,7 +280,7 @@ func damage(t *testing.T, f func(r *rand.Rand, page []byte)) (path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const flagsAt, countAt, leaf, root = 8, 10, 2, 2 // the root names two buckets
+	const flagsAt, countAt, leaf, root = 8, 10, 2, 3 // the root names three buckets
 	size, r := os.Getpagesize(), rand.New(rand.NewPCG(1, 2))
 	for at := 2 * size; at < len(raw); at += size {
 		page := raw[at : at+size]

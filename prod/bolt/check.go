@@ -19,7 +19,9 @@ type CheckReport struct {
 	Keys       int64
 	KeyBytes   int64
 	ValueBytes int64
-	FileBytes  int64
+	FileBytes  int64 // of the bbolt file and the value files
+	// DamagedValues counts the values that are corrupt or missing in their value files. They read as zeros.
+	DamagedValues int64
 }
 
 // CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
@@ -48,13 +50,29 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			if err != nil {
 				return err
 			}
-			stored := log.ReaderOver(&verifyingReader{bucket: bucket})
-			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
-			scanRecords(stored, &report)
-			if err := checkPages(tx); err != nil || visit == nil {
+			hasFreelist, err := checkPageLinks(tx)
+			if err != nil {
 				return err
 			}
-			return visit(&decryptingReader{valueCipher{key: opts.valueKey()}, stored})
+			var inaccessible error
+			var damaged int64
+			tree := &verifyingReader{bucket: bucket}
+			r := &decodingReader{base: log.ReaderOver(tree), files: newValueFileCache(path), onError: func(err error) {
+				if damaged++; !errors.Is(err, errValueDamaged) {
+					inaccessible = err
+				}
+			}}
+			defer r.files.closeAll()
+
+			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
+			scanRecords(r, &report)
+			report.DamagedValues = damaged
+			err = errors.Join(inaccessible, checkUsage(tx, tree, &report), checkPages(tx, hasFreelist))
+			if err != nil || visit == nil {
+				return err
+			}
+			r.key = opts.valueKey()
+			return visit(r)
 		})
 	})
 	if err != nil {
@@ -66,7 +84,44 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 // faultsMax is the maximum number of faults that Check reports.
 const faultsMax = 100
 
-func checkPages(tx *bbolt.Tx) error {
+// checkUsage verifies that the usage table covers all references, so that no value file is removed too early. An
+// unreadable table is not a fault, because Open recomputes it.
+func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
+	table, live := readUsageTable(tx), liveBytes{}
+	tree.Ascend(nil, nil, func(key, stored []byte) bool {
+		live.count(key, stored, 1)
+		return true
+	})
+	for id, n := range live {
+		if report.FileBytes += table[id].size; table != nil && table[id].live < n {
+			return newDamageError(fmt.Sprintf("value file %016x has %d live bytes, but %d are recorded", id, n,
+				table[id].live))
+		}
+	}
+	return nil
+}
+
+// checkPageLinks verifies that the pages form trees, and reports whether the file has a freelist.
+func checkPageLinks(tx *bbolt.Tx) (hasFreelist bool, err error) {
+	p, err := openPageFile(tx, os.O_RDONLY)
+	if err != nil {
+		return false, err
+	}
+	defer p.Close()
+	_, err = p.findFreePages()
+	return p.hasFreelist(), err
+}
+
+// checkPages verifies the structure of the file. It panics on some kinds of corruption.
+func checkPages(tx *bbolt.Tx, hasFreelist bool) error {
+	if !hasFreelist {
+		// bbolt's check would reconstruct the freelist, which is unsafe (see freelist.go). Looking up every key
+		// verifies the keys of the branch pages instead.
+		tree := &verifyingReader{bucket: tx.Bucket(bucketName)}
+		tree.AscendKeys(nil, nil, func(key []byte) bool { tree.Get(key); return true })
+		return nil
+	}
+
 	var faults []error
 	for err := range tx.Check() {
 		if len(faults) < faultsMax {
@@ -107,7 +162,7 @@ func scanRecords(stored kv.Reader, report *CheckReport) {
 	_ = sum
 }
 
-// FilePaths returns the paths that a store at path can occupy: the bbolt file, followed by the log files.
+// FilePaths returns the paths of a store's mutable files: the bbolt file, followed by the log files.
 func FilePaths(path string) []string { return append([]string{path}, wal.FilePaths(path)...) }
 
 // RemoveFiles deletes the files of a store that is not open. It ignores missing files.
@@ -116,7 +171,7 @@ func RemoveFiles(path string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(err, wal.RemoveFiles(path))
+	return errors.Join(err, wal.RemoveFiles(path), os.RemoveAll(path+ValueDirSuffix))
 }
 
 // fileSize returns the size of a file, or 0 if it does not exist.

@@ -19,6 +19,9 @@ import (
 const (
 	// checkpointInterval is the age of the oldest in-memory write at which a commit starts a checkpoint.
 	checkpointInterval = time.Minute
+	// idleCheckpointInterval applies instead if no row was written. An idle node only renews a few records, and
+	// a checkpoint of those would cost two syncs and free nothing.
+	idleCheckpointInterval = time.Hour
 	// dirtyBytesMax is the target size of the pages modified by one checkpoint transaction. bbolt keeps them
 	// in memory until the commit, and as much again for their entries.
 	dirtyBytesMax = 2 << 20
@@ -34,7 +37,7 @@ func (e *commitEngine) replayLog(path string) error {
 		return err
 	}
 	at := logPosition{log: rand.Uint64() | 1}
-	if err := e.applyWrites(writes, at); err != nil {
+	if err := e.applyLayer(writes, at); err != nil {
 		return err
 	}
 	if n := writes.Len(); n > 0 {
@@ -45,20 +48,33 @@ func (e *commitEngine) replayLog(path string) error {
 	return err
 }
 
-// applyWrites stores writes in the file in key order, and records the log position in the last transaction.
-func (e *commitEngine) applyWrites(writes *overlay.Layer, at logPosition) error {
-	remaining := make([]overlay.Write, 0, writes.Len())
-	writes.Each(func(w overlay.Write) { remaining = append(remaining, w) })
-	for {
-		// Every transaction rewrites the freelist, so a long freelist needs larger transactions.
-		budget := max(dirtyBytesMax, int64(e.db.Stats().FreelistInuse))
-		n, changed, err := e.commitCheckpointBatch(remaining, budget, at)
-		if remaining = remaining[n:]; err != nil || len(remaining) == 0 {
+// applyLayer stores logged writes in a value file and in the tree. The caller holds treeMu.
+func (e *commitEngine) applyLayer(layer *overlay.Layer, at logPosition) error {
+	writes := make([]overlay.Write, 0, layer.Len())
+	layer.Each(func(w overlay.Write) { writes = append(writes, w) })
+	(*Store)(e).separateLargeValues(writes)
+	return e.applyWrites(writes, at)
+}
+
+// applyWrites stores sorted writes in the tree, and records the log position in the last transaction. The caller
+// holds treeMu.
+func (e *commitEngine) applyWrites(writes []overlay.Write, at logPosition) error {
+	if e.copy != nil {
+		e.copy.mirrorWrites(writes)
+	}
+	for dirty := int64(0); ; {
+		n, changed, err := e.commitCheckpointBatch(writes, dirtyBytesMax, at)
+		if err != nil {
 			return err
+		}
+		dirty += changed
+		if writes = writes[n:]; len(writes) == 0 {
+			e.applied, e.peakDirtyBytes = at, max(e.peakDirtyBytes, dirty)
+			return nil
 		}
 		// Pages with large values are bigger, by an amount known only after the commit. Adapt the batch size
 		// to it.
-		e.batchSize = int(max(1, min(int64(n)*budget/max(changed, 1), int64(min(2*e.batchSize, batchMax)))))
+		e.batchSize = int(max(1, min(int64(n)*dirtyBytesMax/max(changed, 1), int64(min(2*e.batchSize, batchMax)))))
 	}
 }
 
@@ -70,7 +86,11 @@ func (e *commitEngine) checkpointIfDue() error {
 	if size == 0 {
 		e.oldestWrite = now
 	}
-	if max(size, e.views.activeLayerBytes()) < e.opts.CheckpointBytes && now-e.oldestWrite < checkpointInterval {
+	interval := idleCheckpointInterval
+	if e.rowsLogged.Load() {
+		interval = checkpointInterval
+	}
+	if max(size, e.views.activeLayerBytes()) < e.opts.CheckpointBytes && now-e.oldestWrite < interval {
 		return nil
 	}
 	return e.startCheckpoint()
@@ -100,20 +120,40 @@ func (e *commitEngine) sealSegment() (*overlay.Layer, logPosition) {
 	e.position.applied, _ = e.log.CurrentSegment()
 	e.log.Rotate()
 	e.logged.Store(0)
+	e.rowsLogged.Store(false)
 	e.oldestWrite = e.env.Now()
 	return e.views.sealLayer(), e.position
+}
+
+// changeTree runs f as the only writer of the tree. f must publish its changes, so that the next writer finds the
+// current view equal to the file. An error or a panic in f fails the store, and no further change is attempted.
+func (s *Store) changeTree(f func() error) error {
+	s.treeMu.Lock()
+	defer s.treeMu.Unlock()
+	if s.treeErr != nil {
+		return s.treeErr
+	}
+	if s.treeErr = rt.Guard(s.env, "kv tree", f); s.treeErr != nil {
+		s.commits.Fail(s.treeErr)
+		return s.treeErr
+	}
+	s.updateSizes()
+	return nil
 }
 
 // runCheckpoint applies sealed writes to the file and publishes the result to new views.
 func (e *commitEngine) runCheckpoint(writes *overlay.Layer, at logPosition) error {
 	began := e.env.Now()
-	if err := e.applyWrites(writes, at); err != nil {
-		return fmt.Errorf("kv: checkpoint: %w", err)
-	}
-	if err := e.views.publishSnapshot(); err != nil {
+	err := (*Store)(e).changeTree(func() error {
+		if err := e.applyLayer(writes, at); err != nil {
+			return fmt.Errorf("kv: checkpoint: %w", err)
+		}
+		return e.views.publishSnapshot(e.db, writes)
+	})
+	if err != nil {
 		return err
 	}
-	(*Store)(e).updateSizes()
+	(*Store)(e).runCleanups()
 	e.env.Observe("kv_checkpoint_seconds", (e.env.Now() - began).Seconds())
 	return point.Pass("bolt/checkpoint-after")
 }

@@ -2,8 +2,10 @@ package bolt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 
 	"go.etcd.io/bbolt"
 
@@ -19,8 +21,24 @@ type commitEngine Store
 
 // View implements group.Engine. It calls f with a snapshot of the file, overlaid with the writes that are not
 // yet checkpointed. Corruption detected during a read fails the whole store.
-func (e *commitEngine) View(f func(kv.Reader) error) (err error) {
-	snap, recent, err := e.views.acquire()
+func (e *commitEngine) View(f func(kv.Reader) error) error {
+	return (*Store)(e).viewTree(func(tree *verifyingReader, recent pendingWrites) error {
+		r := decodingReader{base: recent.overlayOn(tree), key: e.key, files: e.values, onError: func(err error) {
+			if !errors.Is(err, errValueDamaged) {
+				tree.enterBolt()
+				tree.leaveBolt(fmt.Errorf("%w: %w", kv.ErrFailed, err)) // aborts f
+			}
+			e.env.Warn("a value in the metadata store is unreadable", "err", err)
+		}}
+		defer r.release()
+		return f(&r)
+	})
+}
+
+// viewTree calls f with the published state of the tree, whose values are in their stored form, and with the
+// writes that it lacks.
+func (s *Store) viewTree(f func(*verifyingReader, pendingWrites) error) (err error) {
+	snap, recent, err := s.views.acquire()
 	if err != nil {
 		return err
 	}
@@ -32,13 +50,15 @@ func (e *commitEngine) View(f func(kv.Reader) error) (err error) {
 			if r.damage != nil {
 				cause = r.damage
 			}
-			err = newDamageError(cause)
-			e.commits.Fail(err)
+			if err = r.damage; !errors.Is(err, kv.ErrFailed) {
+				err = newDamageError(cause)
+			}
+			s.commits.Fail(err)
 		}
 		r.bucket = nil
-		e.views.release(snap)
+		s.views.release(snap)
 	}()
-	return f(&decryptingReader{valueCipher{key: e.key}, recent.overlayOn(&r)})
+	return f(&r, recent)
 }
 
 // Commit implements group.Engine. It appends the writes to the write-ahead log as one record and then makes
@@ -50,7 +70,7 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	if err := e.checkpointIfDue(); err != nil {
 		return err
 	}
-	stored := e.encryptWrites(writes)
+	stored := encodeWrites(writes, e.key)
 	err := e.log.Append(func(b []byte) []byte {
 		for _, w := range stored {
 			b = appendEncodedWrite(b, w)
@@ -61,6 +81,7 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 		return fmt.Errorf("kv: commit: %w", err)
 	}
 	e.views.addWrites(stored)
+	e.classifyWrites(stored)
 	if err := point.Pass("bolt/published"); err != nil {
 		return err
 	}
@@ -70,14 +91,17 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	return nil
 }
 
-// encryptWrites returns a commit's writes in the form in which the log and the file store them.
-func (e *commitEngine) encryptWrites(writes *overlay.Overlay) []overlay.Write {
-	list := make([]overlay.Write, 0, writes.Len())
-	encrypt := valueCipher{key: e.key}
-	writes.Each(func(w overlay.Write) {
-		list = append(list, overlay.Write{Key: w.Key, Value: encrypt.encryptValue(w.Key, w.Value)})
-	})
-	return list
+// classifyWrites records whether a commit's sorted writes call for a checkpoint soon, and for a new snapshot.
+func (e *commitEngine) classifyWrites(writes []overlay.Write) {
+	if (*Store)(e).isRow(writes[len(writes)-1].Key) {
+		e.rowsLogged.Store(true)
+	}
+	for _, w := range slices.Backward(writes) {
+		if e.opts.IsBookkeeping == nil || !e.opts.IsBookkeeping(w.Key) {
+			e.revision.Add(1)
+			return
+		}
+	}
 }
 
 // commitCheckpointBatch applies a prefix of writes in one durable bbolt transaction, and returns its length n. If the
@@ -86,6 +110,7 @@ func (e *commitEngine) encryptWrites(writes *overlay.Overlay) []overlay.Write {
 func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int64, at logPosition) (n int,
 	changed int64, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	limitFreelistWrites(e.db)
 	tx, err := e.db.Begin(true)
 	if err != nil {
 		return 0, 0, err
@@ -96,7 +121,11 @@ func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int6
 			abandonTx(tx)
 		}
 	}()
-	n, err = e.putWithinBudget(tx, writes[:min(len(writes), e.batchSize)], budget)
+	changes := liveBytes{}
+	n, err = e.putWithinBudget(tx, writes[:min(len(writes), e.batchSize)], budget, changes)
+	if err == nil && len(changes) > 0 {
+		err = (*Store)(e).updateUsage(tx, changes)
+	}
 	if err == nil && n == len(writes) {
 		err = at.put(tx)
 	}
@@ -111,33 +140,40 @@ func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int6
 		return 0, 0, err
 	}
 	stats := tx.Stats()
-	changed = stats.GetPageAlloc() - int64(e.db.Stats().FreelistInuse)
-	return n, changed, point.Pass("bolt/commit-after")
+	return n, stats.GetPageAlloc(), point.Pass("bolt/commit-after")
 }
 
 // putWithinBudget applies writes until their size plus that of the pages they touch reaches budget bytes. It
-// returns the number of writes applied.
-func (e *commitEngine) putWithinBudget(tx *bbolt.Tx, writes []overlay.Write, budget int64) (n int, err error) {
+// returns the number of writes applied, and adds their effect on value files to changes.
+func (e *commitEngine) putWithinBudget(tx *bbolt.Tx, writes []overlay.Write, budget int64,
+	changes liveBytes) (n int, err error) {
 	bucket, page := tx.Bucket(bucketName), int64(e.db.Info().PageSize)
 	bucket.FillPercent = float64(e.opts.FillPercent) / 100
 	cursor := bucket.Cursor()
 	for i, w := range writes {
 		// Verify the neighboring keys first. A corrupt key would misdirect the write, and the misplaced
 		// record would hide the corruption from reads.
-		if _, err := keysum.Get(cursor, w.Key); err != nil {
+		old, err := keysum.Get(cursor, w.Key)
+		if err != nil {
 			return i, newDamageError(err)
 		}
-		if w.Value == nil {
-			err = bucket.Delete(w.Key)
-		} else {
-			err = bucket.Put(w.Key, keysum.PrependChecksum(w.Key, w.Value))
-		}
+		changes.count(w.Key, old, -1)
+		changes.count(w.Key, w.Value, 1)
+		err = putRecord(bucket, w)
 		budget -= int64(len(w.Key) + len(w.Value))
 		if stats := tx.Stats(); err != nil || stats.GetNodeCount()*page >= budget {
 			return i + 1, err
 		}
 	}
 	return len(writes), nil
+}
+
+// putRecord applies a write, whose value is in its stored form, to the records bucket.
+func putRecord(bucket *bbolt.Bucket, w overlay.Write) error {
+	if w.Value == nil {
+		return bucket.Delete(w.Key)
+	}
+	return bucket.Put(w.Key, keysum.PrependChecksum(w.Key, w.Value))
 }
 
 // abandonTx releases the write lock of a transaction in which bbolt panicked. Otherwise Close would block on
@@ -153,7 +189,7 @@ func abandonTx(tx *bbolt.Tx) {
 type verifyingReader struct {
 	bucket *bbolt.Bucket
 	inBolt bool
-	damage error // set if a key failed its checksum
+	damage error // set if a key failed its checksum, or a value file is inaccessible
 }
 
 // Get implements kv.Reader.
@@ -168,6 +204,11 @@ func (r *verifyingReader) Get(key []byte) []byte {
 func (r *verifyingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	r.enterBolt()
 	r.leaveBolt(keysum.Ascend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.callVisitor(f, k, v) }))
+}
+
+// AscendKeys implements kv.Reader.
+func (r *verifyingReader) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	r.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
 }
 
 // Descend implements kv.Reader.

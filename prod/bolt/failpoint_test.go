@@ -4,7 +4,6 @@ package bolt
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -43,17 +42,7 @@ func at(t *testing.T, name string, f func()) {
 // survivor opens a copy of the files as a crash of the process at this moment would leave them, and returns
 // the keys.
 func survivor(t *testing.T, path string) string {
-	folder := t.TempDir()
-	for _, name := range FilePaths(path) {
-		raw, err := os.ReadFile(name)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(folder, filepath.Base(name)), raw, 0o600)
-		}
-		if err != nil {
-			t.Error(err)
-		}
-	}
-	path = filepath.Join(folder, filepath.Base(path))
+	path = copyStore(t, path)
 	if _, err := CheckFile(path, Options{}, nil); err != nil {
 		t.Error(err)
 	}
@@ -223,4 +212,83 @@ func TestUncommittedWritesAreInvisible(t *testing.T) {
 	if early := visibleTooEarly(t, careless); early == "" {
 		t.Error("a reader of the log sees nothing early: the test cannot fail")
 	}
+}
+
+// compactionPoints lists the failpoints of a checkpoint followed by both compactions, and whether an error there
+// fails the store.
+var compactionPoints = map[string]bool{
+	"bolt/values-written": false, "bolt/values-synced": false, "bolt/merge-copied": false,
+	"bolt/values-remove": false, "bolt/tree-copied": false, "bolt/tree-synced": false,
+	"bolt/commit-before": true, "bolt/commit-after": true, "bolt/merge-committed": true, "bolt/tree-renamed": true,
+}
+
+// A crash at any step of a checkpoint or compaction, including between their transactions, loses nothing.
+func TestFailpointCrashInCompaction(t *testing.T) {
+	m := newModel(t, 1, separating())
+	images, passed := []string{}, map[string]bool{}
+	m.write(60)
+	m.checkpoint()
+	m.write(20)
+	m.store.batchSize = 4
+	m.must(failpoint.EnableCall(point.Every, func(name string) {
+		images, passed[name] = append(images, copyStore(t, m.store.path)), true
+	}))
+	m.must(errors.Join(compactAll(m.store, nil), failpoint.Disable(point.Every)))
+	for name := range compactionPoints {
+		if !passed[name] {
+			t.Errorf("%s was never passed", name)
+		}
+	}
+	for _, image := range images {
+		m.reopen(image)
+		m.must(compactAll(m.store, nil))
+		m.verify()
+	}
+}
+
+// An error fails the store only if it leaves the state of the current bbolt file uncertain.
+func TestFailpointErrorInCompaction(t *testing.T) {
+	for name, fatal := range compactionPoints {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, 1, separating())
+			m.write(60)
+			m.checkpoint()
+			m.write(20)
+			m.must(failpoint.Enable(name, `return("ENOSPC")`))
+			err := compactAll(m.store, nil)
+			m.must(failpoint.Disable(name))
+			if failed := m.store.commits.Err() != nil; failed != fatal {
+				t.Fatalf("store failed: %v; %v", failed, err)
+			}
+			if !fatal {
+				m.write(5)
+				m.must(compactAll(m.store, nil))
+				m.verify()
+			}
+			m.reopen(m.store.path)
+		})
+	}
+}
+
+// Compaction does not revive values that were replaced or deleted after it copied them.
+func TestFailpointWritesOvertakeMerge(t *testing.T) {
+	for _, writes := range []int{30, 2000} { // some of the keys, and all of them
+		m := newModel(t, 1, separating())
+		m.write(60)
+		at(t, "bolt/merge-copied", func() { m.write(writes); m.checkpoint() })
+		m.must(compactAll(m.store, nil))
+		m.verify()
+		m.verifyUsage()
+	}
+}
+
+func TestFailpointCrashInFreelistRecovery(t *testing.T) {
+	m := newModel(t, 1, separating())
+	m.write(60)
+	m.checkpoint()
+	path := m.crashWithoutFreelist()
+	var image string
+	at(t, "bolt/freelist-written", func() { image = copyStore(t, path) })
+	m.reopen(path)
+	m.reopen(image)
 }

@@ -26,17 +26,24 @@ func TestMain(m *testing.M) {
 }
 
 // writeUntilKilled makes numbered updates of two keys from several tasks, and prints the number of each
-// answered one. Checkpoints run all the time.
+// answered one. Checkpoints and compactions run all the time.
 func writeUntilKilled(path string) {
 	env := sched.New(rt.NodeID{1}, sched.Options{})
 	opts := DefaultOptions()
-	opts.CheckpointBytes = 4096
+	opts.CheckpointBytes, opts.FirstRowKey, opts.LargeValueBytes = 4096, nil, 100
 	s, err := Open(env, path, opts)
 	if err != nil {
 		fmt.Println(err)
 		os.Exit(1)
 	}
 	g := rt.NewGroup(env, env.Background())
+	g.Go("compact", func(context.Context) (err error) {
+		for err == nil {
+			err = compactAll(s, nil)
+		}
+		fmt.Println(err)
+		return err
+	})
 	for range 8 {
 		g.Go("write", func(ctx context.Context) error {
 			for {
@@ -72,8 +79,8 @@ func TestKilledWriterLosesNoCommits(t *testing.T) {
 	var acked uint64
 	for life := range 5 {
 		acked = max(acked, untilKilled(t, path, 100+50*life))
-		if _, err := CheckFile(path, Options{}, nil); err != nil {
-			t.Fatal(err)
+		if report, err := CheckFile(path, Options{}, nil); err != nil || report.DamagedValues > 0 {
+			t.Fatalf("%+v: %v", report, err)
 		}
 		s, _ := open(t, path, DefaultOptions())
 		err := s.View(func(r kv.Reader) error {

@@ -1,65 +1,120 @@
 package bolt
 
 import (
+	"fmt"
+	"sync"
+
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/encryption"
 )
 
-// valueCipher converts values to and from the form stored in the log and the file. Without an encryption key,
-// it returns values unchanged.
+// encodeWrites returns a commit's writes in the form in which the log and the in-memory layers hold them: inline,
+// and encrypted unless key is nil.
 //
 // A record's key is not encrypted, but is authenticated with its value, so values cannot be swapped between
-// records. An empty value stays empty. A corrupt value decrypts to zeros, which the record's checksum
-// detects.
-type valueCipher struct {
-	key  *encryption.Key
-	mem  []byte // unused tail of the current chunk; the rest holds returned values and is immutable
-	size int    // size of the current chunk
+// records. An empty value stays empty.
+func encodeWrites(writes *overlay.Overlay, key *encryption.Key) []overlay.Write {
+	list := make([]overlay.Write, 0, writes.Len())
+	overhead := 1
+	if key != nil {
+		overhead += encryption.Overhead
+	}
+	writes.Each(func(w overlay.Write) {
+		if w.Value != nil {
+			// The key is copied too, because it would keep the original value's memory alive.
+			n := len(w.Key)
+			b := append(append(make([]byte, 0, n+overhead+len(w.Value)), w.Key...), formInline)
+			if key == nil || len(w.Value) == 0 {
+				b = append(b, w.Value...)
+			} else {
+				b = key.Encrypt(b, w.Value, w.Key)
+			}
+			w = overlay.Write{Key: b[:n:n], Value: b[n:len(b):len(b)]}
+		}
+		list = append(list, w)
+	})
+	return list
 }
 
-// chunkMax is the maximum size of a buffer shared by several values, in bytes.
-const chunkMax = 64 << 10
+// chunkSize is the size of a buffer that several decoded values share, in bytes.
+const chunkSize = 128 << 10
 
-func (e *valueCipher) encryptValue(key, value []byte) []byte {
-	if e.key == nil || len(value) == 0 {
+var chunkPool = sync.Pool{New: func() any { return new([chunkSize]byte) }}
+
+// decodingReader is a kv.Reader that follows the references and decrypts the values of an underlying reader. A
+// corrupt or missing value reads as zeros, which the row's own checksum detects.
+type decodingReader struct {
+	base    kv.Reader
+	key     *encryption.Key // nil if encryption is disabled
+	files   *valueFileCache
+	onError func(error) // receives the errors of valueFileCache.readValue
+
+	// Only the first chunk is pooled. The others are left to the garbage collector, so that a long scan does not
+	// hold all of its values in memory.
+	pooled *[chunkSize]byte
+	unused []byte // tail of the current chunk
+}
+
+// release invalidates the values that the reader has returned.
+func (r *decodingReader) release() {
+	if r.pooled != nil {
+		chunkPool.Put(r.pooled)
+	}
+	r.pooled, r.unused = nil, nil
+}
+
+// allocBuffer returns n bytes with arbitrary content.
+func (r *decodingReader) allocBuffer(n int) []byte {
+	if r.pooled == nil {
+		r.pooled = chunkPool.Get().(*[chunkSize]byte)
+		r.unused = r.pooled[:]
+	}
+	if len(r.unused) < n {
+		r.unused = make([]byte, max(n, chunkSize))
+	}
+	b := r.unused[:n:n]
+	r.unused = r.unused[n:]
+	return b
+}
+
+// decodeValue converts a stored value to the value that was written. It returns nil only if stored is nil.
+func (r *decodingReader) decodeValue(key, stored []byte) (value []byte) {
+	if stored == nil {
+		return nil
+	}
+	if len(stored) > 0 && stored[0] == formInline {
+		value = stored[1:]
+	} else if ref, ok := decodeValueRef(stored); ok {
+		var err error
+		if value, err = r.files.readValue(r.allocBuffer(int(ref.entrySize(key))), key, ref); err != nil {
+			r.onError(err)
+			value = make([]byte, ref.length)
+		}
+	} else {
+		r.onError(fmt.Errorf("%w: record %.80x is neither inline nor a valid reference", errValueDamaged, key))
+		return make([]byte, valueRefSize) // the true length is unknown
+	}
+	if r.key == nil || len(value) == 0 {
 		return value
 	}
-	return e.key.Encrypt(e.allocBuffer(len(value)+encryption.Overhead), value, key)
-}
-
-func (e *valueCipher) decryptValue(key, stored []byte) []byte {
-	if e.key == nil || len(stored) == 0 {
-		return stored
-	}
-	return e.key.DecryptOrZeros(e.allocBuffer(len(stored)), stored, key) // never nil, even for a corrupt value
-}
-
-// allocBuffer returns an empty slice with capacity n, taken from the current chunk.
-func (e *valueCipher) allocBuffer(n int) []byte {
-	if len(e.mem) < n {
-		e.size = min(2*e.size+n, chunkMax)
-		e.mem = make([]byte, max(n, e.size))
-	}
-	free := e.mem[:0:n]
-	e.mem = e.mem[n:]
-	return free
-}
-
-// decryptingReader is a kv.Reader that decrypts the values of an underlying reader.
-type decryptingReader struct {
-	valueCipher
-	base kv.Reader
+	return r.key.DecryptOrZeros(r.allocBuffer(len(value))[:0], value, key)
 }
 
 // Get implements kv.Reader.
-func (v *decryptingReader) Get(key []byte) []byte { return v.decryptValue(key, v.base.Get(key)) }
+func (r *decodingReader) Get(key []byte) []byte { return r.decodeValue(key, r.base.Get(key)) }
 
 // Ascend implements kv.Reader.
-func (v *decryptingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	v.base.Ascend(start, end, func(k, stored []byte) bool { return f(k, v.decryptValue(k, stored)) })
+func (r *decodingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	r.base.Ascend(start, end, func(k, stored []byte) bool { return f(k, r.decodeValue(k, stored)) })
+}
+
+// AscendKeys implements kv.Reader.
+func (r *decodingReader) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	r.base.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
 }
 
 // Descend implements kv.Reader.
-func (v *decryptingReader) Descend(start, end []byte, f func(key, value []byte) bool) {
-	v.base.Descend(start, end, func(k, stored []byte) bool { return f(k, v.decryptValue(k, stored)) })
+func (r *decodingReader) Descend(start, end []byte, f func(key, value []byte) bool) {
+	r.base.Descend(start, end, func(k, stored []byte) bool { return f(k, r.decodeValue(k, stored)) })
 }

@@ -39,11 +39,9 @@ func (s *Store) markIfDamaged(path string, err error) {
 // for writing. If keys have single-bit errors, it replaces the file with a corrected copy.
 //
 // Errors: kv.ErrFailed if the corruption cannot be corrected.
-func (s *Store) verifyFile(path string, size int64) error {
-	_, err := os.Stat(path + markerSuffix)
-	marked := err == nil
+func (s *Store) verifyFile(path string, size int64, marked bool) error {
 	if size > 0 && (marked || size <= s.opts.VerifyBytes) {
-		err = withReadOnlyDB(path, s.opts.LockTimeout, func(db *bbolt.DB) error {
+		err := withReadOnlyDB(path, s.opts.LockTimeout, func(db *bbolt.DB) error {
 			return db.View(func(tx *bbolt.Tx) error { return s.verifyOrRepair(tx, path) })
 		})
 		if err != nil {
@@ -65,7 +63,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 		return err
 	}
 	if corrected == 0 {
-		return checkPages(tx)
+		return checkPages(tx, true) // restoreFreelist has run
 	}
 	if err := s.replaceByCorrectedCopy(tx, path); err != nil {
 		return fmt.Errorf("correct %d damaged keys: %w", corrected, err)
@@ -103,8 +101,8 @@ func forEachCorrectedRecord(tx *bbolt.Tx, f func(key, value []byte) error) (corr
 }
 
 // replaceByCorrectedCopy rewrites the whole store, because bbolt cannot find an out-of-order key in order to
-// delete it. The copy has the same log position. Only the final rename changes the store, so an interrupted
-// repair starts over at the next Open.
+// delete it. The copy has the same log position, and Open recomputes its usage table. Only the final rename
+// changes the store, so an interrupted repair starts over at the next Open.
 func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 	fresh := path + repairSuffix
 	if err := os.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -2,6 +2,7 @@ package bolt
 
 import (
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"go.etcd.io/bbolt"
@@ -17,22 +18,53 @@ import (
 // this is necessary: bbolt exposes a transaction to new readers before its fsync, and a checkpoint consists
 // of several transactions.
 type viewManager struct {
-	db *bbolt.DB
-
 	mu      sync.Mutex
 	changed sync.Cond // signaled when a snapshot is released
 	current *sharedReadTx
 	recent  pendingWrites
-	open    int // number of snapshots with an open transaction
 	closed  bool
+
+	generation uint64    // of the snapshot published last
+	open       []uint64  // generations of the snapshots with an open transaction, in ascending order
+	cleanups   []cleanup // in ascending order of generation
+}
+
+// cleanup releases a file that snapshots up to a generation may read.
+type cleanup struct {
+	generation uint64
+	run        func() error
+}
+
+// deferCleanup registers a function to run once a newer snapshot has been published, and the current one and all
+// before it have been released. If the change in progress fails and is not published, the function never runs.
+func (v *viewManager) deferCleanup(run func() error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.cleanups = append(v.cleanups, cleanup{v.generation, run})
+}
+
+// takeDueCleanups removes and returns the cleanups that may run now.
+func (v *viewManager) takeDueCleanups() (due []cleanup) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	oldest := v.generation
+	if len(v.open) > 0 {
+		oldest = v.open[0]
+	}
+	for len(due) < len(v.cleanups) && v.cleanups[len(due)].generation < oldest {
+		due = append(due, v.cleanups[len(due)])
+	}
+	v.cleanups = slices.Delete(v.cleanups, 0, len(due))
+	return due
 }
 
 // sharedReadTx is a shared bbolt read transaction. Concurrent reads are safe because, once the bucket is open,
 // they modify only statistics counters.
 type sharedReadTx struct {
-	tx     *bbolt.Tx
-	bucket *bbolt.Bucket
-	refs   int // guarded by viewManager.mu; being the current snapshot counts as a reference
+	tx         *bbolt.Tx
+	bucket     *bbolt.Bucket
+	generation uint64
+	refs       int // guarded by viewManager.mu; being the current snapshot counts as a reference
 }
 
 // pendingWrites holds the committed writes that are not yet in the file. Both layers are immutable, and are
@@ -82,22 +114,21 @@ func (v *viewManager) activeLayerBytes() int64 {
 }
 
 func (v *viewManager) init(db *bbolt.DB) error {
-	v.db = db
 	v.changed.L = &v.mu
 	v.recent.active = overlay.NewLayer()
-	return v.publishSnapshot()
+	return v.publishSnapshot(db, nil)
 }
 
-// publishSnapshot switches new views to the current state of the file and drops the sealed layer, whose
-// writes the file must now contain.
-func (v *viewManager) publishSnapshot() (err error) {
+// publishSnapshot switches new views to the current state of db. applied is the sealed layer if db now
+// contains its writes, and otherwise nil.
+func (v *viewManager) publishSnapshot(db *bbolt.DB, applied *overlay.Layer) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
 			err = newDamageError(p)
 		}
 	}()
-	tx, err := v.db.Begin(false)
+	tx, err := db.Begin(false)
 	if err != nil {
 		return err
 	}
@@ -107,9 +138,13 @@ func (v *viewManager) publishSnapshot() (err error) {
 		return newDamageError("the bucket is missing")
 	}
 	v.mu.Lock()
-	v.open++
+	v.generation++
+	next.generation, v.open = v.generation, append(v.open, v.generation)
 	old := v.current
-	v.current, v.recent.sealed = next, nil
+	v.current = next
+	if v.recent.sealed == applied {
+		v.recent.sealed = nil
+	}
 	v.mu.Unlock()
 	v.release(old)
 	return nil
@@ -139,7 +174,7 @@ func (v *viewManager) release(s *sharedReadTx) {
 	}
 	s.tx.Rollback()
 	v.mu.Lock()
-	v.open--
+	v.open = slices.DeleteFunc(v.open, func(g uint64) bool { return g == s.generation })
 	v.changed.Broadcast()
 	v.mu.Unlock()
 }
@@ -155,7 +190,7 @@ func (v *viewManager) close() {
 	v.release(old)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for v.open > 0 {
+	for len(v.open) > 0 {
 		v.changed.Wait()
 	}
 }

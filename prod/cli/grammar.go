@@ -50,13 +50,14 @@ type commandGrammar struct {
 	DeniedRequests deniedRequestsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
 	Job            jobCmd            `cmd:"" help:"List, pause and throttle background jobs."`
 
-	Verify  verifyCmd          `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
-	Scrub   scrubCmd           `cmd:"" help:"Find and repair corrupt data on this node."`
-	Check   checkDataDirCmd    `cmd:"" help:"Check a stopped node's data directory for corruption."`
-	Block   blockCmd           `cmd:"" help:"List lost blocks and mark them as lost."`
-	Reclaim reclaimCmd         `cmd:"" help:"Free the space of overwritten and deleted data early."`
-	Backup  backupCmd          `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
-	Restore restoreSnapshotCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+	Verify   verifyCmd          `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
+	Scrub    scrubCmd           `cmd:"" help:"Find and repair corrupt data on this node."`
+	Check    checkDataDirCmd    `cmd:"" help:"Check a stopped node's data directory for corruption."`
+	Block    blockCmd           `cmd:"" help:"List lost blocks and mark them as lost."`
+	Reclaim  reclaimCmd         `cmd:"" help:"Free the space of overwritten and deleted data early."`
+	Backup   backupCmd          `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
+	Snapshot snapshotCmd        `cmd:"" help:"Take a snapshot of this node's metadata now."`
+	Restore  restoreSnapshotCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
 
 	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command."`
 	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`

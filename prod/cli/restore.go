@@ -1,9 +1,23 @@
 package cli
 
 import (
+	"granary/core/api/admin"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )
+
+type snapshotCmd struct{}
+
+// Run takes a metadata snapshot on a running node.
+func (snapshotCmd) Run(a *app) error {
+	return callAndPrint(a, admin.CreateSnapshot, nil, func(s admin.SnapshotResult) {
+		if s.Complete {
+			a.printf("Took the metadata snapshot %s.\n", s.Name)
+		} else {
+			a.printf("The snapshot continues in the background; granary job list shows its progress.\n")
+		}
+	})
+}
 
 type restoreSnapshotCmd struct {
 	Snapshot string `arg:"" optional:"" help:"Snapshot to restore. Omit it to list the snapshots."`
@@ -29,13 +43,19 @@ func (c restoreSnapshotCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced, "blocks_gone": done.MissingBlocks}
+	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced, "blocks_gone": done.MissingBlocks,
+		"damaged_values": done.DamagedValues}
 	return a.printResult(out, func() {
 		a.printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
 			done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
 		if done.Replaced != "" {
-			a.printf("The previous metadata is saved in %s; delete the file when you no longer need it.\n",
+			a.printf("The previous metadata is saved in %s*; delete these files when you no longer need them.\n",
 				done.Replaced)
+		}
+		if done.DamagedValues > 0 {
+			a.printf("The value files of the snapshot are damaged or missing for %s. The node repairs such rows "+
+				"from other replicas; without another replica, they are lost.\n",
+				formatCount(int(done.DamagedValues), "row"))
 		}
 		if done.MissingBlocks > 0 {
 			a.printf("The disk no longer holds %s referenced by the snapshot; other nodes have them.\n",

@@ -190,9 +190,10 @@ func (c *Config) keySpecs() []keySpec {
 				"writes, or all of the node's metadata."},
 		{"metadata.snapshot_every", &c.Metadata.SnapshotEvery,
 			"Interval between snapshots of the metadata store. They are kept in the data\ndirectory for granary " +
-				"restore. 0s: no snapshots."},
+				"restore. An unchanged store is skipped, and one above 64 MiB\nis copied at most every 6h. " +
+				"0s: no periodic snapshots."},
 		{"metadata.snapshots", &c.Metadata.Snapshots,
-			"Number of snapshots to keep. Each is as large as the metadata store.\n0: no snapshots."},
+			"Number of snapshots to keep. Each is at most as large as the metadata store.\n0: no snapshots."},
 
 		{"reclaim.request_max", &c.Reclaim.RequestMax,
 			"Maximum duration of an upload or download. Overwritten and deleted data is kept\nfor two to three " +

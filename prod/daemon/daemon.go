@@ -96,6 +96,8 @@ type Daemon struct {
 	servers   []*http.Server
 	mail      *mailService
 
+	takeSnapshot func(context.Context) (name string, err error) // nil if snapshots are disabled
+
 	audit          *telemetry.AuditLog // nil if disabled
 	recent         *audit.RecentRequests
 	stopping       atomic.Bool
@@ -220,6 +222,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	}
 	d.node.Start()
 	d.startSnapshots()
+	d.startCompaction()
 	d.ballast.createIfRoom()
 	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
 	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
@@ -246,16 +249,6 @@ func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 	}
 }
 
-// startSnapshots starts the periodic metadata snapshots, if they are enabled.
-func (d *Daemon) startSnapshots() {
-	c := d.opts.Config
-	if c.Metadata.Snapshots == 0 || c.Metadata.SnapshotEvery == 0 {
-		return
-	}
-	s := d.newSnapshotter(d.node.Jobs())
-	s.job.StartEvery(rt.NewGroup(d.env, d.env.Background()), s.nextDelay, s.takeSnapshot)
-}
-
 // openStores opens the metadata store and the disks concurrently, because either may take long.
 func (d *Daemon) openStores() error {
 	c := d.opts.Config
@@ -263,17 +256,20 @@ func (d *Daemon) openStores() error {
 		_, free, err := diskfs.UsableSpace(d.dir.path, int64(c.Data.Reserve))
 		return free, err
 	}}
+	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
+		d.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
+	}
+	d.space = metadataSpaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), snapshots: d.snapshots}
 	var disk error
 	var wg sync.WaitGroup
 	wg.Go(func() { disk = d.openBlockDisks() })
 	opts := bolt.DefaultOptions()
 	opts.Encryption = d.dir.key
 	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
+	opts.FreeSpace, opts.IsBookkeeping = d.space.measureFreeSpace, node.IsBookkeepingKey
 	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
 	if err == nil {
-		d.kv = kv
-		d.space = metadataSpaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), stats: kv.Stats,
-			snapshots: d.snapshots}
+		d.kv, d.space.freePageBytes, d.snapshots.removedValueFiles = kv, kv.FreePageBytes, kv.RemovedValueFiles
 	}
 	wg.Wait()
 	return errors.Join(err, disk)
@@ -319,7 +315,8 @@ func (d *Daemon) nodeName() string {
 func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler, Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
-		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document})
+		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document,
+		TakeSnapshot: d.takeSnapshot})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3
@@ -401,8 +398,8 @@ func (d *Daemon) registerGauges() {
 	g("metadata_bytes", "Size of the metadata store, in bytes.",
 		func() float64 { return float64(d.kv.Stats().SizeBytes) })
 	g("metadata_snapshot_bytes", "Total size of the metadata snapshots, in bytes.",
-		func() float64 { return float64(snapshotBytes(d.dir.path)) })
-	g("metadata_free_bytes", "Reusable space inside the metadata store, in bytes.",
+		func() float64 { return float64(d.snapshots.totalBytes()) })
+	g("metadata_free_bytes", "Unused space inside the metadata store, in bytes.",
 		func() float64 { return float64(d.kv.Stats().FreeBytes) })
 	g("metadata_queued", "Number of metadata updates waiting for the next commit.",
 		func() float64 { return float64(d.kv.Stats().Queued) })
@@ -457,7 +454,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 		S3Region: c.S3.Region, S3Domains: c.S3.Domains,
 		PeersAdvertise: d.transport.Addr(), MetadataFsync: c.Metadata.Fsync, BlocksFsync: c.Data.Fsync,
 		Encrypted: d.dir.key != nil, MetadataBytes: d.kv.Stats().SizeBytes,
-		SnapshotBytes: snapshotBytes(d.dir.path),
+		SnapshotBytes: d.snapshots.totalBytes(),
 		Zone:          c.Node.Zone, Capacity: uint64(c.Node.Capacity),
 	}
 	if d.listeners.k2v != nil {

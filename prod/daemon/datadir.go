@@ -44,6 +44,8 @@ const (
 	devName      = "dev.json"
 	socketName   = "admin.sock"
 	configName   = "granary.toml"
+	// restoredName is the store that a restore is preparing.
+	restoredName = metadataName + ".restored.tmp"
 	// snapshotsName is a subdirectory.
 	snapshotsName = "snapshots"
 )
@@ -58,14 +60,16 @@ const (
 //   - Format 7 has nodes sign the records that their peers keep about their stores.
 //   - Format 8 adds the write-ahead log of the metadata store.
 //   - Format 9 adds a checksum of the key to each metadata value, and row sizes to the digests.
+//   - Format 10 moves large metadata values to value files.
 const (
 	formatHeader  = "granary data folder\n"
-	formatVersion = "format 9\n"
+	formatVersion = "format 10\n"
 )
 
 // lastCompatibleCommit maps each older format to the last commit that can read it.
 var lastCompatibleCommit = map[string]string{"format 3": "c0d6b13", "format 4": "825af84",
-	"format 5": "93526c4", "format 6": "92c75b4", "format 7": "1859bc2", "format 8": "16453e77"}
+	"format 5": "93526c4", "format 6": "92c75b4", "format 7": "1859bc2", "format 8": "16453e77",
+	"format 9": "ba3892cf"}
 
 // dataDir is a data directory locked by this process.
 type dataDir struct {

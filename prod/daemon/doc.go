@@ -7,6 +7,7 @@
 //	LOCK           locked by the running process; contains its process ID
 //	node.key       the node's Ed25519 key
 //	metadata.db    the metadata store; its write-ahead log is metadata.db-log0 and metadata.db-log1
+//	               and its large values are in metadata.db-values/
 //	snapshots/     metadata snapshots, and stores replaced by a restore
 //	DISK           the ID of the block disk, so that an empty mount point is not mistaken for it
 //	DISKS          replaces DISK if data.disks is set: the ID and directory of each disk

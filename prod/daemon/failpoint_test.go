@@ -30,16 +30,19 @@ func TestInterruptedRestore(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	data, ctx := opts.Config.Data.Folder, context.Background()
 	d := start(t, opts)
+	putInline(t, d, "large")
 	if err := taker(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
+	putInline(t, d, "large") // the two stores have different value files
 	if _, err := s3Client(t, d).PutObject(ctx, DevBucket, "b", strings.NewReader("b"), 1,
 		minio.PutObjectOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	d.StopWithShortTimeout()
 	name := names(t, data)[0]
-	points := map[string]string{"restore-ready": "b", "restore-kept": "b", "restore-renamed": ""}
+	points := map[string]string{"restore-ready": "b", "restore-kept": "b", "restore-values": "b",
+		"restore-renamed": ""}
 	for point, want := range points {
 		off := enable(t, point)
 		if _, err := RestoreSnapshot(ctx, opts.Config, name); err == nil || !strings.Contains(err.Error(), "here") {
@@ -67,21 +70,26 @@ func TestInterruptedRestore(t *testing.T) {
 // complete.
 func TestInterruptedSnapshot(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
-	for _, point := range []string{"snapshot-written", "snapshot-synced", "snapshot-renamed"} {
+	putInline(t, d, "large")
+	s := taker(d)
+	s.keep = 1
+	for _, point := range []string{"snapshot-linked", "snapshot-written", "snapshot-synced", "snapshot-renamed",
+		"snapshot-unlisted"} {
 		off := enable(t, point)
-		if err := taker(d).takeSnapshot(context.Background()); err == nil || !strings.Contains(err.Error(), "here") {
+		if err := s.takeSnapshot(context.Background()); err == nil || !strings.Contains(err.Error(), "here") {
 			t.Errorf("%s: %v", point, err)
 		}
 		off()
 		for _, name := range names(t, d.dir.path) {
 			path := filepath.Join(d.dir.path, snapshotsName, name+snapshotSuffix)
-			if err := d.dir.verifySnapshot(context.Background(), d.env, path); err != nil {
+			if lost, err := d.dir.verifySnapshot(context.Background(), d.env, path); err != nil || lost > 0 {
 				t.Errorf("%s: %s: %v", point, name, err)
 			}
 		}
 	}
-	if n := names(t, d.dir.path); len(n) != 1 {
-		t.Errorf("%v, want the one that was renamed", n)
+	err := removeSnapshotLeftovers(d.dir.path)
+	if left, _ := listDirPaths(d.dir.filePath(snapshotsName)); err != nil || len(left) != 2 {
+		t.Errorf("%v, %v; want the file and the value directory of the last snapshot", left, err)
 	}
 }
 

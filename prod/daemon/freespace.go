@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/lib/kv"
 	"granary/core/store/table/replica"
 	"granary/prod/diskfs"
 )
@@ -14,10 +13,10 @@ import (
 // metadataSpaceChecker checks whether the metadata store has free space for small objects and K2V items. They are
 // subject to the same reserve as blocks. Deletions and the metadata of larger objects may use the reserve.
 type metadataSpaceChecker struct {
-	path      string
-	reserve   int64
-	stats     func() kv.Stats
-	snapshots *snapshotSpace
+	path          string
+	reserve       int64
+	freePageBytes func() int64
+	snapshots     *snapshotSpace
 
 	mu        sync.Mutex
 	checkedAt time.Time
@@ -46,7 +45,7 @@ func (r *metadataSpaceChecker) checkUncached() error {
 	if err != nil {
 		return fmt.Errorf("cannot determine the free space of %s: %w", r.path, err)
 	}
-	inside := r.stats().FreeBytes - deletionReserve
+	inside := r.freePageBytes() - deletionReserve
 	if free > 0 || inside > 0 || r.snapshots.makeRoom(1) {
 		return nil
 	}
@@ -64,4 +63,15 @@ func (r *metadataSpaceChecker) checkRepair() error {
 		return nil
 	}
 	return full
+}
+
+// measureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that
+// it can still free space after repairs have used their half.
+func (r *metadataSpaceChecker) measureFreeSpace() (spare, borrowable int64) {
+	total, free, err := diskfs.UsableSpace(r.path, -1)
+	if err != nil {
+		return 0, 0
+	}
+	reserve := max(0, cmp.Or(r.reserve, diskfs.DefaultReserve(total)))
+	return max(0, free-reserve), max(0, min(free, reserve)-reserve/4)
 }

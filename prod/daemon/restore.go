@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,6 +35,7 @@ type RestoreResult struct {
 	Snapshot      MetadataSnapshot
 	Replaced      string // path of the preserved previous store; empty if there was none
 	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
+	DamagedValues int64  // rows whose values are lost, and must be repaired from other nodes
 }
 
 // RestoreSnapshot replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
@@ -43,7 +43,7 @@ type RestoreResult struct {
 // acknowledged after the snapshot. A crash at any point leaves one of the two stores in place.
 //
 // Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrSnapshotDamaged if granary check
-// would reject the snapshot; context and file system errors.
+// would reject the snapshot for more than its value files; context and file system errors.
 func RestoreSnapshot(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
 	f, err := lockExistingDataDir(c)
 	if err != nil {
@@ -57,9 +57,9 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 	if result.Snapshot, err = f.findSnapshot(name); err != nil {
 		return result, err
 	}
-	fresh := f.filePath(metadataName + ".restored.tmp")
-	defer bolt.RemoveFiles(fresh) // a no-op after the rename
-	from := f.filePath(filepath.Join(snapshotsName, result.Snapshot.Name+snapshotSuffix))
+	fresh := f.filePath(restoredName)
+	defer bolt.RemoveFiles(fresh)
+	from := snapshotPath(f.path, result.Snapshot.Name)
 	if err := copyMetadataStore(fresh, from); err != nil {
 		return result, err
 	}
@@ -74,7 +74,7 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
 			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
 	}
-	if err := f.verifySnapshot(ctx, env, fresh); err != nil {
+	if result.DamagedValues, err = f.verifySnapshot(ctx, env, fresh); err != nil {
 		return result, err
 	}
 	opts := bolt.DefaultOptions()
@@ -109,22 +109,25 @@ func (f *dataDir) findSnapshot(name string) (MetadataSnapshot, error) {
 
 // verifySnapshot checks the integrity of a copy of the metadata store, and returns ErrSnapshotDamaged if it is
 // corrupt.
-func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) error {
+//
+// Snapshots share their value files, so rejecting damage in those would let one bad sector spoil every snapshot.
+// Such a snapshot is accepted if its faults are confined to rows, which the node can repair.
+func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) (damagedValues int64, _ error) {
 	var report *node.CheckReport
 	var failed error
-	_, err := bolt.CheckFile(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
+	files, err := bolt.CheckFile(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
 		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
 		return nil
 	})
 	switch {
 	case failed != nil:
-		return failed
+		return 0, failed
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
-	case report.Faulty > 0:
-		return fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
+		return 0, fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+	case report.Faulty > 0 && (files.DamagedValues == 0 || report.RowsMissing || report.LocalStateDamaged):
+		return 0, fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
 	}
-	return nil
+	return files.DamagedValues, nil
 }
 
 // replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store.
@@ -133,9 +136,20 @@ func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) erro
 		return err
 	}
 	kept := filepath.Join(snapshotsName, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat)+snapshotSuffix)
-	err := f.hardLinkCurrentStore(f.filePath(kept), result)
+	err := f.preserveCurrentStore(f.filePath(kept), result)
 	if err == nil {
 		err = point.Pass("daemon/restore-kept")
+	}
+
+	// Value files with the same name have the same content, so the directory can serve both stores until the
+	// rename decides between them. The next start removes the files of the other one.
+	if err == nil {
+		err = transferValueFiles(f.filePath(metadataName), fresh, func(to, from string) error {
+			return os.Rename(from, to)
+		})
+	}
+	if err == nil {
+		err = point.Pass("daemon/restore-values")
 	}
 	if err == nil {
 		err = os.Rename(fresh, f.filePath(metadataName))
@@ -149,8 +163,7 @@ func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) erro
 	return durable.SyncDir(f.path)
 }
 
-// copyMetadataStore copies the files of a metadata store. A snapshot is a single file; a replaced store may also have
-// log files.
+// copyMetadataStore copies the files of a metadata store. Unlike a snapshot, a replaced store may have log files.
 func copyMetadataStore(to, from string) error {
 	if err := bolt.RemoveFiles(to); err != nil { // leftovers from a crash
 		return err
@@ -161,15 +174,18 @@ func copyMetadataStore(to, from string) error {
 			return err
 		}
 	}
-	return nil
+	return transferValueFiles(to, from, linkOrCopyFile)
 }
 
-// hardLinkCurrentStore hard-links the files of the current metadata store, if any, to the path kept. It links the
-// log files first, so that a store is never listed without its log.
-func (f *dataDir) hardLinkCurrentStore(kept string, result *RestoreResult) error {
+// preserveCurrentStore links or copies the files of the current metadata store, if any, to the path kept. The
+// bbolt file comes last, so that a store is never listed without its other files.
+func (f *dataDir) preserveCurrentStore(kept string, result *RestoreResult) error {
+	if err := transferValueFiles(kept, f.filePath(metadataName), linkOrCopyFile); err != nil {
+		return err
+	}
 	to := bolt.FilePaths(kept)
 	for i, from := range slices.Backward(bolt.FilePaths(f.filePath(metadataName))) {
-		switch err := os.Link(from, to[i]); {
+		switch err := linkOrCopyFile(to[i], from); {
 		case errors.Is(err, os.ErrNotExist): // the store was lost, or has no log
 		case err != nil:
 			return err
@@ -178,22 +194,4 @@ func (f *dataDir) hardLinkCurrentStore(kept string, result *RestoreResult) error
 		}
 	}
 	return durable.SyncDir(f.filePath(snapshotsName))
-}
-
-// copyAndSyncFile copies a file and syncs the copy. It overwrites an existing destination.
-func copyAndSyncFile(to, from string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	if err == nil {
-		err = out.Sync()
-	}
-	return errors.Join(err, out.Close())
 }

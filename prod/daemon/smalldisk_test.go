@@ -49,21 +49,26 @@ func TestSnapshotsYieldToWrites(t *testing.T) {
 				opts.Config.Data.Reserve = 56 << 20
 				d := start(t, opts)
 				ctx, client := context.Background(), s3Client(t, d)
+				var lastKey string
 				put := func(size int64) error {
 					content := make([]byte, size)
 					rand.Read(content)
-					_, err := client.PutObject(ctx, DevBucket, rand.Text(), bytes.NewReader(content), size,
+					lastKey = rand.Text()
+					_, err := client.PutObject(ctx, DevBucket, lastKey, bytes.NewReader(content), size,
 						minio.PutObjectOptions{DisableContentSha256: true})
 					return err
 				}
 
 				var err error
-				for i := 0; i < 220 && err == nil; i++ {
+				var keys []string
+				for i := 0; i < 680 && err == nil; i++ {
 					err = put(inline)
+					keys = append(keys, lastKey)
 				}
 				for i := 0; i < 3 && err == nil; i++ {
 					err = taker(d).takeSnapshot(ctx)
 				}
+				deleteAndCompact(t, d, keys...) // only the snapshots hold the values now
 				if held := snapshotBytes(d.dir.path); err != nil || held < smallDiskSize/10 {
 					t.Fatalf("only %d bytes of snapshots before the disk is filled: %v", held, err)
 				}

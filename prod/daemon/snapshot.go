@@ -4,16 +4,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/job"
 	"granary/core/rt"
+	"granary/core/store/block"
 	"granary/prod/bolt"
 	"granary/prod/internal/durable"
 	"granary/prod/point"
@@ -21,8 +25,9 @@ import (
 
 // MetadataSnapshot describes a consistent copy of the metadata store in the data directory.
 type MetadataSnapshot struct {
-	Name  string
-	Time  time.Time // according to the node's clock, which may have been wrong
+	Name string
+	Time time.Time // according to the node's clock, which may have been wrong
+	// Bytes is the size of the snapshot, without the value files that it shares with the store or a later snapshot.
 	Bytes int64
 
 	prefix string // empty for a periodic snapshot
@@ -67,6 +72,13 @@ func parseSnapshotName(name string) (s MetadataSnapshot, ok bool) {
 // ListSnapshots lists the snapshots in a data directory: periodic snapshots, oldest first, then stores replaced
 // by a restore, then pre-upgrade snapshots.
 func ListSnapshots(data string) ([]MetadataSnapshot, error) {
+	list, err := listSnapshotFiles(data)
+	addValueBytes(data, list)
+	return list, err
+}
+
+// listSnapshotFiles is like ListSnapshots, but is cheap because its sizes exclude all value files.
+func listSnapshotFiles(data string) ([]MetadataSnapshot, error) {
 	entries, err := os.ReadDir(filepath.Join(data, snapshotsName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -109,11 +121,19 @@ type snapshotter struct {
 	pause    time.Duration // sleep after every snapshotStep bytes written
 	space    *snapshotSpace
 	noSync   bool
+
+	largeBytes int64       // see largeSnapshotBytes
+	requested  atomic.Bool // a snapshot on request is waiting or in progress
+
+	mu           sync.Mutex // held while a snapshot is taken; guards the fields below
+	canLink      bool       // value files are hard-linked rather than copied
+	lastName     string     // the last snapshot that this process took
+	lastRevision uint64     // a revision of the store that it includes
+	skips        int        // periodic snapshots skipped since then
+	lastSkip     time.Time
 }
 
 const (
-	// snapshotRetry is the minimum delay before a snapshot, after startup or a failed attempt.
-	snapshotRetry = time.Minute
 	// A snapshot is synced after every snapshotStep bytes, and pauses for snapshotPause, so that it does not
 	// delay commits.
 	snapshotStep  = 8 << 20
@@ -125,21 +145,17 @@ func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := d.opts.Config
 	return &snapshotter{env: d.env, job: jobs.NewJob("metadata snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
-		pause: snapshotPause, space: d.snapshots, noSync: !c.Metadata.Fsync}
+		pause: snapshotPause, space: d.snapshots, noSync: !c.Metadata.Fsync, largeBytes: largeSnapshotBytes,
+		canLink: canLinkSnapshots(d.dir.path)}
 }
 
-// nextDelay returns the time until the next snapshot is due.
-func (s *snapshotter) nextDelay() time.Duration {
-	soon := min(snapshotRetry, s.interval)
-	list, err := s.listSnapshots()
-	if err != nil || len(list) == 0 {
-		return soon
+// copiedValueBytes returns the size of the value files that a snapshot would have to copy.
+func (s *snapshotter) copiedValueBytes() int64 {
+	if s.canLink {
+		return 0
 	}
-	age := time.Since(list[len(list)-1].Time)
-	if age < 0 { // the clock was set back, so the true age is unknown
-		return soon
-	}
-	return max(soon, s.interval-age)
+	_, values := s.kv.FileBytes()
+	return values
 }
 
 // nextName returns the name for a new snapshot, which is ordered after all existing ones.
@@ -157,11 +173,12 @@ func (s *snapshotter) nextName() (string, error) {
 
 // listSnapshots returns the snapshots whose names have this snapshotter's prefix.
 func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
-	list, err := ListSnapshots(s.dataDir)
+	list, err := listSnapshotFiles(s.dataDir)
 	return slices.DeleteFunc(list, func(snap MetadataSnapshot) bool { return snap.prefix != s.prefix }), err
 }
 
-// takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep.
+// takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep. If the snapshotter is
+// shared, the caller holds s.mu.
 func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil && ctx.Err() == nil {
@@ -172,40 +189,67 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	if err := createPrivateDir(dir); err != nil {
 		return err
 	}
-	leftovers, err := filepath.Glob(filepath.Join(dir, "*.tmp"))
-	for _, path := range leftovers { // temporary files left by a crash
-		err = errors.Join(err, os.Remove(path))
-	}
-	if err != nil {
-		return err
-	}
+	s.canLink = canLinkSnapshots(s.dataDir)
 	name, err := s.nextName()
 	if err != nil {
 		return err
 	}
-	if err := s.writeSnapshot(ctx, filepath.Join(dir, name+snapshotSuffix)); err != nil {
+	revision := s.kv.Revision() // read first, so that a concurrent commit causes another snapshot
+	if err := s.writeSnapshot(ctx, snapshotPath(s.dataDir, name)); err != nil {
 		return err
 	}
+	s.lastName, s.lastRevision, s.skips = name, revision, 0
+	return s.removeOldSnapshots(s.keep)
+}
+
+func (s *snapshotter) removeOldSnapshots(keep int) error {
 	list, err := s.listSnapshots()
-	for ; err == nil && len(list) > s.keep; list = list[1:] {
-		err = os.RemoveAll(filepath.Join(dir, list[0].Name+snapshotSuffix)) // it may just have made room for data
+	for ; err == nil && len(list) > keep; list = list[1:] {
+		err = removeSnapshot(s.dataDir, list[0].Name)
 	}
 	return err
 }
 
-// writeSnapshot atomically and durably writes the current state of the store to a file.
+// addValueFile links or copies one of the store's value files into a snapshot.
+func (s *snapshotter) addValueFile(ctx context.Context, to, from string) error {
+	info, err := os.Stat(from)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, os.ErrNotExist):
+		// The other rows still deserve a snapshot, and on a single node these are never repaired.
+		s.env.Warn("a value file is missing, so the metadata snapshot lacks it too", "file", from)
+		return nil
+	case err != nil:
+		return err
+	case s.canLink:
+		return os.Link(from, to)
+	case s.space.lacks(info.Size()):
+		return fmt.Errorf("%w: the snapshot was abandoned to leave room for data", block.ErrDiskFull)
+	}
+	if err := copyAndSyncFile(to, from); err != nil {
+		return err
+	}
+	s.job.AddDone(info.Size())
+	return s.env.Sleep(ctx, s.pause)
+}
+
+// writeSnapshot atomically and durably writes the current state of the store to a path.
 func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	temp := path + ".tmp"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	err = s.kv.WriteSnapshot(&pacedSnapshotWriter{snapshotter: s, ctx: ctx, file: f}, func(bytes int64) error {
-		err := s.space.admitSnapshot(f, bytes, s.prefix == upgradePrefix)
-		if err == nil {
-			s.job.BeginPass(bytes)
+	w := &pacedSnapshotWriter{snapshotter: s, ctx: ctx, file: f}
+	err = s.kv.WriteSnapshot(w, func(bytes int64, valueFiles []string) error {
+		bytes += s.copiedValueBytes()
+		if err := s.space.admitSnapshot(f, bytes, s.prefix == upgradePrefix); err != nil {
+			return err
 		}
-		return err
+		s.job.BeginPass(bytes)
+		err := placeValueFiles(path, valueFiles, func(to, from string) error { return s.addValueFile(ctx, to, from) })
+		return errors.Join(err, point.Pass("daemon/snapshot-linked"))
 	})
 	if err == nil {
 		err = point.Pass("daemon/snapshot-written")
@@ -221,7 +265,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		err = os.Rename(temp, path)
 	}
 	if err != nil {
-		return errors.Join(err, os.Remove(temp))
+		return errors.Join(err, os.Remove(temp), bolt.RemoveFiles(path))
 	}
 	if err := point.Pass("daemon/snapshot-renamed"); err != nil {
 		return err
@@ -259,12 +303,6 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 }
 
 var _ io.Writer = (*pacedSnapshotWriter)(nil)
-
-// snapshotBytes returns the total size of the snapshots in a data directory.
-func snapshotBytes(data string) int64 {
-	list, _ := ListSnapshots(data)
-	return totalSize(list)
-}
 
 // createPrivateDir durably creates a directory with mode 0700, unless it exists.
 func createPrivateDir(path string) error {

@@ -20,8 +20,15 @@ import (
 
 // taker returns the snapshots of a daemon, with a job of their own.
 func taker(d *Daemon) *snapshotter {
-	return &snapshotter{env: d.env, job: job.NewRegistry(d.env).NewJob("metadata snapshot", "bytes"), kv: d.kv,
-		dataDir: d.dir.path, interval: time.Hour, keep: 3, noSync: true, space: d.snapshots}
+	s := d.newSnapshotter(job.NewRegistry(d.env))
+	s.interval, s.keep, s.pause, s.noSync = time.Hour, 3, 0, true
+	return s
+}
+
+// snapshotBytes returns the total size of the snapshots in a data directory.
+func snapshotBytes(data string) int64 {
+	list, _ := ListSnapshots(data)
+	return totalSize(list)
 }
 
 // names lists the snapshots in a data folder.
@@ -105,6 +112,9 @@ func TestSnapshots(t *testing.T) {
 	if err := <-stopped; err != nil {
 		t.Fatal(err)
 	}
+	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
+		t.Error(err)
+	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what a crash left behind is still there: %v", err)
 	}
@@ -113,7 +123,7 @@ func TestSnapshots(t *testing.T) {
 	}
 	for _, name := range names(t, d.dir.path) {
 		path := filepath.Join(d.dir.path, snapshotsName, name+snapshotSuffix)
-		if err := d.dir.verifySnapshot(ctx, d.env, path); err != nil {
+		if lost, err := d.dir.verifySnapshot(ctx, d.env, path); err != nil || lost > 0 {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -126,7 +136,8 @@ func TestSnapshots(t *testing.T) {
 	if f := d.collectProcessInfo(ctx); f.SnapshotBytes < 3*4096 {
 		t.Errorf("status counts %d bytes", f.SnapshotBytes)
 	}
-	s.space = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) { return 0, nil }}
+	s.space = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) { return 0, nil },
+		removedValueFiles: d.kv.RemovedValueFiles}
 	if err := s.takeSnapshot(ctx); !errors.Is(err, block.ErrDiskFull) {
 		t.Errorf("without room: %v", err)
 	}

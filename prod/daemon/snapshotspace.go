@@ -8,14 +8,15 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/internal/durable"
 )
 
-// snapshotHeadroom is the free space that a periodic snapshot must leave, in bytes. The metadata file grows in
-// steps of this size, so a snapshot that left less would soon be deleted again.
+// snapshotHeadroom is the free space that a periodic snapshot must leave, in bytes. A checkpoint can write
+// about this much, so a snapshot that left less would soon be deleted again.
 const snapshotHeadroom = 16 << 20
 
 // snapshotSpace decides which snapshots give up their disk space to clients' data, or to a newer snapshot. It is
@@ -25,6 +26,8 @@ type snapshotSpace struct {
 	dataDir string
 	// free returns the free space of the data directory outside the reserve, in bytes.
 	free func() (int64, error)
+	// removedValueFiles counts the files that the store has removed, each of which may now belong to snapshots alone.
+	removedValueFiles func() uint64
 
 	// upgradeFinished makes the pre-upgrade snapshots expendable.
 	upgradeFinished atomic.Bool
@@ -33,30 +36,65 @@ type snapshotSpace struct {
 
 	mu      sync.Mutex
 	partial *os.File // the snapshot that is being written, if any
+
+	sizesMu sync.Mutex
+	sizes   snapshotSizes
+}
+
+// snapshotSizes caches the sizes of the snapshots, since measuring them takes a system call for every link.
+type snapshotSizes struct {
+	listed    []MetadataSnapshot // the input of addValueBytes
+	measured  []MetadataSnapshot // its result
+	removed   uint64             // removedValueFiles before the measurement
+	notBefore time.Time          // limits the share of time spent on measuring while the store keeps removing files
+}
+
+// measureSnapshots returns the space that all snapshots take in addition to the store, and the parts of it that
+// deleting the spare and then the newest snapshots would free (see listExpendable).
+func (s *snapshotSpace) measureSnapshots() (total, spareBytes, newestBytes int64) {
+	s.sizesMu.Lock()
+	defer s.sizesMu.Unlock()
+	spare, newest, protected := s.listExpendable()
+	list, removed, began := slices.Concat(spare, newest, protected), s.removedValueFiles(), time.Now()
+	if !slices.Equal(list, s.sizes.listed) || removed != s.sizes.removed && began.After(s.sizes.notBefore) {
+		measured := slices.Clone(list)
+		addValueBytes(s.dataDir, measured)
+		s.sizes = snapshotSizes{list, measured, removed, began.Add(100 * time.Since(began))}
+	}
+	list = s.sizes.measured
+	return totalSize(list), totalSize(list[:len(spare)]), totalSize(list[len(spare):][:len(newest)])
+}
+
+// totalBytes returns the space that the snapshots take in addition to the store.
+func (s *snapshotSpace) totalBytes() int64 {
+	total, _, _ := s.measureSnapshots()
+	return total
 }
 
 // listExpendable returns the snapshots that may be deleted: spare ones in the order of their deletion, and the
-// newest periodic snapshot, if there is one.
-func (s *snapshotSpace) listExpendable() (spare, newest []MetadataSnapshot) {
-	all, _ := ListSnapshots(s.dataDir) // snapshots that cannot be listed cannot be deleted either
+// newest periodic snapshot, if there is one. The others are protected.
+func (s *snapshotSpace) listExpendable() (spare, newest, protected []MetadataSnapshot) {
+	all, _ := listSnapshotFiles(s.dataDir) // snapshots that cannot be listed cannot be deleted either
 	var upgrades []MetadataSnapshot
 	for _, snap := range all {
 		switch {
-		case snap.prefix == replacedPrefix:
 		case snap.prefix == "":
 			spare, newest = append(spare, newest...), []MetadataSnapshot{snap}
-		case s.upgradeFinished.Load():
+		case snap.prefix == upgradePrefix && s.upgradeFinished.Load():
 			upgrades = append(upgrades, snap)
+		default:
+			protected = append(protected, snap)
 		}
 	}
-	return append(spare, upgrades...), newest
+	return append(spare, upgrades...), newest, protected
 }
 
 // expendableBytes returns the space that makeRoom can free.
 func (s *snapshotSpace) expendableBytes() int64 {
+	_, spare, newest := s.measureSnapshots()
+	bytes := spare + newest
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	bytes := totalSize(slices.Concat(s.listExpendable()))
 	if s.partial != nil {
 		if info, err := s.partial.Stat(); err == nil {
 			bytes += info.Size()
@@ -82,7 +120,7 @@ func (s *snapshotSpace) lacks(bytes int64) bool {
 func (s *snapshotSpace) makeRoom(bytes int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	spare, newest := s.listExpendable()
+	spare, newest, _ := s.listExpendable()
 	s.deleteUntilFree(spare, bytes)
 
 	// Closing the file makes its writer fail and remove it, but the caller needs the space now.
@@ -105,7 +143,7 @@ func (s *snapshotSpace) makeRoom(bytes int64) bool {
 func (s *snapshotSpace) deleteUntilFree(list []MetadataSnapshot, bytes int64) {
 	dir := filepath.Join(s.dataDir, snapshotsName)
 	for ; len(list) > 0 && s.lacks(bytes); list = list[1:] {
-		err := os.Remove(filepath.Join(dir, list[0].Name+snapshotSuffix))
+		err := removeSnapshot(s.dataDir, list[0].Name)
 		if err == nil {
 			s.env.Info("deleted a metadata snapshot to free up space", "snapshot", list[0].Name)
 			err = durable.SyncDir(dir) // some file systems reuse the space only after a commit
@@ -122,17 +160,18 @@ func (s *snapshotSpace) deleteUntilFree(list []MetadataSnapshot, bytes int64) {
 //
 // Errors: block.ErrDiskFull.
 func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) error {
+	_, spareBytes, newestBytes := s.measureSnapshots()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	spare, newest := s.listExpendable()
+	spare, newest, _ := s.listExpendable()
 	if required {
-		spare = append(spare, newest...)
+		spare, spareBytes = append(spare, newest...), spareBytes+newestBytes
 	} else {
 		bytes += snapshotHeadroom
 	}
 
 	free, err := s.free()
-	if err == nil && free+totalSize(spare) >= bytes {
+	if err == nil && free+spareBytes >= bytes {
 		s.deleteUntilFree(spare, bytes)
 		free, err = s.free()
 	}

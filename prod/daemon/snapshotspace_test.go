@@ -31,7 +31,8 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 	}
 	total := int64(5 * size)
 	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data,
-		free: func() (int64, error) { return total - snapshotBytes(data), nil }}
+		removedValueFiles: func() uint64 { return 0 },
+		free:              func() (int64, error) { return total - snapshotBytes(data), nil }}
 	expect := func(step string, ok bool, days string, starved bool) {
 		t.Helper()
 		var left strings.Builder

@@ -319,6 +319,8 @@ type Config struct {
 	CheckPort func(ctx context.Context, by rt.NodeID) (nat.PortCheck, error)
 	// OnJoin, if not nil, is called after the node has created or joined a cluster.
 	OnJoin func() error
+	// TakeSnapshot takes a metadata snapshot, which continues if ctx ends first. It is nil if snapshots are disabled.
+	TakeSnapshot func(ctx context.Context) (name string, err error)
 	// Jobs is the registry of the node's background jobs. It may be nil.
 	Jobs *job.Registry
 	// Peers reaches the admin API of the other members. If nil, they are reported as offline.

@@ -291,6 +291,8 @@ var (
 	MarkBlocksLost = newOperation(ScopeAdmin, "POST /v1/blocks/mark-lost", (*Handler).markBlocksLost)
 	// ReclaimSpace reclaims the space of overwritten and deleted data within minutes.
 	ReclaimSpace = newOperation(ScopeAdmin, "POST /v1/reclaim", (*Handler).reclaimNow)
+	// CreateSnapshot takes a snapshot of the responding node's metadata.
+	CreateSnapshot = newOperation(ScopeAdmin, "POST /v1/snapshots", (*Handler).createSnapshot)
 	// ListJobs lists the background jobs of the responding node.
 	ListJobs = newOperation(ScopeRead, "GET /v1/jobs", (*Handler).listJobs)
 	// PauseJob pauses a background job.

@@ -75,6 +75,8 @@ type Reader interface {
 	// Ascend calls f for every key in [start, end) in ascending order until f returns false. A nil end means
 	// no upper bound. f must not write.
 	Ascend(start, end []byte, f func(key, value []byte) bool)
+	// AscendKeys is like Ascend, but does not read the values. A large value can cost a disk access.
+	AscendKeys(start, end []byte, f func(key []byte) bool)
 	// Descend calls f for every key in [start, end) in descending order until f returns false.
 	Descend(start, end []byte, f func(key, value []byte) bool)
 }
@@ -94,7 +96,7 @@ type Writer interface {
 // Keys returns copies of the keys in [start, end) in ascending order, so the caller may write while iterating
 // over them.
 func Keys(r Reader, start, end []byte) (keys [][]byte) {
-	r.Ascend(start, end, func(k, _ []byte) bool {
+	r.AscendKeys(start, end, func(k []byte) bool {
 		keys = append(keys, bytes.Clone(k))
 		return true
 	})
@@ -123,8 +125,8 @@ func DeleteRange(w Writer, start, end []byte) {
 
 // Stats reports the size and commit counters of a store.
 type Stats struct {
-	SizeBytes int64 // size of the file or image, including free pages
-	FreeBytes int64 // the reusable part of SizeBytes
+	SizeBytes int64 // size of the files or the image, including unused space
+	FreeBytes int64 // the part of SizeBytes that can be reused or reclaimed
 	Commits   int64 // commits since the store was opened
 	Updates   int64 // updates since it was opened; Updates/Commits is the mean group size
 	Queued    int   // updates waiting for the next commit

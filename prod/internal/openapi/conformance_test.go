@@ -321,6 +321,7 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/nodes
 		POST /v1/verify
 		POST /v1/scrub
+		POST /v1/snapshots
 		POST /v1/upgrade/finish
 		POST /v1/layout/assign {"node":"alpha","capacity_bytes":20000000000,"tags":["ssd"]}
 		POST /v1/layout/simulate {"add":[{"name":"beta","zone":"lyon","capacity_bytes":10000000000}]}

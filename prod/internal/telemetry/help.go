@@ -48,10 +48,11 @@ var helpTexts = map[string]string{
 	"job_speed_bytes": "Speed limit of a background job, in bytes per second.",
 	"job_total":       "Units of work that a background job has in total.",
 
-	"k2v_request_seconds":   "Duration of K2V requests, except long polls.",
-	"k2v_requests_total":    "Number of K2V requests, by operation and HTTP status.",
-	"kv_checkpoint_seconds": "Duration of the metadata store's checkpoints.",
-	"kv_commit_seconds":     "Duration of the metadata store's commits.",
+	"k2v_request_seconds":       "Duration of K2V requests, except long polls.",
+	"k2v_requests_total":        "Number of K2V requests, by operation and HTTP status.",
+	"kv_compaction_bytes_total": "Bytes copied to compact the metadata store, by kind of file.",
+	"kv_checkpoint_seconds":     "Duration of the metadata store's checkpoints.",
+	"kv_commit_seconds":         "Duration of the metadata store's commits.",
 
 	"layout_dropped_rows_total": "Number of rows that this node dropped after layout migrations.",
 	"layout_served":             "Number of nodes that are copying from this node for a layout migration.",

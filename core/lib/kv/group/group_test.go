@@ -24,6 +24,7 @@ type engine struct {
 type nothing struct{}
 
 func (nothing) Get([]byte) []byte                             { return nil }
+func (nothing) AscendKeys(_, _ []byte, _ func([]byte) bool)   {}
 func (nothing) Ascend(_, _ []byte, _ func(_, _ []byte) bool)  {}
 func (nothing) Descend(_, _ []byte, _ func(_, _ []byte) bool) {}
 func (e *engine) View(f func(kv.Reader) error) error          { return f(nothing{}) }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -92,10 +93,15 @@ func mustView(t T, s kv.Store, f func(r kv.Reader)) {
 // dumpAscending formats the keys and values in [start, end) in ascending order.
 func dumpAscending(r kv.Reader, start, end []byte) string {
 	var b strings.Builder
+	var keys [][]byte
 	r.Ascend(start, end, func(k, v []byte) bool {
 		fmt.Fprintf(&b, "%s=%s ", k, v)
+		keys = append(keys, k)
 		return true
 	})
+	if alone := kv.Keys(r, start, end); !slices.EqualFunc(alone, keys, bytes.Equal) {
+		fmt.Fprintf(&b, "but AscendKeys returns %q", alone)
+	}
 	return strings.TrimSpace(b.String())
 }
 

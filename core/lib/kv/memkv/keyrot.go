@@ -100,6 +100,11 @@ func (r *verifyingReader) Ascend(start, end []byte, f func(key, value []byte) bo
 	r.panicOnCorruption(keysum.Ascend(r.newCursor(), start, end, f))
 }
 
+// AscendKeys implements kv.Reader.
+func (r *verifyingReader) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	r.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
+}
+
 // Descend implements kv.Reader.
 func (r *verifyingReader) Descend(start, end []byte, f func(key, value []byte) bool) {
 	r.panicOnCorruption(keysum.Descend(r.newCursor(), start, end, f))

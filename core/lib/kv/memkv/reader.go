@@ -36,6 +36,11 @@ func (r *snapshotReader) Ascend(start, end []byte, f func(key, value []byte) boo
 	})
 }
 
+// AscendKeys implements kv.Reader.
+func (r *snapshotReader) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	r.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
+}
+
 // Descend implements kv.Reader.
 func (r *snapshotReader) Descend(start, end []byte, f func(key, value []byte) bool) {
 	r.checkOpen()

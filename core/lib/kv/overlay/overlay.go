@@ -112,6 +112,13 @@ func (o *Overlay) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	mergedReader{o.Layer, o.base}.Ascend(start, end, f)
 }
 
+// AscendKeys implements kv.Reader.
+func (o *Overlay) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	o.scans++
+	defer func() { o.scans-- }()
+	mergedReader{o.Layer, o.base}.AscendKeys(start, end, f)
+}
+
 // Descend implements kv.Reader.
 func (o *Overlay) Descend(start, end []byte, f func(key, value []byte) bool) {
 	o.scans++

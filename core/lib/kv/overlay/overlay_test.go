@@ -27,6 +27,10 @@ func (m sorted) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	m.scan(slices.Sorted(maps.Keys(m)), start, end, f)
 }
 
+func (m sorted) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	m.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
+}
+
 func (m sorted) Descend(start, end []byte, f func(key, value []byte) bool) {
 	keys := slices.Sorted(maps.Keys(m))
 	slices.Reverse(keys)

@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"github.com/tidwall/btree"
+
+	"granary/core/lib/kv"
 )
 
 // Ascend implements kv.Reader. It merges the keys of the base and the layer, with the layer taking
@@ -28,6 +30,19 @@ func (l *Layer) hasWriteInRange(start, end []byte) (found bool) {
 		return false
 	})
 	return found
+}
+
+// AscendKeys implements kv.Reader.
+func (r mergedReader) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	mergedReader{r.layer, keyReader{r.base}}.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
+}
+
+// keyReader is a kv.Reader whose ascending scans omit the values.
+type keyReader struct{ kv.Reader }
+
+// Ascend calls f with nil values.
+func (r keyReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	r.AscendKeys(start, end, func(k []byte) bool { return f(k, nil) })
 }
 
 // Descend implements kv.Reader. It merges like Ascend, in descending order.

@@ -46,6 +46,7 @@ func newWriter() *overlay.Overlay {
 type emptyReader struct{ kv.Reader }
 
 func (emptyReader) Get([]byte) []byte                                   { return nil }
+func (emptyReader) AscendKeys(_, _ []byte, _ func([]byte) bool)         {}
 func (emptyReader) Ascend(_, _ []byte, _ func(key, value []byte) bool)  {}
 func (emptyReader) Descend(_, _ []byte, _ func(key, value []byte) bool) {}
 

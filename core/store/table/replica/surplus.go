@@ -34,7 +34,7 @@ func (s *Store) DropMovedRows(ctx context.Context, first, last layout.Prefix, ve
 
 func (s *Store) dropRows(w kv.Writer, at rowkey.Range, limit int, after *[]func()) (n int, err error) {
 	var keys [][]byte
-	w.Ascend(at.Lo, at.Hi, func(k, _ []byte) bool {
+	w.AscendKeys(at.Lo, at.Hi, func(k []byte) bool {
 		if tab, err := s.registry.Schema(TableID(rowkey.Table(k))); err == nil && !tab.Global() {
 			keys = append(keys, bytes.Clone(k))
 		}

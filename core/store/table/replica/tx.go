@@ -153,7 +153,7 @@ func (t *typedTable[T]) ScanReadable(r *Reader, start, end []byte, f func(sort [
 // SortKeys implements Table.
 func (t *typedTable[T]) SortKeys(r *Reader, start, end []byte) (sorts [][]byte) {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
-	r.kv.Ascend(lo, hi, func(k, _ []byte) bool {
+	r.kv.AscendKeys(lo, hi, func(k []byte) bool {
 		sorts = append(sorts, bytes.Clone(t.addressOf(k).Sort))
 		return true
 	})
@@ -163,7 +163,7 @@ func (t *typedTable[T]) SortKeys(r *Reader, start, end []byte) (sorts [][]byte) 
 // HasRowInRange implements Table.
 func (t *typedTable[T]) HasRowInRange(r *Reader, start, end []byte) (found bool) {
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
-	r.kv.Ascend(lo, hi, func([]byte, []byte) bool {
+	r.kv.AscendKeys(lo, hi, func([]byte) bool {
 		found = true
 		return false
 	})

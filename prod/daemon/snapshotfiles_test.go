@@ -1,0 +1,167 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"granary/core/lib/kv"
+	"granary/core/node"
+	"granary/prod/bolt"
+)
+
+// inlineContent is small enough for the metadata store, and large enough for a value file.
+var inlineContent = strings.Repeat("0123456789", 3000)
+
+func putInline(t *testing.T, d *Daemon, keys ...string) {
+	t.Helper()
+	for _, key := range keys {
+		if _, err := s3Client(t, d).PutObject(t.Context(), DevBucket, key, strings.NewReader(inlineContent),
+			int64(len(inlineContent)), minio.PutObjectOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func readInline(t *testing.T, d *Daemon, key string) error {
+	o, err := s3Client(t, d).GetObject(t.Context(), DevBucket, key, minio.GetObjectOptions{})
+	if err != nil {
+		return err
+	}
+	got, err := io.ReadAll(o)
+	if err == nil && string(got) != inlineContent {
+		t.Errorf("%s has the wrong content", key)
+	}
+	return err
+}
+
+func deleteAndCompact(t *testing.T, d *Daemon, keys ...string) {
+	t.Helper()
+	var err error
+	client := s3Client(t, d)
+	for _, key := range keys {
+		err = errors.Join(err, client.RemoveObject(t.Context(), DevBucket, key, minio.RemoveObjectOptions{}))
+	}
+	for range 2 { // the first call waits for further deletions
+		err = errors.Join(err, d.kv.Compact(t.Context(), func(context.Context, int64) error { return nil }))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Snapshots restore after compaction has removed their value files from the store, and shared files count once.
+func TestSnapshotsOutliveCompaction(t *testing.T) {
+	for _, link := range []bool{true, false} {
+		opts := options(t.TempDir())
+		d := start(t, opts)
+		data, s := d.dir.path, taker(d)
+		expectValues := func(linked, copied int) {
+			t.Helper()
+			want := copied
+			if link {
+				want = linked
+			}
+			files, _ := listSnapshotFiles(data)
+			if got := int(snapshotBytes(data)-totalSize(files)) / len(inlineContent); got != want {
+				t.Errorf("link %v: the snapshots are charged for %d values, want %d", link, got, want)
+			}
+		}
+		putInline(t, d, "a", "b", "c")
+		s.canLink = link
+		for range 2 {
+			name, err := s.nextName()
+			if err = errors.Join(err, createPrivateDir(d.dir.filePath(snapshotsName)),
+				s.writeSnapshot(t.Context(), snapshotPath(data, name))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expectValues(0, 6)
+		deleteAndCompact(t, d, "a", "b")
+		expectValues(3, 6)
+		putInline(t, d, "d")
+
+		// The third name is that of the store which the first restore replaces.
+		for i, key := range []string{"a", "b", "d"} {
+			d.StopWithShortTimeout()
+			done, err := RestoreSnapshot(t.Context(), opts.Config, names(t, data)[i])
+			d = start(t, opts)
+			if err = errors.Join(err, readInline(t, d, key)); err != nil || done.DamagedValues > 0 {
+				t.Errorf("link %v: %+v, %v", link, done, err)
+			}
+		}
+	}
+}
+
+// A lost value file costs only its own objects: the node starts, takes snapshots and can restore them.
+func TestLostValueFile(t *testing.T) {
+	opts := options(t.TempDir())
+	d := start(t, opts)
+	putInline(t, d, "lost")
+	d.StopWithShortTimeout()
+	if err := os.RemoveAll(d.dir.filePath(metadataName + bolt.ValueDirSuffix)); err != nil {
+		t.Fatal(err)
+	}
+	if len(faultsOf(t, opts.Config)) == 0 {
+		t.Error("check finds no fault")
+	}
+	d = start(t, opts)
+	putInline(t, d, "kept")
+	name, err := d.takeSnapshot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.StopWithShortTimeout()
+	done, err := RestoreSnapshot(t.Context(), opts.Config, name)
+	if err = errors.Join(err, readInline(t, start(t, opts), "kept")); err != nil || done.DamagedValues != 1 {
+		t.Errorf("%+v, %v", done, err)
+	}
+}
+
+func TestSnapshotSchedule(t *testing.T) {
+	d := start(t, options(t.TempDir()))
+	s := taker(d)
+	s.interval = time.Nanosecond
+
+	// A store of its own keeps the node's background writes out of the test.
+	opts := bolt.DefaultOptions()
+	opts.Fsync, opts.IsBookkeeping = false, node.IsBookkeepingKey
+	var err error
+	if s.kv, err = bolt.Open(d.env, d.dir.filePath("other.db"), opts); err != nil {
+		t.Fatal(err)
+	}
+	defer s.kv.Close()
+	expect := func(when, key string, taken bool, kept int) {
+		t.Helper()
+		before := names(t, s.dataDir)
+		err := s.kv.Update(t.Context(), func(w kv.Writer) error { w.Put([]byte(key), nil); return nil })
+		err = errors.Join(err, s.takeSnapshotIfDue(t.Context()))
+		after := names(t, s.dataDir)
+		if err != nil || len(after) != kept || slices.Contains(before, after[kept-1]) == taken {
+			t.Fatalf("%s: %v became %v: %v", when, before, after, err)
+		}
+	}
+
+	const row, clock = "\x80row", "\x01node/hlc ceiling"
+	for _, kept := range []int{1, 2, 3, 3} {
+		expect("changed", row, true, kept)
+	}
+	for _, kept := range []int{2, 1, 1} {
+		expect("idle", clock, false, kept)
+	}
+	if err := removeSnapshot(s.dataDir, s.lastName); err != nil {
+		t.Fatal(err)
+	}
+	expect("idle without a snapshot", clock, true, 1)
+	s.largeBytes = 1
+	if expect("large", row, false, 1); s.untilDue().Round(time.Hour) != 6*time.Hour {
+		t.Errorf("the next snapshot of a large store is due in %v", s.untilDue())
+	}
+}

@@ -1,0 +1,90 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"granary/core/rt"
+)
+
+const (
+	// snapshotRetry is the minimum delay before a snapshot, after startup or a failed attempt.
+	snapshotRetry = time.Minute
+	// Periodic snapshots that write more than largeSnapshotBytes are at least largeSnapshotInterval apart, to limit
+	// the wear of the disk.
+	largeSnapshotBytes    = 64 << 20
+	largeSnapshotInterval = 6 * time.Hour
+)
+
+// startSnapshots enables snapshots on request and starts the periodic ones, as far as they are configured.
+func (d *Daemon) startSnapshots() {
+	if d.opts.Config.Metadata.Snapshots == 0 {
+		return
+	}
+	s := d.newSnapshotter(d.node.Jobs())
+	tasks := rt.NewGroup(d.env, d.env.Background())
+	d.takeSnapshot = func(ctx context.Context) (string, error) { return s.takeRequestedSnapshot(ctx, tasks) }
+	if s.interval > 0 {
+		s.job.StartEvery(tasks, s.nextDelay, s.takeSnapshotIfDue)
+	}
+}
+
+// takeRequestedSnapshot takes a snapshot regardless of the schedule. It continues if ctx ends first.
+func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group) (name string, err error) {
+	if s.requested.Swap(true) {
+		return "", errors.New("the snapshot of an earlier request is still being written: see granary job list")
+	}
+	return rt.Await(ctx, tasks, "requested snapshot", func() (string, error) {
+		defer s.requested.Store(false)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		err := s.takeSnapshot(s.env.Background())
+		s.job.SetError(err)
+		return s.lastName, err
+	})
+}
+
+// untilDue returns the time until the next periodic snapshot. The caller holds s.mu.
+func (s *snapshotter) untilDue() time.Duration {
+	list, err := s.listSnapshots()
+	if err != nil || len(list) == 0 {
+		return 0
+	}
+	age := time.Since(list[len(list)-1].Time)
+	if age < 0 { // the clock was set back, so the true age is unknown
+		return 0
+	}
+	interval := s.interval
+	if tree, _ := s.kv.FileBytes(); tree+s.copiedValueBytes() > s.largeBytes {
+		interval = max(interval, largeSnapshotInterval)
+	}
+	return interval - min(age, time.Since(s.lastSkip))
+}
+
+// nextDelay returns the time until the schedule is looked at again. That is at most the configured interval,
+// because a large store may shrink meanwhile.
+func (s *snapshotter) nextDelay() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return min(max(snapshotRetry, s.untilDue()), s.interval)
+}
+
+// takeSnapshotIfDue takes a periodic snapshot, unless it is too early or the newest snapshot is still current.
+//
+// A skipped snapshot displaces the oldest one, as if it had been taken. Otherwise an idle node would keep its old
+// snapshots for ever, and with them the deleted values that they link.
+func (s *snapshotter) takeSnapshotIfDue(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.untilDue() > 0 {
+		return nil
+	}
+	list, err := s.listSnapshots()
+	if err != nil || len(list) == 0 || list[len(list)-1].Name != s.lastName || s.kv.Revision() != s.lastRevision {
+		return s.takeSnapshot(ctx)
+	}
+	s.skips++
+	s.lastSkip = time.Now()
+	return s.removeOldSnapshots(max(1, s.keep-s.skips))
+}
