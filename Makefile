@@ -19,7 +19,7 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
 .PHONY: help run test test-short check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
-	check-console console-speed check-chart bench-erasure
+	check-console console-speed check-chart bench-erasure bench-scale
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -104,6 +104,12 @@ bench: ## Measure throughput, CPU and memory of real processes and the simulator
 bench-erasure: ## Compare the erasure code 2+1 with three copies; MINIO=FILE adds MinIO
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench erasure -granary $(BIN)/granary $(if $(MINIO),-minio $(MINIO))
+
+bench-scale: ## Measure costs as a store grows; BEFORE=FILE and GARAGE=FILE add comparisons (needs root)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./bench ./plots/cmd/plots
+	@status=0; $(BIN)/bench scale -granary $(BIN)/granary -wan $(BIN)/wan -before '$(BEFORE)' \
+		-garage '$(GARAGE)' $(if $(ONLY),-only $(ONLY)) $(FLAGS) || status=$$?; \
+		$(BIN)/plots bench/results/scale && exit $$status
 
 hostile: ## Measure normal clients and a restart among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

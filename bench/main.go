@@ -25,10 +25,8 @@ import (
 	"granary/bench/k2v"
 	"granary/bench/load"
 	"granary/bench/race"
-	"granary/bench/rebuild"
 	"granary/bench/record"
 	"granary/bench/s3lat"
-	"granary/bench/scale"
 )
 
 // commands lists the subcommands. main_linux.go adds those that need Linux.
@@ -43,10 +41,8 @@ var commands = []harness.Command{
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},
 	{Name: "load", Main: load.Main, Summary: "measure S3 throughput, latency, CPU time and memory"},
 	{Name: "race", Main: race.Main, Summary: "run three nodes under load with the race detector"},
-	{Name: "rebuild", Main: rebuild.Main, Summary: "measure how fast a node restores missing rows and blocks"},
 	{Name: "record", Main: record.Main, Summary: "proxy an S3 client and print its requests for replay in tests"},
 	{Name: "s3lat", Main: s3lat.Main, Summary: "measure the request latency of any S3 endpoint"},
-	{Name: "scale", Main: scale.Main, Summary: "measure latency, start-up and memory with millions of objects"},
 	{Name: "slow", Main: hostile.SlowMain, Summary: "measure what 1,000 slow clients cost ten fast ones"},
 }
 

@@ -5,6 +5,7 @@ import (
 	"granary/bench/harness"
 	"granary/bench/mail"
 	"granary/bench/mail/compare"
+	"granary/bench/scale"
 )
 
 // These subcommands use network namespaces or Debian's Dovecot.
@@ -14,5 +15,6 @@ func init() {
 		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
 		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},
+		{Name: "scale", Main: scale.Main, Summary: "measure requests, background jobs and idle nodes as a store grows"},
 	}...)
 }

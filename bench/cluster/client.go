@@ -14,6 +14,14 @@ import (
 // connectTimeout bounds the time to connect to a node.
 const connectTimeout = 10 * time.Second
 
+// DialS3 opens a TCP connection to the S3 endpoint of one node.
+func (c *Cluster) DialS3(node int) (net.Conn, error) {
+	if c.dial != nil {
+		return c.dial(node, c.Nodes[node].S3)
+	}
+	return net.DialTimeout("tcp", c.Nodes[node].S3, connectTimeout)
+}
+
 // S3Client returns an S3 client for one node, with its own connection pool. The client never retries, so the
 // caller observes every request. A request fails if the server sends no response headers within a minute.
 func (c *Cluster) S3Client(node int) (*minio.Core, error) {

@@ -23,6 +23,11 @@ type Options struct {
 	Binary string   // path of granary
 	Folder string   // empty directory for data and logs; created if missing, and not removed by Close
 	Env    []string // added to the environment of every process, as KEY=value
+
+	// LogFolder is an existing directory for the logs, if they should not be in Folder.
+	LogFolder string
+	// GarageNoSync keeps Garage's default of acknowledging writes without an fsync.
+	GarageNoSync bool
 }
 
 // AccessKey is an access key that may create buckets.
@@ -104,11 +109,17 @@ func StartFirstNode(ctx context.Context, o Options, replicas int) (*Cluster, err
 	return c, nil
 }
 
-// Init starts the node with "granary init" and waits until it prints a join token.
+// Init starts the node with "granary init" and waits until it prints a join token. With one replica it prints
+// none, so Init waits until it is ready.
 func (n *Node) Init(ctx context.Context, replicas int) error {
 	if err := n.startProcess("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
 		return err
 	}
+	if replicas == 1 {
+		return n.WaitReady(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
 	return n.awaitCondition(ctx, "create a cluster", func() error { _, err := n.printedJoinTokens(); return err })
 }
 

@@ -11,11 +11,11 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// garageConfig uses Garage's defaults, except that it enables fsync to match granary.
+// garageConfig uses Garage's defaults, except that it can enable fsync to match granary.
 const garageConfig = `metadata_dir = "%[1]s/meta"
 data_dir = "%[1]s/data"
-metadata_fsync = true
-data_fsync = true
+metadata_fsync = %[8]t
+data_fsync = %[8]t
 replication_factor = %[2]d
 rpc_bind_addr = %[3]q
 rpc_public_addr = %[3]q
@@ -88,7 +88,8 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, r
 	}
 	n := o.prepareNode(spec)
 	g.Admin = "http://" + ports[0]
-	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0])
+	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0],
+		!o.GarageNoSync)
 	if err := os.WriteFile(n.DataDir+".toml", config, 0o600); err != nil {
 		return err
 	}

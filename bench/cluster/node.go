@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +60,7 @@ func newNode(o Options, name, zone string) (*Node, error) {
 // prepareNode creates a Node from a spec, without starting it.
 func (o Options) prepareNode(p NodeSpec) *Node {
 	n := &Node{Name: p.Name, Zone: p.Zone, DataDir: filepath.Join(o.Folder, p.Name),
-		LogFile: filepath.Join(o.Folder, p.Name+".log"),
+		LogFile: filepath.Join(cmp.Or(o.LogFolder, o.Folder), p.Name+".log"),
 		S3:      p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix}
 	for _, e := range os.Environ() {
 		if !strings.HasPrefix(e, "GRANARY_") && !strings.HasPrefix(e, "AWS_") {

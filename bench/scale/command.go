@@ -1,13 +1,5 @@
-// Package scale implements "bench scale", which measures how three real nodes behave as the number of objects
-// grows: request latency, start-up after a kill, resync, and memory. It then measures a multipart upload of
-// 10,000 parts. It prints Markdown, and fails if a node uses too much memory.
-//
-//	go run ./bench scale -objects 50000,500000,5000000
-//
-// Between measurements it stops the nodes and writes rows directly into their stores in sorted batches, which
-// is much cheaper than PUT requests. A million objects need 2 GB of disk space.
-//
-// This package is not public API, and may change at any time.
+//go:build linux
+
 package scale
 
 import (
@@ -15,105 +7,129 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
+	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
+	"time"
 
-	"github.com/minio/minio-go/v7"
-
-	"granary/bench/cluster"
 	"granary/bench/harness"
-	"granary/bench/report"
 )
 
-// memoryMax is the limit on a node's memory excluding mapped files, in bytes.
-const memoryMax = 64e6
+// system names one of the stores that are compared.
+type system string
 
-// benchmark holds the cluster and results of one run.
+const (
+	current system = "granary"
+	before  system = "before"
+	garage  system = "Garage"
+)
+
+// benchmark holds the options and the shared state of one run.
 type benchmark struct {
-	c          *cluster.Cluster
-	client     *minio.Core              // client of the first node
-	templates  map[string][]templateRow // by bucket
-	objects    int                      // number of objects that fillNodes has written
-	peakMemory int64                    // highest memory of any node since the last fill, excluding mapped files
-	lines      [][]string               // table rows: a name, followed by one value per object count
+	harness  *harness.Harness
+	binaries map[system]*string
+	wan      string
+	loop     bool
+
+	smallObjects, tinyObjects, steps, clients  int
+	jobObjects, jobObjectBytes, versionsPerKey int
+	purge                                      bool
+	limit, fillLimit, idle, idleAfter          time.Duration
+
+	results resultsDir
+	// machine holds a token while a trial is working. Unlike a mutex, it serves waiting trials in order.
+	machine chan struct{}
 }
 
 // Main runs the scale subcommand.
-func Main(ctx context.Context, h *harness.Harness) (err error) {
-	o := cluster.Options{Env: []string{"GOGC="}} // leave garbage collection at the node's own default
-	h.GranaryFlag(&o.Binary)
-	objects := h.Flags.String("objects", "50000,500000,5000000", "numbers of objects; each has two rows")
-	parts := h.Flags.Bool("parts", true, "measure an upload of 10,000 parts at the end")
+func Main(ctx context.Context, h *harness.Harness) error {
+	b := &benchmark{harness: h, machine: make(chan struct{}, 1),
+		binaries: map[system]*string{current: new(""), before: new(""), garage: new("")}}
+	b.declareFlags()
+	only := h.Flags.String("only", strings.Join(scenarioNames(), ","), "comma-separated `scenarios`")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	sizes, err := parseObjectCounts(*objects)
-	if err != nil {
+	selected := strings.Split(*only, ",")
+	if err := b.validateFlags(selected); err != nil {
 		return err
 	}
-	o.Folder = h.Dir
-	b := &benchmark{}
-	if b.c, err = cluster.StartThreeNodes(ctx, o); err != nil {
+	b.results.path = filepath.Join(h.ResultsDir, "scale")
+	if h.ResultsDir == "" {
+		b.results.path = h.Dir
+	}
+	if err := os.MkdirAll(b.results.path, 0o755); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.c.Close()) }()
-	return b.measureAll(ctx, sizes, *parts)
+	failed := b.runTrials(ctx, selected)
+	return errors.Join(failed, b.results.writePage(selected))
 }
 
-// parseObjectCounts parses a comma-separated list of ascending object counts.
-func parseObjectCounts(text string) (sizes []int, err error) {
-	last := 0
-	for word := range strings.SplitSeq(text, ",") {
-		n, err := strconv.Atoi(word)
-		if err != nil || n <= last || n%objectCountUnit != 0 {
-			return nil, fmt.Errorf("-objects %s: want ascending multiples of %d", text, objectCountUnit)
-		}
-		sizes, last = append(sizes, n), n
-	}
-	return sizes, nil
+func (b *benchmark) declareFlags() {
+	h, f := b.harness, b.harness.Flags
+	h.GranaryFlag(b.binaries[current])
+	h.ProgramFlag(b.binaries[before], "before", "", "`path` of an earlier granary binary to compare with")
+	h.ProgramFlag(b.binaries[garage], "garage", "", "`path` of a Garage 2 binary to compare with")
+	h.WANFlag(&b.wan)
+	h.ResultsFlag()
+	f.BoolVar(&b.loop, "loop", true, "count writes on a loop device, and not on the device of -folder")
+	f.IntVar(&b.smallObjects, "small", 150_000, "objects in the scenario small")
+	f.IntVar(&b.tinyObjects, "millions", 5_000_000, "objects in the scenario millions")
+	f.IntVar(&b.steps, "steps", 5, "number of store sizes at which small and millions measure")
+	f.IntVar(&b.clients, "clients", 16, "concurrent requests in small and millions")
+	f.BoolVar(&b.purge, "purge", true, "take snapshots in small, and wait four minutes for the purge")
+	f.IntVar(&b.jobObjects, "objects", 4000, "objects or versions that a background job works on")
+	f.IntVar(&b.jobObjectBytes, "size", 64<<10, "`bytes` per object in catch-up, rebuild and free")
+	f.IntVar(&b.versionsPerKey, "versions", 4, "noncurrent versions per key in lifecycle")
+	f.DurationVar(&b.limit, "limit", 15*time.Second,
+		"report the rate reached after this time, for a job and for a deletion by -before or -garage")
+	f.DurationVar(&b.fillLimit, "fill-limit", time.Hour, "-before and -garage begin no further step after this time")
+	f.DurationVar(&b.idle, "idle", 5*time.Minute, "how long idle nodes are observed")
+	f.DurationVar(&b.idleAfter, "idle-after", 90*time.Second, "time between the last request and that observation")
 }
 
-// measureAll measures the cluster at each object count and prints the tables.
-func (b *benchmark) measureAll(ctx context.Context, sizes []int, parts bool) (err error) {
-	if b.client, err = b.c.S3Client(0); err != nil {
-		return err
-	}
-	if err := b.createTemplateObjects(ctx); err != nil {
-		return err
-	}
-	head, most := []string{"objects"}, int64(0)
-	for _, n := range sizes {
-		if err := b.fillNodes(ctx, n); err != nil {
-			return fmt.Errorf("fill with %d objects: %w", n, err)
+func (b *benchmark) validateFlags(selected []string) error {
+	var errs []error
+	for _, name := range selected {
+		if !slices.Contains(scenarioNames(), name) {
+			errs = append(errs, fmt.Errorf("-only: unknown scenario %q, want one of %v", name, scenarioNames()))
 		}
-		if err := b.measureAtObjectCount(ctx); err != nil {
-			return fmt.Errorf("with %d objects: %w", n, err)
-		}
-		head, most = append(head, strconv.Itoa(n)), max(most, b.peakMemory)
 	}
-	fmt.Println(report.MarkdownTable(head, b.lines))
-	if parts {
-		b.lines = nil
-		if err := b.measureMultipart(ctx); err != nil {
-			return err
-		}
-		fmt.Println(report.MarkdownTable([]string{"an upload of 10,000 parts", ""}, b.lines))
+	if min(b.steps, b.clients, b.versionsPerKey) < 1 || min(b.limit, b.fillLimit, b.idle) <= 0 {
+		errs = append(errs, errors.New("-steps, -clients, -versions, -limit, -fill-limit and -idle must be positive"))
 	}
-	if most > memoryMax {
-		return fmt.Errorf("a node had %d bytes beside mapped files, want at most %.0f", most, memoryMax)
+	if min(b.smallObjects, b.tinyObjects) < b.steps || b.jobObjects < b.versionsPerKey {
+		errs = append(errs, errors.New("-small and -millions must be at least -steps, and -objects at least -versions"))
 	}
-	return nil
+	if b.jobObjectBytes <= 32<<10 || b.jobObjectBytes > objectBytesMax {
+		errs = append(errs, fmt.Errorf("-size %d: want one block, of over 32 KiB and up to 1 MiB", b.jobObjectBytes))
+	}
+	return errors.Join(errs...)
 }
 
-// recordValue appends a value to the named table row and prints it as progress.
-func (b *benchmark) recordValue(name string, value float64) {
-	text := report.FormatNumber(value)
-	fmt.Fprintf(os.Stderr, "%d objects: %s: %s\n", b.objects, name, text)
-	for i, line := range b.lines {
-		if line[0] == name {
-			b.lines[i] = append(line, text)
-			return
+// runTrials runs the selected scenarios on every system that has a binary. A failure does not stop the others.
+func (b *benchmark) runTrials(ctx context.Context, selected []string) (failed error) {
+	var running sync.WaitGroup
+	for _, s := range scenarios {
+		for _, sys := range s.systems {
+			if !slices.Contains(selected, s.name) || *b.binaries[sys] == "" {
+				continue
+			}
+			b.machine <- struct{}{}
+			running.Go(func() {
+				defer func() { <-b.machine }() // the token also protects failed
+				if ctx.Err() != nil {
+					return // an interrupted run must not replace the results of trials that it never began
+				}
+				t := &trial{benchmark: b, scenario: s, system: sys}
+				if err := t.run(ctx); err != nil {
+					t.logf("failed: %v", err)
+					failed = errors.Join(failed, fmt.Errorf("%s, %s: %w", s.name, sys, err))
+				}
+			})
 		}
 	}
-	b.lines = append(b.lines, []string{name, text})
+	running.Wait()
+	return errors.Join(failed, ctx.Err())
 }
