@@ -304,7 +304,8 @@ func (n *Node) createComponents(c Config) error {
 	s3Handler := s3.New(n.s3Config)
 	n.s3 = share.New(share.Config{Env: env, Buckets: n.buckets, S3: s3Handler, Region: c.Region, Domains: c.Domains,
 		Ready: n.Ready, Rates: c.Rates, Audit: c.Audit})
-	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, Objects: n.objects, S3: s3Handler,
+	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler,
+		Objects: func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
 	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,

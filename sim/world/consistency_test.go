@@ -52,6 +52,20 @@ func TestRoundTripsByConsistencyLevel(t *testing.T) {
 	}
 }
 
+// Every kind of read must receive its request's level: it waits for another zone unless that level is eventual.
+func TestEveryReadKeepsItsLevel(t *testing.T) {
+	w, c := flatWorld(t, 5)
+	c.expect(200, "PUT", "/bucket", nil)
+	c.expect(200, "PUT", "/bucket/k", content(10))
+	upload := between(c.do("POST", "/bucket/k?uploads", nil).Body.String(), "<UploadId>", "</UploadId>")
+	w.mustRun(t, time.Second)
+	for _, target := range []string{"/k", "/k?partNumber=1", "/k?tagging", "/k?acl", "/k?uploadId=" + upload, "",
+		"?versions", "?uploads"} {
+		c.must(200, 0, "GET", "/bucket"+target, nil, "X-Granary-Consistency", "eventual")
+		c.must(200, 1, "GET", "/bucket"+target, nil)
+	}
+}
+
 // TestMonotonicListing stores a key on only one replica. Once a listing has returned it, listings that do not
 // consult that replica must return it too.
 func TestMonotonicListing(t *testing.T) {

@@ -54,6 +54,7 @@ func TestOfflineReads(t *testing.T) {
 	cutOff(w, c)
 	c.from(1).expect(200, "PUT", "/photos/dog", []byte("woof"))
 	stranger := &client{t: t, w: w, key: identity.Key{ID: "GKunknown", Secret: "secret"}}
+	preflight := []string{"Origin", "https://example.org", "Access-Control-Request-Method", "GET"}
 	forger := &client{t: t, w: w, key: identity.Key{ID: c.key.ID, Secret: "wrong"}}
 	for _, r := range []struct {
 		c              *client
@@ -65,6 +66,7 @@ func TestOfflineReads(t *testing.T) {
 		{c, "GET", "/photos/cat", nil, 200, true},
 		{c, "GET", "/photos/cat", []string{"Range", "bytes=5-9"}, 206, true},
 		{c, "HEAD", "/photos/cat", nil, 200, true},
+		{c, "OPTIONS", "/photos/cat", preflight, 403, true}, // the bucket has no CORS rules
 		{c, "HEAD", "/photos", nil, 200, true},
 		{c, "GET", "/photos/dog", nil, 404, true},
 		{c, "GET", "/photos/cat", []string{"X-Granary-Consistency", "read-after-write"}, 503, true},
@@ -96,6 +98,7 @@ func TestOfflineReads(t *testing.T) {
 func TestOfflineListingWebsiteAndMissingBlock(t *testing.T) {
 	w, c := newOfflineWorld(t, 2, bucket.OfflineReads{MaxAge: time.Hour, Listings: true})
 	c.expect(200, "PUT", "/photos/index.html", []byte("hello"))
+	c.expect(200, "PUT", "/photos/index.html.gz", []byte("compressed"))
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		p, err := policy.Parse("photos", `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":"*",`+
 			`"Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/*"}]}`)
@@ -130,6 +133,9 @@ func TestOfflineListingWebsiteAndMissingBlock(t *testing.T) {
 	}))
 	if page.Code != 200 || page.Body.String() != "hello" || page.Header().Get(headerOffline) == "" {
 		t.Errorf("website: status %d, headers %v: %s", page.Code, page.Header(), page.Body)
+	}
+	if !strings.Contains(strings.Join(page.Header()["Vary"], ","), "Accept-Encoding") {
+		t.Errorf("the precompressed variant was not listed offline: headers %v", page.Header())
 	}
 }
 
@@ -214,14 +220,14 @@ func TestOfflineReadIsAbortedAtMaximumAge(t *testing.T) {
 	cut := w.Sched.Now()
 	cutOff(w, c)
 	c.ok(w.manage(w.Machines[0], func(ctx context.Context, s *bucket.Store) error {
-		ctx, _ = s.AdmitOfflineRead(ctx, "photos")
-		b, err := s.ByName(ctx, "photos")
+		offline := s.AdmitOfflineRead(ctx, "photos")
+		b, err := offline.ByName(ctx, "photos")
 		if err != nil {
 			return err
 		}
 		read := bucket.RequestAuthorization{Bucket: b,
 			Allowed: func(*identity.Caller, *bucket.Bucket) bool { return true }}
-		_ = s.RunRevocable(ctx, read, func(ctx context.Context) error {
+		_ = offline.RunRevocable(ctx, read, func(ctx context.Context) error {
 			return w.Machines[0].Env.Sleep(ctx, time.Hour)
 		})
 		return nil

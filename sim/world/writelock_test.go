@@ -176,7 +176,8 @@ func TestBucketDeletionAbortsUploads(t *testing.T) {
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		if err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			if id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.LockState{}); err != nil {
+			id, err = n.Objects().CreateUpload(ctx, b.ID, "key", nil, "", "", nil, object.UploadOptions{})
+			if err != nil {
 				return err
 			}
 			return part(ctx, n)

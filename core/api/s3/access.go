@@ -36,7 +36,7 @@ func (c *request) authenticate() error {
 		c.h.onSigned(v.At)
 	}
 	if c.verified = v; !c.isAnonymous() {
-		c.caller, err = c.h.buckets.ResolveCaller(c.ctx, c.signer, string(v.Secret))
+		c.caller, err = c.authorizer.ResolveCaller(c.ctx, c.signer, string(v.Secret))
 	}
 	return err
 }
@@ -70,7 +70,7 @@ func (c *request) verifySignature() (auth.Verified, error) {
 		return c.verifyForm()
 	}
 	r := c.authRequest()
-	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.h.buckets, &c.signer))
+	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.authorizer, &c.signer))
 }
 
 // isAnonymous reports whether the request is unsigned.
@@ -150,7 +150,7 @@ func (c *request) authorizeWithoutBucket() error {
 // them costs no round trip.
 func (c *request) findBucket() (bucket.Bucket, error) {
 	if !c.isAnonymous() {
-		return c.h.buckets.ByName(c.ctx, c.bucketName)
+		return c.authorizer.ByName(c.ctx, c.bucketName)
 	}
 	if c.opID == opDeleteObjects || c.opID == opPutObjectTagging { // do not read a body that may be denied entirely
 		return bucket.Bucket{}, errAnonymousDenied()
@@ -158,7 +158,7 @@ func (c *request) findBucket() (bucket.Bucket, error) {
 	if website.IsDomainValidationKey(string(c.key)) && c.virtualHostBucket() != "" {
 		return bucket.Bucket{}, errAnonymousDenied()
 	}
-	b, err := c.h.buckets.ByNameLocal(c.ctx, c.bucketName)
+	b, err := c.authorizer.ByNameLocal(c.ctx, c.bucketName)
 	if errors.Is(err, bucket.ErrNoSuchBucket) {
 		err = errAnonymousDenied()
 	}
@@ -171,7 +171,7 @@ const headerConsistency = "X-Granary-Consistency"
 // setConsistency sets the consistency level of the request. Writes are upgraded from eventual to
 // read-after-write, so that they never depend on a stale read.
 func (c *request) setConsistency() error {
-	if c.offline {
+	if c.offline != nil {
 		return c.checkOfflineOperation()
 	}
 	level := c.bucket.Consistency
@@ -184,7 +184,7 @@ func (c *request) setConsistency() error {
 	if level == table.Eventual && c.op.writes {
 		level = table.ReadAfterWrite
 	}
-	c.ctx = table.WithConsistency(c.ctx, level)
+	c.objects = c.objects.WithOptions(table.ReadOptions{Consistency: level})
 	return nil
 }
 

@@ -85,7 +85,7 @@ func (c *request) readStoredACL() (public bool, err error) {
 	if c.key == "" {
 		return c.bucket.PublicRead, nil
 	}
-	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
+	info, err := c.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	return object.IsPublicRead(info.Headers), err
 }
 
@@ -167,7 +167,7 @@ func (c *request) storeACL(public bool) error {
 	if stored, err := c.readStoredACL(); err != nil || stored == public {
 		return err
 	}
-	return c.h.objects.SetPublicRead(c.ctx, &c.bucket, c.key, c.version, public)
+	return c.objects.SetPublicRead(c.ctx, &c.bucket, c.key, c.version, public)
 }
 
 // authorizePublicRead authorizes the action that makes a bucket or object public. The policy sees the header

@@ -45,7 +45,7 @@ func (c *request) getObjectAttributes() error {
 	if err := c.evaluatePolicy(&c.bucket, read, c.key, c.headers, readTags); err != nil {
 		return err
 	}
-	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions())
+	o, err := c.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions())
 	if err != nil {
 		return err
 	}

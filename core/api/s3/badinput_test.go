@@ -256,7 +256,8 @@ func TestBadInput(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newWorld(t)
 			w.put("a", "precious")
-			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.LockState{})
+			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil,
+				object.UploadOptions{})
 			w.refused(tt.status, tt.code, tt.ask)
 			o, err := w.store.find(bucketID("bucket"), "a", "")
 			if err != nil || string(o.data) != "precious" {
@@ -416,7 +417,8 @@ func TestGrants(t *testing.T) {
 			}
 			w := newWorld(t)
 			w.put("a", "x")
-			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil, object.LockState{})
+			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil,
+				object.UploadOptions{})
 			w.grant(grant)
 			if resp := w.do(tt.ask); resp.StatusCode != want {
 				t.Errorf("%s with %+v: status %d, want %d: %s", tt.name, grant, resp.StatusCode, want, text(resp))

@@ -52,7 +52,7 @@ func (c *request) completeUpload() error {
 	}
 	var info object.Info
 	err = c.runWithKeepAlive(func() (err error) {
-		info, err = c.h.objects.CompleteUpload(c.ctx, &c.bucket, c.key, id, o)
+		info, err = c.objects.CompleteUpload(c.ctx, &c.bucket, c.key, id, o)
 		return err
 	})
 	if err != nil {

@@ -170,7 +170,7 @@ func (c *request) applyWriteCondition() error {
 	if c.opID != opPutObject {
 		return nil
 	}
-	return c.h.objects.CheckCondition(c.ctx, c.bucket.ID, c.key, k)
+	return c.objects.CheckCondition(c.ctx, c.bucket.ID, c.key, k)
 }
 
 // failedConditionHeader returns If-Match or If-None-Match, whichever made a conditional write fail. The s3fs

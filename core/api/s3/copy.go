@@ -64,7 +64,7 @@ func (c *request) resolveCopySource() (src object.CopySource, use bucket.Request
 	}
 	from := c.bucket
 	if s.bucket != from.Name {
-		if from, err = c.h.buckets.ByName(c.ctx, s.bucket); errors.Is(err, bucket.ErrNoSuchBucket) {
+		if from, err = c.authorizer.ByName(c.ctx, s.bucket); errors.Is(err, bucket.ErrNoSuchBucket) {
 			return src, use, wrapError("NoSuchBucket", "The source bucket does not exist.", err).
 				addDetail("BucketName", s.bucket)
 		} else if err != nil {
@@ -108,7 +108,7 @@ func (c *request) resolveCopySource() (src object.CopySource, use bucket.Request
 // runCopy runs a server-side copy while sending keep-alive whitespace to the client, and cancels it if access
 // to the copy source is revoked.
 func (c *request) runCopy(source bucket.RequestAuthorization, work func(context.Context) error) error {
-	return c.runWithKeepAlive(func() error { return c.h.buckets.RunRevocable(c.ctx, source, work) })
+	return c.runWithKeepAlive(func() error { return c.authorizer.RunRevocable(c.ctx, source, work) })
 }
 
 // copyObject handles the S3 CopyObject operation.
@@ -142,10 +142,10 @@ func (c *request) copyObject() error {
 	}
 	var info object.Info
 	err = c.runCopy(use, func(ctx context.Context) (err error) {
-		info, err = c.h.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
+		info, err = c.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
 		if errors.Is(err, auth.ErrUnknownAlgorithm) { // the checksum can be computed only by reading the data
 			c.forceStreamingCopy(algo, &src)
-			info, err = c.h.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
+			info, err = c.objects.Copy(ctx, &c.bucket, c.key, src, headers, c.write)
 		}
 		return err
 	})
@@ -299,7 +299,7 @@ func (c *request) uploadPartCopy() error {
 	c.reserveQuotaWhenSourceFound(&src, c.reservePartQuota)
 	// Each part stores a checksum in the upload's algorithm, so the algorithm must be known before the source
 	// is read.
-	_, _, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, object.PartMax, 1)
+	_, _, up, err := c.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, object.PartMax, 1)
 	if err != nil {
 		return err
 	}
@@ -310,7 +310,7 @@ func (c *request) uploadPartCopy() error {
 	src.Body = func(r io.Reader) object.Body { return c.newChecksummingBody(r, algo, "") }
 	var part object.PartInfo
 	err = c.runCopy(use, func(ctx context.Context) (err error) {
-		part, err = c.h.objects.CopyPart(ctx, c.bucket.ID, c.key, id, n, src,
+		part, err = c.objects.CopyPart(ctx, c.bucket.ID, c.key, id, n, src,
 			object.PartOptions{Deduplicate: c.mayDeduplicate()})
 		return err
 	})

@@ -17,7 +17,7 @@ func (c *request) setCORSHeaders() {
 	if c.bucketName == "" || !cors.HasOrigin(c.http.Header) {
 		return
 	}
-	rules, err := c.h.buckets.CORS(c.ctx, c.bucketName)
+	rules, err := c.authorizer.CORS(c.ctx, c.bucketName)
 	if err == nil { // a later step reports any error
 		method := cmp.Or(c.http.Header.Get("Access-Control-Request-Method"), c.http.Method) // as in S3
 		rules.SetResponseHeaders(c.w.Header(), c.http.Header, method)
@@ -31,7 +31,7 @@ func (c *request) handlePreflight() error {
 	var rules cors.Rules
 	if c.bucketName != "" {
 		var err error
-		if rules, err = c.h.buckets.CORS(c.ctx, c.bucketName); err != nil &&
+		if rules, err = c.authorizer.CORS(c.ctx, c.bucketName); err != nil &&
 			!errors.Is(err, bucket.ErrNoSuchBucket) {
 			f := toAPIError(err, false)
 			f.message = "" // do not reveal the cause to an unauthenticated client

@@ -14,6 +14,7 @@ import (
 	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 func (s *fakeStore) stamp() hlc.Stamp { return hlc.At(s.now()) }
@@ -309,3 +310,5 @@ func (s *fakeStore) Copy(_ context.Context, in *bucket.Bucket, k object.Key, src
 	s.objects[b][k] = o
 	return o.info, nil
 }
+
+func (s *fakeStore) WithOptions(table.ReadOptions) Objects { return s }

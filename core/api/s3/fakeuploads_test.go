@@ -14,7 +14,7 @@ import (
 )
 
 func (s *fakeStore) CreateUpload(_ context.Context, b bucket.BucketID, k object.Key, h []object.Header,
-	algo, typ string, key *ssec.Key, _ object.LockState) (object.UploadID, error) {
+	algo, typ string, key *ssec.Key, _ object.UploadOptions) (object.UploadID, error) {
 	defer s.lock()()
 	s.seq++
 	var id object.UploadID

@@ -151,7 +151,7 @@ func (c *request) verifyForm() (auth.Verified, error) {
 		return auth.Verified{}, err
 	}
 	v, err := c.h.verifier.VerifyPost(f.fields, c.bucketName, key, c.h.env.Wall(),
-		signer.SecretLookup(c.ctx, c.h.buckets, &c.signer))
+		signer.SecretLookup(c.ctx, c.authorizer, &c.signer))
 	f.policy = v.Policy
 	return v.Verified, err
 }
@@ -196,7 +196,7 @@ func (c *request) postObject() error {
 		return err
 	}
 	c.write.Cause = object.CauseForm
-	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
+	info, err := c.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
 	if err != nil {
 		return c.body.preferReadError(err)
 	}

@@ -329,7 +329,7 @@ func FuzzPublic(f *testing.F) {
 		w.store.buckets["bucket"] = b
 		w.put("a", "hello")
 		if strings.Contains(target, "=ID") {
-			id, _ := w.store.CreateUpload(t.Context(), b.ID, "a", nil, "", "", nil, object.LockState{})
+			id, _ := w.store.CreateUpload(t.Context(), b.ID, "a", nil, "", "", nil, object.UploadOptions{})
 			w.must(200, ask{method: "PUT", target: "/bucket/a?partNumber=1&uploadId=" + id.String(),
 				body: "hello"})
 			target = strings.Replace(target, "=ID", "="+id.String(), 1)

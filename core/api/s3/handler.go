@@ -151,6 +151,10 @@ type request struct {
 	id    string
 	start time.Duration
 
+	objects    Objects             // has the request's consistency level once the request is authorized
+	authorizer Authorizer          // the node's buckets, or offline
+	offline    *bucket.OfflineRead // nil unless the node is cut off, and serves the request from its own copy
+
 	timing      *timing.Record        // nil without a tracer
 	timedWriter timing.ResponseWriter // the writer below w
 
@@ -188,7 +192,6 @@ type request struct {
 	wrapsErrors     bool // errors have the ErrorResponse form of STS and S3 Control
 	encryptedAtRest bool // the response reports server-side encryption
 
-	offline          bool // the node is cut off, and serves the request from its own copy
 	running          bool // all checks have passed and the operation has started
 	status           int  // 0 until the response header is sent
 	keepAliveStarted bool // status 200 and the XML declaration were sent before the result was known
@@ -208,8 +211,13 @@ type request struct {
 var errAborted = errors.New("the response was truncated")
 
 // ServeHTTP handles one S3 request. It panics with http.ErrAbortHandler if it cannot complete a response.
-func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &request{h: h, ctx: limit.ContextForRequest(r), id: h.NewRequestID(), start: h.env.Now(), opName: "Unknown"}
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.ServeSubrequest(w, r, nil) }
+
+// ServeSubrequest is like ServeHTTP for a request that another endpoint makes on behalf of its client. If offline is
+// not nil, that client's request was admitted as an offline read, and so is r.
+func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offline *bucket.OfflineRead) {
+	c := &request{h: h, ctx: limit.ContextForRequest(r), id: h.NewRequestID(), start: h.env.Now(), opName: "Unknown",
+		objects: h.objects, authorizer: h.buckets}
 	c.timing = h.tracer.StartRequest()
 	c.ctx, c.timedWriter = timing.With(c.ctx, c.timing), timing.ResponseWriter{ResponseWriter: w, Record: c.timing}
 	c.w, c.http = h.rates.Throttle(&c.timedWriter, r, &c.ctx)
@@ -218,7 +226,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header["X-Amz-Request-Id"] = []string{c.id}
 	header["X-Amz-Id-2"] = []string{h.host}
 	header["Server"] = []string{"granary"}
-	err := rt.Guard(h.env, "s3 request", c.serve)
+	err := rt.Guard(h.env, "s3 request", func() error { return c.serve(offline) })
 	if errors.Is(err, bucket.ErrClosed) {
 		if changed := h.buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
 			err = changed
@@ -237,7 +245,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // serve runs the steps of a request in the order given in the package documentation.
-func (c *request) serve() error {
+func (c *request) serve(offline *bucket.OfflineRead) error {
 	if err := c.h.ready(); err != nil {
 		f := wrapError("ServiceUnavailable", toSentence(err.Error()), err)
 		f.retryAfter = 5
@@ -246,7 +254,7 @@ func (c *request) serve() error {
 	if err := c.parseTarget(); err != nil {
 		return err
 	}
-	c.beginOfflineRead()
+	c.beginOfflineRead(offline)
 	preflight := c.http.Method == http.MethodOptions
 	if !preflight {
 		c.setCORSHeaders()
@@ -294,7 +302,7 @@ func (c *request) run() error {
 	outer := c.ctx
 	defer func() { c.ctx = outer }()
 	defer c.releaseQuotaReservation()
-	return c.h.buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: c.caller,
+	return c.authorizer.RunRevocable(outer, bucket.RequestAuthorization{Caller: c.caller,
 		Bucket: c.bucket, Writes: c.op.writes, Allowed: c.stillAllowed,
 		Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes)},
 		func(ctx context.Context) error {

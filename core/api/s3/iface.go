@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"granary/core/api/internal/signer"
 	"granary/core/api/sts"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -16,11 +17,15 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 // Objects provides the object operations behind the S3 API. Errors are those of packages object and quorum. A
 // failed write has not taken effect and never will, unless the error is quorum.ErrUnknown or a context error.
 type Objects interface {
+	// WithOptions returns the same objects at another consistency level, or for an offline read.
+	WithOptions(table.ReadOptions) Objects
+
 	// Put stores an object once body has returned io.EOF and its Sums have succeeded. size is -1 if unknown.
 	Put(ctx context.Context, b *bucket.Bucket, k object.Key, headers []object.Header, size int64,
 		body object.Body, opts object.WriteOptions) (object.Info, error)
@@ -55,7 +60,7 @@ type Objects interface {
 	// CreateUpload starts a multipart upload. algo and typ are its checksum algorithm and type, or "" for
 	// none. key is the SSE-C key, or nil.
 	CreateUpload(ctx context.Context, b bucket.BucketID, k object.Key, headers []object.Header,
-		algo, typ string, key *ssec.Key, lock object.LockState) (object.UploadID, error)
+		algo, typ string, key *ssec.Key, opts object.UploadOptions) (object.UploadID, error)
 	// HeadUpload returns the parameters of an upload that is in progress or was recently completed.
 	HeadUpload(ctx context.Context, b bucket.BucketID, k object.Key, u object.UploadID) (object.UploadInfo, error)
 	// PutPart stores part n of an upload, replacing any earlier part with that number.
@@ -99,19 +104,27 @@ type Quotas interface {
 	Admit(ctx context.Context, w quota.WriteRequest) (done func(), err error)
 }
 
-// Buckets provides the bucket and access key operations behind the S3 API. Errors are those of package
-// bucket.
-type Buckets interface {
+// Authorizer provides the lookups that authorize a request. *bucket.Store and *bucket.OfflineRead implement it.
+type Authorizer interface {
+	signer.KeyStore
 	// ByName looks up a bucket by name.
 	ByName(ctx context.Context, name string) (bucket.Bucket, error)
 	// ByNameLocal looks up a bucket in this node's local state only. It is used for anonymous requests.
 	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
+	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
+	CORS(ctx context.Context, name string) (cors.Rules, error)
+	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
+	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
+}
+
+// Buckets provides the bucket and access key operations behind the S3 API. Errors are those of package
+// bucket.
+type Buckets interface {
+	Authorizer
 	// Create creates a bucket and grants its owner all permissions.
 	Create(ctx context.Context, name string, owner identity.KeyID) (bucket.Bucket, error)
 	// Delete removes an empty bucket.
 	Delete(ctx context.Context, b bucket.Bucket) error
-	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
-	CORS(ctx context.Context, name string) (cors.Rules, error)
 	// SetCORS replaces a bucket's CORS rules; an empty list removes them.
 	SetCORS(ctx context.Context, b bucket.Bucket, rules cors.Rules) error
 	// SetWebsite configures static website hosting for a bucket; nil disables it.
@@ -149,8 +162,6 @@ type Buckets interface {
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 	// BucketsVisibleTo returns the buckets that a caller can see, ordered by name.
 	BucketsVisibleTo(ctx context.Context, who *identity.Caller) ([]bucket.Bucket, error)
-	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
-	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
 	// RefreshCaller resolves the caller of a running request again.
 	RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error)
 	sts.Store

@@ -41,7 +41,7 @@ func TestIgnoredHeadersAndParams(t *testing.T) {
 		t.Run(tt.ask.method+" "+tt.ask.target, func(t *testing.T) {
 			w := newWorld(t)
 			w.put("a", "precious")
-			w.store.CreateUpload(t.Context(), bucketID("bucket"), "u", nil, "", "", nil, object.LockState{})
+			w.store.CreateUpload(t.Context(), bucketID("bucket"), "u", nil, "", "", nil, object.UploadOptions{})
 			tt.ask.headers = append(tt.ask.headers, headers...)
 			if _, body := w.must(tt.status, tt.ask); !strings.Contains(body, tt.holds) {
 				t.Errorf("%s is not in %s", tt.holds, body)

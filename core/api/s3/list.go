@@ -32,7 +32,7 @@ func (c *request) serveListing(l *listParams, root string, markers func(*xmlWrit
 	var page object.ListPage
 	if l.maxKeys > 0 {
 		var err error
-		if page, err = c.h.objects.List(c.ctx, c.bucket.ID, l.query); err != nil {
+		if page, err = c.objects.List(c.ctx, c.bucket.ID, l.query); err != nil {
 			return err
 		}
 		if page, err = c.mergeImportSourceListing(page, l.query); err != nil {

@@ -225,7 +225,7 @@ func (c *request) readVersionLock() (object.LockState, error) {
 	if c.bucket.ObjectLock == nil {
 		return object.LockState{}, errObjectLockNotEnabled()
 	}
-	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
+	info, err := c.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	return info.Lock, err
 }
 
@@ -283,7 +283,7 @@ func (c *request) putRetention() error {
 	if err := c.authorizeRetention(l); err != nil {
 		return err
 	}
-	err = c.h.objects.SetRetention(c.ctx, c.bucket.ID, c.key, c.version, l, c.bypassesGovernance(c.key, c.version))
+	err = c.objects.SetRetention(c.ctx, c.bucket.ID, c.key, c.version, l, c.bypassesGovernance(c.key, c.version))
 	if err != nil {
 		return err
 	}
@@ -337,7 +337,7 @@ func (c *request) putLegalHold() error {
 	if err != nil {
 		return err
 	}
-	if err := c.h.objects.SetLegalHold(c.ctx, c.bucket.ID, c.key, c.version, status == "ON"); err != nil {
+	if err := c.objects.SetLegalHold(c.ctx, c.bucket.ID, c.key, c.version, status == "ON"); err != nil {
 		return err
 	}
 	return c.sendEmpty(http.StatusOK)

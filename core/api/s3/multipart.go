@@ -32,9 +32,8 @@ func (c *request) createUpload() error {
 	if err := c.reserveQuota("", 0, object.EstimateQuotaBytes(c.key, headers)); err != nil {
 		return err
 	}
-	headers = object.WithModified(headers, c.modified)
-	id, err := c.h.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
-		c.ssec, c.write.Lock)
+	id, err := c.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
+		c.ssec, object.UploadOptions{Lock: c.write.Lock, Modified: c.modified})
 	if err != nil {
 		return err
 	}
@@ -97,7 +96,7 @@ func (c *request) uploadPart() error {
 	if err := c.reservePartQuota(body.size); err != nil {
 		return err
 	}
-	part, err := c.h.objects.PutPart(c.ctx, c.bucket.ID, c.key, id, n, body.size, body,
+	part, err := c.objects.PutPart(c.ctx, c.bucket.ID, c.key, id, n, body.size, body,
 		object.PartOptions{Deduplicate: c.mayDeduplicate()})
 	if err != nil {
 		return body.preferReadError(err)
@@ -117,7 +116,7 @@ func (c *request) abortUpload() error {
 	if err != nil {
 		return err
 	}
-	if err := c.h.objects.AbortUpload(c.ctx, c.bucket.ID, c.key, id); err != nil {
+	if err := c.objects.AbortUpload(c.ctx, c.bucket.ID, c.key, id); err != nil {
 		return err
 	}
 	return c.sendEmpty(http.StatusNoContent)
@@ -141,7 +140,7 @@ func (c *request) listParts() error {
 	if err != nil {
 		return err
 	}
-	parts, truncated, up, err := c.h.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, int(after), max(maxParts, 1))
+	parts, truncated, up, err := c.objects.ListParts(c.ctx, c.bucket.ID, c.key, id, int(after), max(maxParts, 1))
 	if err != nil {
 		return err
 	}
@@ -226,7 +225,7 @@ func (c *request) listUploads() error {
 	}
 	var page object.UploadsPage
 	if maxUploads > 0 {
-		page, err = c.h.objects.ListUploads(c.ctx, c.bucket.ID, prefix, delimiter, keyMarker, uploadMarker, maxUploads)
+		page, err = c.objects.ListUploads(c.ctx, c.bucket.ID, prefix, delimiter, keyMarker, uploadMarker, maxUploads)
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"granary/core/store/bucket"
 	"granary/core/store/table"
 )
 
@@ -14,9 +15,8 @@ const headerOffline = "X-Granary-Offline"
 
 // OfflineReads decides which requests a node serves while it is cut off. *bucket.Store implements it.
 type OfflineReads interface {
-	// AdmitOfflineRead returns a context for which table.IsOffline holds, and the time since the node's last
-	// lease, if a read of the bucket is to be served offline. Otherwise it returns ctx.
-	AdmitOfflineRead(ctx context.Context, bucket string) (_ context.Context, age time.Duration)
+	// AdmitOfflineRead returns nil unless a read of the bucket is to be served offline.
+	AdmitOfflineRead(ctx context.Context, name string) *bucket.OfflineRead
 }
 
 var (
@@ -27,17 +27,20 @@ var (
 )
 
 // beginOfflineRead switches a read to this node's own copy if the node is cut off and the bucket allows that.
-// It precedes the first lookup of a bucket or access key.
-func (c *request) beginOfflineRead() {
+// It precedes the first lookup of a bucket or access key. admitted is nil unless the decision was already made.
+func (c *request) beginOfflineRead(admitted *bucket.OfflineRead) {
 	method := c.http.Method
 	if c.h.offline == nil || c.bucketName == "" ||
 		method != http.MethodGet && method != http.MethodHead && method != http.MethodOptions {
 		return
 	}
-	var age time.Duration
-	if c.ctx, age = c.h.offline.AdmitOfflineRead(c.ctx, c.bucketName); table.IsOffline(c.ctx) {
-		c.offline = true
-		c.setHeader(headerOffline, itoa(int64(age/time.Second)))
+	if admitted == nil {
+		admitted = c.h.offline.AdmitOfflineRead(c.ctx, c.bucketName)
+	}
+	if admitted != nil {
+		c.offline, c.authorizer = admitted, admitted
+		c.objects = c.objects.WithOptions(table.ReadOptions{Consistency: table.Eventual, Offline: true})
+		c.setHeader(headerOffline, itoa(int64(admitted.Age()/time.Second)))
 	}
 }
 

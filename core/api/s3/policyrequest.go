@@ -82,7 +82,7 @@ func (c *request) loadUploadHeaders(b *bucket.Bucket) error {
 	if err != nil {
 		return nil
 	}
-	up, err := c.h.objects.HeadUpload(c.ctx, b.ID, c.key, id)
+	up, err := c.objects.HeadUpload(c.ctx, b.ID, c.key, id)
 	if err != nil && !errors.Is(err, object.ErrNoSuchUpload) {
 		return err
 	}

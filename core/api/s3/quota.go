@@ -58,7 +58,7 @@ func (c *request) reserveTagQuota(tags string) error {
 	if !errors.Is(err, quota.ErrExceeded) {
 		return err
 	}
-	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
+	info, err := c.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (c *request) reserveDeleteMarkerQuota(ctx context.Context, key object.Key, 
 	if refusal == nil {
 		return done, nil
 	}
-	_, err = c.h.objects.Head(table.WithConsistency(ctx, table.ReadAfterWrite), c.bucket.ID, key, "")
+	_, err = c.objects.WithOptions(table.ReadOptions{Consistency: table.ReadAfterWrite}).Head(ctx, c.bucket.ID, key, "")
 	if !errors.Is(err, object.ErrNoSuchKey) {
 		return func() {}, err
 	}

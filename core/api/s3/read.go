@@ -17,7 +17,7 @@ func (c *request) getObject() error {
 	if err := c.checkResponseOverrides(); err != nil {
 		return err
 	}
-	o, err := c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.objectGetOptions(s))
+	o, err := c.objects.Get(c.ctx, c.bucket.ID, c.key, c.objectGetOptions(s))
 	if err != nil {
 		return err
 	}
@@ -55,12 +55,12 @@ func (c *request) headObject() error {
 	var info object.Info
 	var o Object
 	if s.part > 0 || c.ssec != nil {
-		if o, err = c.h.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions()); err != nil {
+		if o, err = c.objects.Get(c.ctx, c.bucket.ID, c.key, c.metadataOnlyOptions()); err != nil {
 			return err
 		}
 		defer o.Close()
 		info = o.Info()
-	} else if info, err = c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
+	} else if info, err = c.objects.Head(c.ctx, c.bucket.ID, c.key, c.version); err != nil {
 		return err
 	} else if info.Encrypted {
 		return object.ErrEncrypted

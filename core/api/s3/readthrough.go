@@ -122,6 +122,9 @@ func (c *request) recordIfUnlisted(from *s3client.Bucket) error {
 	if len(page.Versions) > 0 && page.Versions[0].Key == key {
 		return nil
 	}
+	if c.offline != nil {
+		return c.offline.RecordUnlistedKey(c.bucket.ID, key)
+	}
 	return c.h.buckets.RecordUnlistedKey(c.ctx, c.bucket.ID, key)
 }
 
@@ -199,7 +202,7 @@ func (c *request) checkImported(b *bucket.Bucket, key object.Key) error {
 	if from == nil {
 		return nil
 	}
-	if _, err := c.h.objects.Head(c.ctx, b.ID, key, ""); !errors.Is(err, object.ErrNoSuchKey) {
+	if _, err := c.objects.Head(c.ctx, b.ID, key, ""); !errors.Is(err, object.ErrNoSuchKey) {
 		return err
 	}
 	return failIfInSource(c.ctx, from, key, errNotImported())

@@ -371,7 +371,7 @@ func TestFailedCondition(t *testing.T) {
 func TestCopyUnreadable(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "x")
-	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.LockState{})
+	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.UploadOptions{})
 	w.store.failAll = true
 	copied := []string{"X-Amz-Copy-Source: bucket/src", "X-Amz-Checksum-Algorithm: SHA256"}
 	w.refused(503, "ServiceUnavailable", ask{method: "PUT", target: "/bucket/dst", headers: copied})
@@ -383,7 +383,7 @@ func TestCopyUnreadable(t *testing.T) {
 func TestCopyRange(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "0123456789")
-	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.LockState{})
+	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.UploadOptions{})
 	target := "/bucket/dst?partNumber=1&uploadId=" + object.UploadID{15: 1}.String()
 	copyRange := func(value string) ask {
 		return ask{method: "PUT", target: target, headers: []string{"X-Amz-Copy-Source: bucket/src",

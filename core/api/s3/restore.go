@@ -25,7 +25,7 @@ func (c *request) restoreObject() error {
 	if err := checkRestoreRequest(b); err != nil {
 		return err
 	}
-	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
+	info, err := c.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	if err != nil {
 		return err
 	}

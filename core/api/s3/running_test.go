@@ -56,8 +56,9 @@ func TestEveryOperationIsRechecked(t *testing.T) {
 	})
 
 	ended := map[string]int{} // status, by operation
-	h := s3.New(s3.Config{Env: env, Objects: struct{ s3.Objects }{}, Buckets: stallingBuckets{node.Buckets(), env},
-		Region: s3.TestRegion, Audit: func(e audit.Entry) { ended[e.Operation] = e.Status }})
+	h := s3.New(s3.Config{Env: env, Objects: s3.AdaptObjectStore(node.Objects()),
+		Buckets: stallingBuckets{node.Buckets(), env},
+		Region:  s3.TestRegion, Audit: func(e audit.Entry) { ended[e.Operation] = e.Status }})
 	requests := s3.RequestsOfAllOperations(t, env.Wall())
 	names := slices.Sorted(maps.Keys(requests))
 	for _, name := range names {

@@ -12,6 +12,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table"
 	"granary/sim/sched"
 )
 
@@ -83,6 +84,8 @@ type slowStore struct {
 	env   rt.Env
 	takes time.Duration
 }
+
+func (s slowStore) WithOptions(table.ReadOptions) Objects { return s }
 
 func (s slowStore) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
 	h *[]object.Header, opts object.WriteOptions) (object.Info, error) {

@@ -5,6 +5,7 @@ import (
 
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table"
 )
 
 var _ Buckets = (*bucket.Store)(nil)
@@ -22,4 +23,9 @@ func (s storeAdapter) Get(ctx context.Context, b bucket.BucketID, k object.Key, 
 		return nil, err
 	}
 	return found, nil
+}
+
+// WithOptions adapts object.Store.WithOptions.
+func (s storeAdapter) WithOptions(o table.ReadOptions) Objects {
+	return storeAdapter{s.Store.WithOptions(o)}
 }

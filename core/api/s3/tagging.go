@@ -64,7 +64,7 @@ func (t *lazyTags) snapshot() *lazyTags {
 // lazyTagsOf returns the tags of an object or version, to be read when a policy refers to them.
 func (c *request) lazyTagsOf(b *bucket.Bucket, key object.Key, version string) *lazyTags {
 	return &lazyTags{read: func() (object.Info, error) {
-		return c.h.objects.Head(c.ctx, b.ID, key, version)
+		return c.objects.Head(c.ctx, b.ID, key, version)
 	}}
 }
 
@@ -165,7 +165,7 @@ func (c *request) isActionAllowed(action policy.Action, info *object.Info) bool 
 
 // getObjectTags handles the S3 GetObjectTagging operation.
 func (c *request) getObjectTags() error {
-	info, err := c.h.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
+	info, err := c.objects.Head(c.ctx, c.bucket.ID, c.key, c.version)
 	if err == nil {
 		err = c.reauthorizeIfTagsChanged(&c.bucket, actionForVersion(c.op.action, c.version), &info, c.policyTags)
 	}
@@ -201,7 +201,7 @@ func (c *request) setTags(tags tagging.Set, status int) error {
 	if err := c.reserveTagQuota(tags.String()); err != nil {
 		return err
 	}
-	name, err := c.h.objects.SetTags(c.ctx, &c.bucket, c.key, c.version, tags.String())
+	name, err := c.objects.SetTags(c.ctx, &c.bucket, c.key, c.version, tags.String())
 	if err != nil {
 		return taggingError(err)
 	}

@@ -154,7 +154,7 @@ func (c *request) listVersions() error {
 		return invalidArgument("version-id-marker", sanitizeForMessage(q.VersionMarker),
 			"A version-id-marker requires a key-marker.")
 	}
-	page, err := c.h.objects.ListVersions(c.ctx, c.bucket.ID, q)
+	page, err := c.objects.ListVersions(c.ctx, c.bucket.ID, q)
 	if err != nil {
 		return err
 	}

@@ -34,9 +34,8 @@ func (c *request) putObject() error {
 	if err := c.reserveObjectQuota(headers, body.size); err != nil {
 		return err
 	}
-	c.write.Deduplicate = c.mayDeduplicate()
-	info, err := c.h.objects.Put(c.ctx, &c.bucket, c.key, object.WithModified(headers, c.modified),
-		body.size, body, c.write)
+	c.write.Deduplicate, c.write.Modified = c.mayDeduplicate(), c.modified
+	info, err := c.objects.Put(c.ctx, &c.bucket, c.key, headers, body.size, body, c.write)
 	if err != nil {
 		return body.preferReadError(err)
 	}
@@ -57,7 +56,7 @@ func (c *request) deleteObject() error {
 		return err
 	}
 	defer release()
-	done := c.h.objects.Remove(c.ctx, &c.bucket, []object.RemoveRequest{{Key: c.key, Version: c.version,
+	done := c.objects.Remove(c.ctx, &c.bucket, []object.RemoveRequest{{Key: c.key, Version: c.version,
 		Bypass: c.bypassesGovernance(c.key, c.version), Condition: c.write.Condition, Modified: c.modified}})[0]
 	if done.Err != nil {
 		if f := toAPIError(done.Err, true); f.name != "NoSuchKey" || len(c.headers["If-Match"]) > 0 {
@@ -156,7 +155,7 @@ func (c *request) deleteUnconditional(list *deleteObjectsRequest, indexes []int,
 	for n, i := range indexes {
 		all[n] = c.toRemoval(list.objects[i])
 	}
-	for n, r := range c.h.objects.Remove(c.ctx, &c.bucket, all) {
+	for n, r := range c.objects.Remove(c.ctx, &c.bucket, all) {
 		results[indexes[n]].RemoveResult = r
 		if r.Err == nil {
 			continue
@@ -178,7 +177,7 @@ func (c *request) deleteIfETagMatches(list *deleteObjectsRequest, indexes []int,
 	_ = rt.Each(c.ctx, c.h.env, "delete object", deleteConcurrency, len(indexes), func(ctx context.Context,
 		n int) error {
 		o := list.objects[indexes[n]]
-		r := c.h.objects.Remove(ctx, &c.bucket, []object.RemoveRequest{c.toRemoval(o)})[0]
+		r := c.objects.Remove(ctx, &c.bucket, []object.RemoveRequest{c.toRemoval(o)})[0]
 		if results[indexes[n]].RemoveResult = r; r.Err != nil {
 			results[indexes[n]].failure = toAPIError(r.Err, true)
 		}

@@ -23,8 +23,8 @@ import (
 type Buckets interface {
 	// ByNameLocal looks up a bucket in this node's local state, for an anonymous request.
 	ByNameLocal(ctx context.Context, name string) (bucket.Bucket, error)
-	// AdmitOfflineRead returns the context in which a cut-off node serves the bucket from its own copy, or ctx.
-	AdmitOfflineRead(ctx context.Context, name string) (_ context.Context, age time.Duration)
+	// AdmitOfflineRead returns nil unless this node is cut off and serves the bucket from its own copy.
+	AdmitOfflineRead(ctx context.Context, name string) *bucket.OfflineRead
 }
 
 // Objects lists objects directly, bypassing S3, to find precompressed variants.
@@ -33,13 +33,19 @@ type Objects interface {
 	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 }
 
+// S3 serves path-style S3 requests. The Handler of package s3 implements it.
+type S3 interface {
+	// ServeSubrequest serves r, as an offline read if offline is not nil.
+	ServeSubrequest(w http.ResponseWriter, r *http.Request, offline *bucket.OfflineRead)
+}
+
 // Config holds the dependencies and settings of a Handler. Env, Buckets, Objects and S3 are required.
 type Config struct {
 	Env     rt.Env
 	Buckets Buckets
-	Objects Objects
-	// S3 serves path-style S3 requests, like the Handler of package s3.
-	S3 http.Handler
+	// Objects returns the objects as read with the given options.
+	Objects func(table.ReadOptions) Objects
+	S3      S3
 	// Domains lists the base domains, without ports, under which each bucket has a host name.
 	Domains []string
 	// Reserved lists the operator's host names. No bucket is served under them, or under the Domains
@@ -69,6 +75,8 @@ type pageRequest struct {
 	key       string // key from the URL path; empty or ending in a slash for a directory
 	status    int    // status of a response that did not come from S3
 	forwarded bool   // at least one request was sent to S3
+
+	offline *bucket.OfflineRead // if not nil, the whole page is served offline
 }
 
 // ServeHTTP handles one website request.
@@ -108,7 +116,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // callS3 sends a request to the S3 endpoint.
 func (v *pageRequest) callS3(w http.ResponseWriter, r *http.Request) {
 	v.forwarded = true
-	v.h.S3.ServeHTTP(w, r)
+	v.h.S3.ServeSubrequest(w, r, v.offline)
 }
 
 // auditRequest writes an audit log entry for the request, unless the S3 endpoint has already written one.
@@ -128,10 +136,15 @@ var ErrNoWebsite = errors.New("no website is hosted under this name")
 //
 // Errors: ErrNoWebsite; *quorum.Error.
 func (h *Handler) BucketForHost(ctx context.Context, host string) (bucket.Bucket, error) {
+	return h.findWebsiteBucket(ctx, host, h.Buckets.ByNameLocal)
+}
+
+func (h *Handler) findWebsiteBucket(ctx context.Context, host string,
+	byName func(context.Context, string) (bucket.Bucket, error)) (bucket.Bucket, error) {
 	if h.isReservedHost(host) {
 		return bucket.Bucket{}, ErrNoWebsite
 	}
-	b, err := h.Buckets.ByNameLocal(ctx, h.bucketNameForHost(host))
+	b, err := byName(ctx, h.bucketNameForHost(host))
 	if err == nil && b.Website == nil || errors.Is(err, bucket.ErrNoSuchBucket) ||
 		errors.Is(err, bucket.ErrInvalidName) {
 		return bucket.Bucket{}, ErrNoWebsite
@@ -171,12 +184,13 @@ func (v *pageRequest) resolveWebsite() pageError {
 			Message: "This path is reserved for certificate validation."}
 	}
 	name := v.h.bucketNameForHost(v.http.Host)
-	ctx, age := v.h.Buckets.AdmitOfflineRead(v.http.Context(), name)
-	if table.IsOffline(ctx) { // redirects and error pages are marked too
-		v.http = v.http.WithContext(ctx)
-		v.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(age / time.Second))}
+	ctx, byName := v.http.Context(), v.h.Buckets.ByNameLocal
+	if v.offline = v.h.Buckets.AdmitOfflineRead(ctx, name); v.offline != nil {
+		byName = v.offline.ByNameLocal
+		// Redirects and error pages, which do not come from S3, are marked too.
+		v.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(v.offline.Age() / time.Second))}
 	}
-	b, err := v.h.BucketForHost(ctx, v.http.Host)
+	b, err := v.h.findWebsiteBucket(ctx, v.http.Host, byName)
 	switch {
 	case errors.Is(err, ErrNoWebsite):
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"granary/core/api/audit"
 	"granary/core/cluster/quorum"
@@ -18,6 +17,7 @@ import (
 	"granary/core/s3/website"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table"
 	"granary/sim/sched"
 )
 
@@ -31,9 +31,9 @@ type shelf struct {
 	lists   int
 }
 
-func (*shelf) AdmitOfflineRead(ctx context.Context, _ string) (context.Context, time.Duration) {
-	return ctx, 0
-}
+func (*shelf) AdmitOfflineRead(context.Context, string) *bucket.OfflineRead { return nil }
+
+func (s *shelf) withOptions(table.ReadOptions) Objects { return s }
 
 func (s *shelf) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
 	switch name {
@@ -57,7 +57,7 @@ func (s *shelf) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (
 	return p, nil
 }
 
-func (s *shelf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *shelf) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *bucket.OfflineRead) {
 	key := strings.TrimPrefix(r.URL.Path, "/blog/")
 	data, ok := s.objects[key]
 	status, code := 0, ""
@@ -176,7 +176,7 @@ func TestWebsites(t *testing.T) {
 		{"GET blog.web.example/half.css", headers{"Accept-Encoding": "br"}, 404, "oops", nil},
 	}
 	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s,
+	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s,
 		Domains: []string{"other.example", "web.example"}})
 	for _, c := range tests {
 		t.Run(c.ask, func(t *testing.T) {
@@ -211,7 +211,7 @@ func TestPlainErrors(t *testing.T) {
 	s := newShelf()
 	s.site = &website.Config{Index: "index.html"}
 	w := httptest.NewRecorder()
-	New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s}).ServeHTTP(w,
+	New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s}).ServeHTTP(w,
 		httptest.NewRequest("GET", "http://blog/none", nil))
 	body := w.Body.String()
 	for _, want := range []string{"<h1>404 Not Found</h1>", "<li>Code: NoSuchKey</li>",
@@ -230,7 +230,7 @@ func TestRatesAndAudit(t *testing.T) {
 	s, env := newShelf(), world.NewEnv(rt.NodeID{1}, "node")
 	s.rates = limit.NewClientRateLimiter(env, 1, 0)
 	var got []string
-	h := New(Config{Env: env, Buckets: s, Objects: s, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
+	h := New(Config{Env: env, Buckets: s, Objects: s.withOptions, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
 		got = append(got, fmt.Sprintln(e.API, e.From, e.Bucket, e.Object, e.Status, e.Error))
 	}})
 	for _, page := range []string{"blog/style.css", "blog/style.css", "blog/none", "blog/old/a", "other/",
@@ -260,7 +260,7 @@ func FuzzPage(f *testing.F) {
 	f.Add("blog", "/archive/%2f", "If-None-Match", "*")
 	f.Add("[::1]", "/moved", "Origin", "https://a.example")
 	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s, Domains: []string{"web.example"}})
+	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s, Domains: []string{"web.example"}})
 	f.Fuzz(func(t *testing.T, host, target, header, value string) {
 		u, err := url.ParseRequestURI(target)
 		if err != nil || !strings.HasPrefix(target, "/") || h.bucketNameForHost(host) == "down" {

@@ -66,8 +66,8 @@ func (v *pageRequest) choosePrecompressedVariant(key string) (coding int, vary b
 		return -1, false
 	}
 	// only a hint; the object itself is read with the usual consistency
-	ctx := table.WithConsistency(v.http.Context(), table.Eventual)
-	variants, err := v.h.Objects.List(ctx, v.bucket.ID, object.ListQuery{Prefix: key + ".", Max: variantsMax})
+	objects := v.h.Objects(table.ReadOptions{Consistency: table.Eventual, Offline: v.offline != nil})
+	variants, err := objects.List(v.http.Context(), v.bucket.ID, object.ListQuery{Prefix: key + ".", Max: variantsMax})
 	if err != nil {
 		return -1, false // fetching the original will report the error
 	}

@@ -26,7 +26,7 @@ func get(h *Handler, page string) *httptest.ResponseRecorder {
 // TestReservedHosts checks that no bucket is served under the operator's host names.
 func TestReservedHosts(t *testing.T) {
 	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: squatter{s}, Objects: s, S3: s,
+	h := New(Config{Env: quiet{}, Buckets: squatter{s}, Objects: s.withOptions, S3: s,
 		Domains:  []string{"example.org", "web.store.example"},
 		Reserved: []string{"Mail.example.org", "*.s3.example.org", "*.store.example"}})
 	for host, want := range map[string]int{"example.org": 404, "MAIL.example.org.:443": 404,
@@ -44,7 +44,7 @@ func TestValidationPaths(t *testing.T) {
 	s := newShelf()
 	s.objects[".well-known/acme-challenge/a"], s.objects[".well-known/security.txt"] = "proof", "contact"
 	s.site.Rules = []website.Rule{{Prefix: ".well-known/pki", Target: website.RedirectTarget{Host: "other.example"}}}
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s})
+	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s})
 	for _, key := range []string{"acme-challenge/a", "%61cme-challenge/b", "pki-validation/a"} {
 		if w := get(h, "blog/.well-known/"+key); w.Code != 404 || w.Body.String() == "oops" {
 			t.Errorf("%s: %d %s", key, w.Code, w.Body)
@@ -59,7 +59,7 @@ func TestValidationPaths(t *testing.T) {
 // bucket.
 func TestPrivateBucketsAreHidden(t *testing.T) {
 	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s, S3: s})
+	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s})
 	private, absent := get(h, "plain/").Body.String(), get(h, "other/").Body.String()
 	if strings.ReplaceAll(private, "plain", "other") != absent {
 		t.Errorf("a private bucket:\n%s\nnone:\n%s", private, absent)

@@ -10,7 +10,8 @@ import (
 
 // DeletionStep checks or cleans up one kind of content in a bucket that is locked for deletion. One call does a
 // bounded amount of work, starting at the cursor from, or at the beginning if from is nil. It returns the cursor
-// at which any node can continue, or nil if the step is complete.
+// at which any node can continue, or nil if the step is complete. It reads from a quorum at every
+// consistency level, which finds all rows that were acknowledged or that a monotonic read has returned.
 //
 // Errors: ErrBucketNotEmpty, *quorum.Error.
 type DeletionStep func(ctx context.Context, b BucketID, from []byte) (next []byte, err error)

@@ -300,15 +300,22 @@ func TestIdentityThreats(t *testing.T) {
 			return s.CreateIdentity(ctx, identity.Key{ID: "role/ci",
 				Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}}})
 		}
-		offline := table.WithOfflineReads(ctx)
+		offline := func(c identity.Credentials) (any, error) {
+			signer, err := s.FindSignerOffline(ctx, c.ID, c.Token)
+			if err != nil {
+				return nil, err
+			}
+			return s.ResolveCaller(ctx, signer, c.Secret)
+		}
 		expect("console token at the console", nil)(s.ConsoleCaller(ctx, console.Bearer()))
 		expect("console token at S3", identity.ErrInvalidSession)(authenticate(ctx, s, console))
 		expect("S3 token at the console", identity.ErrInvalidSession)(s.ConsoleCaller(ctx, s3.Bearer()))
 		expect("console token made with a key", identity.ErrInvalidSession)(s.ConsoleCaller(ctx, forged.Bearer()))
 		expect("token without its policy", identity.ErrDenied)(authenticate(ctx, s, widened))
 		expect("user without a token", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.user)))
-		expect("offline key", nil)(authenticate(offline, s, permanent(o.key)))
-		expect("offline session", table.ErrOffline)(authenticate(offline, s, s3))
+		expect("offline key", nil)(offline(permanent(o.key)))
+		expect("offline unknown key", table.ErrOffline)(offline(identity.Credentials{ID: "GKunknown"}))
+		expect("offline session", table.ErrOffline)(offline(s3))
 		expect("rule for every repository", identity.ErrInvalidKey)(role("repo:*"))
 		expect("rule for one owner", nil)(role("repo:acme/*"))
 		_, _, err := s.MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/s3/cors"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 )
 
@@ -40,22 +42,73 @@ func (s *Store) SetOfflineReads(ctx context.Context, b Bucket, o OfflineReads) e
 	return offlineReadsSetting.set(ctx, s, b, o)
 }
 
-// AdmitOfflineRead decides whether a read of the named bucket is served offline. If so, it returns a context
-// for which table.IsOffline holds, and the time since the node's last lease. In that context, buckets and access
-// keys are looked up in this node's copy without a lease. Otherwise it returns ctx, and the request takes the
-// ordinary path.
+// OfflineRead is the permission to serve one request offline. Its methods replace those of Store with the same
+// names: they look up the bucket and access keys in this node's copy, without a lease.
+type OfflineRead struct {
+	s      *Store
+	bucket string
+}
+
+// AdmitOfflineRead decides whether a read of the named bucket is served offline. If not, it returns nil, and the
+// request takes the ordinary path.
 //
 // Cost: one lock while the node holds its lease. During the first seconds without one, it waits for a renewal.
-func (s *Store) AdmitOfflineRead(ctx context.Context, name string) (_ context.Context, age time.Duration) {
-	if table.IsOffline(ctx) { // a page of a website is served entirely offline
-		return ctx, s.tables.LeaseAge()
-	}
+func (s *Store) AdmitOfflineRead(ctx context.Context, name string) *OfflineRead {
 	if s.tables.HoldsLease() || s.checkOfflineRead(name, 0) != nil || !s.tables.IsCutOff(ctx) ||
 		s.checkOfflineRead(name, 0) != nil { // the wait has aged the lease
-		return ctx, 0
+		return nil
 	}
 	s.env.Count("offline_reads_total", 1)
-	return table.WithOfflineReads(ctx), s.tables.LeaseAge()
+	return &OfflineRead{s: s, bucket: name}
+}
+
+// Age returns the time since the node's last lease.
+func (o *OfflineRead) Age() time.Duration { return o.s.tables.LeaseAge() }
+
+// ByName looks up the admitted bucket. Any other name takes the ordinary path, as does a bucket that has been
+// deleted since its admission.
+func (o *OfflineRead) ByName(ctx context.Context, name string) (Bucket, error) {
+	if b, ok := o.readAdmittedBucket(name); ok {
+		return b, nil
+	}
+	return o.s.ByName(ctx, name)
+}
+
+// ByNameLocal is like ByName for an anonymous request.
+func (o *OfflineRead) ByNameLocal(ctx context.Context, name string) (Bucket, error) {
+	if b, ok := o.readAdmittedBucket(name); ok {
+		return b, nil
+	}
+	return o.s.ByNameLocal(ctx, name)
+}
+
+func (o *OfflineRead) readAdmittedBucket(name string) (Bucket, bool) {
+	row, err := o.s.buckets.ReadLocal(o.s.global, o.s.rows.buckets, o.bucket)
+	if err != nil || name != o.bucket {
+		return Bucket{}, false
+	}
+	return row.toBucket(name, o.s.policies)
+}
+
+// CORS returns the CORS rules of the admitted bucket.
+func (o *OfflineRead) CORS(ctx context.Context, name string) (cors.Rules, error) {
+	b, err := o.ByNameLocal(ctx, name)
+	return b.CORS, err
+}
+
+// FindSigner is identity.Store.FindSignerOffline.
+func (o *OfflineRead) FindSigner(ctx context.Context, id identity.KeyID, token string) (identity.Signer, error) {
+	return o.s.FindSignerOffline(ctx, id, token)
+}
+
+// ResolveCaller returns the caller behind a result of FindSigner.
+func (o *OfflineRead) ResolveCaller(ctx context.Context, s identity.Signer, secret string) (*identity.Caller, error) {
+	return o.s.ResolveCaller(ctx, s, secret)
+}
+
+// RunRevocable is like Store.RunRevocable, but tolerates the partition until the bucket's maximum age.
+func (o *OfflineRead) RunRevocable(ctx context.Context, u RequestAuthorization, f func(context.Context) error) error {
+	return o.s.runRequest(ctx, &runningRequest{RequestAuthorization: u, offline: true}, f)
 }
 
 // checkOfflineRead returns nil if this node may serve the named bucket offline for at least margin.

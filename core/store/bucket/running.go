@@ -48,13 +48,17 @@ type runningRequest struct {
 // RunRevocable calls f for a potentially long request, and cancels f's context if the request loses its authorization
 // because its key is revoked or expires, or the bucket's permissions change. That happens within
 // table.LeaseDuration. The context is also cancelled if this node is partitioned from the voters and cannot
-// verify the authorization. An offline read is cancelled when it reaches its bucket's maximum age instead.
+// verify the authorization.
 //
 // Errors: the error from f. After such a cancellation it is replaced by ErrRevoked, by quorum.ErrUnavailable on a
 // partitioned node, or by an rt.PanicError if the check panicked, unless it
 // indicates that a write may have taken effect.
-func (s *Store) RunRevocable(ctx context.Context, u RequestAuthorization, f func(context.Context) error) (err error) {
-	r := &runningRequest{RequestAuthorization: u, offline: table.IsOffline(ctx)}
+func (s *Store) RunRevocable(ctx context.Context, u RequestAuthorization, f func(context.Context) error) error {
+	return s.runRequest(ctx, &runningRequest{RequestAuthorization: u}, f)
+}
+
+// runRequest subjects r to the revocation checks while f runs.
+func (s *Store) runRequest(ctx context.Context, r *runningRequest, f func(context.Context) error) (err error) {
 	ctx, r.cancel = s.env.WithCancel(ctx)
 	s.running.lock.Lock()
 	at := s.running.list.PushBack(r)
@@ -65,7 +69,7 @@ func (s *Store) RunRevocable(ctx context.Context, u RequestAuthorization, f func
 		r.done = true
 		s.running.lock.Unlock()
 		r.cancel()
-		unknown := u.Writes && (errors.Is(err, quorum.ErrUnknown) || errors.Is(err, context.Canceled))
+		unknown := r.Writes && (errors.Is(err, quorum.ErrUnknown) || errors.Is(err, context.Canceled))
 		if r.abortErr != nil && err != nil && !unknown {
 			err = r.abortErr
 		}

@@ -4,22 +4,35 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"granary/core/store/table"
 )
 
 // unlistedPrefix returns the prefix of the replicated files that hold a bucket's unlisted keys. Each file is
 // named after the digest of its key, since a key may be as long as a whole file name.
 func unlistedPrefix(b BucketID) string { return fmt.Sprintf("unlisted/%x/", b[:]) }
 
+func unlistedFileName(b BucketID, key string) string {
+	return fmt.Sprintf("%s%x", unlistedPrefix(b), sha256.Sum256([]byte(key)))
+}
+
 // RecordUnlistedKey durably records that the bucket's import source has an object that its listings omit, so
 // that the import copies it. Cost: two round trips, or none if this node already has the record.
 //
 // Errors: *quorum.Error.
 func (s *Store) RecordUnlistedKey(ctx context.Context, b BucketID, key string) error {
-	name := fmt.Sprintf("%s%x", unlistedPrefix(b), sha256.Sum256([]byte(key)))
+	name := unlistedFileName(b, key)
 	if data, err := s.LocalFile(name); err != nil || data != nil {
 		return err
 	}
 	return s.WriteFile(ctx, name, []byte(key))
+}
+
+// RecordUnlistedKey fails with table.ErrOffline unless this node already has the record.
+func (o *OfflineRead) RecordUnlistedKey(b BucketID, key string) error {
+	if data, err := o.s.LocalFile(unlistedFileName(b, key)); err != nil || data != nil {
+		return err
+	}
+	return fmt.Errorf("record unlisted key %.80q: %w", key, table.ErrOffline)
 }
 
 // UnlistedKeys returns the keys that RecordUnlistedKey has recorded for a bucket, in no particular order. It

@@ -9,6 +9,8 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
 	"granary/core/store/global"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // Caller is the authenticated sender of a request, with all that Decide needs to know about it. A nil *Caller
@@ -84,7 +86,7 @@ func (s *Store) ResolveCaller(ctx context.Context, signer Signer, secret string)
 	if at < 0 {
 		return nil, refusal("the secret is not valid")
 	}
-	r := resolver{s: s, ctx: ctx}
+	r := resolver{s: s, ctx: ctx, offline: signer.offline}
 	return r.resolve(namedRow{signer.Key.ID, signer.row}, signer.Session, signer.rowSecrets[at])
 }
 
@@ -126,6 +128,16 @@ type resolver struct {
 	// ignores a group until its row arrives, which the lease bounds like any other change.
 	ctx   context.Context
 	known []namedRow // rows read earlier, which may be newer than this node's copy
+	// offline makes a row that has not reached this node an error; see FindSignerOffline.
+	offline bool
+}
+
+// readMissingRow reads a row that has not reached this node from a quorum.
+func readMissingRow[T any](r *resolver, t replica.Table[T], fetch, sort string) (row T, err error) {
+	if r.offline {
+		return row, fmt.Errorf("%s %q: %w", fetch, sort, table.ErrOffline)
+	}
+	return global.ReadQuorum(r.ctx, r.s.global, t, fetch, sort)
 }
 
 func (r *resolver) refresh(c *Caller) (*Caller, error) {
@@ -251,7 +263,7 @@ func (r *resolver) readLocal(id KeyID) (keyRow, error) {
 func (r *resolver) follow(id KeyID, ref reference) (namedRow, error) {
 	row, err := r.readLocal(id)
 	if err == nil && row.precedes(ref) && r.ctx != nil {
-		row, err = global.ReadQuorum(r.ctx, r.s.global, r.s.rows.keys, "key", string(id))
+		row, err = readMissingRow(r, r.s.rows.keys, "key", string(id))
 		if err == nil && row.precedes(ref) {
 			err = fmt.Errorf("%s has not reached a quorum yet: %w", id.Describe(), quorum.ErrUnavailable)
 		}
@@ -273,7 +285,7 @@ func (r *resolver) isRuleActive(row keyRow, id RuleID) (bool, error) {
 		if r.ctx == nil {
 			return true, nil
 		}
-		provider, err = global.ReadQuorum(r.ctx, r.s.global, r.s.rows.providers, "provider", rule.Issuer)
+		provider, err = readMissingRow(r, r.s.rows.providers, "provider", rule.Issuer)
 	}
 	return provider.State.Value != nil, err
 }

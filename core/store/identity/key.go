@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/global"
+	"granary/core/store/table"
 )
 
 // KeyID is an access key ID, the public part of a key that appears in the Authorization header.
@@ -242,8 +243,15 @@ func (s *Store) Key(ctx context.Context, id KeyID) (Key, error) {
 // findKeyRow returns a live row. The quorum confirmation of an unknown ID is rate limited, because the request
 // is not authenticated yet.
 func (s *Store) findKeyRow(ctx context.Context, id KeyID) (keyRow, error) {
-	if err := s.tables.AwaitLease(ctx); err != nil {
-		return keyRow{}, fmt.Errorf("access key %.40q: %w", id, err)
+	return s.lookUpKeyRow(ctx, id, false)
+}
+
+// lookUpKeyRow implements findKeyRow. An offline lookup needs no lease, and cannot confirm that an ID is unknown.
+func (s *Store) lookUpKeyRow(ctx context.Context, id KeyID, offline bool) (keyRow, error) {
+	if !offline {
+		if err := s.tables.AwaitLease(ctx); err != nil {
+			return keyRow{}, fmt.Errorf("access key %.40q: %w", id, err)
+		}
 	}
 	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
 	if err != nil || row.State.Value.Live {
@@ -251,6 +259,9 @@ func (s *Store) findKeyRow(ctx context.Context, id KeyID) (keyRow, error) {
 	}
 	if err := s.global.AdmitLookupMiss(ctx, "access key", string(id)); err != nil {
 		return keyRow{}, err
+	}
+	if offline {
+		return keyRow{}, fmt.Errorf("key %q: %w", id, table.ErrOffline)
 	}
 	row, err = global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
 	if err == nil && !row.State.Value.Live {

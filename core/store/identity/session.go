@@ -197,34 +197,47 @@ type Signer struct {
 	Secrets []string
 
 	row        keyRow
+	offline    bool     // found by FindSignerOffline
 	rowSecrets []string // the secret of the row from which each of Secrets is derived
 }
 
 // FindSigner looks up the credentials of an S3, K2V or STS request. token is empty for permanent credentials.
 //
-// Errors: ErrNoSuchKey, ErrKeyExpired, ErrInvalidSession, ErrSessionExpired; table.ErrOffline for a session or
-// a share link in an offline read; *quorum.Error.
+// Errors: ErrNoSuchKey, ErrKeyExpired, ErrInvalidSession, ErrSessionExpired; *quorum.Error.
 // Cost: no round trip if the row is in this node's copy and the node holds its lease.
 func (s *Store) FindSigner(ctx context.Context, id KeyID, token string) (Signer, error) {
+	return s.findRequestSigner(ctx, id, token, false)
+}
+
+// FindSignerOffline is like FindSigner for an offline read. It uses only this node's copy and needs no lease, and
+// the same holds for ResolveCaller with its result. The caller must bound the staleness of that copy.
+//
+// Errors: also table.ErrOffline, for an unknown key, a session or a share link.
+func (s *Store) FindSignerOffline(ctx context.Context, id KeyID, token string) (Signer, error) {
+	return s.findRequestSigner(ctx, id, token, true)
+}
+
+func (s *Store) findRequestSigner(ctx context.Context, id KeyID, token string, offline bool) (Signer, error) {
 	if token == "" {
 		if id.Kind() != KindAccessKey { // users and roles sign only with sessions
 			return Signer{}, errMissing(id)
 		}
-		return s.findSigner(ctx, id, nil, "")
+		return s.findSigner(ctx, id, nil, "", offline)
 	}
 	session, err := parseSession(token)
 	if err != nil || session.id != id || session.Use != UseS3 {
 		return Signer{}, ErrInvalidSession
 	}
-	return s.findSigner(ctx, session.Key, session, token)
+	return s.findSigner(ctx, session.Key, session, token, offline)
 }
 
-func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, token string) (Signer, error) {
+func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, token string,
+	offline bool) (Signer, error) {
 	now := s.env.Wall()
 	if session != nil && !now.Before(session.Expires) {
 		return Signer{}, ErrSessionExpired
 	}
-	row, err := s.findKeyRow(ctx, id)
+	row, err := s.lookUpKeyRow(ctx, id, offline)
 	if err != nil {
 		return Signer{}, err
 	}
@@ -234,11 +247,11 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 		return Signer{}, fmt.Errorf("access key %.40q: %w", id, ErrKeyExpired)
 	case session != nil && !session.suits(k.Kind()):
 		return Signer{}, ErrInvalidSession
-	case table.IsOffline(ctx) && (session != nil || k.Share != nil):
+	case offline && (session != nil || k.Share != nil):
 		return Signer{}, fmt.Errorf("offline reads accept neither temporary credentials nor share links: %w",
 			table.ErrOffline)
 	}
-	signer := Signer{Key: k, Session: session, row: row, rowSecrets: k.validSecrets(now)}
+	signer := Signer{Key: k, Session: session, row: row, offline: offline, rowSecrets: k.validSecrets(now)}
 	if signer.Secrets = signer.rowSecrets; session != nil {
 		signer.Secrets = make([]string, len(signer.rowSecrets))
 		for i, secret := range signer.rowSecrets {
@@ -258,7 +271,7 @@ func (s *Store) ConsoleCaller(ctx context.Context, bearer string) (*Caller, erro
 	if err != nil || session.Use != UseConsole {
 		return nil, ErrInvalidSession
 	}
-	signer, err := s.findSigner(ctx, session.Key, session, token)
+	signer, err := s.findSigner(ctx, session.Key, session, token, false)
 	if err != nil && !errors.Is(err, ErrNoSuchKey) && !errors.Is(err, ErrKeyExpired) {
 		return nil, err
 	}

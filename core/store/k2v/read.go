@@ -139,7 +139,7 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 	if err := errors.Join(CheckKey("partition key", k.PK), CheckKey("sort key", k.SK)); err != nil {
 		return Item{}, err
 	}
-	f, err := s.tables.Fetch(ctx, fetchItem, itemPK(k.Bucket, k.PK), []byte(k.SK), k.String())
+	f, err := s.tables.Fetch(ctx, fetchItem, itemPK(k.Bucket, k.PK), []byte(k.SK), k.String(), table.ReadOptions{})
 	if err != nil {
 		return Item{}, err
 	}

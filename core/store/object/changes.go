@@ -266,7 +266,7 @@ func (s *Store) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Cha
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}
-	res, err := table.ListRows(ctx, s.tables, s.rows.changes, q)
+	res, err := table.ListRows(ctx, s.tables, s.rows.changes, q, s.options)
 	if err != nil {
 		return nil, nil, err
 	}

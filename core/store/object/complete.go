@@ -68,7 +68,8 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 	if err != nil {
 		return Info{}, false, nil
 	}
-	f, commit, ok := s.tables.FetchSpeculatively(ctx, fetchParts, pkOf(c.w.bucket), args, "upload of "+quoteKey(k))
+	f, commit, ok := s.tables.FetchSpeculatively(ctx, fetchParts, pkOf(c.w.bucket), args, "upload of "+quoteKey(k),
+		s.options.Consistency)
 	if !ok {
 		return Info{}, false, nil
 	}
@@ -125,6 +126,7 @@ func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version
 		return v, err
 	}
 	v.Headers, _ = CutUploadRequest(up.Headers)
+	v.Headers, c.w.Modified = cutUploadDate(v.Headers)
 	v.ID, v.ETag, v.Checksums = c.versionID, newETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
 	v.storePartSums(infos)
@@ -181,7 +183,7 @@ func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, 
 	if err != nil {
 		return Info{}, err
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
+	_, err = s.writeOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
 	if errors.As(err, &r) && r.Code == refusedOverwritten || errors.Is(err, quorum.ErrTooOld) {

@@ -73,7 +73,7 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 	}
 	var failed error
 	for _, level := range []table.Consistency{table.Eventual, table.Monotonic} {
-		v, f, err := s.readExistingVersion(table.WithConsistency(ctx, level), b, k, "", fetchObjectArgs{})
+		v, f, err := s.atLevel(level).readExistingVersion(ctx, b, k, "", fetchObjectArgs{})
 		if err != nil && !errors.Is(err, ErrNoSuchKey) {
 			return err
 		}

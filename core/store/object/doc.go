@@ -3,7 +3,8 @@
 // lifecycle expiration and a per-bucket change feed.
 //
 // Store is the entry point. A node calls RegisterTables, creates the Store with New, and calls Store.Start to
-// run its background jobs. Any node can coordinate a request for any bucket.
+// run its background jobs. Any node can coordinate a request for any bucket. [Store.WithOptions] selects the
+// consistency level of a request.
 //
 // # Data model
 //

@@ -82,7 +82,7 @@ func TestEncryptedParts(t *testing.T) {
 	one, two := content(1, PartSizeMin+77), content(2, 999)
 	for name, key := range map[Key]*ssec.Key{"with the key": aliceKey, "without": nil} {
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
-			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, LockState{})
+			id, err := s.CreateUpload(ctx, testBucket, name, nil, "SHA256", "", aliceKey, UploadOptions{})
 			if err != nil {
 				return err
 			}
@@ -204,7 +204,7 @@ func TestEncryptedAtRest(t *testing.T) {
 			putSecret(ctx, s, "large", text, key)); err != nil {
 			return err
 		}
-		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key, LockState{})
+		id, err := s.CreateUpload(ctx, testBucket, "upload", nil, "SHA256", "FULL_OBJECT", key, UploadOptions{})
 		if err != nil {
 			return err
 		}

@@ -367,12 +367,12 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 	}
 	// A monotonic read may have to write the row back to more replicas, and a row is never sent without its
 	// content.
-	args.WithContent = args.WithContent || table.ConsistencyOf(ctx) == table.Monotonic
+	args.WithContent = args.WithContent || s.options.Consistency == table.Monotonic
 	query, err := rowQuery(b, k, name, args)
 	if err != nil {
 		return version{}, nil, err
 	}
-	f, err := s.tables.FetchRow(ctx, query, "object "+quoteKey(k))
+	f, err := s.tables.FetchRow(ctx, query, "object "+quoteKey(k), s.options)
 	if err != nil {
 		return version{}, nil, err
 	}

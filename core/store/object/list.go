@@ -70,8 +70,8 @@ func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, e
 	defer cancel()
 	var repaired [][]byte // by the previous attempt, in ascending order
 	for {
-		res, err := table.ListRowsAs(ctx, s.tables, s.rows.objects, q, decode)
-		if err != nil || len(res.Diverged) == 0 || table.ConsistencyOf(ctx) != table.Monotonic {
+		res, err := table.ListRowsAs(ctx, s.tables, s.rows.objects, q, s.options, decode)
+		if err != nil || len(res.Diverged) == 0 || s.options.Consistency != table.Monotonic {
 			return res, err
 		}
 		if repaired != nil && res.TruncateAtDiverged() {
@@ -221,7 +221,7 @@ func (s *Store) checkNoLiveRows(ctx context.Context, of replica.Table[objectRow]
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}
-	page, err := table.ListRows(ctx, s.tables, of, q)
+	page, err := table.ListRows(ctx, s.tables, of, q, s.options)
 	if len(page.Items) > 0 {
 		return nil, bucket.ErrBucketNotEmpty
 	}
@@ -244,7 +244,7 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 	}
 	res, err := table.ListRows(ctx, s.tables, s.rows.uploads, table.ListRequest{Subject: "uploads",
 		PK: pkOf(b), Budget: s.tables.NewScanBudget(),
-		Prefix: escapePrefix(prefix), Delimiter: escapePrefix(delimiter), From: from, Max: max})
+		Prefix: escapePrefix(prefix), Delimiter: escapePrefix(delimiter), From: from, Max: max}, s.options)
 	if err != nil {
 		return UploadsPage{}, err
 	}

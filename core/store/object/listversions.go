@@ -325,7 +325,7 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 // reveals them.
 func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
 	table.ListResult[objectRow], error) {
-	res, err := table.ListRows(ctx, s.tables, s.rows.versions, q)
+	res, err := table.ListRows(ctx, s.tables, s.rows.versions, q, s.options)
 	var keys []Key
 	for _, sort := range res.Unfinished {
 		keys = append(keys, objectKeyOf(sort))

@@ -162,7 +162,8 @@ func TestLockOfUploads(t *testing.T) {
 		var up UploadID
 		a.must(func(ctx context.Context, s *Store) (err error) {
 			lock := a.in(bucket.Compliance, time.Hour)
-			if up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil, lock); err != nil {
+			up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil, UploadOptions{Lock: lock})
+			if err != nil {
 				return err
 			}
 			_, err = s.PutPart(ctx, testBucket, "up", up, 1, 4, newBody([]byte("part")), PartOptions{})

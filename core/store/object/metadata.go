@@ -29,7 +29,7 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 	}
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
 	// quorum read.
-	guess, f, err := s.readRowState(table.WithConsistency(ctx, table.Eventual), b, k, "", fetchObjectArgs{})
+	guess, f, err := s.atLevel(table.Eventual).readRowState(ctx, b, k, "", fetchObjectArgs{})
 	if err == nil {
 		f.Close()
 	}

@@ -8,27 +8,25 @@ import (
 	"granary/core/lib/hlc"
 )
 
-// headerModified carries an explicit modification date, in Unix seconds, among the headers of a write or a
-// multipart upload. The commit moves it to version.Modified, so no object has it and no copy inherits it.
+// headerModified is the name under which an upload's row stores UploadOptions.Modified among its headers. No
+// object has this header, and no caller sees it.
 const headerModified = "modified"
 
-// WithModified returns the headers for a write whose object has the given modification date, in Unix seconds.
-// The date is only displayed and used by lifecycle rules: it never orders writes. Zero means the time of the
-// write.
-func WithModified(headers []Header, date int64) []Header {
+// withUploadDate returns the headers to store in the row of an upload with the given UploadOptions.Modified.
+func withUploadDate(headers []Header, date int64) []Header {
 	if date == 0 {
 		return headers
 	}
 	return append(slices.Clip(headers), Header{headerModified, strconv.FormatInt(date, 10)})
 }
 
-// extractModified is the inverse of WithModified.
-func extractModified(headers []Header) (rest []Header, date int64) {
+// cutUploadDate is the inverse of withUploadDate.
+func cutUploadDate(headers []Header) (rest []Header, date int64) {
 	i := slices.IndexFunc(headers, func(h Header) bool { return h.Name == headerModified })
 	if i < 0 {
 		return headers, 0
 	}
-	date, _ = strconv.ParseInt(headers[i].Value, 10, 64) // written by WithModified
+	date, _ = strconv.ParseInt(headers[i].Value, 10, 64) // written by withUploadDate
 	return slices.Concat(headers[:i], headers[i+1:]), date
 }
 

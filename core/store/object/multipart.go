@@ -28,12 +28,11 @@ func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, erro
 }
 
 // CreateUpload starts a multipart upload, in 1 round. algo and typ are its checksum algorithm and type, or
-// empty. key, if not nil, is the SSE-C key of all parts. asked is the lock of the resulting object; if it has
-// no retention mode, CompleteUpload applies the bucket's default retention.
+// empty. key, if not nil, is the SSE-C key of all parts.
 //
 // Errors: ErrBadKey, *quorum.Error.
 func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
-	typ string, key *ssec.Key, asked LockState) (UploadID, error) {
+	typ string, key *ssec.Key, opts UploadOptions) (UploadID, error) {
 	if err := cmp.Or(CheckKey(k), s.checkRowFits(pkOf(b))); err != nil {
 		return UploadID{}, err
 	}
@@ -47,12 +46,12 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
-	lock, err := s.buildVersionLock(LockState{}, asked)
+	lock, err := s.buildVersionLock(LockState{}, opts.Lock)
 	if err != nil {
 		return id, err
 	}
-	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), uploadRow{Created: stamp, Headers: headers, Algo: algo,
-		Type: typ, EncryptedSums: sums, Lock: lock})
+	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), uploadRow{Created: stamp, Algo: algo, Type: typ,
+		Headers: withUploadDate(headers, opts.Modified), EncryptedSums: sums, Lock: lock})
 	if err != nil {
 		return id, err
 	}
@@ -64,7 +63,7 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
 	args []byte) (uploadRow, *table.FetchResult, error) {
 	sort := uploadSortKey(k, id)
-	f, err := s.tables.Fetch(ctx, fetch, pkOf(b), args, "upload of "+quoteKey(k))
+	f, err := s.tables.Fetch(ctx, fetch, pkOf(b), args, "upload of "+quoteKey(k), s.options)
 	if err != nil {
 		return uploadRow{}, nil, err
 	}
@@ -116,7 +115,7 @@ func CutUploadRequest(headers []Header) (ofObject []Header, request string) {
 // Errors: ErrNoSuchUpload, *quorum.Error.
 // Cost: no quorum read if the nearest replica has the upload, otherwise 1 round trip.
 func (s *Store) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (UploadInfo, error) {
-	row, f, err := s.readUpload(table.WithConsistency(ctx, table.Eventual), b, k, id, fetchUpload, uploadSortKey(k, id))
+	row, f, err := s.atLevel(table.Eventual).readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id))
 	if err != nil {
 		if row, f, err = s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id)); err != nil {
 			return UploadInfo{}, err
@@ -220,7 +219,7 @@ func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
 	k, id := Key(ref.Key), UploadID(ref.Upload)
 	sort := uploadSortKey(k, id)
 	if f, _, ok := s.tables.FetchSpeculatively(ctx, fetchUpload, pkOf(ref.Bucket), sort,
-		"upload of "+quoteKey(k)); ok {
+		"upload of "+quoteKey(k), s.options.Consistency); ok {
 		defer f.Close()
 		up, ok, _ := table.DecodeRow(f, s.rows.uploads, sort)
 		if ok && up.isOpen() && up.checkSSECKey(ref.Bucket, k, id, key) == nil {
@@ -267,7 +266,7 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 	}
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, quoteKey(k)), pkOf(ref.Bucket)
 	w.Items = []table.WriteItem{{With: append([]replica.Row{upRow, row}, with...)}}
-	_, err = s.tables.WriteOne(ctx, w)
+	_, err = s.writeOne(ctx, w)
 	return p.partInfo(n), mapUploadRefusal(err)
 }
 
@@ -307,7 +306,7 @@ func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID, from []byte
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}
-	page, err := table.ListRows(ctx, s.tables, s.rows.uploads, q)
+	page, err := table.ListRows(ctx, s.tables, s.rows.uploads, q, s.options)
 	if err != nil {
 		return nil, err
 	}

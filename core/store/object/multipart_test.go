@@ -27,7 +27,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 	c.T.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, LockState{})
+		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, UploadOptions{})
 		return err
 	})
 	return u

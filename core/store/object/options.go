@@ -1,6 +1,33 @@
 package object
 
-import "granary/core/store/bucket"
+import (
+	"context"
+
+	"granary/core/lib/hlc"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// WithOptions returns a Store for the same objects that reads with the given options, and writes at their
+// consistency level. It is cheap, and does not change s. The caller must not write at the level table.Eventual,
+// because many writes depend on a read.
+func (s *Store) WithOptions(o table.ReadOptions) *Store {
+	if o == s.options {
+		return s
+	}
+	return &Store{sharedState: s.sharedState, options: o}
+}
+
+// atLevel returns the Store for a step that needs a certain consistency level, whatever the request's level.
+func (s *Store) atLevel(level table.Consistency) *Store {
+	return s.WithOptions(table.ReadOptions{Consistency: level, Offline: s.options.Offline})
+}
+
+// writeOne is table.Tables.WriteOne at the Store's consistency level.
+func (s *Store) writeOne(ctx context.Context, w table.Write) (hlc.Stamp, error) {
+	w.Consistency = s.options.Consistency
+	return s.tables.WriteOne(ctx, w)
+}
 
 // WriteOptions are the per-request parameters of a write. The zero value writes unconditionally, with the
 // bucket's default retention and no legal hold.
@@ -15,6 +42,16 @@ type WriteOptions struct {
 	// Deduplicate allows Put not to send blocks that the bucket already holds. The time that this saves reveals
 	// whether the bucket holds some content, so set it only for callers who may read the whole bucket.
 	Deduplicate bool
+	// Modified is the object's modification date in Unix seconds. It is only displayed and used by lifecycle
+	// rules, and never orders writes. Zero means the time of the write.
+	Modified int64
+}
+
+// UploadOptions are the parameters of a multipart upload that apply to the object that it creates.
+type UploadOptions struct {
+	// Lock and Modified are as in WriteOptions. A default retention starts when the upload is completed.
+	Lock     LockState
+	Modified int64
 }
 
 // PartOptions are the per-request parameters of the upload of a part. The zero value sends every block.

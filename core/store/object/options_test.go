@@ -6,47 +6,85 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/store/bucket"
+	"granary/core/cluster/quorum"
+	"granary/core/store/table"
 )
 
-// TestDefaultRetention checks that the store applies the bucket's default retention unless the write
-// specifies its own.
-func TestDefaultRetention(t *testing.T) {
-	c := newTestCluster(t, 1, 0)
-	c.setVersioning(bucket.Versioned)
-	n, b := c.nodes[0], *versionedBucket
-	b.ObjectLock = &bucket.ObjectLock{Mode: bucket.Compliance, Days: 1}
-	for _, tt := range []struct {
-		asked LockState
-		want  error // of a deletion that bypasses governance mode
-	}{{LockState{}, ErrLocked}, {n.in(bucket.Governance, time.Hour), nil}} {
-		var info Info
-		n.must(func(ctx context.Context, s *Store) (err error) {
-			info, err = putWith(ctx, s, &b, "k", []byte("x"), WriteOptions{Lock: tt.asked})
-			return err
-		})
-		if err := n.deletes("k", info.VersionName, true); !errors.Is(err, tt.want) {
-			t.Errorf("deleting a version written with %+v: %v, want %v", tt.asked, err, tt.want)
+// One replica has a newer write and another is silent. An ordinary write is retried with a higher timestamp. A
+// monotonic write must not be, because the silent replica may have completed a quorum that a reader has seen.
+func TestEveryWriteKeepsItsLevel(t *testing.T) {
+	for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
+		c := newTestCluster(t, 1, 0)
+		a, u := c.nodes[0], c.upload("multipart")
+		parts := u.parts([]byte("part"))
+		a.writes("source", "content")
+		c.Run(time.Second)
+		c.isolate(c.nodes[2])
+
+		for _, k := range []Key{"inline", "blocks", "copy", "multipart", "deletion"} {
+			c.nodes[1].merge(k, version{ID: VersionID{9}, Stamp: a.now().Add(5 * time.Second), State: stateMarker}, nil)
+			err := a.do(func(ctx context.Context, s *Store) (err error) {
+				switch s = s.atLevel(level); k {
+				case "inline":
+					_, err = put(ctx, s, k, content(1, 1))
+				case "blocks":
+					_, err = put(ctx, s, k, content(1, InlineMax+1))
+				case "copy":
+					_, err = copyWhole(ctx, s, k, "source")
+				case "multipart":
+					_, err = u.complete(ctx, s, parts...)
+				case "deletion":
+					err = deleteObject(ctx, s, k)
+				}
+				return err
+			})
+			if want := map[table.Consistency]error{table.Monotonic: quorum.ErrUnknown}[level]; !errors.Is(err, want) {
+				t.Errorf("%v, %s: got %v, want %v", level, k, err, want)
+			}
 		}
 	}
 }
 
-// TestRemoveChecksEachCondition checks that a batch does not ignore the condition of any removal.
-func TestRemoveChecksEachCondition(t *testing.T) {
-	n := newTestCluster(t, 1, 0).nodes[0]
-	n.writes("a", "x")
-	n.writes("b", "x")
-	mismatch := Condition{ETag: "other"}
-	n.must(func(ctx context.Context, s *Store) error {
-		done := s.Remove(ctx, plainBucket, []RemoveRequest{{Key: "a"}, {Key: "b", Condition: mismatch},
-			{Key: "b", Version: NullVersion, Condition: mismatch}})
-		for i, want := range []error{nil, ErrPrecondition, ErrBadVersion} {
-			if !errors.Is(done[i].Err, want) {
-				t.Errorf("removal %d: %v, want %v", i, done[i].Err, want)
-			}
+func copyWhole(ctx context.Context, s *Store, to, from Key) (Info, error) {
+	source := CopySource{Bucket: testBucket, Key: from, Check: func(Info) error { return nil }}
+	return s.Copy(ctx, plainBucket, to, source, nil, WriteOptions{})
+}
+
+func TestOfflineReadsAreOnlyEventual(t *testing.T) {
+	newTestCluster(t, 2, 0).nodes[0].must(func(ctx context.Context, s *Store) error {
+		s = s.WithOptions(table.ReadOptions{Consistency: table.ReadAfterWrite, Offline: true})
+		_, headErr := s.Head(ctx, testBucket, "k", "")
+		_, listErr := s.List(ctx, testBucket, ListQuery{Max: 1})
+		if !errors.Is(headErr, table.ErrOffline) || !errors.Is(listErr, table.ErrOffline) {
+			t.Errorf("got %v and %v, want %v", headErr, listErr, table.ErrOffline)
 		}
 		return nil
 	})
-	n.absent("a")
-	n.wants("b", []byte("x"))
+}
+
+// An explicit date reaches the object on every path, never appears as a header, and is not inherited by a copy.
+func TestExplicitDate(t *testing.T) {
+	const date = 1_000_000
+	c := newTestCluster(t, 3, 0)
+	a, u := c.nodes[0], &uploadTest{c: c, k: "multipart"}
+	a.must(func(ctx context.Context, s *Store) (err error) {
+		u.id, err = s.CreateUpload(ctx, testBucket, u.k, nil, "", "", nil, UploadOptions{Modified: date})
+		return err
+	})
+	parts := u.parts([]byte("part"))
+	a.must(func(ctx context.Context, s *Store) error {
+		var errs [4]error
+		_, errs[0] = u.complete(ctx, s, parts...)
+		_, errs[1] = putWith(ctx, s, plainBucket, "inline", content(1, 1), WriteOptions{Modified: date})
+		_, errs[2] = putWith(ctx, s, plainBucket, "blocks", content(1, InlineMax+1), WriteOptions{Modified: date})
+		_, errs[3] = copyWhole(ctx, s, "copy", u.k)
+		for _, k := range []Key{u.k, "inline", "blocks", "copy"} {
+			info, err := s.Head(ctx, testBucket, k, "")
+			if err != nil || (info.ExplicitDate == date) == (k == "copy") ||
+				headerValue(info.Headers, headerModified) != "" {
+				t.Errorf("%s: %+v, %v", k, info, err)
+			}
+		}
+		return errors.Join(errs[:]...)
+	})
 }

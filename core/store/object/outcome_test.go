@@ -21,8 +21,8 @@ func TestRefusedCompletion(t *testing.T) {
 	c.Run(time.Second)
 	a := c.nodes[0]
 	var result error
-	ctx := table.WithConsistency(a.Env.Background(), table.Monotonic) // reads at a quorum before it writes
-	a.Env.Go("complete", func() { _, result = u.complete(ctx, a.store, refs...) })
+	s := a.store.atLevel(table.Monotonic) // reads at a quorum before it writes
+	a.Env.Go("complete", func() { _, result = u.complete(a.Env.Background(), s, refs...) })
 	c.Run(roundTrip) // the upload was read
 	for _, n := range c.nodes[1:] {
 		n.must(func(ctx context.Context, s *Store) error {

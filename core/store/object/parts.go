@@ -163,7 +163,7 @@ func (s *Store) scanParts(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		From: table.AfterPrefix(start), End: end}
 	var newest hlc.Stamp // timestamp of the last element of parts
 	for more := true; more; {
-		page, err := table.ScanRows(ctx, s.tables, s.rows.uploads, q)
+		page, err := table.ScanRows(ctx, s.tables, s.rows.uploads, q, s.options)
 		if err != nil {
 			return nil, false, err
 		}

@@ -123,8 +123,7 @@ func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentI
 	sort := contentSortKey([]byte(o.key), id.owner, id.number)
 	subject := "block list of object " + quoteKey(o.key)
 	if o.nearestLists {
-		f, err := s.tables.Fetch(table.WithConsistency(ctx, table.Eventual), fetchSegment, pkOf(o.bucket), sort,
-			subject)
+		f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, subject, s.atLevel(table.Eventual).options)
 		if err == nil {
 			defer f.Close()
 			if row, ok, _ := table.DecodeRow(f, s.rows.contents, sort); ok {
@@ -132,7 +131,7 @@ func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentI
 			}
 		}
 	}
-	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, subject)
+	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, subject, s.options)
 	if err != nil {
 		return nil, err
 	}

@@ -150,7 +150,7 @@ func TestReclaim(t *testing.T) {
 	})
 	part := content(7, PartSizeMin)
 	a.must(func(ctx context.Context, s *Store) error {
-		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, LockState{})
+		id, err := s.CreateUpload(ctx, testBucket, "multi", nil, "", "", nil, UploadOptions{})
 		if err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func TestReclaim(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, LockState{})
+		gone, err := s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, UploadOptions{})
 		if err == nil {
 			_, err = s.PutPart(ctx, testBucket, "aborted", gone, 1, 100, newBody(part[:100]), PartOptions{})
 		}
@@ -176,7 +176,7 @@ func TestReclaim(t *testing.T) {
 			return err
 		}
 		for range abortBatchMax + 1 { // left unfinished in a bucket that is deleted
-			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, LockState{})
+			id, err := s.CreateUpload(ctx, testBucket, "unfinished", nil, "", "", nil, UploadOptions{})
 			if err == nil {
 				_, err = s.PutPart(ctx, testBucket, "unfinished", id, 1, 100, newBody(part[:100]), PartOptions{})
 			}

@@ -70,7 +70,7 @@ func (s *Store) inParallel(ctx context.Context, steps ...func(context.Context) e
 
 // readCurrentVersion reads an object row monotonically, so that a write quorum holds the returned state.
 func (s *Store) readCurrentVersion(ctx context.Context, b bucket.BucketID, k Key) (version, error) {
-	v, f, err := s.readRowState(table.WithConsistency(ctx, table.Monotonic), b, k, "", fetchObjectArgs{})
+	v, f, err := s.atLevel(table.Monotonic).readRowState(ctx, b, k, "", fetchObjectArgs{})
 	if err == nil {
 		f.Close()
 	}
@@ -79,7 +79,7 @@ func (s *Store) readCurrentVersion(ctx context.Context, b bucket.BucketID, k Key
 
 // readVersion reads a version row at a quorum. It returns the zero versionWithContent if the row does not exist.
 func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name string) (versionWithContent, error) {
-	v, f, err := s.readRowState(table.WithConsistency(ctx, table.ReadAfterWrite), b, k, name,
+	v, f, err := s.atLevel(table.ReadAfterWrite).readRowState(ctx, b, k, name,
 		fetchObjectArgs{WithContent: true})
 	if err != nil {
 		return versionWithContent{}, err
@@ -126,7 +126,7 @@ func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key
 // reconcileForRead brings a key's object row up to date with its version rows, for a reader that has seen an
 // unfinished amendment or deletion of a version. Eventually consistent reads skip this step.
 func (s *Store) reconcileForRead(ctx context.Context, b bucket.BucketID, k Key, seen version) error {
-	if table.ConsistencyOf(ctx) == table.Eventual {
+	if s.options.Consistency == table.Eventual {
 		return nil
 	}
 	if err := s.reconcileObjectRow(ctx, b, k, seen); err != nil {
@@ -199,7 +199,7 @@ func (s *Store) fetchNextVersion(r *replica.Reader, after []byte) ([]replica.Row
 // findNextVersion returns the projection of the first version after a sort key that exists on any replica that
 // answers, or the zero version. Another replica may know that it was deleted.
 func (s *Store) findNextVersion(ctx context.Context, b bucket.BucketID, k Key, after []byte) (version, error) {
-	f, err := s.tables.Fetch(ctx, fetchNextVersion, pkOf(b), after, "versions of "+quoteKey(k))
+	f, err := s.tables.Fetch(ctx, fetchNextVersion, pkOf(b), after, "versions of "+quoteKey(k), s.options)
 	if err != nil {
 		return version{}, err
 	}
@@ -227,11 +227,11 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 	deleted := 0
 	list := func(ctx context.Context, level table.Consistency) (first version, err error) {
 		if deleted < deletedCandidatesMax {
-			return s.findNextVersion(table.WithConsistency(ctx, level), b, k, after)
+			return s.atLevel(level).findNextVersion(ctx, b, k, after)
 		}
-		page, err := table.ListRows(table.WithConsistency(ctx, level), s.tables, s.rows.versions,
+		page, err := table.ListRows(ctx, s.tables, s.rows.versions,
 			table.ListRequest{Subject: "versions of " + quoteKey(k), PK: pkOf(b), Prefix: escapeKey(k),
-				From: table.AfterKey(after), Max: 1})
+				From: table.AfterKey(after), Max: 1}, s.atLevel(level).options)
 		if len(page.Items) > 0 {
 			first = page.Items[0].Value.Winner
 		}
@@ -275,6 +275,6 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 // acknowledged before any replica has stored its version row.
 func (s *Store) resolvePendingWrites(ctx context.Context, b bucket.BucketID, k Key) error {
 	_, err := table.ListRows(ctx, s.tables, s.rows.objects, table.ListRequest{Subject: "object " + quoteKey(k),
-		PK: pkOf(b), Prefix: []byte(k), End: append([]byte(k), 0), Max: 1})
+		PK: pkOf(b), Prefix: []byte(k), End: append([]byte(k), 0), Max: 1}, s.options)
 	return err
 }

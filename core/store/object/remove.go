@@ -25,7 +25,7 @@ type RemoveRequest struct {
 	Bypass bool
 	// Condition must hold for the current object. It cannot be combined with Version.
 	Condition Condition
-	// Modified is the modification date of a new delete marker, as for WithModified.
+	// Modified is the modification date of a new delete marker, as in WriteOptions.
 	Modified int64
 
 	cause Cause // reported for a conditional deletion or the deletion of a version
@@ -115,10 +115,9 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 	if full == nil {
 		return indexes
 	}
-	ctx = table.WithConsistency(ctx, table.ReadAfterWrite)
 	_ = rt.Each(ctx, s.env, "look up deleted key", versionDeletesMax, len(indexes),
 		func(ctx context.Context, n int) error {
-			_, err := s.Head(ctx, b, removals[indexes[n]].Key, "")
+			_, err := s.atLevel(table.ReadAfterWrite).Head(ctx, b, removals[indexes[n]].Key, "")
 			if errors.Is(err, ErrNoSuchKey) {
 				err = full
 			}
@@ -214,7 +213,8 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		}
 	}
 	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
-		w := table.Write{PK: pkOf(b.ID), Subject: fmt.Sprintf("deletion of %s", quoteKey(keys[0]))}
+		w := table.Write{PK: pkOf(b.ID), Subject: fmt.Sprintf("deletion of %s", quoteKey(keys[0])),
+			Consistency: s.options.Consistency}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}

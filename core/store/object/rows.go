@@ -85,7 +85,7 @@ type version struct {
 	// Pending is set in a version row whose latest change may not be reflected in the object row yet. A
 	// reader must reconcile the two rows before revealing that change.
 	Pending bool `cbor:"25,keyasint,omitempty"`
-	// Modified is an explicit modification date in Unix seconds, or 0. It never orders writes; see WithModified.
+	// Modified is an explicit modification date in Unix seconds, or 0. It never orders writes; see WriteOptions.
 	Modified int64 `cbor:"26,keyasint,omitempty"`
 	// Coded is set if the version's block references ask for erasure coding. For readers it is only a hint: a
 	// block may still, or also, be stored as full copies.

@@ -215,7 +215,7 @@ func (c *testCluster) deleteOneOfTwoCompletions(removed int) (kept string) {
 	refs := u.parts([]byte("one"))
 	var names [2]string
 	n.must(func(ctx context.Context, s *Store) error {
-		ctx = table.WithConsistency(ctx, table.Monotonic) // reads at a quorum before it writes
+		s = s.atLevel(table.Monotonic) // reads at a quorum before it writes
 		slow, err := s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
 				fast, err := u.complete(ctx, s, refs...)

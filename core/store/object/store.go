@@ -61,7 +61,15 @@ type Config struct {
 
 // Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
 // bucket and block, and serves other coordinators as a replica. It is safe for concurrent use.
+//
+// The Store that New returns works at the level table.ReadAfterWrite; see WithOptions.
 type Store struct {
+	*sharedState
+	options table.ReadOptions
+}
+
+// sharedState is common to all Stores of a node, whatever their options.
+type sharedState struct {
 	env    rt.Env
 	tables *table.Tables
 	rows   *Tables
@@ -93,9 +101,10 @@ const copiesMax = 8
 
 // New returns a node's object store and registers its RPC and fetch handlers.
 func New(c Config) *Store {
-	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
+	shared := &sharedState{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock, group: c.Group,
 		copies: limit.NewSemaphore(c.Env, copiesMax).WithReserve(1), blockSize: c.BlockSize,
 		lifecycleDay: c.LifecycleDay, expirePageRows: expirePageRows}
+	s := &Store{sharedState: shared}
 	s.blockSize = cmp.Or(s.blockSize, block.SizeMax)
 	s.topology, s.endpoint, s.gc = c.Topology, c.Endpoint, c.Tables.GC()
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
@@ -176,8 +185,7 @@ func (s *Store) commitVersion(ctx context.Context, w objectWrite, v version, wit
 // version.
 func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v version, with []replica.Row,
 	speculative *table.SpeculativeCommit, extraRows func(version) ([]replica.Row, error)) (info Info, err error) {
-	v.Headers, v.Modified = extractModified(v.Headers)
-	v.Modified = s.chooseExplicitDate(v.Modified)
+	v.Modified = s.chooseExplicitDate(w.Modified)
 	v.Class, v.Cause = headerValue(v.Headers, HeaderClass), w.Cause
 	if v.Lock, err = s.buildVersionLock(v.Lock, w.Lock); err != nil {
 		return Info{}, err
@@ -224,7 +232,7 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v versi
 		v.ID, v.Stamp, v.Chain, v.Versioning = written.ID, written.Stamp, written.Chain, written.Versioning
 		return v.objectInfo(k), err
 	}
-	stamp, err := s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
+	stamp, err := s.writeOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
 		Began: v.Began, Speculative: speculative,
 		Items: []table.WriteItem{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
 			return rows(v.withHead(replica.Head{Stamp: stamp}), func(k Key, v version) ([]replica.Row, error) {
@@ -248,7 +256,7 @@ func asUnknownOutcome(subject string, err error) error {
 
 // saveRows writes rows of a bucket to a write quorum in one batch, without a vote on their timestamp.
 func (s *Store) saveRows(ctx context.Context, b bucket.BucketID, subject string, rows ...replica.Row) error {
-	_, err := s.tables.WriteOne(ctx, table.Write{Subject: subject, PK: pkOf(b),
+	_, err := s.writeOne(ctx, table.Write{Subject: subject, PK: pkOf(b),
 		Items: []table.WriteItem{{With: rows}}})
 	return err
 }

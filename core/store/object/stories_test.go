@@ -176,7 +176,7 @@ func (n *testNode) complete1(k Key, id UploadID) {
 func (n *testNode) upload(k Key, data []byte, times int) (id UploadID) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, LockState{}); err != nil {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{}); err != nil {
 			return err
 		}
 		for range times {
@@ -509,7 +509,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 		if err := completeOne(ctx, s, id); err != nil {
 			return err
 		}
-		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, LockState{})
+		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, UploadOptions{})
 		return errors.Join(err, s.AbortUpload(ctx, testBucket, "other", up))
 	})
 	c.nodes[1].wants("k", data)

@@ -41,7 +41,7 @@ func (n *testNode) mend() {
 // object completes a multipart upload of a key of two parts, and leaves a third one over.
 func (n *testNode) object(k Key, part []byte) (id UploadID) {
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, LockState{}); err != nil {
+		if id, err = s.CreateUpload(ctx, testBucket, k, nil, "", "", nil, UploadOptions{}); err != nil {
 			return err
 		}
 		for i := range 3 {
@@ -70,7 +70,8 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		a.must(func(ctx context.Context, s *Store) (err error) {
 			_, first := put(ctx, s, "inline", []byte("old"))
 			_, second := put(ctx, s, "long", long)
-			if aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, LockState{}); err == nil {
+			aborted, err = s.CreateUpload(ctx, testBucket, "aborted", nil, "", "", nil, UploadOptions{})
+			if err == nil {
 				_, err = s.PutPart(ctx, testBucket, "aborted", aborted, 1, 100, newBody(part[:100]), PartOptions{})
 			}
 			return errors.Join(first, second, err)
@@ -234,7 +235,7 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	var id UploadID
 	a.must(func(ctx context.Context, s *Store) (err error) {
 		if _, err = put(ctx, s, "k", []byte("old")); err == nil {
-			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil, LockState{})
+			id, err = s.CreateUpload(ctx, testBucket, "k", nil, "", "", nil, UploadOptions{})
 		}
 		return err
 	})

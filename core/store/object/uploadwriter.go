@@ -195,6 +195,8 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 	// SSE-C encrypts with a random salt, so such blocks are never duplicates.
 	upload := s.blocks.NewUpload(block.UploadOptions{SingleBlock: size >= 0 && size <= s.blockCapacity(key),
 		Deduplicate: key == nil && deduplicate})
+
+	// After a speculative commit the transfers outlive the request, so they inherit only its timing record.
 	tasks := s.newBoundedTasks(timing.With(s.env.Background(), timing.From(ctx)))
 	return &uploadWriter{boundedTasks: tasks, s: s, upload: upload, ref: ref, key: key,
 		blockCapacity: s.blockCapacity(key), began: began, lock: s.env.NewLock(), writes: map[int]*pendingWrite{}}, nil
@@ -301,7 +303,7 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
 		g.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
-		case timedOut && !ready.Done() && table.ConsistencyOf(ctx) != table.Monotonic:
+		case timedOut && !ready.Done() && g.s.options.Consistency != table.Monotonic:
 			// The commit timed out while the blocks were still on their way, so the replicas were probably just
 			// waiting for them. Commit again once they are durable, but remember that this attempt may yet be merged.
 			g.s.env.Sometimes("a batch sent ahead ran out of time", true)

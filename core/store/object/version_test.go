@@ -499,7 +499,7 @@ func TestVersionReadsAtEachConsistency(t *testing.T) {
 	c.Run(time.Second)
 	for _, level := range []table.Consistency{table.ReadAfterWrite, table.Monotonic} {
 		late.must(func(ctx context.Context, s *Store) error {
-			ctx = table.WithConsistency(ctx, level)
+			s = s.atLevel(level)
 			i, err := s.Head(ctx, testBucket, "k", old)
 			if err == nil && i.Size != 3 {
 				err = fmt.Errorf("%v: %+v", level, i)

@@ -65,6 +65,7 @@ func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) 
 // Errors: as updateRowConditionally; ErrLocked; errStateChanged; ErrNoSuchVersion if the version was already deleted.
 // Cost: 2 round trips.
 func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change func(*version) error) error {
+	s = s.atLevel(table.ReadAfterWrite) // the outcome must not depend on the level that the client chose
 	decide := func() (err error) {
 		e.result, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *version) error {
 			now := *v
@@ -76,7 +77,6 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 		}, func(found versionWithContent) error { return s.prepareObjectRowForEdit(ctx, e, found) })
 		return err
 	}
-	ctx = table.WithConsistency(ctx, table.ReadAfterWrite)
 	err := decide()
 	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && isConditionalVersionID(e.name) {
 		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {

@@ -35,7 +35,7 @@ func (c *testCluster) isolate(n *testNode) {
 func (c *testCluster) readCell(n *testNode, level Consistency) (id byte, trips int) {
 	trips = c.do(n, func(ctx context.Context) {
 		var err error
-		if id, err = n.get(WithConsistency(ctx, level)); err != nil {
+		if id, err = n.get(ctx, level); err != nil {
 			c.T.Error(err)
 		}
 	})
@@ -47,7 +47,7 @@ func (c *testCluster) readCell(n *testNode, level Consistency) (id byte, trips i
 func (c *testCluster) writeWithout(writer, absent *testNode) {
 	c.isolate(absent)
 	c.do(writer, func(ctx context.Context) {
-		if _, err := writer.set(ctx, 1); err != nil {
+		if _, err := writer.set(ctx, ReadAfterWrite, 1); err != nil {
 			c.T.Error(err)
 		}
 	})
@@ -136,13 +136,13 @@ func proposeConcurrently(t *testing.T, put func(ctx context.Context, n *testNode
 	// All nodes find the register empty. Node 0 then writes at once, and the others later.
 	for i, n := range c.nodes {
 		n.Env.Go("proposer", func() {
-			ctx := WithConsistency(n.Env.Background(), Monotonic)
-			value, err := n.holder(ctx)
+			ctx := n.Env.Background()
+			value, err := n.holder(ctx, Monotonic)
 			if err == nil && value == 0 {
 				err = errors.Join(n.Env.Sleep(ctx, time.Duration(i)*time.Second), put(ctx, n, byte(i+1)))
 			}
 			if err == nil || errors.Is(err, errHeld) {
-				value, err = n.holder(ctx)
+				value, err = n.holder(ctx, Monotonic)
 			}
 			if err != nil {
 				t.Error(err)
@@ -172,7 +172,7 @@ func TestConsensusFromConditionalWrites(t *testing.T) {
 // and overwrites a value that was already decided.
 func TestConsensusNeedsConditionalWrites(t *testing.T) {
 	decisions := proposeConcurrently(t, func(ctx context.Context, n *testNode, value byte) error {
-		return n.force(ctx, value, uint16(value))
+		return n.force(ctx, Monotonic, value, uint16(value))
 	})
 	if len(decisions) < 2 {
 		t.Errorf("the proposers agreed on %v", decisions)

@@ -206,7 +206,7 @@ func (c *testCluster) warm() {
 	for _, n := range c.nodes {
 		c.do(n, func(ctx context.Context) {
 			for range 2 {
-				if _, err := ListRows(ctx, n.tables, n.lists, ListRequest{PK: markPK}); err != nil {
+				if _, err := ListRows(ctx, n.tables, n.lists, ListRequest{PK: markPK}, ReadOptions{}); err != nil {
 					c.T.Error(err)
 				}
 				if err := n.Env.Sleep(ctx, time.Second); err != nil {
@@ -234,7 +234,7 @@ func TestListRowsOverANetwork(t *testing.T) {
 			q.PK = markPK
 			trips := c.do(n, func(ctx context.Context) {
 				var err error
-				if page, err = ListRows(ctx, n.tables, n.lists, q); err != nil {
+				if page, err = ListRows(ctx, n.tables, n.lists, q, ReadOptions{}); err != nil {
 					t.Error(err)
 				}
 			})

@@ -161,7 +161,7 @@ func (c *proposer) quorumError() error {
 // false condition is confirmed with a monotonic read before its error is returned. If a read fails, both
 // results are nil.
 func (c *proposer) readAndCheck(ctx context.Context) (*FetchResult, error) {
-	f, err := c.FetchRow(WithConsistency(ctx, Eventual), c.row, c.subject)
+	f, err := c.FetchRow(ctx, c.row, c.subject, ReadOptions{Consistency: Eventual})
 	if err != nil {
 		return nil, nil
 	}
@@ -169,7 +169,7 @@ func (c *proposer) readAndCheck(ctx context.Context) (*FetchResult, error) {
 		return f, nil
 	}
 	f.Close()
-	if f, err = c.FetchRow(WithConsistency(ctx, Monotonic), c.row, c.subject); err != nil {
+	if f, err = c.FetchRow(ctx, c.row, c.subject, ReadOptions{Consistency: Monotonic}); err != nil {
 		return nil, nil
 	}
 	if err := c.Check(f); err != nil {

@@ -75,8 +75,8 @@ func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (re
 }
 
 // force gives the lock to a holder by a plain write.
-func (n *testNode) force(ctx context.Context, holder byte, id uint16) error {
-	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK,
+func (n *testNode) force(ctx context.Context, level Consistency, holder byte, id uint16) error {
+	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK, Consistency: level,
 		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: replica.Head{Stamp: s, ID: [16]byte{byte(id >> 8),
 				byte(id)}},
@@ -86,8 +86,8 @@ func (n *testNode) force(ctx context.Context, holder byte, id uint16) error {
 	return err
 }
 
-func (n *testNode) holder(ctx context.Context) (byte, error) {
-	f, err := n.tables.FetchRow(ctx, lockRow, "lock")
+func (n *testNode) holder(ctx context.Context, level Consistency) (byte, error) {
+	f, err := n.tables.FetchRow(ctx, lockRow, "lock", ReadOptions{Consistency: level})
 	if err != nil {
 		return 0, err
 	}
@@ -152,18 +152,18 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 				in.expect = seen
 			}
 			n.Env.Go("client", func() {
-				ctx, cancel := n.Env.WithTimeout(WithConsistency(n.Env.Background(), level), 4*time.Second)
+				ctx, cancel := n.Env.WithTimeout(n.Env.Background(), 4*time.Second)
 				defer cancel()
 				op := porcupine.Operation{ClientId: number, Input: in, Call: int64(c.Sched.Now())}
 				var out lockOutput
 				var err error
 				switch in.kind {
 				case "get":
-					out.holder, err = n.holder(ctx)
+					out.holder, err = n.holder(ctx, level)
 				case "take":
 					_, err = n.take(ctx, in.holder, in.expect, uint16(number+1))
 				case "force":
-					err = n.force(ctx, in.holder, uint16(number+1))
+					err = n.force(ctx, level, in.holder, uint16(number+1))
 				}
 				op.Return = int64(c.Sched.Now())
 				switch {
@@ -442,7 +442,7 @@ func TestConditionalAfterCollection(t *testing.T) {
 		old := c.hold(c.nodes[0], 1)
 		c.Run(time.Minute)
 		c.do(c.nodes[0], func(ctx context.Context) {
-			if err := c.nodes[0].force(ctx, 0, 2); err != nil {
+			if err := c.nodes[0].force(ctx, ReadAfterWrite, 0, 2); err != nil {
 				t.Error(err)
 			}
 		})
@@ -456,7 +456,7 @@ func TestConditionalAfterCollection(t *testing.T) {
 			c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", old) })
 		}
 		var holder byte
-		c.do(c.nodes[1], func(ctx context.Context) { holder, _ = c.nodes[1].holder(ctx) })
+		c.do(c.nodes[1], func(ctx context.Context) { holder, _ = c.nodes[1].holder(ctx, ReadAfterWrite) })
 		return holder != 3
 	})
 }
@@ -475,7 +475,7 @@ func TestConditionalReachesAll(t *testing.T) {
 	c.Run(time.Minute)
 	c.Model.ClearFaults()
 	c.do(missed, func(ctx context.Context) {
-		if holder, err := missed.holder(WithConsistency(ctx, Monotonic)); holder != 1 || err != nil {
+		if holder, err := missed.holder(ctx, Monotonic); holder != 1 || err != nil {
 			t.Errorf("%d holds it, %v", holder, err)
 		}
 	})
@@ -516,7 +516,7 @@ func TestConditionalBehindClock(t *testing.T) {
 	c.Run(time.Second)
 	for _, n := range c.nodes {
 		c.do(n, func(ctx context.Context) {
-			if holder, err := n.holder(ctx); holder != 2 || err != nil {
+			if holder, err := n.holder(ctx, ReadAfterWrite); holder != 2 || err != nil {
 				t.Errorf("%s: %d holds it, %v", n.Name, holder, err)
 			}
 		})
@@ -528,7 +528,7 @@ func TestConditionalListing(t *testing.T) {
 	rival(t, "conditional: listings ignore open proposals", func(c *testCluster) (missed bool) {
 		c.accept(1, c.nodes[0], c.nodes[2])
 		c.do(c.nodes[1], func(ctx context.Context) {
-			page, err := ListRows(ctx, c.nodes[1].tables, c.nodes[1].locks, ListRequest{PK: markPK})
+			page, err := ListRows(ctx, c.nodes[1].tables, c.nodes[1].locks, ListRequest{PK: markPK}, ReadOptions{})
 			if missed = len(page.Items) != 1; err != nil {
 				t.Error(err)
 			}

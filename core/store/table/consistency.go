@@ -56,18 +56,21 @@ func ParseConsistency(name string) (Consistency, error) {
 	return 0, fmt.Errorf("%w %.40q: want read-after-write, monotonic or eventual", ErrBadConsistency, name)
 }
 
-type consistencyKey struct{}
-
-// WithConsistency returns a context in which rows are read and written at level c. The level is a property of
-// the request and applies to all work done on its behalf. Global tables ignore it.
-func WithConsistency(ctx context.Context, c Consistency) context.Context {
-	return context.WithValue(ctx, consistencyKey{}, c)
+// ReadOptions select the guarantee of a read or listing. The zero value reads from a quorum.
+type ReadOptions struct {
+	Consistency Consistency
+	// Offline reads only this node's copy, even if the node has had no contact with its peers since it started.
+	// The caller must bound the staleness with Tables.LeaseAge. At any level but Eventual, the read fails with
+	// ErrOffline.
+	Offline bool
 }
 
-// ConsistencyOf returns the consistency level of a context. The default is ReadAfterWrite.
-func ConsistencyOf(ctx context.Context) Consistency {
-	c, _ := ctx.Value(consistencyKey{}).(Consistency)
-	return c
+// check refuses a guarantee that an offline read cannot give.
+func (o ReadOptions) check(subject string) error {
+	if o.Offline && o.Consistency != Eventual {
+		return fmt.Errorf("%v read of %s: %w", o.Consistency, subject, ErrOffline)
+	}
+	return nil
 }
 
 // makeReadMonotonic writes the read result f back to the replicas, and repeats the read if necessary, until a

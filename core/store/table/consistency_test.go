@@ -50,16 +50,16 @@ func cellDef() replica.TableDef[cell] {
 // wiped is the least id of writes that delete the cell.
 const wiped = 200
 
-func (n *testNode) set(ctx context.Context, id byte) (hlc.Stamp, error) {
-	return n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK,
+func (n *testNode) set(ctx context.Context, level Consistency, id byte) (hlc.Stamp, error) {
+	return n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Consistency: level,
 		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.cells.EncodeRow([]byte("k"), cell{s, id})
 			return []replica.Row{row}, err
 		}}}})
 }
 
-func (n *testNode) get(ctx context.Context) (byte, error) {
-	f, err := n.tables.Fetch(ctx, "cell", markPK, []byte("k"), "cell")
+func (n *testNode) get(ctx context.Context, level Consistency) (byte, error) {
+	f, err := n.tables.Fetch(ctx, "cell", markPK, []byte("k"), "cell", ReadOptions{Consistency: level})
 	if err != nil {
 		return 0, err
 	}
@@ -126,7 +126,7 @@ func TestMonotonicPruned(t *testing.T) {
 	c.put(a, cell{c.stamp(), 1})
 	a.tables.RegisterPruner("cell", func(f *FetchResult) { PruneRows(f, a.cells, func([]byte) bool { return false }) })
 	trips := c.do(a, func(ctx context.Context) {
-		if got, err := a.get(WithConsistency(ctx, Monotonic)); got != 1 || err != nil {
+		if got, err := a.get(ctx, Monotonic); got != 1 || err != nil {
 			t.Errorf("read %d, %v, want 1", got, err)
 		}
 	})
@@ -141,7 +141,7 @@ func TestMonotonicReadTakesOneRoundWhenReplicasAgree(t *testing.T) {
 	c.warm()
 	for want := range byte(2) {
 		trips := c.do(c.nodes[1], func(ctx context.Context) {
-			if got, err := c.nodes[1].get(WithConsistency(ctx, Monotonic)); got != want || err != nil {
+			if got, err := c.nodes[1].get(ctx, Monotonic); got != want || err != nil {
 				t.Errorf("read %d, %v, want %d", got, err, want)
 			}
 		})
@@ -149,7 +149,7 @@ func TestMonotonicReadTakesOneRoundWhenReplicasAgree(t *testing.T) {
 			t.Errorf("%d round trips for %d", trips, want)
 		}
 		c.do(c.nodes[0], func(ctx context.Context) {
-			if _, err := c.nodes[0].set(ctx, 1); err != nil {
+			if _, err := c.nodes[0].set(ctx, ReadAfterWrite, 1); err != nil {
 				t.Error(err)
 			}
 			if err := c.nodes[0].Env.Sleep(ctx, time.Second); err != nil {
@@ -166,7 +166,7 @@ func TestMonotonicZeroHead(t *testing.T) {
 	c.warm()
 	c.put(c.nodes[0], cell{})
 	trips := c.do(c.nodes[0], func(ctx context.Context) {
-		if got, err := c.nodes[0].get(WithConsistency(ctx, Monotonic)); got != 0 || err != nil {
+		if got, err := c.nodes[0].get(ctx, Monotonic); got != 0 || err != nil {
 			t.Errorf("read %d, %v, want nothing", got, err)
 		}
 	})
@@ -185,7 +185,7 @@ func TestEventualRead(t *testing.T) {
 	read := func(n *testNode) (id byte, trips int) {
 		trips = c.do(n, func(ctx context.Context) {
 			var err error
-			if id, err = n.get(WithConsistency(ctx, Eventual)); err != nil {
+			if id, err = n.get(ctx, Eventual); err != nil {
 				t.Error(err)
 			}
 		})
@@ -254,14 +254,14 @@ func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
 		}
 		c.Sched.After(time.Duration(random.Int64N(int64(10*time.Second))), func() {
 			n.Env.Go("client", func() {
-				ctx, cancel := n.Env.WithTimeout(WithConsistency(n.Env.Background(), level), 2*time.Second)
+				ctx, cancel := n.Env.WithTimeout(n.Env.Background(), 2*time.Second)
 				defer cancel()
 				op := porcupine.Operation{ClientId: number, Input: registerInput{id}, Call: int64(c.Sched.Now())}
 				var err error
 				if id == 0 {
-					op.Output, err = n.get(ctx)
+					op.Output, err = n.get(ctx, level)
 				} else {
-					_, err = n.set(ctx, id)
+					_, err = n.set(ctx, level, id)
 				}
 				op.Return = int64(c.Sched.Now())
 				switch {
@@ -353,7 +353,7 @@ func TestMonotonicReadWithTwoReplicas(t *testing.T) {
 		for at, want := range []byte{1, want} {
 			n := c.nodes[at]
 			c.do(n, func(ctx context.Context) {
-				if id, err := n.get(WithConsistency(ctx, Monotonic)); id != want || err != nil {
+				if id, err := n.get(ctx, Monotonic); id != want || err != nil {
 					t.Errorf("mutant %q: %s saw %d, %v, want %d", mutant, n.Name, id, err, want)
 				}
 			})

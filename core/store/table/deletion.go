@@ -65,14 +65,14 @@ func (t *Tables) isRowAbsent(ctx, lastReplies context.Context, d Deletion) (bool
 	const subject = "key to delete"
 
 	// One replica can prove that the row exists, which saves ordinary deletions a round trip between zones.
-	if f, err := t.FetchRow(WithConsistency(ctx, Eventual), d.Row, subject); err == nil {
+	if f, err := t.FetchRow(ctx, d.Row, subject, ReadOptions{Consistency: Eventual}); err == nil {
 		found := len(f.rows) > 0
 		if f.Close(); found {
 			return false, nil
 		}
 	}
 
-	f, err := t.FetchRow(WithConsistency(ctx, ReadAfterWrite), d.Row, subject)
+	f, err := t.FetchRow(ctx, d.Row, subject, ReadOptions{Consistency: ReadAfterWrite})
 	if err != nil {
 		return false, err
 	}

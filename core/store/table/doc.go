@@ -31,11 +31,11 @@
 //     than every write acknowledged before the call; see package quorum.
 //  2. [Tables.WriteIf] is a linearizable compare-and-swap of one row, based on CASPaxos.
 //  3. [Tables.Fetch] joins the replies of a read quorum, and updates stale replicas in the background (read
-//     repair). [WithConsistency] selects a stronger or weaker guarantee.
+//     repair). [ReadOptions] select a stronger or weaker guarantee.
 //  4. [ListRows] pages through the rows of a partition key that are not deleted, and can group them by common
 //     prefix as S3 does. [ScanRows] and [ReadRanges] also return tombstones.
 //  5. Global tables are read from the local copy, under a lease that bounds their staleness; see
-//     [Tables.AwaitLease]. A node without a lease can still read its own copy; see [WithOfflineReads].
+//     [Tables.AwaitLease]. A node without a lease can still read its own copy; see [ReadOptions].
 //
 // Package replica stores the rows of one node, package repair delivers writes that a replica missed, and
 // package gc purges tombstones. DESIGN.md describes the protocols.

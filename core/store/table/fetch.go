@@ -78,10 +78,15 @@ func PruneRows[T any](f *FetchResult, t replica.Table[T], keep func(sort []byte)
 	}
 }
 
-func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
+func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
+	return t.fetchLocal(req, false)
+}
+
+// fetchLocal answers a query from this node's copy. offline is ReadOptions.Offline.
+func (t *Tables) fetchLocal(req *fetchRequest, offline bool) (*fetchResponse, error) {
 	resp := &fetchResponse{}
 	err := t.store.View(func(r kv.Reader) (err error) {
-		if err := t.admitRead(ctx, r, req.Plan); err != nil {
+		if err := t.admitRead(r, req.Plan, offline); err != nil {
 			return err
 		}
 		at := replica.NewReader(r, req.PK)
@@ -146,21 +151,26 @@ type rowKey struct {
 }
 
 // Fetch runs the named Fetcher on the replicas of partition key pk, and joins the replies of a read quorum,
-// or as many replies as the consistency level of ctx requires. subject describes the read in error messages.
+// or as many replies as opts require. subject describes the read in error messages.
 //
 // Errors: *quorum.Error.
 // Cost: one round trip. A Monotonic read takes a second one if the replicas disagree. An Eventual read
 // contacts only the nearest replica.
-func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subject string) (*FetchResult, error) {
-	return t.FetchRow(ctx, replica.RowQuery{PK: pk, Query: replica.Query{Name: name, Args: args}}, subject)
+func (t *Tables) Fetch(ctx context.Context, name string, pk, args []byte, subject string,
+	opts ReadOptions) (*FetchResult, error) {
+	return t.FetchRow(ctx, replica.RowQuery{PK: pk, Query: replica.Query{Name: name, Args: args}}, subject, opts)
 }
 
 // FetchRow is like Fetch, but for a row that supports conditional writes. It never returns an undecided
 // conditional write, and never misses a decided one.
 //
 // Cost: the same as Fetch, or up to three round trips while a conditional write of the row is pending.
-func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string) (*FetchResult, error) {
-	level := ConsistencyOf(ctx)
+func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject string,
+	opts ReadOptions) (*FetchResult, error) {
+	if err := opts.check(subject); err != nil {
+		return nil, err
+	}
+	level := opts.Consistency
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args}
 	if level != Eventual {
@@ -169,7 +179,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
 	d := &paxosClient{Tables: t, row: row, subject: subject}
 	attempt := func(ctx context.Context) (*FetchResult, error) {
-		f, err := t.fetch(ctx, view, level == Eventual, req, subject)
+		f, err := t.fetch(ctx, view, opts, req, subject)
 		if err == nil && req.Table != 0 {
 			return t.resolvePendingForRead(ctx, f, d)
 		}
@@ -185,23 +195,20 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 
 // FetchGlobal is like Fetch, but reads global tables from a read quorum of their voters.
 func (t *Tables) FetchGlobal(ctx context.Context, name string, args []byte, subject string) (*FetchResult, error) {
-	if IsOffline(ctx) {
-		return nil, fmt.Errorf("%s: %w", subject, ErrOffline)
-	}
 	req := fetchRequest{Name: name, PK: replica.GlobalPK(), Args: args}
-	return t.fetch(ctx, t.topology.GlobalView, false, req, subject)
+	return t.fetch(ctx, t.topology.GlobalView, ReadOptions{}, req, subject)
 }
 
 // fetch queries the read set, and retries with a newer layout if a replica reports one.
-func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error), nearestOnly bool, req fetchRequest,
+func (t *Tables) fetch(ctx context.Context, view func() (migration.View, error), opts ReadOptions, req fetchRequest,
 	subject string) (f *FetchResult, err error) {
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		asked, wants := req, v.ReadSet().ForReads()
 		asked.Plan = v.Plan()
-		if nearestOnly && !wants.Salvage { // the nearest node of a salvage set may have no rows at all
+		if opts.Consistency == Eventual && !wants.Salvage { // the nearest node of a salvage set may have no rows
 			wants.Write, wants.Zones = 1, nil
 		}
-		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject)
+		f, fails, err = t.fetchFromSet(ctx, v, wants, &asked, subject, opts.Offline)
 		return fails, err
 	})
 	return f, err
@@ -218,8 +225,8 @@ func (t *Tables) withLayoutRetry(ctx context.Context, view func() (migration.Vie
 // once. If a single reply suffices, it queries the nearest replica, and the next one after a failure or the
 // hedge delay.
 func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants layout.QuorumSet, req *fetchRequest,
-	subject string) (*FetchResult, []quorum.ReplicaFailure, error) {
-	f, offline := t.newFetched(view, req.PK, req.Name, subject), IsOffline(ctx)
+	subject string, offline bool) (*FetchResult, []quorum.ReplicaFailure, error) {
+	f := t.newFetched(view, req.PK, req.Name, subject)
 	if offline {
 		wants = t.onlySelf(wants)
 	}
@@ -233,7 +240,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			if offline {
-				return t.handleFetch(WithOfflineReads(ctx), to, req)
+				return t.fetchLocal(req, true)
 			}
 			return t.checkReplyStamps(methodFetch.Call(ctx, t.endpoint, to, req))
 		})

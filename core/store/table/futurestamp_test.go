@@ -123,20 +123,20 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 		for _, n := range []*testNode{a, b} {
 			id++
 			c.do(n, func(ctx context.Context) {
-				if _, err := n.set(ctx, byte(id)); err != nil {
+				if _, err := n.set(ctx, ReadAfterWrite, byte(id)); err != nil {
 					t.Errorf("%s: write: %v", n.Name, err)
 				}
-				if got, err := n.get(ctx); got != byte(id) || err != nil {
+				if got, err := n.get(ctx, ReadAfterWrite); got != byte(id) || err != nil {
 					t.Errorf("%s: read %d, want %d: %v", n.Name, got, id, err)
 				}
-				was, err := n.holder(ctx)
+				was, err := n.holder(ctx, ReadAfterWrite)
 				if err != nil {
 					t.Errorf("%s: read of the lock: %v", n.Name, err)
 				}
 				if _, err := n.take(ctx, byte(id), was, id); err != nil {
 					t.Errorf("%s: conditional write: %v", n.Name, err)
 				}
-				if err := n.force(ctx, byte(id), 100+id); err != nil {
+				if err := n.force(ctx, ReadAfterWrite, byte(id), 100+id); err != nil {
 					t.Errorf("%s: write of the lock: %v", n.Name, err)
 				}
 			})
@@ -216,7 +216,7 @@ func TestFutureGCMarksAreRejected(t *testing.T) {
 				t.Errorf("closed timestamp %v: %v", at, err)
 			}
 		}
-		if _, err := a.set(ctx, 1); err != nil {
+		if _, err := a.set(ctx, ReadAfterWrite, 1); err != nil {
 			t.Error(err)
 		}
 	})

@@ -73,7 +73,7 @@ func (c *testCluster) write(n *testNode, id byte) (stamp hlc.Stamp) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		var err error
-		if stamp, err = n.set(ctx, id); err != nil {
+		if stamp, err = n.set(ctx, ReadAfterWrite, id); err != nil {
 			c.T.Error(err)
 		}
 	})
@@ -336,12 +336,12 @@ func TestOldTombstonesArePurged(t *testing.T) {
 	c.put(a, cell{deleted, wiped}) // it has not come to it yet
 	repairs := c.Sched.RareStateCounts()["read repair"]
 	trips := c.do(a, func(ctx context.Context) {
-		if id, err := a.get(WithConsistency(ctx, Monotonic)); err != nil || id != wiped {
+		if id, err := a.get(ctx, Monotonic); err != nil || id != wiped {
 			t.Errorf("read %d, %v", id, err)
 		}
 	})
 	c.do(a, func(ctx context.Context) {
-		page, err := ListRows(ctx, a.tables, a.cells, ListRequest{PK: markPK})
+		page, err := ListRows(ctx, a.tables, a.cells, ListRequest{PK: markPK}, ReadOptions{})
 		if err != nil || len(page.Items) != 1 || len(page.Diverged) > 0 { // cells show what is gone
 			t.Errorf("listed %+v, %v", page, err)
 		}
@@ -362,7 +362,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		t.Errorf("a replica that has dropped it was offered it: %v", got)
 	}
 	trips = c.do(c.nodes[2], func(ctx context.Context) {
-		if _, err := c.nodes[2].set(ctx, 2); err != nil {
+		if _, err := c.nodes[2].set(ctx, ReadAfterWrite, 2); err != nil {
 			t.Error(err)
 		}
 	})
@@ -401,7 +401,7 @@ func TestVotesOnOldRows(t *testing.T) {
 		}
 	}
 	c.do(a, func(ctx context.Context) {
-		if id, err := a.get(WithConsistency(ctx, Monotonic)); err != nil || id != 1 {
+		if id, err := a.get(ctx, Monotonic); err != nil || id != 1 {
 			t.Errorf("read %d, %v", id, err)
 		}
 	})

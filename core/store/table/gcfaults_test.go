@@ -76,7 +76,7 @@ func (f *fire) write() {
 func (f *fire) read() {
 	n, level := f.sound(), []Consistency{ReadAfterWrite, Monotonic}[f.r.IntN(2)]
 	f.do(n, func(ctx context.Context) {
-		id, err := n.get(WithConsistency(ctx, level))
+		id, err := n.get(ctx, level)
 		f.say("%s reads %d, %v", n.Name, id, err)
 		if want := f.last.Write; err != nil || id != want && !(want >= wiped && id == 0) {
 			f.T.Errorf("%s read %d, %v, want %d", n.Name, id, err, want)

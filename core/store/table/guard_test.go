@@ -191,7 +191,8 @@ func TestReadFence(t *testing.T) {
 		found := false
 		c.do(c.nodes[0], func(ctx context.Context) {
 			var f *FetchResult
-			if f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("new"), "a mark"); err == nil {
+			f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("new"), "a mark", ReadOptions{})
+			if err == nil {
 				_, found, err = DecodeRow(f, c.nodes[0].marks, []byte("new"))
 				f.Close()
 			}
@@ -267,7 +268,8 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 		var err error
 		c.do(c.nodes[0], func(ctx context.Context) {
 			var f *FetchResult
-			if f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("one"), "a mark"); err == nil {
+			f, err = c.nodes[0].tables.Fetch(ctx, "row", markPK, []byte("one"), "a mark", ReadOptions{})
+			if err == nil {
 				f.Close()
 			}
 		})

@@ -194,16 +194,12 @@ func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Du
 }
 
 // AwaitLease blocks until this node's copy of the global tables includes every write acknowledged more than
-// LeaseDuration ago. It returns immediately while the lease, which heartbeats renew, is valid, and in
-// a context of WithOfflineReads.
+// LeaseDuration ago. It returns immediately while the lease, which heartbeats renew, is valid.
 //
 // Errors: quorum.ErrUnavailable if no read quorum of voters is reachable; context errors.
 // Cost: none while the lease is valid. Up to leaseWait just after expiry or startup. After a longer lapse,
 // the node connects to the voters and waits for up to leaseRetry.
 func (t *Tables) AwaitLease(ctx context.Context) error {
-	if IsOffline(ctx) {
-		return nil
-	}
 	l := t.lease
 	for retried := false; ; retried = true {
 		renewed, left, err := l.pendingRenewal(t.env.Now(), retried)

@@ -105,25 +105,30 @@ func (r *ListResult[T]) TruncateAtDiverged() bool {
 // Errors: *quorum.Error, replica.ErrMalformedRow.
 // Cost: one round trip if the replicas agree. More are needed if a replica missed deletions, if the page spans
 // thousands of dead rows, or if its rows exceed 512 KiB.
-func ListRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest) (ListResult[T], error) {
-	return listRows(ctx, t, tab, q, false, tab.Decode)
+func ListRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest,
+	opts ReadOptions) (ListResult[T], error) {
+	return listRows(ctx, t, tab, q, opts, false, tab.Decode)
 }
 
 // ListRowsAs is like ListRows, but decodes rows with the given function, for callers that need only some fields.
-func ListRowsAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest,
+func ListRowsAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, opts ReadOptions,
 	decode func(row []byte) (V, error)) (ListResult[V], error) {
-	return listRows(ctx, t, tab, q, false, decode)
+	return listRows(ctx, t, tab, q, opts, false, decode)
 }
 
 // ScanRows is like ListRows, but returns every row in the range, including tombstones. It ignores the
 // delimiter and the table's Live and Skip hooks. Rows are projected as in a listing.
-func ScanRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest) (ListResult[T], error) {
+func ScanRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest,
+	opts ReadOptions) (ListResult[T], error) {
 	q.Delimiter = nil
-	return listRows(ctx, t, tab, q, true, tab.Decode)
+	return listRows(ctx, t, tab, q, opts, true, tab.Decode)
 }
 
-func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, all bool,
+func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, opts ReadOptions, all bool,
 	decode func([]byte) (T, error)) (ListResult[T], error) {
+	if err := opts.check(q.Subject); err != nil {
+		return ListResult[T]{}, err
+	}
 	id, _, _ := tab.Describe()
 	l := newListMerger(tab, q, all, t.scan.RunRows)
 	for queries := l.nextQueries(); queries != nil; queries = l.nextQueries() {
@@ -132,7 +137,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 		completed, err := q.Budget.RunRound(ctx, l.rounds > 0, func(ctx context.Context) (err error) {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
-			answers, err = t.fetchPages(ctx, req, q.Subject)
+			answers, err = t.fetchPages(ctx, req, q.Subject, opts)
 			return err
 		})
 		if completed {
@@ -146,7 +151,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 
 		// The caller has to repair these rows before it returns the page, which takes time too.
 		repairs := len(l.unfinished)
-		if ConsistencyOf(ctx) == Monotonic {
+		if opts.Consistency == Monotonic {
 			repairs += len(l.diverged)
 		}
 		if !l.done && (!completed || l.rounds == q.RoundsMax || q.Budget != nil && repairs >= divergedMax) {
@@ -197,14 +202,14 @@ func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page List
 // fetchPages sends req to the read set and returns the unpacked answers of a read quorum. A monotonic listing
 // waits for a write quorum instead, so that rows on which the answers agree are known to be on a write
 // quorum. An eventual listing uses only the nearest replica.
-func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string) (answers [][]replicaPage,
-	err error) {
+func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string,
+	opts ReadOptions) (answers [][]replicaPage, err error) {
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		req.Plan = v.Plan()
 		var open map[string]replica.RowQuery
-		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject)
-		if err == nil && len(open) > 0 && ConsistencyOf(ctx) != Eventual {
+		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
+		if err == nil && len(open) > 0 && opts.Consistency != Eventual {
 			t.env.Sometimes("a listing had conditional writes finished", true)
 			rows := make([]replica.RowQuery, 0, len(open))
 			for _, key := range slices.Sorted(maps.Keys(open)) {
@@ -212,7 +217,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 			}
 			// the decided rows are now on a write quorum
 			if err = t.resolvePendingRows(ctx, rows, func() {}); err == nil {
-				answers, _, fails, err = t.fetchPagesOnce(ctx, v, *req, subject)
+				answers, _, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
 			}
 		}
 		return fails, err
@@ -220,16 +225,16 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 	return answers, err
 }
 
-func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, subject string) (
-	answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.ReplicaFailure, err error) {
+func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, subject string,
+	opts ReadOptions) (answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.ReplicaFailure,
+	err error) {
 	open = map[string]replica.RowQuery{}
 	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
-	offline := IsOffline(ctx)
-	if offline {
+	if opts.Offline {
 		set = t.onlySelf(set)
 	}
 	nodes := t.topology.Nearest(set.Nodes)
-	switch ConsistencyOf(ctx) {
+	switch opts.Consistency {
 	case Monotonic:
 		set.Write = max(set.Read, set.Write)
 	case Eventual:
@@ -241,8 +246,8 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	}
 	round := quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
-			if offline {
-				return t.handleListPage(WithOfflineReads(ctx), to, &req)
+			if opts.Offline {
+				return t.listLocalPage(ctx, &req, true)
 			}
 			return methodListPage.Call(ctx, t.endpoint, to, &req)
 		})

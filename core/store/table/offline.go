@@ -16,18 +16,6 @@ import (
 // quorum.ErrUnavailable.
 var ErrOffline = fmt.Errorf("this node is cut off from the cluster: %w", quorum.ErrUnavailable)
 
-type offlineKey struct{}
-
-// WithOfflineReads returns a context in which Fetch, FetchRow and listings read only this node's copy, and
-// AwaitLease succeeds without a lease. FetchGlobal fails with ErrOffline. The caller must bound the staleness
-// with LeaseAge, and must not write.
-func WithOfflineReads(ctx context.Context) context.Context {
-	return context.WithValue(WithConsistency(ctx, Eventual), offlineKey{}, true)
-}
-
-// IsOffline reports whether ctx derives from WithOfflineReads.
-func IsOffline(ctx context.Context) bool { return ctx.Value(offlineKey{}) != nil }
-
 // HoldsLease reports whether the lease on the global tables is valid. It is cheap and does not block.
 func (t *Tables) HoldsLease() bool {
 	l, now := t.lease, t.env.Now()
@@ -70,8 +58,8 @@ func (t *Tables) CheckOfflineReplica(pk []byte) error {
 }
 
 // admitRead checks a read against the store's guard. It must be called in the read's transaction.
-func (t *Tables) admitRead(ctx context.Context, r kv.Reader, plan migration.Plan) error {
-	if IsOffline(ctx) {
+func (t *Tables) admitRead(r kv.Reader, plan migration.Plan, offline bool) error {
+	if offline {
 		return migration.AdmitOfflineRead(t.env, r, plan)
 	}
 	return migration.AdmitRead(t.env, r, plan)

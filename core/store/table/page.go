@@ -89,6 +89,11 @@ type pageLimits struct {
 }
 
 func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageRequest) (*pageResponse, error) {
+	return t.listLocalPage(ctx, req, false)
+}
+
+// listLocalPage answers a listing's queries from this node's copy. offline is ReadOptions.Offline.
+func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bool) (*pageResponse, error) {
 	s, err := t.Registry().Schema(req.Table)
 	if err != nil {
 		return nil, err
@@ -100,7 +105,7 @@ func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageReque
 	var purged hlc.Stamp
 	view := func(scan func(kv.Reader) error) error {
 		return t.store.View(func(r kv.Reader) (err error) {
-			if err = t.admitRead(ctx, r, req.Plan); err != nil {
+			if err = t.admitRead(r, req.Plan, offline); err != nil {
 				return err
 			}
 			if purged, err = replica.NewReader(r, req.PK).PurgeMark(); err != nil {

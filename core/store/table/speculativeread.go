@@ -44,9 +44,9 @@ type readCheck struct {
 //
 // Source: DESIGN.md, "Speculative reads".
 func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args []byte,
-	subject string) (f *FetchResult, commit *SpeculativeCommit, ok bool) {
+	subject string, level Consistency) (f *FetchResult, commit *SpeculativeCommit, ok bool) {
 	view, err := t.viewOfPK(pk)
-	if err != nil || ConsistencyOf(ctx) == Monotonic {
+	if err != nil || level == Monotonic {
 		return nil, nil, false
 	}
 	nodes := t.topology.Nearest(view.ReadSet().Nodes)
@@ -54,7 +54,7 @@ func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args [
 		len(confirmersOf(view.ReadSet().ForReads(), nodes[0])) == 0 {
 		return nil, nil, false
 	}
-	if f, err = t.Fetch(WithConsistency(ctx, Eventual), name, pk, args, subject); err != nil {
+	if f, err = t.Fetch(ctx, name, pk, args, subject, ReadOptions{Consistency: Eventual}); err != nil {
 		return nil, nil, false
 	}
 	first := f.replies[0]

@@ -230,8 +230,8 @@ func (s *story) send(n *testNode, value string) string {
 		row, err := n.cells.EncodeRow([]byte("k"), s.cell(value, at))
 		return []replica.Row{row}, err
 	}}
-	ctx := WithConsistency(n.Env.Background(), s.level)
-	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Items: []WriteItem{item}})
+	ctx := n.Env.Background()
+	_, err := n.tables.WriteOne(ctx, Write{Subject: "cell", PK: markPK, Consistency: s.level, Items: []WriteItem{item}})
 	if errors.Is(err, quorum.ErrUnknown) {
 		return "outcome unknown"
 	}
@@ -242,7 +242,7 @@ var outcomes = map[bool]string{true: "acknowledged", false: "not acknowledged"}
 
 func (s *story) read(n *testNode) {
 	s.do(n, func(ctx context.Context) {
-		id, err := n.get(WithConsistency(ctx, s.level))
+		id, err := n.get(ctx, s.level)
 		if err != nil {
 			s.T.Error(err)
 		}

@@ -33,7 +33,7 @@ func (c *testCluster) fetch(n *testNode, sort string) (v mark, ok bool, err erro
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		var f *FetchResult
-		if f, err = n.tables.Fetch(ctx, "row", markPK, []byte(sort), "a row"); err == nil {
+		if f, err = n.tables.Fetch(ctx, "row", markPK, []byte(sort), "a row", ReadOptions{}); err == nil {
 			v, ok, err = DecodeRow(f, n.marks, []byte(sort))
 			f.Close()
 		}

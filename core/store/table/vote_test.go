@@ -106,7 +106,7 @@ func TestWriteErrors(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		ctx, cancel := n.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if _, err = n.tables.Fetch(ctx, "row", markPK, []byte("k"), "mark k"); err == nil {
+		if _, err = n.tables.Fetch(ctx, "row", markPK, []byte("k"), "mark k", ReadOptions{}); err == nil {
 			t.Error("read by one of three")
 		}
 	})

@@ -40,6 +40,9 @@ type Write struct {
 	Subject string
 	PK      []byte
 	Items   []WriteItem
+	// Consistency is the level of the request. At Monotonic, an item gets a new timestamp only if no monotonic
+	// read can have returned its previous one. The other levels write alike.
+	Consistency Consistency
 	// Global is set if the rows belong to global tables.
 	Global bool
 	// Origin is Coordinator for new rows, and WriteBack or ReadRepair for rows that were read from replicas.
@@ -165,7 +168,8 @@ func (t *Tables) Write(ctx context.Context, w Write) []WriteResult {
 }
 
 // runDetached runs write in a background task of the node, so that it continues until ctx's deadline even if
-// ctx is cancelled. On error, sent reports whether the write may have started.
+// ctx is cancelled. On error, sent reports whether the write may have started. The task inherits only the
+// request's timing record, which has no effect on the write.
 func runDetached[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool, err error) {
 	limit, err := replica.WriteTimeout, ctx.Err()
 	if d, ok := t.env.Remaining(ctx); ok {
@@ -180,7 +184,7 @@ func runDetached[R any](ctx context.Context, t *Tables, write func(context.Conte
 	defer timing.From(ctx).Begin(timing.Commit).End()
 	done := rt.NewFuture[R](t.env)
 	t.group.Go("table write", func(node context.Context) error {
-		wctx, cancel := t.env.WithTimeout(WithConsistency(node, ConsistencyOf(ctx)), limit)
+		wctx, cancel := t.env.WithTimeout(node, limit)
 		defer cancel()
 		var result R
 		err := rt.Guard(t.env, "table write", func() error {
@@ -330,7 +334,7 @@ func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []
 func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []int) []*quorum.Tally {
 	// A monotonic read may have returned this timestamp, so a retry with a higher one is allowed only if the
 	// attempt has definitely failed.
-	monotonic := ConsistencyOf(ctx) == Monotonic
+	monotonic := a.Consistency == Monotonic
 	for {
 		tallies := make([]*quorum.Tally, len(pending))
 		for n, i := range pending {
@@ -398,7 +402,7 @@ func (t *Tables) replanAttempt(ctx context.Context, a *writeAttempt, fails []quo
 	again := *a.req
 	if again.Plan = view.Plan(); again.Plan.Anchor != a.req.Plan.Anchor {
 		again.VoteAgain = true
-		a.stampFixed = ConsistencyOf(ctx) == Monotonic
+		a.stampFixed = a.Consistency == Monotonic
 	}
 	a.view, a.req, a.isRetry = view, &again, true
 	t.env.Sometimes("write planned again with a newer layout", true)

@@ -90,7 +90,7 @@ func TestFetchRepairs(t *testing.T) {
 	c.have(c.nodes[2], c.nodes[2].marks, markPK, marks{"k": {Stamp: 7, Dead: true}})
 	n := c.nodes[0]
 	trips := c.do(n, func(ctx context.Context) {
-		f, err := n.tables.Fetch(ctx, "row", markPK, []byte("k"), "k")
+		f, err := n.tables.Fetch(ctx, "row", markPK, []byte("k"), "k", ReadOptions{})
 		if err != nil {
 			t.Error(err)
 			return
