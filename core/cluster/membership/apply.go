@@ -139,13 +139,17 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 		return 0, err
 	}
 	defer c.applyMu.Unlock()
+
+	// Read the document again, since another version may have been applied during the wait for the lock.
 	doc, _ := c.snapshot()
 	switch {
 	case doc.Layout == nil && doc.firstLayoutBlocker() != "":
 		return 0, fmt.Errorf("%w: %s", ErrNotReady, doc.firstLayoutBlocker())
 	case doc.Layout == nil && doc.Founder != c.env.Self():
+		// Without a layout there are no voters yet, so a single node must choose.
 		return 0, fmt.Errorf("%w: the founder, %s, applies the first layout", ErrNotReady, c.Describe(doc.Founder))
 	}
+
 	if version == nil {
 		if roles, params := doc.effectiveStaged().Pending(doc.Layout); len(roles) == 0 && !params {
 			return doc.NewestNumber(), nil
@@ -157,9 +161,14 @@ func (c *Cluster) applyVersion(ctx context.Context, version *layout.Version) (nu
 	if err := doc.checkSuccessor(version); err != nil {
 		return 0, err
 	}
+
+	// Routing and fences handle at most two live versions.
 	if doc.Migrating() {
 		return 0, fmt.Errorf("%w: version %d is not retired: see granary status", ErrMigrating, doc.Before.Number)
 	}
+
+	// Another node may propose the same version number. The voters choose one, and this node installs the
+	// winner even if it is not its own.
 	c.recomputeAndCompareLayout(version, doc.Layout)
 	chosen, err := c.decideAndInstall(ctx, version)
 	if err != nil {

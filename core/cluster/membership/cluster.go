@@ -346,11 +346,15 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	if form.digest == cache.digest {
 		return false, nil
 	}
+
+	// Retirement is derived from the nodes' progress. Recording it makes it permanent, even if a node later
+	// loses its store and with it that progress.
 	next := deriveState(after, form, cache)
 	if after.Stable < after.NewestNumber() && next.PreviousRetired() {
 		after.Stable = after.NewestNumber()
 		next = deriveState(after, encodeDocument(after), next)
 	}
+
 	sealed, err := codec.Seal(kindDocument, after.storageFormatVersion(), next.raw)
 	if err != nil {
 		return false, err
@@ -371,6 +375,9 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	if isFirst {
 		c.resumeClock(after, after.initialDates(), 0)
 	}
+
+	// Publish the document only now that it is durable. Peers rely on the fences that it announces, so a
+	// crash must not take them back.
 	c.lock.Lock()
 	c.doc, c.cache = after, next
 	onChange := c.onChange

@@ -244,6 +244,8 @@ func AdmitSyncSource(env rt.Env, r kv.Reader, s SourceRequirement) error {
 	case !ok, s == SourceRequirement{}:
 		return nil
 	case g.Newest < s.Fenced:
+		// This replica still accepts writes that bypass the new replicas, and a copy made now would miss
+		// them.
 		return fmt.Errorf("%w: this replica does not have version %d yet", ErrOldLayout, s.Fenced)
 	case g.checkReadFence(s.asPlan()) != nil:
 		return g.checkReadFence(s.asPlan())

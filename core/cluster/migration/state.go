@@ -90,15 +90,19 @@ func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) Vi
 	if set := s.salvageIfNeeded(newest[0], step); set.Salvage {
 		view.Live = []layout.QuorumSet{set}
 	}
+
 	// If all new replicas are lost, no data has to move, because their stand-ins include the old replicas.
 	if len(before) == 0 || s.isEntirelyLost(newest[0]) {
 		return view
 	}
+
+	// Writes go to the old set until it is retired, because other coordinators may still read from it.
 	fenced := s.isReadFenced(newest[0], step)
 	if fenced && s.isSetRetired(before[0], step) {
 		return view
 	}
 
+	// Reads and votes move to the new set as soon as it holds the data, or a read fence leaves no choice.
 	old := s.salvageIfNeeded(before[0], step)
 	if fenced || s.allSynced(newest[0], step) {
 		view.Live, view.Read = []layout.QuorumSet{old, view.Live[0]}, 1

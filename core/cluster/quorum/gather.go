@@ -28,10 +28,13 @@ func (r *Round[R]) Gather(ctx context.Context, hedgeDelay time.Duration,
 			if r.Outstanding() == 0 && !r.CallNext() {
 				return
 			}
+
 			reply, err := r.Next(ctx, hedgeDelay)
 			switch {
 			case errors.Is(err, rt.ErrTimeout):
 				if !r.CallNext() {
+					// No node is left to call. From now on, wait without a timer, and let the tallies settle
+					// for a retry.
 					hedged, hedgeDelay = true, 0
 				}
 			case err != nil:

@@ -197,11 +197,15 @@ func (t *Tally) Verdict(hedged bool) Verdict {
 }
 
 func (t *Tally) baseVerdict(hedged bool) Verdict {
+	// votePending sorts above all votes, so a comparison with >= assumes the best of the silent replicas.
+	// storable therefore means that every set can still reach a quorum, whereas acked counts only actual
+	// answers.
 	acked, storable := true, true
 	for i, set := range t.sets {
 		storable = storable && t.hasQuorumOfVotes(set, func(v Vote) bool { return v >= Stored })
 		acked = acked && t.hasQuorum(i)
 	}
+
 	voters := t.sets[t.readSet]
 	switch {
 	case acked:
@@ -211,10 +215,13 @@ func (t *Tally) baseVerdict(hedged bool) Verdict {
 	case !t.isRetryable():
 		return Exhausted
 	case t.certain && t.voted:
+		// The two cases below may retry a write that a reader has already found on a quorum.
 		return t.certainVerdict(voters)
 	case !storable, !t.hasQuorumOfVotes(voters, func(v Vote) bool { return v >= Newest }):
+		// This timestamp can no longer be acknowledged, but a higher one can.
 		return RetryNewer
 	case hedged && (t.anyVoted(voters, Superseded) || t.anyVoted(voters, TooOld)):
+		// The overdue replicas could still complete the quorum, but a retry may not need them.
 		return RetryNewer
 	}
 	return Waiting
@@ -243,6 +250,9 @@ func (t *Tally) certainVerdict(voters layout.QuorumSet) Verdict {
 	if !t.hasQuorumOfVotes(voters, func(v Vote) bool { return v != Superseded }) {
 		return RetryNewer
 	}
+
+	// A failed call counts as possibly stored. So does a copy in any live set, from which repair can spread
+	// it.
 	unstored, waiting := true, false
 	for _, set := range t.sets {
 		for _, id := range set.Nodes {
@@ -257,6 +267,8 @@ func (t *Tally) certainVerdict(voters layout.QuorumSet) Verdict {
 	case unstored:
 		return RetryNewer
 	}
+
+	// The write may yet win with this timestamp, so it must end with an unknown outcome instead of a retry.
 	return Exhausted
 }
 

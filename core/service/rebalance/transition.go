@@ -148,6 +148,9 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	if s := m.partitionsToCopy(); len(s) > 0 && len(sourceNodesOf(s, m.Env.Self())) == 0 {
 		return m.Cluster.SetSynced(ctx, pending.Version)
 	}
+
+	// A write in progress may count an acknowledgement of the lost store, and reach the other replicas only
+	// later. Copying before such writes have ended could leave one on less than a quorum.
 	if wait := m.started + replacementDelay - m.Env.Now(); pending.Lost && wait > 0 {
 		m.Env.Sometimes("lost store waits before it syncs", true)
 		m.job.SetError(fmt.Errorf("a replacement store starts copying %v after startup, when all operations "+
@@ -156,6 +159,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 			return err
 		}
 	}
+
 	if m.reviewed != pending.Newest {
 		if err := m.Blocks.ReviewHoldings(ctx); err != nil {
 			return fmt.Errorf("review the blocks for the new layout: %w", err)
@@ -168,6 +172,8 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	if err := errors.Join(m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx)); err != nil {
 		return err
 	}
+
+	// Rows are not enough: this node's report allows the old replicas to delete their blocks.
 	if err := m.checkBlocksArrived(); err != nil {
 		return err
 	}

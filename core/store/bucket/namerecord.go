@@ -118,6 +118,7 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 	if err != nil {
 		return nameRecord{}, err
 	}
+
 	decided = published
 	for refused := false; ; {
 		stamp, err := s.clock.NowAfter(ctx, decided.Stamp)
@@ -131,6 +132,7 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 			if err != nil {
 				return nil, err
 			}
+
 			incarnation, err := f(now)
 			next := nameRecord{Stamp: now.Stamp, Incarnation: incarnation}
 			refused = err != nil
@@ -140,6 +142,8 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 			case next.equal(now):
 				return value, nil
 			case now.Stamp >= stamp:
+				// Published rows are merged by timestamp, so their order must match the register's. Start
+				// again with a higher one.
 				return nil, errStampTooOld
 			}
 			next.Stamp = stamp
@@ -152,6 +156,9 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 		if errors.Is(err, errStampTooOld) {
 			continue
 		}
+
+		// A refusal publishes too. It reveals a record whose author may have crashed before publishing it,
+		// and the client's next request must find that record.
 		if err == nil || refused && !errors.Is(err, quorum.ErrUnavailable) {
 			unpublished := s.publishName(ctx, name, decided)
 			err = cmp.Or(err, quorum.WrapPartialFailure(fmt.Sprintf("bucket %q", name), unpublished))

@@ -157,6 +157,9 @@ func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (
 	if name == MailDirectory && owner != MailKey {
 		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for the mail server", name, ErrInvalidName)
 	}
+
+	// The ID is drawn once, outside the callback. Paxos may call that again after another node has completed
+	// this call's proposal, and the ID is how it recognizes its own bucket.
 	id := s.env.Secret(len(BucketID{}))
 	n, err := s.changeNameRecord(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
 		now := n.Incarnation
@@ -188,6 +191,7 @@ func fullGrant(stamp hlc.Stamp) crdt.LWW[uint8] {
 // *quorum.Error the bucket may refuse writes for a few minutes and its uploads may have been aborted; if the
 // error matches quorum.ErrUnknown, the bucket may have been deleted.
 func (s *Store) Delete(ctx context.Context, b Bucket) error {
+	// Lock first. Otherwise a write could be acknowledged behind the check, and vanish with the bucket.
 	count, progress, err := s.lockWrites(ctx, b)
 	if errors.Is(err, ErrNoSuchBucket) {
 		return err
@@ -205,18 +209,24 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 		s.tryUnlockWrites(ctx, b, count)
 		return err
 	}
+
+	// This change of the name's register is the deletion.
 	_, err = s.changeNameRecord(ctx, b.Name, func(now nameRecord) (bucketIncarnation, error) {
 		switch {
 		case !now.Incarnation.Live || !bytes.Equal(now.Incarnation.ID, b.ID[:]):
 			return now.Incarnation, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 		case !now.Locked || now.WriteLock != count:
+			// The lock may have been released since the check, so the bucket is no longer known to be empty.
 			return now.Incarnation, fmt.Errorf("bucket %q: %w: %w", b.Name, quorum.ErrUnavailable, errLockChanged)
 		}
 		return bucketIncarnation{}, nil
 	})
 	if err != nil {
+		// Keep the lock, because the deletion may have been decided. The sweep finds out.
 		return err
 	}
+
+	// The lock already refuses writes, so the client need not wait for this record.
 	s.group.Go("record deleted bucket", func(ctx context.Context) error {
 		if err := s.setWriteLock(ctx, b.ID, writeLockRow{Count: count, State: bucketDeleted,
 			Name: b.Name}); err != nil {

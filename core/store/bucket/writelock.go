@@ -232,6 +232,9 @@ func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// A lock's age is the time for which this node has seen it unchanged, so no wrong wall clock can cut it
+	// short.
 	before := s.writeLocks
 	s.writeLocks = map[BucketID]lockedBucket{}
 	for i, id := range ids {
@@ -243,6 +246,9 @@ func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 		if s.env.Now()-seen.since < deletionTimeout {
 			continue
 		}
+
+		// Unlocking goes through the name's register. A deletion that is merely slow either wins there, or
+		// finds that its lock has changed.
 		err := s.unlockWrites(ctx, rows[i].Name, id, rows[i].Count)
 		if errors.Is(err, ErrNoSuchBucket) {
 			g := rows[i]

@@ -73,6 +73,7 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	if c.Request == (crdt.WriteID{}) {
 		c.Request = crdt.WriteID(s.env.Secret(len(c.Request)))
 	}
+
 	ctx, cancel := s.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	t := &conditionalWrite{Store: s, Write: w, Condition: c}
@@ -83,11 +84,15 @@ func (s *Store) InsertIf(ctx context.Context, w Write, c Condition) (crdt.Contex
 	if err != nil && !errors.Is(err, errAlreadyApplied) {
 		return nil, err
 	}
+
+	// A retry still replicates the item, because the earlier attempt may have stopped right after its
+	// decision.
 	s.env.Sometimes("a conditional k2v write was repeated", err != nil)
 	item := t.proposed
 	if err != nil {
 		item = t.current
 	}
+
 	// K2V reads do not consult pending proposals, so the value must be on a write quorum before it is
 	// acknowledged.
 	stored, err := s.rows.items.EncodeRow(row.Sort, item)

@@ -27,6 +27,7 @@ func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeIte
 	}
 	resp := &writeItemsResponse{Written: make([]writeResult, len(req.Writes))}
 	var parts []partitionRows
+
 	// The write is planned on this node, so this node's own fence may refuse it and force a new plan.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
 	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.ReplicaFailure, error) {
@@ -43,6 +44,9 @@ func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeIte
 	if s.env.Buggify("k2v write stays local for long", 0.02) {
 		s.env.Sleep(ctx, replica.WriteTimeout/2)
 	}
+
+	// The values are durable here, and anti-entropy will spread them. The error's kind is dropped on purpose,
+	// so that the coordinator cannot mistake a peer's refusal for a definite failure.
 	if err := s.replicateItems(ctx, parts, req.subject()); err != nil {
 		return nil, errors.New(err.Error())
 	}

@@ -233,13 +233,17 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 	for _, i := range g.index {
 		req.Writes = append(req.Writes, g.writes[i])
 	}
+
 	missed := &quorum.Error{Op: "write", Subject: req.subject(), Unknown: maybeWritten}
 	nodes := s.topology.Nearest(s.eligibleWriters(g.view))
 	for i, node := range nodes {
+		// Every replica but the last gets half of the remaining time, so that a silent one leaves time for
+		// the next.
 		limit, _ := s.env.Remaining(ctx)
 		actx, cancel := s.env.WithTimeout(ctx, limit/time.Duration(min(2, len(nodes)-i)))
 		resp, err := s.callWriteItems(actx, node, req)
 		cancel()
+
 		switch {
 		case err == nil && len(resp.Written) == len(g.index):
 			for n, at := range g.index {
@@ -250,10 +254,12 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 			err = fmt.Errorf("%d answers: %w", len(resp.Written), rpc.ErrMalformed)
 		case errors.Is(err, ErrInvalid) && i < len(nodes)-1: // the next replica may have seen the times in the token
 		case isPermanent(err) && !missed.Unknown:
+			// A refusal is the request's outcome only if no earlier replica can have written the values.
 			return remoteCause(err)
 		case isLayoutMismatch(err) && s.refreshLayout(ctx, g, node):
 			return s.dispatchWrites(ctx, g.writeBatch, g.index, missed.Unknown)
 		}
+
 		s.env.Sometimes("k2v write tried at another replica", true)
 		missed.Unknown = missed.Unknown || !isDefiniteFailure(err)
 		missed.Causes = append(missed.Causes, quorum.ReplicaCause{Node: s.topology.Describe(node), Err: err})

@@ -32,10 +32,16 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	for c.nonce == 0 {
 		c.nonce = s.env.Rand("object/id").Uint64()
 	}
+
+	// Once a read quorum has confirmed the speculative read, the outcome of its write stands, even if it is
+	// an error.
 	info, confirmed, early := c.completeSpeculatively(ctx)
 	if confirmed {
 		return info, early
 	}
+
+	// A replica whose reply was lost may have confirmed and stored the speculative write. A failure of the
+	// second attempt is then not definite.
 	info, err := c.completeAfterQuorumRead(ctx)
 	if errors.Is(early, quorum.ErrUnknown) {
 		s.env.Sometimes("a speculative completion had an unknown outcome", true)
@@ -145,6 +151,8 @@ func (c *completion) commit(ctx context.Context, up uploadRow, attempts []partAt
 	for _, a := range attempts {
 		up.Size += a.Size
 	}
+
+	// One batch creates the object and ends the upload, so a coordinator's crash cannot separate the two.
 	info, err := s.commitWithRows(ctx, c.w, v, nil, speculative, func(stamped version) ([]replica.Row, error) {
 		return s.completedUploadRow(k, c.id, up, stamped)
 	})
@@ -152,6 +160,9 @@ func (c *completion) commit(ctx context.Context, up uploadRow, attempts []partAt
 	if !errors.As(err, &r) {
 		return info, err
 	}
+
+	// A competing completion is often the client's own retry. If it listed the same parts, its result is this
+	// one's.
 	if err = mapUploadRefusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
 		info, err = s.resolveCompletionRace(ctx, c.w.bucket, k, c.id, c.versionID)

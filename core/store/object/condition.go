@@ -108,6 +108,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 				c.expectedHead != now.Winner.head() {
 				err = errStateChanged
 			}
+
+			// A client that lost the response must not be told that its own write violates the condition.
 			if err != nil && v.isRetryOf(now.Winner) {
 				return alreadyAppliedError{now.Winner}
 			}
@@ -117,6 +119,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 			batch, err = rows(v.withHead(h))
 			return batch, err
 		}}
+
+	// A later plain write replaces the object row, but not a version row, so that proposal must be lasting.
 	var head replica.Head
 	durable := false
 	if v.Versioning == bucket.Unversioned {
@@ -124,6 +128,9 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	} else {
 		head, durable, err = s.tables.WriteLasting(ctx, write)
 	}
+
+	// The earlier attempt may have stopped between its decision and the write below, so a retry repeats that
+	// write.
 	if applied, ok := errors.AsType[alreadyAppliedError](err); ok {
 		s.env.Sometimes("a conditional write was repeated", true)
 		// the version has been amended, so its row is already stored
@@ -134,6 +141,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	} else {
 		v = v.withHead(head)
 	}
+
 	// A reader looks for an in-flight write only when a version with an ID is missing. A reader that finds an
 	// older null version or a still open upload does not, so those rows must reach a quorum before we return.
 	if err != nil || v.Versioning == bucket.Unversioned || durable && v.Versioning == bucket.Versioned && !v.Multipart {

@@ -324,6 +324,7 @@ func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Ke
 	args fetchObjectArgs) (version, *table.FetchResult, error) {
 	v, f, err := s.readRowState(ctx, b, k, name, args)
 	if err == nil && v.State == 0 && isConditionalVersionID(name) {
+		// The version may be acknowledged and yet exist only in a proposal for the object row.
 		f.Close()
 		if err = s.resolvePendingWrites(ctx, b, k); err == nil {
 			v, f, err = s.readRowState(ctx, b, k, name, args)
@@ -332,6 +333,9 @@ func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Ke
 	if err != nil {
 		return version{}, nil, err
 	}
+
+	// The object row may not reflect this version's change yet. Finish the change before revealing it, so
+	// that a later read without a version ID cannot return the state before it.
 	if v.Pending {
 		err = s.reconcileForRead(ctx, b, k, v)
 	}

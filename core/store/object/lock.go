@@ -92,10 +92,14 @@ func (l LockState) checkRetentionChange(next LockState, now clockReading, bypass
 func (r *Tables) checkLockAllowsChange(k Key, old, next version) error {
 	switch {
 	case next.State == stateMoved:
+		// A retry has given the same write a higher timestamp. The version lives on under that one, with its
+		// lock.
 		return nil
 	case next.State == stateRemoved && !old.isListable():
 		return fmt.Errorf("version of object %s: %w", quoteKey(k), ErrNoSuchVersion)
 	}
+
+	// A different ID in the same row replaces the null version, which destroys it just as a deletion would.
 	var err error
 	if next.State == stateRemoved || next.ID != old.ID {
 		err = old.Lock.checkDelete(r.readClocks(), next.Bypass)

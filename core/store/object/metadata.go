@@ -27,12 +27,14 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 	if name != "" {
 		return s.editVersion(ctx, s.startVersionEdit(ctx, b, k, name), change)
 	}
+
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
 	// quorum read.
 	guess, f, err := s.atLevel(table.Eventual).readRowState(ctx, b, k, "", fetchObjectArgs{})
 	if err == nil {
 		f.Close()
 	}
+
 	for {
 		e := s.startVersionEdit(ctx, b, k, guess.rowVersionID())
 		e.onlyCurrent = true
@@ -44,9 +46,15 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 		default:
 			err = s.amendUnversioned(ctx, e, change)
 		}
+
+		// After a quorum error the change may still take effect, so it must not be applied to a second
+		// version.
 		if err == nil || errors.Is(err, quorum.ErrUnavailable) {
 			return err
 		}
+
+		// Any other error is about the guessed version. It is the request's answer only if the guess was
+		// right.
 		current, readErr := e.currentRead.Get(ctx)
 		switch {
 		case readErr != nil:

@@ -139,6 +139,8 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if size > PutMax {
 		return PartInfo{}, fmt.Errorf("part of %d bytes: %w: at most %d", size, ErrTooLarge, int64(PutMax))
 	}
+
+	// Each attempt owns its blocks, so discarding one upload of a part number cannot free those of another.
 	owner := block.Owner(s.newID())
 	ref := block.Ref{Owner: owner, Key: string(k), Upload: id, Part: n, Coded: id.isCoded()}
 	key := body.SSEC()
@@ -154,6 +156,8 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	}
 	w.scopeSize = size
 	defer w.cancelUnlessCommitted()
+
+	// Look up the upload while the body is stored, which hides that round trip.
 	lookup := s.newBoundedTasks(ctx)
 	defer lookup.cancelAndWait()
 	found := s.findUploadOfPart(lookup, w)
@@ -164,6 +168,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if err != nil {
 		return PartInfo{}, err
 	}
+
 	up, err := s.uploadForPart(ctx, w.ref, key, found)
 	if err != nil {
 		return PartInfo{}, err
@@ -181,6 +186,7 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	if err != nil {
 		return PartInfo{}, err
 	}
+
 	// A replica that lost its store may have accepted a part of an upload that has ended.
 	if _, err = found.Get(ctx); err != nil && !errors.Is(err, ErrNoSuchUpload) {
 		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", n, quoteKey(k)), err)

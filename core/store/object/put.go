@@ -30,6 +30,8 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 		return Info{}, fmt.Errorf("object of %d bytes: %w: at most %d in one request, use a multipart upload",
 			size, ErrTooLarge, int64(PutMax))
 	}
+
+	// Small content travels in the same batch as its row, and needs neither a block buffer nor references.
 	v := version{ID: s.newID(), State: stateComplete, Headers: headers}
 	if size >= 0 && size <= InlineMax {
 		data, err := readInlineBody(body, int(size))
@@ -38,6 +40,9 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 		}
 		return s.putInline(ctx, w, v, data, body)
 	}
+
+	// Refuse an upload that cannot fit before reading any of it. If its size is unknown, the first buffer
+	// decides whether it is stored inline after all, and only that much is checked.
 	if size > 0 {
 		if err := s.checkUploadFits(ctx, size, s.shouldCode(headers)); err != nil {
 			return Info{}, err
@@ -127,6 +132,9 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 		return Info{}, err
 	}
 	defer g.cancelUnlessCommitted()
+
+	// Blocks are sent before the body's checksums are verified. That is safe because they stay invisible
+	// until the commit, and their references are released if there is none.
 	if err := g.storeBody(ctx, body, first, eof); err != nil {
 		return Info{}, err
 	}
@@ -139,6 +147,8 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 	if v.EncryptedSums, err = encryptChecksums(key, v.objectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
+
+	// The callback may run twice. Both calls share v's ID and timestamp history, so they create one version.
 	var info Info
 	err = g.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
 		info, err = s.commitVersion(ctx, w, v, with, ahead)

@@ -219,6 +219,7 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v versi
 		last, err := state(k, stamped)
 		return append(rows, last...), err
 	}
+
 	if w.Condition.IsSet() {
 		if speculative != nil { // a proposal may be decided immediately, so the blocks must be durable first
 			if _, err := speculative.Ready.Get(ctx); err != nil {
@@ -229,9 +230,14 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v versi
 			stamped, err := rows(v, s.buildRows)
 			return append(slices.Clone(with), stamped...), err
 		})
+
+		// If the request is a retry, the version to report is the one that its earlier attempt wrote.
 		v.ID, v.Stamp, v.Chain, v.Versioning = written.ID, written.Stamp, written.Chain, written.Versioning
 		return v.objectInfo(k), err
 	}
+
+	// The sort key of a version row contains its timestamp. A retry with a higher one must therefore also
+	// retire the rows of the earlier attempts, or the write would be listed as several versions.
 	stamp, err := s.writeOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
 		Began: v.Began, Speculative: speculative,
 		Items: []table.WriteItem{{With: with, Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {

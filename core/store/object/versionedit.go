@@ -77,15 +77,21 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 		}, func(found versionWithContent) error { return s.prepareObjectRowForEdit(ctx, e, found) })
 		return err
 	}
+
+	// A version that a conditional write created may exist only in a proposal for the object row. A missing
+	// row is therefore believed only after such proposals are resolved.
 	err := decide()
 	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && isConditionalVersionID(e.name) {
 		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
 			err = decide()
 		}
 	}
+
 	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == stateRemoved) {
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.version), err)
 	}
+
+	// Replicas check the lock against their own clocks, and may refuse what this node's clocks allowed.
 	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == refusedVersionChange {
 		err = fmt.Errorf("%w: refused by replicas: %s", ErrLocked, r.Msg)
 	}

@@ -104,6 +104,8 @@ type proposer struct {
 var errUndecided = errors.New("not decided yet")
 
 func (c *proposer) run(ctx context.Context) (replica.Head, error) {
+	// A failed read does not fail the write. It only rules out the fast path, and Prepare reads the row
+	// again.
 	current, err := c.readAndCheck(ctx)
 	if err != nil {
 		return replica.Head{}, err
@@ -115,16 +117,22 @@ func (c *proposer) run(ctx context.Context) (replica.Head, error) {
 			return head, err
 		}
 	}
+
+	// Run full Paxos attempts until the outcome is known. c.proposal carries over from one to the next,
+	// because another node may recover and decide a proposal that seemed to have lost.
 	for backoff := conflictBackoff.Min; quorum.BeforeDeadline(c.env, ctx); {
 		began := c.env.Now()
 		head, err := c.trySlowPath(ctx)
 		switch err {
 		case errUndecided:
+			// The ballot was spent on a recovery. No competitor preempted it, so there is no reason to back
+			// off.
 			continue
 		case errPreempted:
 		default:
 			return head, err
 		}
+
 		backoff = max(backoff, c.env.Now()-began) // a competing attempt needs about as long to finish
 		if err := c.env.Sleep(ctx, rt.Jitter(c.env.Rand("table/conditional"), backoff)); err != nil {
 			break
@@ -165,10 +173,14 @@ func (c *proposer) readAndCheck(ctx context.Context) (*FetchResult, error) {
 	if err != nil {
 		return nil, nil
 	}
+
+	// A stale row is a safe basis for a fast proposal, which replicas accept only on top of their own state.
 	if c.Check(f) == nil {
 		return f, nil
 	}
 	f.Close()
+
+	// A refusal is final, so it must rest on a state that is current, and that no later read can miss.
 	if f, err = c.FetchRow(ctx, c.row, c.subject, ReadOptions{Consistency: Monotonic}); err != nil {
 		return nil, nil
 	}
@@ -199,7 +211,9 @@ func (c *proposer) tryFastPath(ctx context.Context, current *FetchResult) (repli
 	if s, err := c.Registry().Schema(c.row.Table); err != nil || !s.Voted() {
 		return replica.Head{}, errUndecided
 	}
+
 	for range 2 {
+		// The fast quorum is all replicas of one set, so there is none during a migration.
 		view, err := c.currentView()
 		if err != nil || len(view.Live) != 1 {
 			return replica.Head{}, errUndecided
@@ -211,19 +225,25 @@ func (c *proposer) tryFastPath(ctx context.Context, current *FetchResult) (repli
 		if err != nil {
 			return replica.Head{}, err
 		}
+
 		seen, err := c.sendFastAccept(ctx, view, b)
 		if err == nil {
 			c.unanimous = !c.usedSlowPath
 			return c.proposal.Head, nil
 		}
 		if seen == nil {
+			// The proposal may still be decided. Keep it, so that the slow path finds out.
 			return replica.Head{}, errUndecided
 		}
+
+		// So many replicas rejected the proposal that it can never be decided, which makes a refusal
+		// definite.
 		abandoned := c.proposal.Head
 		if c.proposal = nil; c.refusal != nil {
 			return replica.Head{}, c.refusal
 		}
 		if !seen.isConclusive(c.row, abandoned) || c.Check(seen) != nil {
+			// The replies need not be from a quorum, so only the slow path may report a false condition.
 			return replica.Head{}, errUndecided
 		}
 		current = seen
@@ -245,6 +265,10 @@ func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b re
 	for _, n := range set.Nodes {
 		c.promised[n] = b
 	}
+
+	// Collect replies until a write quorum is impossible, or is reached while unanimity is impossible, or the
+	// remaining replicas are overdue. A failed call counts as neither answer, since the replica may have
+	// accepted.
 	accepted, refused, begun := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}, c.env.Now()
 	quorate := func() bool { return set.HasWriteQuorum(func(n rt.NodeID) bool { return accepted[n] }) }
 	possible := func() bool { return set.HasWriteQuorum(func(n rt.NodeID) bool { return !refused[n] }) }
@@ -258,6 +282,7 @@ func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b re
 		if err != nil {
 			break
 		}
+
 		c.observeStamps(reply)
 		if reply.Err == nil {
 			c.promised[reply.Node] = b.Max(reply.Value.Promised)
@@ -277,18 +302,25 @@ func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b re
 			_ = seen.addReply(reply)
 		}
 	}
+
 	switch {
 	case !possible():
 		return seen, errPreempted
 	case !quorate():
+		// The silent replicas may have accepted. Returning no rows keeps the caller from abandoning the
+		// proposal.
 		return nil, errPreempted
 	case len(accepted) < len(set.Nodes):
+		// A write quorum does not decide a fast proposal. But it has promised b, which takes the place of
+		// Prepare.
 		c.usedSlowPath = true
 		if accepted, err = c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: c.proposal,
 			Began: c.Began}); err != nil {
 			return nil, err
 		}
 	}
+
+	// The write is decided. Readers find it in the acceptors, so the client need not wait for Learn.
 	if !quorum.BeforeDeadline(c.env, ctx) {
 		return nil, context.DeadlineExceeded
 	}
@@ -311,6 +343,7 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 	if err != nil { // an earlier proposal may still be decided
 		return replica.Head{}, coordinatorError("write", c.subject, err, c.proposal != nil)
 	}
+
 	f, used, err := c.runPrepare(ctx, view, b)
 	if err != nil {
 		return replica.Head{}, errPreempted
@@ -320,10 +353,16 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 	if err != nil {
 		return replica.Head{}, err
 	}
+
+	// Look for this write's own earlier proposal first. If it was decided, it has probably made the condition
+	// false, and evaluating that would report a successful write as refused.
 	if done, err := c.checkProposalOutcome(state); done || err != nil {
 		c.closeBallot(view, b, f).FinishInBackground(0)
 		return c.proposal.Head, err
 	}
+
+	// A refusal promises that the write never takes effect, so an outstanding proposal must be withdrawn
+	// first.
 	if err := c.Check(f); err != nil {
 		if c.proposal != nil { // the row changed without a new head, or the condition depends on the time
 			return replica.Head{}, c.withdrawProposal(ctx, view, b, f, err)
@@ -334,6 +373,8 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 	if c.refusal != nil {
 		return replica.Head{}, c.withdrawProposal(ctx, view, b, f, c.refusal)
 	}
+
+	// A ballot carries a single value, and Prepare has spent this one on a recovered proposal.
 	if used {
 		return replica.Head{}, errUndecided
 	}
@@ -342,9 +383,12 @@ func (c *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
 			return replica.Head{}, err
 		}
 	}
+
 	c.usedSlowPath = true
 	accepted, err := c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: c.proposal, Began: c.Began})
 	if err != nil {
+		// Other replicas may have accepted what one refused. Remember the refusal, and let the next attempt
+		// either find the proposal decided or withdraw it.
 		i := slices.IndexFunc(c.causes, func(f quorum.ReplicaFailure) bool {
 			return errors.As(f.Err, new(*replica.Refusal))
 		})

@@ -170,12 +170,16 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	if err := opts.check(subject); err != nil {
 		return nil, err
 	}
+
 	level := opts.Consistency
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args}
 	if level != Eventual {
+		// A conditional write is acknowledged before replicas merge it, so ask for their pending proposals
+		// too.
 		req.Table, req.Sort = row.Table, row.Sort
 	}
+
 	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
 	d := &paxosClient{Tables: t, row: row, subject: subject}
 	attempt := func(ctx context.Context) (*FetchResult, error) {
@@ -186,6 +190,9 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 		return f, err
 	}
 	read := func() (*FetchResult, error) { return d.retryPreempted(ctx, attempt) }
+
+	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the
+	// monotonic level pays for ruling that out.
 	f, err := read()
 	if err != nil || level != Monotonic {
 		return f, err
@@ -235,15 +242,20 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 		first = wants.Write
 		f.hedgeDelay = t.topology.HedgeDelay(nodes)
 	}
+
 	rctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			if offline {
+				// The waiver of the rollback check is not part of the request, so that no peer can ask for
+				// it.
 				return t.fetchLocal(req, true)
 			}
 			return t.checkReplyStamps(methodFetch.Call(ctx, t.endpoint, to, req))
 		})
+
+	// On success the round stays open, because AwaitReply and read repair use the remaining replies.
 	tally := quorum.NewReadTally(wants)
 	if !f.gatherReplies(rctx, tally) {
 		f.round.Close()
@@ -399,10 +411,13 @@ func (f *FetchResult) Close() {
 		f.round.Close()
 		return
 	}
+
+	// Read repair is an optimization. Under load it is dropped, not queued, and anti-entropy does its work.
 	if !t.backgroundReads.TryAcquire(1) {
 		f.round.Close()
 		return
 	}
+
 	t.group.Go("read repair", func(ctx context.Context) error {
 		defer t.backgroundReads.Release(1)
 		defer f.round.Close()

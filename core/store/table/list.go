@@ -209,6 +209,9 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 		req.Plan = v.Plan()
 		var open map[string]replica.RowQuery
 		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
+
+		// A pending proposal may be an acknowledged write that the pages do not show yet. One repetition is
+		// enough: a proposal that only the second listing finds was not acknowledged before the first.
 		if err == nil && len(open) > 0 && opts.Consistency != Eventual {
 			t.env.Sometimes("a listing had conditional writes finished", true)
 			rows := make([]replica.RowQuery, 0, len(open))

@@ -136,6 +136,8 @@ func (l *listMerger) mergeAnswers(answers [][]replicaPage) error {
 		})
 		return heads
 	}
+
+	// A round queries either the rest of the range or the unresolved groups, never both.
 	if len(l.queried) == 0 {
 		if err := l.mergeRange(cursors(0)); err != nil {
 			return err
@@ -153,9 +155,13 @@ func (l *listMerger) mergeAnswers(answers [][]replicaPage) error {
 
 // mergeRange converts the replicas' answers for the whole range into list entries.
 func (l *listMerger) mergeRange(heads []pageCursor) error {
+	// Beyond the end of the shortest answer, that replica may hold a row or a tombstone that the others lack.
 	e := minEndKey(heads)
 	l.items = slices.Grow(l.items, len(heads[0].rows))
 	certain := len(l.items) // the range is queried only while no group is unresolved
+
+	// Collect one entry more than fits, which shows whether the page is truncated. Unresolved groups do not
+	// count, because they may turn out to be empty.
 	for certain <= l.max {
 		k := minCursorKey(heads, e)
 		if k == nil {
@@ -179,6 +185,7 @@ func (l *listMerger) mergeRange(heads []pageCursor) error {
 			certain++
 		}
 	}
+
 	l.more = certain > l.max || !e.none
 	if !e.none {
 		l.setContinuation(e.key)
@@ -204,6 +211,8 @@ func (l *listMerger) mergeRow(k []byte, heads []pageCursor) (listEntry, error) {
 // mergeGroup returns the list entry for the group with prefix g. The cursors must be at the group's first
 // row.
 func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error) {
+	// Find m, up to which all answers cover the group. A replica skips the rest of a group after its first
+	// live row, or may have reached a limit inside it.
 	m := keyBound{none: true}
 	for i := range heads {
 		h := &heads[i]
@@ -218,6 +227,9 @@ func (l *listMerger) mergeGroup(g []byte, heads []pageCursor) (listEntry, error)
 			m.lowerTo(h.end)
 		}
 	}
+
+	// A row that is live on one replica may be deleted on another. If no row up to m survives the join, the
+	// group is absent only if no replica has left rows out.
 	live, err := l.groupHasLiveRow(heads, m)
 	for i := range heads {
 		heads[i].at = max(heads[i].at, heads[i].stop)
@@ -283,12 +295,17 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 			}
 		}
 	}
+
+	// Each replica has judged only its own copy, so a join of different copies must be judged again.
 	if differ && !l.all {
 		live, err = l.schema.Visible(row)
 	}
 	if anyLive && !live {
 		l.stale++
 	}
+
+	// Replicas purge tombstones independently, and a row with the zero head holds no write. Repairing either
+	// would not change what any reader sees.
 	if (differ || have < len(heads)) && !l.schema.BelowPurgeMark(row, purged) && !l.schema.HasZeroHead(row) {
 		l.recordDiverged(k)
 	}

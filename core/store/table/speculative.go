@@ -160,6 +160,9 @@ func (s *speculativeAttempt) sendSpeculative(ctx context.Context, to rt.NodeID, 
 	}
 	resp, err := methodSpeculative.Call(ctx, s.t.endpoint, to, &speculativeRequest{Write: *req,
 		Preconditions: s.Preconditions})
+
+	// After an unknown outcome the replica may still merge the write, so it does not count as having given
+	// up.
 	if err == nil || !isDefiniteFailure(err) {
 		return resp, err
 	}

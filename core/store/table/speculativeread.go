@@ -49,11 +49,17 @@ func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args [
 	if err != nil || level == Monotonic {
 		return nil, nil, false
 	}
+
+	// Speculation pays off only if the first reply is nearly free, and the second would cost a distant round
+	// trip.
 	nodes := t.topology.Nearest(view.ReadSet().Nodes)
 	if len(nodes) < 2 || t.isDistant(nodes[0]) || !t.isDistant(nodes[1]) ||
 		len(confirmersOf(view.ReadSet().ForReads(), nodes[0])) == 0 {
 		return nil, nil, false
 	}
+
+	// The digest stands for the rows of exactly one replica. After a hedged request, that need not be the
+	// nearest one, so the confirmers are derived from the replica that did reply.
 	if f, err = t.Fetch(ctx, name, pk, args, subject, ReadOptions{Consistency: Eventual}); err != nil {
 		return nil, nil, false
 	}

@@ -181,6 +181,7 @@ func runDetached[R any](ctx context.Context, t *Tables, write func(context.Conte
 	if err != nil {
 		return r, false, err
 	}
+
 	defer timing.From(ctx).Begin(timing.Commit).End()
 	done := rt.NewFuture[R](t.env)
 	t.group.Go("table write", func(node context.Context) error {
@@ -194,6 +195,7 @@ func runDetached[R any](ctx context.Context, t *Tables, write func(context.Conte
 		done.Set(result, err)
 		return nil
 	})
+
 	r, err = done.Get(ctx)
 	// the write has the same deadline, and will return a more detailed error
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -232,11 +234,15 @@ func (t *Tables) writeWithRetries(ctx context.Context, w Write) []WriteResult {
 	for i := range pending {
 		pending[i] = i
 	}
+
+	// Each attempt sends the items that lost their vote again, above every timestamp that beat them.
 	var floor hlc.Stamp
 	for earlier := false; len(pending) > 0; earlier = true {
 		view, stamp, req, err := t.prepareWriteAttempt(ctx, w, pending, floor)
 		if err != nil {
 			if earlier {
+				// This attempt sent nothing, but replicas may have stored an earlier one, so the outcome is
+				// unknown.
 				err = t.failAllItems(w, err, true)[0].Err
 			}
 			for _, i := range pending {
@@ -244,6 +250,7 @@ func (t *Tables) writeWithRetries(ctx context.Context, w Write) []WriteResult {
 			}
 			return results
 		}
+
 		pending, floor = t.runWriteAttempt(ctx, writeAttempt{Write: w, view: view, req: req, stamp: stamp,
 			isRetry: earlier}, pending, results)
 	}
@@ -316,8 +323,11 @@ func (t *Tables) runWriteAttempt(ctx context.Context, a writeAttempt, pending []
 	for n, i := range pending {
 		switch verdict := tallies[n].Verdict(true); {
 		case verdict == quorum.Acked && quorum.BeforeDeadline(t.env, ctx):
+			// A quorum that is counted after the deadline is not acknowledged. A store that replaces a lost
+			// one waits only a bounded time for the writes that counted on its predecessor.
 			results[i] = WriteResult{Stamp: a.stamp}
 		case verdict == quorum.RetryNewer && ctx.Err() == nil && a.Items[i].Voted != nil && !a.stampFixed:
+			// Only an item that is built from the timestamp can gain from a higher one.
 			t.env.Sometimes("write retried with a higher stamp", true)
 			floor = max(floor, tallies[n].HighestConflictStamp())
 			retry = append(retry, i)
@@ -346,6 +356,9 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 				tallies[n].WaitForAllAnswers()
 			}
 		}
+
+		// Send to all replicas at once. One whose call fails, even after the quorum is reached, gets a hint,
+		// so that it catches up before the next regular anti-entropy pass.
 		targets, view, req := a.view.Targets(), a.view, a.req
 		send := t.senderFor(a, len(targets))
 		round := quorum.StartRound(t.quorum, t.topology.Nearest(targets), 0, replica.WriteTimeout,
@@ -356,11 +369,14 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 				}
 				return resp, err
 			})
+
 		// After the hedge delay, stop waiting for replicas that could only confirm that the write was
 		// superseded.
 		for reply := range round.Gather(ctx, t.topology.HedgeDelay(targets), tallies...) {
 			t.tallyReply(reply, tallies)
 		}
+
+		// A replica rejects an outdated layout for the whole batch, so the first tally speaks for all items.
 		round.FinishInBackground(req.size())
 		if allAcked(tallies) || !t.replanAttempt(ctx, a, tallies[0].Failures()) {
 			return tallies
@@ -399,8 +415,12 @@ func (t *Tables) replanAttempt(ctx context.Context, a *writeAttempt, fails []quo
 	if err != nil {
 		return false
 	}
+
+	// Calls of the previous round may still read the request, so change a copy.
 	again := *a.req
 	if again.Plan = view.Plan(); again.Plan.Anchor != a.req.Plan.Anchor {
+		// Another replica set now decides the vote. Its members may have voted while they were still syncing,
+		// and lacked a newer write, so they must not repeat that vote.
 		again.VoteAgain = true
 		a.stampFixed = a.Consistency == Monotonic
 	}

@@ -74,9 +74,12 @@ func (c *Collector) handleRaiseWatermark(ctx context.Context, _ rt.NodeID, req *
 	}
 	return &roundResponse{}, c.Rows.ChangeGCStates(ctx, req.Version, req.Prefixes,
 		func(s *replica.GCState) error {
+			// The watermark claims that this store took part in the round's sync. A store that was replaced
+			// or rolled back since the close step may not have, and lacks the round's ID.
 			if s.Round != req.Round || s.Closed < req.At {
 				return errRoundSuperseded
 			}
+
 			if s.CopiedWatermark == hlc.StampMax {
 				// A copy was abandoned, and the replica came into sync through a source without a state for this
 				// prefix. This round began after the copy, so its watermark is the first that counts.
@@ -102,8 +105,11 @@ func (c *Collector) RunRound(ctx context.Context, groups []ReplicaGroup, at hlc.
 	for id == 0 {
 		id = c.Env.Rand("table/tombstones").Uint64()
 	}
+
 	var fails []error
 	for _, g := range groups {
+		// Each step needs every replica, not a quorum: one that missed a tombstone would bring the row back
+		// after the purge. Closing comes first, so that no old row can arrive behind the sync.
 		err := c.CloseTimestamp(ctx, g, id, at)
 		if err == nil {
 			err = c.SyncReplicas(ctx, g)
@@ -113,6 +119,8 @@ func (c *Collector) RunRound(ctx context.Context, groups []ReplicaGroup, at hlc.
 		if err == nil {
 			err = c.RaiseWatermark(ctx, g, id, at)
 		}
+
+		// A failure stops only its own group. One offline node fails many groups, and is reported once.
 		isDuplicate := func(f error) bool { return f.Error() == err.Error() }
 		if err != nil && !slices.ContainsFunc(fails, isDuplicate) {
 			fails = append(fails, err)

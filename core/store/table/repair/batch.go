@@ -151,12 +151,17 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse, origin
 	var skipped error
 	err = r.rows.UpdateLocal(ctx, func(rows func(pk []byte) *replica.Tx) error {
 		skipped, purged = nil, nil
+
+		// The peer may have read these rows before a GC round that has since collected their tombstones.
 		if r.rows.CloseCount() != closeCount {
 			return errClosedDuringPull
 		}
+
 		for _, b := range in.Batches {
 			from := origin
 			if b.Syncing {
+				// The peer may be a rolled-back store with rows that were deleted long ago, so only new rows
+				// count.
 				from = replica.Unsynced
 			}
 			purge, err := rows(b.PK).MergeFrom(from, b.Rows)

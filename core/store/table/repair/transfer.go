@@ -55,6 +55,8 @@ func (x *syncSession) transferRows(ctx context.Context) error {
 	if err := x.pullRows(ctx, keys); err != nil {
 		return err
 	}
+
+	// Pulling first saves most offers. If the join equals the peer's row, the peer lacks nothing.
 	onlyHere := len(x.toOffer)
 	err := x.r.store.View(func(snap kv.Reader) error {
 		for _, l := range x.toPull {
@@ -64,12 +66,16 @@ func (x *syncSession) transferRows(ctx context.Context) error {
 		}
 		return nil
 	})
+
+	// While this store copies a source, an old row that the source lacks was deleted there, and its tombstone
+	// purged. Such rows are removed here instead of being offered.
 	if err == nil && x.watermarks != nil {
 		missing, differ := x.toOffer[:onlyHere], x.toOffer[onlyHere:]
 		if x.toOffer, err = x.r.rows.MirrorDeletions(ctx, missing, differ, x.watermarks); err == nil {
 			err = x.pullRows(ctx, differ) // fetch values that the removed rows had masked
 		}
 	}
+
 	if err == nil {
 		err = x.offerRows(ctx, x.toOffer)
 	}
@@ -107,6 +113,7 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		if len(got.Batches) == 0 || len(got.Batches) > len(keys) {
 			return p, fmt.Errorf("%d batches for %d keys: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
+
 		origin := replica.AntiEntropy
 		if x.watermarks != nil {
 			origin = replica.Bootstrap
@@ -116,6 +123,9 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			x.r.env.Sometimes("a pull began before a timestamp was closed", true)
 			continue
 		}
+
+		// Skipped batches do not end the session, because later rows may be deletions that free space. The
+		// error is kept, so that the session does not count as a complete sync.
 		if errors.Is(err, replica.ErrFull) || errors.Is(err, hlc.ErrAhead) {
 			x.skipped, p.Full, err = x.r.ReportFutureStamp(x.peer, err), errors.Is(err, replica.ErrFull), nil
 		}

@@ -46,6 +46,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 	if err != nil {
 		return err
 	}
+
 	theirs, err := r.readRowFromPeers(ctx, s, view, key)
 	var broken []rowWithLostPart
 	if err == nil && theirs == nil {
@@ -55,6 +56,9 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		_, name, _ := s.Describe()
 		return fmt.Errorf("repair a row of table %s: %w", name, err)
 	}
+
+	// The row may have been removed or repaired while the peers were read. Replacing it then could undo a
+	// newer write, so it is replaced only if it is still unreadable.
 	return r.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		stored := tx.Records().Get(key)
@@ -64,6 +68,7 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		if _, err := s.Unseal(stored); err == nil {
 			return nil
 		}
+
 		r.env.Count("table_repaired_rows_total", 1)
 		r.env.Sometimes("unreadable row repaired", true)
 		if err := s.ReplaceUnreadable(tx, key, stored, theirs); err != nil {

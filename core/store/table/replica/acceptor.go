@@ -250,6 +250,9 @@ func (t *typedTable[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 	if !open || err != nil {
 		return err
 	}
+
+	// Repair may have delivered the voted row of a lasting proposal alone. Merge its other rows before the
+	// proposal, which holds this replica's only copy of them, is dropped.
 	state, accepted := t.stateOf(joined), a.Accepted
 	if accepted != nil && state.ConfirmsLasting(accepted) {
 		if err := tx.mergeLastingRows(accepted); err != nil {
@@ -259,8 +262,10 @@ func (t *typedTable[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 	if a.Accepted != nil && state.HasResolved(a.Accepted) {
 		a.Accepted = nil
 	}
+
 	switch {
 	case a.Accepted == nil && state.Decided.Compare(a.Promised) >= 0:
+		// The row's own ballot now rejects everything that the promise did.
 		tx.w.Delete(acceptorKey(key))
 		return nil
 	case a.Accepted == accepted:
@@ -366,11 +371,16 @@ func (d *paxosStep) run(p *PaxosReply) (err error) {
 	if err := d.loadRow(); err != nil {
 		return err
 	}
+
+	// A decision is a fact, so it is merged whatever this replica has promised since.
 	if d.Phase == Learn {
 		p.Promised = d.acceptor.Promised.Max(d.state.Decided)
 		p.OK, err = d.applyDecision()
 		return err
 	}
+
+	// The effective promise outlives the acceptor: it is kept by the row once the acceptor is deleted, and by
+	// the closed timestamp once the row is purged.
 	gc, err := d.tx.GCState()
 	if err != nil {
 		return err
@@ -384,6 +394,8 @@ func (d *paxosStep) run(p *PaxosReply) (err error) {
 		p.Accepted = d.acceptor.Accepted
 		return nil
 	}
+
+	// Accepting a ballot also promises it, because this replica may have seen no Prepare.
 	if d.Phase != Prepare {
 		err = d.acceptProposal()
 	}
@@ -430,12 +442,17 @@ func (d *paxosStep) acceptProposal() error {
 	if d.state.supersedes(&p) {
 		return nil
 	}
+
+	// The coordinator may omit rows that this replica has already accepted.
 	if p.Rows == nil && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == p.Head {
 		p.Rows = d.acceptor.Accepted.Rows
 	}
 	if p.Rows == nil {
 		return fmt.Errorf("proposal without rows: %w", ErrMalformedRow)
 	}
+
+	// This is the last chance to refuse the rows, because a decided write must be merged. For the same
+	// reason, a recovered proposal is not checked: it may already have been acknowledged.
 	if !d.Recovery {
 		if err := d.tx.checkUploadAge(); err != nil {
 			return err
@@ -462,11 +479,15 @@ func (d *paxosStep) applyDecision() (ok bool, err error) {
 		rows = d.acceptor.Accepted.Rows
 	}
 	if rows == nil {
+		// Without the rows, a replica that is behind must not record the ballot, which would claim that its
+		// row reflects the decision. One that has the decided state, or a later one, lacks only the ballot.
 		if d.state.Head.Compare(head) < 0 {
 			return false, nil
 		}
 		rows = []Row{d.row}
 	}
+
+	// The ballot is stored in the row, so repair carries it to the replicas that miss this message.
 	rows = append([]Row(nil), rows...)
 	last := &rows[len(rows)-1]
 	if last.Value, err = d.RaiseDecidedBallot(last.Value, d.Ballot); err != nil {
@@ -475,6 +496,7 @@ func (d *paxosStep) applyDecision() (ok bool, err error) {
 	if _, err := d.tx.MergeFrom(Learned, rows); err != nil {
 		return false, err
 	}
+
 	if err := d.loadRow(); err != nil {
 		return false, err
 	}

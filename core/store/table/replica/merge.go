@@ -56,9 +56,12 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 	var after []func()
 	inSync := true
 	err := s.kv.Update(ctx, func(w kv.Writer) (err error) {
+		// The fence is checked in the transaction that stores the rows. A node that copies this replica after
+		// a layout change therefore either finds them, or the write is rejected.
 		if inSync, err = migration.AdmitWrite(s.env, w, b.Plan); err != nil {
 			return err
 		}
+
 		for i, rows := range b.Items {
 			tx := s.newTx(w, b.PK, &after)
 			tx.origin, tx.stampMax, tx.began, tx.voteAgain = b.Origin, b.StampMax, b.Began, b.VoteAgain
@@ -72,9 +75,13 @@ func (s *Store) Merge(ctx context.Context, b Batch) ([]quorum.WriteAnswer, error
 		return nil
 	})
 	err = runAfterCommit(after, err)
+
+	// A single item is rejected by rolling back the whole transaction. That is an answer, and not a failure.
 	if a, ok := rejectionAnswer(err); ok {
 		answers[0], err = a, nil
 	}
+
+	// A syncing replica may lack a newer write, so its Newest proves nothing. Its Superseded is still true.
 	for i := range answers {
 		if !inSync && answers[i].Vote == quorum.Newest {
 			answers[i].Vote = quorum.Stored
@@ -255,6 +262,9 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	if old != nil { // computed before Join, which may modify old
 		was, indexed = t.digestOfRecord(key, rec), t.indexKeys(key, *old)
 	}
+
+	// The vote is stored in the same record as the row, so that a restart cannot change it. The row is joined
+	// even if it loses, since the vote only tells the coordinator whether to retry.
 	vote := t.castVote(tx, &rec, old, above)
 	joined, row := above, in
 	if old != nil {
@@ -268,6 +278,9 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	// A part accompanies every change of the row that owns it, and may be large, so it is not stored again.
 	unchangedPart := t.def.Derived && old != nil && bytes.Equal(rec.Row, row)
 	rec.Row = row
+
+	// Read repair must not bring a row to a quorum that cannot serve its content. Other origins may store a row
+	// without its parts, which marks it as incomplete.
 	if t.def.Parts != nil {
 		whole, err := t.def.Parts(&tx.Reader, at, joined, func(Row) {})
 		if err != nil {
@@ -277,6 +290,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 			return quorum.WriteAnswer{}, errMissingParts
 		}
 	}
+
 	if !unchangedPart {
 		stored, err := codec.Seal(t.def.Kind, t.def.Version, rec)
 		if err != nil {
@@ -286,6 +300,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	}
 	t.merkleTree(tx).UpdateRow(key, was, t.digestOfRecord(key, rec))
 	updateIndexes(tx.w, indexed, t.indexKeys(key, joined))
+
 	if t.def.OnMerge != nil {
 		if err := t.def.OnMerge(tx, at, old, incoming, joined); err != nil {
 			return quorum.WriteAnswer{}, err

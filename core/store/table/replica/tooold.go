@@ -35,6 +35,7 @@ func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 // A row at or below the closed timestamp is accepted only if it was pulled from an in-sync replica or would
 // not change the local row. Tombstones that this replica has already purged are never accepted.
 func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byte, error) {
+	// Almost all rows are newer than every closed timestamp of this node, and need no lookup of the GC state.
 	check := checksByOrigin[tx.origin]
 	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged ||
 		t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
@@ -44,6 +45,9 @@ func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, 
 	if err != nil {
 		return incoming, in, err
 	}
+
+	// A late message could carry a row whose tombstone has been purged, so it must be above the closed
+	// timestamp.
 	age := t.def.Newest(incoming)
 	if check.closed {
 		if tx.origin != Coordinator { // the row is a join, which may contain old values
@@ -54,13 +58,21 @@ func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, 
 		}
 		return incoming, in, nil
 	}
+
+	// The remaining origins may deliver old rows. If a local row exists, the join applies its deletions.
 	if old != nil {
 		return incoming, in, nil
 	}
+
+	// Storing a purged tombstone again would make the replicas pass it back and forth. The sender is told the
+	// purge mark instead.
 	if t.def.Tombstone(incoming) && age <= g.Purged {
 		tx.closed.env.Sometimes("an old tombstone was left out", true)
 		return incoming, in, &tooOldError{quorum.WriteAnswer{Vote: quorum.Stored}, g.Purged}
 	}
+
+	// All replicas had the same values up to the watermark, so those of a missing row were deleted. Keep the
+	// rest.
 	if !t.splitsByAge || t.def.Oldest(incoming) > g.Watermark {
 		return incoming, in, nil
 	}
@@ -82,6 +94,9 @@ func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, 
 			return err
 		}
 	}
+
+	// A reader that writes back a purged tombstone needs a positive answer, or it could never reach its
+	// quorum. The absence of the row is equivalent to the tombstone.
 	newest := t.def.Newest(incoming)
 	if old == nil && tx.origin != Coordinator && t.def.Tombstone(incoming) && newest <= g.Watermark {
 		if t.def.Head == nil {
@@ -89,6 +104,9 @@ func (t *typedTable[T]) refuseOldRow(tx *Tx, g GCState, old []byte, incoming T, 
 		}
 		return &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.Newest}}
 	}
+
+	// Tell the coordinator which timestamp to exceed. The floor of a syncing replica advances with the clock,
+	// so without slack the retry would be too old again.
 	e := &tooOldError{WriteAnswer: quorum.WriteAnswer{Vote: quorum.TooOld, Head: g.Closed}}
 	if newest <= tx.unsyncedFloor {
 		e.Head = max(e.Head, tx.unsyncedFloor+tx.closed.slack)

@@ -41,9 +41,11 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 	if old == nil {
 		return quorum.WriteAnswer{Vote: quorum.Newest}
 	}
+
 	head := t.def.Head(*old)
 	switch order := in.Compare(head); {
 	case order == 0:
+		// A duplicate, or a write that repair delivered ahead of its coordinator's message.
 		return quorum.WriteAnswer{Vote: quorum.Newest}
 	case order > 0:
 		if head != (Head{}) && head.rootBallot() != in.rootBallot() {
@@ -54,6 +56,10 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 	case !in.IsConditional() && in.rootBallot() == head.rootBallot():
 		return quorum.WriteAnswer{Vote: quorum.Newest}
 	}
+
+	// The incoming write is older than the row. If it was the newest when it first arrived, it keeps that
+	// vote: a reader may have returned it, and a retry with a higher timestamp would make it take effect
+	// twice.
 	if tx.voteAgain {
 		return quorum.WriteAnswer{Vote: quorum.Superseded, Head: head.RootStamp()}
 	}
@@ -62,6 +68,8 @@ func (t *typedTable[T]) castVote(tx *Tx, rec *storedRow, old *T, incoming T) quo
 			return quorum.WriteAnswer{Vote: quorum.Newest}
 		}
 	}
+
+	// Either vote could contradict a forgotten one, so abstain.
 	if in.Stamp <= rec.ForgottenUpTo {
 		return quorum.WriteAnswer{Vote: quorum.Stored}
 	}
